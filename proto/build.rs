@@ -42,6 +42,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(".")
         // Answers mostly have none, and are moved several times.
         .boxed("region_error")
+        // The same is true of this one, and a message has thousands of contexts.
+        .boxed("sheaf_token")
         .codec_path("crate::codec::Codec")
         .emit_rerun_if_changed(false)
         .compile_fds(files)?;

@@ -324,6 +324,15 @@ impl Report {
                 of("elections")
             ));
         }
+        for (address, counters) in &self.servers.stores {
+            let of = |key: &str| counters.get(key).copied().unwrap_or_default();
+            let (lease, index, session) = (of("lease_reads"), of("index_reads"), of("session_reads"));
+            if lease + index + session > 0.0 {
+                print(format!(
+                    "reads      {address}: {lease} under a lease, {index} by read index, {session} with a token"
+                ));
+            }
+        }
         let cpu_seconds: f64 = self.servers.cpu_seconds.values().sum();
         if cpu_seconds > 0.0 {
             let ended = self.client.cpu_seconds * 1e6 / self.client.cpu_micros_per_op.max(1e-9);

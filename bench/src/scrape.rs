@@ -15,7 +15,7 @@ use crate::limits::{SCRAPE_BYTES_MAX, SCRAPE_TIMEOUT};
 pub(crate) type Counters = BTreeMap<String, f64>;
 
 /// The metrics that a report contains, each with its key in the report.
-const REPORTED: [(&str, &str); 14] = [
+const REPORTED: [(&str, &str); 17] = [
     ("fsyncs", names::LOG_FSYNCS),
     ("log_batches", names::LOG_BATCHES),
     ("log_entries", names::LOG_ENTRIES),
@@ -24,6 +24,9 @@ const REPORTED: [(&str, &str); 14] = [
     ("propose_entries", names::PROPOSE_ENTRIES),
     ("apply_batches", names::APPLY_BATCHES),
     ("apply_requests", names::APPLY_REQUESTS),
+    ("lease_reads", names::READ_LEASE),
+    ("index_reads", names::READ_INDEX),
+    ("session_reads", names::READ_APPLIED),
     ("frames_sent", names::TRANSPORT_FRAMES_SENT),
     ("messages_sent", names::TRANSPORT_MESSAGES_SENT),
     ("client_batches", names::SERVER_BATCHES_RECEIVED),

@@ -61,6 +61,7 @@ fn name(cause: &Cause) -> &'static str {
             RegionError::Busy { .. } => "busy",
             RegionError::DiskFull => "disk_full",
             RegionError::ReadIndexNotReady => "read_index_not_ready",
+            RegionError::DataNotReady => "data_not_ready",
             RegionError::Undetermined(_) => "undetermined",
             RegionError::Session(_) => "session",
             RegionError::Other(_) => "other",

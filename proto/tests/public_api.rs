@@ -88,6 +88,8 @@ fn contexts_with_our_fields() {
         sheaf_client_id: 11,
         sheaf_sequence: 12,
         sheaf_low_water_mark: 10,
+        sheaf_token: Some(Box::new(token())),
+        sheaf_staleness_max_ms: 9,
         ..Default::default()
     };
     let epoch = [number(1, 5), number(2, 6)].concat();
@@ -95,8 +97,17 @@ fn contexts_with_our_fields() {
         [number(1, 2), bytes(2, epoch), bytes(3, peer_bytes(7, 8)), number(5, 3)].concat(),
         [number(12, 1), number(17, 1), number(21, 2), number(32, 4), number(35, 1)].concat(),
     ];
-    let ours = [number(10_000, 11), number(10_001, 12), number(10_002, 10)].concat();
-    check(context, &[theirs.concat(), ours]);
+    let session = [number(10_000, 11), number(10_001, 12), number(10_002, 10)].concat();
+    let replica_read = [bytes(10_003, token_bytes()), number(10_004, 9)].concat();
+    check(context, &[theirs.concat(), session, replica_read]);
+}
+
+fn token() -> kvrpcpb::SheafToken {
+    kvrpcpb::SheafToken { region_id: 2, version: 3, index: 4, term: 5 }
+}
+
+fn token_bytes() -> Vec<u8> {
+    [number(1, 2), number(2, 3), number(3, 4), number(4, 5)].concat()
 }
 
 #[test]
@@ -154,9 +165,10 @@ fn data_responses() {
         error: "e".into(),
         value: "v".into(),
         not_found: true,
+        sheaf_token: Some(Box::new(token())),
         ..Default::default()
     };
-    check(get, &[bytes(2, "e"), bytes(3, "v"), number(4, 1)]);
+    check(get, &[bytes(2, "e"), bytes(3, "v"), number(4, 1), bytes(10_000, token_bytes())]);
     let pair = kvrpcpb::KvPair { key: "k".into(), value: "v".into(), ..Default::default() };
     let scan = kvrpcpb::RawScanResponse { kvs: vec![pair], ..Default::default() };
     check(scan, &[bytes(2, [bytes(2, "k"), bytes(3, "v")].concat())]);

@@ -9,6 +9,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use client::{ReadFrom, SessionOptions};
 use rustix::process::Signal;
 use tests::{Cluster, Load, Options};
 
@@ -60,6 +61,32 @@ async fn a_leader_that_is_stopped_for_five_seconds_serves_nothing_stale() -> Res
     load.run_for(1_000).await?;
     let tally = load.finish().await?;
     println!("{tally:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_store_answers_reads_of_sessions() -> Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    cluster.wait_for_voters(3).await?;
+    let client = cluster.client().await?;
+    let session = client.session(SessionOptions { read_from: ReadFrom::Any, ..SessionOptions::default() });
+    for number in 0..500 {
+        let value = number.to_string();
+        session.put("key", value.clone()).await?;
+        assert_eq!(session.get("key").await?.as_deref(), Some(value.as_bytes()), "it reads its own write");
+    }
+
+    let endpoints = cluster.addresses().join(",");
+    let load = ["--keys", "1k", "--warmup", "1s", "--duration", "2s", "--quiet", "--output", "json"];
+    let arguments = ["bench", "get", "--endpoints", &endpoints, "--replicas", "any"];
+    let output = Cluster::run(&[&arguments[..], &load[..]].concat())?;
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout)?;
+    let count = |address: &String| report["servers"]["stores"][address]["session_reads"].as_f64();
+    let counts: Vec<f64> = cluster.addresses().iter().filter_map(count).collect();
+    println!("{counts:?}");
+    let total: f64 = counts.iter().sum();
+    assert!(counts.len() == 3 && total > 0.0, "{counts:?}");
+    assert!(counts.iter().all(|count| *count > total / 5.0), "each store answers its share: {counts:?}");
     Ok(())
 }
 

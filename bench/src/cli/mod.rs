@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
-use client::{Client, Credentials, Options as ClientOptions, core::RetryPolicy};
+use client::{Client, Credentials, Options as ClientOptions, ReadFrom, SessionOptions, core::RetryPolicy};
 use futures::{StreamExt, stream};
 use tokio::time::{Instant, timeout};
 
@@ -129,6 +129,10 @@ struct Options {
     /// Do not write the keys before the run: they exist already.
     #[arg(long)]
     no_preload: bool,
+    /// Peers that answer reads: the leader, the nearest one, or each in turn. The last two read in one session, which sees
+    /// its own writes and may miss newer ones of others.
+    #[arg(long, value_enum, default_value_t = Replicas::Leader)]
+    replicas: Replicas,
     /// Number of streams to each store.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=64))]
     streams: u8,
@@ -163,6 +167,13 @@ struct Options {
 enum Output {
     Text,
     Json,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Replicas {
+    Leader,
+    Nearest,
+    Any,
 }
 
 /// Runs a benchmark to its end. Returns 0 on success, and 1 if the benchmark could not run or if more operations failed
@@ -229,9 +240,10 @@ async fn measure(options: &Options, workload: Workload) -> Result<Report> {
     if workload.region_count > 1 && !options.no_split {
         phases.extend(regions::divide(&cluster.client, &workload, cluster.addresses.len()).await?);
     }
+    let target = options.target(&cluster.client);
     if workload.get_fraction > 0.0 && !options.no_preload {
         let started = Instant::now();
-        preload(&cluster.client, &workload).await?;
+        preload(&target, &workload).await?;
         phases.push(Phase { name: "preload", seconds: started.elapsed().as_secs_f64() });
     }
     let before = scrape::scrape_all(&cluster.addresses).await;
@@ -247,14 +259,8 @@ async fn measure(options: &Options, workload: Workload) -> Result<Report> {
     };
     let generator = Generator::new(workload.clone());
     let load = options.load();
-    let outcome = load::run(
-        cluster.client.clone(),
-        generator,
-        load.clone(),
-        |second| live.on_second(second),
-        interrupt,
-    )
-    .await;
+    let outcome =
+        load::run(target, generator, load.clone(), |second| live.on_second(second), interrupt).await;
 
     let elapsed = started.elapsed();
     let client_cpu = host::cpu_time(None).unwrap_or_default().saturating_sub(client_before);
@@ -336,6 +342,17 @@ impl Options {
             warmup: self.warmup,
             extent: self.ops.map_or(Extent::Duration(self.duration), Extent::Operations),
         }
+    }
+
+    /// Returns the client that carries out the operations. If it is a session, its reads find the keys that it has written
+    /// before the run.
+    fn target(&self, client: &Client) -> Client {
+        let read_from = match self.replicas {
+            Replicas::Leader => return client.clone(),
+            Replicas::Nearest => ReadFrom::Nearest,
+            Replicas::Any => ReadFrom::Any,
+        };
+        Client::clone(&client.session(SessionOptions { read_from, staleness_max: None }))
     }
 
     fn client_options(&self) -> ClientOptions {

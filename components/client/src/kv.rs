@@ -1,14 +1,15 @@
 //! The interface for applications.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use types::{Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, Peer, Region, Scan};
 
 use crate::{
     Cause, Error, Result,
-    core::{Reply, RetryPolicy, Work},
-    grpc::{Driver, Options, Running, Split},
+    core::{Reply, RetryPolicy, SessionCalls, SessionOptions, Work},
+    grpc::{Driver, Options, Running, SharedCalls, Split},
 };
 
 /// A client of a cluster. Clones share their connections and their knowledge of regions.
@@ -39,6 +40,35 @@ use crate::{
 #[derive(Clone)]
 pub struct Client {
     driver: Arc<Driver>,
+    session: Option<SharedCalls>,
+}
+
+/// A client that reads its own writes, and never goes back in time, while any peer answers its reads.
+///
+/// It has all methods of [`Client`]. Each read includes every write that this session has made, and everything that it has
+/// read before. It may miss newer writes of other clients. Clones belong to the same session. An operation includes those that
+/// were answered before it began.
+///
+/// ```no_run
+/// # async fn example(client: client::Client) -> client::Result<()> {
+/// use client::SessionOptions;
+///
+/// let session = client.session(SessionOptions::default());
+/// session.put("fruit/apple", "green").await?;
+/// // The nearest store answers, once it has this write.
+/// assert_eq!(session.get("fruit/apple").await?.as_deref(), Some(&b"green"[..]));
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Session(Client);
+
+impl Deref for Session {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.0
+    }
 }
 
 /// `core` checks the kind of each reply, so this does not occur.
@@ -112,7 +142,7 @@ impl Client {
     /// If no store answers, or none belongs to a cluster yet.
     pub async fn connect_with(addresses: &[impl AsRef<str>], options: Options) -> Result<Client> {
         let addresses: Vec<_> = addresses.iter().map(|address| address.as_ref().to_owned()).collect();
-        Ok(Client { driver: Arc::new(Driver::connect(&addresses, options).await?) })
+        Ok(Client { driver: Arc::new(Driver::connect(&addresses, options).await?), session: None })
     }
 
     /// Returns the cluster.
@@ -125,6 +155,13 @@ impl Client {
     #[must_use]
     pub fn endpoints(&self) -> &[String] {
         self.driver.endpoints()
+    }
+
+    /// Begins a session, which has seen nothing. It shares the connections of this client.
+    #[must_use]
+    pub fn session(&self, options: SessionOptions) -> Session {
+        let calls = SessionCalls::new(options);
+        Session(Client { driver: Arc::clone(&self.driver), session: Some(Arc::new(Mutex::new(calls))) })
     }
 
     /// Returns the value of a key, or `None` if it does not exist.
@@ -259,7 +296,7 @@ impl Client {
 
     /// Carries out any work, for callers that generate it. The other methods use this, too.
     pub async fn run(&self, work: Work) -> Result<Reply> {
-        self.driver.run(work).await
+        self.driver.run(work, self.session.clone()).await
     }
 
     /// Returns a write that can run several times and happens once. So a caller whose own deadline has ended learns later
@@ -286,7 +323,7 @@ impl Client {
     pub fn begin(&self, work: Work) -> Write {
         assert!(work.is_write(), "a read can be repeated as it is");
         let policy = RetryPolicy { has_sessions: true, ..self.driver.retry_policy() };
-        Write { running: Running::new(self.driver.clone(), work, policy), reply: None }
+        Write { running: Running::new(self.driver.clone(), work, policy, self.session.clone()), reply: None }
     }
 
     async fn write(&self, work: Work) -> Result<()> {

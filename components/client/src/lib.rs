@@ -21,9 +21,10 @@ mod grpc;
 mod kv;
 pub mod limits;
 
+pub use crate::core::{ReadFrom, SessionOptions};
 pub use error::{Cause, Error, Result};
 #[cfg(feature = "grpc")]
 pub use grpc::{Credentials, Options, Split};
 #[cfg(feature = "grpc")]
-pub use kv::{Checksum, Client, Swap, Ttl, Write};
+pub use kv::{Checksum, Client, Session, Swap, Ttl, Write};
 pub use types::KeyRange;

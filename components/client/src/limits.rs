@@ -29,6 +29,15 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time after which an operation is not retried any more.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// The most key ranges whose states a session remembers, about 2 MiB. Beyond them it forgets all, and asks leaders.
+pub const SEEN_RANGES_MAX: usize = 16_384;
+/// The longest wait for a peer that need not lead. A peer that is behind says so after 100 ms.
+pub const REPLICA_TIMEOUT: Duration = Duration::from_millis(500);
+/// The latency that counts for a peer without an answer, so that the next reads go to another one.
+pub const REPLICA_PENALTY: Duration = Duration::from_secs(1);
+/// One of this many reads from the nearest peer goes to each peer in turn, to measure its store anew.
+pub const REPLICA_TRIAL_INTERVAL: usize = 64;
+
 /// The most calls in one message of a store's stream.
 pub const MESSAGE_CALLS_MAX: usize = 512;
 /// The bytes of keys and values after which a message is full. A message of this size does not delay the next ones for

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{
-    Cause, Client, Error, KeyRange, Options, Ttl,
+    Cause, Client, Error, KeyRange, Options, ReadFrom, SessionOptions, Ttl,
     core::{Reply, RetryPolicy, Work},
 };
 use fake::{CLUSTER_ID, Cluster, Fault};
@@ -105,6 +105,32 @@ async fn a_moved_leader_and_a_split_region_are_followed() {
     cluster.state().faults.extend([Fault::NoHint, Fault::Busy(20)]);
     client.put("k", "5").await.expect("the fake cluster answers");
     assert_eq!(cluster.state().lookup_count, lookups + 1, "without a hint placement is asked");
+}
+
+#[tokio::test]
+async fn a_session_reads_from_every_store_and_falls_back_on_the_leader() {
+    let cluster = Cluster::start(3, &[""]).await;
+    let client = connect(&cluster, RetryPolicy::default()).await;
+    let session = client.session(SessionOptions { read_from: ReadFrom::Any, ..SessionOptions::default() });
+    session.put("k", "1").await.expect("the fake cluster answers");
+    for _ in 0..9 {
+        assert_eq!(session.get("k").await.expect("a store answers").as_deref(), Some(&b"1"[..]));
+    }
+    let counts = || cluster.state().read_counts.values().copied().collect::<Vec<_>>();
+    assert_eq!(counts(), [3, 3, 3]);
+
+    cluster.state().behind.extend([StoreId(2), StoreId(3)]);
+    for _ in 0..9 {
+        assert_eq!(session.get("k").await.expect("the leader answers").as_deref(), Some(&b"1"[..]));
+    }
+    assert_eq!(counts(), [12, 3, 3], "the leader answers its own share and that of the others");
+
+    // The first answer behind a split comes from the leader, which tells the client of it.
+    cluster.state().behind.clear();
+    cluster.state().split("m");
+    session.put("k", "2").await.expect("the fake cluster answers");
+    assert_eq!(session.get("k").await.expect("a store answers").as_deref(), Some(&b"2"[..]));
+    assert_eq!(text(&session.scan(KeyRange::ALL, 9).await.expect("a store answers")), "k=2 ");
 }
 
 /// If no region is known, as after a start, operations on many regions share their lookups. The same holds for

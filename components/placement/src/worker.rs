@@ -412,8 +412,9 @@ fn refusal_of_split(error: store::Error) -> Error {
         store::Error::Busy { .. } | store::Error::DiskFull(_) | store::Error::Refused(_) => {
             Error::Busy { reason: text }
         }
-        store::Error::ReadIndexNotReady(_) | store::Error::Undetermined(_) | store::Error::Stopping => {
-            Error::Unavailable { reason: text }
-        }
+        store::Error::ReadIndexNotReady(_)
+        | store::Error::DataNotReady(_)
+        | store::Error::Undetermined(_)
+        | store::Error::Stopping => Error::Unavailable { reason: text },
     }
 }

@@ -81,6 +81,9 @@ pub enum Violation {
         /// The next timestamp, which is not higher.
         after: u64,
     },
+    /// A session has read an older state than it had written or read before.
+    #[error("session {session} has seen {least} in {key}, and then reads {shown}")]
+    WentBack { session: usize, key: String, least: u64, shown: u64 },
     /// No order of the operations explains the clients' answers.
     #[error(transparent)]
     History(Box<history::Violation>),

@@ -546,6 +546,7 @@ fn call_error(error: store::Error) -> CallError {
         }
         store::Error::DiskFull(_) => RegionError::DiskFull,
         store::Error::ReadIndexNotReady(_) => RegionError::ReadIndexNotReady,
+        store::Error::DataNotReady(_) => RegionError::DataNotReady,
         store::Error::Undetermined(reason) => RegionError::Undetermined(reason.to_owned()),
         store::Error::Stopping => RegionError::Other("the store is stopping".to_owned()),
     })

@@ -3,7 +3,8 @@
 //! ```text
 //!   runner ──▶ run ──▶ scene ──▶ World::step, again and again     plan: the faults and their times
 //!                                │                                clients: operations, recorded in a history
-//!                                ├──▶ a host: one actor's round   operator: joins, transfers, timestamps
+//!                                ├──▶ a host: one actor's round   readers: sessions that read from any peer
+//!                                │                                operator: joins, transfers, timestamps
 //!                                └──▶ checks, after every event   picture: the data for the checkers
 //! ```
 //!
@@ -28,6 +29,7 @@ pub mod clients;
 pub mod operator;
 mod picture;
 pub mod plan;
+pub mod readers;
 pub mod run;
 pub mod runner;
 pub mod scene;

@@ -7,6 +7,7 @@ use crate::{
     clients::{Clients, Workload},
     operator::{Operator, REGIONS_MAX},
     plan::Plan,
+    readers::Readers,
     scene::Scene,
     world::{Moment, Rng, Trace, World},
 };
@@ -19,6 +20,9 @@ const RECOVERY_MAX: Duration = Duration::from_secs(10);
 
 /// The time without faults and operations in which all peers of a region must become equal.
 const CONVERGENCE_MAX: Duration = Duration::from_secs(15);
+
+/// The number of sessions that read from any peer. They are few, so that the clients still make most of the load.
+const READER_COUNT: usize = 3;
 
 /// The least extent of a run.
 #[derive(Clone, Copy, Debug)]
@@ -39,6 +43,8 @@ pub struct Totals {
     pub operations: u64,
     /// Successful operations among these.
     pub succeeded: u64,
+    /// Reads of sessions that a follower answered alone.
+    pub follower_reads: u64,
     pub faults: u64,
     /// Killed processes.
     pub crashes: u64,
@@ -116,6 +122,7 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     let clients = Clients::new(seed, workload);
     let operator = Operator::new(seed, workload.key_count, region_count);
     let mut scene = Scene::new(world, clients, operator, Plan::new(seed, workload.client_count));
+    scene.readers = Readers::new(seed, READER_COUNT, workload.key_count);
     let mut time = Duration::ZERO;
     let outcome = play(&mut scene, goal, &mut time);
     let failure = outcome.err();
@@ -165,6 +172,7 @@ fn draw_region_count(rng: &mut Rng) -> usize {
 fn play(scene: &mut Scene, goal: Goal, time: &mut Duration) -> Result<(), Violation> {
     scene.operator.begin(&mut scene.world);
     scene.clients.begin(&mut scene.world);
+    scene.readers.begin(&mut scene.world);
     scene.plan.begin(&mut scene.world);
     // 1. Faults, until there were enough events of each kind.
     let end = Moment::ZERO + goal.time;
@@ -197,8 +205,9 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     }
     // 3. No requests: all peers become equal.
     scene.clients.stop();
+    scene.readers.stop();
     let deadline = scene.world.now() + CONVERGENCE_MAX;
-    scene.advance(deadline, |scene| scene.clients.are_idle() && checks::unsettled(&scene.world).is_none())?;
+    scene.advance(deadline, |scene| are_idle(scene) && checks::unsettled(&scene.world).is_none())?;
     scene.checks.at_end(&scene.world)?;
     scene.operator.check_splits(&scene.world)?;
     let hosts: Vec<_> = scene.world.hosts().collect();
@@ -208,9 +217,13 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     Ok(())
 }
 
+fn are_idle(scene: &Scene) -> bool {
+    scene.clients.are_idle() && scene.readers.are_idle()
+}
+
 impl Totals {
     /// The names of the columns in the output of [`Totals`].
-    pub const HEADER: &str = "   time    steps    ops     ok faults crash power pause  part trans moves learn split again  regs   own retur  snap elect sleep  wake    ts  stop";
+    pub const HEADER: &str = "   time    steps    ops     ok  reads faults crash power pause  part trans moves learn split again  regs   own retur  snap elect sleep  wake    ts  stop";
 
     fn of(scene: &Scene, time: Duration) -> Totals {
         let counters = scene.world.counters();
@@ -219,6 +232,7 @@ impl Totals {
             steps: scene.step_count,
             operations: scene.clients.finished_count(),
             succeeded: scene.clients.succeeded_count(),
+            follower_reads: scene.readers.follower_read_count(),
             faults: scene.plan.fault_count,
             crashes: counters.crashes,
             power_losses: counters.power_losses,
@@ -249,6 +263,7 @@ impl Totals {
         self.steps += other.steps;
         self.operations += other.operations;
         self.succeeded += other.succeeded;
+        self.follower_reads += other.follower_reads;
         self.faults += other.faults;
         self.crashes += other.crashes;
         self.power_losses += other.power_losses;
@@ -279,11 +294,12 @@ impl fmt::Display for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{:6.1}s {:8} {:6} {:6} {:6} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5}",
+            "{:6.1}s {:8} {:6} {:6} {:6} {:6} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5}",
             self.time.as_secs_f64(),
             self.steps,
             self.operations,
             self.succeeded,
+            self.follower_reads,
             self.faults,
             self.crashes,
             self.power_losses,

@@ -5,16 +5,19 @@ use crate::{
     clients::Clients,
     operator::Operator,
     plan::Plan,
+    readers::{FIRST_READER, Readers},
     world::{Alarm, Moment, Step, World, network::Site},
 };
 
 /// The number of steps between two checks of a condition.
 const LOOK_EVERY: u64 = 64;
 
-/// All participants of a run. Clients, operator and plan do nothing until they are told to begin.
+/// All participants of a run. Clients, readers, operator and plan do nothing until they are told to begin.
 pub struct Scene {
     pub world: World,
     pub clients: Clients,
+    /// At first there are none.
+    pub readers: Readers,
     pub operator: Operator,
     pub plan: Plan,
     pub checks: Checks,
@@ -26,7 +29,8 @@ impl Scene {
     /// Returns a run before its first event.
     #[must_use]
     pub fn new(world: World, clients: Clients, operator: Operator, plan: Plan) -> Scene {
-        Scene { world, clients, operator, plan, checks: Checks::new(), step_count: 0 }
+        let readers = Readers::new(0, 0, 1);
+        Scene { world, clients, readers, operator, plan, checks: Checks::new(), step_count: 0 }
     }
 
     /// Runs until a condition holds, and then returns `true`, or until a moment. Fails if an invariant is broken.
@@ -47,10 +51,16 @@ impl Scene {
                 Step::Started(host) => self.checks.on_start(&self.world, host)?,
                 Step::Stopped(host, reason) => return Err(Violation::Stopped { host, reason }),
                 Step::Answer(answered) => match answered.to {
+                    Site::Client(at) if at >= FIRST_READER => {
+                        self.readers.on_answer(&mut self.world, at - FIRST_READER, *answered)?;
+                    }
                     Site::Client(at) => self.clients.on_answer(&mut self.world, at, *answered),
                     Site::Operator => self.operator.on_answer(&mut self.world, *answered)?,
                     Site::Host(_) => {}
                 },
+                Step::Alarm(Alarm::Client(at, number)) if at >= FIRST_READER => {
+                    self.readers.on_alarm(&mut self.world, at - FIRST_READER, number)?;
+                }
                 Step::Alarm(Alarm::Client(at, number)) => self.clients.on_alarm(&mut self.world, at, number),
                 Step::Alarm(Alarm::Operator(number)) => self.operator.on_alarm(&mut self.world, number),
                 Step::Alarm(Alarm::Fault(number)) => {

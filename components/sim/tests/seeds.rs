@@ -26,6 +26,7 @@ fn a_hundred_seeds_hold() {
     });
     println!("         {}\ntotal    {totals}\n{regions_most} regions at the most", Totals::HEADER);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(totals.follower_reads > 0, "followers answer sessions");
     assert!(totals.crashes > 0);
     assert!(totals.power_losses > 0);
     assert!(totals.pauses > 0);

@@ -59,6 +59,11 @@ pub enum Error {
     /// No quorum confirmed the read in time. The client may retry at once.
     #[error("read index of region {0} is not ready")]
     ReadIndexNotReady(RegionId),
+    /// This peer does not have the state that the client asks for. The client may ask another peer, or the leader.
+    #[error(
+        "the peer of region {0} on this store is behind the state that the read must include: ask its leader"
+    )]
+    DataNotReady(RegionId),
     /// The region as it is does not allow this change.
     #[error("refused: {0}")]
     Refused(String),

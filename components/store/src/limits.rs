@@ -270,6 +270,13 @@ pub(crate) const SESSIONS_LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// Bytes of session rows that a split copies to its children in one batch.
 pub(crate) const SESSION_COPY_BYTES: usize = 1 << 20;
 
+/// The time for which a read waits until the replica has the state that its client names. A replica that is not behind
+/// has it after the next message of its leader. Otherwise the client should ask another one soon.
+pub(crate) const TOKEN_WAIT_MAX: Duration = Duration::from_millis(100);
+
+/// The interval at which an apply worker looks for reads that have waited for [`TOKEN_WAIT_MAX`].
+pub(crate) const TOKEN_LOOK_INTERVAL: Duration = Duration::from_millis(25);
+
 /// Reads of one region that may wait for a read index. Beyond it the answer is `ReadIndexNotReady`.
 pub(crate) const WAITING_READS_MAX: usize = 65_536;
 

@@ -260,7 +260,7 @@ mod tests {
             peer: None,
             epoch: Some(Epoch::FIRST),
             term: None,
-            is_replica_read: false,
+            replica_read: None,
             patience: None,
         };
         PastScan::new(Instant::ZERO, &context, scan, refusal)

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use types::{Answer, Epoch, Instant, Outcome, PeerId, Query, RegionId, Request, StoreId, Term};
+use types::{
+    Answer, Epoch, Instant, Outcome, PeerId, Query, RegionId, ReplicaRead, Request, StoreId, Term, Token,
+};
 
 use crate::{Error, Result, ledger::Reservation};
 
@@ -16,8 +18,8 @@ pub struct RequestContext {
     pub epoch: Option<Epoch>,
     /// The term, if the client names one.
     pub term: Option<Term>,
-    /// True if a follower may answer, by read index.
-    pub is_replica_read: bool,
+    /// The demands of a read that any replica may answer. `None`: only the leader may.
+    pub replica_read: Option<ReplicaRead>,
     /// The time for which the client waits, from when the store gets the request; `None`: it does not say.
     pub patience: Option<Duration>,
 }
@@ -28,7 +30,7 @@ pub struct Responder<T>(Option<Box<dyn Recipient<T>>>);
 /// The receiver of the answer to one request.
 trait Recipient<T>: Send {
     fn has_left(&self) -> bool;
-    fn answer(self: Box<Self>, result: Result<T>);
+    fn answer(self: Box<Self>, result: Result<T>, token: Option<Token>);
 }
 
 /// A client, with the functions that look after it and answer it.
@@ -38,29 +40,29 @@ struct ClientRecipient<C, F> {
     answer: F,
 }
 
-impl<T, C: Send, F: FnOnce(C, Result<T>) + Send> Recipient<T> for ClientRecipient<C, F> {
+impl<T, C: Send, F: FnOnce(C, Result<T>, Option<Token>) + Send> Recipient<T> for ClientRecipient<C, F> {
     fn has_left(&self) -> bool {
         (self.has_left)(&self.client)
     }
 
-    fn answer(self: Box<Self>, result: Result<T>) {
-        (self.answer)(self.client, result);
+    fn answer(self: Box<Self>, result: Result<T>, token: Option<Token>) {
+        (self.answer)(self.client, result, token);
     }
 }
 
 impl<T> Responder<T> {
     /// Calls `answer` with the result. It runs on the thread of the actor that answers and must not block.
     pub fn new(answer: impl FnOnce(Result<T>) + Send + 'static) -> Responder<T> {
-        Responder::for_client((), |()| false, move |(), result| answer(result))
+        Responder::for_client((), |()| false, move |(), result, _| answer(result))
     }
 
-    /// Calls `answer` with the client and the result, likewise. The store drops a request that it has not begun once
-    /// `has_left` returns `true`, and calls `answer` all the same. It calls `has_left` for each request, so that
-    /// function must cost next to nothing.
+    /// Calls `answer` with the client and the result, likewise, and with the state of the region that the result shows,
+    /// if it shows one. The store drops a request that it has not begun once `has_left` returns `true`, and calls
+    /// `answer` all the same. It calls `has_left` for each request, so that function must cost next to nothing.
     pub fn for_client<C: Send + 'static>(
         client: C,
         has_left: fn(&C) -> bool,
-        answer: impl FnOnce(C, Result<T>) + Send + 'static,
+        answer: impl FnOnce(C, Result<T>, Option<Token>) + Send + 'static,
     ) -> Responder<T> {
         Responder(Some(Box::new(ClientRecipient { client, has_left, answer })))
     }
@@ -70,9 +72,14 @@ impl<T> Responder<T> {
         self.0.as_ref().is_some_and(|recipient| recipient.has_left())
     }
 
-    pub fn reply(mut self, result: Result<T>) {
+    pub fn reply(self, result: Result<T>) {
+        self.reply_with(result, None);
+    }
+
+    /// Answers with a result, and with the state of the region that it shows.
+    pub(crate) fn reply_with(mut self, result: Result<T>, token: Option<Token>) {
         if let Some(recipient) = self.0.take() {
-            recipient.answer(result);
+            recipient.answer(result, token);
         }
     }
 }
@@ -80,7 +87,7 @@ impl<T> Responder<T> {
 impl<T> Drop for Responder<T> {
     fn drop(&mut self) {
         if let Some(recipient) = self.0.take() {
-            recipient.answer(Err(Error::Undetermined("the store stopped before it could answer")));
+            recipient.answer(Err(Error::Undetermined("the store stopped before it could answer")), None);
         }
     }
 }

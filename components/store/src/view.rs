@@ -48,6 +48,8 @@ pub(crate) struct ViewState {
     pub(crate) lease_blocked_to: Index,
     /// The data is between two states until this index is applied: a snapshot is being put in place.
     pub(crate) installing_to: Index,
+    /// The last read index that was confirmed for a read with a bound on its staleness.
+    pub(crate) confirmed: Option<ConfirmedIndex>,
     /// True if the region was read under the lease since its peer looked last. Such reads do not reach the raft worker,
     /// and have to keep the region awake.
     pub(crate) was_read: bool,
@@ -66,6 +68,14 @@ pub(crate) struct LeaseView {
     /// Wall minus monotonic time when the acknowledged messages were made, in milliseconds. If it has grown since, the
     /// monotonic clock missed time.
     pub(crate) wall_lead_ms: i64,
+}
+
+/// An index that includes every write that was acknowledged before some time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ConfirmedIndex {
+    /// The time at which this store asked for it. No clock of another store is involved.
+    pub(crate) asked_at: Instant,
+    pub(crate) index: Index,
 }
 
 /// A copy of a region's view, for services and operators.
@@ -109,6 +119,7 @@ impl ViewState {
             size: RegionSize::default(),
             lease_blocked_to: Index::default(),
             installing_to: Index::default(),
+            confirmed: None,
             was_read: false,
             is_asleep: false,
             is_crowded: false,

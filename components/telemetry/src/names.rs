@@ -69,6 +69,7 @@ metrics! {
     READ_BATCHES = "sheaf_read_batches_total", Counter, [], "Rounds of the read workers.";
     READ_LEASE = "sheaf_read_lease_total", Counter, [], "Reads answered under a lease.";
     READ_INDEX = "sheaf_read_index_total", Counter, [], "Reads answered after a majority confirmed the read index.";
+    READ_APPLIED = "sheaf_read_applied_total", Counter, [], "Reads that a replica answered without its leader, because it had applied the state that the client named.";
 
     KV_FLUSHES = "sheaf_kv_flushes_total", Counter, [], "Flushes of the KV engine.";
     KV_FLUSH_SECONDS = "sheaf_kv_flush_seconds", Histogram, [], "Time of one flush of the KV engine.";

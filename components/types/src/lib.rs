@@ -20,6 +20,7 @@ mod range_map;
 mod region;
 mod report;
 mod store;
+mod token;
 
 pub use chain::Chain;
 pub use command::{
@@ -37,3 +38,4 @@ pub use range_map::{RangeMap, Ranged};
 pub use region::{Epoch, PastEnd, Peer, PeerRole, Region, RegionSize, Split, SplitChild, SplitTrace};
 pub use report::{LeaderReport, PeerSurvey, StoreSurvey};
 pub use store::{ClusterSettings, KeyMode, StoreRecord, StoreState};
+pub use token::{ReplicaRead, Token};

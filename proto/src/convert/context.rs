@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use types::{ClusterId, Epoch, Peer, RegionId, SessionStamp, Term};
+use types::{ClusterId, Epoch, Index, Peer, RegionId, SessionStamp, Term, Token};
 
 use super::{Error, Result, error::required};
 use crate::kvrpcpb as wire;
@@ -21,8 +21,14 @@ pub struct RequestContext {
     /// The cluster that the client means.
     pub cluster_id: Option<ClusterId>,
     pub api_version: ApiVersion,
-    /// True if a follower may answer, with a read index.
+    /// True if a follower may answer. It asks its leader for a read index, unless the client names a token or a bound
+    /// on the age of the answer.
     pub is_replica_read: bool,
+    /// The state that an answer must include. A client that names one gets a token with each answer; at first it names
+    /// the empty one.
+    pub token: Option<Token>,
+    /// The answer must include every write that was acknowledged longer ago than this.
+    pub staleness_max: Option<Duration>,
     /// True if the client accepts an old answer. The store must not ignore this, because the read timestamp may be in
     /// the past.
     pub is_stale_read: bool,
@@ -61,12 +67,13 @@ impl From<RequestContext> for wire::Context {
             api_version: api_version.into(),
             replica_read: context.is_replica_read,
             stale_read: context.is_stale_read,
-            max_execution_duration_ms: context
-                .patience
-                .map_or(0, |patience| u64::try_from(patience.as_millis()).unwrap_or(u64::MAX)),
+            max_execution_duration_ms: context.patience.map_or(0, millis),
             sheaf_client_id: session.client_id,
             sheaf_sequence: session.sequence,
             sheaf_low_water_mark: session.low_water_mark,
+            sheaf_token: context.token.map(|token| Box::new(token.into())),
+            // Zero would mean that there is no bound.
+            sheaf_staleness_max_ms: context.staleness_max.map_or(0, |staleness| millis(staleness).max(1)),
             ..wire::Context::default()
         }
     }
@@ -99,10 +106,11 @@ impl TryFrom<wire::Context> for RequestContext {
             cluster_id: (context.cluster_id != 0).then_some(ClusterId(context.cluster_id)),
             api_version,
             is_replica_read: context.replica_read,
+            token: context.sheaf_token.map(|token| Token::from(*token)),
+            staleness_max: duration(context.sheaf_staleness_max_ms),
             is_stale_read: context.stale_read,
             session: (session.client_id != 0).then_some(session),
-            patience: (context.max_execution_duration_ms != 0)
-                .then_some(Duration::from_millis(context.max_execution_duration_ms)),
+            patience: duration(context.max_execution_duration_ms),
         })
     }
 }
@@ -114,6 +122,37 @@ impl TryFrom<Option<wire::Context>> for RequestContext {
     fn try_from(context: Option<wire::Context>) -> Result<RequestContext> {
         required(context, "request", "context")?.try_into()
     }
+}
+
+impl From<Token> for wire::SheafToken {
+    fn from(token: Token) -> wire::SheafToken {
+        wire::SheafToken {
+            region_id: token.region_id.0,
+            version: token.version,
+            index: token.index.0,
+            term: token.term.0,
+        }
+    }
+}
+
+impl From<wire::SheafToken> for Token {
+    fn from(token: wire::SheafToken) -> Token {
+        Token {
+            region_id: RegionId(token.region_id),
+            version: token.version,
+            index: Index(token.index),
+            term: Term(token.term),
+        }
+    }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns the time of a field in which zero means that there is none.
+fn duration(millis: u64) -> Option<Duration> {
+    (millis != 0).then_some(Duration::from_millis(millis))
 }
 
 #[cfg(test)]
@@ -131,6 +170,8 @@ mod tests {
             cluster_id: None,
             api_version: ApiVersion::V1,
             is_replica_read: false,
+            token: None,
+            staleness_max: None,
             is_stale_read: false,
             session: None,
             patience: None,
@@ -141,6 +182,8 @@ mod tests {
             cluster_id: Some(ClusterId(6)),
             api_version: ApiVersion::V2,
             is_replica_read: true,
+            token: Some(Token { region_id: RegionId(2), version: 11, index: Index(12), term: Term(13) }),
+            staleness_max: Some(Duration::from_millis(14)),
             is_stale_read: true,
             session: Some(SessionStamp { client_id: 7, sequence: 8, low_water_mark: 9 }),
             patience: Some(Duration::from_millis(10)),

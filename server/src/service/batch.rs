@@ -24,9 +24,10 @@ use store::{Account, Proposal, ReadRequest, Responder, Store};
 use telemetry::names;
 use tokio::time::sleep;
 use tonic::{Status, Streaming};
+use types::Token;
 
 use super::{
-    calls::{Read, Response, Write, answer_bytes, answered, no_room, written},
+    calls::{Read, Response, Write, answer_bytes, answered, no_room, wants_token, written},
     gate::Gate,
     limits::EMPTY_DELAY_MAX,
     region_error::Refusal,
@@ -179,12 +180,13 @@ impl BatchStream {
     fn write<W: Write>(&self, id: u64, mut request: W, wrap: fn(W::Response) -> Reply, work: &mut Work) {
         work.count(W::NAME);
         let context = request.take_context();
+        let wants_token = wants_token(context.as_ref());
         match self.gate.write(context, || request.command()) {
             Ok((context, request)) => {
                 let (sink, region_id) = (Arc::clone(&self.sink), context.region_id);
-                let answer = move |sink: Arc<Sink>, result: store::Result<_>| {
+                let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
                     let result = result.map_err(|error| Refusal::of(error, region_id));
-                    sink.push(id, Some(wrap(written::<W>(result))));
+                    sink.push(id, Some(wrap(written::<W>(result, token.filter(|_| wants_token)))));
                 };
                 let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
                 work.proposals.push(Proposal { context, request, responder });
@@ -196,15 +198,17 @@ impl BatchStream {
     fn read<R: Read>(&self, id: u64, mut request: R, wrap: fn(R::Response) -> Reply, work: &mut Work) {
         work.count(R::NAME);
         let context = request.take_context();
+        let wants_token = wants_token(context.as_ref());
         match self.gate.read(context, || request.query()) {
             Ok((context, query)) => {
                 let (sink, region_id, gate) = (Arc::clone(&self.sink), context.region_id, self.gate);
-                let answer = move |sink: Arc<Sink>, result: store::Result<_>| {
+                let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
                     let bytes = result.as_ref().map_or(0, answer_bytes);
                     let result = result
                         .map(|answer| gate.answer(answer))
                         .map_err(|error| Refusal::of(error, region_id));
-                    sink.push_or(id, bytes, Some(wrap(answered::<R>(result))), || {
+                    let response = answered::<R>(result, token.filter(|_| wants_token));
+                    sink.push_or(id, bytes, Some(wrap(response)), || {
                         Some(wrap(R::Response::refused(Refusal::of(no_room(), region_id))))
                     });
                 };

@@ -2,13 +2,15 @@
 
 use bytes::Bytes;
 use proto::{convert, kvrpcpb as wire};
-use types::{Answer, Command, Outcome, Query};
+use types::{Answer, Command, Outcome, Query, Token};
 
 use super::{limits::NO_ROOM_RETRY_AFTER, region_error::Refusal};
 
 /// A response that can hold an error.
 pub(super) trait Response: Default + Send + 'static {
     fn refused(refusal: Refusal) -> Self;
+
+    fn set_token(&mut self, token: Token);
 }
 
 /// A request that changes data.
@@ -47,6 +49,10 @@ macro_rules! response {
                     Refusal::Text(error) => wire::$response { error, ..Default::default() },
                 }
             }
+
+            fn set_token(&mut self, token: Token) {
+                self.sheaf_token = Some(Box::new(token.into()));
+            }
         }
     };
     ($response:ident without_text) => {
@@ -54,6 +60,10 @@ macro_rules! response {
             fn refused(refusal: Refusal) -> Self {
                 let region_error = Some(refusal.into_region_error());
                 wire::$response { region_error, ..Default::default() }
+            }
+
+            fn set_token(&mut self, token: Token) {
+                self.sheaf_token = Some(Box::new(token.into()));
             }
         }
     };
@@ -99,18 +109,34 @@ macro_rules! call {
 
 proto::data_methods!(calls);
 
+/// Returns whether a client wants to know the state that its answer shows. Other clients get TiKV's answers, byte for byte.
+pub(super) fn wants_token(context: Option<&wire::Context>) -> bool {
+    context.is_some_and(|context| context.sheaf_token.is_some())
+}
+
 /// Returns the response to a write.
-pub(super) fn written<W: Write>(result: Result<Outcome, Refusal>) -> W::Response {
-    let response = result
-        .and_then(|outcome| W::Response::try_from(outcome).map_err(|error| Refusal::text(error.to_string())));
-    response.unwrap_or_else(W::Response::refused)
+pub(super) fn written<W: Write>(result: Result<Outcome, Refusal>, token: Option<Token>) -> W::Response {
+    respond(result, token)
 }
 
 /// Returns the response to a read.
-pub(super) fn answered<R: Read>(result: Result<Answer, Refusal>) -> R::Response {
-    let response = result
-        .and_then(|answer| R::Response::try_from(answer).map_err(|error| Refusal::text(error.to_string())));
-    response.unwrap_or_else(R::Response::refused)
+pub(super) fn answered<R: Read>(result: Result<Answer, Refusal>, token: Option<Token>) -> R::Response {
+    respond(result, token)
+}
+
+fn respond<T, R>(result: Result<T, Refusal>, token: Option<Token>) -> R
+where
+    R: Response + TryFrom<T, Error = convert::Error>,
+{
+    let response =
+        result.and_then(|told| R::try_from(told).map_err(|error| Refusal::text(error.to_string())));
+    match response {
+        Ok(mut response) => {
+            token.into_iter().for_each(|token| response.set_token(token));
+            response
+        }
+        Err(refusal) => R::refused(refusal),
+    }
 }
 
 /// Returns the error for an answer that cannot be kept until the client has read it.

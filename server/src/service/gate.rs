@@ -8,7 +8,7 @@ use proto::{
     kvrpcpb,
 };
 use store::RequestContext;
-use types::{Answer, ClusterId, Command, Query, RegionId, Request};
+use types::{Answer, ClusterId, Command, Query, RegionId, ReplicaRead, Request};
 
 use super::{
     keyspace_codec::{decode_answer, encode_command, encode_query},
@@ -37,7 +37,9 @@ impl Gate {
             KeyMode::Raw | KeyMode::Txn => command,
             KeyMode::Keyspaces => encode_command(command).map_err(Refusal::text)?,
         };
-        Ok((self.store_context(&context), Request { session: context.session, command }))
+        // Only the leader writes.
+        let store_context = RequestContext { replica_read: None, ..self.store_context(&context) };
+        Ok((store_context, Request { session: context.session, command }))
     }
 
     /// Converts a read for the store.
@@ -113,7 +115,9 @@ impl Gate {
             peer: context.peer.map(|peer| (peer.id, peer.store_id)),
             epoch: Some(context.epoch),
             term: context.term,
-            is_replica_read: context.is_replica_read,
+            replica_read: context
+                .is_replica_read
+                .then_some(ReplicaRead { token: context.token, staleness_max: context.staleness_max }),
             patience: [self.patience, context.patience].into_iter().flatten().min(),
         }
     }
@@ -123,6 +127,7 @@ impl Gate {
 mod tests {
     use bytes::Bytes;
     use proto::metapb;
+    use types::{Index, Term, Token};
 
     use super::*;
 
@@ -174,9 +179,16 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_read_is_passed_on() {
-        let (context, _) =
-            read(KeyMode::Raw, kvrpcpb::Context { replica_read: true, ..context() }).expect("taken");
-        assert!(context.is_replica_read);
+    fn a_replica_read_is_passed_on_with_its_demands() {
+        let asked = |context| read(KeyMode::Raw, context).expect("taken").0.replica_read;
+        let replica_read = kvrpcpb::Context { replica_read: true, ..context() };
+        assert_eq!(asked(replica_read.clone()), Some(ReplicaRead::default()));
+        let token = Some(Box::new(kvrpcpb::SheafToken { region_id: 2, version: 1, index: 9, term: 3 }));
+        let demanding = kvrpcpb::Context { sheaf_token: token, sheaf_staleness_max_ms: 5, ..replica_read };
+        let token = Token { region_id: RegionId(2), version: 1, index: Index(9), term: Term(3) };
+        let staleness_max = Some(Duration::from_millis(5));
+        assert_eq!(asked(demanding.clone()), Some(ReplicaRead { token: Some(token), staleness_max }));
+        // Without the flag only the leader answers, and its answers include every token.
+        assert_eq!(asked(kvrpcpb::Context { replica_read: false, ..demanding }), None);
     }
 }

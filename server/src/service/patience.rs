@@ -5,12 +5,16 @@ use std::time::Duration;
 use store::Responder;
 use tokio::sync::oneshot;
 use tonic::metadata::MetadataMap;
+use types::Token;
+
+/// An answer with the state of the region that it shows.
+type Answered<T> = (store::Result<T>, Option<Token>);
 
 /// Returns a responder for a call, and the receiver of its answer. When the client leaves, the receiver is dropped with the call,
 /// and the store notices it by that.
-pub(super) fn responder<T: Send + 'static>() -> (Responder<T>, oneshot::Receiver<store::Result<T>>) {
+pub(super) fn responder<T: Send + 'static>() -> (Responder<T>, oneshot::Receiver<Answered<T>>) {
     let (sender, receiver) = oneshot::channel();
-    let answer = |sender: oneshot::Sender<_>, result| drop(sender.send(result));
+    let answer = |sender: oneshot::Sender<_>, result, token| drop(sender.send((result, token)));
     (Responder::for_client(sender, oneshot::Sender::is_closed, answer), receiver)
 }
 

@@ -108,6 +108,10 @@ fn fill(answer: &mut errorpb::Error, error: Error, region_id: RegionId) {
             let reason = answer.message.clone();
             answer.read_index_not_ready = Some(errorpb::ReadIndexNotReady { reason, region_id: id.0 });
         }
+        Error::DataNotReady(id) => {
+            answer.data_is_not_ready =
+                Some(errorpb::DataIsNotReady { region_id: id.0, peer_id: 0, safe_ts: 0 });
+        }
         Error::Undetermined(text) => {
             answer.undetermined_result = Some(errorpb::UndeterminedResult { message: text.to_owned() });
         }
@@ -153,6 +157,7 @@ fn label_of(error: &Error) -> &'static str {
         Error::Busy { .. } => "server_is_busy",
         Error::DiskFull(_) => "disk_full",
         Error::ReadIndexNotReady(_) => "read_index_not_ready",
+        Error::DataNotReady(_) => "data_is_not_ready",
         Error::Refused(_) => "refused",
         Error::Changing { .. } => "changing",
         Error::Undetermined(_) => "undetermined_result",

@@ -5,7 +5,7 @@ use store::{
     past_scan::{Action, Event, PastScan},
 };
 use tokio::time::sleep;
-use types::{Answer, Query, Region, Scan};
+use types::{Answer, Query, Region, ReplicaRead, Scan};
 
 use super::patience::responder;
 
@@ -38,10 +38,10 @@ async fn read(store: &Store, region: &Region, scan: Scan) -> store::Result<Answe
         peer: Some((peer.id, peer.store_id)),
         epoch: Some(region.epoch),
         term: None,
-        is_replica_read: true,
+        replica_read: Some(ReplicaRead::default()),
         patience: None,
     };
     let (responder, receiver) = responder();
     store.read(vec![ReadRequest { context, query: Query::Scan(scan), responder }]);
-    receiver.await.unwrap_or_else(|_| Err(Error::Stopping))
+    receiver.await.map_or(Err(Error::Stopping), |(result, _)| result)
 }

@@ -8,11 +8,11 @@ use store::{Account, Proposal, ReadRequest, Responder};
 use telemetry::names;
 use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming};
-use types::{Answer, Query};
+use types::{Answer, Query, Token};
 
 use super::{
     batch::BatchStream,
-    calls::{Read, Response as _, Write, answer_bytes, answered, no_room, written},
+    calls::{Read, Response as _, Write, answer_bytes, answered, no_room, wants_token, written},
     gate::Gate,
     patience::{responder, timeout_of},
     region_error::Refusal,
@@ -45,6 +45,7 @@ impl Tikv {
         counter!(names::SERVER_REQUESTS, "method" => W::NAME).increment(1);
         let mut request = request.into_inner();
         let context = request.take_context();
+        let wants_token = wants_token(context.as_ref());
         let (context, request) = match gate.write(context, || request.command()) {
             Ok(taken) => taken,
             Err(refusal) => return Ok(Response::new(W::Response::refused(refusal))),
@@ -52,8 +53,9 @@ impl Tikv {
         let region_id = context.region_id;
         let (responder, receiver) = responder();
         running.store.submit(vec![Proposal { context, request, responder }]);
-        let result = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
-        Ok(Response::new(written::<W>(result.map_err(|error| Refusal::of(error, region_id)))))
+        let (result, token) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
+        let result = result.map_err(|error| Refusal::of(error, region_id));
+        Ok(Response::new(written::<W>(result, token.filter(|_| wants_token))))
     }
 
     async fn read<R: Read>(&self, request: Request<R>) -> Result<Response<R::Response>, Status> {
@@ -63,20 +65,24 @@ impl Tikv {
         let mut held = memory_of(&request).hold(Account::Answers);
         let mut request = request.into_inner();
         let context = request.take_context();
+        let wants_token = wants_token(context.as_ref());
         let (context, query) = match gate.read(context, || request.query()) {
             Ok(taken) => taken,
             Err(refusal) => return Ok(Response::new(R::Response::refused(refusal))),
         };
         let region_id = context.region_id;
-        let scan = if let Query::Scan(scan) = &query { Some(scan.clone()) } else { None };
+        // Several regions have no common token.
+        let scan =
+            if let Query::Scan(scan) = &query { Some(scan.clone()).filter(|_| !wants_token) } else { None };
         let (sender, receiver) = oneshot::channel();
-        let answer = move |sender: oneshot::Sender<_>, result| {
+        let answer = move |sender: oneshot::Sender<_>, result, token: Option<Token>| {
             let result = keep(result, &mut held);
-            drop(sender.send((result, held)));
+            drop(sender.send((result, token, held)));
         };
         let responder = Responder::for_client(sender, oneshot::Sender::is_closed, answer);
         running.store.read(vec![ReadRequest { context, query, responder }]);
-        let (result, mut held) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
+        let (result, token, mut held) =
+            receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
         let result = match (result, scan) {
             (Err(refusal), Some(scan)) => {
                 keep(follow(&running.store, &context, scan, refusal).await, &mut held)
@@ -84,7 +90,7 @@ impl Tikv {
             (result, _) => result,
         };
         let result = result.map(|answer| gate.answer(answer)).map_err(|error| Refusal::of(error, region_id));
-        let mut response = Response::new(answered::<R>(result));
+        let mut response = Response::new(answered::<R>(result, token.filter(|_| wants_token)));
         response.extensions_mut().insert(Admitted::room(held));
         Ok(response)
     }

@@ -89,6 +89,9 @@ pub enum RegionError {
     /// No quorum confirmed the read in time.
     #[error("no quorum confirmed the read in time")]
     ReadIndexNotReady,
+    /// The peer does not have the state that the read must include.
+    #[error("the peer does not have the state that the read must include")]
+    DataNotReady,
     /// The write may have been applied, and the store will never find out.
     #[error("the store cannot tell whether the write was applied: {0}")]
     Undetermined(String),

@@ -8,13 +8,16 @@ mod cache;
 mod call;
 mod gather;
 mod operation;
+mod replicas;
 mod retry;
+mod seen;
 mod session;
 mod work;
 
 pub use cache::{RegionCache, Route};
 pub use call::{Call, CallError, RegionError, Reply};
 pub use operation::{Action, Event, Operation, PartId};
+pub use replicas::{Attempt, ReadFrom, SessionCalls, SessionOptions};
 pub use retry::RetryPolicy;
 pub use session::Sessions;
 pub use work::{Body, Position, Work};

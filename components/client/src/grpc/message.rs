@@ -12,11 +12,17 @@ use proto::{
         batch_commands_response::response::Cmd as ResponseCmd,
     },
 };
-use types::{Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, Peer, Region, Scan, SessionRefusal};
+use types::{
+    Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, Peer, Region, Scan, SessionRefusal, Token,
+};
 
-use crate::core::{Call, CallError, RegionError, Reply, Work};
+use crate::core::{Attempt, Call, CallError, RegionError, Reply, Work};
 
-pub(super) type Outcomes = Result<Reply, CallError>;
+/// A reply, with the state that it shows if the store names one.
+pub(super) type Outcomes = Result<(Reply, Option<Token>), CallError>;
+
+/// The state that a response names.
+type WireToken = Option<Box<wire::SheafToken>>;
 
 /// A call as it is sent.
 pub(super) enum Outgoing {
@@ -51,8 +57,13 @@ pub(super) fn size_bytes(work: &Work) -> usize {
 }
 
 /// Converts a call to a request of the protocol. After `timeout` the client no longer waits for the answer.
-pub(super) fn encode(call: Call, cluster_id: ClusterId, timeout: Duration) -> Outgoing {
-    let context = Some(context(&call, cluster_id, timeout));
+pub(super) fn encode(
+    call: Call,
+    attempt: Option<&Attempt>,
+    cluster_id: ClusterId,
+    timeout: Duration,
+) -> Outgoing {
+    let context = Some(context(&call, attempt, cluster_id, timeout));
     let cf = String::new();
     Outgoing::Batched(match call.work {
         Work::Get { key } => RequestCmd::RawGet(wire::RawGetRequest { context, key, cf }),
@@ -92,15 +103,25 @@ pub(super) fn encode(call: Call, cluster_id: ClusterId, timeout: Duration) -> Ou
     })
 }
 
-fn context(call: &Call, cluster_id: ClusterId, timeout: Duration) -> wire::Context {
+fn context(
+    call: &Call,
+    attempt: Option<&Attempt>,
+    cluster_id: ClusterId,
+    timeout: Duration,
+) -> wire::Context {
+    let replica_read = attempt.and_then(|attempt| attempt.replica_read);
+    let demands = replica_read.unwrap_or_default();
     RequestContext {
         region_id: call.region.id,
         epoch: call.region.epoch,
-        peer: Some(call.peer),
+        peer: Some(attempt.map_or(call.peer, |attempt| attempt.peer)),
         term: None,
         cluster_id: Some(cluster_id),
         api_version: proto::convert::ApiVersion::V1,
-        is_replica_read: false,
+        is_replica_read: replica_read.is_some(),
+        // Only a session wants to know the state that an answer shows.
+        token: attempt.map(|_| demands.token.unwrap_or_default()),
+        staleness_max: demands.staleness_max,
         is_stale_read: false,
         session: call.stamp,
         patience: Some(timeout),
@@ -154,18 +175,31 @@ pub(super) fn decode(response: Option<ResponseCmd>) -> Outcomes {
         return Err(CallError::Refused("the store does not know the command".to_owned()));
     };
     match response {
-        ResponseCmd::RawPut(response) => written(response.region_error, response.error),
-        ResponseCmd::RawBatchPut(response) => written(response.region_error, response.error),
-        ResponseCmd::RawDelete(response) => written(response.region_error, response.error),
-        ResponseCmd::RawBatchDelete(response) => written(response.region_error, response.error),
-        ResponseCmd::RawDeleteRange(response) => written(response.region_error, response.error),
+        ResponseCmd::RawPut(response) => written(response.region_error, response.error, response.sheaf_token),
+        ResponseCmd::RawBatchPut(response) => {
+            written(response.region_error, response.error, response.sheaf_token)
+        }
+        ResponseCmd::RawDelete(response) => {
+            written(response.region_error, response.error, response.sheaf_token)
+        }
+        ResponseCmd::RawBatchDelete(response) => {
+            written(response.region_error, response.error, response.sheaf_token)
+        }
+        ResponseCmd::RawDeleteRange(response) => {
+            written(response.region_error, response.error, response.sheaf_token)
+        }
         ResponseCmd::RawGet(response) => {
             check(response.region_error, response.error)?;
-            Ok(Reply::Read(Answer::Value((!response.not_found).then_some(response.value))))
+            let value = (!response.not_found).then_some(response.value);
+            Ok((Reply::Read(Answer::Value(value)), token_of(response.sheaf_token)))
         }
-        ResponseCmd::RawBatchGet(response) => pairs(response.region_error, response.pairs),
-        ResponseCmd::RawScan(response) => pairs(response.region_error, response.kvs),
-        ResponseCmd::RawBatchScan(response) => pairs(response.region_error, response.kvs),
+        ResponseCmd::RawBatchGet(response) => {
+            pairs(response.region_error, response.pairs, response.sheaf_token)
+        }
+        ResponseCmd::RawScan(response) => pairs(response.region_error, response.kvs, response.sheaf_token),
+        ResponseCmd::RawBatchScan(response) => {
+            pairs(response.region_error, response.kvs, response.sheaf_token)
+        }
         ResponseCmd::GetHealthFeedback(_) | ResponseCmd::Empty(_) => {
             // Some stores answer like this to a request that they cannot parse. In any case they did not carry it out.
             Err(CallError::Refused("the answer belongs to another kind of request".to_owned()))
@@ -177,33 +211,41 @@ pub(super) fn decode(response: Option<ResponseCmd>) -> Outcomes {
 pub(super) fn decode_swap(response: wire::RawCasResponse) -> Outcomes {
     check(response.region_error, response.error)?;
     let previous = (!response.previous_not_exist).then_some(response.previous_value);
-    Ok(Reply::Written(Outcome::Swapped { is_swapped: response.succeed, previous }))
+    let outcome = Outcome::Swapped { is_swapped: response.succeed, previous };
+    Ok((Reply::Written(outcome), token_of(response.sheaf_token)))
 }
 
 /// Converts the response to a query for a TTL.
 pub(super) fn decode_ttl(response: wire::RawGetKeyTtlResponse) -> Outcomes {
     check(response.region_error, response.error)?;
-    Ok(Reply::Read(Answer::Ttl((!response.not_found).then_some(response.ttl))))
+    let ttl = (!response.not_found).then_some(response.ttl);
+    Ok((Reply::Read(Answer::Ttl(ttl)), token_of(response.sheaf_token)))
 }
 
 /// Converts the response to a query for a checksum.
 pub(super) fn decode_checksum(response: wire::RawChecksumResponse) -> Outcomes {
     check(response.region_error, response.error)?;
-    Ok(Reply::Read(Answer::Checksum {
+    let answer = Answer::Checksum {
         checksum: response.checksum,
         total_pairs: response.total_kvs,
         total_bytes: response.total_bytes,
-    }))
+    };
+    Ok((Reply::Read(answer), token_of(response.sheaf_token)))
 }
 
-fn written(region_error: Option<Box<errorpb::Error>>, error: String) -> Outcomes {
+fn written(region_error: Option<Box<errorpb::Error>>, error: String, token: WireToken) -> Outcomes {
     check(region_error, error)?;
-    Ok(Reply::Written(Outcome::Done))
+    Ok((Reply::Written(Outcome::Done), token_of(token)))
 }
 
-fn pairs(region_error: Option<Box<errorpb::Error>>, pairs: Vec<KvPair>) -> Outcomes {
+fn pairs(region_error: Option<Box<errorpb::Error>>, pairs: Vec<KvPair>, token: WireToken) -> Outcomes {
     check(region_error, String::new())?;
-    Ok(Reply::Read(Answer::Pairs(pairs.into_iter().map(|pair| (pair.key, pair.value)).collect())))
+    let pairs = pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
+    Ok((Reply::Read(Answer::Pairs(pairs)), token_of(token)))
+}
+
+fn token_of(token: WireToken) -> Option<Token> {
+    token.map(|token| Token::from(*token))
 }
 
 fn check(region_error: Option<Box<errorpb::Error>>, error: String) -> Result<(), CallError> {
@@ -247,6 +289,7 @@ fn region_error_of(error: errorpb::Error) -> RegionError {
         (error.mismatch_peer_id.is_some(), RegionError::PeerMismatch),
         (error.region_not_initialized.is_some(), RegionError::NotInitialized),
         (error.read_index_not_ready.is_some(), RegionError::ReadIndexNotReady),
+        (error.data_is_not_ready.is_some(), RegionError::DataNotReady),
         (error.disk_full.is_some(), RegionError::DiskFull),
     ];
     let known = is.into_iter().find(|(is_set, _)| *is_set).map(|(_, error)| error);

@@ -38,7 +38,10 @@ use self::{
 };
 use crate::{
     Cause, Error, Result,
-    core::{Action, Call, CallError, Event, Operation, Position, RegionCache, Reply, RetryPolicy, Work},
+    core::{
+        Action, Attempt, Call, CallError, Event, Operation, Position, RegionCache, Reply, RetryPolicy,
+        SessionCalls, Work,
+    },
     limits,
 };
 
@@ -73,7 +76,11 @@ pub(crate) struct Driver {
 pub(crate) struct Running<D: Deref<Target = Driver>> {
     driver: D,
     operation: Operation,
+    session: Option<SharedCalls>,
 }
+
+/// The state of a [`crate::Session`], which its operations share.
+pub(crate) type SharedCalls = Arc<Mutex<SessionCalls>>;
 
 impl Driver {
     /// Learns the cluster from the given addresses.
@@ -132,13 +139,18 @@ impl Driver {
         Ok(all)
     }
 
-    /// Carries out one operation.
-    pub(crate) async fn run(&self, work: Work) -> Result<Reply> {
-        Running::new(self, work, self.options.retry).run().await
+    /// Carries out one operation, perhaps of a session.
+    pub(crate) async fn run(&self, work: Work, session: Option<SharedCalls>) -> Result<Reply> {
+        Running::new(self, work, self.options.retry, session).run().await
     }
 
     /// Carries out an operation with several concurrent actions.
-    async fn run_parts(&self, operation: &mut Operation, mut actions: Vec<Action>) -> Result<Reply> {
+    async fn run_parts(
+        &self,
+        operation: &mut Operation,
+        mut actions: Vec<Action>,
+        session: Option<&Mutex<SessionCalls>>,
+    ) -> Result<Reply> {
         let mut under_way = FuturesUnordered::new();
         loop {
             for action in actions.drain(..) {
@@ -148,7 +160,7 @@ impl Driver {
                     | Action::LookUp { .. }
                     | Action::BeginSession { .. }
                     | Action::Wait { .. } => {
-                        under_way.push(self.perform(action));
+                        under_way.push(self.perform(action, session));
                     }
                 }
             }
@@ -172,9 +184,15 @@ impl Driver {
     }
 
     /// Carries out an action, and returns the event that answers it.
-    async fn perform(&self, action: Action) -> Event {
+    async fn perform(&self, action: Action, session: Option<&Mutex<SessionCalls>>) -> Event {
         match action {
-            Action::Send { part, call } => Event::Answer { part, result: self.send(call).await },
+            Action::Send { part, call } => {
+                let result = match session {
+                    Some(session) => Box::pin(self.send_in(session, call)).await,
+                    None => self.send(call, None).await,
+                };
+                Event::Answer { part, result: result.map(|(reply, _)| reply) }
+            }
             Action::LookUp { part, position, newer_than } => {
                 let result = Box::pin(self.look_up(&position, newer_than)).await;
                 Event::LookedUp { part, result }
@@ -191,11 +209,28 @@ impl Driver {
         }
     }
 
-    async fn send(&self, call: Call) -> Outcomes {
-        let link = self.link(call.peer.store_id);
+    /// Sends a call of a session.
+    async fn send_in(&self, session: &Mutex<SessionCalls>, call: Call) -> Outcomes {
+        let mut attempt = session.lock().begin(self.now(), &call);
+        loop {
+            let result = self.send(call.clone(), Some(&attempt)).await;
+            let token = result.as_ref().map(|(_, token)| *token).map_err(|_| ());
+            let next = session.lock().on_answer(self.now(), &call, &attempt, token);
+            match next {
+                Some(next) => attempt = next,
+                None => return result,
+            }
+        }
+    }
+
+    async fn send(&self, call: Call, attempt: Option<&Attempt>) -> Outcomes {
+        let link = self.link(attempt.map_or(call.peer, |attempt| attempt.peer).store_id);
+        let is_replica_read = attempt.is_some_and(|attempt| attempt.replica_read.is_some());
         let call_timeout = self.options.retry.call_timeout;
+        let call_timeout =
+            if is_replica_read { call_timeout.min(limits::REPLICA_TIMEOUT) } else { call_timeout };
         let size_bytes = message::size_bytes(&call.work);
-        match message::encode(call, self.placement.cluster_id(), call_timeout) {
+        match message::encode(call, attempt, self.placement.cluster_id(), call_timeout) {
             Outgoing::Batched(cmd) => {
                 let answer = link.call(cmd, size_bytes, call_timeout);
                 answer.await.unwrap_or_else(|_| Err(CallError::Unanswered("the client is closed".to_owned())))
@@ -247,13 +282,19 @@ impl Driver {
 }
 
 impl<D: Deref<Target = Driver>> Running<D> {
-    pub(crate) fn new(driver: D, work: Work, policy: RetryPolicy) -> Running<D> {
-        Running { driver, operation: Operation::new(work, policy) }
+    pub(crate) fn new(
+        driver: D,
+        work: Work,
+        policy: RetryPolicy,
+        session: Option<SharedCalls>,
+    ) -> Running<D> {
+        Running { driver, operation: Operation::new(work, policy), session }
     }
 
     /// Runs the operation to its end.
     pub(crate) async fn run(&mut self) -> Result<Reply> {
-        let Running { driver, operation } = self;
+        let Running { driver, operation, session } = self;
+        let session = session.as_deref();
         let mut actions = Vec::with_capacity(1);
         let mut event = Event::Start;
         // Nearly every operation has only one action in progress at a time, and needs no set of futures.
@@ -261,10 +302,10 @@ impl<D: Deref<Target = Driver>> Running<D> {
             driver.step(operation, event, &mut actions);
             match actions.pop() {
                 Some(Action::Finish(result)) => return result,
-                Some(action) if actions.is_empty() => event = driver.perform(action).await,
+                Some(action) if actions.is_empty() => event = driver.perform(action, session).await,
                 Some(action) => {
                     actions.push(action);
-                    return Box::pin(driver.run_parts(operation, actions)).await;
+                    return Box::pin(driver.run_parts(operation, actions, session)).await;
                 }
                 None => unreachable!("an operation with nothing under way has finished"),
             }

@@ -15,7 +15,7 @@ mod placement;
 mod store;
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard},
 };
@@ -25,7 +25,9 @@ use proto::{pdpb::pd_server::PdServer, tikvpb::tikv_server::TikvServer};
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::Server;
-use types::{Epoch, KeyRange, Outcome, Peer, PeerId, PeerRole, Region, RegionId, StoreId};
+use types::{
+    Epoch, Index, KeyRange, Outcome, Peer, PeerId, PeerRole, Region, RegionId, StoreId, Term, Token,
+};
 
 pub const CLUSTER_ID: u64 = 77;
 
@@ -59,6 +61,11 @@ pub struct State {
     pub addresses: BTreeMap<StoreId, String>,
     pub pairs: BTreeMap<Bytes, Bytes>,
     pub faults: VecDeque<Fault>,
+    /// Stores that have not applied the last writes, and so cannot answer a session.
+    pub behind: BTreeSet<StoreId>,
+    pub write_count: u64,
+    /// The number of successful reads of single keys, by store.
+    pub read_counts: BTreeMap<StoreId, usize>,
     /// The number of commands in each message of a stream.
     pub message_sizes: Vec<usize>,
     /// The number of regions that placement was asked for.
@@ -131,6 +138,13 @@ impl State {
 
     pub fn leader(&self, region: &Region) -> Option<Peer> {
         self.leaders.get(&region.id).and_then(|store| region.find_peer_on(*store))
+    }
+
+    /// Returns the state of the region that holds a key.
+    pub fn token(&self, key: &[u8]) -> Token {
+        let region = self.find(key).unwrap();
+        let index = Index(self.write_count);
+        Token { region_id: region.id, version: region.epoch.version, index, term: Term(1) }
     }
 
     /// Splits the region that holds a key at this key. The right half keeps the region's id.

@@ -198,7 +198,9 @@ macro_rules! dispatch {
         let stamp = stamp_of(request.context.as_ref());
         let fault = $state.faults.pop_front();
         let error = fault.as_ref().and_then(|fault| error_of($state, $id, fault, &key));
-        let error = error.or_else(|| check($state, $id, request.context.take(), &key));
+        let context = request.context.take();
+        let wants_token = context.as_ref().is_some_and(|context| context.sheaf_token.is_some());
+        let error = error.or_else(|| check($state, $id, context, &key));
         if fault == Some(Fault::Silence) {
             return Step::Silence;
         }
@@ -209,7 +211,11 @@ macro_rules! dispatch {
             Some(region_error) => {
                 wire::$response { region_error: Some(Box::new(region_error)), ..Default::default() }
             }
-            None => $do($state, stamp, request.try_into().unwrap()).try_into().unwrap(),
+            None => {
+                let answer = $do($state, stamp, request.try_into().unwrap());
+                let sheaf_token = wants_token.then(|| Box::new($state.token(&key).into()));
+                wire::$response { sheaf_token, ..answer.try_into().unwrap() }
+            }
         };
         if fault == Some(Fault::ApplyAndBreak) {
             return Step::Break;
@@ -221,9 +227,19 @@ macro_rules! dispatch {
 fn step(state: &mut State, id: StoreId, cmd: Cmd) -> Step {
     match cmd {
         Cmd::RawGet(request) => {
-            dispatch!(state, id, request, read, RawGet, RawGetResponse, |r: &wire::RawGetRequest| r
-                .key
-                .clone())
+            let count_and_read = |state: &mut State, stamp: Option<(u64, u64)>, query: Query| {
+                *state.read_counts.entry(id).or_default() += 1;
+                read(state, stamp, query)
+            };
+            dispatch!(
+                state,
+                id,
+                request,
+                count_and_read,
+                RawGet,
+                RawGetResponse,
+                |r: &wire::RawGetRequest| r.key.clone()
+            )
         }
         Cmd::RawBatchGet(request) => {
             dispatch!(
@@ -329,7 +345,12 @@ fn check(state: &State, id: StoreId, context: Option<wire::Context>, key: &[u8])
         return Some(error);
     };
     let leader = state.leader(region);
-    if leader.is_none_or(|leader| leader.store_id != id) {
+    let is_leader = leader.is_some_and(|leader| leader.store_id == id);
+    if context.is_replica_read && state.behind.contains(&id) {
+        error.data_is_not_ready = Some(errorpb::DataIsNotReady::default());
+        return Some(error);
+    }
+    if !is_leader && !context.is_replica_read {
         error.not_leader =
             Some(errorpb::NotLeader { region_id: region.id.0, leader: leader.map(Into::into) });
         return Some(error);
@@ -364,6 +385,7 @@ fn write(state: &mut State, stamp: Option<(u64, u64)>, command: Command) -> Outc
 }
 
 fn apply(state: &mut State, command: Command) -> Outcome {
+    state.write_count += 1;
     match command {
         Command::Put(pair) => drop(state.pairs.insert(pair.key, pair.value)),
         Command::BatchPut { pairs } => {

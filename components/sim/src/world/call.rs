@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use store::{AdminAction, RequestContext};
-use types::{Answer, Epoch, Outcome, Query, RegionId, Request};
+use types::{Answer, Epoch, Outcome, Query, RegionId, Request, Token};
 
 use super::{HostId, network::Site};
 
@@ -54,16 +54,18 @@ pub struct Answered {
     /// The host that has answered.
     pub from: HostId,
     pub body: AnswerBody,
+    /// The state that the answer shows, if the store names it.
+    pub token: Option<Token>,
 }
 
 /// The answers of one process. Its responders put them here, and the world takes them after each event.
 #[derive(Clone, Default)]
 pub(crate) struct Answers {
-    answers: Arc<Mutex<Vec<(CallId, AnswerBody)>>>,
+    answers: Arc<Mutex<Vec<(CallId, AnswerBody, Option<Token>)>>>,
 }
 
 impl Answers {
-    pub(crate) fn take(&self) -> Vec<(CallId, AnswerBody)> {
+    pub(crate) fn take(&self) -> Vec<(CallId, AnswerBody, Option<Token>)> {
         std::mem::take(&mut *self.answers.lock())
     }
 
@@ -72,14 +74,16 @@ impl Answers {
         id: CallId,
         wrap: impl FnOnce(store::Result<T>) -> AnswerBody + Send + 'static,
     ) -> store::Responder<T> {
-        let answers = self.clone();
-        store::Responder::new(move |result| answers.answers.lock().push((id, wrap(result))))
+        let answer = move |answers: Answers, result, token| {
+            answers.answers.lock().push((id, wrap(result), token));
+        };
+        store::Responder::for_client(self.clone(), |_| false, answer)
     }
 
     pub(crate) fn placement_responder(&self, id: CallId) -> placement::Responder<placement::Answer> {
         let answers = self.clone();
         placement::Responder::new(move |result| {
-            answers.answers.lock().push((id, AnswerBody::Placement(result)))
+            answers.answers.lock().push((id, AnswerBody::Placement(result), None))
         })
     }
 }

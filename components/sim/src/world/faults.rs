@@ -227,7 +227,7 @@ impl World {
             | HostEvent::Unreachable { .. } => None,
         }));
         for (call, client) in broken {
-            self.answer(id, call, client, AnswerBody::Broken);
+            self.answer(id, call, client, AnswerBody::Broken, None);
         }
         for other in self.hosts().filter(|other| *other != id) {
             let is_cut = self.network.is_cut(Site::Host(id), Site::Host(other));

@@ -31,7 +31,7 @@ use engine::{KvEngine, LogEngine};
 use placement::StoreRecord;
 use raft::MessageBody;
 use store::{Lane, RegionPicture, SnapshotMessage, SnapshotStatus, Store, StoreMessage, Unreachable};
-use types::{Incarnation, RegionId, StoreId};
+use types::{Incarnation, RegionId, StoreId, Token};
 
 pub use self::{
     agenda::Alarm,
@@ -363,7 +363,7 @@ impl World {
             return process.call(call);
         }
         if host.is_powered {
-            self.answer(id, call.id, call.from, AnswerBody::Refused);
+            self.answer(id, call.id, call.from, AnswerBody::Refused, None);
         }
     }
 
@@ -388,9 +388,9 @@ impl World {
                 self.transmit(id, from, to, lane, messages);
             }
         }
-        for (call, body) in answers {
+        for (call, body, token) in answers {
             if let Some(client) = self.hosts[id.0].open_calls.remove(&call) {
-                self.answer(id, call, client, body);
+                self.answer(id, call, client, body, token);
             }
         }
         match fatal {
@@ -430,9 +430,9 @@ impl World {
         self.agenda.add(at, Event::Host(id, HostEvent::Unreachable { generation, store, how }));
     }
 
-    fn answer(&mut self, from: HostId, id: CallId, to: Site, body: AnswerBody) {
+    fn answer(&mut self, from: HostId, id: CallId, to: Site, body: AnswerBody, token: Option<Token>) {
         if let Fate::Arrives(arrivals) = self.network.send(self.now, Site::Host(from), to, Lane::Append) {
-            self.agenda.add(arrivals[0], Event::Answer(Box::new(Answered { id, to, from, body })));
+            self.agenda.add(arrivals[0], Event::Answer(Box::new(Answered { id, to, from, body, token })));
         }
     }
 

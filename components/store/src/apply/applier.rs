@@ -8,7 +8,9 @@ use std::{
 
 use engine::KvEngine;
 use kv::{command::Scope, keys};
-use types::{Entry, EntryKind, Index, LogPosition, Outcome, Region, RegionId, RegionSize, WallTime};
+use types::{
+    Entry, EntryKind, Index, Instant, LogPosition, Outcome, Region, RegionId, RegionSize, Token, WallTime,
+};
 
 use super::{
     CommittedEntries, InFlight,
@@ -18,9 +20,10 @@ use super::{
 use crate::{
     Error, Result,
     codec::{self, ApplyState, RegionRow},
+    limits::TOKEN_WAIT_MAX,
     meta::Meta,
     operation::{self, MergePart, Reach, ReachedCommand},
-    read::ConfirmedRead,
+    read::{ConfirmedRead, ReadProof},
     request::Responder,
     size::SizeEstimate,
     view::RegionView,
@@ -58,7 +61,8 @@ struct Waiting {
 pub(crate) struct Effects {
     /// Regions that have applied something.
     pub(crate) dirty: BTreeSet<RegionId>,
-    pub(crate) answers: Vec<(Responder<Outcome>, Result<Outcome>)>,
+    /// Each with the state of the region behind its entry.
+    pub(crate) answers: Vec<(Responder<Outcome>, Result<Outcome>, Token)>,
     pub(crate) reads: Vec<(RegionId, ConfirmedRead)>,
     /// Region commands that were reached.
     pub(crate) reached: Vec<(RegionId, LogPosition, ReachedCommand)>,
@@ -171,7 +175,8 @@ impl Applier {
     fn refuse(&self, proposal: Option<InFlight>, effects: &mut Effects) {
         let responders = proposal.into_iter().flat_map(|proposal| proposal.responders);
         let error = Error::EpochNotMatch { current: vec![(*self.region).clone()] };
-        effects.answers.extend(responders.map(|responder| (responder, Err(error.clone()))));
+        let token = Token::new(&self.region, self.state.position);
+        effects.answers.extend(responders.map(|responder| (responder, Err(error.clone()), token)));
     }
 
     fn apply_command(
@@ -198,6 +203,7 @@ impl Applier {
         );
         let mut responders = responders.drain(..);
         let has_session = command.requests.iter().any(|request| request.session.is_some());
+        let token = Token::new(&self.region, self.state.position);
         for request in command.requests {
             let scope = Scope {
                 region_id: self.region_id(),
@@ -217,7 +223,7 @@ impl Applier {
             self.state.size.note(&request.command, before, round.batch());
             let result = self.to_answer(result, engine, round)?;
             if let Some(responder) = responders.next() {
-                effects.answers.push((responder, result));
+                effects.answers.push((responder, result, token));
             }
         }
         if has_session {
@@ -387,6 +393,24 @@ impl Applier {
         });
         self.drop_empty();
         ready.into_iter().flat_map(BTreeMap::into_values).flatten()
+    }
+
+    /// Takes the reads that have waited for too long for the index that their client has named.
+    pub(super) fn take_late_reads(&mut self, now: Instant) -> Vec<ConfirmedRead> {
+        let Some(waiting) = &mut self.waiting else { return Vec::new() };
+        let is_late = |read: &mut ConfirmedRead| {
+            read.proof == ReadProof::Applied && now.since(read.arrived) >= TOKEN_WAIT_MAX
+        };
+        let late = waiting.reads.values_mut().flat_map(|reads| reads.extract_if(.., is_late)).collect();
+        waiting.reads.retain(|_, reads| !reads.is_empty());
+        self.drop_empty();
+        late
+    }
+
+    /// Returns whether a read waits for an index that its client has named.
+    pub(super) fn has_token_reads(&self) -> bool {
+        let reads = self.waiting.iter().flat_map(|waiting| waiting.reads.values().flatten());
+        reads.into_iter().any(|read| read.proof == ReadProof::Applied)
     }
 
     fn drop_empty(&mut self) {

@@ -4,13 +4,14 @@ mod applier;
 mod catch_up;
 mod sessions;
 mod size;
+mod token_waits;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use actor::{Now, Worker, give_back};
 use types::{Entry, Index, Instant, LogPosition, Outcome, Region, RegionId, Term};
 
-use self::applier::Effects;
+use self::{applier::Effects, token_waits::TokenWaits};
 pub(crate) use self::{
     applier::{Applier, ApplyError, from_kv},
     catch_up::catch_up,
@@ -20,7 +21,7 @@ use crate::{
     limits::APPLY_BATCH_BYTES_MAX,
     liveness::{LivenessMail, WatchedActor},
     operation::{Effect, OperationMail},
-    read::ConfirmedRead,
+    read::{ConfirmedRead, ReadProof},
     request::Responder,
     round::RaftMail,
     shared::Shared,
@@ -42,7 +43,8 @@ pub(crate) enum ApplyMail {
     Measured { region_id: RegionId, measured: Option<Box<Measured>> },
     /// Liveness asks whether the worker is at work. The worker answers with the same number.
     Pulse(WatchedActor, u64),
-    /// The worker hands the read back to a read worker once the region has applied `index`.
+    /// The worker hands the read back to a read worker once the region has applied `index`. A read whose client has
+    /// named the index is refused after a while: the index may never come.
     Await { region_id: RegionId, index: Index, read: Box<ConfirmedRead> },
 }
 
@@ -90,6 +92,7 @@ pub(crate) struct ApplyWorker {
     /// The writes of the round, which its later commands see.
     pub(crate) round: kv::Round,
     pub(crate) effects: Effects,
+    token_waits: TokenWaits,
     /// The time at which the round began.
     now: Instant,
 }
@@ -108,10 +111,12 @@ impl Worker for ApplyWorker {
             }
         }
         self.commit();
+        // 7. Reads that have waited for too long.
+        self.end_token_waits();
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.effects.sessions.deadline()
+        [self.effects.sessions.deadline(), self.token_waits.deadline()].into_iter().flatten().min()
     }
 }
 
@@ -122,6 +127,7 @@ impl ApplyWorker {
             regions: BTreeMap::new(),
             round: kv::Round::new(),
             effects: Effects::default(),
+            token_waits: TokenWaits::default(),
             now: Instant::ZERO,
         }
     }
@@ -152,7 +158,12 @@ impl ApplyWorker {
                 self.shared.router.liveness.send(LivenessMail::Pulse { actor, number, is_at_rest: true });
             }
             ApplyMail::Await { region_id, index, read } => match self.regions.get_mut(&region_id) {
-                Some(applier) => applier.wait(index, *read, &mut self.effects),
+                Some(applier) => {
+                    if read.proof == ReadProof::Applied {
+                        self.token_waits.note(region_id, self.now);
+                    }
+                    applier.wait(index, *read, &mut self.effects);
+                }
                 None => read.request.responder.reply(Err(crate::Error::NotInitialized(region_id))),
             },
         }
@@ -202,8 +213,8 @@ impl ApplyWorker {
         }
         // 5. Answers.
         let answer_count = self.effects.answers.len();
-        for (responder, result) in self.effects.answers.drain(..) {
-            responder.reply(result);
+        for (responder, result, token) in self.effects.answers.drain(..) {
+            responder.reply_with(result, Some(token));
         }
         give_back(&mut self.effects.answers, answer_count);
         // 6. Raft workers and read workers.

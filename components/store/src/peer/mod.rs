@@ -229,7 +229,7 @@ impl Peer {
     /// Checks the address of a client's request, in the order of [`Error`]'s variants.
     pub(crate) fn check_context(&self, store_id: StoreId, context: &RequestContext) -> Result<()> {
         check_peer(store_id, self.me, context)?;
-        if !self.is_leader() && !context.is_replica_read {
+        if !self.is_leader() && context.replica_read.is_none() {
             return Err(self.not_leader());
         }
         let Some(region) = &self.region else { return Err(Error::NotInitialized(self.region_id)) };

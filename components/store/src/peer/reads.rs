@@ -11,6 +11,7 @@ use crate::{
     limits::{READ_INDEX_TIMEOUT, WAITING_READS_MAX},
     read::{ConfirmedRead, ReadProof},
     request::PendingRead,
+    view::ConfirmedIndex,
 };
 
 #[derive(Default)]
@@ -64,8 +65,15 @@ impl Peer {
     /// Takes Raft's decision on a read index. A confirmed read goes on to the applier; another one is answered with an
     /// error.
     pub(crate) fn on_read_state(&mut self, state: ReadState) -> Option<(Index, ConfirmedRead)> {
-        let (PendingRead { request, arrived }, _) =
+        let (PendingRead { request, arrived }, deadline) =
             self.requests.as_mut()?.reads.waiting.remove(&state.id)?;
+        if let Some(index) = state.index
+            && request.context.replica_read.is_some_and(|read| read.staleness_max.is_some())
+        {
+            // The next reads with such a bound need no answer of the leader.
+            let confirmed = ConfirmedIndex { asked_at: deadline - READ_INDEX_TIMEOUT, index };
+            self.view.update(|view| view.confirmed = Some(confirmed));
+        }
         match state.index {
             Some(index) => Some((index, ConfirmedRead { request, arrived, proof: ReadProof::ReadIndex })),
             None if self.is_leader() => {

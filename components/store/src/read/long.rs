@@ -7,7 +7,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use engine::KvSnapshot;
 use kv::read::{Budget, ReadScope, Reading};
-use types::{Answer, Instant, Region, WallTime};
+use types::{Answer, Instant, Region, Token, WallTime};
 
 use crate::{
     Error, Reservation, Responder, Result,
@@ -31,6 +31,8 @@ pub(super) struct LongRead {
     pub(super) snapshot: Arc<dyn KvSnapshot>,
     /// The region in the snapshot.
     pub(super) region: Arc<Region>,
+    /// Its state in the snapshot.
+    pub(super) token: Option<Token>,
     /// The time at which it began.
     pub(super) wall: WallTime,
     /// The end of its client's time limit.
@@ -73,7 +75,7 @@ impl LongReads {
             match read.advance(&mut budget) {
                 Ok(Some(answer)) => {
                     drop(read.room);
-                    read.responder.reply(Ok(answer));
+                    read.responder.reply_with(Ok(answer), read.token);
                 }
                 Ok(None) => self.push(read),
                 Err(error) => read.responder.reply(Err(error)),

@@ -8,6 +8,11 @@
 //! answers a read only if the region's view shows, both before and after the engine snapshot, that neither was under
 //! way.
 //!
+//! # Reads from any replica
+//!
+//! A read may name the state that its answer must include ([`types::Token`]), or bound the age of the answer. A replica
+//! that has that state answers from its engine, and asks no other store: [`replica`].
+//!
 //! # Reads that take long
 //!
 //! A read that does not finish in its first slice keeps its engine snapshot and goes on later ([`long`]). It needs no
@@ -18,17 +23,20 @@
 
 mod long;
 mod queue;
+mod replica;
+mod shown;
 
 use std::sync::{Arc, atomic::Ordering};
 
 use actor::{Now, Worker};
-use engine::KvSnapshot;
 use kv::read::{Budget, ReadScope, Reading};
-use types::{Index, Instant, Region, Term};
+use types::{Index, Instant, Region, Term, Token};
 
 use self::{
     long::{LongRead, LongReads},
     queue::ReadQueue,
+    replica::find_own_route,
+    shown::Shown,
 };
 use crate::{
     Error, Result,
@@ -62,13 +70,15 @@ pub(crate) struct ConfirmedRead {
     pub(crate) proof: ReadProof,
 }
 
-/// The proof that an answer to a read is linearizable.
+/// The proof that an answer to a read is as new as its client demands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadProof {
     /// The lease of this term must still hold after the engine snapshot was taken.
     Lease(Term),
     /// A quorum has confirmed the index after the read came.
     ReadIndex,
+    /// This replica has applied the state that the client names. It is checked before the engine snapshot is taken.
+    Applied,
 }
 
 pub(crate) struct ReadWorker {
@@ -91,10 +101,10 @@ struct Ready {
 /// The way of a client's read.
 enum Route {
     /// Its data is applied: the worker answers it in this round.
-    Now(Term),
+    Now(ReadProof),
     /// The read waits until the region has applied this index.
-    Behind(Index, Term),
-    /// The lease does not cover the read: a quorum has to confirm it.
+    Behind(Index, ReadProof),
+    /// A quorum has to confirm the read.
     ReadIndex,
 }
 
@@ -149,7 +159,7 @@ impl ReadWorker {
     fn answer_ready(&mut self) {
         metrics::counter!(telemetry::names::READ_BATCHES).increment(1);
         // One engine snapshot for the round.
-        let snapshot: Arc<dyn KvSnapshot> = self.shared.kv.snapshot().into();
+        let mut shown = Shown::new(self.shared.kv.snapshot().into());
         // The proof is checked after the snapshot, with a clock read of that moment.
         let now = self.shared.clock.now();
         // Values expire by the store's time, whatever its wall clock shows.
@@ -160,7 +170,8 @@ impl ReadWorker {
             match check_proof(&state, &read, installing_to, now, &self.shared.standing) {
                 Ok(Some(region)) => {
                     count(read.proof);
-                    self.begin(by_store, read, region, &snapshot, &mut slice_bytes);
+                    let token = shown.token(&region, &state);
+                    self.begin(by_store, read, region, token, &shown, &mut slice_bytes);
                 }
                 // The lease has ended meanwhile.
                 Ok(None) => self.ask_quorum(PendingRead { request: read.request, arrived: read.arrived }),
@@ -175,24 +186,26 @@ impl ReadWorker {
         now: Now,
         read: ConfirmedRead,
         region: Arc<Region>,
-        snapshot: &Arc<dyn KvSnapshot>,
+        token: Option<Token>,
+        shown: &Shown,
         slice_bytes: &mut usize,
     ) {
         let ConfirmedRead { request: ReadRequest { context, query, responder }, arrived, .. } = read;
         let scope = ReadScope { region_id: region.id, range: &region.range, wall: now.wall };
         let mut budget = Budget::new(SHORT_READ_BYTES.min(*slice_bytes));
         let begun = Reading::new(query).and_then(|mut reading| {
-            let answer = reading.advance(&scope, &**snapshot, &mut budget)?;
+            let answer = reading.advance(&scope, &*shown.snapshot, &mut budget)?;
             Ok((reading, answer))
         });
         *slice_bytes -= budget.spent_bytes();
         match begun {
-            Ok((_, Some(answer))) => responder.reply(Ok(answer)),
+            Ok((_, Some(answer))) => responder.reply_with(Ok(answer), token),
             Ok((reading, None)) => self.long.push(LongRead {
                 reading,
                 responder,
                 room: self.shared.ledger.empty(Account::Answers),
-                snapshot: Arc::clone(snapshot),
+                snapshot: Arc::clone(&shown.snapshot),
+                token,
                 region,
                 wall: now.wall,
                 awaited_until: context.patience.map_or(Instant::MAX, |patience| arrived + patience),
@@ -215,25 +228,23 @@ impl ReadWorker {
         };
         let route = view.update(|state| {
             check_peer(store_id, state.peer, &request.context)?;
-            state.was_read = true;
-            find_route(state, &request.context, now, &self.shared.standing)
-                .map(|route| (route, state.installing_to))
+            let route = find_route(state, &request.context, now, &self.shared.standing)?;
+            state.was_read |= route.needs_lease();
+            Ok((route, state.installing_to))
         });
         let (route, installing_to) = match route {
             Ok(found) => found,
             Err(error) => return request.responder.reply(Err(error)),
         };
         match route {
-            Route::Now(term) => {
-                let proof = ReadProof::Lease(term);
+            Route::Now(proof) => {
                 self.ready.push(Ready {
                     read: ConfirmedRead { request, arrived, proof },
                     view,
                     installing_to,
                 });
             }
-            Route::Behind(index, term) => {
-                let proof = ReadProof::Lease(term);
+            Route::Behind(index, proof) => {
                 let read = Box::new(ConfirmedRead { request, arrived, proof });
                 self.shared.router.send_apply(region_id, ApplyMail::Await { region_id, index, read });
             }
@@ -242,6 +253,10 @@ impl ReadWorker {
     }
 
     fn admit(&mut self, now: Now, read: ConfirmedRead) {
+        if read.proof == ReadProof::Applied {
+            // The region's range may have changed while the read waited.
+            return self.route(now, PendingRead { request: read.request, arrived: read.arrived });
+        }
         if !is_awaited(&read.request.responder, read.request.context.patience, read.arrived, now.monotonic) {
             return drop_request(read.request.responder);
         }
@@ -260,11 +275,23 @@ impl ReadWorker {
     }
 }
 
+impl Route {
+    /// Returns whether the answer rests on the lease, for which the region has to stay awake.
+    fn needs_lease(&self) -> bool {
+        matches!(self, Route::Now(ReadProof::Lease(_)) | Route::Behind(_, ReadProof::Lease(_)))
+    }
+}
+
 fn find_route(state: &ViewState, context: &RequestContext, now: Now, standing: &Standing) -> Result<Route> {
+    if let Some(read) = &context.replica_read
+        && let Some(route) = find_own_route(state, context, read, now.monotonic)?
+    {
+        return Ok(route);
+    }
     let is_leader = state.leader.is_some_and(|leader| leader.id == state.peer.id);
     if !is_leader {
         let not_leader = Error::NotLeader { region_id: state.region_id, leader: state.leader };
-        return if context.is_replica_read { Ok(Route::ReadIndex) } else { Err(not_leader) };
+        return if context.replica_read.is_some() { Ok(Route::ReadIndex) } else { Err(not_leader) };
     }
     let Some(region) = &state.region else { return Err(Error::NotInitialized(state.region_id)) };
     check_term_and_epoch(state.term, region, context)?;
@@ -273,8 +300,8 @@ fn find_route(state: &ViewState, context: &RequestContext, now: Now, standing: &
     }
     Ok(match valid_lease(state, now, standing) {
         None => Route::ReadIndex,
-        Some(lease) if state.applied.index >= state.commit_index => Route::Now(lease.term),
-        Some(lease) => Route::Behind(state.commit_index, lease.term),
+        Some(lease) if state.applied.index >= state.commit_index => Route::Now(ReadProof::Lease(lease.term)),
+        Some(lease) => Route::Behind(state.commit_index, ReadProof::Lease(lease.term)),
     })
 }
 
@@ -310,7 +337,7 @@ fn check_proof(
     let context = RequestContext { term: None, ..read.request.context };
     check_term_and_epoch(state.term, region, &context)?;
     let is_proven = match read.proof {
-        ReadProof::ReadIndex => true,
+        ReadProof::ReadIndex | ReadProof::Applied => true,
         ReadProof::Lease(term) => valid_lease(state, now, standing).is_some_and(|lease| lease.term == term),
     };
     Ok(is_proven.then(|| Arc::clone(region)))
@@ -320,6 +347,7 @@ fn count(proof: ReadProof) {
     match proof {
         ReadProof::Lease(_) => metrics::counter!(telemetry::names::READ_LEASE).increment(1),
         ReadProof::ReadIndex => metrics::counter!(telemetry::names::READ_INDEX).increment(1),
+        ReadProof::Applied => metrics::counter!(telemetry::names::READ_APPLIED).increment(1),
     }
 }
 

@@ -20,7 +20,7 @@ use store::{
 };
 use types::{
     Answer, ClusterId, Command, Index, Instant, KeyRange, Outcome, Pair, Peer, PeerId, PeerRole, Query,
-    Region, RegionId, Request, SessionStamp, Split, SplitChild, StoreId, Term,
+    Region, RegionId, ReplicaRead, Request, SessionStamp, Split, SplitChild, StoreId, Term,
 };
 
 use crate::{
@@ -641,8 +641,9 @@ impl Cluster {
 
     fn start_read_with(&mut self, to: StoreId, query: Query, is_replica_read: bool) -> Pending<Answer> {
         let (pending, responder) = pending();
+        let replica_read = is_replica_read.then(ReplicaRead::default);
         let context =
-            RequestContext { region_id: RegionId::FIRST, is_replica_read, ..RequestContext::default() };
+            RequestContext { region_id: RegionId::FIRST, replica_read, ..RequestContext::default() };
         self.stores[&to].store.read(vec![ReadRequest { context, query, responder }]);
         self.settle();
         pending

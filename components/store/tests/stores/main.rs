@@ -25,6 +25,7 @@ mod slow_kv;
 mod snapshots;
 mod splits;
 mod steps;
+mod tokens;
 mod waiting;
 
 use std::time::Duration;

@@ -36,7 +36,7 @@ impl Client {
     fn responder<T: Send + 'static>(&self) -> (Pending<T>, Responder<T>) {
         let pending = Pending::<T>::default();
         let client = (Arc::clone(&self.has_left), Arc::clone(&pending));
-        let answer = |(_, pending): (_, Pending<T>), result: Result<T>| {
+        let answer = |(_, pending): (_, Pending<T>), result: Result<T>, _| {
             let earlier = pending.lock().expect("no test panics here").replace(result);
             assert!(earlier.is_none(), "a request has one answer");
         };

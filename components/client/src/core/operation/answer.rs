@@ -193,7 +193,9 @@ fn judge_region_error(cache: &mut RegionCache, target: &Target, error: &RegionEr
             Verdict::Later(Duration::ZERO)
         }
         RegionError::Busy { retry_after, .. } => Verdict::Later(*retry_after),
-        RegionError::DiskFull | RegionError::ReadIndexNotReady => Verdict::Later(Duration::ZERO),
+        RegionError::DiskFull | RegionError::ReadIndexNotReady | RegionError::DataNotReady => {
+            Verdict::Later(Duration::ZERO)
+        }
         RegionError::Session(SessionRefusal::Expired) => Verdict::Expired,
         RegionError::Session(SessionRefusal::ValueNotKept) => Verdict::Unchanged,
         RegionError::EntryTooLarge { .. }

@@ -368,6 +368,7 @@ fn error(words: &[&str]) -> CallError {
         ["read-index"] => RegionError::ReadIndexNotReady,
         ["expired"] => RegionError::Session(SessionRefusal::Expired),
         ["not-kept"] => RegionError::Session(SessionRefusal::ValueNotKept),
+        ["data-not-ready"] => RegionError::DataNotReady,
         ["undetermined"] => RegionError::Undetermined("the leader stepped down".into()),
         ["other"] => RegionError::Other("a new error".into()),
         other => panic!("unknown error {other:?}"),

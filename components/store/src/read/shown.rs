@@ -1,0 +1,38 @@
+//! The engine snapshot of a round, and the states of the regions that it shows.
+
+use std::sync::Arc;
+
+use engine::KvSnapshot;
+use types::{LogPosition, Region, RegionId, Token};
+
+use crate::{codec::ApplyState, view::ViewState};
+
+/// An engine snapshot that serves all reads of a round.
+pub(super) struct Shown {
+    pub(super) snapshot: Arc<dyn KvSnapshot>,
+    /// The region whose position was read last, since most reads of a round are of few regions.
+    last: Option<(RegionId, LogPosition)>,
+}
+
+impl Shown {
+    pub(super) fn new(snapshot: Arc<dyn KvSnapshot>) -> Shown {
+        Shown { snapshot, last: None }
+    }
+
+    /// Returns the state of a region that the snapshot shows. `state` is the region's view, read after the snapshot was
+    /// taken. `None`: it cannot be read, and the client must not rely on it.
+    pub(super) fn token(&mut self, region: &Region, state: &ViewState) -> Option<Token> {
+        // An entry is published as committed before it is applied, and as applied afterwards. So if the two indexes are
+        // equal, the snapshot shows nothing behind them.
+        if state.applied.index >= state.commit_index {
+            return Some(Token::new(region, state.applied));
+        }
+        if let Some((_, position)) = self.last.filter(|(region_id, _)| *region_id == region.id) {
+            return Some(Token::new(region, position));
+        }
+        let row = ApplyState::read(region.id, |key| self.snapshot.get(key));
+        let position = row.ok()??.position;
+        self.last = Some((region.id, position));
+        Some(Token::new(region, position))
+    }
+}

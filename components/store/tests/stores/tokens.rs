@@ -1,0 +1,212 @@
+//! Reads from any replica: with a token of an earlier answer, and with a bound on their staleness.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use raft::MessageBody;
+use store::{Error, Lane, Proposal, ReadRequest, RequestContext, Responder, Result, StoreMessage};
+use types::{Answer, Command, Index, Outcome, Pair, RegionId, ReplicaRead, Request, StoreId, Token};
+
+use crate::{
+    CHILD, FIRST,
+    cluster::{Cluster, Pending},
+    get, value,
+};
+
+const SECOND: StoreId = StoreId(1_001);
+const THIRD: StoreId = StoreId(1_002);
+
+/// An answer with its token.
+type Shown<T> = Pending<(T, Option<Token>)>;
+
+fn shown<T: Send + 'static>() -> (Shown<T>, Responder<T>) {
+    let pending: Shown<T> = Arc::new(Mutex::new(None));
+    let answer = |pending: Shown<T>, result: Result<T>, token| {
+        *pending.lock().expect("no test panics here") = Some(result.map(|result| (result, token)));
+    };
+    (Arc::clone(&pending), Responder::for_client(pending, |_| false, answer))
+}
+
+/// Writes to a region and returns the token of the answer.
+fn put(cluster: &mut Cluster, region_id: RegionId, key: &'static str, value: &'static str) -> Token {
+    let leader = cluster.leader(region_id).expect("the region is led");
+    let (pending, responder) = shown();
+    let context = RequestContext { region_id, ..RequestContext::default() };
+    let pair = Pair { key: Bytes::from(key), value: Bytes::from(value), ttl_seconds: 0 };
+    let request = Request { session: None, command: Command::Put(pair) };
+    cluster.store(leader).submit(vec![Proposal { context, request, responder }]);
+    let (outcome, token) = cluster.finish(pending).expect("the leader writes");
+    assert_eq!(outcome, Outcome::Done);
+    token.expect("every write has a token")
+}
+
+fn start_read(
+    cluster: &mut Cluster,
+    to: StoreId,
+    region_id: RegionId,
+    key: &'static str,
+    read: ReplicaRead,
+) -> Shown<Answer> {
+    let (pending, responder) = shown();
+    let context = RequestContext { region_id, replica_read: Some(read), ..RequestContext::default() };
+    cluster.store(to).read(vec![ReadRequest { context, query: get(key), responder }]);
+    cluster.settle();
+    pending
+}
+
+fn read(
+    cluster: &mut Cluster,
+    to: StoreId,
+    region_id: RegionId,
+    key: &'static str,
+    token: Token,
+) -> Result<Answer> {
+    let read = ReplicaRead { token: Some(token), staleness_max: None };
+    let pending = start_read(cluster, to, region_id, key, read);
+    cluster.finish(pending).map(|(answer, shown)| {
+        assert!(shown.is_some_and(|shown| shown.includes(&token)), "{shown:?} is older than {token:?}");
+        answer
+    })
+}
+
+fn three_stores() -> Cluster {
+    let mut cluster = Cluster::with_stores(3);
+    cluster.grow_to_three_voters();
+    cluster
+}
+
+/// Returns the number of requests for a read index.
+fn question_count(cluster: &Cluster) -> usize {
+    let is_question = |message: &StoreMessage| matches!(message, StoreMessage::Raft(envelope) if matches!(envelope.message.body, MessageBody::ReadIndexRequest { .. }));
+    cluster.sent.iter().filter(|(_, message)| is_question(message)).count()
+}
+
+#[test]
+fn a_replica_answers_without_its_leader_once_it_has_what_the_client_has_seen() {
+    let mut cluster = three_stores();
+    let token = put(&mut cluster, RegionId::FIRST, "a", "1");
+    assert_eq!(token.index, cluster.last_index(FIRST));
+    cluster.sent.clear();
+    for store in [SECOND, THIRD, FIRST] {
+        assert_eq!(read(&mut cluster, store, RegionId::FIRST, "a", token), value("1"), "store {store}");
+    }
+    assert_eq!(question_count(&cluster), 0);
+
+    // A replica that hears of no commit is behind. Its answer would be old, so it waits, and then refuses.
+    cluster.cut(THIRD);
+    let token = put(&mut cluster, RegionId::FIRST, "a", "2");
+    let since = cluster.now();
+    assert_eq!(
+        read(&mut cluster, THIRD, RegionId::FIRST, "a", token),
+        Err(Error::DataNotReady(RegionId::FIRST))
+    );
+    let waited = cluster.now().since(since);
+    assert!(waited >= Duration::from_millis(100) && waited < Duration::from_millis(200), "{waited:?}");
+    let pending = start_read(
+        &mut cluster,
+        THIRD,
+        RegionId::FIRST,
+        "a",
+        ReplicaRead { token: Some(token), staleness_max: None },
+    );
+    cluster.heal(THIRD);
+    assert_eq!(
+        cluster.finish(pending).map(|(answer, _)| answer),
+        value("2"),
+        "it goes on when the replica is there"
+    );
+}
+
+/// Also behind a crash, which takes back what the follower had applied and not flushed.
+#[test]
+fn a_token_outlives_leaders_restarts_and_snapshots() {
+    let mut cluster = three_stores();
+    let token = put(&mut cluster, RegionId::FIRST, "a", "1");
+    cluster.advance(Duration::from_millis(200));
+    cluster.restart(THIRD);
+    assert!(cluster.last_index(THIRD) < token.index, "the restart has taken something back");
+    cluster.advance(Duration::from_secs(1));
+    assert_eq!(read(&mut cluster, THIRD, RegionId::FIRST, "a", token), value("1"));
+
+    // The log that the third store would need is gone when it returns.
+    cluster.cut(THIRD);
+    for _ in 0..200 {
+        put(&mut cluster, RegionId::FIRST, "b", "later");
+    }
+    let token = put(&mut cluster, RegionId::FIRST, "a", "2");
+    cluster.advance(Duration::from_secs(1));
+    cluster.sent.clear();
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(3));
+    assert!(cluster.sent.iter().any(|(lane, _)| *lane == Lane::Snapshot), "it gets a snapshot");
+    assert_eq!(read(&mut cluster, THIRD, RegionId::FIRST, "a", token), value("2"));
+
+    // No replica needs a leader for it.
+    cluster.cut(FIRST);
+    assert_eq!(read(&mut cluster, SECOND, RegionId::FIRST, "a", token), value("2"));
+}
+
+#[test]
+fn a_child_has_what_its_parent_had_and_the_parent_lacks_what_the_child_got() {
+    let mut cluster = three_stores();
+    let of_parent = put(&mut cluster, RegionId::FIRST, "z", "1");
+    let split = cluster.split_at(FIRST, "m", 7);
+    cluster.advance(Duration::from_millis(200));
+    // The third store knows nothing of the split.
+    cluster.cut(THIRD);
+    assert_eq!(cluster.admin(FIRST, split), Ok(()));
+    cluster.advance(Duration::from_millis(200));
+    let child = cluster.picture(SECOND, CHILD).expect("it is born");
+    assert!(child.applied.index < of_parent.index, "its log is shorter than the parent's");
+    assert_eq!(read(&mut cluster, SECOND, CHILD, "z", of_parent), value("1"));
+
+    let of_child = put(&mut cluster, CHILD, "z", "2");
+    assert_eq!(read(&mut cluster, SECOND, CHILD, "z", of_child), value("2"));
+    let refused = read(&mut cluster, THIRD, RegionId::FIRST, "z", of_child);
+    assert_eq!(refused, Err(Error::DataNotReady(RegionId::FIRST)), "it still takes the key for its own");
+    assert_eq!(read(&mut cluster, THIRD, RegionId::FIRST, "z", of_parent), value("1"), "that much it has");
+}
+
+/// A client of another cluster, or a liar, costs a read that waits for a moment.
+#[test]
+fn a_token_of_the_future_is_refused_after_a_while() {
+    let mut cluster = three_stores();
+    let token = put(&mut cluster, RegionId::FIRST, "a", "1");
+    let future = Token { index: Index(token.index.0 + 1_000), ..token };
+    for store in cluster.stores() {
+        let refused = read(&mut cluster, store, RegionId::FIRST, "a", future);
+        assert_eq!(refused, Err(Error::DataNotReady(RegionId::FIRST)), "store {store}");
+        let deadline = cluster.deadline(store, "apply-0");
+        assert_eq!(deadline, None, "the applier of store {store} has nothing to wait for");
+    }
+}
+
+#[test]
+fn a_read_within_a_bound_asks_the_leader_once_in_that_time() {
+    let mut cluster = three_stores();
+    let bound = ReplicaRead { token: None, staleness_max: Some(Duration::from_secs(1)) };
+    let get = |cluster: &mut Cluster| {
+        let pending = start_read(cluster, THIRD, RegionId::FIRST, "a", bound);
+        cluster.finish(pending).map(|(answer, _)| answer)
+    };
+    put(&mut cluster, RegionId::FIRST, "a", "1");
+    cluster.sent.clear();
+    for _ in 0..10 {
+        assert_eq!(get(&mut cluster), value("1"));
+    }
+    assert_eq!(question_count(&cluster), 1);
+
+    // It goes on without the leader until the bound has passed, and no longer.
+    cluster.cut(THIRD);
+    put(&mut cluster, RegionId::FIRST, "a", "2");
+    assert_eq!(get(&mut cluster), value("1"));
+    cluster.advance(Duration::from_secs(1));
+    let refused = get(&mut cluster);
+    assert!(matches!(refused, Err(Error::ReadIndexNotReady(_) | Error::NotLeader { .. })), "{refused:?}");
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(1));
+    assert_eq!(get(&mut cluster), value("2"));
+}
