@@ -277,7 +277,11 @@ impl Clients {
         let number = self.rng.below(self.workload.key_count);
         let key = key(number);
         if self.counters.is_some() {
-            return if number % 2 == 0 { self.draw_increment(at, key) } else { self.draw_write(at, key) };
+            return if number.is_multiple_of(2) {
+                self.draw_increment(at, key)
+            } else {
+                self.draw_write(at, key)
+            };
         }
         match self.rng.below(100) {
             0..36 => Work::Get { key },

@@ -214,7 +214,7 @@ fn a_merge_ends_the_sessions_of_both_regions() {
     let mut sessions = Sessions::load(REGION_ID, engine.as_ref()).unwrap();
     let mut apply = |began| sessions.apply(&stamp(began), &command, &scope(400), engine.as_ref(), &mut round);
     for began in [100, 200] {
-        assert!(matches!(apply(born), Err(Error::Session(SessionRefusal::Expired))), "begun at {began}");
+        assert!(matches!(apply(began), Err(Error::Session(SessionRefusal::Expired))), "begun at {began}");
     }
     assert_eq!(apply(201).unwrap(), Outcome::Done, "a client goes on under a new session");
 }

@@ -58,14 +58,17 @@ pub struct Answered {
     pub token: Option<Token>,
 }
 
+/// An answer that has not left its process yet.
+type Reply = (CallId, AnswerBody, Option<Token>);
+
 /// The answers of one process. Its responders put them here, and the world takes them after each event.
 #[derive(Clone, Default)]
 pub(crate) struct Answers {
-    answers: Arc<Mutex<Vec<(CallId, AnswerBody, Option<Token>)>>>,
+    answers: Arc<Mutex<Vec<Reply>>>,
 }
 
 impl Answers {
-    pub(crate) fn take(&self) -> Vec<(CallId, AnswerBody, Option<Token>)> {
+    pub(crate) fn take(&self) -> Vec<Reply> {
         std::mem::take(&mut *self.answers.lock())
     }
 

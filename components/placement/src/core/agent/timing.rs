@@ -68,7 +68,7 @@ impl Timing {
     /// Makes the next attempt due after a pause. `failure` becomes the result if the deadline passes first.
     pub(super) fn pause(&mut self, now: Instant, failure: Option<Error>) {
         self.retry(now + CALL_RETRY_AFTER);
-        self.failure = failure.or(self.failure.take());
+        self.failure = failure.or_else(|| self.failure.take());
     }
 
     /// Makes no attempt until [`Timing::retry`] or [`Timing::pause`], because the answer to another question is needed first.

@@ -70,7 +70,7 @@ fn a_store_whose_address_was_taken_is_welcome_back() {
     assert_eq!(provisional(&registry), [1_000, 1_001]);
     // The disk is attached to another machine.
     assert_eq!(register(&mut registry, &record(1_000, "b:1", 0), 0, &[1_001]), Ok(1_000));
-    assert_eq!(provisional(&registry), [], "both have a disk and an address");
+    assert_eq!(provisional(&registry), [0_u64; 0], "both have a disk and an address");
 }
 
 /// The directory is empty at each start.
@@ -84,7 +84,7 @@ fn a_store_is_provisional_until_every_disk_before_it_is_accounted_for() {
     retire(&mut registry, 1_001);
     assert!(registry.is_provisional(StoreId(1_002)), "the first disk may still come back");
     retire(&mut registry, 1_000);
-    assert_eq!(provisional(&registry), []);
+    assert_eq!(provisional(&registry), [0_u64; 0]);
     assert_eq!(address_of(&registry, 1_002), "a:1");
     let removed = register(&mut registry, &record(1_000, "a:1", 0), 0, &[]);
     assert_eq!(removed, Err(Error::StoreRemoved(StoreId(1_000))));
@@ -136,7 +136,7 @@ fn a_store_moves_with_its_id() {
     assert_eq!(registry.by_address.get("b:1"), Some(&StoreId(1_000)));
     assert_eq!(registry.by_address.get("d:1"), Some(&StoreId(1_001)));
     assert_eq!(registry.by_address.get("c:1"), None);
-    assert_eq!(provisional(&registry), []);
+    assert_eq!(provisional(&registry), [0_u64; 0]);
 }
 
 #[test]
