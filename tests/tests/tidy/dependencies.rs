@@ -10,6 +10,7 @@ const APART: &[&str] = &["raft-fuzz", "raft_mixed"];
 /// Each crate with those of our crates that it may import: dependencies point inward. A crate may always have the
 /// crates above it as dev-dependencies.
 const ALLOWED: &[(&str, &[&str])] = &[
+    ("script", &[]),
     ("types", &[]),
     ("raft", &["types"]),
     ("proto", &["types", "raft"]),

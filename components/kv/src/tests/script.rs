@@ -6,7 +6,7 @@
 //! range (either end may be empty), and `k=v@t` for a pair that expires after t seconds. `by S/N/M` before a command is its
 //! stamp: the birth of its session, its number, and the low-water mark. `reload` reads the sessions from their rows.
 
-use std::{fmt::Write as _, fs, path::Path, sync::Arc};
+use std::{fmt::Write as _, sync::Arc};
 
 use bytes::Bytes;
 use engine::KvEngine;
@@ -25,33 +25,7 @@ use crate::{
 
 #[test]
 fn scripts_answer_as_written() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
-    let mut paths: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    paths.sort();
-    assert!(!paths.is_empty());
-    for path in paths {
-        check(&path);
-    }
-}
-
-fn check(path: &Path) {
-    let written = fs::read_to_string(path).unwrap();
-    let mut machine = Machine::new();
-    let blocks = written.split("\n\n").map(|block| {
-        let block = block.trim_matches('\n');
-        let input = block.split("\n----").next().unwrap_or_default();
-        if input.lines().all(|line| line.starts_with('%')) {
-            return input.to_owned();
-        }
-        let output = machine.run(input);
-        format!("{input}\n----\n{output}").trim_end().to_owned()
-    });
-    let actual = blocks.collect::<Vec<_>>().join("\n\n") + "\n";
-    if std::env::var_os("REWRITE").is_some() {
-        fs::write(path, actual).unwrap();
-    } else {
-        assert_eq!(written, actual, "{}: REWRITE=1 accepts the new answers", path.display());
-    }
+    script::check_all(env!("CARGO_MANIFEST_DIR"), Machine::new, Machine::run);
 }
 
 struct Machine {
@@ -87,9 +61,9 @@ impl Machine {
         }
     }
 
-    fn run(&mut self, input: &str) -> String {
+    fn run(&mut self, block: &script::Block<'_>) -> String {
         let mut output = String::new();
-        for line in input.lines().filter(|line| !line.starts_with('%')) {
+        for line in block.commands() {
             let answer = self.run_line(line);
             if !answer.is_empty() {
                 writeln!(output, "{answer}").unwrap();

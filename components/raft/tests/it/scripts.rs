@@ -1,7 +1,7 @@
 //! Scripts: a file of `testdata` holds commands, a line of dashes, and their output. `REWRITE=1` writes the present
 //! output into the file.
 
-use std::{fmt::Write as _, fs, path::Path};
+use std::fmt::Write as _;
 
 use raft::Options;
 use types::{EntryKind, HardState, Index, PeerId, Term};
@@ -13,39 +13,15 @@ use crate::{
     solo::entries,
 };
 
-const SEPARATOR: &str = "----";
-
 #[test]
 fn scripts_print_what_they_say() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
-    let mut paths: Vec<_> =
-        fs::read_dir(folder).expect("it exists").map(|file| file.expect("readable").path()).collect();
-    paths.sort();
-    assert!(!paths.is_empty());
-    for path in paths {
-        check(&path);
-    }
+    script::check_all(env!("CARGO_MANIFEST_DIR"), || None, run_block);
 }
 
-fn check(path: &Path) {
-    let text = fs::read_to_string(path).expect("it is readable");
-    let mut world = None;
-    let mut rewritten = Vec::new();
-    for block in text.trim().split("\n\n") {
-        let (input, _) = block.split_once(SEPARATOR).unwrap_or((block, ""));
-        let mut output = String::new();
-        for line in input.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
-            run_line(&mut world, line, &mut output);
-        }
-        let output = if output.is_empty() { "ok\n".to_owned() } else { output };
-        rewritten.push(format!("{}\n{SEPARATOR}\n{}", input.trim(), output.trim_end()));
-    }
-    let rewritten = rewritten.join("\n\n") + "\n";
-    if std::env::var_os("REWRITE").is_some() {
-        fs::write(path, rewritten).expect("it is writable");
-    } else {
-        assert_eq!(rewritten, text, "{} (REWRITE=1 to accept)", path.display());
-    }
+fn run_block(world: &mut Option<World>, block: &script::Block<'_>) -> String {
+    let mut output = String::new();
+    block.commands().for_each(|line| run_line(world, line, &mut output));
+    if output.is_empty() { "ok".to_owned() } else { output }
 }
 
 /// Returns the value of `name=value` among the words, or an empty string.

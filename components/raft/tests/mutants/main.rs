@@ -165,7 +165,7 @@ fn run(mutations: &[&Mutation]) -> Vec<String> {
 
 /// Copies this crate and its dependencies into a workspace of their own.
 fn copy_workspace(folder: &Path) {
-    for name in ["components/raft", "components/types"] {
+    for name in ["components/raft", "components/script", "components/types"] {
         copy(&root().join(name), &folder.join(name));
     }
     for name in ["Cargo.lock", "rust-toolchain.toml"] {

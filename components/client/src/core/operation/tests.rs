@@ -11,7 +11,7 @@
 //! cache                                             prints the cache
 //! ```
 
-use std::{fmt::Write as _, fs, path::Path, time::Duration};
+use std::{fmt::Write as _, time::Duration};
 
 use bytes::Bytes;
 use types::{
@@ -22,45 +22,16 @@ use types::{
 use super::*;
 use crate::core::RegionError;
 
+/// A block with a title starts with an empty cache and no operation. Other blocks continue the one before.
 #[test]
 fn scripts() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
-    let mut paths: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    paths.sort();
-    assert!(!paths.is_empty());
-    for path in paths {
-        let script = fs::read_to_string(&path).unwrap();
-        let actual = run_script(&script);
-        if std::env::var_os("REWRITE").is_some() {
-            fs::write(&path, actual).unwrap();
-        } else {
-            assert_eq!(script, actual, "{}: REWRITE=1 shows the difference", path.display());
+    script::check_all(env!("CARGO_MANIFEST_DIR"), World::new, |world, block| {
+        if block.has_title() {
+            *world = World::new();
         }
-    }
-}
-
-/// Runs every block in turn. Each block starts with an empty cache and no operation, unless it begins with `…`.
-fn run_script(script: &str) -> String {
-    let mut world = World::new();
-    let mut out = String::new();
-    let mut is_output = false;
-    for line in script.lines() {
-        if line == "----" {
-            is_output = true;
-            writeln!(out, "{line}\n{}", world.output.trim_end()).unwrap();
-            world.output.clear();
-        } else if line.is_empty() {
-            is_output = false;
-            writeln!(out).unwrap();
-        } else if !is_output {
-            writeln!(out, "{line}").unwrap();
-            match line {
-                _ if line.starts_with('#') => world = World::new(),
-                _ => world.run(&line.split_whitespace().collect::<Vec<_>>()),
-            }
-        }
-    }
-    out
+        block.commands().for_each(|line| world.run(&line.split_whitespace().collect::<Vec<_>>()));
+        std::mem::take(&mut world.output)
+    });
 }
 
 struct World {

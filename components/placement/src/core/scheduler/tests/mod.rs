@@ -10,43 +10,23 @@
 //! - `scatter 7 8 | 9`: a request scatters regions 7 and 8, whose group also holds region 9.
 //! - `voters 3`, `budget 64`, and `off`, which stops levelling.
 
-use std::{fs, path::Path};
-
 use types::{Epoch, KeyRange, Peer, PeerId, PeerRole};
 
 use super::*;
 
 #[test]
 fn scripts_begin_what_is_written() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata");
-    let mut paths: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    paths.sort();
-    assert!(!paths.is_empty());
-    paths.iter().for_each(|path| check(path));
+    script::check_all(env!("CARGO_MANIFEST_DIR"), || (), |(), block| run(block));
 }
 
-fn check(path: &Path) {
-    let written = fs::read_to_string(path).unwrap();
-    let blocks = written.split("\n\n").map(|block| {
-        let input = block.trim_matches('\n').split("\n----").next().unwrap_or_default();
-        format!("{input}\n----\n{}", run(input)).trim_end().to_owned()
-    });
-    let actual = blocks.collect::<Vec<_>>().join("\n\n") + "\n";
-    if std::env::var_os("REWRITE").is_some() {
-        fs::write(path, actual).unwrap();
-    } else {
-        assert_eq!(written, actual, "{}: REWRITE=1 accepts the new answers", path.display());
-    }
-}
-
-fn run(input: &str) -> String {
+fn run(block: &script::Block<'_>) -> String {
     let mut stores = BTreeMap::new();
     let mut regions: Vec<Region> = Vec::new();
     let (mut leaders, mut sizes) = (BTreeMap::new(), BTreeMap::new());
     let (mut changing, mut voter_count, mut budget, mut is_balancing) = (None, 3, 64, true);
     let mut groups: Vec<[Vec<RegionId>; 2]> = Vec::new();
     let mut wanted_learners = BTreeSet::new();
-    for line in input.lines().filter(|line| !line.starts_with('%')) {
+    for line in block.commands() {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         match word {
             "stores" => stores.extend(rest.split(' ').map(store)),
