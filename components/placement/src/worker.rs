@@ -20,7 +20,7 @@ use crate::{
         codec,
         host::{Host, HostConfig},
         limits::REGION_BYTES,
-        protocol::{Caller, LonelyPeer, Message, RegionGoal, Response},
+        protocol::{Caller, Message, OrphanPeer, RegionGoal, Response},
         record::{KeyMode, StoreLoad, StoreRecord},
     },
     host::HostMail,
@@ -350,15 +350,15 @@ impl Locals for Here {
         Some(LocalRegion { region: picture.region?, leader: picture.leader })
     }
 
-    fn lonely_peers(&self) -> Vec<LonelyPeer> {
-        let lonely = self.0.regions().into_iter().filter(|picture| picture.leader.is_none());
+    fn orphan_peers(&self) -> Vec<OrphanPeer> {
+        let orphan = self.0.regions().into_iter().filter(|picture| picture.leader.is_none());
         let peer_of = |picture: store::RegionPicture| {
             // A descriptor that does not name the peer may be older than its addition.
             let joined = picture.region.filter(|region| region.find_peer(picture.peer.id).is_some());
             let epoch = joined.map_or_else(Epoch::default, |region| region.epoch);
-            LonelyPeer { region_id: picture.id, peer_id: picture.peer.id, epoch }
+            OrphanPeer { region_id: picture.id, peer_id: picture.peer.id, epoch }
         };
-        lonely.map(peer_of).collect()
+        orphan.map(peer_of).collect()
     }
 
     fn region_room(&self) -> usize {

@@ -129,7 +129,7 @@ where
     R: Response + TryFrom<T, Error = convert::Error>,
 {
     let response =
-        result.and_then(|told| R::try_from(told).map_err(|error| Refusal::text(error.to_string())));
+        result.and_then(|answer| R::try_from(answer).map_err(|error| Refusal::text(error.to_string())));
     match response {
         Ok(mut response) => {
             token.into_iter().for_each(|token| response.set_token(token));

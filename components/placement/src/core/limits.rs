@@ -106,7 +106,7 @@ pub const HOST_TERMS_MAX: u64 = 1 << 16;
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval at which a store lists its peers that know no leader.
-pub const LONELY_INTERVAL: Duration = Duration::from_secs(60);
+pub const ORPHAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The agent repeats a report without an answer after this time.
 pub const REPORT_RESEND_AFTER: Duration = Duration::from_millis(300);
@@ -142,7 +142,7 @@ pub const SESSION_LIFE_MIN: Duration = Duration::from_secs(5 * 60);
 pub const SESSION_LIFE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The log says why a store cannot be emptied, or an operation makes no progress, after this time.
-pub const STUCK_TOLD_AFTER: Duration = Duration::from_secs(15);
+pub const STUCK_LOGGED_AFTER: Duration = Duration::from_secs(15);
 
 /// A store that has registered and never reported is forgotten after this time.
 pub const STORE_UNHEARD_KEPT: Duration = Duration::from_secs(3_600);

@@ -57,12 +57,12 @@ pub struct StoreReport {
     /// Applied descriptors of the other regions of a split, which the store does not lead.
     pub siblings: Vec<Region>,
     /// Peers on the store that know no leader. The store lists them once a minute.
-    pub lonely_peers: Vec<LonelyPeer>,
+    pub orphan_peers: Vec<OrphanPeer>,
 }
 
 /// A peer that knows no leader. Its region may have removed it while it was away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LonelyPeer {
+pub struct OrphanPeer {
     pub region_id: RegionId,
     pub peer_id: PeerId,
     /// The epoch that it has applied; zero stands for none.
@@ -92,7 +92,7 @@ pub struct ReportAnswer {
     pub is_full_wanted: bool,
     /// For regions that the receiver leads.
     pub goals: Vec<RegionGoal>,
-    /// Descriptors that are newer than those of lonely peers and do not name them. They prove that the peers were removed; the
+    /// Descriptors that are newer than those of orphan peers and do not name them. They prove that the peers were removed; the
     /// receiver destroys them.
     pub destroys: Vec<Region>,
     /// Ranges of regions that the receiver leads, whose descriptors do not tile with those of other regions. The receiver reports

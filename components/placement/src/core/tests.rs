@@ -24,7 +24,7 @@ use super::{
     codec,
     host::{self, Host, HostConfig, Tag},
     limits::CALL_DEADLINE,
-    protocol::{Caller, LonelyPeer, Message},
+    protocol::{Caller, Message, OrphanPeer},
     record::{KeyMode, StoreLoad, StoreRecord},
     rows::Row,
     testing::Group,
@@ -92,7 +92,7 @@ impl Locals for Here {
         (self.0 == STORES[0] && [RegionId::PLACEMENT, RegionId::FIRST].contains(&id)).then(region)
     }
 
-    fn lonely_peers(&self) -> Vec<LonelyPeer> {
+    fn orphan_peers(&self) -> Vec<OrphanPeer> {
         Vec::new()
     }
 

@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(other.judge(at(10)), Some(heard), "it has heard an earlier run of this store");
         other.on_beat(at(20), OWN, beat(2, 1));
         assert_eq!(other.judge(at(20)), Some(StoreHealth { is_confirming: true, ..heard }));
-        assert_eq!(other.judge(at(21)), None, "it is told once");
+        assert_eq!(other.judge(at(21)), None, "the change is reported once");
         // It goes on to beat, and hears nothing any more.
         for number in 3..10 {
             other.on_beat(at(number * 100), OWN, beat(number, 1));

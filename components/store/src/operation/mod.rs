@@ -62,7 +62,7 @@ use types::{
 
 use self::{
     close::Closing,
-    merge::{AbsorbDraft, FreezeWish},
+    merge::{AbsorbDraft, FreezeRequest},
     snapshot::{ReceivedSnapshot, SnapshotInstall, SnapshotMail},
     split::{Birth, Claim, SplitDraft},
 };
@@ -152,7 +152,7 @@ pub(crate) enum OperationMail {
     /// The data of a split's child is there: its peer begins.
     Born(Box<Birth>),
     /// A neighbour wants to absorb this region.
-    FreezeWanted(RegionId, FreezeWish),
+    FreezeWanted(RegionId, FreezeRequest),
     /// The other region of a merge has taken a step.
     MergeMoved(RegionId),
     /// The region's peer here ends, and its neighbour's record says so.
@@ -325,8 +325,8 @@ impl RaftWorker {
             OperationMail::Claim { parent, child, peer_id } => self.on_claim(parent, child, peer_id),
             OperationMail::Claimed { parent, child, claim } => self.on_claimed(parent, child, claim),
             OperationMail::Born(birth) => self.on_born(now, *birth),
-            OperationMail::FreezeWanted(region_id, wish) => {
-                self.with_peer(region_id, |peer, _| peer.on_freeze_wanted(now.monotonic, wish));
+            OperationMail::FreezeWanted(region_id, request) => {
+                self.with_peer(region_id, |peer, _| peer.on_freeze_wanted(now.monotonic, request));
             }
             OperationMail::MergeMoved(region_id) => {
                 self.with_peer(region_id, |peer, _| peer.operations.hasten_merge(now.monotonic));

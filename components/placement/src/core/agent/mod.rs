@@ -29,8 +29,8 @@ use self::{errands::Errand, finder::Finder, reports::Reports, routes::Routes, sp
 use super::{
     api::{ClusterPicture, Error, may_lead},
     ids::IdBlock,
-    limits::{CACHE_ROUTES_MAX, LONELY_INTERVAL, REPLACE_AFTER, REPORT_REGIONS_MAX, SESSION_LIFE},
-    protocol::{Caller, LonelyPeer, Message, RegionGoal, ReportAnswer, Request, Response, StoreReport},
+    limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPLACE_AFTER, REPORT_REGIONS_MAX, SESSION_LIFE},
+    protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
     record::{KeyMode, Settings, StoreLoad, StoreRecord},
 };
 
@@ -57,7 +57,7 @@ pub trait Locals: Send {
     fn find_by_id(&self, id: RegionId) -> Option<LocalRegion>;
 
     /// Returns the peers that know no leader.
-    fn lonely_peers(&self) -> Vec<LonelyPeer>;
+    fn orphan_peers(&self) -> Vec<OrphanPeer>;
 
     /// Returns the number of further regions that this store has memory for.
     fn region_room(&self) -> usize;
@@ -116,7 +116,7 @@ pub struct Agent {
     /// The last change of peers whose goal each region's leader here has received.
     last_changes: BTreeMap<RegionId, u64>,
     /// The time at which the agent next lists peers that know no leader.
-    lonely_at: Instant,
+    orphan_at: Instant,
     /// The load in the last heartbeat.
     load: StoreLoad,
     next_request_id: u64,
@@ -154,7 +154,7 @@ impl Agent {
             is_leasing: false,
             is_removed: false,
             last_changes: BTreeMap::new(),
-            lonely_at: Instant::ZERO + LONELY_INTERVAL,
+            orphan_at: Instant::ZERO + ORPHAN_INTERVAL,
             load: StoreLoad::default(),
             // Processes of one store begin with different ids, so that no process takes an answer to the one before it.
             next_request_id: (seed >> 1) | 1,
@@ -291,15 +291,15 @@ impl Agent {
         if self.reports.is_heartbeat_due(self.now) {
             self.load = StoreLoad { leader_count: self.reports.lead_count() as u64, ..load() };
         }
-        let mut lonely_peers = Vec::new();
-        if self.lonely_at <= self.now {
-            self.lonely_at = self.now + LONELY_INTERVAL;
-            lonely_peers = self.locals.lonely_peers();
-            lonely_peers.truncate(REPORT_REGIONS_MAX);
+        let mut orphan_peers = Vec::new();
+        if self.orphan_at <= self.now {
+            self.orphan_at = self.now + ORPHAN_INTERVAL;
+            orphan_peers = self.locals.orphan_peers();
+            orphan_peers.truncate(REPORT_REGIONS_MAX);
         }
         let request_id = self.new_request_id();
         let report = self.reports.make(self.now, request_id, self.record.clone(), self.load);
-        let report = StoreReport { lonely_peers, ..report };
+        let report = StoreReport { orphan_peers, ..report };
         self.send_to_host(request_id, Request::Report(Box::new(report)));
     }
 

@@ -150,7 +150,7 @@ impl Reports {
             leads: changed.iter().filter_map(|id| self.leads.get(id)).cloned().collect(),
             leads_no_longer: no_longer.clone(),
             siblings: siblings.values().cloned().collect(),
-            lonely_peers: Vec::new(),
+            orphan_peers: Vec::new(),
         };
         self.outstanding = Some(Outstanding { request_id, is_full, changed, no_longer, siblings });
         self.timing.on_sent(now + REPORT_RESEND_AFTER);

@@ -18,7 +18,7 @@ use super::{
         GetStore, HostAnswer, HostCall, ListOperations, LookUp, RegisterStore, Registered, ScanPage,
         Scattered, SetStoreState, SplitRegions,
     },
-    protocol::{LonelyPeer, Message, RegionGoal, ReportAnswer, Request, Response, StoreReport},
+    protocol::{Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
     record::{StoreLoad, StorePicture},
 };
 
@@ -272,7 +272,7 @@ fn report_to(report: StoreReport) -> wire::StoreReport {
         stats: Some(load_to(report.load)),
         leads: report.leads.into_iter().map(lead_to).collect(),
         leads_no_longer: report.leads_no_longer.into_iter().map(|id| id.0).collect(),
-        lonely_peers: report.lonely_peers.into_iter().map(lonely_to).collect(),
+        orphan_peers: report.orphan_peers.into_iter().map(orphan_to).collect(),
         store: Some(report.record.into()),
         siblings: report.siblings.into_iter().map(Into::into).collect(),
     }
@@ -293,23 +293,23 @@ fn report_from(report: wire::StoreReport) -> Result<StoreReport> {
         leads: all(leads, lead_from)?,
         leads_no_longer: report.leads_no_longer.into_iter().map(RegionId).collect(),
         siblings: all(siblings.collect(), Region::try_from)?,
-        lonely_peers: all(report.lonely_peers, lonely_from)?,
+        orphan_peers: all(report.orphan_peers, orphan_from)?,
     })
 }
 
-fn lonely_to(lonely: LonelyPeer) -> wire::LonelyPeer {
-    wire::LonelyPeer {
-        region_id: lonely.region_id.0,
-        peer_id: lonely.peer_id.0,
-        epoch: Some(lonely.epoch.into()),
+fn orphan_to(orphan: OrphanPeer) -> wire::OrphanPeer {
+    wire::OrphanPeer {
+        region_id: orphan.region_id.0,
+        peer_id: orphan.peer_id.0,
+        epoch: Some(orphan.epoch.into()),
     }
 }
 
-fn lonely_from(lonely: wire::LonelyPeer) -> Result<LonelyPeer> {
-    Ok(LonelyPeer {
-        region_id: RegionId(convert::non_zero(lonely.region_id, "LonelyPeer", "region_id")?),
-        peer_id: PeerId(convert::non_zero(lonely.peer_id, "LonelyPeer", "peer_id")?),
-        epoch: convert::required(lonely.epoch, "LonelyPeer", "epoch")?.into(),
+fn orphan_from(orphan: wire::OrphanPeer) -> Result<OrphanPeer> {
+    Ok(OrphanPeer {
+        region_id: RegionId(convert::non_zero(orphan.region_id, "OrphanPeer", "region_id")?),
+        peer_id: PeerId(convert::non_zero(orphan.peer_id, "OrphanPeer", "peer_id")?),
+        epoch: convert::required(orphan.epoch, "OrphanPeer", "epoch")?.into(),
     })
 }
 

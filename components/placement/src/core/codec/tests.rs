@@ -137,7 +137,7 @@ fn requests_come_back() {
         leads: vec![lead],
         leads_no_longer: vec![RegionId(8)],
         siblings: vec![region(9)],
-        lonely_peers: vec![LonelyPeer {
+        orphan_peers: vec![OrphanPeer {
             region_id: RegionId(10),
             peer_id: PeerId(14),
             epoch: Epoch { conf_version: 5, version: 6 },

@@ -64,7 +64,7 @@ impl Serving {
             let ended = match region {
                 Some(region) => {
                     let ended = how_ended(self.now, operation, &region, &mut self.soft);
-                    if ended.is_none() && self.soft.is_stuck_untold(self.now, operation.id) {
+                    if ended.is_none() && self.soft.is_newly_stuck(self.now, operation.id) {
                         let reason = self.picture_of(operation).reason;
                         tracing::info!(operation = operation.id, region = %region.id, reason, "an operation makes no progress");
                     }

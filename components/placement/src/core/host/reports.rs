@@ -13,7 +13,7 @@ use crate::core::{
     api::Error,
     directory::{Offer, key_bytes},
     limits::MESSAGE_KEY_BYTES_MAX,
-    protocol::{LonelyPeer, ReportAnswer, StoreReport},
+    protocol::{OrphanPeer, ReportAnswer, StoreReport},
     record::{StoreRecord, StoreState},
 };
 
@@ -86,7 +86,7 @@ impl Serving {
             bytes += key_bytes(range);
             bytes <= MESSAGE_KEY_BYTES_MAX
         });
-        let destroys = report.lonely_peers.iter().filter_map(|lonely| self.find_removal(lonely)).collect();
+        let destroys = report.orphan_peers.iter().filter_map(|orphan| self.find_removal(orphan)).collect();
         let is_full_wanted = self.soft.stores.get(&from).is_some_and(|store| store.is_full_wanted);
         Ok(ReportAnswer { number: report.number, goals, destroys, wanted, ..self.news(is_full_wanted) })
     }
@@ -94,13 +94,13 @@ impl Serving {
     /// Returns the descriptor that proves the removal of a peer: it is newer than the peer's own and does not name the peer.
     /// A peer without data may be one that a running operation has just added, because the row follows later; then there is
     /// no proof.
-    fn find_removal(&self, lonely: &LonelyPeer) -> Option<Region> {
-        let region = self.find_region(lonely.region_id)?;
-        if lonely.epoch == Epoch::default() && self.operations.find_by_region(region.id).is_some() {
+    fn find_removal(&self, orphan: &OrphanPeer) -> Option<Region> {
+        let region = self.find_region(orphan.region_id)?;
+        if orphan.epoch == Epoch::default() && self.operations.find_by_region(region.id).is_some() {
             return None;
         }
-        let is_newer = region.epoch.conf_version > lonely.epoch.conf_version;
-        (is_newer && region.find_peer(lonely.peer_id).is_none()).then(|| region.clone())
+        let is_newer = region.epoch.conf_version > orphan.epoch.conf_version;
+        (is_newer && region.find_peer(orphan.peer_id).is_none()).then(|| region.clone())
     }
 
     /// Announces this host to the stores that have not reported everything to it. They do so at once. The announcement may be

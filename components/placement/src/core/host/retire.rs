@@ -11,7 +11,7 @@ use crate::core::{
     api::Error,
     limits::{
         ADDRESS_RETURNED_AFTER, REPLACE_AFTER, STORE_LIVE_WITHIN, STORE_UNHEARD_KEPT, STORES_UNHEARD_MAX,
-        STUCK_TOLD_AFTER,
+        STUCK_LOGGED_AFTER,
     },
     need::{Need, has_live_majority, is_needed},
     record::{StoreRecord, StoreState},
@@ -27,7 +27,7 @@ pub(super) struct StuckStores(BTreeMap<StoreId, StuckStore>);
 struct StuckStore {
     stuck: Stuck,
     since: Instant,
-    is_told: bool,
+    is_logged: bool,
 }
 
 impl StuckStores {
@@ -41,18 +41,18 @@ impl StuckStores {
         if plan.has_seen_all {
             self.0.retain(|id, known| {
                 let is_stuck = plan.stuck.contains_key(id);
-                if known.is_told && !is_stuck {
+                if known.is_logged && !is_stuck {
                     tracing::info!(store = %id, "the store's peers can move away again");
                 }
                 is_stuck
             });
         }
         for (id, stuck) in &plan.stuck {
-            let new = StuckStore { stuck: *stuck, since: now.monotonic, is_told: false };
+            let new = StuckStore { stuck: *stuck, since: now.monotonic, is_logged: false };
             let known = self.0.entry(*id).or_insert(new);
             known.stuck = *stuck;
-            if !known.is_told && now.monotonic.since(known.since) >= STUCK_TOLD_AFTER {
-                known.is_told = true;
+            if !known.is_logged && now.monotonic.since(known.since) >= STUCK_LOGGED_AFTER {
+                known.is_logged = true;
                 tracing::warn!(store = %id, reason = %stuck, "peers stay on a store that should become empty");
             }
         }

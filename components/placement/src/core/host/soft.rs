@@ -11,7 +11,7 @@ use types::{
 
 use crate::core::{
     api::{OperationPicture, OperationState, RegionRoute, may_lead},
-    limits::{SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_TOLD_AFTER},
+    limits::{SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
     operation::{Operation, Seen},
     record::{StoreLoad, StorePicture, StoreRecord, StoreState},
 };
@@ -175,10 +175,10 @@ impl Soft {
     }
 
     /// Returns, once for each stop, whether an operation has made no progress for a while. The caller logs it.
-    pub(super) fn is_stuck_untold(&mut self, now: Now, id: u64) -> bool {
-        let Some((_, since, is_told)) = self.progress.get_mut(&id) else { return false };
-        let is_stuck = now.monotonic.since(*since) >= STUCK_TOLD_AFTER;
-        is_stuck && !std::mem::replace(is_told, true)
+    pub(super) fn is_newly_stuck(&mut self, now: Now, id: u64) -> bool {
+        let Some((_, since, is_logged)) = self.progress.get_mut(&id) else { return false };
+        let is_stuck = now.monotonic.since(*since) >= STUCK_LOGGED_AFTER;
+        is_stuck && !std::mem::replace(is_logged, true)
     }
 
     /// Notes the end of an operation.

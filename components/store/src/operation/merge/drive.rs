@@ -28,9 +28,9 @@ pub(crate) struct MergeDrive {
     pub(in crate::operation) responders: Vec<Responder<()>>,
 }
 
-/// The wish of a target that its source is frozen.
+/// The request of a target that its source is frozen.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FreezeWish {
+pub(crate) struct FreezeRequest {
     change_id: u64,
     target_id: RegionId,
     /// The epoch in which the source takes part.
@@ -197,13 +197,13 @@ impl Peer {
         }
         if its_part.is_none() && view.is_leader() {
             let drive = self.operations.merge.as_ref()?;
-            let wish = FreezeWish {
+            let request = FreezeRequest {
                 change_id: part.change_id(),
                 target_id: self.region_id,
                 epoch,
                 is_late: now.since(drive.since) >= MERGE_WAIT_MAX,
             };
-            out.operations.push((source.id, OperationMail::FreezeWanted(source.id, wish)));
+            out.operations.push((source.id, OperationMail::FreezeWanted(source.id, request)));
         }
         None
     }
@@ -224,21 +224,21 @@ impl Peer {
 
     /// Freezes this region, which a held neighbour wants to absorb, if all its peers are there. Declines if they have not
     /// been there for long.
-    pub(in crate::operation) fn on_freeze_wanted(&mut self, now: Instant, wish: FreezeWish) {
-        let is_current = self.region().is_some_and(|region| region.epoch == wish.epoch);
+    pub(in crate::operation) fn on_freeze_wanted(&mut self, now: Instant, request: FreezeRequest) {
+        let is_current = self.region().is_some_and(|region| region.epoch == request.epoch);
         if !is_current || !self.is_leader() || self.operations.merge.is_some() {
             return;
         }
         if self.group.is_asleep() {
-            // The next wish finds out which peers answer.
+            // The next request finds out which peers answer.
             return self.group.wake(now);
         }
         self.sleep.note_request(now);
-        if wish.is_late {
-            self.propose_step(now, wish.change_id, MergeStep::Thaw { epoch: wish.epoch });
+        if request.is_late {
+            self.propose_step(now, request.change_id, MergeStep::Thaw { epoch: request.epoch });
         } else if self.are_peers_near(now) {
-            let step = MergeStep::Freeze { epoch: wish.epoch, target_id: wish.target_id };
-            self.propose_step(now, wish.change_id, step);
+            let step = MergeStep::Freeze { epoch: request.epoch, target_id: request.target_id };
+            self.propose_step(now, request.change_id, step);
         }
     }
 

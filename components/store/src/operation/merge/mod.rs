@@ -58,6 +58,6 @@ mod step;
 pub(crate) use self::part::MergePart;
 pub(super) use self::{
     absorb::{AbsorbDraft, write_effect},
-    drive::{FreezeWish, MergeDrive},
+    drive::{FreezeRequest, MergeDrive},
     step::{changing, check},
 };

@@ -190,9 +190,9 @@ mod tests {
             let led_from_nowhere = Split { leader_stores, ..split(&["c"]) };
             assert!(matches!(check(&led_from_nowhere, &region()), Err(Error::Invalid(_))));
         }
-        let mut lonely = split(&["c"]);
-        lonely.children[0].peer_ids.pop();
-        assert!(matches!(check(&lonely, &region()), Err(Error::Invalid(_))));
+        let mut incomplete = split(&["c"]);
+        incomplete.children[0].peer_ids.pop();
+        assert!(matches!(check(&incomplete, &region()), Err(Error::Invalid(_))));
     }
 
     #[test]

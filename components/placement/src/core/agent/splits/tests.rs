@@ -467,13 +467,13 @@ fn callers_learn_that_the_search_for_keys_goes_on() {
         bench.pass(CALL_RESEND_AFTER);
     }
     assert_eq!((bench.searches.len(), bench.answer_of(&number)), (1, None));
-    let told_count = bench.responded.len();
+    let answered_count = bench.responded.len();
     let is_going_on =
         |response: &Response| matches!(response, Response::Failed(Error::Changing { operation_id: 77, .. }));
-    assert!(told_count >= 19 && bench.responded.iter().all(|(_, response)| is_going_on(response)));
+    assert!(answered_count >= 19 && bench.responded.iter().all(|(_, response)| is_going_on(response)));
     bench.pass(SPLIT_FIND_DEADLINE);
     assert!(matches!(bench.answer_of(&number), Some(Err(Error::Unavailable { .. }))));
-    assert!(matches!(&bench.responded[told_count..], [(_, Response::Failed(Error::Unavailable { .. }))]));
+    assert!(matches!(&bench.responded[answered_count..], [(_, Response::Failed(Error::Unavailable { .. }))]));
     // Keys that come after the deadline have no effect.
     of_sizer(&mut bench, Ok(found(3, &["g"])));
     assert!(bench.splits.is_empty());

@@ -26,7 +26,7 @@ use crate::core::{
         CALL_DEADLINE, CALL_RESEND_AFTER, HEARTBEAT_INTERVAL, HOST_TERM_KEPT, REPORT_REGIONS_MAX,
         REPORT_RESEND_AFTER, SCAN_PAGE_REGIONS,
     },
-    protocol::{LonelyPeer, StoreReport},
+    protocol::{OrphanPeer, StoreReport},
 };
 
 /// This store's regions. A test and its agent share them.
@@ -35,13 +35,13 @@ pub(super) struct Regions(Arc<Mutex<Here>>);
 
 struct Here {
     regions: BTreeMap<RegionId, LocalRegion>,
-    lonely_peers: Vec<LonelyPeer>,
+    orphan_peers: Vec<OrphanPeer>,
     region_room: usize,
 }
 
 impl Regions {
     fn new() -> Regions {
-        let here = Here { regions: BTreeMap::new(), lonely_peers: Vec::new(), region_room: usize::MAX };
+        let here = Here { regions: BTreeMap::new(), orphan_peers: Vec::new(), region_room: usize::MAX };
         Regions(Arc::new(Mutex::new(here)))
     }
 
@@ -50,8 +50,8 @@ impl Regions {
         self.0.lock().unwrap().regions.insert(local.region.id, local);
     }
 
-    fn add_lonely_peer(&self, lonely: LonelyPeer) {
-        self.0.lock().unwrap().lonely_peers.push(lonely);
+    fn add_orphan_peer(&self, orphan: OrphanPeer) {
+        self.0.lock().unwrap().orphan_peers.push(orphan);
     }
 
     /// Leaves memory for this number of further regions.
@@ -72,8 +72,8 @@ impl Locals for Regions {
         self.0.lock().unwrap().regions.get(&id).cloned()
     }
 
-    fn lonely_peers(&self) -> Vec<LonelyPeer> {
-        self.0.lock().unwrap().lonely_peers.clone()
+    fn orphan_peers(&self) -> Vec<OrphanPeer> {
+        self.0.lock().unwrap().orphan_peers.clone()
     }
 
     fn region_room(&self) -> usize {

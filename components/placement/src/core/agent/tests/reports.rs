@@ -198,13 +198,13 @@ fn goals_of_an_older_term_are_refused() {
 #[test]
 fn peers_without_a_leader_are_listed_every_minute_and_end_when_they_were_removed() {
     let mut bench = Bench::new();
-    let lonely = LonelyPeer { region_id: RegionId(7), peer_id: PeerId(71), epoch: Epoch::FIRST };
-    bench.regions.add_lonely_peer(lonely);
+    let orphan = OrphanPeer { region_id: RegionId(7), peer_id: PeerId(71), epoch: Epoch::FIRST };
+    bench.regions.add_orphan_peer(orphan);
     let mut listed = Vec::new();
     for second in 0..130_u64 {
         for (id, report) in reports_of(bench.pass(HEARTBEAT_INTERVAL)) {
-            if !report.lonely_peers.is_empty() {
-                assert_eq!(report.lonely_peers, [lonely]);
+            if !report.orphan_peers.is_empty() {
+                assert_eq!(report.orphan_peers, [orphan]);
                 listed.push(second);
             }
             let destroys = if listed.len() == 2 { vec![region(7, "a", "b", 2)] } else { Vec::new() };

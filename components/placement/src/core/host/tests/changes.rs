@@ -10,7 +10,7 @@ use crate::core::{
     ask::{Ask, CancelOperation, ChangeSettings, HostCall, ListOperations, SetStoreState},
     limits::{OPERATION_STALLED_AFTER, OPERATIONS_ENDED_KEPT, SCHEDULE_INTERVAL},
     operation::OVERTAKEN,
-    protocol::{LonelyPeer, RegionGoal, StoreReport},
+    protocol::{OrphanPeer, RegionGoal, StoreReport},
     record::{StoreLoad, StoreState},
     rows::RowKey,
     testing::Group,
@@ -674,14 +674,14 @@ fn only_peers_that_were_removed_end() {
     let mut cluster = Cluster::new();
     let region = cluster.regions[1].clone();
     let peer = region.peers[1].id;
-    let ask = |cluster: &mut Cluster, lonely: LonelyPeer| {
+    let ask = |cluster: &mut Cluster, orphan: OrphanPeer| {
         cluster.number += 1;
         let store = cluster.stores[1].clone();
         let report = StoreReport {
             record: store.clone(),
             number: cluster.number,
             load: cluster.load,
-            lonely_peers: vec![lonely],
+            orphan_peers: vec![orphan],
             ..StoreReport::default()
         };
         let id = cluster.bench.send(store.id.0, Request::Report(Box::new(report)));
@@ -689,38 +689,38 @@ fn only_peers_that_were_removed_end() {
         cluster.bench.report_answer(id).destroys
     };
     let epoch = |conf_version: u64| Epoch { conf_version, version: 1 };
-    let lonely = LonelyPeer { region_id: RegionId(2), peer_id: peer, epoch: epoch(1) };
-    let stranger = LonelyPeer { peer_id: PeerId(999), ..lonely };
-    assert_eq!(ask(&mut cluster, lonely), [], "the peer belongs to the region");
+    let orphan = OrphanPeer { region_id: RegionId(2), peer_id: peer, epoch: epoch(1) };
+    let stranger = OrphanPeer { peer_id: PeerId(999), ..orphan };
+    assert_eq!(ask(&mut cluster, orphan), [], "the peer belongs to the region");
     assert_eq!(ask(&mut cluster, stranger), std::slice::from_ref(&region));
     assert_eq!(
-        ask(&mut cluster, LonelyPeer { epoch: region.epoch, ..stranger }),
+        ask(&mut cluster, OrphanPeer { epoch: region.epoch, ..stranger }),
         [],
         "the row may be as old as the peer"
     );
     assert_eq!(
-        ask(&mut cluster, LonelyPeer { epoch: epoch(9), ..stranger }),
+        ask(&mut cluster, OrphanPeer { epoch: epoch(9), ..stranger }),
         [],
         "the row is older than the peer"
     );
     assert_eq!(
-        ask(&mut cluster, LonelyPeer { region_id: RegionId(66), ..stranger }),
+        ask(&mut cluster, OrphanPeer { region_id: RegionId(66), ..stranger }),
         [],
         "the region is unknown"
     );
-    let group = LonelyPeer { region_id: RegionId::PLACEMENT, ..stranger };
+    let group = OrphanPeer { region_id: RegionId::PLACEMENT, ..stranger };
     assert_eq!(ask(&mut cluster, group), [cluster.regions[0].clone()]);
     // An operation may have added a peer without data, and the row does not name it yet.
     let id = cluster.change(2, cluster.moving(2, region.peers[2].store_id, cluster.store(3)));
     let goal = cluster.goal();
     let new = goal.goal.peers.iter().find(|peer| region.find_peer(peer.id).is_none()).expect("a new peer").id;
-    let empty = LonelyPeer { peer_id: new, epoch: Epoch::default(), ..stranger };
+    let empty = OrphanPeer { peer_id: new, epoch: Epoch::default(), ..stranger };
     assert_eq!(ask(&mut cluster, empty), [], "an operation runs on its region");
     assert_eq!(ask(&mut cluster, stranger), std::slice::from_ref(&region), "this peer has data");
     cluster.carry_out(&goal);
     assert_eq!(cluster.operation(id.unwrap()).state, OperationState::Done);
     assert_eq!(ask(&mut cluster, empty), [], "the row names it");
-    let gone = LonelyPeer { peer_id: PeerId(998), ..empty };
+    let gone = OrphanPeer { peer_id: PeerId(998), ..empty };
     assert_eq!(
         ask(&mut cluster, gone),
         [cluster.regions[1].clone()],
