@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use engine::{LogBatch, LogEngine};
 use parking_lot::Mutex;
-use placement::{KeyMode, StoreRecord, limits::RECORD_TEXT_BYTES_MAX};
+use placement::limits::RECORD_TEXT_BYTES_MAX;
 use proto::{Message, placement as wire};
 use tokio::sync::{Notify, watch};
-use types::{Incarnation, StoreId};
+use types::{Incarnation, KeyMode, StoreId, StoreRecord};
 
 /// The prefix of the log engine's local rows that hold the book: one row for each store, by id.
 const STORE_PREFIX: &[u8] = b"store:";
@@ -244,7 +244,8 @@ fn row_key(id: StoreId) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use placement::StoreState;
+
+    use types::StoreState;
 
     use super::*;
 

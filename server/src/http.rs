@@ -10,9 +10,10 @@ use axum::{
     routing::get,
 };
 use metrics::gauge;
-use placement::{GetCluster, KeyMode};
+use placement::GetCluster;
 use serde_json::json;
 use telemetry::names;
+use types::KeyMode;
 
 use crate::{
     book::name_of,

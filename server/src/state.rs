@@ -7,7 +7,7 @@ use std::{
 
 use actor::Clock as _;
 use engine::StoreIdent;
-use placement::{Ask, Founding, KeyMode, RegionRoute, ScanRegions, StoreRecord, limits::SCAN_REGIONS_MAX};
+use placement::{Ask, Founding, ScanRegions, limits::SCAN_REGIONS_MAX};
 use proto::raft::{Hello, StoreAddress};
 use store::Store;
 use telemetry::Exporter;
@@ -16,7 +16,7 @@ use tokio::{
     time::timeout,
 };
 use transport::{CLUSTER_VERSION, Credentials};
-use types::{ClusterId, Incarnation, KeyRange, StoreId, WallTime};
+use types::{ClusterId, Incarnation, KeyMode, KeyRange, RegionRoute, StoreId, StoreRecord, WallTime};
 
 use crate::{
     book::{AddressBook, name_of},

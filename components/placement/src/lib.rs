@@ -37,7 +37,7 @@ pub use worker::{Client, DiskSpace, PlacementEvents, PlacementMail, PlacementSet
 pub use crate::core::{
     api::{
         ChangeRequest, ClusterPicture, Error, OperationKind, OperationPicture, OperationState, RegionChange,
-        RegionRoute, Responder, Result, ScatterRequest, SplitAt, SplitRequest, Timestamp,
+        Responder, Result, ScatterRequest, SplitAt, SplitRequest, Timestamp,
     },
     ask::{
         AllocateIds, AllocateTimestamps, Answer, Ask, Call, CancelOperation, ChangeSettings, FindRegion,
@@ -49,6 +49,5 @@ pub use crate::core::{
     health::Health,
     limits,
     need::{has_live_majority, live_copy_count},
-    record::{KeyMode, Settings, StoreLoad, StorePicture, StoreRecord, StoreState},
     scattering::Scattering,
 };

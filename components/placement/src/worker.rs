@@ -10,7 +10,7 @@ use store::{
     AdminAction, AdminRequest, Lane, LeadChanges, OversizedRegion, PlacementClient, PlacementMessage,
     SplitKeys, Store, StoreMessage, Transport,
 };
-use types::{Epoch, Goal, Instant, Region, RegionId, StoreId, Term};
+use types::{Epoch, Goal, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term};
 
 use crate::{
     core::{
@@ -21,7 +21,6 @@ use crate::{
         host::{Host, HostConfig},
         limits::REGION_BYTES,
         protocol::{Caller, Message, OrphanPeer, RegionGoal, Response},
-        record::{KeyMode, StoreLoad, StoreRecord},
     },
     host::HostMail,
 };

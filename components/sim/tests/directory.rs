@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use placement::{
-    AllocateIds, Answer, Call, ChangeSettings, FindRegion, HostAnswer, LocalAnswer, RegionRoute, ScanRegions,
+    AllocateIds, Answer, Call, ChangeSettings, FindRegion, HostAnswer, LocalAnswer, ScanRegions,
 };
 use sim::{
     operator::Operator,
@@ -16,7 +16,7 @@ use sim::{
     },
 };
 use store::AdminAction;
-use types::{KeyRange, PeerId, PeerRole, RegionId, Split, SplitChild};
+use types::{KeyRange, PeerId, PeerRole, RegionId, RegionRoute, Split, SplitChild};
 
 const SPLIT_COUNT: usize = 1_000;
 

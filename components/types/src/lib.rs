@@ -19,6 +19,7 @@ mod range;
 mod range_map;
 mod region;
 mod report;
+mod route;
 mod store;
 mod token;
 
@@ -37,5 +38,6 @@ pub use range::{EndKey, KeyRange};
 pub use range_map::{RangeMap, Ranged};
 pub use region::{Epoch, PastEnd, Peer, PeerRole, Region, RegionSize, Split, SplitChild, SplitTrace};
 pub use report::{LeaderReport, PeerSurvey, StoreSurvey};
-pub use store::{ClusterSettings, KeyMode, StoreRecord, StoreState};
+pub use route::RegionRoute;
+pub use store::{ClusterSettings, KeyMode, StoreLoad, StorePicture, StoreRecord, StoreState};
 pub use token::{ReplicaRead, Token};

@@ -27,6 +27,7 @@ mod kvrpcpb;
 mod metapb;
 mod raft;
 mod region_command;
+mod route;
 mod store;
 mod vocabulary;
 

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use types::{ClusterId, ClusterSettings, Incarnation, KeyMode, StoreId, StoreRecord, StoreState, WallTime};
+use types::{
+    ClusterId, ClusterSettings, Incarnation, KeyMode, StoreId, StoreLoad, StorePicture, StoreRecord,
+    StoreState, WallTime,
+};
 
-use super::{Error, Result, non_zero};
+use super::{Error, Result, non_zero, required};
 use crate::placement as wire;
 
 /// The time after which a silent store is replaced, in settings that name none.
@@ -127,6 +130,61 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
                 millis => Duration::from_millis(millis),
             },
         })
+    }
+}
+
+impl From<StorePicture> for wire::StoreView {
+    fn from(picture: StorePicture) -> wire::StoreView {
+        wire::StoreView {
+            store: Some(picture.record.into()),
+            stats: picture.load.map(Into::into),
+            last_report_at_millis: picture.last_heard.0,
+            is_alive: picture.is_live,
+            obstacle: picture.obstacle,
+        }
+    }
+}
+
+impl TryFrom<wire::StoreView> for StorePicture {
+    type Error = Error;
+
+    fn try_from(view: wire::StoreView) -> Result<StorePicture> {
+        let row = required(view.store, "StoreView", "store")?;
+        non_zero(row.id, "StoreRow", "id")?;
+        Ok(StorePicture {
+            record: row.try_into()?,
+            load: view.stats.map(Into::into),
+            last_heard: WallTime(view.last_report_at_millis),
+            is_live: view.is_alive,
+            obstacle: view.obstacle,
+        })
+    }
+}
+
+impl From<StoreLoad> for wire::StoreStats {
+    fn from(load: StoreLoad) -> wire::StoreStats {
+        wire::StoreStats {
+            capacity_bytes: load.capacity_bytes,
+            available_bytes: load.available_bytes,
+            peer_count: load.region_count,
+            leader_count: load.leader_count,
+            is_unfit: load.is_unfit,
+            diverged_region_count: load.diverged_region_count,
+            ..Default::default()
+        }
+    }
+}
+
+impl From<wire::StoreStats> for StoreLoad {
+    fn from(stats: wire::StoreStats) -> StoreLoad {
+        StoreLoad {
+            capacity_bytes: stats.capacity_bytes,
+            available_bytes: stats.available_bytes,
+            region_count: stats.peer_count,
+            leader_count: stats.leader_count,
+            is_unfit: stats.is_unfit,
+            diverged_region_count: stats.diverged_region_count,
+        }
     }
 }
 

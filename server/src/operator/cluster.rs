@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
-use placement::{ClusterPicture, GetAllStores, GetCluster, Health, RegionRoute, Result, StorePicture};
+use placement::{ClusterPicture, GetAllStores, GetCluster, Health, Result};
 use transport::hello;
-use types::StoreId;
+use types::{RegionRoute, StoreId, StorePicture};
 
 use crate::state::{Running, State};
 

@@ -1,7 +1,7 @@
 //! The problems of single regions.
 
-use placement::{RegionRoute, has_live_majority, live_copy_count};
-use types::StoreId;
+use placement::{has_live_majority, live_copy_count};
+use types::{RegionRoute, StoreId};
 
 /// A reason for an operator to look at a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use placement::{
     AllocateIds, Ask, CancelOperation, ChangeRequest, ChangeSettings, FindRegion, GetAllStores, GetCluster,
-    KeyMode, ListOperations, RegionChange, RegionRoute, RegisterStore, Registered, ScanRegions,
-    SetStoreState, SplitAt, SplitRequest, StoreRecord, StoreState,
+    ListOperations, RegionChange, RegisterStore, Registered, ScanRegions, SetStoreState, SplitAt,
+    SplitRequest,
 };
 use proto::{
     admin::{self, admin_client::AdminClient, admin_server},
@@ -16,10 +16,12 @@ use proto::{
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Channel};
 use transport::{dial, hello};
-use types::{Epoch, KeyRange, Region, RegionId, RegionSize, StoreId};
+use types::{
+    Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, RegionSize, StoreId, StoreRecord, StoreState,
+};
 
 use super::{
-    admin_convert::{operation_row, region_problems, region_view, status_response, store_view},
+    admin_convert::{region_problems, status_response},
     limits::FORWARD_TIMEOUT,
     pd::status_of,
     pd_convert::first_page,
@@ -227,7 +229,7 @@ impl admin_server::Admin for Admin {
         request: Request<admin::ListStoresRequest>,
     ) -> Result<Response<admin::ListStoresResponse>, Status> {
         let stores = self.ask(GetAllStores { is_without_removed: !request.into_inner().has_removed }).await?;
-        let stores = stores.into_iter().map(store_view).collect();
+        let stores = stores.into_iter().map(Into::into).collect();
         Ok(Response::new(admin::ListStoresResponse { stores }))
     }
 
@@ -242,7 +244,7 @@ impl admin_server::Admin for Admin {
             id => (vec![self.route(running, RegionId(id)).await?], None),
         };
         let problems = if request.has_problems { self.problems(running, &routes).await? } else { vec![] };
-        let regions = routes.into_iter().map(region_view).collect();
+        let regions = routes.into_iter().map(Into::into).collect();
         Ok(Response::new(admin::ListRegionsResponse { regions, next_key, problems }))
     }
 
@@ -381,7 +383,7 @@ impl admin_server::Admin for Admin {
                 && (request.region_id == 0 || row.region_id == request.region_id)
                 && (request.has_ended || row.state == i32::from(wire::OperationState::Running))
         };
-        let operations = operations.into_iter().map(operation_row).filter(is_wanted).collect();
+        let operations = operations.into_iter().map(Into::into).filter(is_wanted).collect();
         Ok(Response::new(admin::ListOperationsResponse { operations }))
     }
 

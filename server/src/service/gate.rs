@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use placement::KeyMode;
 use proto::{
     convert::{self, ApiVersion},
     kvrpcpb,
 };
 use store::RequestContext;
-use types::{Answer, ClusterId, Command, Query, RegionId, ReplicaRead, Request};
+use types::{Answer, ClusterId, Command, KeyMode, Query, RegionId, ReplicaRead, Request};
 
 use super::{
     keyspace_codec::{decode_answer, encode_command, encode_query},

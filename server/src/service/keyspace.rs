@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use placement::KeyMode;
 use proto::{
     keyspacepb::{KeyspaceMeta, KeyspaceState, LoadKeyspaceRequest, LoadKeyspaceResponse, keyspace_server},
     pdpb::{Error, ErrorType},
 };
 use tonic::{Request, Response, Status};
+use types::KeyMode;
 
 use super::{pd::check_cluster, pd_convert::header, tikv::not_started};
 use crate::state::State;

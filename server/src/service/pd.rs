@@ -8,12 +8,11 @@ use std::{
 
 use futures::{Stream, future::join_all, stream};
 use placement::{
-    AllocateTimestamps, FindRegion, GetAllStores, GetCluster, GetStore, ListOperations, RegionRoute,
-    ScanRegions,
+    AllocateTimestamps, FindRegion, GetAllStores, GetCluster, GetStore, ListOperations, ScanRegions,
 };
 use proto::pdpb::{self, pd_server};
 use tonic::{Request, Response, Status, Streaming};
-use types::{KeyRange, Region, RegionId, StoreId};
+use types::{KeyRange, Region, RegionId, RegionRoute, StoreId};
 
 use super::{
     limits::{QUERY_ROUNDS_MAX, REGION_QUERIES_MAX, SCATTER_TIMEOUT, SPLIT_TIMEOUT},

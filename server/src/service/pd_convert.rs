@@ -1,11 +1,9 @@
 //! Conversions of placement's answers to PD's protocol.
 
-use placement::{
-    OperationKind, OperationPicture, OperationState, RegionRoute, StorePicture, StoreRecord, StoreState,
-};
+use placement::{OperationKind, OperationPicture, OperationState};
 use proto::{metapb, pdpb};
 use transport::Credentials;
-use types::{ClusterId, PeerId};
+use types::{ClusterId, PeerId, RegionRoute, StorePicture, StoreRecord, StoreState};
 
 use super::limits::REGIONS_BYTES_MAX;
 
@@ -137,6 +135,7 @@ pub(super) fn operator(
     let (kind, desc) = match picture.kind() {
         OperationKind::MovePeers => ("move-peers", picture.reason.clone()),
         OperationKind::TransferLeader => ("transfer-leader", picture.reason.clone()),
+        OperationKind::Merge => ("merge", picture.reason.clone()),
         // Clients that wait for a region to be scattered look for these very words.
         OperationKind::Scatter => ("scatter", "scatter-region".to_owned()),
     };

@@ -5,14 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use placement::{
-    Division, Error, FindRegion, KeyMode, ScanRegions, SplitRequest,
+    Division, Error, FindRegion, ScanRegions, SplitRequest,
     core::division::{Action, Event, Outcome},
 };
 use proto::{errorpb, kvrpcpb};
 use store::Error as StoreError;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
-use types::{Epoch, Region, RegionId, memcomparable};
+use types::{Epoch, KeyMode, Region, RegionId, memcomparable};
 
 use super::{gate::Gate, limits::SPLIT_REQUESTS_AT_ONCE, pd::status_of, region_error::Refusal};
 use crate::state::Running;

@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use placement::{DiskSpace, GetStore, PlacementEvents, StoreRecord, StoreState};
+use placement::{DiskSpace, GetStore, PlacementEvents};
 use transport::Membership;
-use types::StoreId;
+use types::{StoreId, StoreRecord, StoreState};
 
 use super::fatal;
 use crate::state::State;

@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 use engine::LogEngine;
 use futures::future::join_all;
 use placement::{
-    Founding, KeyMode, StoreRecord,
+    Founding,
     core::founding::{Action, Event, FoundingError, Greeting, Greetings, Member, Registration},
 };
 use proto::{
@@ -23,7 +23,7 @@ use tokio::{
 };
 use tonic::{Request, Status};
 use transport::{HelloError, dial, hello};
-use types::{ClusterId, Incarnation, StoreId};
+use types::{ClusterId, Incarnation, KeyMode, StoreId, StoreRecord};
 
 use super::open::{Engines, blocking};
 use crate::{

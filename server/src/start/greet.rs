@@ -94,7 +94,8 @@ fn failure_of(misplaced: &Misplaced) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use placement::StoreRecord;
+
+    use types::StoreRecord;
 
     use super::*;
 

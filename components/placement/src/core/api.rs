@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    Epoch, Goal, Peer, PeerId, PeerRole, Ranged, Region, RegionId, RegionSize, StoreId, Term, memcomparable,
+    ClusterSettings, Epoch, Goal, KeyMode, Peer, PeerRole, RegionId, StoreId, StoreRecord, Term,
+    memcomparable,
 };
 
-use super::{
-    operation::Operation,
-    record::{KeyMode, Settings, StoreRecord},
-};
+use super::operation::Operation;
 
 /// A request to change the peers or the leader of one region. The answer is the id of the operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,25 +39,6 @@ pub enum RegionChange {
     PromoteLearner(StoreId),
     /// Makes the voter on this store the leader.
     TransferLeader(StoreId),
-}
-
-impl Ranged for RegionRoute {
-    fn region(&self) -> &Region {
-        &self.region
-    }
-}
-
-impl RegionRoute {
-    /// Returns the peer that a client should ask. Some clients never repeat a look-up that returned no peer.
-    #[must_use]
-    pub fn leader_or_stand_in(&self) -> Option<Peer> {
-        self.leader.or(self.stand_in)
-    }
-
-    /// Returns whether the route has a leader, and this epoch or a newer one.
-    pub(super) fn is_as_awaited(&self, epoch: Option<Epoch>) -> bool {
-        self.leader.is_some() && epoch.is_none_or(|epoch| self.region.epoch.covers(epoch))
-    }
 }
 
 impl ChangeRequest {
@@ -132,7 +111,7 @@ impl SplitRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterPicture {
     /// The settings that this store received last. The cluster id and the key mode are always right.
-    pub settings: Settings,
+    pub settings: ClusterSettings,
     pub this_store: StoreId,
     /// The store on which the placement group is led, where known.
     pub placement_leader: Option<StoreId>,
@@ -147,23 +126,6 @@ pub struct Timestamp {
     pub physical_ms: u64,
     /// The number within the millisecond, of 18 bits.
     pub logical: u32,
-}
-
-/// A region with what a client needs to reach it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RegionRoute {
-    /// The descriptor.
-    pub region: Region,
-    /// The leader, if known; always one of the region's peers.
-    pub leader: Option<Peer>,
-    /// The peer to ask while the leader is unknown: the last known leader, else a voter. It is always one of the region's peers.
-    pub stand_in: Option<Peer>,
-    /// Peers that have not answered their leader for a while.
-    pub down_peers: Vec<PeerId>,
-    /// Peers whose log is far behind.
-    pub pending_peers: Vec<PeerId>,
-    /// The leader's estimate; zero if unknown.
-    pub size: RegionSize,
 }
 
 /// An operation with its progress, or the way in which it ended.

@@ -6,14 +6,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::{Epoch, KeyRange, Region, RegionId, StoreId};
+use types::{
+    ClusterSettings, Epoch, KeyRange, Region, RegionId, RegionRoute, StoreId, StorePicture, StoreRecord,
+    StoreState,
+};
 
-use super::{
-    api::{
-        ChangeRequest, ClusterPicture, Error, OperationPicture, RegionRoute, Result, ScatterRequest,
-        SplitRequest, Timestamp,
-    },
-    record::{Settings, StorePicture, StoreRecord, StoreState},
+use super::api::{
+    ChangeRequest, ClusterPicture, Error, OperationPicture, Result, ScatterRequest, SplitRequest, Timestamp,
 };
 
 /// A request to placement. Every store takes every one of them.
@@ -219,7 +218,7 @@ pub struct RegisterStore {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registered {
     pub store_id: StoreId,
-    pub settings: Settings,
+    pub settings: ClusterSettings,
     /// The address book, the new store included.
     pub stores: Vec<StoreRecord>,
 }

@@ -1,11 +1,8 @@
 //! Regions that cannot be served, or could not survive the loss of another store: an operator's first question.
 
-use types::StoreId;
+use types::{RegionRoute, StoreId};
 
-use super::{
-    api::RegionRoute,
-    need::{has_live_majority, live_copy_count},
-};
+use super::need::{has_live_majority, live_copy_count};
 
 /// Numbers of regions by what they lack.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Everything that placement decides, without store, clock, thread or chance that is not seeded.
 //!
-//! - `ask`, `api`, `record`: the calls, their answers, and the stores.
+//! - `ask`, `api`: the calls and their answers.
 //! - `host`: what happens where the placement group is led; `rows` are its truth, `registry`, `directory`, `learners`, `tso`,
 //!   `ids` and `operation` the parts of it, `scheduler` what it decides, `need` which stores it must not retire.
 //! - `health`: how many regions lack what.
@@ -27,7 +27,7 @@ pub mod limits;
 pub mod need;
 pub mod operation;
 pub mod protocol;
-pub mod record;
+
 pub mod registry;
 pub mod rows;
 pub mod scattering;

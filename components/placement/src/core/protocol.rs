@@ -1,11 +1,13 @@
 //! The messages between the stores' agents and the placement leader, the host. `codec` turns them into bytes.
 
-use types::{Epoch, Goal, KeyRange, LeaderReport, PeerId, Region, RegionId, StoreId, Term};
+use types::{
+    ClusterSettings, Epoch, Goal, KeyRange, LeaderReport, PeerId, Region, RegionId, StoreId, StoreLoad,
+    StoreRecord, Term,
+};
 
 use super::{
     api::{Error, SplitRequest},
     ask::{HostAnswer, HostCall, SplitRegions},
-    record::{Settings, StoreLoad, StoreRecord},
 };
 
 /// A request of one store's placement to another's.
@@ -101,7 +103,7 @@ pub struct ReportAnswer {
     /// The address book: every store that is not removed; empty in a message that only has goals.
     pub stores: Vec<StoreRecord>,
     /// The settings of the cluster; absent in such a message.
-    pub settings: Option<Settings>,
+    pub settings: Option<ClusterSettings>,
 }
 
 /// The sender of a request, which receives the response.

@@ -18,12 +18,9 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use types::{Condition, PlacementTxn, Region, RegionId, StoreId, Term};
+use types::{ClusterSettings, Condition, PlacementTxn, Region, RegionId, StoreId, StoreRecord, Term};
 
-use super::{
-    api::OperationPicture,
-    record::{Settings, StoreRecord},
-};
+use super::api::OperationPicture;
 
 const ADDRESS: u8 = b'a';
 const NEXT_ID: u8 = b'i';
@@ -93,7 +90,7 @@ pub enum Row {
     Address(String, Option<StoreId>),
     NextId(u64),
     Learners(RegionId, Vec<StoreId>),
-    Settings(Settings),
+    Settings(ClusterSettings),
     Operation(u64, Option<OperationPicture>),
     Region(RegionId, Option<Region>),
     Store(StoreRecord),

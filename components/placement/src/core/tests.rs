@@ -10,8 +10,8 @@ use std::{
 use actor::Now;
 use bytes::Bytes;
 use types::{
-    ClusterId, Epoch, Instant, KeyRange, LeaderReport, Peer, PeerId, PeerRole, Region, RegionId, RegionSize,
-    StoreId, Term, WallTime,
+    ClusterId, Epoch, Instant, KeyMode, KeyRange, LeaderReport, Peer, PeerId, PeerRole, Region, RegionId,
+    RegionSize, StoreId, StoreLoad, StoreRecord, Term, WallTime,
 };
 
 use super::{
@@ -25,7 +25,6 @@ use super::{
     host::{self, Host, HostConfig, Tag},
     limits::CALL_DEADLINE,
     protocol::{Caller, Message, OrphanPeer},
-    record::{KeyMode, StoreLoad, StoreRecord},
     rows::Row,
     testing::Group,
 };

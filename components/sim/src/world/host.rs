@@ -3,8 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use engine::mem::{MemCounters, MemDisk};
-use placement::StoreRecord;
-use types::StoreId;
+use types::{StoreId, StoreRecord};
 
 use super::{
     CallId, Rng,

@@ -28,10 +28,9 @@ use std::{
 
 use bytes::Bytes;
 use engine::{KvEngine, LogEngine};
-use placement::StoreRecord;
 use raft::MessageBody;
 use store::{Lane, RegionPicture, SnapshotMessage, SnapshotStatus, Store, StoreMessage, Unreachable};
-use types::{Incarnation, RegionId, StoreId, Token};
+use types::{Incarnation, RegionId, StoreId, StoreRecord, Token};
 
 pub use self::{
     agenda::Alarm,

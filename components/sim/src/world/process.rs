@@ -5,9 +5,9 @@ use std::sync::Arc;
 use actor::{Actor, ActorId, Mailbox, Runnable, Scheduler};
 use engine::{KvEngine, LogEngine, StoreIdent, mem::MemDisk};
 use parking_lot::Mutex;
-use placement::{Client, DiskSpace, KeyMode, PlacementEvents, PlacementSetup, PlacementWorker, StoreRecord};
+use placement::{Client, DiskSpace, PlacementEvents, PlacementSetup, PlacementWorker};
 use store::{AdminRequest, Lane, Proposal, ReadRequest, Store, StoreMessage, Transport};
-use types::{ClusterId, Incarnation, StoreId};
+use types::{ClusterId, Incarnation, KeyMode, StoreId, StoreRecord};
 
 use super::{
     AnswerBody, Call, CallBody,

@@ -6,7 +6,7 @@
 
 use actor::Now;
 use telemetry::names;
-use types::{RegionId, StoreId};
+use types::{RegionId, StoreId, StorePicture, StoreRecord, StoreState};
 
 use super::{Agent, routes, scan::ScanJob, splits::SplitJob, timing::Timing};
 use crate::core::{
@@ -21,7 +21,6 @@ use crate::core::{
         ID_LEASE_LOW, IDS_PER_CALL_MAX,
     },
     protocol::{Message, Request},
-    record::{StorePicture, StoreRecord, StoreState},
 };
 
 /// A question that has no answer yet.

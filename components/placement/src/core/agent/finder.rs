@@ -5,12 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{Instant, Region, StoreId, Term};
+use types::{Instant, Region, StoreId, StoreRecord, Term};
 
-use crate::core::{
-    limits::{CALLS_WAITING_MAX, HOST_SILENT_AFTER, HOST_TERM_KEPT, HOST_TERMS_MAX},
-    record::StoreRecord,
-};
+use crate::core::limits::{CALLS_WAITING_MAX, HOST_SILENT_AFTER, HOST_TERM_KEPT, HOST_TERMS_MAX};
 
 /// Finds the host, and notices when it is silent.
 #[derive(Debug)]

@@ -22,7 +22,10 @@ mod timing;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use actor::Now;
-use types::{ClusterId, Goal, Instant, LeaderReport, Peer, Region, RegionId, Split, StoreId, Term};
+use types::{
+    ClusterId, ClusterSettings, Goal, Instant, KeyMode, LeaderReport, Peer, Region, RegionId, Split, StoreId,
+    StoreLoad, StoreRecord, Term,
+};
 
 pub use self::splits::FoundKeys;
 use self::{errands::Errand, finder::Finder, reports::Reports, routes::Routes, splits::Splits};
@@ -31,7 +34,6 @@ use super::{
     ids::IdBlock,
     limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPLACE_AFTER, REPORT_REGIONS_MAX, SESSION_LIFE},
     protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
-    record::{KeyMode, Settings, StoreLoad, StoreRecord},
 };
 
 /// The identity of an agent.
@@ -100,7 +102,7 @@ pub struct Agent {
     now: Instant,
     locals: Box<dyn Locals>,
     record: StoreRecord,
-    settings: Settings,
+    settings: ClusterSettings,
     /// The address book.
     stores: BTreeMap<StoreId, StoreRecord>,
     finder: Finder,
@@ -134,7 +136,7 @@ impl Agent {
             now: Instant::ZERO,
             locals,
             finder: Finder::new(record.id),
-            settings: Settings {
+            settings: ClusterSettings {
                 cluster_id,
                 key_mode,
                 cluster_version: 0,

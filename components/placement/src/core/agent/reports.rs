@@ -6,14 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{Instant, KeyRange, LeaderReport, PeerId, Region, RegionId, Term};
+use types::{Instant, KeyRange, LeaderReport, PeerId, Region, RegionId, StoreLoad, StoreRecord, Term};
 
 use super::{Locals, timing::Timing};
 use crate::core::{
     directory::key_bytes,
     limits::{HEARTBEAT_INTERVAL, MESSAGE_KEY_BYTES_MAX, REPORT_REGIONS_MAX, REPORT_RESEND_AFTER},
     protocol::{ReportAnswer, StoreReport},
-    record::{StoreLoad, StoreRecord},
 };
 
 /// The regions that are led here, and the changes that the host has not acknowledged.

@@ -1,11 +1,11 @@
 //! Routes to regions as this store knows them. The host's answers may be older than what this store's own regions have applied,
 //! so newer local descriptors take the place of rows. The agent remembers all routes for the time when the host is silent.
 
-use types::{EndKey, KeyRange, Peer, RangeMap, Region, RegionId, StoreId};
+use types::{EndKey, KeyRange, Peer, RangeMap, Region, RegionId, RegionRoute, StoreId};
 
 use super::{LocalRegion, Locals};
 use crate::core::{
-    api::{RegionRoute, may_lead},
+    api::may_lead,
     ask::{FindRegion, Found},
     directory::is_newer,
     limits::CACHE_ROUTES_MAX,

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use types::KeyRange;
+use types::{KeyRange, RegionRoute};
 
 use crate::core::{
-    api::{Error, RegionRoute, Result},
+    api::{Error, Result},
     ask::{ScanPage, ScanRegions},
     limits::{SCAN_PAGE_REGIONS, SCAN_RANGES_MAX, SCAN_REGIONS_MAX},
 };

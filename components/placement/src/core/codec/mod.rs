@@ -9,21 +9,23 @@ use std::time::Duration;
 use bytes::Bytes;
 use proto::placement::get_region::By;
 use proto::{Message as _, convert, placement as wire};
-use types::{KeyRange, LeaderReport, PeerId, Region, RegionId, RegionSize, StoreId, Term, WallTime};
+use types::{
+    KeyRange, LeaderReport, PeerId, Region, RegionId, RegionRoute, RegionSize, StoreId, StoreLoad,
+    StorePicture, Term,
+};
 
 use super::{
-    api::{self, RegionRoute, ScatterRequest, Timestamp},
+    api::{self, ScatterRequest, Timestamp},
     ask::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FindRegion, Found, GetAllStores,
         GetStore, HostAnswer, HostCall, ListOperations, LookUp, RegisterStore, Registered, ScanPage,
         Scattered, SetStoreState, SplitRegions,
     },
     protocol::{Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
-    record::{StoreLoad, StorePicture},
 };
 
 use self::changes::{change_from, change_to, split_from, split_to};
-use self::rows::{operation_from, operation_to, store_from};
+use self::rows::{operation_from, store_from};
 pub use proto::convert::Error;
 
 type Result<T> = std::result::Result<T, Error>;
@@ -130,12 +132,12 @@ pub fn decode_response(body: Bytes) -> Result<Response> {
             HostAnswer::AllocateIds(convert::non_zero(ids.first_id, "AllocateIdsResponse", "first_id")?)
         }
         Wire::GetRegion(found) => HostAnswer::LookUp(Box::new(Found {
-            route: found.region.map(route_from).transpose()?,
-            next: found.current.map(route_from).transpose()?,
+            route: found.region.map(RegionRoute::try_from).transpose()?,
+            next: found.current.map(RegionRoute::try_from).transpose()?,
         })),
-        Wire::ScanRegions(page) => HostAnswer::ScanPage(all(page.regions, route_from)?),
-        Wire::GetStore(found) => HostAnswer::GetStore(found.store.map(picture_from).transpose()?),
-        Wire::GetAllStores(found) => HostAnswer::GetAllStores(all(found.stores, picture_from)?),
+        Wire::ScanRegions(page) => HostAnswer::ScanPage(all(page.regions, RegionRoute::try_from)?),
+        Wire::GetStore(found) => HostAnswer::GetStore(found.store.map(StorePicture::try_from).transpose()?),
+        Wire::GetAllStores(found) => HostAnswer::GetAllStores(all(found.stores, StorePicture::try_from)?),
         Wire::RegisterStore(wire::RegisterStoreResponse { store_id, settings, stores }) => {
             let message = "RegisterStoreResponse";
             HostAnswer::RegisterStore(Registered {
@@ -224,17 +226,17 @@ fn answer_to(answer: HostAnswer) -> wire::response::Response {
             Wire::AllocateIds(wire::AllocateIdsResponse { first_id, count: 0 })
         }
         HostAnswer::LookUp(found) => Wire::GetRegion(wire::GetRegionResponse {
-            region: found.route.map(route_to),
-            current: found.next.map(route_to),
+            region: found.route.map(Into::into),
+            current: found.next.map(Into::into),
         }),
-        HostAnswer::ScanPage(page) => {
-            Wire::ScanRegions(wire::ScanRegionsResponse { regions: page.into_iter().map(route_to).collect() })
-        }
+        HostAnswer::ScanPage(page) => Wire::ScanRegions(wire::ScanRegionsResponse {
+            regions: page.into_iter().map(Into::into).collect(),
+        }),
         HostAnswer::GetStore(store) => {
-            Wire::GetStore(wire::GetStoreResponse { store: store.map(picture_to) })
+            Wire::GetStore(wire::GetStoreResponse { store: store.map(Into::into) })
         }
         HostAnswer::GetAllStores(stores) => Wire::GetAllStores(wire::GetAllStoresResponse {
-            stores: stores.into_iter().map(picture_to).collect(),
+            stores: stores.into_iter().map(Into::into).collect(),
         }),
         HostAnswer::RegisterStore(Registered { store_id, settings, stores }) => {
             Wire::RegisterStore(wire::RegisterStoreResponse {
@@ -256,7 +258,7 @@ fn answer_to(answer: HostAnswer) -> wire::response::Response {
         HostAnswer::ChangeSettings(()) => Wire::ChangeSettings(wire::ChangeSettingsResponse {}),
         HostAnswer::CancelOperation(()) => Wire::CancelOperation(wire::CancelOperationResponse {}),
         HostAnswer::ListOperations(operations) => Wire::ListOperations(wire::ListOperationsResponse {
-            operations: operations.into_iter().map(operation_to).collect(),
+            operations: operations.into_iter().map(Into::into).collect(),
         }),
     }
 }
@@ -269,7 +271,7 @@ fn report_to(report: StoreReport) -> wire::StoreReport {
         is_full: report.is_full,
         follows: report.follows,
         has_more: report.has_more,
-        stats: Some(load_to(report.load)),
+        stats: Some(report.load.into()),
         leads: report.leads.into_iter().map(lead_to).collect(),
         leads_no_longer: report.leads_no_longer.into_iter().map(|id| id.0).collect(),
         orphan_peers: report.orphan_peers.into_iter().map(orphan_to).collect(),
@@ -289,7 +291,7 @@ fn report_from(report: wire::StoreReport) -> Result<StoreReport> {
         is_full: report.is_full,
         follows: report.follows,
         has_more: report.has_more,
-        load: load_from(report.stats.unwrap_or_default()),
+        load: StoreLoad::from(report.stats.unwrap_or_default()),
         leads: all(leads, lead_from)?,
         leads_no_longer: report.leads_no_longer.into_iter().map(RegionId).collect(),
         siblings: all(siblings.collect(), Region::try_from)?,
@@ -318,7 +320,7 @@ fn lead_to(lead: LeaderReport) -> wire::LeaderReport {
         region: Some(lead.region.into()),
         leader_peer_id: lead.leader.id.0,
         term: lead.term.0,
-        down_peers: down_to(lead.down_peers),
+        down_peers: lead.down_peers.into_iter().map(Into::into).collect(),
         pending_peers: lead.pending_peers.into_iter().map(|id| id.0).collect(),
         size_bytes: lead.size.size_bytes,
         key_count: lead.size.key_count,
@@ -340,7 +342,7 @@ fn lead_from(lead: wire::LeaderReport) -> Result<LeaderReport> {
         region,
         leader,
         term: Term(lead.term),
-        down_peers: down_from(lead.down_peers),
+        down_peers: lead.down_peers.into_iter().map(Into::into).collect(),
         pending_peers: lead.pending_peers.into_iter().map(PeerId).collect(),
         size: RegionSize { size_bytes: lead.size_bytes, key_count: lead.key_count },
     })
@@ -389,82 +391,6 @@ fn goal_from(goal: wire::Goal) -> Result<RegionGoal> {
         operation_id: convert::non_zero(goal.operation_id, "Goal", "operation_id")?,
         goal: rows::goal_from(goal.peers, goal.leader_store_id)?,
     })
-}
-
-fn route_to(route: RegionRoute) -> wire::RegionView {
-    wire::RegionView {
-        region: Some(route.region.into()),
-        leader_peer_id: route.leader.map_or(0, |leader| leader.id.0),
-        stand_in_peer_id: route.stand_in.map_or(0, |peer| peer.id.0),
-        down_peers: down_to(route.down_peers),
-        pending_peers: route.pending_peers.into_iter().map(|id| id.0).collect(),
-        size_bytes: route.size.size_bytes,
-        key_count: route.size.key_count,
-        ..Default::default()
-    }
-}
-
-fn route_from(view: wire::RegionView) -> Result<RegionRoute> {
-    let region = Region::try_from(convert::required(view.region, "RegionView", "region")?)?;
-    Ok(RegionRoute {
-        leader: region.find_peer(PeerId(view.leader_peer_id)),
-        stand_in: region.find_peer(PeerId(view.stand_in_peer_id)),
-        region,
-        down_peers: down_from(view.down_peers),
-        pending_peers: view.pending_peers.into_iter().map(PeerId).collect(),
-        size: RegionSize { size_bytes: view.size_bytes, key_count: view.key_count },
-    })
-}
-
-fn down_to(peers: Vec<PeerId>) -> Vec<wire::DownPeer> {
-    peers.into_iter().map(|id| wire::DownPeer { peer_id: id.0, down_seconds: 0 }).collect()
-}
-
-fn down_from(peers: Vec<wire::DownPeer>) -> Vec<PeerId> {
-    peers.into_iter().map(|peer| PeerId(peer.peer_id)).collect()
-}
-
-fn picture_to(picture: StorePicture) -> wire::StoreView {
-    wire::StoreView {
-        store: Some(picture.record.into()),
-        stats: picture.load.map(load_to),
-        last_report_at_millis: picture.last_heard.0,
-        is_alive: picture.is_live,
-        obstacle: picture.obstacle,
-    }
-}
-
-fn picture_from(view: wire::StoreView) -> Result<StorePicture> {
-    Ok(StorePicture {
-        record: store_from(convert::required(view.store, "StoreView", "store")?)?,
-        load: view.stats.map(load_from),
-        last_heard: WallTime(view.last_report_at_millis),
-        is_live: view.is_alive,
-        obstacle: view.obstacle,
-    })
-}
-
-fn load_to(load: StoreLoad) -> wire::StoreStats {
-    wire::StoreStats {
-        capacity_bytes: load.capacity_bytes,
-        available_bytes: load.available_bytes,
-        peer_count: load.region_count,
-        leader_count: load.leader_count,
-        is_unfit: load.is_unfit,
-        diverged_region_count: load.diverged_region_count,
-        ..Default::default()
-    }
-}
-
-fn load_from(stats: wire::StoreStats) -> StoreLoad {
-    StoreLoad {
-        capacity_bytes: stats.capacity_bytes,
-        available_bytes: stats.available_bytes,
-        region_count: stats.peer_count,
-        leader_count: stats.leader_count,
-        is_unfit: stats.is_unfit,
-        diverged_region_count: stats.diverged_region_count,
-    }
 }
 
 fn error_to(error: api::Error) -> wire::Error {

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::{Message, convert, placement as wire};
-use types::{Epoch, Goal, Peer, Region, RegionId, StoreId, WallTime};
+use types::{Epoch, Goal, Peer, Region, RegionId, StoreId, StoreRecord, WallTime};
 
 use super::{Error, Result, all, unknown};
 use crate::core::{
     api::{OperationKind, OperationPicture, OperationState},
     operation::Operation,
-    record::StoreRecord,
     rows::{Row, RowKey, decode_number, decode_stores, encode_number, encode_stores},
 };
 
@@ -25,9 +24,10 @@ impl Row {
                 (RowKey::Learners(*id), (!store_ids.is_empty()).then(|| encode_stores(store_ids)))
             }
             Row::Settings(settings) => (RowKey::Settings, Some(encode(&wire::SettingsRow::from(*settings)))),
-            Row::Operation(id, picture) => {
-                (RowKey::Operation(*id), picture.clone().map(|picture| encode(&operation_to(picture))))
-            }
+            Row::Operation(id, picture) => (
+                RowKey::Operation(*id),
+                picture.clone().map(|picture| encode(&wire::OperationRow::from(picture))),
+            ),
             Row::Region(id, region) => {
                 let row = |region: Region| encode(&wire::RegionRow { region: Some(region.into()) });
                 (RowKey::Region(*id), region.clone().map(row))
@@ -85,34 +85,36 @@ pub(super) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-pub(super) fn operation_to(picture: OperationPicture) -> wire::OperationRow {
-    let state = match picture.state {
-        OperationState::Running => wire::OperationState::Running,
-        OperationState::Done => wire::OperationState::Done,
-        OperationState::Cancelled => wire::OperationState::Cancelled,
-        OperationState::Failed => wire::OperationState::Failed,
-    };
-    let kind = match picture.kind() {
-        OperationKind::MovePeers => wire::OperationKind::MovePeers,
-        OperationKind::TransferLeader => wire::OperationKind::TransferLeader,
-        OperationKind::Scatter => wire::OperationKind::Scatter,
-    };
-    let eta = picture.eta.map_or(0, |eta| u64::try_from(eta.as_millis()).unwrap_or(u64::MAX).max(1));
-    let Operation { id, region_id, goal, epoch, created, deadline } = picture.operation;
-    wire::OperationRow {
-        id,
-        kind: kind.into(),
-        state: state.into(),
-        region_id: region_id.0,
-        goal_leader_store_id: goal.leader.map_or(0, |id| id.0),
-        goal_peers: goal.peers.into_iter().map(Into::into).collect(),
-        created_at_millis: created.0,
-        deadline_at_millis: deadline.0,
-        progress_percent: picture.progress_percent,
-        eta_millis: eta,
-        reason: picture.reason,
-        epoch: Some(epoch.into()),
-        ..Default::default()
+impl From<OperationPicture> for wire::OperationRow {
+    fn from(picture: OperationPicture) -> wire::OperationRow {
+        let state = match picture.state {
+            OperationState::Running => wire::OperationState::Running,
+            OperationState::Done => wire::OperationState::Done,
+            OperationState::Cancelled => wire::OperationState::Cancelled,
+            OperationState::Failed => wire::OperationState::Failed,
+        };
+        let kind = match picture.kind() {
+            OperationKind::MovePeers => wire::OperationKind::MovePeers,
+            OperationKind::TransferLeader => wire::OperationKind::TransferLeader,
+            OperationKind::Scatter => wire::OperationKind::Scatter,
+        };
+        let eta = picture.eta.map_or(0, |eta| u64::try_from(eta.as_millis()).unwrap_or(u64::MAX).max(1));
+        let Operation { id, region_id, goal, epoch, created, deadline } = picture.operation;
+        wire::OperationRow {
+            id,
+            kind: kind.into(),
+            state: state.into(),
+            region_id: region_id.0,
+            goal_leader_store_id: goal.leader.map_or(0, |id| id.0),
+            goal_peers: goal.peers.into_iter().map(Into::into).collect(),
+            created_at_millis: created.0,
+            deadline_at_millis: deadline.0,
+            progress_percent: picture.progress_percent,
+            eta_millis: eta,
+            reason: picture.reason,
+            epoch: Some(epoch.into()),
+            ..Default::default()
+        }
     }
 }
 

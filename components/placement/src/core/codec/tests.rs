@@ -1,12 +1,14 @@
 use std::time::Duration;
 
-use types::{ClusterId, Epoch, Goal, Incarnation, LeaderReport, Peer, PeerRole, RegionSize};
+use types::{
+    ClusterId, ClusterSettings, Epoch, Goal, Incarnation, KeyMode, LeaderReport, Peer, PeerRole, RegionSize,
+    StoreRecord, StoreState, WallTime,
+};
 
 use super::*;
 use crate::core::{
     api::{ChangeRequest, OperationPicture, OperationState, RegionChange, SplitAt, SplitRequest},
     operation::{Operation, Seen},
-    record::{KeyMode, Settings, StoreRecord, StoreState},
     rows::Row,
 };
 
@@ -40,8 +42,8 @@ fn record(id: u64) -> StoreRecord {
     }
 }
 
-fn settings() -> Settings {
-    Settings {
+fn settings() -> ClusterSettings {
+    ClusterSettings {
         cluster_id: ClusterId(9),
         key_mode: KeyMode::Keyspaces,
         cluster_version: 1,
@@ -297,7 +299,7 @@ fn what_is_malformed_is_refused() {
     let row = wire::StoreRow::default();
     assert!(store_from(row).is_err(), "a store row without an id");
     let row = wire::SettingsRow { cluster_id: 1, ..wire::SettingsRow::default() };
-    assert!(Settings::try_from(row).is_err(), "settings without a key mode");
+    assert!(ClusterSettings::try_from(row).is_err(), "settings without a key mode");
     let stranger = wire::LeaderReport {
         region: Some(region(7).into()),
         leader_peer_id: 99,
@@ -315,7 +317,7 @@ fn what_is_malformed_is_refused() {
     assert!(changes::split_from(both).is_err(), "a split that names its keys in two ways");
     let leaderless = wire::OperationRow {
         goal_leader_store_id: 99,
-        ..rows::operation_to(scatter().picture(WallTime(20), None, Seen::default()))
+        ..wire::OperationRow::from(scatter().picture(WallTime(20), None, Seen::default()))
     };
     assert!(operation_from(leaderless).is_err(), "a leader that is no peer of the region");
     // A real message with a byte cut or changed is an error or another message, never a panic.

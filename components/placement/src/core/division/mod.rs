@@ -15,13 +15,12 @@ mod tests;
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use types::{Epoch, KeyRange, Region, RegionId};
+use types::{Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute};
 
 use self::plan::Plan;
 use super::{
-    api::{Error, RegionRoute, Result, SplitRequest, check_boundaries},
+    api::{Error, Result, SplitRequest, check_boundaries},
     limits::{DIVISION_KEYS_MAX, DIVISION_PAUSE, DIVISION_RETRIES, SCAN_REGIONS_MAX},
-    record::KeyMode,
 };
 
 #[derive(Debug)]

@@ -7,12 +7,9 @@
 use std::{collections::BTreeSet, ops::Bound};
 
 use bytes::Bytes;
-use types::{KeyRange, PeerRole, RangeMap, Ranged, Region, RegionId, StoreId};
+use types::{KeyRange, PeerRole, RangeMap, Ranged, Region, RegionId, RegionRoute, StoreId};
 
-use crate::core::{
-    api::{RegionRoute, SplitRequest},
-    limits::SPLIT_KEYS_MAX,
-};
+use crate::core::{api::SplitRequest, limits::SPLIT_KEYS_MAX};
 
 /// A region that gets more keys than this is cut into pieces first. Each piece is one entry, and one fsync on each store.
 const PIECE_KEYS_MAX: usize = 128;

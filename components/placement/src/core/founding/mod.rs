@@ -12,9 +12,7 @@
 //! Caveats: two lists without a common store make two clusters, because no store can see the other list. And a store that gets
 //! another `--join` while a cluster is being founded may consent twice.
 
-use types::{ClusterId, StoreId};
-
-use super::record::{KeyMode, StoreRecord};
+use types::{ClusterId, KeyMode, StoreId, StoreRecord};
 
 /// The decisions of a process that belongs to no cluster yet.
 #[derive(Clone, Debug)]

@@ -1,11 +1,11 @@
 //! Callers that wait for a region. A client that knows of a split before the directory does asks too early for a new region:
 //! the report that brings the region answers it.
 
-use types::{Epoch, Instant, RegionId};
+use types::{Epoch, Instant, RegionId, RegionRoute};
 
 use super::{Effect, serving::Serving};
 use crate::core::{
-    api::{Error, RegionRoute},
+    api::Error,
     ask::{Found, HostAnswer},
     limits::REGION_AWAITED_MAX,
     protocol::{Caller, Response},

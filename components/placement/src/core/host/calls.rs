@@ -3,7 +3,7 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use types::{KeyRange, Region, StoreId};
+use types::{KeyRange, Region, RegionRoute, StoreId, StorePicture, StoreRecord, StoreState};
 
 use super::{
     Effect,
@@ -11,7 +11,7 @@ use super::{
     writes::{Write, check_room},
 };
 use crate::core::{
-    api::{Error, RegionRoute},
+    api::Error,
     ask::{
         AllocateTimestamps, FindRegion, Found, GetAllStores, GetStore, HostAnswer, HostCall, ListOperations,
         LookUp, RegisterStore, ScanPage,
@@ -22,7 +22,6 @@ use crate::core::{
         SESSION_LIFE_MAX, SESSION_LIFE_MIN, TSO_BATCH_MAX,
     },
     protocol::{Caller, Request, Response},
-    record::{StorePicture, StoreRecord, StoreState},
 };
 
 impl Serving {

@@ -1,13 +1,12 @@
 //! Changes that operators request: the host checks them against the region as it is, and makes them operations.
 
-use types::{Goal, PeerRole, Region, StoreId};
+use types::{Goal, PeerRole, Region, StoreId, StoreState};
 
 use super::{operations::no_peer, serving::Serving, transact::Transaction};
 use crate::core::{
     api::{ChangeRequest, Error, RegionChange},
     ask::HostAnswer,
     limits::OPERATIONS_RUNNING_MAX,
-    record::StoreState,
     scheduler::provisional_voters_max,
 };
 

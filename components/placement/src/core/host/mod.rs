@@ -28,7 +28,7 @@ use std::collections::VecDeque;
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{ClusterId, Instant, PlacementTxn, Region, StoreId, Term};
+use types::{ClusterId, Instant, KeyMode, PlacementTxn, Region, StoreId, StoreRecord, Term};
 
 pub use self::serving::LoadError;
 use self::{serving::Serving, soft::Soft};
@@ -36,7 +36,6 @@ use super::{
     api::Error,
     limits::{HOST_FAILURES_QUIET, HOST_RELOAD_AFTER, HOST_WAITING_MAX},
     protocol::{Caller, Request, Response},
-    record::{KeyMode, StoreRecord},
 };
 
 /// The identity of a host.

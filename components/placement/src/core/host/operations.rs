@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use actor::Now;
 use telemetry::names;
-use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, WallTime};
+use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, StoreRecord, StoreState, WallTime};
 
 use super::{serving::Serving, soft::Soft, transact::Transaction};
 use crate::core::{
@@ -17,7 +17,6 @@ use crate::core::{
     need::has_live_majority,
     operation::{OVERTAKEN, Operation, Seen},
     protocol::{RegionGoal, ReportAnswer},
-    record::{StoreRecord, StoreState},
     registry::is_displaced,
     rows::Row,
     scheduler::{Picture, RegionSummary, StoreSummary, plan},

@@ -2,7 +2,7 @@
 
 use actor::Now;
 use telemetry::names;
-use types::{Epoch, Region, RegionId, StoreId};
+use types::{Epoch, Region, RegionId, StoreId, StoreRecord, StoreState};
 
 use super::{
     serving::Serving,
@@ -14,7 +14,6 @@ use crate::core::{
     directory::{Offer, key_bytes},
     limits::MESSAGE_KEY_BYTES_MAX,
     protocol::{OrphanPeer, ReportAnswer, StoreReport},
-    record::{StoreRecord, StoreState},
 };
 
 /// The place of a report among those of its store.

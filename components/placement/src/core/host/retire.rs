@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, fmt::Write};
 
 use actor::Now;
-use types::{Incarnation, Instant, Region, StoreId};
+use types::{Incarnation, Instant, Region, StoreId, StoreRecord, StoreState};
 
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
@@ -14,7 +14,6 @@ use crate::core::{
         STUCK_LOGGED_AFTER,
     },
     need::{Need, has_live_majority, is_needed},
-    record::{StoreRecord, StoreState},
     registry::is_displaced,
     scheduler::{Plan, StoreSummary, Stuck, placement_voter_count},
 };

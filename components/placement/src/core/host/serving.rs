@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{Instant, KeyRange, Region, RegionId, StoreId, Term};
+use types::{ClusterSettings, Instant, KeyRange, Region, RegionId, StoreId, Term};
 
 use super::{
     Effect, HostConfig, Tag, awaited::Awaited, retire::StuckStores, scatter::Scatters, soft::Soft,
@@ -23,7 +23,6 @@ use crate::core::{
     },
     operation::Operations,
     protocol::{Caller, ReportAnswer, Response},
-    record::Settings,
     registry::Registry,
     rows::{Mirror, Row},
     tso::{NotNow, Tso},
@@ -52,7 +51,7 @@ pub(super) struct Serving {
     /// The rows as bytes.
     pub(super) mirror: Mirror,
     /// `None` until the first leader ever has written them.
-    pub(super) settings: Option<Settings>,
+    pub(super) settings: Option<ClusterSettings>,
     pub(super) registry: Registry,
     pub(super) directory: Directory,
     pub(super) learners: Learners,

@@ -5,15 +5,14 @@ use std::{collections::BTreeMap, time::Duration};
 
 use actor::Now;
 use types::{
-    Epoch, Incarnation, Instant, LeaderReport, Peer, PeerId, Region, RegionId, RegionSize, StoreId, Term,
-    WallTime,
+    Epoch, Incarnation, Instant, LeaderReport, Peer, PeerId, Region, RegionId, RegionRoute, RegionSize,
+    StoreId, StoreLoad, StorePicture, StoreRecord, StoreState, Term, WallTime,
 };
 
 use crate::core::{
-    api::{OperationPicture, OperationState, RegionRoute, may_lead},
+    api::{OperationPicture, OperationState, may_lead},
     limits::{SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
     operation::{Operation, Seen},
-    record::{StoreLoad, StorePicture, StoreRecord, StoreState},
 };
 
 /// The soft state of one leadership.

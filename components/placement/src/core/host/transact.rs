@@ -4,7 +4,7 @@
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{Region, RegionId};
+use types::{ClusterSettings, Region, RegionId};
 
 use super::{Effect, HostConfig, Tag, serving::Serving};
 use crate::core::{
@@ -15,7 +15,6 @@ use crate::core::{
     limits::{ID_LEASE_COUNT, ID_LEASE_LOW, REPLACE_AFTER, SESSION_LIFE, TXN_BYTES_MAX},
     operation::{Operation, Seen},
     protocol::{Caller, Response},
-    record::Settings,
     registry::Change,
     rows::Row,
 };
@@ -126,7 +125,7 @@ impl Serving {
         let HostConfig { cluster_id, key_mode, record, .. } = config;
         let mut txn =
             Transaction { next_id: first_free_id(record.id, local_regions), ..Transaction::default() };
-        txn.add(Row::Settings(Settings {
+        txn.add(Row::Settings(ClusterSettings {
             cluster_id: *cluster_id,
             key_mode: *key_mode,
             cluster_version: CLUSTER_VERSION,

@@ -1,12 +1,13 @@
 //! The writes that wait in the host's queue. Each drafts its rows and its answer when a transaction takes it.
 
+use types::{ClusterSettings, StoreRecord};
+
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::{ChangeRequest, Error, OperationState},
     ask::{AllocateIds, CancelOperation, ChangeSettings, HostAnswer, Registered, SetStoreState},
     limits::HOST_WAITING_MAX,
     protocol::Caller,
-    record::{Settings, StoreRecord},
     rows::Row,
 };
 
@@ -68,7 +69,7 @@ impl Serving {
             }
             Write::ChangeSettings(ChangeSettings { is_balancing, replace_after, session_life }) => {
                 let Some(settings) = self.settings else { return Ok(None) };
-                txn.add(Row::Settings(Settings {
+                txn.add(Row::Settings(ClusterSettings {
                     is_balancing: is_balancing.unwrap_or(settings.is_balancing),
                     replace_after: replace_after.unwrap_or(settings.replace_after),
                     session_life: session_life.unwrap_or(settings.session_life),

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use types::StoreId;
+use types::{StoreId, StoreRecord, StoreState};
 
 use super::{
     api::Error,
     limits::{RECORD_LABELS_MAX, RECORD_TEXT_BYTES_MAX},
-    record::{StoreRecord, StoreState},
 };
 
 /// The store rows and the address index.

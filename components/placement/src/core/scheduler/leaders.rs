@@ -8,10 +8,10 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use types::{Goal, PeerRole, RegionId, StoreId};
+use types::{Goal, PeerRole, RegionId, StoreId, StoreState};
 
 use super::{Goals, Picture, RegionSummary, StoreSummary, tie_break};
-use crate::core::{limits::TRANSFERS_RUNNING_MAX, record::StoreState};
+use crate::core::limits::TRANSFERS_RUNNING_MAX;
 
 pub(super) fn level(picture: &mut Picture<'_>, goals: &mut Goals) {
     if are_level(picture) {

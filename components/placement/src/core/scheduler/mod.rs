@@ -17,17 +17,14 @@ use std::{
     time::Duration,
 };
 
-use types::{Goal, PeerId, Region, RegionId, StoreId};
+use types::{Goal, PeerId, Region, RegionId, StoreId, StoreState};
 
 use self::movable::Movable;
 pub use self::{
     repair::{Obstacle, Stuck, placement_voter_count, provisional_voters_max},
     scatter::{Scatter, Scattered, Tally},
 };
-use super::{
-    limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_TARGET_MAX},
-    record::StoreState,
-};
+use super::limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_TARGET_MAX};
 
 /// The cluster as a scheduler sees it.
 #[derive(Clone, Debug)]

@@ -6,13 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use types::{Goal, PeerRole, StoreId};
+use types::{Goal, PeerRole, StoreId, StoreState};
 
 use super::{Goals, Picture, RegionSummary, StoreSummary};
-use crate::core::{
-    limits::{LEVEL_TOLERANCE_BYTES_MIN, LEVEL_TOLERANCE_PERCENT, OPERATIONS_PER_SOURCE_MAX},
-    record::StoreState,
-};
+use crate::core::limits::{LEVEL_TOLERANCE_BYTES_MIN, LEVEL_TOLERANCE_PERCENT, OPERATIONS_PER_SOURCE_MAX};
 
 /// Regions that can spare a voter, for each store that has one, in the picture's order.
 pub(super) struct Movable<'a>(BTreeMap<StoreId, Vec<RegionSummary<'a>>>);

@@ -18,10 +18,10 @@ use std::{
     time::Duration,
 };
 
-use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId};
+use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, StoreState};
 
 use super::{Goals, Picture, StoreSummary, tie_break};
-use crate::core::{need::has_live_majority, record::StoreState};
+use crate::core::need::has_live_majority;
 
 const PLACEMENT_VOTERS_MIN: usize = 3;
 const PLACEMENT_VOTERS_MAX: usize = 5;

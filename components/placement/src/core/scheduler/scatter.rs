@@ -8,13 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{Goal, PeerRole, RegionId, StoreId};
+use types::{Goal, PeerRole, RegionId, StoreId, StoreState};
 
 use super::{Goals, Picture, RegionSummary, StoreSummary, movable::takes_part, tie_break};
-use crate::core::{
-    limits::{OPERATIONS_PER_SOURCE_MAX, TRANSFERS_RUNNING_MAX},
-    record::StoreState,
-};
+use crate::core::limits::{OPERATIONS_PER_SOURCE_MAX, TRANSFERS_RUNNING_MAX};
 
 /// Regions of one group that are scattered together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -2,14 +2,13 @@
 
 use actor::Now;
 use bytes::Bytes;
-use types::{Epoch, Region, RegionId, memcomparable};
+use types::{Epoch, KeyMode, Region, RegionId, memcomparable};
 
 use super::{lead::Stage, no_leader};
 use crate::core::{
     agent::Agent,
     api::{Error, Result, SplitAt, SplitRequest, check_boundaries},
     limits::{CALL_DEADLINE, SPLIT_KEYS_MAX, SPLIT_PARTS_MAX},
-    record::KeyMode,
 };
 
 /// The keys that a store has found to divide a region into equal parts.

@@ -12,7 +12,7 @@
 mod keys;
 mod lead;
 
-use types::{RegionId, StoreId};
+use types::{KeyMode, RegionId, RegionRoute, StoreId};
 
 pub use self::keys::FoundKeys;
 pub(super) use self::lead::Splits;
@@ -22,11 +22,10 @@ use super::{
     timing::Timing,
 };
 use crate::core::{
-    api::{Error, RegionRoute, Result, SplitRequest},
+    api::{Error, Result, SplitRequest},
     ask::{Ask, FindRegion, SplitRegions},
     limits::CALL_RESEND_AFTER,
     protocol::Message,
-    record::KeyMode,
 };
 
 /// A split that a caller on this store requested.

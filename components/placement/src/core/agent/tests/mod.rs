@@ -13,11 +13,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use types::{Epoch, KeyRange, LeaderReport, PeerId, PeerRole, RegionSize, WallTime};
+use types::{Epoch, KeyRange, LeaderReport, PeerId, PeerRole, RegionRoute, RegionSize, WallTime};
 
 use super::*;
 use crate::core::{
-    api::{RegionRoute, Responder, Result, Timestamp},
+    api::{Responder, Result, Timestamp},
     ask::{
         AllocateIds, AllocateTimestamps, Answer, Ask, FindRegion, Found, GetCluster, GetStore, HostAnswer,
         HostCall, ScanPage, ScanRegions,

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use types::{Epoch, LeaderReport, Peer, PeerId, PeerRole, Region, RegionId, RegionSize, StoreId};
+use types::{
+    Epoch, LeaderReport, Peer, PeerId, PeerRole, Region, RegionId, RegionSize, StoreId, StoreLoad, StoreState,
+};
 
 use super::*;
 use crate::core::{
@@ -11,7 +13,6 @@ use crate::core::{
     limits::{OPERATION_STALLED_AFTER, OPERATIONS_ENDED_KEPT, SCHEDULE_INTERVAL},
     operation::OVERTAKEN,
     protocol::{OrphanPeer, RegionGoal, StoreReport},
-    record::{StoreLoad, StoreState},
     rows::RowKey,
     testing::Group,
 };

@@ -13,19 +13,19 @@ mod timestamps;
 use std::{collections::BTreeMap, time::Duration};
 
 use types::{
-    Epoch, Incarnation, KeyRange, LeaderReport, Peer, PeerId, PeerRole, RegionId, RegionSize, WallTime,
+    Epoch, Incarnation, KeyRange, LeaderReport, Peer, PeerId, PeerRole, RegionId, RegionRoute, RegionSize,
+    StoreLoad, WallTime,
 };
 
 use super::*;
 use crate::core::{
-    api::{ChangeRequest, OperationState, RegionChange, RegionRoute, Timestamp},
+    api::{ChangeRequest, OperationState, RegionChange, Timestamp},
     ask::{
         AllocateIds, AllocateTimestamps, Answer, Ask, FindRegion, GetAllStores, GetStore, HostAnswer,
         HostCall, ListOperations, LookUp, RegisterStore, ScanPage,
     },
     limits::{GOAL_REPEAT_INTERVAL, STORE_LIVE_WITHIN},
     protocol::{RegionGoal, ReportAnswer, StoreReport},
-    record::StoreLoad,
     rows::RowKey,
     testing::Group,
 };

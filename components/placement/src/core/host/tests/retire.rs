@@ -1,6 +1,6 @@
 //! Stores that fall silent, return or are retired. No region loses data that it needs.
 
-use types::{Epoch, KeyRange, Peer, Region, RegionId, StoreId};
+use types::{Epoch, KeyRange, Peer, Region, RegionId, StoreId, StorePicture, StoreState};
 
 use super::{changes::Cluster, *};
 use crate::core::{
@@ -8,7 +8,6 @@ use crate::core::{
     ask::{ChangeSettings, GetStore, RegisterStore, SetStoreState},
     limits::{REPLACE_AFTER, STORE_LIVE_WITHIN, STORE_UNHEARD_KEPT, STORES_UNHEARD_MAX},
     need::has_live_majority,
-    record::{StorePicture, StoreState},
 };
 
 fn set(store_id: StoreId, state: StoreState) -> SetStoreState {

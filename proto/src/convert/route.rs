@@ -1,0 +1,49 @@
+//! Routes to regions, as placement answers stores and operators.
+
+use types::{PeerId, Region, RegionRoute, RegionSize};
+
+use super::{Error, Result, required};
+use crate::placement as wire;
+
+impl From<RegionRoute> for wire::RegionView {
+    fn from(route: RegionRoute) -> wire::RegionView {
+        wire::RegionView {
+            region: Some(route.region.into()),
+            leader_peer_id: route.leader.map_or(0, |leader| leader.id.0),
+            stand_in_peer_id: route.stand_in.map_or(0, |peer| peer.id.0),
+            down_peers: route.down_peers.into_iter().map(Into::into).collect(),
+            pending_peers: route.pending_peers.into_iter().map(|id| id.0).collect(),
+            size_bytes: route.size.size_bytes,
+            key_count: route.size.key_count,
+            ..Default::default()
+        }
+    }
+}
+
+impl TryFrom<wire::RegionView> for RegionRoute {
+    type Error = Error;
+
+    fn try_from(view: wire::RegionView) -> Result<RegionRoute> {
+        let region = Region::try_from(required(view.region, "RegionView", "region")?)?;
+        Ok(RegionRoute {
+            leader: region.find_peer(PeerId(view.leader_peer_id)),
+            stand_in: region.find_peer(PeerId(view.stand_in_peer_id)),
+            region,
+            down_peers: view.down_peers.into_iter().map(Into::into).collect(),
+            pending_peers: view.pending_peers.into_iter().map(PeerId).collect(),
+            size: RegionSize { size_bytes: view.size_bytes, key_count: view.key_count },
+        })
+    }
+}
+
+impl From<PeerId> for wire::DownPeer {
+    fn from(id: PeerId) -> wire::DownPeer {
+        wire::DownPeer { peer_id: id.0, down_seconds: 0 }
+    }
+}
+
+impl From<wire::DownPeer> for PeerId {
+    fn from(peer: wire::DownPeer) -> PeerId {
+        PeerId(peer.peer_id)
+    }
+}
