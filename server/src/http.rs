@@ -10,14 +10,15 @@ use axum::{
     routing::get,
 };
 use metrics::gauge;
-use placement::GetCluster;
+
 use serde_json::json;
 use telemetry::names;
 use types::KeyMode;
 
 use crate::{
     book::name_of,
-    state::{Phase, Running, State, VERSION},
+    operator::{readiness, visit_regions},
+    state::{Phase, State, VERSION},
 };
 
 /// The unit of a process's CPU times in the kernel's files: hundredths of a second.
@@ -56,18 +57,7 @@ async fn readyz(
     Extracted(state): Extracted<Arc<State>>,
     Query(query): Query<Vec<(String, String)>>,
 ) -> Response {
-    let phase = state.phase();
-    let leader_is_known = match state.running() {
-        Some(running) => knows_placement_leader(running).await,
-        None => false,
-    };
-    let checks = [
-        ("engines-open", phase > Phase::Opening),
-        ("in-cluster", phase > Phase::WaitingForInit),
-        ("store-open", phase > Phase::Starting),
-        ("placement-leader-known", leader_is_known),
-        ("not-draining", phase < Phase::Draining),
-    ];
+    let checks = readiness(&state).await;
     let is_ready = checks.iter().all(|(_, is_passed)| *is_passed);
     let mut text = String::new();
     if query.iter().any(|(name, _)| name == "verbose") {
@@ -76,17 +66,13 @@ async fn readyz(
             text.push_str(&format!("[{sign}] {name}\n"));
         }
     }
-    let waits = phase == Phase::WaitingForInit;
+    let waits = state.phase() == Phase::WaitingForInit;
     text.push_str(match (is_ready, waits) {
         (true, _) => "ready\n",
         (false, true) => "not ready: waiting for `sheaf init`\n",
         (false, false) => "not ready\n",
     });
     (if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text).into_response()
-}
-
-async fn knows_placement_leader(running: &Running) -> bool {
-    running.ask(GetCluster).await.is_ok_and(|cluster| cluster.placement_leader.is_some())
 }
 
 /// Returns the settings of this store, and the ones that tests of TiKV's clients read.
@@ -119,7 +105,7 @@ async fn regions(Extracted(state): Extracted<Arc<State>>) -> Response {
         );
     };
     let mut count = 0_usize;
-    match running.visit_regions(|_| count += 1).await {
+    match visit_regions(running, |_| count += 1).await {
         Ok(()) => json_response(StatusCode::OK, &json!({ "count": count })),
         Err(error) => json_response(StatusCode::SERVICE_UNAVAILABLE, &json!({ "error": error.to_string() })),
     }

@@ -7,7 +7,7 @@ use std::{
 
 use actor::Clock as _;
 use engine::StoreIdent;
-use placement::{Ask, Founding, ScanRegions, limits::SCAN_REGIONS_MAX};
+use placement::{Ask, Founding};
 use proto::raft::{Hello, StoreAddress};
 use store::Store;
 use telemetry::Exporter;
@@ -16,7 +16,7 @@ use tokio::{
     time::timeout,
 };
 use transport::{CLUSTER_VERSION, Credentials};
-use types::{ClusterId, Incarnation, KeyMode, KeyRange, RegionRoute, StoreId, StoreRecord, WallTime};
+use types::{ClusterId, Incarnation, KeyMode, StoreId, StoreRecord, WallTime};
 
 use crate::{
     book::{AddressBook, name_of},
@@ -267,21 +267,6 @@ impl State {
 }
 
 impl Running {
-    /// Shows every region, in the order of their keys.
-    pub(crate) async fn visit_regions(&self, mut visit: impl FnMut(&RegionRoute)) -> placement::Result<()> {
-        let mut range = KeyRange::ALL;
-        loop {
-            let page = self.ask(ScanRegions::of(range.clone())).await?;
-            page.iter().for_each(&mut visit);
-            match page.last().map(|route| &route.region.range) {
-                Some(last) if last.end() < range.end() && page.len() >= SCAN_REGIONS_MAX => {
-                    range.start_key = last.end_key.clone();
-                }
-                Some(_) | None => return Ok(()),
-            }
-        }
-    }
-
     /// Sends a request to placement and waits for the answer.
     pub(crate) async fn ask<C: Ask>(&self, request: C) -> placement::Result<C::Answer>
     where

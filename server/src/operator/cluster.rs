@@ -7,6 +7,7 @@ use placement::{ClusterPicture, GetAllStores, GetCluster, Health, Result};
 use transport::hello;
 use types::{RegionRoute, StoreId, StorePicture};
 
+use super::visit_regions;
 use crate::state::{Running, State};
 
 /// The stores of a cluster.
@@ -39,7 +40,7 @@ pub(crate) async fn cluster_status(state: &State, running: &Running) -> Result<C
             *used_bytes.entry(peer.store_id).or_default() += route.size.size_bytes;
         }
     };
-    running.visit_regions(count).await?;
+    visit_regions(running, count).await?;
     let warnings = stores.warnings();
     Ok(ClusterStatus { cluster, stores, health, used_bytes, warnings })
 }

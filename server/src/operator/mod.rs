@@ -3,9 +3,11 @@
 //! They know neither gRPC nor HTTP: each service converts the same answer to its own form.
 
 mod cluster;
+mod readiness;
 mod regions;
 
 pub(crate) use self::{
     cluster::{ClusterStatus, Stores, cluster_status},
-    regions::{Problem, problems_of},
+    readiness::readiness,
+    regions::{Problem, problems_of, visit_regions},
 };

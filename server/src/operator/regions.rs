@@ -1,7 +1,9 @@
-//! The problems of single regions.
+//! The regions of the cluster, and their problems.
 
-use placement::{has_live_majority, live_copy_count};
-use types::{RegionRoute, StoreId};
+use placement::{ScanRegions, has_live_majority, limits::SCAN_REGIONS_MAX, live_copy_count};
+use types::{KeyRange, RegionRoute, StoreId};
+
+use crate::state::Running;
 
 /// A reason for an operator to look at a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,4 +32,22 @@ pub(crate) fn problems_of(
         (Problem::Behind, !route.pending_peers.is_empty()),
     ];
     problems.into_iter().filter_map(|(problem, is_there)| is_there.then_some(problem)).collect()
+}
+
+/// Shows every region, in the order of their keys.
+pub(crate) async fn visit_regions(
+    running: &Running,
+    mut visit: impl FnMut(&RegionRoute),
+) -> placement::Result<()> {
+    let mut range = KeyRange::ALL;
+    loop {
+        let page = running.ask(ScanRegions::of(range.clone())).await?;
+        page.iter().for_each(&mut visit);
+        match page.last().map(|route| &route.region.range) {
+            Some(last) if last.end() < range.end() && page.len() >= SCAN_REGIONS_MAX => {
+                range.start_key = last.end_key.clone();
+            }
+            Some(_) | None => return Ok(()),
+        }
+    }
 }
