@@ -115,3 +115,33 @@ fn a_log_that_differs_from_its_leaders_is_counted_once() {
     assert_eq!(cluster.store(THIRD).diverged_region_count(), 1);
     assert_eq!(cluster.store(SECOND).diverged_region_count(), 0);
 }
+
+#[test]
+fn a_snapshot_ends_when_it_reaches_the_reserve_of_the_disk() {
+    for (free_bytes, is_taken) in [(0, false), (1 << 40, true)] {
+        let mut cluster = three_voters();
+        let newcomer = Peer { id: PeerId(2_003), store_id: FOURTH, role: PeerRole::Learner };
+        let [header, chunk] = snapshot_of(header_of(&cluster, FIRST, newcomer), &[("a", "1")]);
+        cluster.receive(FOURTH, FIRST, header);
+        cluster.set_free_bytes(FOURTH, free_bytes);
+        cluster.pass(Duration::from_secs(2));
+        cluster.receive(FOURTH, FIRST, chunk);
+        assert_eq!(cluster.stored(FOURTH, "a").is_some(), is_taken);
+    }
+}
+
+#[test]
+fn a_peer_remembers_few_unknown_senders() {
+    let memory_after = |sender_count: u64| {
+        let mut cluster = three_voters();
+        let body = MessageBody::AppendAccepted { match_index: Index(1), stamp: Stamp::default() };
+        let StoreMessage::Raft(mut forged) = cluster.message(FIRST, THIRD, body) else { panic!("it is one") };
+        for id in (100_000..100_000 + sender_count).map(PeerId) {
+            (forged.from, forged.message.from) = (Peer { id, store_id: FOURTH, ..forged.from }, id);
+            cluster.receive(THIRD, FOURTH, StoreMessage::Raft(forged.clone()));
+        }
+        cluster.end(THIRD)
+    };
+    let (few, many) = (memory_after(100), memory_after(10_000));
+    assert!(many < few + 10_000, "{few} bytes after 100 senders, {many} after 10,000");
+}
