@@ -114,7 +114,14 @@ impl PlacementWorker {
         let PlacementSetup { store, transport, mailbox, self_record, known_stores, key_mode, events, seed } =
             setup;
         let cluster_id = store.ident().cluster_id;
-        let host = Host::new(HostConfig { cluster_id, key_mode, record: self_record.clone(), seed });
+        let memory_limit_bytes = store.ledger().limit_bytes();
+        let host = Host::new(HostConfig {
+            cluster_id,
+            key_mode,
+            record: self_record.clone(),
+            seed,
+            memory_limit_bytes,
+        });
         let this_store = self_record.id;
         let config = AgentConfig { cluster_id, key_mode, record: self_record, known_stores, seed };
         let agent = Agent::new(config, Box::new(Here(store.clone())));

@@ -10,7 +10,7 @@ use sim::{
     plan::Plan,
     run::recover,
     scene::Scene,
-    world::{HostId, Trace, World, network::Rates},
+    world::{Alarm, HostId, Trace, World, network::Rates},
 };
 use types::RegionId;
 
@@ -19,12 +19,16 @@ const HOST_COUNT: usize = 3;
 
 /// Three stores that serve clients on a good network.
 fn begin(seed: u64) -> Result<Scene, Violation> {
-    let config = store::Config { reserve_bytes: 1, ..store::Config::default() };
+    begin_with(seed, store::Config::default(), 1)
+}
+
+fn begin_with(seed: u64, config: store::Config, region_count: usize) -> Result<Scene, Violation> {
+    let config = store::Config { reserve_bytes: 1, ..config };
     let mut world = World::new(seed, HOST_COUNT, config, Trace::new(false));
     world.network().set_rates(Rates::GOOD);
     let workload = Workload { client_count: 6, key_count: 12, think_time_max: Duration::from_millis(40) };
     let clients = Clients::new(seed, workload);
-    let operator = Operator::new(seed, workload.key_count, 1);
+    let operator = Operator::new(seed, workload.key_count, region_count);
     let mut scene = Scene::new(world, clients, operator, Plan::new(seed, workload.client_count));
     scene.operator.begin(&mut scene.world);
     scene.clients.begin(&mut scene.world);
@@ -98,4 +102,21 @@ fn another_store_leads_placement_when_the_disk_of_its_leader_is_full() -> Result
         recover(&mut scene)?;
     }
     Ok(())
+}
+
+/// All regions need repair at once, and the rows of their operations are larger than the memory of a store.
+#[test]
+fn placement_repairs_many_regions_with_little_memory() -> Result<(), Violation> {
+    let config = store::Config { memory_limit_bytes: 4 << 10, ..store::Config::default() };
+    let mut scene = begin_with(1, config, 200)?;
+    scene.operator.end_divisions();
+    let lost = scene.world.store(HostId(2)).expect("it runs").ident().store_id;
+    scene.world.wipe(HostId(2));
+    scene.world.alarm(scene.world.now(), Alarm::Operator(2));
+    let is_repaired = |scene: &Scene| {
+        let peers = scene.world.store(HostId(0)).expect("it runs").regions();
+        peers.iter().filter_map(|peer| peer.region.as_ref()).all(|region| region.find_peer_on(lost).is_none())
+    };
+    assert!(scene.advance(scene.world.now() + Duration::from_secs(120), is_repaired)?, "repair is stuck");
+    recover(&mut scene)
 }

@@ -156,8 +156,8 @@ pub const CACHE_ROUTES_MAX: usize = 65_536;
 /// Descriptors that wait at the host because they do not tile with its rows. Stores repeat those that it drops.
 pub const PENDING_DESCRIPTORS_MAX: usize = 16_384;
 
-/// Bytes of the keys in one replacement of directory rows, which one transaction holds: a third of the largest entry.
-pub const REPLACEMENT_KEY_BYTES_MAX: usize = 2 << 20;
+/// The approximate bytes of a region's row without its keys.
+pub const REGION_ROW_BYTES: usize = 64;
 
 /// The approximate bytes of all keys in one message between stores. Fewer regions with long keys fit into a message, because the
 /// liveness lane also carries votes and heartbeats.
@@ -165,6 +165,10 @@ pub const MESSAGE_KEY_BYTES_MAX: usize = 1 << 20;
 
 /// The approximate bytes of one transaction: fewer than the store joins into one entry.
 pub const TXN_BYTES_MAX: usize = 256 << 10;
+
+/// A transaction takes at most this part of the store's memory limit. The store would refuse one that can never fit, and
+/// the host would draft it again for ever.
+pub const TXN_MEMORY_PART: u64 = 4;
 
 /// The pause before the host reads its rows again, after a transaction whose outcome is unknown.
 pub const HOST_RELOAD_AFTER: Duration = Duration::from_millis(50);

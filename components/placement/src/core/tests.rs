@@ -124,6 +124,7 @@ impl World {
                 Box::new(Here(id)),
             ),
             host: Host::new(HostConfig {
+                memory_limit_bytes: u64::MAX,
                 cluster_id: ClusterId(9),
                 key_mode: KeyMode::Raw,
                 record: record(id),

@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use types::{EndKey, Epoch, KeyRange, RangeMap, Region, RegionId};
 
-use super::limits::{PENDING_DESCRIPTORS_MAX, REPLACEMENT_KEY_BYTES_MAX};
+use super::limits::{PENDING_DESCRIPTORS_MAX, REGION_ROW_BYTES};
 
 /// The rows, and the descriptors that wait to become rows.
 #[derive(Clone, Debug)]
@@ -115,9 +115,9 @@ impl Directory {
     }
 
     /// Returns the disjoint replacements that the waiting descriptors make possible now, until they add `rows_max` rows.
-    /// Nothing changes before [`Directory::commit`].
+    /// The rows of each have about `bytes_max` bytes at most. Nothing changes before [`Directory::commit`].
     #[must_use]
-    pub fn plan(&self, rows_max: usize) -> Vec<Replacement> {
+    pub fn plan(&self, rows_max: usize, bytes_max: usize) -> Vec<Replacement> {
         let waiting = Waiting::new(self.pending.values());
         let mut holes = Holes::default();
         let mut planned: Vec<Replacement> = Vec::new();
@@ -133,7 +133,7 @@ impl Directory {
             }
             taken.extend(tiles.removed.iter().chain(&tiles.added).map(|region| region.id));
             rows_count += tiles.added.len();
-            planned.push(tiles.into_step());
+            planned.push(tiles.into_step(bytes_max));
         }
         planned
     }
@@ -275,14 +275,14 @@ struct Tiles<'a> {
 }
 
 impl Tiles<'_> {
-    /// Returns the replacement or, if a region has been divided into too many parts with long keys for one transaction, its
+    /// Returns the replacement or, if a region has been divided into too many parts for one transaction, its
     /// first step. The last row of that step stands for the rest: it names the last of the new regions, in the old row's
     /// version. The peers of that region correct a client, and the next plan replaces the row.
-    fn into_step(self) -> Replacement {
+    fn into_step(self, bytes_max: usize) -> Replacement {
         let mut bytes = 0;
         let fits = |region: &&&Region| {
-            bytes += key_bytes(&region.range);
-            bytes <= REPLACEMENT_KEY_BYTES_MAX
+            bytes += REGION_ROW_BYTES + key_bytes(&region.range);
+            bytes <= bytes_max
         };
         let count = self.added.iter().take_while(fits).count().max(1);
         let mut added: Vec<Region> = self.added[..count].iter().copied().cloned().collect();

@@ -2,6 +2,8 @@ use types::{Epoch, Peer, PeerId, PeerRole, StoreId};
 
 use super::*;
 
+const STEP_BYTES: usize = 2 << 20;
+
 fn region(id: u64, start_key: &str, end_key: &str, version: u64, conf_version: u64) -> Region {
     Region {
         id: RegionId(id),
@@ -18,7 +20,7 @@ fn first() -> Directory {
 /// Plans and commits until nothing can be planned, as the host does.
 fn settle(directory: &mut Directory) {
     loop {
-        let planned = directory.plan(usize::MAX);
+        let planned = directory.plan(usize::MAX, STEP_BYTES);
         if planned.is_empty() {
             return;
         }
@@ -114,7 +116,7 @@ fn peers_change_without_neighbours() {
     let mut directory = Directory::new(vec![region(2, "", "m", 2, 1), region(3, "m", "", 2, 1)]).unwrap();
     directory.offer(region(3, "m", "", 2, 2));
     assert_eq!(
-        directory.plan(usize::MAX),
+        directory.plan(usize::MAX, STEP_BYTES),
         [Replacement { removed: vec![region(3, "m", "", 2, 1)], added: vec![region(3, "m", "", 2, 2)] }]
     );
     settle(&mut directory);
@@ -144,8 +146,8 @@ fn plans_are_bounded_and_disjoint() {
     for at in 0..64 {
         directory.offer(region(at + 2, &key(at), &key(at + 1), 1, 2));
     }
-    assert_eq!(directory.plan(10).len(), 10);
-    assert_eq!(directory.plan(usize::MAX).len(), 64);
+    assert_eq!(directory.plan(10, STEP_BYTES).len(), 10);
+    assert_eq!(directory.plan(usize::MAX, STEP_BYTES).len(), 64);
     settle(&mut directory);
     assert!(directory.regions().all(|region| region.epoch.conf_version == 2));
 }
@@ -267,10 +269,10 @@ fn a_split_into_many_is_one_replacement() {
     for at in (0..count).rev().filter(|at| *at != 7) {
         assert_eq!(directory.offer(part(at)), Offer::Waiting);
     }
-    assert_eq!(directory.plan(10), []);
+    assert_eq!(directory.plan(10, STEP_BYTES), []);
     assert_eq!(directory.untiled(|_| true), [KeyRange::ALL], "asked for once");
     assert_eq!(directory.offer(part(7)), Offer::Waiting);
-    let planned = directory.plan(10);
+    let planned = directory.plan(10, STEP_BYTES);
     assert_eq!(planned.len(), 1);
     assert_eq!(planned[0].added.len(), 2_000);
     directory.commit(&planned);
@@ -287,10 +289,10 @@ fn a_split_that_no_transaction_could_hold_is_taken_in_steps() {
     assert!(parts.iter().all(|part| directory.offer(part.clone()) == Offer::Waiting));
     let mut steps = 0;
     while directory.pending_count() > 0 {
-        let planned = directory.plan(10);
+        let planned = directory.plan(10, STEP_BYTES);
         assert_eq!(planned.len(), 1);
         let bytes: usize = planned[0].added.iter().map(|region| key_bytes(&region.range)).sum();
-        assert!(bytes <= REPLACEMENT_KEY_BYTES_MAX + 2 * 8_192, "step {steps}: {bytes} bytes");
+        assert!(bytes <= STEP_BYTES + 2 * 8_192, "step {steps}: {bytes} bytes");
         directory.commit(&planned);
         directory.check_tiling().unwrap();
         steps += 1;

@@ -47,6 +47,8 @@ pub struct HostConfig {
     pub record: StoreRecord,
     /// Seeds the scheduler.
     pub seed: u64,
+    /// The memory limit of the store, which has to take each transaction.
+    pub memory_limit_bytes: u64,
 }
 
 /// The name of a request to the store. The host ignores answers to requests of an earlier leadership.

@@ -42,8 +42,9 @@ impl Serving {
         self.stuck_stores.note(self.now, &plan);
         for (region_id, goal) in plan.goals {
             let Some(region) = self.find_region(region_id).cloned() else { continue };
-            let Some(operation) = self.draft(&region, goal, 0, None) else {
-                // Ids come with the next transaction.
+            let drafted = if txn.has_room() { self.draft(&region, goal, 0, None) } else { None };
+            let Some(operation) = drafted else {
+                // The next transaction has room and ids.
                 self.timers.schedule_soon(self.now);
                 break;
             };
@@ -73,7 +74,10 @@ impl Serving {
                 None if operation.region_id == RegionId::PLACEMENT => None,
                 None => Some((OperationState::Failed, "the region is gone".to_owned())),
             };
-            if let Some((state, reason)) = ended {
+            // The next transaction ends the operations for which this one has no room.
+            if let Some((state, reason)) = ended
+                && txn.has_room()
+            {
                 self.draft_end(operation, state, reason, txn);
             }
         }

@@ -19,7 +19,7 @@ use crate::core::{
     learners::Learners,
     limits::{
         GOAL_REPEAT_INTERVAL, SCHEDULE_FREE_REGIONS, SCHEDULE_INTERVAL, SCHEDULE_PAUSE_PER_REGION,
-        SCHEDULE_PAUSES_IDLE,
+        SCHEDULE_PAUSES_IDLE, TXN_BYTES_MAX, TXN_MEMORY_PART,
     },
     operation::Operations,
     protocol::{Caller, ReportAnswer, Response},
@@ -59,6 +59,7 @@ pub(super) struct Serving {
     pub(super) ids: HostIds,
     pub(super) timestamps: Timestamps,
     pub(super) in_flight: Option<Transaction>,
+    pub(super) txn_bytes_max: usize,
     /// Writes for the next transactions, at most [`HOST_WAITING_MAX`](crate::core::limits::HOST_WAITING_MAX). A write without
     /// a caller is the host's own.
     pub(super) queue: VecDeque<(Option<Caller>, Write)>,
@@ -139,6 +140,8 @@ impl Serving {
             ids: HostIds::default(),
             timestamps: Timestamps::new(bound_ms.unwrap_or(0)),
             in_flight: None,
+            txn_bytes_max: usize::try_from(config.memory_limit_bytes / TXN_MEMORY_PART)
+                .map_or(TXN_BYTES_MAX, |part| part.min(TXN_BYTES_MAX)),
             queue: VecDeque::new(),
             is_directory_changed: false,
             scatters: Scatters::default(),

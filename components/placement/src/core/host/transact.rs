@@ -12,7 +12,7 @@ use crate::core::{
     bootstrap::first_free_id,
     directory::Replacement,
     ids::IdBlock,
-    limits::{ID_LEASE_COUNT, ID_LEASE_LOW, REPLACE_AFTER, SESSION_LIFE, TXN_BYTES_MAX},
+    limits::{ID_LEASE_COUNT, ID_LEASE_LOW, REPLACE_AFTER, SESSION_LIFE},
     operation::{Operation, Seen},
     protocol::{Caller, Response},
     registry::Change,
@@ -34,7 +34,8 @@ pub(super) struct Transaction {
     /// Names the outcome; `None`: the transaction has not been proposed yet.
     pub(super) tag: Option<Tag>,
     writes: Vec<(Bytes, Option<Bytes>)>,
-    size_bytes: usize,
+    /// The bytes that further rows may have. The last row may exceed them.
+    room_bytes: usize,
     /// The rows in `writes`, but for those of the directory.
     rows: Vec<Row>,
     replacements: Vec<Replacement>,
@@ -91,7 +92,7 @@ impl Transaction {
     }
 
     pub(super) fn has_room(&self) -> bool {
-        self.size_bytes < TXN_BYTES_MAX
+        self.room_bytes > 0
     }
 
     /// Returns the callers that wait for the commit.
@@ -102,7 +103,8 @@ impl Transaction {
     /// Each row is sent twice: as it was, in a condition, and as it will be.
     fn write(&mut self, row: &Row) {
         let (key, value) = row.encode();
-        self.size_bytes += 2 * (key.len() + value.as_ref().map_or(0, Bytes::len));
+        let size_bytes = 2 * (key.len() + value.as_ref().map_or(0, Bytes::len));
+        self.room_bytes = self.room_bytes.saturating_sub(size_bytes);
         self.writes.push((key, value));
     }
 
@@ -219,7 +221,11 @@ impl Serving {
     }
 
     fn draft_transaction(&mut self) -> Transaction {
-        let mut txn = Transaction { next_id: self.ids.next_row, ..Transaction::default() };
+        let mut txn = Transaction {
+            next_id: self.ids.next_row,
+            room_bytes: self.txn_bytes_max,
+            ..Transaction::default()
+        };
         self.draft_bound(&mut txn);
         self.end_operations(&mut txn);
         self.draft_queue(&mut txn);
@@ -282,7 +288,7 @@ impl Serving {
         }
         // Each commit of the directory sets this again: there is nothing to do only when nothing can be planned.
         self.is_directory_changed = false;
-        for replacement in self.directory.plan(DIRECTORY_ROWS_MAX) {
+        for replacement in self.directory.plan(DIRECTORY_ROWS_MAX, self.txn_bytes_max) {
             // At least one is taken, however large: it could not be made smaller.
             if !txn.has_room() {
                 break;

@@ -48,6 +48,7 @@ impl Bench {
             key_mode: KeyMode::Raw,
             record: record(store_id),
             seed: 3,
+            memory_limit_bytes: u64::MAX,
         };
         Bench {
             host: Host::new(config),
