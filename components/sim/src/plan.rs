@@ -65,10 +65,14 @@ enum Kind {
     Move,
     /// An operator splits a region, or asks for an invalid split.
     Split,
+    /// A client lets regions begin at several keys.
+    Divide,
+    /// A client spreads regions over the stores.
+    Scatter,
 }
 
 /// The usual weight of each kind.
-const KINDS: [(Kind, u64); 22] = [
+const KINDS: [(Kind, u64); 24] = [
     (Kind::Crash, 10),
     (Kind::CrashLeader, 14),
     (Kind::PowerLoss, 10),
@@ -91,6 +95,8 @@ const KINDS: [(Kind, u64); 22] = [
     (Kind::Transfer, 20),
     (Kind::Move, 25),
     (Kind::Split, 30),
+    (Kind::Divide, 8),
+    (Kind::Scatter, 6),
 ];
 
 /// The action that ends a fault.
@@ -264,6 +270,8 @@ impl Plan {
             Kind::Transfer => operator.transfer(world, self.region(world)),
             Kind::Move => operator.move_peer(world, self.region(world)),
             Kind::Split => operator.split(world),
+            Kind::Divide => operator.divide(world),
+            Kind::Scatter => operator.scatter(world),
         }
     }
 
@@ -321,6 +329,8 @@ impl Plan {
             | Kind::FailDisk
             | Kind::Transfer
             | Kind::Move
+            | Kind::Divide
+            | Kind::Scatter
             | Kind::Split => {
                 let leader = self.leader(world);
                 let followers: Vec<_> = without(leader).collect();

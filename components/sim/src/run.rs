@@ -62,6 +62,12 @@ pub struct Totals {
     pub learners: u64,
     /// Finished splits.
     pub splits: u64,
+    /// Finished calls that split at several keys.
+    pub divisions: u64,
+    /// Finished calls that scatter regions.
+    pub scatters: u64,
+    /// Scans that a store answered for a region as it was.
+    pub past_scans: u64,
     /// Repeated requests for splits.
     pub repeats: u64,
     /// Regions with keys at the end.
@@ -242,6 +248,9 @@ impl Totals {
             moves: scene.operator.move_count,
             learners: scene.operator.learner_count,
             splits: scene.operator.split_count(),
+            divisions: scene.operator.division_count,
+            scatters: scene.operator.scatter_count,
+            past_scans: counters.past_scans,
             repeats: scene.operator.repeat_count(),
             regions: scene.world.client_regions().len() as u64,
             own_regions: scene.operator.own_region_count(&scene.world),
@@ -273,6 +282,9 @@ impl Totals {
         self.moves += other.moves;
         self.learners += other.learners;
         self.splits += other.splits;
+        self.divisions += other.divisions;
+        self.scatters += other.scatters;
+        self.past_scans += other.past_scans;
         self.repeats += other.repeats;
         self.regions += other.regions;
         self.own_regions += other.own_regions;

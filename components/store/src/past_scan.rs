@@ -11,9 +11,9 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kv::limits::ANSWER_BYTES_MAX;
-use types::{Answer, Instant, KeyRange, Region, RegionId, Scan};
+use types::{Answer, Instant, KeyRange, Query, Region, RegionId, ReplicaRead, Scan};
 
-use crate::{Error, RequestContext, Result, Store};
+use crate::{Error, ReadRequest, RequestContext, Responder, Result, Store};
 
 /// Regions that answer one scan together.
 const PARTS_MAX: usize = 1_024;
@@ -166,6 +166,20 @@ impl PastScan {
 
     fn refuse(&self) -> Action {
         Action::Finish(Err(self.refusal.clone()))
+    }
+}
+
+impl ReadRequest {
+    /// Returns the request that carries out an [`Action::Read`]. The peer on this store answers it, even as a follower.
+    #[must_use]
+    pub fn of_part(region: &Region, part: Scan, responder: Responder<Answer>) -> ReadRequest {
+        let context = RequestContext {
+            region_id: region.id,
+            epoch: Some(region.epoch),
+            replica_read: Some(ReplicaRead::default()),
+            ..RequestContext::default()
+        };
+        ReadRequest { context, query: Query::Scan(part), responder }
     }
 }
 

@@ -5,7 +5,7 @@ use store::{
     past_scan::{Action, Event, PastScan},
 };
 use tokio::time::sleep;
-use types::{Answer, Query, Region, ReplicaRead, Scan};
+use types::{Answer, Region, Scan};
 
 use super::patience::responder;
 
@@ -32,16 +32,7 @@ pub(super) async fn follow(
 }
 
 async fn read(store: &Store, region: &Region, scan: Scan) -> store::Result<Answer> {
-    let peer = region.find_peer_on(store.ident().store_id).ok_or(Error::RegionNotFound(region.id))?;
-    let context = RequestContext {
-        region_id: region.id,
-        peer: Some((peer.id, peer.store_id)),
-        epoch: Some(region.epoch),
-        term: None,
-        replica_read: Some(ReplicaRead::default()),
-        patience: None,
-    };
     let (responder, receiver) = responder();
-    store.read(vec![ReadRequest { context, query: Query::Scan(scan), responder }]);
+    store.read(vec![ReadRequest::of_part(region, scan, responder)]);
     receiver.await.map_or(Err(Error::Stopping), |(result, _)| result)
 }

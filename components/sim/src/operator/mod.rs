@@ -1,25 +1,24 @@
 //! The operator. It adds stores to the cluster, asks for transfers of leaders, moves and splits, and checks placement's
 //! timestamps.
 
+mod bulk;
+mod joining;
 mod splits;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use placement::{
-    AllocateTimestamps, Answer, ChangeRequest, HostAnswer, RegionChange, RegisterStore, Registered,
-};
+use placement::{AllocateTimestamps, Answer, ChangeRequest, HostAnswer, RegionChange};
 use store::AdminAction;
-use types::{ClusterId, Peer, PeerRole, RegionId};
+use types::{Peer, PeerRole, RegionId};
 
 pub(crate) use self::splits::REGIONS_MAX;
-use self::splits::Splits;
-use crate::checks::Violation;
-use crate::world::{
-    Alarm, AnswerBody, Answered, CallBody, CallId, HostId, Origin, Rng, World, network::Site,
+use self::{
+    bulk::{Bulk, Finished},
+    joining::Joining,
+    splits::Splits,
 };
-
-/// The time after which an unanswered registration is repeated.
-const REPEAT_AFTER: Duration = Duration::from_millis(500);
+use crate::checks::Violation;
+use crate::world::{Alarm, AnswerBody, Answered, CallBody, CallId, HostId, Rng, World, network::Site};
 
 /// The interval between two requests for timestamps.
 const TIMESTAMP_INTERVAL: Duration = Duration::from_millis(100);
@@ -30,12 +29,10 @@ const TIMESTAMP: u64 = u64::MAX;
 /// The number of the alarm for the split into many regions at the beginning of a run.
 const DIVISION: u64 = u64::MAX - 1;
 
-/// The cluster's id, which is the same in each run.
-const CLUSTER: ClusterId = ClusterId(0x5EAF);
-
 pub struct Operator {
     rng: Rng,
-    joining: BTreeMap<CallId, HostId>,
+    joining: Joining,
+    bulk: Option<Bulk>,
     transfers: BTreeMap<CallId, RegionId>,
     moves: BTreeMap<CallId, RegionChange>,
     splits: Splits,
@@ -50,6 +47,10 @@ pub struct Operator {
     pub move_count: u64,
     /// The number of these changes that add a learner or promote one.
     pub learner_count: u64,
+    /// The number of finished calls that split at several keys.
+    pub division_count: u64,
+    /// The number of finished calls that scatter regions.
+    pub scatter_count: u64,
 }
 
 impl Operator {
@@ -59,7 +60,8 @@ impl Operator {
     pub fn new(seed: u64, key_count: u64, region_count: usize) -> Operator {
         Operator {
             rng: Rng::new(seed, "operator"),
-            joining: BTreeMap::new(),
+            joining: Joining::default(),
+            bulk: None,
             transfers: BTreeMap::new(),
             moves: BTreeMap::new(),
             splits: Splits::new(seed, key_count, region_count),
@@ -69,12 +71,14 @@ impl Operator {
             transfer_count: 0,
             move_count: 0,
             learner_count: 0,
+            division_count: 0,
+            scatter_count: 0,
         }
     }
 
     /// Makes a cluster on the first machine. The other machines ask to join it.
     pub fn begin(&mut self, world: &mut World) {
-        world.found(HostId(0), Origin::Init(CLUSTER), Vec::new());
+        self.joining.look(world, HostId(0));
         for host in world.hosts().skip(1) {
             let wait = self.rng.skewed(Duration::from_millis(1), Duration::from_millis(800));
             world.alarm(world.now() + wait, Alarm::Operator(host.0 as u64));
@@ -86,6 +90,7 @@ impl Operator {
     /// Ends the splits.
     pub fn end_divisions(&mut self) {
         self.splits.end_division();
+        self.bulk = None;
     }
 
     /// Returns the number of finished splits.
@@ -123,25 +128,49 @@ impl Operator {
         if number == DIVISION {
             return self.splits.divide(world, DIVISION);
         }
-        let Some(host) = world.hosts().find(|host| host.0 as u64 == number) else { return };
-        if world.has_origin(host) {
-            return;
+        if number == bulk::PAUSE {
+            let finished = self.bulk.as_mut().and_then(|bulk| bulk.on_alarm(world));
+            return self.on_bulk(finished);
         }
-        let asked: Vec<_> = world.hosts().filter(|host| world.store(*host).is_some()).collect();
-        if !asked.is_empty() {
-            let record = world.applicant(host);
-            let body = CallBody::Placement(RegisterStore { record }.into());
-            let call = world.call(Site::Operator, self.rng.pick(&asked), body);
-            self.joining.insert(call, host);
+        if let Some(host) = world.hosts().find(|host| host.0 as u64 == number) {
+            self.joining.look(world, host);
         }
-        world.alarm(world.now() + REPEAT_AFTER, Alarm::Operator(number));
+    }
+
+    /// Lets regions begin at a few keys, whichever regions hold them.
+    pub fn divide(&mut self, world: &mut World) {
+        let keys = (0..self.rng.between(1, 5)).map(|_| self.splits.draw_key()).collect();
+        let host = self.any_host(world);
+        self.bulk = Some(Bulk::divide(world, host, keys));
+    }
+
+    /// Spreads a few regions over the stores.
+    pub fn scatter(&mut self, world: &mut World) {
+        let mut regions = world.client_regions();
+        self.rng.shuffle(&mut regions);
+        let host = self.any_host(world);
+        self.bulk = Some(Bulk::scatter(world, host, regions.into_iter().take(6).collect()));
+    }
+
+    fn on_bulk(&mut self, finished: Option<Finished>) {
+        match finished {
+            Some(Finished::Divided(born)) => {
+                self.division_count += 1;
+                self.splits.divided.extend(born);
+            }
+            Some(Finished::Scattered) => self.scatter_count += 1,
+            None => {}
+        }
+    }
+
+    fn any_host(&mut self, world: &World) -> HostId {
+        self.rng.pick(&world.hosts().collect::<Vec<_>>())
     }
 
     fn ask_timestamp(&mut self, world: &mut World) {
-        let hosts: Vec<_> = world.hosts().collect();
         let count = u32::try_from(self.rng.between(1, 10)).unwrap_or(1);
         let body = CallBody::Placement(AllocateTimestamps { count }.into());
-        let call = world.call(Site::Operator, self.rng.pick(&hosts), body);
+        let call = world.call(Site::Operator, self.any_host(world), body);
         self.asked_behind.insert(call, self.last_timestamp);
         world.alarm(world.now() + TIMESTAMP_INTERVAL, Alarm::Operator(TIMESTAMP));
     }
@@ -194,10 +223,10 @@ impl Operator {
                 }
             }
         };
-        let hosts: Vec<_> = world.hosts().collect();
+
         let request = ChangeRequest::new(region_id, change.clone());
         let body = CallBody::Placement(request.into());
-        let call = world.call(Site::Operator, self.rng.pick(&hosts), body);
+        let call = world.call(Site::Operator, self.any_host(world), body);
         self.moves.insert(call, change);
     }
 
@@ -221,16 +250,9 @@ impl Operator {
         if self.splits.on_answer(world, answered.id, &answered.body)? {
             return Ok(());
         }
-        let Some(host) = self.joining.remove(&answered.id) else { return Ok(()) };
-        if let AnswerBody::Placement(Ok(Answer::Host(HostAnswer::RegisterStore(Registered {
-            store_id,
-            settings,
-            stores,
-        })))) = answered.body
-            && !world.has_origin(host)
-        {
-            world.found(host, Origin::Join(settings.cluster_id, store_id), stores);
-        }
+        let finished = self.bulk.as_mut().and_then(|bulk| bulk.on_answer(world, &answered));
+        self.on_bulk(finished);
+        self.joining.on_answer(world, answered);
         Ok(())
     }
 

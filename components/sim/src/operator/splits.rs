@@ -49,6 +49,8 @@ pub(super) struct Splits {
     asked: Vec<Asked>,
     /// The blocks of ids from placement: the first id of each block, with the one after its last.
     given: BTreeMap<u64, u64>,
+    /// The regions that finished divisions have made.
+    pub(super) divided: Vec<RegionId>,
     pub(super) split_count: u64,
     pub(super) repeat_count: u64,
 }
@@ -76,6 +78,7 @@ impl Splits {
             calls: BTreeMap::new(),
             asked: Vec::new(),
             given: BTreeMap::new(),
+            divided: Vec::new(),
             split_count: 0,
             repeat_count: 0,
         }
@@ -299,7 +302,7 @@ impl Splits {
     }
 
     /// Returns a client's key, or one between two of them.
-    fn draw_key(&mut self) -> Bytes {
+    pub(super) fn draw_key(&mut self) -> Bytes {
         let of_client = key(self.rng.below(self.key_count));
         if self.rng.happens(400) {
             return of_client;
@@ -313,11 +316,19 @@ impl Splits {
         let is_asked = |id: &RegionId| {
             self.asked.iter().any(|asked| asked.split.children.iter().any(|child| child.region_id == *id))
         };
-        regions.iter().filter(|id| **id != RegionId::FIRST && !is_asked(id)).count() as u64
+        regions
+            .iter()
+            .filter(|id| **id != RegionId::FIRST && !is_asked(id) && !self.divided.contains(id))
+            .count() as u64
     }
 
     /// Checks that the children of all finished splits exist, and no others.
     pub(super) fn check(&self, regions: &[RegionId]) -> Result<(), Violation> {
+        if let Some(id) = self.divided.iter().find(|id| !regions.contains(id)) {
+            return Err(Violation::Misinformed(format!(
+                "a division has made region {id}, which does not exist"
+            )));
+        }
         for asked in &self.asked {
             let is_never = asked.refusal_count == asked.call_count && !asked.is_impossible;
             for child in &asked.split.children {

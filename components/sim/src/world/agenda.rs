@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use store::{StoreMessage, Unreachable};
+use store::{StoreMessage, Unreachable, past_scan};
 use types::StoreId;
 
 use super::{
-    HostId, Moment,
+    CallId, HostId, Moment,
     call::{Answered, Call},
     pool::Ticket,
 };
@@ -37,6 +37,8 @@ pub(crate) enum HostEvent {
     Unreachable { generation: u64, store: StoreId, how: Unreachable },
     /// A client's call arrives.
     Call(Box<Call>),
+    /// The scan of a region as it was goes on.
+    Scan { generation: u64, call: CallId, event: Box<past_scan::Event> },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -25,6 +25,8 @@ pub struct Counters {
     pub suspensions: u64,
     /// Completely received snapshots.
     pub snapshots: u64,
+    /// Scans that a store answered for a region as it was.
+    pub past_scans: u64,
     /// Frames between stores. A frame holds the messages that leave together on one lane of a connection.
     pub frames: u64,
     /// Requests that a store's ledger refused, counted at the end of its process.
@@ -223,6 +225,7 @@ impl World {
             HostEvent::Call(call) => Some((call.id, call.from)),
             HostEvent::Look { .. }
             | HostEvent::Round { .. }
+            | HostEvent::Scan { .. }
             | HostEvent::Frame { .. }
             | HostEvent::Unreachable { .. } => None,
         }));

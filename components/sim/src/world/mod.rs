@@ -15,6 +15,7 @@ pub mod network;
 pub mod pool;
 mod process;
 mod rng;
+mod scans;
 mod summary;
 mod time;
 mod trace;
@@ -240,6 +241,16 @@ impl World {
         id
     }
 
+    /// Returns whether a question of one machine to another, and its answer, get through the network now.
+    pub fn makes_round_trip(&mut self, from: HostId, to: HostId) -> bool {
+        [(from, to), (to, from)].into_iter().all(|(from, to)| {
+            matches!(
+                self.network.send(self.now, Site::Host(from), Site::Host(to), Lane::Liveness),
+                Fate::Arrives(_)
+            )
+        })
+    }
+
     /// Gives a machine a store, and starts it.
     pub fn found(&mut self, host: HostId, origin: Origin, known_stores: Vec<StoreRecord>) {
         self.hosts[host.0].origin = Some(origin);
@@ -300,6 +311,7 @@ impl World {
                 }
             }
             HostEvent::Call(call) => self.arrive(id, *call),
+            HostEvent::Scan { generation, call, event } => self.step_scan(id, generation, call, *event),
         }
         let step = self.settle(id);
         if !is_round && matches!(step, Step::Host(_)) { Step::Still(id) } else { step }
@@ -388,7 +400,9 @@ impl World {
             }
         }
         for (call, body, token) in answers {
-            if let Some(client) = self.hosts[id.0].open_calls.remove(&call) {
+            if let Some(body) = self.follow_scan(id, call, body)
+                && let Some(client) = self.hosts[id.0].open_calls.remove(&call)
+            {
                 self.answer(id, call, client, body, token);
             }
         }
@@ -481,7 +495,7 @@ impl World {
 }
 
 /// Returns the address of a machine's store.
-fn address(id: HostId) -> String {
+pub(crate) fn address(id: HostId) -> String {
     format!("host-{}:20160", id.0)
 }
 

@@ -1,19 +1,20 @@
 //! The process of a store. It has the same parts as the one that `server` assembles in production.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use actor::{Actor, ActorId, Mailbox, Runnable, Scheduler};
 use engine::{KvEngine, LogEngine, StoreIdent, mem::MemDisk};
 use parking_lot::Mutex;
 use placement::{Client, DiskSpace, PlacementEvents, PlacementSetup, PlacementWorker};
 use store::{AdminRequest, Lane, Proposal, ReadRequest, Store, StoreMessage, Transport};
-use types::{ClusterId, Incarnation, KeyMode, StoreId, StoreRecord};
+use types::{ClusterId, Incarnation, KeyMode, Query, StoreId, StoreRecord};
 
 use super::{
-    AnswerBody, Call, CallBody,
+    AnswerBody, Call, CallBody, CallId,
     call::Answers,
     clock::MachineClock,
     pool::{SimPool, Wakes},
+    scans::OpenScan,
 };
 
 /// The state that a process finds when it starts.
@@ -45,6 +46,7 @@ pub(super) struct Process {
     pub(super) news: Arc<News>,
     pub(super) log: Arc<dyn LogEngine>,
     pub(super) kv: Arc<dyn KvEngine>,
+    pub(super) scans: BTreeMap<CallId, OpenScan>,
     placement: Client,
 }
 
@@ -99,12 +101,22 @@ impl Process {
         let mut all: Vec<Box<dyn Runnable>> = vec![Box::new(Actor::new("placement", mailbox, worker))];
         all.extend(actors);
         let pool = SimPool::new(wakes, all);
-        let process = Process { store, pool, wire, answers: Answers::default(), news, log, kv, placement };
+        let process = Process {
+            store,
+            pool,
+            wire,
+            answers: Answers::default(),
+            news,
+            log,
+            kv,
+            scans: BTreeMap::new(),
+            placement,
+        };
         Ok((process, ident.store_id))
     }
 
     /// Passes a client's call to the part of the store to which `server` would pass it.
-    pub(super) fn call(&self, call: Call) {
+    pub(super) fn call(&mut self, call: Call) {
         let id = call.id;
         match call.body {
             CallBody::Write(context, request) => {
@@ -112,6 +124,9 @@ impl Process {
                 self.store.submit(vec![Proposal { context, request, responder }]);
             }
             CallBody::Read(context, query) => {
+                if let Query::Scan(scan) = &query {
+                    self.scans.insert(id, OpenScan::Asked(context, scan.clone()));
+                }
                 let responder = self.answers.responder(id, AnswerBody::Read);
                 self.store.read(vec![ReadRequest { context, query, responder }]);
             }
