@@ -37,3 +37,6 @@ pub const SESSIONS_MAX: usize = 65_536;
 /// The time in milliseconds by which the client id of a session may be ahead of the region clock: a year. Placement's
 /// timestamps may run ahead, if its clock was wrong once. Higher ids were made up, and their sessions would never end.
 pub const SESSION_AHEAD_MAX_MS: u64 = 365 * 86_400_000;
+
+/// Parts of one divided write that one region takes. Only merges bring a second one; the bound keeps their row small.
+pub const PARTS_KEPT_MAX: usize = 64;

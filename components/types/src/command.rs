@@ -174,6 +174,9 @@ pub struct SessionStamp {
     pub sequence: u64,
     /// The client needs no answer to any request below this number any more, so they may be forgotten.
     pub low_water_mark: u64,
+    /// True if the request is one of several parts of a write that a split has divided after its first attempt. The parts
+    /// share the number, and a merge may bring them to one region again.
+    pub is_part: bool,
 }
 
 /// The reason why a region refused a request of a session. It did not carry the request out this time.

@@ -105,7 +105,7 @@ impl TryFrom<wire::request::Command> for Command {
 }
 
 same_fields! {
-    SessionStamp { client_id, sequence, low_water_mark }
+    SessionStamp { client_id, sequence, low_water_mark, is_part }
     Pair { key, value, ttl_seconds }
     CompareAndSwap { key, expected, replacement, ttl_seconds }
 }
@@ -190,7 +190,8 @@ mod tests {
                 writes: vec![("1".into(), Some(Bytes::new())), ("2".into(), None)],
             }),
         ];
-        let session = Some(SessionStamp { client_id: 1, sequence: u64::MAX, low_water_mark: 0 });
+        let session =
+            Some(SessionStamp { client_id: 1, sequence: u64::MAX, low_water_mark: 0, is_part: false });
         let requests = commands.into_iter().enumerate();
         let requests = requests
             .map(|(at, command)| Request { session: session.filter(|_| at % 2 == 0), command })
@@ -214,7 +215,7 @@ mod tests {
     #[test]
     fn bytes_of_version_1() {
         let put = Command::Put(Pair { key: "k".into(), value: "v".into(), ttl_seconds: 5 });
-        let session = Some(SessionStamp { client_id: 9, sequence: 2, low_water_mark: 1 });
+        let session = Some(SessionStamp { client_id: 9, sequence: 2, low_water_mark: 1, is_part: false });
         let requests = vec![Request { session, command: put }];
         let command = LogCommand { wall: WallTime(300), session_horizon: WallTime(0), requests };
         let expected = [

@@ -71,6 +71,7 @@ impl From<RequestContext> for wire::Context {
             sheaf_client_id: session.client_id,
             sheaf_sequence: session.sequence,
             sheaf_low_water_mark: session.low_water_mark,
+            sheaf_is_part: session.is_part,
             sheaf_token: context.token.map(|token| Box::new(token.into())),
             // Zero would mean that there is no bound.
             sheaf_staleness_max_ms: context.staleness_max.map_or(0, |staleness| millis(staleness).max(1)),
@@ -97,6 +98,7 @@ impl TryFrom<wire::Context> for RequestContext {
             client_id: context.sheaf_client_id,
             sequence: context.sheaf_sequence,
             low_water_mark: context.sheaf_low_water_mark,
+            is_part: context.sheaf_is_part,
         };
         Ok(RequestContext {
             region_id: RegionId(context.region_id),
@@ -185,7 +187,7 @@ mod tests {
             token: Some(Token { region_id: RegionId(2), version: 11, index: Index(12), term: Term(13) }),
             staleness_max: Some(Duration::from_millis(14)),
             is_stale_read: true,
-            session: Some(SessionStamp { client_id: 7, sequence: 8, low_water_mark: 9 }),
+            session: Some(SessionStamp { client_id: 7, sequence: 8, low_water_mark: 9, is_part: false }),
             patience: Some(Duration::from_millis(10)),
             ..sparse.clone()
         };

@@ -36,6 +36,18 @@ impl<'a> Bounds<'a> {
         if range.is_empty() { Bounds::Nothing } else { Bounds::Range(range) }
     }
 
+    /// Returns the smallest range that holds the keys of clients. It shares no memory with the command.
+    #[must_use]
+    pub fn span(&self) -> Option<KeyRange> {
+        match *self {
+            Bounds::Nothing | Bounds::Placement => None,
+            Bounds::Keys { first_key, last_key } => {
+                Some(KeyRange::new(first_key.to_vec(), [&last_key[..], &[0]].concat()))
+            }
+            Bounds::Range(range) => Some(KeyRange::new(range.start_key.to_vec(), range.end_key.to_vec())),
+        }
+    }
+
     /// Checks that the bounds lie within a region that holds the keys of `range`. Only the placement group takes
     /// placement's rows, and it takes no other keys.
     pub fn check_within(&self, region_id: RegionId, range: &KeyRange) -> Result<()> {

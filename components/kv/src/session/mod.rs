@@ -3,7 +3,7 @@
 //!
 //! A client names each write by a [`SessionStamp`]: its session, a sequence number, and the low-water mark, below which it
 //! needs no answer any more. The answers are replicated rows of the region. So every leader gives the same ones, also after
-//! a restart, on a new peer, and in the children of a split.
+//! a restart, on a new peer, in the children of a split, and after a merge.
 //!
 //! ```text
 //!  stamped command ─▶ its keys are not the region's ───────▶ refused: the client sends it to the right region
@@ -23,11 +23,9 @@
 //! [`Sessions`] holds the rows of one region in memory. It depends on nothing but the rows, so it may be dropped after any
 //! round, and every peer decides alike.
 //!
-//! # Caveats
-//!
-//! The answers of a region speak only of keys that it held when it gave them. So a merge ends the sessions that wrote to
-//! either region ([`end_all`]). A client goes on under a new session. Only a client that repeats a write whose answer was lost
-//! during the merge does not get it.
+//! A split may divide a batch whose fate is unknown. Its parts keep the number, so each finds the bit if the whole took
+//! effect. A part that takes effect sets no bit, but keeps its keys in a row: a bit always speaks of the whole write. So the
+//! answers of two regions stay true when a merge [joins](join) them.
 
 mod row;
 #[cfg(test)]
@@ -38,14 +36,14 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine};
-use types::{Command, Outcome, RegionId, SessionRefusal, SessionStamp, WallTime};
+use types::{Command, KeyRange, Outcome, RegionId, SessionRefusal, SessionStamp, WallTime};
 
 use self::window::Window;
 use crate::{
     Error, Result, Round,
     command::{self, Scope},
     keys::{self, Key, SessionRow},
-    limits::{ANSWER_KEPT_BYTES_MAX, SESSION_AHEAD_MAX_MS, SESSIONS_MAX},
+    limits::{ANSWER_KEPT_BYTES_MAX, PARTS_KEPT_MAX, SESSION_AHEAD_MAX_MS, SESSIONS_MAX},
     value::Malformed,
 };
 
@@ -73,17 +71,20 @@ struct Session {
     clock: WallTime,
     /// The writes from the low-water mark on that took effect.
     effective: Window,
-    /// The compare-and-swaps from the mark on that changed nothing.
-    unswapped: BTreeMap<u64, Unswapped>,
+    /// The answers from the mark on that need more than a bit.
+    kept: BTreeMap<u64, Kept>,
     is_changed: bool,
 }
 
-/// The answer to a compare-and-swap that changed nothing.
+/// An answer with a row of its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Unswapped {
+enum Kept {
+    /// A compare-and-swap found this value, and changed nothing.
     Found(Option<Bytes>),
     /// The key had a value that is too large to be kept.
     TooLarge,
+    /// The parts of a divided write with these keys took effect.
+    Parts(Vec<KeyRange>),
 }
 
 impl Sessions {
@@ -123,7 +124,7 @@ impl Sessions {
             // The row of the session comes before those of its answers.
             let session = self.by_client.get_mut(&row.client_id);
             let session = session.ok_or(Malformed { reason: "an answer without its session" })?;
-            session.unswapped.insert(row.sequence, row::decode_answer(value)?);
+            session.kept.insert(row.sequence, row::decode_answer(value)?);
         }
         Ok(())
     }
@@ -149,8 +150,13 @@ impl Sessions {
             }
         }
         let outcome = command::apply(command, scope, engine, round)?;
-        self.record(stamp, &outcome, scope.clock, round);
+        self.record(stamp, command, &outcome, scope.clock, round);
         Ok(outcome)
+    }
+
+    /// Returns whether the region has forgotten no answer of a session.
+    fn is_complete_for(&self, client_id: u64) -> bool {
+        client_id > self.forgotten_id || self.by_client.contains_key(&client_id)
     }
 
     /// Refuses a session without a row that the region may have forgotten.
@@ -164,8 +170,15 @@ impl Sessions {
         if is_new && is_plausible { Ok(()) } else { Err(SessionRefusal::Expired) }
     }
 
-    fn record(&mut self, stamp: &SessionStamp, outcome: &Outcome, clock: WallTime, round: &mut Round) {
-        let SessionStamp { client_id, sequence, low_water_mark } = *stamp;
+    fn record(
+        &mut self,
+        stamp: &SessionStamp,
+        command: &Command,
+        outcome: &Outcome,
+        clock: WallTime,
+        round: &mut Round,
+    ) {
+        let SessionStamp { client_id, sequence, low_water_mark, is_part } = *stamp;
         let region_id = self.region_id;
         let session = self.by_client.entry(client_id).or_default();
         session.clock = clock;
@@ -174,19 +187,20 @@ impl Sessions {
         }
         if low_water_mark > session.effective.low_water_mark() {
             session.effective.raise(low_water_mark);
-            let open = session.unswapped.split_off(&low_water_mark);
-            let answers = std::mem::replace(&mut session.unswapped, open);
+            let open = session.kept.split_off(&low_water_mark);
+            let answers = std::mem::replace(&mut session.kept, open);
             delete_answers(region_id, client_id, &answers, round);
         }
-        if let Outcome::Swapped { is_swapped: false, previous } = outcome {
+        let answer = if let Outcome::Swapped { is_swapped: false, previous } = outcome {
             let is_small = previous.as_ref().is_none_or(|value| value.len() <= ANSWER_KEPT_BYTES_MAX);
-            let answer = if is_small { Unswapped::Found(previous.clone()) } else { Unswapped::TooLarge };
-            let key = keys::session_key(region_id, SessionRow { client_id, sequence });
-            round.batch_mut().put(&[&key], &row::encode_answer(&answer));
-            session.unswapped.insert(sequence, answer);
+            if is_small { Kept::Found(previous.clone()) } else { Kept::TooLarge }
+        } else if is_part {
+            Kept::Parts(command::bounds(command).span().into_iter().collect())
         } else {
-            session.effective.insert(sequence);
-        }
+            return session.effective.insert(sequence);
+        };
+        let key = keys::session_key(region_id, SessionRow { client_id, sequence });
+        round.batch_mut().put(&[&key], &[&row::encode_answer(session.keep(sequence, answer))]);
     }
 
     /// Ends a log entry with stamped commands: forgets the sessions that have been idle since before `horizon`, and writes
@@ -217,7 +231,7 @@ impl Sessions {
         let (region_id, known_id) = (self.region_id, self.forgotten_id);
         for (client_id, session) in self.by_client.extract_if(.., |_, session| is_over(session.clock)) {
             self.forgotten_id = self.forgotten_id.max(client_id);
-            delete_answers(region_id, client_id, &session.unswapped, round);
+            delete_answers(region_id, client_id, &session.kept, round);
             round.batch_mut().delete(&[&keys::session_key(region_id, SessionRow { client_id, sequence: 0 })]);
         }
         if self.forgotten_id > known_id {
@@ -227,26 +241,61 @@ impl Sessions {
     }
 }
 
-/// Adds to `batch` the end of every session of two regions of which the first one takes over the keys of the second one. An
-/// answer speaks only of the keys that its region had. So the merged region refuses a repeated write of any of these
-/// sessions, and executes none twice.
-pub fn end_all(regions: [RegionId; 2], engine: &dyn KvEngine, batch: &mut KvBatch) -> Result<()> {
-    let mut highest_id = 0;
-    for region_id in regions {
-        let sessions = Sessions::load(region_id, engine)?;
-        let last_id = sessions.by_client.last_key_value().map_or(0, |(client_id, _)| *client_id);
-        highest_id = highest_id.max(sessions.forgotten_id).max(last_id);
-        let range = keys::session_range(region_id);
-        batch.delete_range(&[&range.start_key], &[&range.end_key]);
+/// Adds to `batch` the sessions of a region that absorbs its neighbour, the source: the answers of both.
+pub fn join(
+    target_id: RegionId,
+    source_id: RegionId,
+    engine: &dyn KvEngine,
+    batch: &mut KvBatch,
+) -> Result<()> {
+    let (mut target, mut source) = (Sessions::load(target_id, engine)?, Sessions::load(source_id, engine)?);
+    for sessions in [&target, &source] {
+        if !sessions.by_client.is_empty() || sessions.forgotten_id > 0 {
+            let range = keys::session_range(sessions.region_id);
+            batch.delete_range(&[&range.start_key], &[&range.end_key]);
+        }
     }
-    if highest_id > 0 {
-        let key = keys::session_key(regions[0], FORGOTTEN);
-        batch.put(&[&key], &[&row::encode_forgotten(highest_id)]);
+    // A session that one region may have forgotten ends in both: its writes to that region would be executed again.
+    target.by_client.retain(|id, _| source.is_complete_for(*id));
+    source.by_client.retain(|id, _| target.is_complete_for(*id));
+    for (client_id, session) in source.by_client {
+        target.by_client.entry(client_id).or_default().join(session);
+    }
+    let mut put = |row, value: &[u8]| batch.put(&[&keys::session_key(target_id, row)], &[value]);
+    for (client_id, session) in target.by_client {
+        row::encode_session(&session, &mut target.buffer);
+        put(SessionRow { client_id, sequence: 0 }, &target.buffer);
+        for (sequence, answer) in session.kept {
+            put(SessionRow { client_id, sequence }, &row::encode_answer(&answer));
+        }
+    }
+    let forgotten_id = target.forgotten_id.max(source.forgotten_id);
+    if forgotten_id > 0 {
+        put(FORGOTTEN, &row::encode_forgotten(forgotten_id));
     }
     Ok(())
 }
 
 impl Session {
+    /// Takes over the answers that another region has for the same session.
+    fn join(&mut self, other: Session) {
+        self.clock = self.clock.max(other.clock);
+        self.effective.join(other.effective);
+        for (sequence, answer) in other.kept {
+            self.keep(sequence, answer);
+        }
+        self.kept = self.kept.split_off(&self.effective.low_water_mark());
+    }
+
+    /// Adds an answer, and returns all that is kept under its number.
+    fn keep(&mut self, sequence: u64, mut answer: Kept) -> &Kept {
+        if let (Kept::Parts(parts), Some(Kept::Parts(earlier))) = (&mut answer, self.kept.remove(&sequence)) {
+            parts.retain(|part| !earlier.contains(part));
+            parts.extend(earlier);
+        }
+        self.kept.entry(sequence).or_insert(answer)
+    }
+
     /// Returns the first answer to a command; `None` if it was never applied.
     fn find_answer(
         &self,
@@ -259,12 +308,19 @@ impl Session {
         if self.effective.contains(sequence) {
             return Ok(Some(effect_of(command)));
         }
-        match self.unswapped.get(&sequence) {
+        match self.kept.get(&sequence) {
             None => Ok(None),
-            Some(Unswapped::Found(previous)) => {
+            Some(Kept::Found(previous)) => {
                 Ok(Some(Outcome::Swapped { is_swapped: false, previous: previous.clone() }))
             }
-            Some(Unswapped::TooLarge) => Err(SessionRefusal::ValueNotKept),
+            Some(Kept::TooLarge) => Err(SessionRefusal::ValueNotKept),
+            Some(Kept::Parts(parts)) => match command::bounds(command).span() {
+                Some(span) if parts.iter().any(|part| part.contains_range(&span)) => {
+                    Ok(Some(effect_of(command)))
+                }
+                Some(_) | None if parts.len() >= PARTS_KEPT_MAX => Err(SessionRefusal::Expired),
+                Some(_) | None => Ok(None),
+            },
         }
     }
 }
@@ -284,12 +340,7 @@ fn effect_of(command: &Command) -> Outcome {
     }
 }
 
-fn delete_answers(
-    region_id: RegionId,
-    client_id: u64,
-    answers: &BTreeMap<u64, Unswapped>,
-    round: &mut Round,
-) {
+fn delete_answers(region_id: RegionId, client_id: u64, answers: &BTreeMap<u64, Kept>, round: &mut Round) {
     for sequence in answers.keys() {
         let row = SessionRow { client_id, sequence: *sequence };
         round.batch_mut().delete(&[&keys::session_key(region_id, row)]);

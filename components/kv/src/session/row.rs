@@ -3,17 +3,17 @@
 //! | row | bytes |
 //! | --- | --- |
 //! | of a session | version:1 (`01`), the region clock at its last write:8, low-water mark:8, words:2, and eight bytes for each bit of `words`, lowest first |
-//! | a kept answer | `00`: the key did not exist; `01` and the key's value; `02`: the value was too large |
+//! | a kept answer | `00`: the key did not exist; `01` and the key's value; `02`: the value was too large; `03` and the start and end key of each part, each behind its length:4 |
 //! | of forgotten sessions | version:1 (`01`), the highest client id among them:8 |
 //!
 //! Times are in milliseconds since 1970. The words are the parts of a bitmap of 1,024 bits that are not zero. A write with
 //! the sequence number n took effect if bit n modulo 1,024 is set.
 
 use bytes::Bytes;
-use types::WallTime;
+use types::{KeyRange, WallTime};
 
 use super::{
-    Session, Unswapped,
+    Kept, Session,
     window::{WORD_COUNT, Window},
 };
 use crate::value::Malformed;
@@ -23,6 +23,7 @@ const VERSION: u8 = 1;
 const ABSENT: u8 = 0;
 const VALUE: u8 = 1;
 const TOO_LARGE: u8 = 2;
+const PARTS: u8 = 3;
 
 /// Replaces the contents of `buffer` by the row of a session.
 pub(super) fn encode_session(session: &Session, buffer: &mut Vec<u8>) {
@@ -58,22 +59,44 @@ pub(super) fn decode_session(bytes: &[u8]) -> Result<Session, Malformed> {
     Ok(Session { clock, effective, ..Session::default() })
 }
 
-/// Returns the parts of a kept answer's row.
-pub(super) fn encode_answer(answer: &Unswapped) -> [&[u8]; 2] {
+pub(super) fn encode_answer(answer: &Kept) -> Vec<u8> {
     match answer {
-        Unswapped::Found(None) => [&[ABSENT], &[]],
-        Unswapped::Found(Some(value)) => [&[VALUE], value],
-        Unswapped::TooLarge => [&[TOO_LARGE], &[]],
+        Kept::Found(None) => vec![ABSENT],
+        Kept::Found(Some(value)) => [&[VALUE], &value[..]].concat(),
+        Kept::TooLarge => vec![TOO_LARGE],
+        Kept::Parts(parts) => {
+            let mut bytes = vec![PARTS];
+            for key in parts.iter().flat_map(|part| [&part.start_key, &part.end_key]) {
+                bytes.extend(u32::try_from(key.len()).expect("a key fits into a message").to_be_bytes());
+                bytes.extend_from_slice(key);
+            }
+            bytes
+        }
     }
 }
 
-pub(super) fn decode_answer(bytes: &[u8]) -> Result<Unswapped, Malformed> {
+pub(super) fn decode_answer(bytes: &[u8]) -> Result<Kept, Malformed> {
     match bytes {
-        [ABSENT] => Ok(Unswapped::Found(None)),
-        [VALUE, value @ ..] => Ok(Unswapped::Found(Some(Bytes::copy_from_slice(value)))),
-        [TOO_LARGE] => Ok(Unswapped::TooLarge),
+        [ABSENT] => Ok(Kept::Found(None)),
+        [VALUE, value @ ..] => Ok(Kept::Found(Some(Bytes::copy_from_slice(value)))),
+        [TOO_LARGE] => Ok(Kept::TooLarge),
+        [PARTS, keys @ ..] => {
+            decode_parts(keys).map(Kept::Parts).ok_or(Malformed { reason: "a key is cut short" })
+        }
         _ => Err(Malformed { reason: "unknown kind of answer" }),
     }
+}
+
+fn decode_parts(mut bytes: &[u8]) -> Option<Vec<KeyRange>> {
+    let take_key = |bytes: &mut &[u8]| {
+        let length = u32::from_be_bytes(bytes.split_off(..4)?.try_into().ok()?);
+        bytes.split_off(..length as usize).map(Bytes::copy_from_slice)
+    };
+    let mut parts = Vec::new();
+    while !bytes.is_empty() {
+        parts.push(KeyRange { start_key: take_key(&mut bytes)?, end_key: take_key(&mut bytes)? });
+    }
+    Some(parts)
 }
 
 pub(super) fn encode_forgotten(client_id: u64) -> [u8; 9] {
@@ -116,9 +139,9 @@ mod tests {
         let head = b"\x01\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x05";
         let words = b"\0\x05\0\0\0\0\0\0\x01\x80\0\0\0\0\0\0\0\x01";
         assert_eq!(encoded(&session(&[7, 8, 128])), [&head[..], words].concat());
-        assert_eq!(encode_answer(&Unswapped::Found(None)).concat(), b"\0");
-        assert_eq!(encode_answer(&Unswapped::Found(Some("v".into()))).concat(), b"\x01v");
-        assert_eq!(encode_answer(&Unswapped::TooLarge).concat(), b"\x02");
+        assert_eq!(encode_answer(&Kept::Found(None)), b"\0");
+        assert_eq!(encode_answer(&Kept::Found(Some("v".into()))), b"\x01v");
+        assert_eq!(encode_answer(&Kept::TooLarge), b"\x02");
         assert_eq!(&encode_forgotten(0x0102), b"\x01\0\0\0\0\0\0\x01\x02");
     }
 
@@ -129,8 +152,8 @@ mod tests {
             assert_eq!(decode_session(&encoded(&session)), Ok(session));
         }
         for found in [None, Some(""), Some("v")] {
-            let answer = Unswapped::Found(found.map(Bytes::from));
-            assert_eq!(decode_answer(&encode_answer(&answer).concat()), Ok(answer));
+            let answer = Kept::Found(found.map(Bytes::from));
+            assert_eq!(decode_answer(&encode_answer(&answer)), Ok(answer));
         }
         assert_eq!(decode_forgotten(&encode_forgotten(7)), Ok(7));
     }
@@ -144,7 +167,7 @@ mod tests {
         for wrong in [[&whole[..], &[0; 8]].concat(), [&[2], &whole[1..]].concat()] {
             assert!(decode_session(&wrong).is_err(), "{wrong:?}");
         }
-        for wrong in [&b""[..], b"\0v", b"\x02v", b"\x03"] {
+        for wrong in [&b""[..], b"\0v", b"\x02v", b"\x03\0\0\0\x01k", b"\x04"] {
             assert!(decode_answer(wrong).is_err(), "{wrong:?}");
         }
         assert!(decode_forgotten(b"\x01\0\0\0\0\0\0\x01").is_err());

@@ -99,37 +99,22 @@ fn run(seed: u64) {
                     "seed {seed}, step {step}: a repetition wrote something"
                 );
                 let client = clients.iter().find(|client| client.id == write.stamp.client_id).unwrap();
-                match result {
-                    Ok(answer) => assert_eq!(answer, write.answer, "seed {seed}, step {step}"),
-                    Err(Error::Session(SessionRefusal::Expired)) => {
-                        assert!(
-                            clock - client.last_write > LIFE,
-                            "seed {seed}, step {step}: forgotten early"
-                        );
-                    }
-                    Err(Error::Session(SessionRefusal::Acknowledged)) => {
-                        assert!(
-                            write.stamp.sequence < client.mark,
-                            "seed {seed}, step {step}: {:?}",
-                            write.stamp
-                        );
-                    }
-                    Err(Error::Session(SessionRefusal::ValueNotKept)) => {
-                        let Outcome::Swapped { is_swapped: false, previous: Some(found) } = &write.answer
-                        else {
-                            panic!("seed {seed}, step {step}: {:?}", write.answer);
-                        };
-                        assert!(found.len() > 1_024);
-                    }
-                    Err(error) => panic!("seed {seed}, step {step}: {error}"),
-                }
+                assert!(
+                    may_answer_repetition(&result, write, client, clock),
+                    "seed {seed}, step {step}: {result:?}"
+                );
                 counts[1] += 1;
                 continue;
             }
             let at = usize::try_from(random.below(clients.len() as u64)).unwrap();
             let client = &mut clients[at];
             let mark = client.mark + random.below(client.next - client.mark + 1);
-            let stamp = SessionStamp { client_id: client.id, sequence: client.next, low_water_mark: mark };
+            let stamp = SessionStamp {
+                client_id: client.id,
+                sequence: client.next,
+                low_water_mark: mark,
+                is_part: false,
+            };
             let command = any_command(&mut random, writes.len() as u64);
             client.next += 1 + random.below(2);
             match sessions.apply(&stamp, &command, &scope(clock), engine.as_ref(), &mut round) {
@@ -161,6 +146,24 @@ fn run(seed: u64) {
     assert!(writes.is_sorted_by_key(|write| write.clock) && counts[0] > 50 && counts[1] > 50, "{counts:?}");
 }
 
+/// Returns whether a result is the first answer to a write, or a refusal that the client must expect.
+fn may_answer_repetition(
+    result: &Result<Outcome, Error>,
+    write: &Write,
+    client: &Client,
+    clock: u64,
+) -> bool {
+    match result {
+        Ok(answer) => *answer == write.answer,
+        Err(Error::Session(SessionRefusal::Expired)) => clock - client.last_write > LIFE,
+        Err(Error::Session(SessionRefusal::Acknowledged)) => write.stamp.sequence < client.mark,
+        Err(Error::Session(SessionRefusal::ValueNotKept)) => {
+            matches!(&write.answer, Outcome::Swapped { is_swapped: false, previous: Some(found) } if found.len() > 1_024)
+        }
+        Err(_) => false,
+    }
+}
+
 fn user_pairs(engine: &Arc<dyn KvEngine>) -> BTreeMap<Vec<u8>, Vec<u8>> {
     let (start_key, end_key) = keys::user_range(&KeyRange::ALL);
     let mut pairs = BTreeMap::new();
@@ -178,7 +181,8 @@ fn a_region_forgets_the_oldest_sessions_when_it_has_too_many() {
     let mut sessions = Sessions::load(REGION_ID, engine.as_ref()).unwrap();
     let mut round = Round::new();
     let command = Command::Delete { key: "k".into() };
-    let stamp = |began| SessionStamp { client_id: client_id(began), sequence: 1, low_water_mark: 1 };
+    let stamp =
+        |began| SessionStamp { client_id: client_id(began), sequence: 1, low_water_mark: 1, is_part: false };
     let count = SESSIONS_MAX as u64;
     for began in 1..=count + 1 {
         sessions.apply(&stamp(began), &command, &scope(began), engine.as_ref(), &mut round).unwrap();
@@ -191,32 +195,75 @@ fn a_region_forgets_the_oldest_sessions_when_it_has_too_many() {
     assert_eq!(repeated(count).unwrap(), Outcome::Done);
 }
 
-/// The answers of either region would be wrong for keys of the other one.
-#[test]
-fn a_merge_ends_the_sessions_of_both_regions() {
-    let engine = engine_with([]);
-    let neighbour = RegionId(3);
-    let command = Command::Delete { key: "k".into() };
-    let stamp = |began| SessionStamp { client_id: client_id(began), sequence: 1, low_water_mark: 1 };
+const NEIGHBOUR_ID: RegionId = RegionId(3);
+
+fn stamp_of(began: u64, sequence: u64) -> SessionStamp {
+    SessionStamp { client_id: client_id(began), sequence, low_water_mark: 1, is_part: false }
+}
+
+/// Sends a region a write to these keys at the time `clock`. Returns true if it was executed, and false if it was known.
+fn is_executed(
+    engine: &dyn KvEngine,
+    region_id: RegionId,
+    clock: u64,
+    stamp: SessionStamp,
+    keys: &[&'static str],
+) -> Result<bool, Error> {
+    let (mut sessions, mut round) = (Sessions::load(region_id, engine)?, Round::new());
+    let command = Command::BatchDelete { keys: keys.iter().copied().map(Bytes::from).collect() };
+    sessions.apply(&stamp, &command, &Scope { region_id, ..scope(clock) }, engine, &mut round)?;
+    let is_executed = !round.batch().is_empty();
+    sessions.end_entry(WallTime(clock.saturating_sub(LIFE)), &mut round);
+    engine.write(round.batch())?;
+    Ok(is_executed)
+}
+
+fn merge(engine: &dyn KvEngine) {
     let mut round = Round::new();
-    for (region_id, began) in [(REGION_ID, 100), (neighbour, 200)] {
-        let mut sessions = Sessions::load(region_id, engine.as_ref()).unwrap();
-        let scope = Scope { region_id, ..scope(300) };
-        sessions.apply(&stamp(began), &command, &scope, engine.as_ref(), &mut round).unwrap();
-        sessions.end_entry(WallTime(0), &mut round);
-    }
+    super::join(REGION_ID, NEIGHBOUR_ID, engine, round.batch_mut()).unwrap();
     engine.write(round.batch()).unwrap();
-    round.clear();
-    super::end_all([REGION_ID, neighbour], engine.as_ref(), round.batch_mut()).unwrap();
-    engine.write(round.batch()).unwrap();
-    round.clear();
-    assert!(Sessions::load(neighbour, engine.as_ref()).unwrap().by_client.is_empty());
-    let mut sessions = Sessions::load(REGION_ID, engine.as_ref()).unwrap();
-    let mut apply = |began| sessions.apply(&stamp(began), &command, &scope(400), engine.as_ref(), &mut round);
-    for began in [100, 200] {
-        assert!(matches!(apply(began), Err(Error::Session(SessionRefusal::Expired))), "begun at {began}");
+    assert!(Sessions::load(NEIGHBOUR_ID, engine).unwrap().by_client.is_empty());
+}
+
+#[test]
+fn a_merged_region_has_the_answers_of_both() {
+    let engine = engine_with([]);
+    let writes =
+        [(REGION_ID, stamp_of(1, 1)), (NEIGHBOUR_ID, stamp_of(1, 2)), (NEIGHBOUR_ID, stamp_of(2, 1))];
+    let send = |region_id, stamp| is_executed(&*engine, region_id, 10, stamp, &["k"]).unwrap();
+    assert!(writes.iter().all(|(region_id, stamp)| send(*region_id, *stamp)));
+    merge(&*engine);
+    assert!(writes.iter().all(|(_, stamp)| !send(REGION_ID, *stamp)));
+    assert!(send(REGION_ID, stamp_of(1, 3)));
+}
+
+#[test]
+fn each_part_of_a_divided_write_is_executed_once_across_a_merge() {
+    let engine = engine_with([]);
+    let part = SessionStamp { is_part: true, ..stamp_of(1, 1) };
+    let send = |region_id, keys| is_executed(&*engine, region_id, 10, part, keys).unwrap();
+    assert!(send(REGION_ID, &["a", "b"]) && send(NEIGHBOUR_ID, &["x", "y"]));
+    merge(&*engine);
+    assert!(send(REGION_ID, &["m"]), "the other parts say nothing of this one");
+    for keys in [&["a", "b"][..], &["m"], &["x", "y"], &["y"]] {
+        assert!(!send(REGION_ID, keys), "{keys:?}");
     }
-    assert_eq!(apply(201).unwrap(), Outcome::Done, "a client goes on under a new session");
+}
+
+#[test]
+fn a_session_that_one_region_has_forgotten_ends_with_the_merge() {
+    for (forgetting, other) in [(REGION_ID, NEIGHBOUR_ID), (NEIGHBOUR_ID, REGION_ID)] {
+        let engine = engine_with([]);
+        let send = |region_id, clock, stamp| is_executed(&*engine, region_id, clock, stamp, &["k"]);
+        send(forgetting, 10, stamp_of(1, 1)).unwrap();
+        send(forgetting, 2 * LIFE, stamp_of(2, 1)).unwrap();
+        send(other, 2 * LIFE, stamp_of(1, 2)).unwrap();
+        merge(&*engine);
+        assert!(matches!(
+            send(REGION_ID, 2 * LIFE, stamp_of(1, 1)),
+            Err(Error::Session(SessionRefusal::Expired))
+        ));
+    }
 }
 
 /// The clocks of all stores were ahead for a while, and the region clock does not go back.
@@ -227,7 +274,8 @@ fn new_sessions_are_taken_after_the_clocks_were_wrong() {
     let mut round = Round::new();
     let command = Command::Delete { key: "k".into() };
     let (right, ahead) = (10_000, 10_000_000);
-    let stamp = |began| SessionStamp { client_id: client_id(began), sequence: 1, low_water_mark: 1 };
+    let stamp =
+        |began| SessionStamp { client_id: client_id(began), sequence: 1, low_water_mark: 1, is_part: false };
     sessions.apply(&stamp(right), &command, &scope(ahead), engine.as_ref(), &mut round).unwrap();
     sessions.end_entry(WallTime(ahead + LIFE), &mut round);
     assert!(sessions.by_client.is_empty());

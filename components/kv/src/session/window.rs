@@ -49,6 +49,13 @@ impl Window {
         self.low_water_mark = low_water_mark;
     }
 
+    /// Adds the numbers of another set, from the higher of the two marks on.
+    pub(super) fn join(&mut self, mut other: Window) {
+        self.raise(self.low_water_mark.max(other.low_water_mark));
+        other.raise(self.low_water_mark);
+        self.words.iter_mut().zip(other.words).for_each(|(word, other)| *word |= other);
+    }
+
     fn is_inside(&self, number: u64) -> bool {
         number.checked_sub(self.low_water_mark).is_some_and(|distance| distance < SessionStamp::WINDOW)
     }

@@ -250,7 +250,7 @@ fn parse_query(verb: &str, words: &Words<'_>) -> Query {
 fn session_stamp(word: &str) -> SessionStamp {
     let mut numbers = word.split('/').map(|number| number.parse::<u64>().unwrap());
     let mut next = || numbers.next().unwrap();
-    SessionStamp { client_id: next() << 18, sequence: next(), low_water_mark: next() }
+    SessionStamp { client_id: next() << 18, sequence: next(), low_water_mark: next(), is_part: false }
 }
 
 fn pair(word: &str) -> Pair {

@@ -20,7 +20,7 @@ fn client_id(born: u64) -> u64 {
 }
 
 fn stamp(sequence: u64) -> SessionStamp {
-    SessionStamp { client_id: client_id(1), sequence, low_water_mark: 1 }
+    SessionStamp { client_id: client_id(1), sequence, low_water_mark: 1, is_part: false }
 }
 
 fn put(value: &'static str) -> Command {
@@ -190,7 +190,7 @@ fn an_idle_session_ends_and_its_late_repetition_is_refused() {
     cluster.pass(Duration::from_secs(10));
     // The session of another client brings the region to look for idle ones.
     let now = cluster.store(FIRST).now().wall.0;
-    let other = SessionStamp { client_id: client_id(now), sequence: 1, low_water_mark: 1 };
+    let other = SessionStamp { client_id: client_id(now), sequence: 1, low_water_mark: 1, is_part: false };
     assert_eq!(cluster.submit_as(RegionId::FIRST, other, put("other")), Ok(Outcome::Done));
     for (sequence, (command, _)) in (1..).zip(writes()) {
         let repeated = cluster.submit_as(RegionId::FIRST, stamp(sequence), command);

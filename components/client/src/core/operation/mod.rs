@@ -14,7 +14,7 @@
 //! own; only the pages of a scan follow one another. If a part's region has been split, the part is cut again.
 //!
 //! Each part of a write has a number of its own, under which the region applies it once. If a part that may have been applied
-//! is cut again, its halves keep the number: they go to different regions, which both know whether it was applied. When the
+//! is cut again, its halves keep the number and are marked as parts of it: both regions know whether it was applied. When the
 //! driver needs the answer no more, it calls [`Operation::end`].
 //!
 //! Caveats: a batch over several regions is not atomic. If one part of a write has failed and another was applied, the
@@ -312,6 +312,9 @@ impl Operation {
             return;
         };
         let rest = part.work.cut(&route.region.range, part.pairs_max);
+        if let Some(stamp) = &mut part.stamp {
+            stamp.is_part |= rest.is_some() && part.is_unknown;
+        }
         let work = part.work.page(&route.region.range, part.pairs_max);
         let page = if let Work::Scan(scan) = &work { Some(scan.clone()) } else { None };
         part.stage = Stage::Calling(Target { route: route.clone(), peer, page });

@@ -158,7 +158,7 @@ pub(in crate::operation) fn write_effect(
     put_rows(rows, region, Some(&trace), &state);
     rows.delete(&[&keys::merge_key(region.id)]);
     rows.delete(&[&keys::merge_key(source.region_id)]);
-    kv::session::end_all([region.id, source.region_id], kv, rows).map_err(|error| {
+    kv::session::join(region.id, source.region_id, kv, rows).map_err(|error| {
         let text = error.to_string();
         match error {
             kv::Error::Engine(error) => error,
