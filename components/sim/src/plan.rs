@@ -36,16 +36,7 @@ enum Kind {
     Suspend,
     /// The leader's machine stands still for a while, together with both of its clocks.
     StandStill,
-    /// The network falls into two parts.
-    Halves,
-    /// A machine cannot send to the others, or cannot receive from them.
-    OneWay,
-    /// The leader of some region is cut off from the other stores, but not from clients.
-    IsolateLeader,
-    /// A store without the leader is cut off for long, so that it needs a snapshot afterwards.
-    Lag,
-    /// A client cannot send to a store, or cannot receive from it.
-    CutClient,
+    Cut(Cut),
     JumpClock,
     /// A wall clock is wrong by days for a few seconds, which is longer than values live.
     LeapClock,
@@ -71,6 +62,21 @@ enum Kind {
     Scatter,
 }
 
+/// A way in which the network is cut.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cut {
+    /// The network falls into two parts.
+    Halves,
+    /// A machine cannot send to the others, or cannot receive from them.
+    OneWay,
+    /// The leader of some region is cut off from the other stores, but not from clients.
+    IsolateLeader,
+    /// A store without the leader is cut off for long, so that it needs a snapshot afterwards.
+    Lag,
+    /// A client cannot send to a store, or cannot receive from it.
+    Client,
+}
+
 /// The usual weight of each kind.
 const KINDS: [(Kind, u64); 24] = [
     (Kind::Crash, 10),
@@ -80,11 +86,11 @@ const KINDS: [(Kind, u64); 24] = [
     (Kind::Pause, 10),
     (Kind::Suspend, 6),
     (Kind::StandStill, 6),
-    (Kind::Halves, 8),
-    (Kind::OneWay, 8),
-    (Kind::IsolateLeader, 8),
-    (Kind::Lag, 8),
-    (Kind::CutClient, 4),
+    (Kind::Cut(Cut::Halves), 8),
+    (Kind::Cut(Cut::OneWay), 8),
+    (Kind::Cut(Cut::IsolateLeader), 8),
+    (Kind::Cut(Cut::Lag), 8),
+    (Kind::Cut(Cut::Client), 4),
     (Kind::JumpClock, 4),
     (Kind::LeapClock, 4),
     (Kind::DriftClock, 4),
@@ -219,27 +225,14 @@ impl Plan {
                 let length = self.rng.skewed(Duration::from_millis(20), Duration::from_secs(3));
                 world.pause(self.leader(world), length, Some(Clocks::Both));
             }
-            Kind::Halves | Kind::OneWay | Kind::IsolateLeader | Kind::Lag | Kind::CutClient => {
-                self.partition(world, kind);
-            }
+            Kind::Cut(cut) => self.partition(world, cut),
             Kind::JumpClock => {
                 let by_ms = i64::try_from(self.rng.below(20_001)).unwrap_or(0) - 10_000;
                 let host = self.any(world);
                 world.note(format_args!("host {}: the wall clock jumps by {by_ms} ms", host.0));
                 world.clock(host).jump_wall(by_ms);
             }
-            Kind::LeapClock => {
-                // If only two stores can compare their clocks, neither knows which one is right. So this fault needs a
-                // cluster in which all stores hear each other until it ends.
-                let is_calm = self.mends.is_empty() && world.hosts().all(|host| world.is_awake(host));
-                if !is_calm {
-                    return;
-                }
-                let (host, by_ms) = (self.any(world), self.rng.pick(&[-LEAP_MS, LEAP_MS]));
-                world.note(format_args!("host {}: the wall clock leaps by {by_ms} ms", host.0));
-                world.clock(host).jump_wall(by_ms);
-                self.mend_later(world, Mend::Clock(host, -by_ms), Duration::from_secs(5));
-            }
+            Kind::LeapClock => self.leap(world),
             Kind::DriftClock => self.drift(world),
             Kind::SlowDisk => {
                 let host = self.any(world);
@@ -256,17 +249,7 @@ impl Plan {
                 let longest = Duration::from_secs(if is_sudden { 4 } else { 20 });
                 self.mend_later(world, Mend::Space(host), longest);
             }
-            Kind::FailDisk => {
-                let faults = [
-                    DiskFault::LogWrite,
-                    DiskFault::LogSync,
-                    DiskFault::KvWrite,
-                    DiskFault::KvFlush,
-                    DiskFault::StageSync,
-                ];
-                let fault = self.rng.pick(&faults);
-                world.fail_disk(self.any(world), fault);
-            }
+            Kind::FailDisk => self.fail_disk(world),
             Kind::Transfer => operator.transfer(world, self.region(world)),
             Kind::Move => operator.move_peer(world, self.region(world)),
             Kind::Split => operator.split(world),
@@ -275,14 +258,14 @@ impl Plan {
         }
     }
 
-    fn partition(&mut self, world: &mut World, kind: Kind) {
+    fn partition(&mut self, world: &mut World, kind: Cut) {
         let hosts: Vec<_> = world.hosts().collect();
         let both = |left: HostId, right: HostId| {
             [(Site::Host(left), Site::Host(right)), (Site::Host(right), Site::Host(left))]
         };
         let without = |one: HostId| hosts.iter().copied().filter(move |other| *other != one);
         let (links, longest): (Vec<_>, _) = match kind {
-            Kind::Halves => {
+            Cut::Halves => {
                 let mut mixed = hosts.clone();
                 self.rng.shuffle(&mut mixed);
                 let (left, right) = mixed.split_at(1 + self.rng.place(hosts.len() - 1));
@@ -290,7 +273,7 @@ impl Plan {
                     left.iter().flat_map(|left| right.iter().flat_map(|right| both(*left, *right))).collect();
                 (links, Duration::from_secs(4))
             }
-            Kind::OneWay => {
+            Cut::OneWay => {
                 let one = if self.rng.happens(500) { self.leader(world) } else { self.any(world) };
                 let is_deaf = self.rng.happens(500);
                 let link = |other| {
@@ -302,46 +285,52 @@ impl Plan {
                 };
                 (without(one).map(link).collect(), Duration::from_secs(4))
             }
-            Kind::CutClient => {
+            Cut::Client => {
                 let (client, host) =
                     (Site::Client(self.rng.place(self.client_count)), Site::Host(self.any(world)));
                 let link = if self.rng.happens(500) { (client, host) } else { (host, client) };
                 (vec![link], Duration::from_secs(4))
             }
-            Kind::IsolateLeader => {
+            Cut::IsolateLeader => {
                 let leader = self.leader(world);
                 (without(leader).flat_map(|other| both(leader, other)).collect(), Duration::from_secs(4))
             }
-            Kind::Crash
-            | Kind::CrashLeader
-            | Kind::PowerLoss
-            | Kind::PowerLossAll
-            | Kind::Pause
-            | Kind::Suspend
-            | Kind::StandStill
-            | Kind::Lag
-            | Kind::JumpClock
-            | Kind::LeapClock
-            | Kind::DriftClock
-            | Kind::SlowDisk
-            | Kind::HangDisk
-            | Kind::FullDisk
-            | Kind::FailDisk
-            | Kind::Transfer
-            | Kind::Move
-            | Kind::Divide
-            | Kind::Scatter
-            | Kind::Split => {
+            Cut::Lag => {
                 let leader = self.leader(world);
                 let followers: Vec<_> = without(leader).collect();
                 let one = self.rng.pick(&followers);
                 (without(one).flat_map(|other| both(one, other)).collect(), Duration::from_secs(8))
             }
         };
-        self.partition_count += u64::from(kind != Kind::CutClient);
+        self.partition_count += u64::from(kind != Cut::Client);
         world.note(format_args!("cut {links:?}"));
         links.iter().for_each(|(from, to)| world.network().cut(*from, *to));
         self.mend_later(world, Mend::Links(links), longest);
+    }
+
+    fn leap(&mut self, world: &mut World) {
+        // If only two stores can compare their clocks, neither knows which one is right. So this fault needs a
+        // cluster in which all stores hear each other until it ends.
+        let is_calm = self.mends.is_empty() && world.hosts().all(|host| world.is_awake(host));
+        if !is_calm {
+            return;
+        }
+        let (host, by_ms) = (self.any(world), self.rng.pick(&[-LEAP_MS, LEAP_MS]));
+        world.note(format_args!("host {}: the wall clock leaps by {by_ms} ms", host.0));
+        world.clock(host).jump_wall(by_ms);
+        self.mend_later(world, Mend::Clock(host, -by_ms), Duration::from_secs(5));
+    }
+
+    fn fail_disk(&mut self, world: &mut World) {
+        let faults = [
+            DiskFault::LogWrite,
+            DiskFault::LogSync,
+            DiskFault::KvWrite,
+            DiskFault::KvFlush,
+            DiskFault::StageSync,
+        ];
+        let fault = self.rng.pick(&faults);
+        world.fail_disk(self.any(world), fault);
     }
 
     fn drift(&mut self, world: &mut World) {
