@@ -63,6 +63,9 @@ struct StartArgs {
     /// Found a cluster of this store alone.
     #[arg(long)]
     single: bool,
+    /// The place of this store: zone, rack and host. Copies of a region are kept apart by them.
+    #[arg(long, value_name = "KEY=VALUE,…")]
+    labels: Option<String>,
     /// A TOML file with configuration keys.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -150,6 +153,7 @@ fn flags_of(args: StartArgs) -> Result<Vec<(String, String)>> {
         ("addr", args.addr),
         ("advertise_addr", args.advertise_addr),
         ("join", args.join),
+        ("labels", args.labels),
         ("log_format", args.log_format),
         ("single", args.single.then(|| "true".to_owned())),
         ("insecure", args.insecure.then(|| "true".to_owned())),

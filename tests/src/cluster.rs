@@ -42,6 +42,8 @@ pub struct Options {
     /// A command that starts each store, such as a shell that sets limits first. The variable `DATA_DIR` contains the
     /// store's data directory.
     pub launcher: Vec<String>,
+    /// The labels of each store.
+    pub labels: Vec<&'static str>,
 }
 
 impl Default for Options {
@@ -52,6 +54,7 @@ impl Default for Options {
             has_wires: false,
             configuration: String::new(),
             launcher: Vec::new(),
+            labels: Vec::new(),
         }
     }
 }
@@ -167,6 +170,9 @@ impl Cluster {
         command.env("DATA_DIR", &store.data_dir).arg("start").arg("--data-dir").arg(&store.data_dir);
         command.args(["--addr", store.own_address.as_ref().unwrap_or(&store.address)]);
         command.args(["--advertise-addr", &store.address, "--join", &self.addresses().join(",")]);
+        if let Some(labels) = self.options.labels.get(at) {
+            command.args(["--labels", labels]);
+        }
         if !self.options.configuration.is_empty() {
             let file = self.directory.path().join("sheaf.toml");
             fs::write(&file, &self.options.configuration)?;

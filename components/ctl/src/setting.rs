@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::placement::{ChangeSettings, SettingsRow};
+use proto::placement::{ChangeSettings, SettingsRow, Zones};
 use serde::Serialize;
 
 use crate::{
@@ -60,6 +60,8 @@ pub enum Name {
     /// The time without a write after which a client's session expires, from 5min to 1d. Until then a repeated write gets its
     /// first answer.
     SessionLife,
+    /// The zones whose stores should lead, separated by commas, or `any`.
+    LeaderZones,
 }
 
 /// A setting, as answers show it.
@@ -104,7 +106,7 @@ async fn change(changing: &Changing, name: Name, value: &str) -> Result<()> {
     let old = name.line(&current(&context).await?).value;
     if changing.is_agreed(&format!("{}: {old} becomes {value}", name.text()))? {
         let action = format!("change the setting {}", name.text());
-        context.ask(&action, async |mut admin| admin.change_settings(request).await).await?;
+        context.ask(&action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("{} is {value}", name.text()));
     }
     Ok(())
@@ -125,13 +127,14 @@ fn table(lines: &[Line]) -> Table {
 }
 
 impl Name {
-    const ALL: [Name; 3] = [Name::Balancing, Name::ReplaceAfter, Name::SessionLife];
+    const ALL: [Name; 4] = [Name::Balancing, Name::ReplaceAfter, Name::SessionLife, Name::LeaderZones];
 
     fn text(self) -> &'static str {
         match self {
             Name::Balancing => "balancing",
             Name::ReplaceAfter => "replace_after",
             Name::SessionLife => "session_life",
+            Name::LeaderZones => "leader_zones",
         }
     }
 
@@ -140,6 +143,7 @@ impl Name {
             Name::Balancing => "on",
             Name::ReplaceAfter => "30min",
             Name::SessionLife => "10min",
+            Name::LeaderZones => "any",
         }
     }
 
@@ -147,6 +151,8 @@ impl Name {
         let value = match self {
             Name::Balancing => (if row.is_balance_stopped { "off" } else { "on" }).to_owned(),
             Name::ReplaceAfter => units::exactly(Duration::from_millis(row.replace_after_millis)),
+            Name::LeaderZones if row.leader_zones.is_empty() => self.default().to_owned(),
+            Name::LeaderZones => row.leader_zones.join(","),
             // Rows of older clusters lack it.
             Name::SessionLife if row.session_life_millis == 0 => self.default().to_owned(),
             Name::SessionLife => units::exactly(Duration::from_millis(row.session_life_millis)),
@@ -160,6 +166,11 @@ impl Name {
             (Name::Balancing, "on") => request.is_balancing = Some(true),
             (Name::Balancing, "off") => request.is_balancing = Some(false),
             (Name::Balancing, _) => return Err(format!("balancing is on or off, not {value:?}")),
+            (Name::LeaderZones, "any") => request.leader_zones = Some(Zones::default()),
+            (Name::LeaderZones, _) => {
+                let names = value.split(',').map(|name| name.trim().to_owned()).collect();
+                request.leader_zones = Some(Zones { names });
+            }
             (Name::ReplaceAfter, _) => request.replace_after_millis = Some(millis(value)?),
             (Name::SessionLife, _) => request.session_life_millis = Some(millis(value)?),
         }

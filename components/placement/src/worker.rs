@@ -7,8 +7,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use actor::{Mailbox, Now, Worker};
 use store::{
-    AdminAction, AdminRequest, Lane, LeadChanges, OversizedRegion, PlacementClient, PlacementMessage,
-    SplitKeys, Store, StoreMessage, Transport,
+    AdminAction, AdminRequest, Lane, LeadChanges, LeaderPreference, OversizedRegion, PlacementClient,
+    PlacementMessage, SplitKeys, Store, StoreMessage, Transport,
 };
 use types::{Epoch, Goal, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term};
 
@@ -96,7 +96,7 @@ pub struct PlacementSetup {
 pub struct PlacementWorker {
     pub(crate) store: Store,
     pub(crate) mailbox: Arc<Mailbox<PlacementMail>>,
-    this_store: StoreId,
+    record: StoreRecord,
     transport: Arc<dyn Transport>,
     events: Arc<dyn PlacementEvents>,
     agent: Agent,
@@ -122,11 +122,11 @@ impl PlacementWorker {
             seed,
             memory_limit_bytes,
         });
-        let this_store = self_record.id;
+        let record = self_record.clone();
         let config = AgentConfig { cluster_id, key_mode, record: self_record, known_stores, seed };
         let agent = Agent::new(config, Box::new(Here(store.clone())));
         let (outbox, is_unsettled) = (BTreeMap::new(), false);
-        PlacementWorker { store, mailbox, this_store, transport, events, agent, host, outbox, is_unsettled }
+        PlacementWorker { store, mailbox, record, transport, events, agent, host, outbox, is_unsettled }
     }
 
     fn on_mail(&mut self, now: Now, mail: PlacementMail) {
@@ -184,7 +184,7 @@ impl PlacementWorker {
         let (store, events) = (&self.store, &self.events);
         for effect in self.agent.end_round(now, || load_of(store, &**events)) {
             match effect {
-                Effect::Send { to, request_id, message } if to == self.this_store => {
+                Effect::Send { to, request_id, message } if to == self.record.id => {
                     self.is_unsettled |= matches!(message, Message::Split(_));
                     self.on_request(now, Caller { store_id: to, request_id }, message);
                 }
@@ -217,7 +217,14 @@ impl PlacementWorker {
                     });
                 }
                 Effect::Stores(stores) => self.events.on_stores(stores),
-                Effect::SessionLife(life) => self.store.set_session_life(life),
+                Effect::Settings(settings) => {
+                    self.store.set_session_life(settings.session_life);
+                    self.store.set_leader_preference(match settings.prefers(&self.record) {
+                        true => LeaderPreference::Here,
+                        false if settings.leader_zones.is_empty() => LeaderPreference::Anywhere,
+                        false => LeaderPreference::Elsewhere,
+                    });
+                }
                 Effect::Removed => self.events.on_removed(),
             }
         }
@@ -226,7 +233,7 @@ impl PlacementWorker {
     /// Sends a response, or hands it to the agent on this store.
     pub(crate) fn respond(&mut self, now: Now, caller: Caller, response: Response) {
         let Caller { store_id, request_id } = caller;
-        if store_id == self.this_store {
+        if store_id == self.record.id {
             self.is_unsettled = true;
             self.agent.on_response(now, store_id, request_id, response);
         } else {

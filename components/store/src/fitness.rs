@@ -4,6 +4,8 @@
 //! others before it campaigns. It tells the other stores with every beat, and placement with every heartbeat, so that
 //! none of them gives it a leadership. If no other store can lead a region, the unfit one goes on.
 
+use crate::limits::{NOT_PREFERRED_PRIORITY, PREFERRED_PRIORITY, UNFIT_PRIORITY};
+
 /// A reason for which a store should lead nothing now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
@@ -85,5 +87,28 @@ impl Unfitness {
     #[must_use]
     pub(crate) fn and(self, reason: Reason, is_given: bool) -> Unfitness {
         Unfitness(self.0 | if is_given { reason as u32 } else { 0 })
+    }
+}
+
+/// The place in which the cluster's settings want leaders, as one store sees it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LeaderPreference {
+    #[default]
+    Anywhere,
+    /// This store's zone should lead.
+    Here,
+    /// Other zones should lead.
+    Elsewhere,
+}
+
+impl LeaderPreference {
+    /// Returns the priority of a store's peers in elections.
+    pub(crate) fn priority(self, unfitness: Unfitness) -> i32 {
+        match self {
+            _ if !unfitness.is_fit() => UNFIT_PRIORITY,
+            LeaderPreference::Anywhere => 0,
+            LeaderPreference::Here => PREFERRED_PRIORITY,
+            LeaderPreference::Elsewhere => NOT_PREFERRED_PRIORITY,
+        }
     }
 }

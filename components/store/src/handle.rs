@@ -11,7 +11,7 @@ use raft::MessageBody;
 use types::{Entry, EntryKind, Instant, KeyRange, Outcome, Region, RegionId, StoreId};
 
 use crate::{
-    Error,
+    Error, LeaderPreference,
     admin::{AdminRequest, SplitKeys},
     codec::{self, RegionRow},
     fence::Fence,
@@ -231,6 +231,11 @@ impl Store {
     /// for the regions that this store leads.
     pub fn set_session_life(&self, life: Duration) {
         self.inner.session_life.set(life);
+    }
+
+    /// Lets this store's peers campaign before or after those of other stores. No preference blocks an election.
+    pub fn set_leader_preference(&self, preference: LeaderPreference) {
+        self.inner.router.broadcast_raft(|| RaftMail::Preference(preference));
     }
 
     /// Returns the applied descriptor that covers `key` among the regions with a peer here.

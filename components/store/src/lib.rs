@@ -62,7 +62,7 @@ pub use admin::{AdminAction, AdminRequest, LastSplit, SplitKeys};
 pub use config::Config;
 pub use engine::StoreIdent;
 pub use error::{Error, Result};
-pub use fitness::{Reason, Unfitness};
+pub use fitness::{LeaderPreference, Reason, Unfitness};
 pub use handle::Store;
 pub use ledger::{Account, Ledger, Reservation};
 pub use liveness::Unreachable;

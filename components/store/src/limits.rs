@@ -227,6 +227,12 @@ pub(crate) const HAND_OVER_INTERVAL: Duration = Duration::from_millis(500);
 /// The priority of the peers of an unfit store: they wait as long as possible before they campaign.
 pub(crate) const UNFIT_PRIORITY: i32 = -10;
 
+/// The priority of peers in a zone that should lead: they campaign at most half an election timeout late …
+pub(crate) const PREFERRED_PRIORITY: i32 = 1;
+
+/// … and that of the other zones' peers, which wait for longer than that.
+pub(crate) const NOT_PREFERRED_PRIORITY: i32 = -6;
+
 /// The interval at which a leader checks whether a learner has caught up, so that a change of peers can go on.
 pub(crate) const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
 

@@ -11,13 +11,11 @@ use telemetry::names;
 use types::{Index, Instant, LogPosition, RegionId, StoreId, Term};
 
 use crate::{
-    Error,
+    Error, LeaderPreference,
     apply::AppliedNotice,
     codec::ApplyState,
     fitness::{Reason, Unfitness},
-    limits::{
-        DRAIN_INTERVAL, HAND_OVER_INTERVAL, LOG_STORE_BYTES_MAX, TERM_WARNING_INTERVAL, UNFIT_PRIORITY,
-    },
+    limits::{DRAIN_INTERVAL, HAND_OVER_INTERVAL, LOG_STORE_BYTES_MAX, TERM_WARNING_INTERVAL},
     liveness::{LivenessMail, StoreHealth, WatchedActor},
     log_writer::LogTask,
     message::{RaftEnvelope, SleepMessage},
@@ -52,6 +50,8 @@ pub(crate) enum RaftMail {
     StoreHealth(StoreId, StoreHealth),
     /// This store has become fit or unfit to lead.
     OwnFitness(Unfitness),
+    /// The zones that should lead have changed.
+    Preference(LeaderPreference),
     /// Liveness asks whether the worker is at work. The worker answers with the same number.
     Pulse(u64),
     /// From another store, about regions that sleep.
@@ -90,6 +90,7 @@ pub(crate) struct RaftWorker {
     space: Space,
     /// The reasons for which this store should lead nothing now.
     unfitness: Unfitness,
+    preference: LeaderPreference,
     /// Changes that the round's end reports to placement.
     pub(crate) leadership_changes: LeadChanges,
     /// The last report of the placement group's leader, with its term if this store leads.
@@ -155,6 +156,7 @@ impl RaftWorker {
             sleepers: Sleepers::default(),
             space: Space::Ample,
             unfitness: Unfitness::default(),
+            preference: LeaderPreference::default(),
             leadership_changes: LeadChanges::default(),
             reported_placement_leader: None,
             next_hand_over: None,
@@ -188,6 +190,10 @@ impl RaftWorker {
             RaftMail::Operation(mail) => self.on_operation(now, mail),
             RaftMail::StoreHealth(store, health) => self.on_store_health(now.monotonic, store, health),
             RaftMail::OwnFitness(unfitness) => self.on_own_fitness(now.monotonic, unfitness),
+            RaftMail::Preference(preference) => {
+                self.preference = preference;
+                self.set_priorities();
+            }
             RaftMail::Pulse(number) => {
                 let (actor, is_at_rest) = (WatchedActor::Raft(self.at), self.awake_count == 0);
                 self.shared.router.liveness.send(LivenessMail::Pulse { actor, number, is_at_rest });
@@ -362,7 +368,16 @@ impl RaftWorker {
     fn on_own_fitness(&mut self, now: Instant, unfitness: Unfitness) {
         self.unfitness = unfitness;
         self.next_hand_over = (!unfitness.is_fit()).then_some(now);
-        let priority = if unfitness.is_fit() { 0 } else { UNFIT_PRIORITY };
+        self.set_priorities();
+    }
+
+    /// Returns the priority of this store's peers in elections.
+    pub(crate) fn priority(&self) -> i32 {
+        self.preference.priority(self.unfitness)
+    }
+
+    fn set_priorities(&mut self) {
+        let priority = self.priority();
         self.peers.values_mut().for_each(|peer| peer.group.set_priority(priority));
     }
 

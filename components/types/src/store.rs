@@ -17,7 +17,7 @@ pub enum KeyMode {
 }
 
 /// The settings of a cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterSettings {
     /// Never zero.
     pub cluster_id: ClusterId,
@@ -34,6 +34,8 @@ pub struct ClusterSettings {
     pub replace_after: Duration,
     /// A client's session expires after this time without a write.
     pub session_life: Duration,
+    /// The zones whose stores should lead. Empty: all stores lead alike.
+    pub leader_zones: Vec<String>,
 }
 
 /// The part that a store has in the cluster.
@@ -75,7 +77,24 @@ pub struct StoreRecord {
     pub replaces: StoreId,
 }
 
+impl ClusterSettings {
+    /// Returns whether a store is in a zone that should lead.
+    #[must_use]
+    pub fn prefers(&self, store: &StoreRecord) -> bool {
+        let [zone, ..] = store.location();
+        self.leader_zones.iter().any(|preferred| preferred == zone)
+    }
+}
+
 impl StoreRecord {
+    /// Returns the labels `zone`, `rack` and `host`. A missing one is empty.
+    #[must_use]
+    pub fn location(&self) -> [&str; 3] {
+        ["zone", "rack", "host"].map(|level| {
+            self.labels.iter().find(|(key, _)| key == level).map_or("", |(_, value)| value.as_str())
+        })
+    }
+
     /// Returns this record after the store has registered again as `said`. What others have decided about it stays.
     #[must_use]
     pub fn refreshed(&self, said: &StoreRecord) -> StoreRecord {

@@ -105,6 +105,7 @@ impl From<ClusterSettings> for wire::SettingsRow {
             is_balance_stopped: !settings.is_balancing,
             replace_after_millis: u64::try_from(settings.replace_after.as_millis()).unwrap_or(u64::MAX),
             session_life_millis: u64::try_from(settings.session_life.as_millis()).unwrap_or(u64::MAX),
+            leader_zones: settings.leader_zones,
             ..wire::SettingsRow::default()
         }
     }
@@ -121,6 +122,7 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             created: WallTime(row.created_at_millis),
             voter_count: row.voter_count,
             is_balancing: !row.is_balance_stopped,
+            leader_zones: row.leader_zones,
             replace_after: match row.replace_after_millis {
                 0 => REPLACE_AFTER_DEFAULT,
                 millis => Duration::from_millis(millis),
@@ -211,6 +213,7 @@ mod tests {
         }
         for key_mode in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces] {
             let settings = ClusterSettings {
+                leader_zones: vec!["a".to_owned()],
                 cluster_id: ClusterId(1),
                 key_mode,
                 cluster_version: 1,

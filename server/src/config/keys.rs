@@ -89,7 +89,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "labels",
         default: "none",
         range: "key=value, separated by commas",
-        doc: "Location of the store (zone, host …). `sheaf status` shows it; placement ignores it.",
+        doc: "Location of the store. Placement keeps the copies of a region apart by `zone`, then `rack`, then `host`.",
         set: |settings, text| labels(text).map(|labels| settings.labels = labels),
     },
     Key {

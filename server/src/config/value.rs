@@ -70,7 +70,12 @@ pub(crate) fn addresses(text: &str) -> Result<Vec<String>, String> {
 pub(crate) fn labels(text: &str) -> Result<Vec<(String, String)>, String> {
     let mut labels = Vec::new();
     for label in text.split(',').map(str::trim).filter(|label| !label.is_empty()) {
-        let (key, value) = label.split_once('=').ok_or_else(|| format!("{label:?} is not key=value"))?;
+        let pair = label.split_once('=').map(|(key, value)| (key.trim(), value.trim()));
+        let pair = pair.filter(|(key, value)| !key.is_empty() && !value.is_empty());
+        let (key, value) = pair.ok_or_else(|| format!("{label:?} is not key=value, such as zone=a"))?;
+        if labels.iter().any(|(known, _)| known == key) {
+            return Err(format!("{key:?} is named twice"));
+        }
         labels.push((key.to_owned(), value.to_owned()));
     }
     labels.sort();
@@ -130,6 +135,14 @@ fn split(text: &str) -> Result<(u64, &str), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_label_has_one_value() {
+        assert_eq!(labels("zone = a"), Ok(vec![("zone".to_owned(), "a".to_owned())]));
+        for text in ["zone", "zone=", "=a", "zone=a,zone=b"] {
+            assert!(labels(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn durations_and_sizes_need_units_and_stay_in_range() {

@@ -364,11 +364,7 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<wire::ChangeSettings>,
     ) -> Result<Response<admin::ChangeSettingsResponse>, Status> {
-        let wire::ChangeSettings { is_balancing, replace_after_millis, session_life_millis } =
-            request.into_inner();
-        let [replace_after, session_life] =
-            [replace_after_millis, session_life_millis].map(|millis| millis.map(Duration::from_millis));
-        self.ask(ChangeSettings { is_balancing, replace_after, session_life }).await?;
+        self.ask(ChangeSettings::from(request.into_inner())).await?;
         Ok(Response::new(admin::ChangeSettingsResponse {}))
     }
 

@@ -241,7 +241,7 @@ pub struct SetStoreState {
 }
 
 /// Changes settings of the cluster; `None` leaves one as it is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChangeSettings {
     /// True if placement levels peers and leaders. Repair never stops.
     pub is_balancing: Option<bool>,
@@ -249,6 +249,8 @@ pub struct ChangeSettings {
     pub replace_after: Option<Duration>,
     /// A client's session expires after this time without a write.
     pub session_life: Option<Duration>,
+    /// The zones whose stores should lead.
+    pub leader_zones: Option<Vec<String>>,
 }
 
 /// Cancels a running operation. Steps that are done stay.

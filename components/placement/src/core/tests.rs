@@ -314,7 +314,7 @@ impl World {
             agent::Effect::Goal(_)
             | agent::Effect::Destroy(_)
             | agent::Effect::Stores(_)
-            | agent::Effect::SessionLife(_) => {}
+            | agent::Effect::Settings(_) => {}
             agent::Effect::Removed => panic!("no test removes a store"),
             agent::Effect::Respond(..) | agent::Effect::Split { .. } | agent::Effect::FindKeys { .. } => {
                 panic!("no test asks for a split")

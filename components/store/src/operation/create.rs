@@ -74,7 +74,8 @@ impl RaftWorker {
     }
 
     /// Adds a peer to this worker's.
-    pub(crate) fn add_peer(&mut self, peer: Peer) {
+    pub(crate) fn add_peer(&mut self, mut peer: Peer) {
+        peer.group.set_priority(self.priority());
         let region_id = peer.region_id;
         if peer.region().is_none() {
             self.lifecycle.without_data.insert(region_id);

@@ -19,7 +19,7 @@ mod scan;
 mod splits;
 mod timing;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
@@ -90,8 +90,8 @@ pub enum Effect {
     Destroy(Region),
     /// Tell the process the new address book.
     Stores(Vec<StoreRecord>),
-    /// Let clients' sessions expire after this time without a write.
-    SessionLife(Duration),
+    /// Pass the new settings of the cluster on to the store.
+    Settings(ClusterSettings),
     /// Tell the process that this store was removed from the cluster.
     Removed,
 }
@@ -145,6 +145,7 @@ impl Agent {
                 is_balancing: true,
                 replace_after: REPLACE_AFTER,
                 session_life: SESSION_LIFE,
+                leader_zones: Vec::new(),
             },
             record,
             stores,
@@ -243,7 +244,7 @@ impl Agent {
 
     fn cluster(&self) -> ClusterPicture {
         ClusterPicture {
-            settings: self.settings,
+            settings: self.settings.clone(),
             this_store: self.record.id,
             placement_leader: self.finder.leader(),
             stores: self.stores.values().cloned().collect(),
@@ -314,11 +315,10 @@ impl Agent {
         answer.wanted.iter().for_each(|range| self.reports.add_siblings(range, &*self.locals));
         answer.goals.into_iter().for_each(|goal| self.pass_on(goal));
         self.effects.extend(answer.destroys.into_iter().map(Effect::Destroy));
-        let settings = answer.settings.unwrap_or(self.settings);
-        if settings.session_life != self.settings.session_life {
-            self.effects.push(Effect::SessionLife(settings.session_life));
+        if let Some(settings) = answer.settings.filter(|settings| *settings != self.settings) {
+            self.effects.push(Effect::Settings(settings.clone()));
+            self.settings = settings;
         }
-        self.settings = settings;
         self.take_stores(answer.stores);
     }
 

@@ -1,12 +1,37 @@
-//! The bytes of requests to change and split regions.
+//! The bytes of requests to change settings, and to change and split regions.
 
 use std::time::Duration;
 
 use proto::{convert, placement as wire};
 use types::{Epoch, RegionId, StoreId};
 
-use super::{Error, Result, unknown};
-use crate::core::api::{ChangeRequest, RegionChange, SplitAt, SplitRequest};
+use super::{Error, Result, rows::millis, unknown};
+use crate::core::{
+    api::{ChangeRequest, RegionChange, SplitAt, SplitRequest},
+    ask::ChangeSettings,
+};
+
+impl From<ChangeSettings> for wire::ChangeSettings {
+    fn from(ask: ChangeSettings) -> wire::ChangeSettings {
+        wire::ChangeSettings {
+            is_balancing: ask.is_balancing,
+            replace_after_millis: ask.replace_after.map(millis),
+            session_life_millis: ask.session_life.map(millis),
+            leader_zones: ask.leader_zones.map(|names| wire::Zones { names }),
+        }
+    }
+}
+
+impl From<wire::ChangeSettings> for ChangeSettings {
+    fn from(ask: wire::ChangeSettings) -> ChangeSettings {
+        ChangeSettings {
+            is_balancing: ask.is_balancing,
+            replace_after: ask.replace_after_millis.map(Duration::from_millis),
+            session_life: ask.session_life_millis.map(Duration::from_millis),
+            leader_zones: ask.leader_zones.map(|zones| zones.names),
+        }
+    }
+}
 
 pub(super) fn change_to(request: ChangeRequest) -> wire::StartOperation {
     use wire::ChangeKind as Kind;

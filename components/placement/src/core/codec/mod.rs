@@ -4,8 +4,6 @@
 mod changes;
 mod rows;
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use proto::placement::get_region::By;
 use proto::{Message as _, convert, placement as wire};
@@ -80,11 +78,7 @@ pub fn decode_request(body: Bytes) -> Result<Message> {
             SetStoreState { store_id: StoreId(ask.store_id), state: convert::store_state_of(ask.state)? }
                 .into()
         }
-        Wire::ChangeSettings(ask) => {
-            let replace_after = ask.replace_after_millis.map(Duration::from_millis);
-            let session_life = ask.session_life_millis.map(Duration::from_millis);
-            ChangeSettings { is_balancing: ask.is_balancing, replace_after, session_life }.into()
-        }
+        Wire::ChangeSettings(ask) => ChangeSettings::from(ask).into(),
         Wire::CancelOperation(ask) => CancelOperation { operation_id: ask.operation_id }.into(),
         Wire::ListOperations(ask) => {
             ListOperations { region_id: (ask.region_id != 0).then_some(RegionId(ask.region_id)) }.into()
@@ -198,12 +192,7 @@ fn call_to(call: HostCall) -> wire::request::Request {
                 state: wire::StoreState::from(state).into(),
             })
         }
-        HostCall::ChangeSettings(ChangeSettings { is_balancing, replace_after, session_life }) => {
-            let [replace_after_millis, session_life_millis] =
-                [replace_after, session_life].map(|time| time.map(rows::millis));
-            let ask = wire::ChangeSettings { is_balancing, replace_after_millis, session_life_millis };
-            Wire::ChangeSettings(ask)
-        }
+        HostCall::ChangeSettings(ask) => Wire::ChangeSettings(ask.into()),
         HostCall::CancelOperation(CancelOperation { operation_id }) => {
             Wire::CancelOperation(wire::CancelOperation { operation_id })
         }

@@ -23,7 +23,9 @@ impl Row {
             Row::Learners(id, store_ids) => {
                 (RowKey::Learners(*id), (!store_ids.is_empty()).then(|| encode_stores(store_ids)))
             }
-            Row::Settings(settings) => (RowKey::Settings, Some(encode(&wire::SettingsRow::from(*settings)))),
+            Row::Settings(settings) => {
+                (RowKey::Settings, Some(encode(&wire::SettingsRow::from(settings.clone()))))
+            }
             Row::Operation(id, picture) => (
                 RowKey::Operation(*id),
                 picture.clone().map(|picture| encode(&wire::OperationRow::from(picture))),

@@ -44,6 +44,7 @@ fn record(id: u64) -> StoreRecord {
 
 fn settings() -> ClusterSettings {
     ClusterSettings {
+        leader_zones: vec!["a".to_owned()],
         cluster_id: ClusterId(9),
         key_mode: KeyMode::Keyspaces,
         cluster_version: 1,
@@ -169,6 +170,7 @@ fn requests_come_back() {
         SetStoreState { store_id: StoreId(4), state: StoreState::Draining }.into(),
         ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() }.into(),
         ChangeSettings {
+            leader_zones: Some(Vec::new()),
             is_balancing: None,
             replace_after: Some(Duration::from_secs(60)),
             session_life: Some(Duration::from_secs(400)),

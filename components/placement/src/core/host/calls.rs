@@ -13,8 +13,8 @@ use super::{
 use crate::core::{
     api::Error,
     ask::{
-        AllocateTimestamps, FindRegion, Found, GetAllStores, GetStore, HostAnswer, HostCall, ListOperations,
-        LookUp, RegisterStore, ScanPage,
+        AllocateTimestamps, ChangeSettings, FindRegion, Found, GetAllStores, GetStore, HostAnswer, HostCall,
+        ListOperations, LookUp, RegisterStore, ScanPage,
     },
     directory::key_bytes,
     limits::{
@@ -95,11 +95,7 @@ impl Serving {
                 Write::Register(record)
             }
             HostCall::ChangeSettings(ask) => {
-                let (replace_after, session_life) = (ask.replace_after, ask.session_life);
-                let refusal = "the peers of a silent store cannot be replaced";
-                check_time(replace_after, REPLACE_AFTER_MIN..=REPLACE_AFTER_MAX, refusal)?;
-                let refusal = "clients' sessions cannot expire";
-                check_time(session_life, SESSION_LIFE_MIN..=SESSION_LIFE_MAX, refusal)?;
+                self.check_settings(&ask)?;
                 Write::ChangeSettings(ask)
             }
             HostCall::ChangeRegion(request) => Write::ChangeRegion(request),
@@ -108,6 +104,24 @@ impl Serving {
         };
         self.enqueue(Some(caller), write)?;
         Ok(None)
+    }
+
+    fn check_settings(&self, ask: &ChangeSettings) -> Result<(), Error> {
+        let refusal = "the peers of a silent store cannot be replaced";
+        check_time(ask.replace_after, REPLACE_AFTER_MIN..=REPLACE_AFTER_MAX, refusal)?;
+        check_time(ask.session_life, SESSION_LIFE_MIN..=SESSION_LIFE_MAX, "clients' sessions cannot expire")?;
+        let zones = ask.leader_zones.as_deref().unwrap_or_default();
+        for (at, zone) in zones.iter().enumerate() {
+            if zones[..at].contains(zone) {
+                return Err(Error::Invalid(format!("zone {zone:?} is named twice")));
+            }
+            if zone.is_empty() || self.registry.records().all(|store| store.location()[0] != zone) {
+                return Err(Error::Invalid(format!(
+                    "no store is in zone {zone:?}: `sheaf store list` shows the labels of the stores"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Returns a region as the directory has it now.

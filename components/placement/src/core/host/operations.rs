@@ -19,7 +19,7 @@ use crate::core::{
     protocol::{RegionGoal, ReportAnswer},
     registry::is_displaced,
     rows::Row,
-    scheduler::{Picture, RegionSummary, StoreSummary, plan},
+    scheduler::{Location, Picture, RegionSummary, StoreSummary, plan},
 };
 
 impl Serving {
@@ -290,7 +290,10 @@ impl Serving {
     }
 
     fn picture(&self) -> Picture<'_> {
+        let settings = self.settings.as_ref();
+        let locations: Vec<_> = self.registry.records().map(StoreRecord::location).collect();
         let summary = |record: &StoreRecord| StoreSummary {
+            location: Location::of(record, &locations, settings),
             is_live: self.soft.is_live(self.now, record.id),
             is_full: self.is_full(record.id),
             is_unfit: self.soft.stores.get(&record.id).is_some_and(|store| store.load.is_unfit),
@@ -314,7 +317,7 @@ impl Serving {
             goal.leader.is_some() && region.is_some_and(|region| goal.has_peers_of(region))
         };
         let transfers = self.operations.running().filter(is_transfer);
-        let settings = self.settings;
+
         let has_learners = |region: &&Region| region.peers.iter().any(|peer| peer.role == PeerRole::Learner);
         let regions = self.directory.regions().chain(self.soft.placement_group.as_ref()).filter(has_learners);
         let wanted_learners =
@@ -331,6 +334,7 @@ impl Serving {
                     region,
                     leader: self.soft.leader_store(region),
                     is_healthy: self.soft.is_healthy(region),
+                    troubled_peers: self.soft.troubled_peers(region),
                     size_bytes: self.soft.size(region.id).map(|size| size.size_bytes),
                 })
                 .collect(),

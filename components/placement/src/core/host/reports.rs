@@ -125,7 +125,7 @@ impl Serving {
             placement_term: self.term,
             is_full_wanted,
             stores: self.registry.address_book(),
-            settings: self.settings,
+            settings: self.settings.clone(),
             ..ReportAnswer::default()
         }
     }

@@ -116,7 +116,7 @@ impl Serving {
 
     /// Returns the number of voters that a region of the client keyspace should have.
     pub(super) fn voter_count(&self) -> usize {
-        self.settings.and_then(|settings| usize::try_from(settings.voter_count).ok()).unwrap_or(1)
+        self.settings.as_ref().and_then(|settings| usize::try_from(settings.voter_count).ok()).unwrap_or(1)
     }
 
     /// Returns whether a store counts as lost, so that its peers are replaced. That is so after the time in the settings, or
@@ -191,7 +191,7 @@ impl Serving {
     }
 
     fn replace_after(&self) -> std::time::Duration {
-        self.settings.map_or(REPLACE_AFTER, |settings| settings.replace_after)
+        self.settings.as_ref().map_or(REPLACE_AFTER, |settings| settings.replace_after)
     }
 }
 

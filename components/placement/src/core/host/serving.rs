@@ -186,7 +186,7 @@ impl Serving {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         // Before the first rows are written, no work is due.
-        self.settings?;
+        self.settings.as_ref()?;
         // The scheduler waits for the transaction under way, whose end is an event.
         let schedule_at = self.in_flight.is_none().then_some(self.timers.schedule_at);
         let awaited_until = self.awaited.iter().map(|awaited| awaited.until);

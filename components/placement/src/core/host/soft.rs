@@ -163,6 +163,11 @@ impl Soft {
             .is_some_and(|leader| leader.down_peers.is_empty() && leader.pending_peers.is_empty())
     }
 
+    /// Returns the peers of a region that are down, and those that are far behind.
+    pub(super) fn troubled_peers(&self, region: &Region) -> [&[PeerId]; 2] {
+        self.leader_of(region).map_or([&[], &[]], |leader| [&leader.down_peers, &leader.pending_peers])
+    }
+
     /// Notes the progress of an operation, and returns the time of its last step.
     pub(super) fn note_progress(&mut self, now: Now, id: u64, progress: Progress) -> Instant {
         let new = (progress, now.monotonic, false);

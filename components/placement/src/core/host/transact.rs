@@ -136,6 +136,7 @@ impl Serving {
             is_balancing: true,
             replace_after: REPLACE_AFTER,
             session_life: SESSION_LIFE,
+            leader_zones: Vec::new(),
         }));
         txn.add(Row::NextId(txn.next_id));
         txn.add(Row::Store(record.clone()));

@@ -67,12 +67,13 @@ impl Serving {
                 txn.add_stores(change);
                 Ok(Some(HostAnswer::SetStoreState(())))
             }
-            Write::ChangeSettings(ChangeSettings { is_balancing, replace_after, session_life }) => {
-                let Some(settings) = self.settings else { return Ok(None) };
+            Write::ChangeSettings(ask) => {
+                let Some(settings) = self.settings.clone() else { return Ok(None) };
                 txn.add(Row::Settings(ClusterSettings {
-                    is_balancing: is_balancing.unwrap_or(settings.is_balancing),
-                    replace_after: replace_after.unwrap_or(settings.replace_after),
-                    session_life: session_life.unwrap_or(settings.session_life),
+                    is_balancing: ask.is_balancing.unwrap_or(settings.is_balancing),
+                    replace_after: ask.replace_after.unwrap_or(settings.replace_after),
+                    session_life: ask.session_life.unwrap_or(settings.session_life),
+                    leader_zones: ask.leader_zones.clone().unwrap_or(settings.leader_zones),
                     ..settings
                 }));
                 Ok(Some(HostAnswer::ChangeSettings(())))
@@ -96,7 +97,7 @@ impl Serving {
         let keeps_address = |id| self.keeps_address(id, record.id);
         let (store_id, change) = self.registry.register(record, new_id, keeps_address)?;
         self.check_unheard(store_id)?;
-        let Some(settings) = self.settings else { return Ok(None) };
+        let Some(settings) = self.settings.clone() else { return Ok(None) };
         let mut registry = self.registry.clone();
         registry.commit(change.clone());
         txn.add_stores(change);

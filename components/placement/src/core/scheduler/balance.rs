@@ -37,7 +37,7 @@ fn find_move<'a>(picture: &Picture<'_>, movable: &Movable<'a>) -> Option<Move<'a
                 let is_led_here = summary.leader == Some(from);
                 (is_led_here, best.misfit(summary), tie_break(picture.seed, summary.region.id, from))
             };
-            if let Some(summary) = movable.between(from, to).min_by_key(rank) {
+            if let Some(summary) = movable.between(picture, from, to).min_by_key(rank) {
                 return Some(Move { summary: *summary, from, to });
             }
         }

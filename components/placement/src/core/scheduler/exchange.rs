@@ -121,7 +121,7 @@ impl Between<'_> {
         to: StoreId,
     ) -> impl Iterator<Item = Side<'b, 'a>> {
         let seed = self.picture.seed;
-        movable.between(from, to).filter_map(move |summary| {
+        movable.between(self.picture, from, to).filter_map(move |summary| {
             Some(Side {
                 size_bytes: summary.size_bytes?,
                 is_led: summary.leader == Some(from),

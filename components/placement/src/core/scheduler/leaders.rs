@@ -24,13 +24,7 @@ pub(super) fn level(picture: &mut Picture<'_>, goals: &mut Goals) {
             led.remove(from, region_id);
             goals.push((region_id, Goal::led_on(to)));
             picture.budget -= 1;
-            picture.transfers_running += 1;
-            if let Some(store) = picture.stores.get_mut(&from) {
-                store.leader_count -= 1;
-            }
-            if let Some(store) = picture.stores.get_mut(&to) {
-                store.leader_count += 1;
-            }
+            picture.count_transfer(from, to);
         }
         debug_assert!(Potential::of(picture) < before, "transfers bring two stores closer");
     }
@@ -88,9 +82,14 @@ impl<'a> Led<'a> {
     /// Returns the stores to which a store can hand over a region, each with one such region.
     fn heirs(&self, picture: &Picture<'_>, from: StoreId) -> BTreeMap<StoreId, RegionId> {
         let mut heirs: BTreeMap<StoreId, (u64, RegionId)> = BTreeMap::new();
+        let stays_preferred =
+            picture.stores.get(&from).is_some_and(|store| is_used(store) && store.location.is_preferred);
+        let is_heir = |store: &StoreSummary| {
+            store.is_live && is_used(store) && (store.location.is_preferred || !stays_preferred)
+        };
         for RegionSummary { region, .. } in self.0.get(&from).into_iter().flatten() {
             for to in region.peers.iter().map(|peer| peer.store_id).filter(|to| *to != from) {
-                if picture.stores.get(&to).is_some_and(|store| store.is_live && is_used(store)) {
+                if picture.stores.get(&to).is_some_and(is_heir) {
                     let choice = (tie_break(picture.seed, region.id, to), region.id);
                     let best = heirs.entry(to).or_insert(choice);
                     *best = choice.min(*best);
@@ -102,18 +101,20 @@ impl<'a> Led<'a> {
 }
 
 /// Returns whether a store may lead.
-fn is_used(store: &StoreSummary) -> bool {
+pub(super) fn is_used(store: &StoreSummary) -> bool {
     store.state == StoreState::Up && !store.is_unfit
 }
 
 /// Returns whether the leaders are level, without a look at the regions.
 fn are_level(picture: &Picture<'_>) -> bool {
     let stores = || picture.stores.values();
-    let used = || stores().filter(|store| is_used(store));
-    let most = used().map(|store| store.leader_count).max();
-    let fewest = used().filter(|store| store.is_live).map(|store| store.leader_count).min();
-    stores().all(|store| is_used(store) || store.leader_count == 0)
-        && most.zip(fewest).is_none_or(|(most, fewest)| most < fewest + 2)
+    let is_level = |is_preferred| {
+        let used = || stores().filter(|store| is_used(store) && store.location.is_preferred == is_preferred);
+        let most = used().map(|store| store.leader_count).max();
+        let fewest = used().filter(|store| store.is_live).map(|store| store.leader_count).min();
+        most.zip(fewest).is_none_or(|(most, fewest)| most < fewest + 2)
+    };
+    stores().all(|store| is_used(store) || store.leader_count == 0) && is_level(true) && is_level(false)
 }
 
 /// Returns the next transfers, in order: from a store that should lead nothing or, if there is none, from the one that leads

@@ -1,6 +1,6 @@
-//! Scheduling: a pure, seeded function from a picture of the cluster to goals for its regions. Repair comes first, then the
-//! regions that operators scatter. The rest of the budget levels the stores: numbers of peers, then their bytes, then numbers
-//! of leaders.
+//! Scheduling: a pure, seeded function from a picture of the cluster to goals for its regions. Repair comes first, then
+//! locality, then the regions that operators scatter. The rest of the budget levels the stores: numbers of peers, then their
+//! bytes, then numbers of leaders.
 //!
 //! A scheduler sees no rows, terms or messages, and keeps no state. To add one, write a file here, a call in [`plan`] and a
 //! script in `testdata`.
@@ -8,6 +8,7 @@
 mod balance;
 mod exchange;
 mod leaders;
+mod locality;
 mod movable;
 mod repair;
 mod scatter;
@@ -21,6 +22,7 @@ use types::{Goal, PeerId, Region, RegionId, StoreId, StoreState};
 
 use self::movable::Movable;
 pub use self::{
+    locality::Location,
     repair::{Obstacle, Stuck, placement_voter_count, provisional_voters_max},
     scatter::{Scatter, Scattered, Tally},
 };
@@ -58,6 +60,8 @@ pub struct RegionSummary<'a> {
     pub leader: Option<StoreId>,
     /// True if the leader is known, and every peer is up and up to date.
     pub is_healthy: bool,
+    /// The peers that are down, and those that are far behind.
+    pub troubled_peers: [&'a [PeerId]; 2],
     /// The size by the leader's estimate; `None`: no leader has reported it.
     pub size_bytes: Option<u64>,
 }
@@ -72,6 +76,7 @@ pub struct StoreSummary {
     /// True if the store should lead nothing now.
     pub is_unfit: bool,
     pub state: StoreState,
+    pub location: Location,
     /// True if the store has been silent long enough to count as lost. Its peers are replaced until it returns.
     pub is_lost: bool,
     /// True if the store has the address of a silent store, and may vanish when that store's disk returns.
@@ -115,6 +120,8 @@ pub fn plan(mut picture: Picture<'_>, scatters: Vec<Scatter>) -> Plan {
         return plan;
     }
     plan.has_seen_all = picture.budget > 0;
+    locality::spread(&mut picture, &mut plan.goals);
+    locality::prefer_leaders(&mut picture, &mut plan.goals);
     for asked in scatters {
         plan.scattered.extend(scatter::scatter(&mut picture, asked, &mut plan.goals));
     }
@@ -139,6 +146,47 @@ fn level_peers(picture: &mut Picture<'_>, goals: &mut Goals) {
 }
 
 impl Picture<'_> {
+    /// Adds the goals that `find` returns for regions, as far as the budget allows. Later schedulers do not see these regions.
+    fn take_goals(
+        &mut self,
+        goals: &mut Goals,
+        mut find: impl FnMut(&mut Self, &RegionSummary<'_>) -> Option<Goal>,
+    ) {
+        let mut regions = std::mem::take(&mut self.regions);
+        regions.retain(|summary| {
+            let Some(goal) = (self.budget > 0).then(|| find(self, summary)).flatten() else { return true };
+            self.budget -= 1;
+            goals.push((summary.region.id, goal));
+            false
+        });
+        self.regions = regions;
+    }
+
+    /// Counts a peer of this size that goes from one store to another.
+    fn count_peer_move(&mut self, from: StoreId, to: StoreId, size_bytes: u64) {
+        if let Some(store) = self.stores.get_mut(&from) {
+            store.peer_count = store.peer_count.saturating_sub(1);
+            store.size_bytes = store.size_bytes.saturating_sub(size_bytes);
+            store.leaving_count += 1;
+        }
+        if let Some(store) = self.stores.get_mut(&to) {
+            store.peer_count += 1;
+            store.size_bytes = store.size_bytes.saturating_add(size_bytes);
+            store.arriving_count += 1;
+        }
+    }
+
+    /// Counts a leadership that goes from one store to another.
+    fn count_transfer(&mut self, from: StoreId, to: StoreId) {
+        self.transfers_running += 1;
+        if let Some(store) = self.stores.get_mut(&from) {
+            store.leader_count -= 1;
+        }
+        if let Some(store) = self.stores.get_mut(&to) {
+            store.leader_count += 1;
+        }
+    }
+
     /// Returns whether the other regions wait for the placement group's change.
     fn is_group_first(&self) -> bool {
         self.placement_group_changing.is_some_and(|age| age < GROUP_ONE_HEAD_START)
@@ -146,12 +194,14 @@ impl Picture<'_> {
 }
 
 impl StoreSummary {
-    /// Returns whether the store may receive peers.
+    /// Returns whether the store may receive peers, now or when fewer are on their way to it.
+    fn has_room(&self) -> bool {
+        self.is_live && !self.is_full && self.state == StoreState::Up
+    }
+
+    /// Returns whether the store may receive a peer now.
     fn may_get(&self) -> bool {
-        self.is_live
-            && !self.is_full
-            && self.state == StoreState::Up
-            && self.arriving_count < OPERATIONS_PER_TARGET_MAX
+        self.has_room() && self.arriving_count < OPERATIONS_PER_TARGET_MAX
     }
 }
 

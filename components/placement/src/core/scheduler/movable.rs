@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use types::{Goal, PeerRole, StoreId, StoreState};
 
-use super::{Goals, Picture, RegionSummary, StoreSummary};
+use super::{Goals, Picture, RegionSummary, StoreSummary, repair::voters_of};
 use crate::core::limits::{LEVEL_TOLERANCE_BYTES_MIN, LEVEL_TOLERANCE_PERCENT, OPERATIONS_PER_SOURCE_MAX};
 
 /// Regions that can spare a voter, for each store that has one, in the picture's order.
@@ -47,10 +47,19 @@ impl<'a> Movable<'a> {
         Movable(by_store)
     }
 
-    /// Returns the regions with a voter on `from` and none on `to`.
-    pub(super) fn between(&self, from: StoreId, to: StoreId) -> impl Iterator<Item = &RegionSummary<'a>> {
+    /// Returns the regions whose voter on `from` may go to `to`.
+    pub(super) fn between(
+        &self,
+        picture: &Picture<'_>,
+        from: StoreId,
+        to: StoreId,
+    ) -> impl Iterator<Item = &RegionSummary<'a>> {
         let regions = self.0.get(&from).into_iter().flatten();
-        regions.filter(move |summary| summary.region.find_peer_on(to).is_none())
+        let is_same_place = picture.location(from) == picture.location(to);
+        regions.filter(move |summary| {
+            summary.region.find_peer_on(to).is_none()
+                && (is_same_place || picture.keeps_apart(&voters_of(summary.region), from, to))
+        })
     }
 
     /// Adds the goal of a move and counts with it from now on: the region does not move again.
@@ -67,17 +76,7 @@ impl<'a> Movable<'a> {
         let voters: Vec<StoreId> = voters.chain([to]).collect();
         goals.push((region.id, Goal::on_stores(region, &voters, &[])));
         picture.budget -= 1;
-        let size_bytes = summary.size_bytes.unwrap_or(0);
-        if let Some(store) = picture.stores.get_mut(&from) {
-            store.peer_count -= 1;
-            store.size_bytes = store.size_bytes.saturating_sub(size_bytes);
-            store.leaving_count += 1;
-        }
-        if let Some(store) = picture.stores.get_mut(&to) {
-            store.peer_count += 1;
-            store.size_bytes = store.size_bytes.saturating_add(size_bytes);
-            store.arriving_count += 1;
-        }
+        picture.count_peer_move(from, to, summary.size_bytes.unwrap_or(0));
     }
 }
 

@@ -64,20 +64,7 @@ pub(super) fn repair(picture: &mut Picture<'_>, stuck: &mut BTreeMap<StoreId, St
         picture.placement_group_changing = Some(Duration::ZERO);
         return vec![(group.id, goal)];
     }
-    let mut left = Vec::new();
-    for summary in std::mem::take(&mut picture.regions) {
-        if picture.budget == 0 {
-            break;
-        }
-        match goal_or_note(summary.region, picture, stuck) {
-            Some(goal) => {
-                picture.budget -= 1;
-                goals.push((summary.region.id, goal));
-            }
-            None => left.push(summary),
-        }
-    }
-    picture.regions = left;
+    picture.take_goals(&mut goals, |picture, summary| goal_or_note(summary.region, picture, stuck));
     goals
 }
 
@@ -159,7 +146,7 @@ fn goal_for(region: &Region, picture: &mut Picture<'_>) -> Result<Option<Goal>, 
     Ok(Some(Goal::on_stores(region, &goal, &learners)))
 }
 
-fn voters_of(region: &Region) -> Vec<StoreId> {
+pub(super) fn voters_of(region: &Region) -> Vec<StoreId> {
     region.peers.iter().filter(|peer| peer.role == PeerRole::Voter).map(|peer| peer.store_id).collect()
 }
 
@@ -173,17 +160,14 @@ fn arriving(
     picture: &Picture<'_>,
 ) -> Vec<StoreId> {
     let candidates = candidates(region, picture);
-    let staying_provisional = staying.iter().filter(|id| picture.is_provisional(**id)).count();
     let choose = |count: usize| {
-        let mut provisional_room = provisional_voters_max(count).saturating_sub(staying_provisional);
-        let mut has_room = |id: &StoreId| {
-            let is_provisional = picture.is_provisional(*id);
-            let has_room = !is_provisional || provisional_room > 0;
-            provisional_room -= usize::from(is_provisional && has_room);
-            has_room
-        };
-        let chosen = candidates.iter().copied().filter(|id| has_room(id));
-        chosen.take(count.saturating_sub(staying.len())).collect::<Vec<StoreId>>()
+        let mut voters = staying.to_vec();
+        while voters.len() < count
+            && let Some(id) = next_voter(&voters, count, &candidates, picture)
+        {
+            voters.push(id);
+        }
+        voters.split_off(staying.len())
     };
     let odd_counts = (staying.len() + 1..=wanted).rev().filter(|count| !count.is_multiple_of(2));
     odd_counts
@@ -193,6 +177,23 @@ fn arriving(
         .map_or_else(|| choose(count_min), |(_, chosen)| chosen)
 }
 
+/// Returns the candidate that crowds these voters least, on their way to `count`. If all such stores are busy, the region
+/// waits for them: a voter in the wrong zone would have to move again.
+fn next_voter(
+    voters: &[StoreId],
+    count: usize,
+    candidates: &[StoreId],
+    picture: &Picture<'_>,
+) -> Option<StoreId> {
+    let has_provisional_room =
+        voters.iter().filter(|id| picture.is_provisional(**id)).count() < provisional_voters_max(count);
+    let is_allowed =
+        |id: &StoreId| !voters.contains(id) && (has_provisional_room || !picture.is_provisional(*id));
+    let is_busy = |id: &StoreId| !picture.stores.get(id).is_some_and(StoreSummary::may_get);
+    let rank = |id: &StoreId| (picture.crowding(&[voters, &[*id]].concat()), is_busy(id));
+    candidates.iter().copied().filter(is_allowed).min_by_key(rank).filter(|id| !is_busy(id))
+}
+
 /// Returns the stores that may get a voter of the region, the best first. A store with a learner of the region has the data
 /// already.
 fn candidates(region: &Region, picture: &Picture<'_>) -> Vec<StoreId> {
@@ -200,7 +201,7 @@ fn candidates(region: &Region, picture: &Picture<'_>) -> Vec<StoreId> {
     let mut candidates: Vec<_> = picture
         .stores
         .iter()
-        .filter(|(id, store)| store.may_get() && !voters.contains(id))
+        .filter(|(id, store)| store.has_room() && !voters.contains(id))
         .map(|(id, store)| {
             let has_learner = region.find_peer_on(*id).is_some();
             (!has_learner, store.peer_count, tie_break(picture.seed, region.id, *id), *id)
@@ -238,7 +239,7 @@ impl Picture<'_> {
 
     /// Returns the stores of the region's learners that stay when its voters are on `voters`. A silent store's learner goes,
     /// because the change would wait for it.
-    fn staying_learners(&self, region: &Region, voters: &[StoreId]) -> Vec<StoreId> {
+    pub(super) fn staying_learners(&self, region: &Region, voters: &[StoreId]) -> Vec<StoreId> {
         let stays = |peer: &&Peer| {
             let is_wanted = self.wanted_learners.contains(&peer.id);
             is_wanted && self.is_live(peer.store_id) && !voters.contains(&peer.store_id)

@@ -133,26 +133,40 @@ impl Seat {
         let mut voters = self.voters.clone();
         for _ in 0..self.voters.len() {
             // Of stores that are equally full, the leader's own is left last.
-            let fullest = (0..voters.len()).max_by_key(|at| {
+            let mut fullest: Vec<usize> = (0..voters.len()).collect();
+            fullest.sort_by_key(|at| {
                 let id = &voters[*at];
                 (tally(id).peer_count, Some(*id) != self.leader, tie(id))
             });
-            let empty = picture.stores.iter();
-            let empty = empty.filter(|(id, store)| may_hold(store) && !voters.contains(id));
-            let emptiest =
-                empty.min_by_key(|(id, store)| (tally(id).peer_count, store.peer_count, tie(id), **id));
-            let (Some(from), Some((to, _))) = (fullest, emptiest) else { break };
-            if tally(to).peer_count >= tally(&voters[from]).peer_count {
-                break;
-            }
-            voters[from] = *to;
+            let found = fullest.into_iter().rev().find_map(|from| {
+                let is_emptier = |id: &StoreId| tally(id).peer_count < tally(&voters[from]).peer_count;
+                let targets = picture.stores.iter().filter(|(id, store)| {
+                    may_hold(store)
+                        && !voters.contains(id)
+                        && is_emptier(id)
+                        && picture.keeps_apart(&voters, voters[from], **id)
+                });
+                let (to, _) = targets
+                    .min_by_key(|(id, store)| (tally(id).peer_count, store.peer_count, tie(id), **id))?;
+                Some((from, *to))
+            });
+            let Some((from, to)) = found else { break };
+            voters[from] = to;
         }
         voters.sort_unstable();
         let leads = |id: &StoreId| picture.stores.get(id).map_or(0, |store| store.leader_count);
         let is_unfit = |id: &StoreId| picture.stores.get(id).is_some_and(|store| store.is_unfit);
         let heir = voters.iter().min_by_key(|id| {
             let is_other = Some(**id) != self.leader;
-            (is_unfit(id), tally(id).leader_count, is_other, leads(id), tie(id), **id)
+            (
+                is_unfit(id),
+                !picture.location(**id).is_preferred,
+                tally(id).leader_count,
+                is_other,
+                leads(id),
+                tie(id),
+                **id,
+            )
         });
         let leader = heir.copied();
         Seat { voters, leader }
@@ -179,19 +193,8 @@ impl Picture<'_> {
     fn count_move(&mut self, from: &Seat, to: &Seat, size_bytes: u64) {
         self.budget -= 1;
         self.transfers_running += usize::from(from.voters == to.voters);
-        for id in from.without(to) {
-            if let Some(store) = self.stores.get_mut(id) {
-                store.peer_count = store.peer_count.saturating_sub(1);
-                store.size_bytes = store.size_bytes.saturating_sub(size_bytes);
-                store.leaving_count += 1;
-            }
-        }
-        for id in to.without(from) {
-            if let Some(store) = self.stores.get_mut(id) {
-                store.peer_count += 1;
-                store.size_bytes = store.size_bytes.saturating_add(size_bytes);
-                store.arriving_count += 1;
-            }
+        for (from, to) in from.without(to).zip(to.without(from)) {
+            self.count_peer_move(*from, *to, size_bytes);
         }
         if let Some(store) = from.leader.and_then(|id| self.stores.get_mut(&id)) {
             store.leader_count = store.leader_count.saturating_sub(1);

@@ -126,7 +126,7 @@ impl RaftWorker {
             applied_term: first.term,
             last_command: None,
         };
-        self.peers.insert(region_id, Box::new(Peer::new(now.monotonic, start)));
+        self.add_peer(Peer::new(now.monotonic, start));
         self.touch(region_id);
     }
 }

@@ -170,7 +170,7 @@ impl Bench {
                 Effect::Goal(goal) => self.goals.push(goal),
                 Effect::Destroy(region) => self.destroyed.push(region),
                 Effect::Stores(stores) => self.stores.push(stores),
-                Effect::SessionLife(life) => self.session_lives.push(life),
+                Effect::Settings(settings) => self.session_lives.push(settings.session_life),
                 Effect::Removed => self.removed_count += 1,
             }
         }

@@ -93,7 +93,7 @@ fn a_store_learns_a_new_session_life() {
     let mut bench = Bench::new();
     let life = Duration::from_secs(3_600);
     for _ in 0..2 {
-        let settings = Some(ClusterSettings { session_life: life, ..bench.agent.settings });
+        let settings = Some(ClusterSettings { session_life: life, ..bench.agent.settings.clone() });
         let answer = ReportAnswer { placement_term: Term(5), settings, ..ReportAnswer::default() };
         bench.respond(2, 0, Response::Report(Box::new(answer)));
     }

@@ -6,11 +6,12 @@
 //!   unfit to lead. Store 5 has eight peers beside those in the picture.
 //! - `region 7: 1 2* 3l = 40`: a region of 40 MiB with peers on three stores; without `=` its size is unknown. `*` leads, else
 //!   the first one does; `l` is a learner, `w` a wanted learner, `i` a voter that joins and `o` one that leaves.
+//! - `at 1=a 2=b/r1 3=b/r2/h1 | a`: the zones, racks and hosts of stores; zone `a` should lead.
 //! - `changing 200`: the placement group's operation is 200 ms old.
 //! - `scatter 7 8 | 9`: a request scatters regions 7 and 8, whose group also holds region 9.
 //! - `voters 3`, `budget 64`, and `off`, which stops levelling.
 
-use types::{Epoch, KeyRange, Peer, PeerId, PeerRole};
+use types::{Epoch, KeyRange, Peer, PeerId, PeerRole, StoreRecord};
 
 use super::*;
 
@@ -44,6 +45,7 @@ fn run(block: &script::Block<'_>) -> String {
                 leaders.insert(region.id, leader);
                 sizes.extend(size.map(|size| (region.id, size.parse::<u64>().unwrap() << 20)));
             }
+            "at" => locate(rest, &mut stores),
             "off" => is_balancing = false,
             "changing" => changing = Some(Duration::from_millis(rest.parse().unwrap())),
             "scatter" => {
@@ -83,6 +85,22 @@ fn run(block: &script::Block<'_>) -> String {
     };
     let groups = groups.into_iter().map(|[asked, others]| group_of(asked, &others, &regions, &leaders));
     tell(plan(picture, groups.collect()))
+}
+
+fn locate(text: &str, stores: &mut BTreeMap<StoreId, StoreSummary>) {
+    let (places, leading) = text.split_once(" | ").unwrap_or((text, ""));
+    let records = places.split(' ').map(|word| {
+        let (id, path) = word.split_once('=').unwrap();
+        let labels =
+            ["zone", "rack", "host"].map(String::from).into_iter().zip(path.split('/').map(String::from));
+        StoreRecord { id: store(id).0, labels: labels.collect(), ..StoreRecord::default() }
+    });
+    let records: Vec<_> = records.collect();
+    let all: Vec<_> = records.iter().map(StoreRecord::location).collect();
+    for (record, [zone, ..]) in records.iter().zip(&all) {
+        stores.get_mut(&record.id).unwrap().location =
+            Location { is_preferred: *zone == leading, ..Location::of(record, &all, None) };
+    }
 }
 
 fn tell(plan: Plan) -> String {
@@ -141,6 +159,7 @@ fn summary_of<'a>(
         leader: leaders.get(&region.id).copied().filter(is_live),
         is_healthy: region.peers.iter().all(|peer| is_live(&peer.store_id)),
         size_bytes: sizes.get(&region.id).copied(),
+        troubled_peers: [&[], &[]],
     }
 }
 

@@ -1,0 +1,167 @@
+//! Keeps the voters of a region apart, and its leader in a zone that should lead.
+//!
+//! One measure, [`Crowding`], ranks the sets of stores that a region could have. This scheduler lowers it, repair chooses
+//! by it, and no other scheduler raises it. So they never undo one another's moves.
+
+use std::{cmp::Reverse, collections::BTreeSet};
+
+use types::{ClusterSettings, Goal, Peer, PeerRole, Region, StoreId, StoreRecord};
+
+use super::{
+    Goals, Picture, RegionSummary, StoreSummary,
+    leaders::is_used,
+    movable::{may_give, takes_part},
+    repair::voters_of,
+    tie_break,
+};
+
+/// The place of a store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Location {
+    /// Numbers for its zone, rack and host. Racks in different zones have different numbers, whatever their names.
+    pub domains: [usize; 3],
+    /// True if its zone should lead.
+    pub is_preferred: bool,
+}
+
+/// The faults of a set of stores for one region, the worst kind first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Crowding {
+    /// The pairs of voters that share a zone, a rack and a host.
+    pair_counts: [usize; 3],
+    lacks_preferred: bool,
+}
+
+impl Location {
+    /// Returns the place of a store among all stores.
+    #[must_use]
+    pub fn of(store: &StoreRecord, all: &[[&str; 3]], settings: Option<&ClusterSettings>) -> Location {
+        let labels = store.location();
+        let first_with = |level: usize| all.iter().position(|other| other[..=level] == labels[..=level]);
+        Location {
+            domains: [0, 1, 2].map(|level| first_with(level).unwrap_or(all.len())),
+            is_preferred: settings.is_some_and(|settings| settings.prefers(store)),
+        }
+    }
+}
+
+/// Moves one voter of each healthy region that could be less crowded.
+pub(super) fn spread(picture: &mut Picture<'_>, goals: &mut Goals) {
+    let mut locations = picture.stores.values().map(|store| store.location);
+    if locations.next().is_none_or(|first| locations.all(|other| other == first)) {
+        return;
+    }
+    // Thousands of regions share a few sets of stores.
+    let mut settled = BTreeSet::new();
+    if picture.placement_group_changing.is_none()
+        && picture.budget > 0
+        && let Some(group) = picture.placement_group
+        && let Some(goal) = spread_region(picture, group, &mut settled)
+    {
+        picture.budget -= 1;
+        goals.push((group.id, goal));
+    }
+    picture.take_goals(goals, |picture, summary| {
+        summary.is_healthy.then(|| spread_region(picture, summary.region, &mut settled))?
+    });
+}
+
+fn spread_region(
+    picture: &mut Picture<'_>,
+    region: &Region,
+    settled: &mut BTreeSet<Vec<StoreId>>,
+) -> Option<Goal> {
+    let voters = voters_of(region);
+    if settled.contains(&voters) || region.configuration().is_joint() {
+        return None;
+    }
+    let Some((from, to)) = find_move(picture, region, &voters) else {
+        settled.insert(voters);
+        return None;
+    };
+    let voters = exchanged(&voters, from, to);
+    picture.count_peer_move(from, to, 0);
+    Some(Goal::on_stores(region, &voters, &picture.staying_learners(region, &voters)))
+}
+
+/// Returns the move that lowers the crowding most. If its stores are busy, the region waits: a lesser move would cost a
+/// second copy.
+fn find_move(picture: &Picture<'_>, region: &Region, voters: &[StoreId]) -> Option<(StoreId, StoreId)> {
+    let store = |id: &StoreId| picture.stores.get(id).copied().unwrap_or_default();
+    if !voters.iter().all(|id| store(id).is_live) {
+        return None;
+    }
+    let is_target = |id: &&StoreId| takes_part(&store(id)) && !store(id).is_full && !voters.contains(id);
+    let moves =
+        picture.stores.keys().filter(is_target).flat_map(|to| voters.iter().map(move |from| (*from, *to)));
+    let ranked = moves.map(|(from, to)| {
+        let is_busy = !may_give(&store(&from)) || !store(&to).may_get();
+        let load = (store(&to).peer_count, Reverse(store(&from).peer_count));
+        (
+            picture.crowding(&exchanged(voters, from, to)),
+            is_busy,
+            load,
+            tie_break(picture.seed, region.id, to),
+            from,
+            to,
+        )
+    });
+    let (crowding, is_busy, .., from, to) = ranked.min()?;
+    (crowding < picture.crowding(voters) && !is_busy).then_some((from, to))
+}
+
+/// Hands each region to a voter in a zone that should lead, if it has one that is up to date.
+pub(super) fn prefer_leaders(picture: &mut Picture<'_>, goals: &mut Goals) {
+    if !picture.stores.values().any(is_heir) {
+        return;
+    }
+    picture.take_goals(goals, |picture, summary| {
+        let from = summary.leader.filter(|id| !picture.location(*id).is_preferred)?;
+        let to = find_heir(picture, summary)?;
+        picture.count_transfer(from, to);
+        Some(Goal::led_on(to))
+    });
+}
+
+fn find_heir(picture: &Picture<'_>, summary: &RegionSummary<'_>) -> Option<StoreId> {
+    let follows = |peer: &&Peer| {
+        peer.role == PeerRole::Voter && summary.troubled_peers.iter().all(|ids| !ids.contains(&peer.id))
+    };
+    let heirs = summary.region.peers.iter().filter(follows).filter_map(|peer| {
+        let store = picture.stores.get(&peer.store_id).filter(|store| is_heir(store))?;
+        Some((store.leader_count, peer.store_id))
+    });
+    heirs.min().map(|(_, id)| id)
+}
+
+fn is_heir(store: &StoreSummary) -> bool {
+    store.location.is_preferred && store.is_live && is_used(store)
+}
+
+fn exchanged(voters: &[StoreId], from: StoreId, to: StoreId) -> Vec<StoreId> {
+    voters.iter().map(|id| if *id == from { to } else { *id }).collect()
+}
+
+impl Picture<'_> {
+    pub(super) fn location(&self, id: StoreId) -> Location {
+        self.stores.get(&id).map(|store| store.location).unwrap_or_default()
+    }
+
+    pub(super) fn crowding(&self, voters: &[StoreId]) -> Crowding {
+        let mut crowding = Crowding { pair_counts: [0; 3], lacks_preferred: true };
+        for (at, one) in voters.iter().map(|id| self.location(*id)).enumerate() {
+            crowding.lacks_preferred &= !one.is_preferred;
+            for other in voters[..at].iter().map(|id| self.location(*id)) {
+                for (level, count) in crowding.pair_counts.iter_mut().enumerate() {
+                    *count += usize::from(one.domains[level] == other.domains[level]);
+                }
+            }
+        }
+        crowding
+    }
+
+    /// Returns whether the voters are no more crowded after the one on `from` has moved to `to`.
+    pub(super) fn keeps_apart(&self, voters: &[StoreId], from: StoreId, to: StoreId) -> bool {
+        self.crowding(&exchanged(voters, from, to)) <= self.crowding(voters)
+    }
+}
