@@ -53,7 +53,7 @@ pub enum Verb {
     /// List, show, empty and retire stores.
     #[command(subcommand)]
     Store(store::Verb),
-    /// List, show, split and move regions.
+    /// List, show, split, merge and move regions.
     #[command(subcommand)]
     Region(region::Verb),
     /// List, watch and cancel operations: the changes of regions that go on.

@@ -248,6 +248,9 @@ fn description(row: &OperationRow) -> String {
         OperationKind::MovePeers | OperationKind::Scatter => {
             format!("region {region} is to be on stores {stores}")
         }
+        OperationKind::Merge => {
+            format!("region {region} is to absorb region {}", row.goal_absorbs.unwrap_or_default().region_id)
+        }
         OperationKind::Split => format!("region {region} is to be split"),
         OperationKind::Drain => format!("store {} is to be emptied", row.store_id),
         OperationKind::Unspecified => format!("region {region} changes"),

@@ -62,6 +62,8 @@ pub enum Name {
     SessionLife,
     /// The zones whose stores should lead, separated by commas, or `any`.
     LeaderZones,
+    /// The time without clients after which small neighbouring regions are merged, from 10s to 365d, or `never`.
+    MergeAfter,
 }
 
 /// A setting, as answers show it.
@@ -127,7 +129,8 @@ fn table(lines: &[Line]) -> Table {
 }
 
 impl Name {
-    const ALL: [Name; 4] = [Name::Balancing, Name::ReplaceAfter, Name::SessionLife, Name::LeaderZones];
+    const ALL: [Name; 5] =
+        [Name::Balancing, Name::ReplaceAfter, Name::SessionLife, Name::LeaderZones, Name::MergeAfter];
 
     fn text(self) -> &'static str {
         match self {
@@ -135,6 +138,7 @@ impl Name {
             Name::ReplaceAfter => "replace_after",
             Name::SessionLife => "session_life",
             Name::LeaderZones => "leader_zones",
+            Name::MergeAfter => "merge_after",
         }
     }
 
@@ -144,6 +148,7 @@ impl Name {
             Name::ReplaceAfter => "30min",
             Name::SessionLife => "10min",
             Name::LeaderZones => "any",
+            Name::MergeAfter => "never",
         }
     }
 
@@ -153,6 +158,8 @@ impl Name {
             Name::ReplaceAfter => units::exactly(Duration::from_millis(row.replace_after_millis)),
             Name::LeaderZones if row.leader_zones.is_empty() => self.default().to_owned(),
             Name::LeaderZones => row.leader_zones.join(","),
+            Name::MergeAfter if row.merge_after_millis == 0 => self.default().to_owned(),
+            Name::MergeAfter => units::exactly(Duration::from_millis(row.merge_after_millis)),
             // Rows of older clusters lack it.
             Name::SessionLife if row.session_life_millis == 0 => self.default().to_owned(),
             Name::SessionLife => units::exactly(Duration::from_millis(row.session_life_millis)),
@@ -171,6 +178,9 @@ impl Name {
                 let names = value.split(',').map(|name| name.trim().to_owned()).collect();
                 request.leader_zones = Some(Zones { names });
             }
+            (Name::MergeAfter, "never") => request.merge_after_millis = Some(0),
+            // Zero would stand for `never`.
+            (Name::MergeAfter, _) => request.merge_after_millis = Some(millis(value)?.max(1)),
             (Name::ReplaceAfter, _) => request.replace_after_millis = Some(millis(value)?),
             (Name::SessionLife, _) => request.session_life_millis = Some(millis(value)?),
         }

@@ -10,7 +10,7 @@ use store::{
     AdminAction, AdminRequest, Lane, LeadChanges, LeaderPreference, OversizedRegion, PlacementClient,
     PlacementMessage, SplitKeys, Store, StoreMessage, Transport,
 };
-use types::{Epoch, Goal, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term};
+use types::{Epoch, Goal, Instant, KeyMode, Merge, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term};
 
 use crate::{
     core::{
@@ -249,12 +249,15 @@ impl PlacementWorker {
     /// Gives the region's leader, which is here, its goal. If the leader refuses, the host repeats the goal with the epoch that
     /// the leader reports, as long as the goal holds.
     fn carry_out(&self, goal: RegionGoal) {
-        let RegionGoal { region_id, epoch, operation_id, goal: Goal { peers, leader } } = goal;
+        let RegionGoal { region_id, epoch, operation_id, goal: Goal { peers, leader, absorbs } } = goal;
         let peer_on = |id| self.store.region(region_id)?.region?.find_peer_on(id);
-        let action = match leader.map(peer_on) {
-            None => AdminAction::SetPeers { peers, change_id: operation_id },
-            Some(Some(leader)) => AdminAction::TransferLeader(leader.id),
-            Some(None) => return,
+        let action = match (absorbs, leader.map(peer_on)) {
+            (Some((source_id, source_epoch)), _) => {
+                AdminAction::Merge(Merge { change_id: operation_id, epoch, source_id, source_epoch })
+            }
+            (None, None) => AdminAction::SetPeers { peers, change_id: operation_id },
+            (None, Some(Some(leader))) => AdminAction::TransferLeader(leader.id),
+            (None, Some(None)) => return,
         };
         self.administer(region_id, Some(epoch), action, move |result| {
             if let Err(error) = result {
@@ -374,6 +377,10 @@ impl Locals for Here {
         orphan.map(peer_of).collect()
     }
 
+    fn take_used_regions(&self) -> Vec<RegionId> {
+        self.0.take_used_regions()
+    }
+
     fn region_room(&self) -> usize {
         let count_max = usize::try_from(self.0.ledger().limit_bytes() / REGION_BYTES).unwrap_or(usize::MAX);
         count_max.saturating_sub(self.0.region_count())
@@ -390,6 +397,7 @@ fn load_of(store: &Store, events: &dyn PlacementEvents) -> StoreLoad {
         leader_count: 0,
         is_unfit: !store.may_lead(),
         diverged_region_count: store.diverged_region_count(),
+        region_split_bytes: store.region_split_bytes(),
     }
 }
 

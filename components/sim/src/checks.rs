@@ -130,6 +130,13 @@ impl Checks {
         self.return_count
     }
 
+    /// Returns the regions with keys that were ever seen, those that a neighbour has absorbed included.
+    #[must_use]
+    pub fn regions_seen(&self) -> Vec<RegionId> {
+        let ids: BTreeSet<_> = self.homes.keys().map(|(_, id)| *id).collect();
+        ids.into_iter().filter(|id| *id != RegionId::PLACEMENT).collect()
+    }
+
     /// Returns how often a peer fell asleep.
     #[must_use]
     pub fn sleep_count(&self) -> u64 {
@@ -231,6 +238,7 @@ impl Checks {
 
     /// Checks the invariants of the end of a run, without faults and requests.
     pub fn at_end(&mut self, world: &World) -> Result<(), Violation> {
+        world.hosts().try_for_each(|host| self.look_at(world, host))?;
         self.look(world)?;
         match unsettled(world) {
             Some(what) => Err(Violation::NotSettled { what, pictures: show(world) }),

@@ -60,6 +60,10 @@ enum Kind {
     Divide,
     /// A client spreads regions over the stores.
     Scatter,
+    /// An operator merges neighbours.
+    Merge,
+    /// An operator changes the zone that should lead, or lets placement merge regions.
+    Settings,
 }
 
 /// A way in which the network is cut.
@@ -78,7 +82,7 @@ enum Cut {
 }
 
 /// The usual weight of each kind.
-const KINDS: [(Kind, u64); 24] = [
+const KINDS: [(Kind, u64); 26] = [
     (Kind::Crash, 10),
     (Kind::CrashLeader, 14),
     (Kind::PowerLoss, 10),
@@ -103,6 +107,8 @@ const KINDS: [(Kind, u64); 24] = [
     (Kind::Split, 30),
     (Kind::Divide, 8),
     (Kind::Scatter, 6),
+    (Kind::Merge, 30),
+    (Kind::Settings, 8),
 ];
 
 /// The action that ends a fault.
@@ -122,6 +128,8 @@ pub struct Plan {
     mends: BTreeMap<u64, Mend>,
     last_number: u64,
     is_over: bool,
+    /// True if the next fault follows within milliseconds, because a merge is over by then.
+    is_hurried: bool,
     /// The number of faults so far.
     pub fault_count: u64,
     /// The number of cut networks.
@@ -145,6 +153,7 @@ impl Plan {
             mends: BTreeMap::new(),
             last_number: NEXT,
             is_over: false,
+            is_hurried: false,
             fault_count: 0,
             partition_count: 0,
             by_kind: BTreeMap::new(),
@@ -187,7 +196,10 @@ impl Plan {
     }
 
     fn plan_next(&mut self, world: &mut World) {
-        let wait = self.rng.duration(Duration::from_millis(50), self.interval_max);
+        let wait = match std::mem::take(&mut self.is_hurried) {
+            true => self.rng.skewed(Duration::from_millis(2), Duration::from_millis(200)),
+            false => self.rng.duration(Duration::from_millis(50), self.interval_max),
+        };
         world.alarm(world.now() + wait, Alarm::Fault(NEXT));
     }
 
@@ -253,6 +265,11 @@ impl Plan {
             Kind::Transfer => operator.transfer(world, self.region(world)),
             Kind::Move => operator.move_peer(world, self.region(world)),
             Kind::Split => operator.split(world),
+            Kind::Settings => operator.change_settings(world),
+            Kind::Merge => {
+                operator.merge(world);
+                self.is_hurried = true;
+            }
             Kind::Divide => operator.divide(world),
             Kind::Scatter => operator.scatter(world),
         }

@@ -68,6 +68,8 @@ pub struct Totals {
     pub scatters: u64,
     /// Scans that a store answered for a region as it was.
     pub past_scans: u64,
+    /// Regions that a neighbour has absorbed.
+    pub merges: u64,
     /// Repeated requests for splits.
     pub repeats: u64,
     /// Regions with keys at the end.
@@ -124,6 +126,9 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     if rng.happens(300) {
         world.note(format_args!("stores have different settings"));
         world.mix_settings();
+    }
+    if rng.happens(300) {
+        world.set_zone_count(2 + rng.place(3));
     }
     let clients = Clients::new(seed, workload);
     let operator = Operator::new(seed, workload.key_count, region_count);
@@ -215,7 +220,7 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     let deadline = scene.world.now() + CONVERGENCE_MAX;
     scene.advance(deadline, |scene| are_idle(scene) && checks::unsettled(&scene.world).is_none())?;
     scene.checks.at_end(&scene.world)?;
-    scene.operator.check_splits(&scene.world)?;
+    scene.operator.check_splits(&scene.checks.regions_seen())?;
     let hosts: Vec<_> = scene.world.hosts().collect();
     hosts.into_iter().for_each(|host| scene.world.count_refusals(host));
     // 4. Some order of the operations explains the clients' answers.
@@ -229,7 +234,7 @@ fn are_idle(scene: &Scene) -> bool {
 
 impl Totals {
     /// The names of the columns in the output of [`Totals`].
-    pub const HEADER: &str = "   time    steps    ops     ok  reads faults crash power pause  part trans moves learn split again  regs   own retur  snap elect sleep  wake    ts  stop";
+    pub const HEADER: &str = "   time    steps    ops     ok  reads faults crash power pause  part trans moves learn split merge again  regs   own retur  snap elect sleep  wake    ts  stop";
 
     fn of(scene: &Scene, time: Duration) -> Totals {
         let counters = scene.world.counters();
@@ -251,6 +256,8 @@ impl Totals {
             divisions: scene.operator.division_count,
             scatters: scene.operator.scatter_count,
             past_scans: counters.past_scans,
+            merges: scene.checks.regions_seen().len().saturating_sub(scene.world.client_regions().len())
+                as u64,
             repeats: scene.operator.repeat_count(),
             regions: scene.world.client_regions().len() as u64,
             own_regions: scene.operator.own_region_count(&scene.world),
@@ -285,6 +292,7 @@ impl Totals {
         self.divisions += other.divisions;
         self.scatters += other.scatters;
         self.past_scans += other.past_scans;
+        self.merges += other.merges;
         self.repeats += other.repeats;
         self.regions += other.regions;
         self.own_regions += other.own_regions;
@@ -306,7 +314,7 @@ impl fmt::Display for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{:6.1}s {:8} {:6} {:6} {:6} {:6} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5}",
+            "{:6.1}s {:8} {:6} {:6} {:6} {:6} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5}",
             self.time.as_secs_f64(),
             self.steps,
             self.operations,
@@ -321,6 +329,7 @@ impl fmt::Display for Totals {
             self.moves,
             self.learners,
             self.splits,
+            self.merges,
             self.repeats,
             self.regions,
             self.own_regions,

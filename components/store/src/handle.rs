@@ -41,6 +41,7 @@ pub struct Store {
 
 pub(crate) struct Inner {
     pub(crate) ident: StoreIdent,
+    pub(crate) region_split_bytes: u64,
     pub(crate) router: Arc<Router>,
     pub(crate) views: Arc<Views>,
     pub(crate) meta: Arc<Meta>,
@@ -86,7 +87,13 @@ impl Store {
             Some(_) | None => {
                 let id = proposal.context.region_id;
                 let view = self.inner.views.find(id);
-                last.insert((id, view.is_some_and(|view| view.read(|state| state.is_crowded)))).1
+                let is_crowded = view.is_some_and(|view| {
+                    view.update(|state| {
+                        state.was_used = true;
+                        state.is_crowded
+                    })
+                });
+                last.insert((id, is_crowded)).1
             }
         };
         let crowded = proposals.extract_if(.., |proposal| is_crowded(proposal));
@@ -276,6 +283,23 @@ impl Store {
     #[must_use]
     pub fn region_count(&self) -> usize {
         self.inner.views.len()
+    }
+
+    /// Returns the regions that clients have read or written here since the last call.
+    #[must_use]
+    pub fn take_used_regions(&self) -> Vec<RegionId> {
+        let views = self.inner.views.all().into_iter();
+        views
+            .filter_map(|view| {
+                view.update(|state| std::mem::take(&mut state.was_used).then_some(state.region_id))
+            })
+            .collect()
+    }
+
+    /// Returns the size above which this store splits a region; zero if it splits none.
+    #[must_use]
+    pub fn region_split_bytes(&self) -> u64 {
+        self.inner.region_split_bytes
     }
 
     /// Returns the present time of both clocks.

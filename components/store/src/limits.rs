@@ -344,3 +344,6 @@ pub(crate) const LOST_AFTER: Duration = Duration::from_secs(10);
 /// A raft worker warns of messages with implausible terms at most this often: one faulty store can send thousands a
 /// second.
 pub(crate) const TERM_WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The interval at which an apply worker checks whether a postponed count of a region is due.
+pub(crate) const COUNT_RETRY_INTERVAL: Duration = Duration::from_secs(5);

@@ -89,6 +89,7 @@ impl Store {
         let peers = load_peers(&shared, &endings)?;
         let store = Store {
             inner: Arc::new(Inner {
+                region_split_bytes: shared.config.region_split_bytes,
                 ident,
                 router: Arc::clone(&shared.router),
                 views: Arc::clone(&shared.views),

@@ -53,6 +53,8 @@ pub(crate) struct ViewState {
     /// True if the region was read under the lease since its peer looked last. Such reads do not reach the raft worker,
     /// and have to keep the region awake.
     pub(crate) was_read: bool,
+    /// True if a client has read or written here since placement asked last.
+    pub(crate) was_used: bool,
     pub(crate) is_asleep: bool,
     /// True while more writes wait than the region can carry out in time: new ones are refused at once.
     pub(crate) is_crowded: bool,
@@ -121,6 +123,7 @@ impl ViewState {
             installing_to: Index::default(),
             confirmed: None,
             was_read: false,
+            was_used: false,
             is_asleep: false,
             is_crowded: false,
         }

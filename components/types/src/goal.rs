@@ -1,6 +1,6 @@
-//! The goal of a change: which peers a region should have, and where it should be led.
+//! The goal of a change: the peers that a region should have, its leader, or the neighbour that it should absorb.
 
-use crate::{Peer, PeerId, PeerRole, Region, StoreId};
+use crate::{Epoch, Peer, PeerId, PeerRole, Region, RegionId, StoreId};
 
 /// The peers and the leader that a region should have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -9,6 +9,8 @@ pub struct Goal {
     pub peers: Vec<Peer>,
     /// The store whose voter leads; `None`: any voter may.
     pub leader: Option<StoreId>,
+    /// The right neighbour that the region absorbs, at this epoch. Such a goal names neither peers nor a leader.
+    pub absorbs: Option<(RegionId, Epoch)>,
 }
 
 impl Goal {
@@ -24,13 +26,25 @@ impl Goal {
         let mut peers: Vec<Peer> =
             voters.chain(learners.iter().map(|id| peer(id, PeerRole::Learner))).collect();
         peers.sort_unstable();
-        Goal { peers, leader: None }
+        Goal::with_peers(peers)
+    }
+
+    /// Returns the goal of exactly these peers, which are in order of id.
+    #[must_use]
+    pub fn with_peers(peers: Vec<Peer>) -> Goal {
+        Goal { peers, ..Goal::default() }
+    }
+
+    /// Returns the goal that the region absorbs its right neighbour.
+    #[must_use]
+    pub fn absorbing(source: &Region) -> Goal {
+        Goal { absorbs: Some((source.id, source.epoch)), ..Goal::default() }
     }
 
     /// Returns the goal that the region keeps its peers and is led on this store.
     #[must_use]
     pub fn led_on(store_id: StoreId) -> Goal {
-        Goal { peers: Vec::new(), leader: Some(store_id) }
+        Goal { leader: Some(store_id), ..Goal::default() }
     }
 
     /// Returns the number of peers without an id.

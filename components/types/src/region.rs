@@ -159,6 +159,20 @@ pub struct PastEnd {
 }
 
 impl Region {
+    /// Returns whether `other` begins where this region ends.
+    #[must_use]
+    pub fn is_left_of(&self, other: &Region) -> bool {
+        !self.range.end_key.is_empty() && self.range.end_key == other.range.start_key
+    }
+
+    /// Returns whether both regions have their peers on the same stores, in the same roles.
+    #[must_use]
+    pub fn has_stores_of(&self, other: &Region) -> bool {
+        let has_twin =
+            |peer: &Peer| other.find_peer_on(peer.store_id).is_some_and(|twin| twin.role == peer.role);
+        self.peers.len() == other.peers.len() && self.peers.iter().all(has_twin)
+    }
+
     #[must_use]
     pub fn find_peer(&self, id: PeerId) -> Option<Peer> {
         self.peers.iter().find(|peer| peer.id == id).copied()

@@ -36,6 +36,8 @@ pub struct ClusterSettings {
     pub session_life: Duration,
     /// The zones whose stores should lead. Empty: all stores lead alike.
     pub leader_zones: Vec<String>,
+    /// Placement merges small neighbours that no client has used for this long. Zero: it merges none by itself.
+    pub merge_after: Duration,
 }
 
 /// The part that a store has in the cluster.
@@ -121,6 +123,8 @@ pub struct StoreLoad {
     pub is_unfit: bool,
     /// Regions whose log there differs from their leader's: a disk or memory is faulty.
     pub diverged_region_count: u64,
+    /// The size above which the store splits a region. Zero: it splits none.
+    pub region_split_bytes: u64,
 }
 
 /// A store with its present condition, as placement knows it.

@@ -106,6 +106,7 @@ impl From<ClusterSettings> for wire::SettingsRow {
             replace_after_millis: u64::try_from(settings.replace_after.as_millis()).unwrap_or(u64::MAX),
             session_life_millis: u64::try_from(settings.session_life.as_millis()).unwrap_or(u64::MAX),
             leader_zones: settings.leader_zones,
+            merge_after_millis: u64::try_from(settings.merge_after.as_millis()).unwrap_or(u64::MAX),
             ..wire::SettingsRow::default()
         }
     }
@@ -123,6 +124,7 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             voter_count: row.voter_count,
             is_balancing: !row.is_balance_stopped,
             leader_zones: row.leader_zones,
+            merge_after: Duration::from_millis(row.merge_after_millis),
             replace_after: match row.replace_after_millis {
                 0 => REPLACE_AFTER_DEFAULT,
                 millis => Duration::from_millis(millis),
@@ -172,6 +174,7 @@ impl From<StoreLoad> for wire::StoreStats {
             leader_count: load.leader_count,
             is_unfit: load.is_unfit,
             diverged_region_count: load.diverged_region_count,
+            region_split_bytes: load.region_split_bytes,
             ..Default::default()
         }
     }
@@ -186,6 +189,7 @@ impl From<wire::StoreStats> for StoreLoad {
             leader_count: stats.leader_count,
             is_unfit: stats.is_unfit,
             diverged_region_count: stats.diverged_region_count,
+            region_split_bytes: stats.region_split_bytes,
         }
     }
 }
@@ -214,6 +218,7 @@ mod tests {
         for key_mode in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces] {
             let settings = ClusterSettings {
                 leader_zones: vec!["a".to_owned()],
+                merge_after: Duration::from_secs(60),
                 cluster_id: ClusterId(1),
                 key_mode,
                 cluster_version: 1,
@@ -223,7 +228,7 @@ mod tests {
                 replace_after: Duration::from_secs(60),
                 session_life: Duration::from_secs(70),
             };
-            assert_eq!(ClusterSettings::try_from(wire::SettingsRow::from(settings)), Ok(settings));
+            assert_eq!(ClusterSettings::try_from(wire::SettingsRow::from(settings.clone())), Ok(settings));
         }
     }
 

@@ -322,6 +322,19 @@ impl admin_server::Admin for Admin {
         Ok(Response::new(admin::SplitRegionResponse { change_id: split.change_id, regions }))
     }
 
+    async fn merge_regions(
+        &self,
+        request: Request<admin::MergeRegionsRequest>,
+    ) -> Result<Response<admin::OperationStarted>, Status> {
+        let request = request.into_inner();
+        self.change_region(
+            request.region_id,
+            RegionChange::Merge(RegionId(request.neighbour_id)),
+            request.terms,
+        )
+        .await
+    }
+
     async fn allocate_ids(
         &self,
         request: Request<wire::AllocateIds>,

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use client::KeyRange;
 use proto::{
-    admin::{MovePeersRequest, SplitRegionRequest, TransferLeaderRequest},
+    admin::{MergeRegionsRequest, MovePeersRequest, SplitRegionRequest, TransferLeaderRequest},
     placement::RegionView,
     vocabulary::Region,
 };
 
-use super::{Move, Split};
+use super::{Merge, Move, Split};
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
@@ -75,6 +76,42 @@ fn born(regions: &[Region], format: KeyFormat) -> Table {
         table.row([region.id.to_string(), format!("\"{}\"", start_key.unwrap_or_default())]);
     }
     table
+}
+
+pub(super) async fn merge(args: &Merge) -> Result<Code> {
+    let region_id = args.region.region_id;
+    let context = args.changing.endpoints.context()?;
+    let view = context.region(region_id).await?.view;
+    let other = match args.with {
+        Some(id) => context.region(id).await?.view,
+        None => right_neighbour(&context, &view).await?,
+    };
+    if !args.changing.is_agreed(&format!(
+        "{} and {} become one region",
+        described(&view),
+        described(&other)
+    ))? {
+        return Ok(Code::Done);
+    }
+    let request = MergeRegionsRequest {
+        region_id,
+        neighbour_id: region_of(&other).id,
+        terms: Some(terms(&context).await?),
+    };
+    let question = async |mut admin: Admin| admin.merge_regions(request).await;
+    let operation_id = context.ask(&format!("merge region {region_id}"), question).await?.operation_id;
+    op::wait(&context, &args.waiting, operation_id).await
+}
+
+async fn right_neighbour(context: &Context, view: &RegionView) -> Result<RegionView> {
+    let Region { id, range, .. } = region_of(view);
+    let none = || {
+        Failure::new(Code::Refused, format!("region {id} has no right neighbour"))
+            .hint("name its left one with --with")
+    };
+    let key = range.map(|range| range.end_key).filter(|key| !key.is_empty()).ok_or_else(none)?;
+    let range = KeyRange { end_key: [&key[..], &[0]].concat().into(), start_key: key };
+    Ok(context.regions(range, None).await?.pop().ok_or_else(none)?.view)
 }
 
 pub(super) async fn relocate(args: &Move) -> Result<Code> {

@@ -49,6 +49,9 @@ pub enum Verb {
         after_help = "Example: sheaf region split 2 --at user/5 --yes\nExample: sheaf region split 2 --parts 4 --yes"
     )]
     Split(Split),
+    /// Make one region of two neighbours with copies on the same stores. The left one remains.
+    #[command(after_help = "Example: sheaf region merge 2 --yes")]
+    Merge(Merge),
     /// Move the copy of a region from one store to another.
     #[command(after_help = "Example: sheaf region move 2 --from 1 --to 4 --yes")]
     Move(Move),
@@ -99,6 +102,20 @@ pub struct Split {
     /// The form of keys.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
+    #[command(flatten)]
+    waiting: Waiting,
+    #[command(flatten)]
+    changing: Changing,
+}
+
+/// The flags of `region merge`.
+#[derive(clap::Args)]
+pub struct Merge {
+    #[command(flatten)]
+    region: Id,
+    /// The left or right neighbour. Default: the right one.
+    #[arg(long, value_name = "ID")]
+    with: Option<u64>,
     #[command(flatten)]
     waiting: Waiting,
     #[command(flatten)]
@@ -166,6 +183,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         }
         Verb::Find { key, key_format, reading } => show::find(&reading, &key, key_format).await,
         Verb::Split(args) => change::split(&args).await,
+        Verb::Merge(args) => change::merge(&args).await,
         Verb::Move(args) => change::relocate(&args).await,
         Verb::Lead { region, on, waiting, changing } => {
             change::lead(&changing, &waiting, region.region_id, on).await

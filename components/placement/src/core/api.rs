@@ -10,7 +10,7 @@ use types::{
 
 use super::operation::Operation;
 
-/// A request to change the peers or the leader of one region. The answer is the id of the operation.
+/// A request to change one region. The answer is the id of the operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeRequest {
     pub region_id: RegionId,
@@ -24,7 +24,7 @@ pub struct ChangeRequest {
     pub deadline: Option<Duration>,
 }
 
-/// A change of a region's peers or leader.
+/// A change of a region's peers, leader or range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegionChange {
     /// Puts the region's voters on exactly these stores.
@@ -39,6 +39,8 @@ pub enum RegionChange {
     PromoteLearner(StoreId),
     /// Makes the voter on this store the leader.
     TransferLeader(StoreId),
+    /// Makes one region of this one and this neighbour. The left one remains.
+    Merge(RegionId),
 }
 
 impl ChangeRequest {
@@ -150,14 +152,17 @@ pub enum OperationKind {
     TransferLeader,
     /// Both, for a request that spreads regions over the stores.
     Scatter,
+    /// The region's range, which grows over its right neighbour.
+    Merge,
 }
 
 impl OperationPicture {
     /// Returns the subject of the operation.
     #[must_use]
     pub fn kind(&self) -> OperationKind {
-        let Goal { peers, leader } = &self.operation.goal;
+        let Goal { peers, leader, absorbs } = &self.operation.goal;
         match leader {
+            None if absorbs.is_some() => OperationKind::Merge,
             None => OperationKind::MovePeers,
             Some(_) if peers.is_empty() => OperationKind::TransferLeader,
             Some(_) => OperationKind::Scatter,

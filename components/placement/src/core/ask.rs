@@ -251,6 +251,8 @@ pub struct ChangeSettings {
     pub session_life: Option<Duration>,
     /// The zones whose stores should lead.
     pub leader_zones: Option<Vec<String>>,
+    /// Placement merges small neighbours that no client has used for this long; zero: never.
+    pub merge_after: Option<Duration>,
 }
 
 /// Cancels a running operation. Steps that are done stay.

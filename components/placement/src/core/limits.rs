@@ -261,7 +261,7 @@ pub const SCATTER_GROUP_BYTES_MAX: usize = 256;
 /// The default deadline of an operation. Hundreds of regions of the default size can move one after the other within it.
 pub const OPERATION_DEADLINE: Duration = Duration::from_secs(600);
 
-/// The default deadline of a transfer of leadership, which takes an election's time or fails.
+/// The default deadline of a transfer of leadership or a merge. Both copy no data: they take some round trips, or fail.
 pub const TRANSFER_DEADLINE: Duration = Duration::from_secs(10);
 
 /// An operation without any progress fails after this time.
@@ -284,3 +284,18 @@ pub const RECORD_TEXT_BYTES_MAX: usize = 256;
 
 /// Labels of a store.
 pub const RECORD_LABELS_MAX: usize = 32;
+
+/// The interval at which a store lists the regions that clients use, while placement merges regions.
+pub const USAGE_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The shortest time without use after which the settings let regions merge: two lists of used regions may be lost.
+pub const MERGE_AFTER_MIN: Duration = Duration::from_secs(10);
+
+/// The longest such time: a year.
+pub const MERGE_AFTER_MAX: Duration = REPLACE_AFTER_MAX;
+
+/// Bytes of the largest region that placement makes by a merge. One of the two may have to move first.
+pub const MERGE_BYTES_MAX: u64 = 24 << 20;
+
+/// A merged region also has at most this part of the size at which stores split, so that it is not split again soon.
+pub const MERGE_SPLIT_PART: u64 = 4;

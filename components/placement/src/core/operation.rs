@@ -47,6 +47,8 @@ pub enum Stage {
     Dropping,
     /// Leadership moves to the goal's store.
     HandingOver,
+    /// The region absorbs its neighbour.
+    Merging,
     Done,
 }
 
@@ -68,6 +70,11 @@ pub struct Operations {
 }
 
 impl Operation {
+    /// Returns the regions that have no other operation meanwhile.
+    pub fn region_ids(&self) -> impl Iterator<Item = RegionId> {
+        [self.region_id].into_iter().chain(self.goal.absorbs.map(|(id, _)| id))
+    }
+
     /// Returns whether the region has reached the goal.
     #[must_use]
     pub fn is_done(&self, region: &Region, seen: Seen<'_>) -> bool {
@@ -81,7 +88,10 @@ impl Operation {
         let has_leader = self.goal.leader.is_none_or(|leader| seen.leader == Some(leader));
         let is_missing = |peer: &Peer| region.find_peer(peer.id).is_none();
         let mut changing = self.goal.peers.iter().filter(|peer| !has_role(region, peer)).peekable();
-        if has_peers && has_leader {
+        if self.goal.absorbs.is_some() {
+            // Only the end of the neighbour shows that a merge is done.
+            Stage::Merging
+        } else if has_peers && has_leader {
             Stage::Done
         } else if seen.leader.is_none() {
             Stage::Leaderless
@@ -113,7 +123,7 @@ impl Operation {
     /// region would end without a live majority. A voter that stays may be silent.
     #[must_use]
     pub fn find_silent_store(&self, region: &Region, is_live: impl Fn(StoreId) -> bool) -> Option<StoreId> {
-        let Goal { peers, leader } = &self.goal;
+        let Goal { peers, leader, .. } = &self.goal;
         let is_silent = |peer: &&Peer| !is_live(peer.store_id);
         let changing = peers.iter().filter(|peer| !has_role(region, peer)).find(is_silent);
         let blocking = changing.or_else(|| {
@@ -131,12 +141,15 @@ impl Operation {
     /// Returns what the region's leader has to do next: first change the peers, then hand over leadership.
     #[must_use]
     pub fn next_goal(&self, region: &Region) -> RegionGoal {
-        let Goal { peers, leader } = &self.goal;
+        let Goal { peers, leader, absorbs } = &self.goal;
         let goal = match leader {
+            None if absorbs.is_some() => self.goal.clone(),
             Some(store_id) if self.goal.has_peers_of(region) => Goal::led_on(*store_id),
-            Some(_) | None => Goal { peers: peers.clone(), leader: None },
+            Some(_) | None => Goal::with_peers(peers.clone()),
         };
-        RegionGoal { region_id: self.region_id, epoch: region.epoch, operation_id: self.id, goal }
+        // A merge that fails because the region has changed must not happen afterwards.
+        let epoch = if absorbs.is_some() { self.epoch } else { region.epoch };
+        RegionGoal { region_id: self.region_id, epoch, operation_id: self.id, goal }
     }
 
     /// Returns how much of the peers' change is done. A peer in its final role counts whole, one that only has to change its
@@ -185,6 +198,7 @@ impl fmt::Display for Stage {
             Stage::Switching => "the voters are being exchanged",
             Stage::Dropping => "peers are being dropped",
             Stage::HandingOver => "leadership is being handed over",
+            Stage::Merging => "the regions are being merged, which needs all of their peers",
             Stage::Done => "",
         })
     }
@@ -195,12 +209,16 @@ impl Operations {
     pub fn insert(&mut self, picture: OperationPicture) {
         let OperationPicture { operation, state, .. } = &picture;
         if *state == OperationState::Running {
-            let other = self.by_region.insert(operation.region_id, operation.id);
-            debug_assert!(other.is_none(), "a region has one operation at a time");
+            for id in operation.region_ids() {
+                let other = self.by_region.insert(id, operation.id);
+                debug_assert!(other.is_none(), "a region has one operation at a time");
+            }
             self.running.insert(operation.id, picture.operation);
         } else {
             if self.running.remove(&operation.id).is_some() {
-                self.by_region.remove(&operation.region_id);
+                for id in operation.region_ids() {
+                    self.by_region.remove(&id);
+                }
             }
             self.ended.push_back(picture);
         }

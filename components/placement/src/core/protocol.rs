@@ -60,6 +60,8 @@ pub struct StoreReport {
     pub siblings: Vec<Region>,
     /// Peers on the store that know no leader. The store lists them once a minute.
     pub orphan_peers: Vec<OrphanPeer>,
+    /// Regions that clients have used on the store since it listed them last. It does so only while placement merges.
+    pub used_regions: Vec<RegionId>,
 }
 
 /// A peer that knows no leader. Its region may have removed it while it was away.
@@ -79,7 +81,7 @@ pub struct RegionGoal {
     pub epoch: Epoch,
     /// Names the change: a leader that receives the goal again goes on with the same change.
     pub operation_id: u64,
-    /// Either peers or a leader.
+    /// Either peers, a leader or a neighbour.
     pub goal: Goal,
 }
 

@@ -7,7 +7,10 @@ mod splits;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use placement::{AllocateTimestamps, Answer, ChangeRequest, HostAnswer, RegionChange};
+use placement::{
+    AllocateTimestamps, Answer, Ask, ChangeRequest, ChangeSettings, HostAnswer, RegionChange,
+    limits::MERGE_AFTER_MIN,
+};
 use store::AdminAction;
 use types::{Peer, PeerRole, RegionId};
 
@@ -110,9 +113,9 @@ impl Operator {
         self.splits.own_count(&world.client_regions())
     }
 
-    /// Checks the answers to splits against the regions of the settled cluster.
-    pub fn check_splits(&self, world: &World) -> Result<(), Violation> {
-        self.splits.check(&world.client_regions())
+    /// Checks the answers to splits against the regions that the cluster has ever had.
+    pub fn check_splits(&self, regions: &[RegionId]) -> Result<(), Violation> {
+        self.splits.check(regions)
     }
 
     /// Asks for a split, which may be valid or not.
@@ -150,6 +153,35 @@ impl Operator {
         self.rng.shuffle(&mut regions);
         let host = self.any_host(world);
         self.bulk = Some(Bulk::scatter(world, host, regions.into_iter().take(6).collect()));
+    }
+
+    /// Asks for the merge of a few pairs of neighbours, which may overlap. If there are none, it makes some.
+    pub fn merge(&mut self, world: &mut World) {
+        let led = world.client_regions().into_iter().filter_map(|id| world.leader_of(id)?.1.region);
+        let mut regions: Vec<_> = led.collect();
+        if regions.len() < 2 {
+            return self.divide(world);
+        }
+        regions.sort_by(|one, other| one.range.start_key.cmp(&other.range.start_key));
+        for _ in 0..self.rng.between(1, 6) {
+            let at = self.rng.place(regions.len() - 1);
+            self.request(world, ChangeRequest::new(regions[at].id, RegionChange::Merge(regions[at + 1].id)));
+        }
+    }
+
+    /// Names another zone that should lead, or lets placement merge regions.
+    pub fn change_settings(&mut self, world: &mut World) {
+        let mut change = ChangeSettings::default();
+        match world.zone_of(self.any_host(world)) {
+            Some(zone) if self.rng.happens(700) => change.leader_zones = Some(vec![zone]),
+            Some(_) | None => change.merge_after = Some(MERGE_AFTER_MIN),
+        }
+        self.request(world, change);
+    }
+
+    /// Sends a request to placement on any store, and ignores the answer.
+    pub fn request(&mut self, world: &mut World, request: impl Ask) {
+        world.call(Site::Operator, self.any_host(world), CallBody::Placement(request.into()));
     }
 
     fn on_bulk(&mut self, finished: Option<Finished>) {

@@ -80,6 +80,8 @@ pub struct World {
     is_calm: bool,
     /// True if each start of a store uses another election timeout.
     has_mixed_settings: bool,
+    /// The number of zones, in which the machines stand in turns. Zero: they have no labels.
+    zone_count: usize,
 }
 
 /// The result of one step.
@@ -120,7 +122,18 @@ impl World {
             counters: Counters::default(),
             is_calm: false,
             has_mixed_settings: false,
+            zone_count: 0,
         }
+    }
+
+    /// Puts the machines into zones, from the next start of their stores on.
+    pub fn set_zone_count(&mut self, count: usize) {
+        self.zone_count = count;
+    }
+
+    #[must_use]
+    pub fn zone_of(&self, host: HostId) -> Option<String> {
+        host.0.checked_rem(self.zone_count).map(|zone| format!("zone-{zone}"))
     }
 
     /// Makes stores start with different settings from now on, as in a rolling restart that changes them.
@@ -450,6 +463,7 @@ impl World {
     }
 
     fn start(&mut self, id: HostId) -> Step {
+        let zone = self.zone_of(id);
         let host = &mut self.hosts[id.0];
         let Some(origin) = host.origin.filter(|_| host.process.is_none()) else { return Step::Host(id) };
         host.is_powered = true;
@@ -467,6 +481,7 @@ impl World {
             origin,
             known_stores: host.known_stores.clone(),
             address: address(id),
+            zone,
         };
         match Process::start(birth) {
             Ok((process, store_id)) => {

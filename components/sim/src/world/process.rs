@@ -27,6 +27,7 @@ pub(super) struct Birth {
     /// The address book.
     pub(super) known_stores: Vec<StoreRecord>,
     pub(super) address: String,
+    pub(super) zone: Option<String>,
 }
 
 /// The way in which a machine gets a store.
@@ -92,7 +93,10 @@ impl Process {
             store: store.clone(),
             transport: Arc::clone(&wire) as Arc<dyn Transport>,
             mailbox: Arc::clone(&mailbox),
-            self_record: record(birth.address, ident.store_id, ident.incarnation),
+            self_record: StoreRecord {
+                labels: birth.zone.into_iter().map(|zone| ("zone".to_owned(), zone)).collect(),
+                ..record(birth.address, ident.store_id, ident.incarnation)
+            },
             known_stores: birth.known_stores,
             key_mode: KeyMode::Raw,
             events: Arc::clone(&news) as Arc<dyn PlacementEvents>,

@@ -25,7 +25,7 @@ use crate::{
     request::Responder,
     round::RaftMail,
     shared::Shared,
-    size::{Measured, SizeMail},
+    size::Measured,
 };
 
 /// Mail of an apply worker.
@@ -88,6 +88,7 @@ impl InFlight {
 /// The actor that applies the entries of every n-th region.
 pub(crate) struct ApplyWorker {
     pub(crate) shared: Arc<Shared>,
+    postponed_counts: size::PostponedCounts,
     pub(crate) regions: BTreeMap<RegionId, Box<Applier>>,
     /// The writes of the round, which its later commands see.
     pub(crate) round: kv::Round,
@@ -113,10 +114,14 @@ impl Worker for ApplyWorker {
         self.commit();
         // 7. Reads that have waited for too long.
         self.end_token_waits();
+        self.retry_postponed_counts();
     }
 
     fn deadline(&self) -> Option<Instant> {
-        [self.effects.sessions.deadline(), self.token_waits.deadline()].into_iter().flatten().min()
+        [self.effects.sessions.deadline(), self.token_waits.deadline(), self.postponed_counts.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 
@@ -124,6 +129,7 @@ impl ApplyWorker {
     pub(crate) fn new(shared: Arc<Shared>) -> ApplyWorker {
         ApplyWorker {
             shared,
+            postponed_counts: size::PostponedCounts::default(),
             regions: BTreeMap::new(),
             round: kv::Round::new(),
             effects: Effects::default(),
@@ -203,9 +209,7 @@ impl ApplyWorker {
         for region_id in std::mem::take(&mut self.effects.dirty) {
             let Some(applier) = self.regions.get_mut(&region_id) else { continue };
             let region = applier.publish(&self.shared.meta);
-            if applier.begin_counting(self.now, &self.shared.config) {
-                self.shared.router.sizer.send(SizeMail::Measure(region_id));
-            }
+            self.postponed_counts.count_or_postpone(self.now, applier, &self.shared);
             let last_command = applier.last_command();
             let notice = AppliedNotice { region_id, position: applier.position(), region, last_command };
             notices[self.shared.router.raft_at(region_id)].push(notice);

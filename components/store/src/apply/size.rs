@@ -1,14 +1,17 @@
 //! The size of a region, as its applier estimates it, and the counts that make the estimate exact.
 
+use std::collections::BTreeSet;
+
 use types::{Index, Instant, LogPosition, Region, RegionId, RegionSize};
 
 use super::{ApplyWorker, applier::Applier};
 use crate::{
     Config,
-    limits::SPLIT_PARTS_MAX,
+    limits::{COUNT_RETRY_INTERVAL, SPLIT_PARTS_MAX},
     operation::OperationMail,
+    shared::Shared,
     size::{
-        Cut, Measured, SizeEstimate,
+        Cut, Measured, SizeEstimate, SizeMail,
         policy::{self, Counting},
     },
 };
@@ -22,6 +25,33 @@ pub(crate) struct Sizing {
     /// Keys at which the region could be divided when it was counted last, and its size then.
     cuts: Vec<Cut>,
     total: RegionSize,
+}
+
+/// Regions whose next count has to wait. The write that emptied a region may be its last, so only a timer brings that count;
+/// without it placement would never find the region small enough to merge.
+#[derive(Default)]
+pub(crate) struct PostponedCounts {
+    regions: BTreeSet<RegionId>,
+    retry_at: Instant,
+}
+
+impl PostponedCounts {
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        (!self.regions.is_empty()).then_some(self.retry_at)
+    }
+
+    /// Begins a count of the region if one is due, and remembers the region if one will be.
+    pub(super) fn count_or_postpone(&mut self, now: Instant, applier: &mut Applier, shared: &Shared) {
+        let region_id = applier.region.id;
+        if applier.begin_counting(now, &shared.config) {
+            shared.router.sizer.send(SizeMail::Measure(region_id));
+        } else if applier.state.size.is_vague()
+            && region_id != RegionId::PLACEMENT
+            && applier.view.is_leader()
+        {
+            self.regions.insert(region_id);
+        }
+    }
 }
 
 impl Sizing {
@@ -62,7 +92,7 @@ fn equal_parts(size: &SizeEstimate, regions: &[Region]) -> Vec<SizeEstimate> {
 
 impl Applier {
     /// Decides whether the region is counted now. If so, the count is under way from here on.
-    pub(crate) fn begin_counting(&mut self, now: Instant, config: &Config) -> bool {
+    fn begin_counting(&mut self, now: Instant, config: &Config) -> bool {
         let led_term = self
             .view
             .read(|view| view.leader.is_some_and(|leader| leader.id == view.peer.id).then_some(view.term));
@@ -121,6 +151,19 @@ impl Applier {
 }
 
 impl ApplyWorker {
+    pub(super) fn retry_postponed_counts(&mut self) {
+        let postponed = &mut self.postponed_counts;
+        if postponed.deadline().is_none_or(|at| self.now < at) {
+            return;
+        }
+        postponed.retry_at = self.now + COUNT_RETRY_INTERVAL;
+        for region_id in std::mem::take(&mut postponed.regions) {
+            if let Some(applier) = self.regions.get_mut(&region_id) {
+                postponed.count_or_postpone(self.now, applier, &self.shared);
+            }
+        }
+    }
+
     /// Takes the sizer's result; `None`: the count failed.
     pub(crate) fn on_measured(&mut self, region_id: RegionId, measured: Option<Box<Measured>>) {
         let Some(applier) = self.regions.get_mut(&region_id) else { return };

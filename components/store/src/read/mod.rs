@@ -230,6 +230,7 @@ impl ReadWorker {
             check_peer(store_id, state.peer, &request.context)?;
             let route = find_route(state, &request.context, now, &self.shared.standing)?;
             state.was_read |= route.needs_lease();
+            state.was_used = true;
             Ok((route, state.installing_to))
         });
         let (route, installing_to) = match route {

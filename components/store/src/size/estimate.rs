@@ -48,6 +48,11 @@ impl SizeEstimate {
         self.measured + self.written
     }
 
+    /// Returns whether the estimate is a guess, or half of the keys may be gone.
+    pub(crate) fn is_vague(&self) -> bool {
+        self.is_rough || (self.removed_count > 0 && self.removed_count >= self.estimate().key_count / 2)
+    }
+
     /// Returns the state of the batch, which [`SizeEstimate::note`] needs after the command.
     pub(crate) fn begin(&self, batch: &KvBatch) -> Before {
         Before { size_bytes: batch.size_bytes(), write_count: batch.len() }

@@ -42,12 +42,11 @@ impl Counting {
         }
         let is_split_due =
             is_too_large(size.estimate(), config) && (self.term != Some(term) || has_grown(size, config));
-        let is_vague =
-            size.is_rough || (size.removed_count > 0 && size.removed_count >= size.estimate().key_count / 2);
+
         let is_refined_lately = self.refined_at.is_some_and(|at| now.since(at) < RECOUNT_INTERVAL);
         if is_split_due {
             self.term = Some(term);
-        } else if is_vague && !is_refined_lately {
+        } else if size.is_vague() && !is_refined_lately {
             self.refined_at = Some(now);
         } else {
             return false;

@@ -19,7 +19,7 @@ mod scan;
 mod splits;
 mod timing;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use actor::Now;
 use types::{
@@ -32,7 +32,9 @@ use self::{errands::Errand, finder::Finder, reports::Reports, routes::Routes, sp
 use super::{
     api::{ClusterPicture, Error, may_lead},
     ids::IdBlock,
-    limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPLACE_AFTER, REPORT_REGIONS_MAX, SESSION_LIFE},
+    limits::{
+        CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPLACE_AFTER, REPORT_REGIONS_MAX, SESSION_LIFE, USAGE_INTERVAL,
+    },
     protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
 };
 
@@ -60,6 +62,9 @@ pub trait Locals: Send {
 
     /// Returns the peers that know no leader.
     fn orphan_peers(&self) -> Vec<OrphanPeer>;
+
+    /// Returns the regions that clients have used since the last call.
+    fn take_used_regions(&self) -> Vec<RegionId>;
 
     /// Returns the number of further regions that this store has memory for.
     fn region_room(&self) -> usize;
@@ -119,6 +124,8 @@ pub struct Agent {
     last_changes: BTreeMap<RegionId, u64>,
     /// The time at which the agent next lists peers that know no leader.
     orphan_at: Instant,
+    /// The time at which it next lists the regions that clients use.
+    usage_at: Instant,
     /// The load in the last heartbeat.
     load: StoreLoad,
     next_request_id: u64,
@@ -146,6 +153,7 @@ impl Agent {
                 replace_after: REPLACE_AFTER,
                 session_life: SESSION_LIFE,
                 leader_zones: Vec::new(),
+                merge_after: Duration::ZERO,
             },
             record,
             stores,
@@ -158,6 +166,7 @@ impl Agent {
             is_removed: false,
             last_changes: BTreeMap::new(),
             orphan_at: Instant::ZERO + ORPHAN_INTERVAL,
+            usage_at: Instant::ZERO,
             load: StoreLoad::default(),
             // Processes of one store begin with different ids, so that no process takes an answer to the one before it.
             next_request_id: (seed >> 1) | 1,
@@ -300,9 +309,14 @@ impl Agent {
             orphan_peers = self.locals.orphan_peers();
             orphan_peers.truncate(REPORT_REGIONS_MAX);
         }
+        let mut used_regions = Vec::new();
+        if self.usage_at <= self.now && !self.settings.merge_after.is_zero() {
+            self.usage_at = self.now + USAGE_INTERVAL;
+            used_regions = self.locals.take_used_regions();
+        }
         let request_id = self.new_request_id();
         let report = self.reports.make(self.now, request_id, self.record.clone(), self.load);
-        let report = StoreReport { orphan_peers, ..report };
+        let report = StoreReport { orphan_peers, used_regions, ..report };
         self.send_to_host(request_id, Request::Report(Box::new(report)));
     }
 
@@ -326,7 +340,7 @@ impl Agent {
     /// to stay as it is: placement has ended that change, and the leader refuses a second one while the first one runs.
     fn pass_on(&mut self, goal: RegionGoal) {
         let RegionGoal { region_id, operation_id, .. } = goal;
-        if goal.goal.leader.is_none() {
+        if !goal.goal.peers.is_empty() {
             if self.last_changes.len() >= CACHE_ROUTES_MAX {
                 self.last_changes.clear();
             }
@@ -334,7 +348,7 @@ impl Agent {
             if let Some(earlier) = earlier.filter(|earlier| *earlier != operation_id)
                 && let Some(local) = self.locals.find_by_id(region_id)
             {
-                let stay = Goal { peers: local.region.peers.clone(), leader: None };
+                let stay = Goal::with_peers(local.region.peers.clone());
                 let epoch = local.region.epoch;
                 self.effects.push(Effect::Goal(RegionGoal {
                     region_id,

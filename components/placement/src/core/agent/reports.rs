@@ -150,6 +150,7 @@ impl Reports {
             leads_no_longer: no_longer.clone(),
             siblings: siblings.values().cloned().collect(),
             orphan_peers: Vec::new(),
+            used_regions: Vec::new(),
         };
         self.outstanding = Some(Outstanding { request_id, is_full, changed, no_longer, siblings });
         self.timing.on_sent(now + REPORT_RESEND_AFTER);

@@ -17,6 +17,7 @@ impl From<ChangeSettings> for wire::ChangeSettings {
             is_balancing: ask.is_balancing,
             replace_after_millis: ask.replace_after.map(millis),
             session_life_millis: ask.session_life.map(millis),
+            merge_after_millis: ask.merge_after.map(millis),
             leader_zones: ask.leader_zones.map(|names| wire::Zones { names }),
         }
     }
@@ -28,6 +29,7 @@ impl From<wire::ChangeSettings> for ChangeSettings {
             is_balancing: ask.is_balancing,
             replace_after: ask.replace_after_millis.map(Duration::from_millis),
             session_life: ask.session_life_millis.map(Duration::from_millis),
+            merge_after: ask.merge_after_millis.map(Duration::from_millis),
             leader_zones: ask.leader_zones.map(|zones| zones.names),
         }
     }
@@ -35,7 +37,9 @@ impl From<wire::ChangeSettings> for ChangeSettings {
 
 pub(super) fn change_to(request: ChangeRequest) -> wire::StartOperation {
     use wire::ChangeKind as Kind;
+    let neighbour_id = if let RegionChange::Merge(id) = request.change { id.0 } else { 0 };
     let (kind, store_ids) = match request.change {
+        RegionChange::Merge(_) => (Kind::Merge, Vec::new()),
         RegionChange::SetStores(store_ids) => (Kind::SetStores, store_ids),
         RegionChange::AddPeer(store_id) => (Kind::AddPeer, vec![store_id]),
         RegionChange::RemovePeer(store_id) => (Kind::RemovePeer, vec![store_id]),
@@ -47,6 +51,7 @@ pub(super) fn change_to(request: ChangeRequest) -> wire::StartOperation {
     wire::StartOperation {
         region_id: request.region_id.0,
         kind: kind.into(),
+        neighbour_id,
         store_ids: store_ids.into_iter().map(|id| id.0).collect(),
         epoch: request.epoch.map(Into::into),
         change_id: request.change_id,
@@ -68,6 +73,7 @@ pub(super) fn change_from(start: wire::StartOperation) -> Result<ChangeRequest> 
         Ok(Kind::AddLearner) => RegionChange::AddLearner(one()?),
         Ok(Kind::PromoteLearner) => RegionChange::PromoteLearner(one()?),
         Ok(Kind::TransferLeader) => RegionChange::TransferLeader(one()?),
+        Ok(Kind::Merge) => RegionChange::Merge(RegionId(start.neighbour_id)),
         Ok(Kind::Unspecified) | Err(_) => return Err(unknown("StartOperation", "kind", start.kind)),
     };
     Ok(ChangeRequest {

@@ -264,6 +264,7 @@ fn report_to(report: StoreReport) -> wire::StoreReport {
         leads: report.leads.into_iter().map(lead_to).collect(),
         leads_no_longer: report.leads_no_longer.into_iter().map(|id| id.0).collect(),
         orphan_peers: report.orphan_peers.into_iter().map(orphan_to).collect(),
+        used_region_ids: report.used_regions.into_iter().map(|id| id.0).collect(),
         store: Some(report.record.into()),
         siblings: report.siblings.into_iter().map(Into::into).collect(),
     }
@@ -284,6 +285,7 @@ fn report_from(report: wire::StoreReport) -> Result<StoreReport> {
         leads: all(leads, lead_from)?,
         leads_no_longer: report.leads_no_longer.into_iter().map(RegionId).collect(),
         siblings: all(siblings.collect(), Region::try_from)?,
+        used_regions: report.used_region_ids.into_iter().map(RegionId).collect(),
         orphan_peers: all(report.orphan_peers, orphan_from)?,
     })
 }
@@ -369,6 +371,7 @@ fn goal_to(RegionGoal { region_id, epoch, operation_id, goal }: RegionGoal) -> w
         expected_epoch: Some(epoch.into()),
         peers: goal.peers.into_iter().map(Into::into).collect(),
         leader_store_id: goal.leader.map_or(0, |id| id.0),
+        absorbs: goal.absorbs.map(rows::source_to),
         operation_id,
     }
 }
@@ -378,7 +381,7 @@ fn goal_from(goal: wire::Goal) -> Result<RegionGoal> {
         region_id: RegionId(convert::non_zero(goal.region_id, "Goal", "region_id")?),
         epoch: convert::required(goal.expected_epoch, "Goal", "expected_epoch")?.into(),
         operation_id: convert::non_zero(goal.operation_id, "Goal", "operation_id")?,
-        goal: rows::goal_from(goal.peers, goal.leader_store_id)?,
+        goal: rows::goal_from(goal.peers, goal.leader_store_id, goal.absorbs)?,
     })
 }
 

@@ -99,6 +99,7 @@ impl From<OperationPicture> for wire::OperationRow {
             OperationKind::MovePeers => wire::OperationKind::MovePeers,
             OperationKind::TransferLeader => wire::OperationKind::TransferLeader,
             OperationKind::Scatter => wire::OperationKind::Scatter,
+            OperationKind::Merge => wire::OperationKind::Merge,
         };
         let eta = picture.eta.map_or(0, |eta| u64::try_from(eta.as_millis()).unwrap_or(u64::MAX).max(1));
         let Operation { id, region_id, goal, epoch, created, deadline } = picture.operation;
@@ -109,6 +110,7 @@ impl From<OperationPicture> for wire::OperationRow {
             region_id: region_id.0,
             goal_leader_store_id: goal.leader.map_or(0, |id| id.0),
             goal_peers: goal.peers.into_iter().map(Into::into).collect(),
+            goal_absorbs: goal.absorbs.map(source_to),
             created_at_millis: created.0,
             deadline_at_millis: deadline.0,
             progress_percent: picture.progress_percent,
@@ -120,11 +122,24 @@ impl From<OperationPicture> for wire::OperationRow {
     }
 }
 
-/// Returns a goal, which names peers, a leader or both.
-pub(super) fn goal_from(peers: Vec<proto::vocabulary::Peer>, leader_store_id: u64) -> Result<Goal> {
+pub(super) fn source_to((id, epoch): (RegionId, Epoch)) -> wire::MergeSource {
+    wire::MergeSource { region_id: id.0, epoch: Some(epoch.into()) }
+}
+
+fn source_from(source: wire::MergeSource) -> Result<(RegionId, Epoch)> {
+    Ok((RegionId(source.region_id), convert::required(source.epoch, "MergeSource", "epoch")?.into()))
+}
+
+/// Returns a goal, which names peers, a leader, both, or a neighbour.
+pub(super) fn goal_from(
+    peers: Vec<proto::vocabulary::Peer>,
+    leader_store_id: u64,
+    absorbs: Option<wire::MergeSource>,
+) -> Result<Goal> {
     let goal = Goal {
         peers: all(peers, Peer::try_from)?,
         leader: (leader_store_id != 0).then_some(StoreId(leader_store_id)),
+        absorbs: absorbs.map(source_from).transpose()?,
     };
     let is_led_by_peer = |id| goal.peers.is_empty() || goal.peers.iter().any(|peer| peer.store_id == id);
     if goal.leader.is_some_and(|id| !is_led_by_peer(id)) {
@@ -146,7 +161,7 @@ pub(super) fn operation_from(row: wire::OperationRow) -> Result<OperationPicture
     let operation = Operation {
         id: convert::non_zero(row.id, "OperationRow", "id")?,
         region_id: RegionId(convert::non_zero(row.region_id, "OperationRow", "region_id")?),
-        goal: goal_from(row.goal_peers, row.goal_leader_store_id)?,
+        goal: goal_from(row.goal_peers, row.goal_leader_store_id, row.goal_absorbs)?,
         epoch: row.epoch.map(Epoch::from).unwrap_or_default(),
         created: WallTime(row.created_at_millis),
         deadline: WallTime(row.deadline_at_millis),

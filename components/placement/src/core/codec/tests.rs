@@ -45,6 +45,7 @@ fn record(id: u64) -> StoreRecord {
 fn settings() -> ClusterSettings {
     ClusterSettings {
         leader_zones: vec!["a".to_owned()],
+        merge_after: Duration::from_secs(60),
         cluster_id: ClusterId(9),
         key_mode: KeyMode::Keyspaces,
         cluster_version: 1,
@@ -60,7 +61,7 @@ fn operation() -> Operation {
     Operation {
         id: 1_500,
         region_id: RegionId(7),
-        goal: Goal { peers: vec![region(7).peers[0]], leader: None },
+        goal: Goal::with_peers(vec![region(7).peers[0]]),
         epoch: Epoch::FIRST,
         created: WallTime(8),
         deadline: WallTime(9_000),
@@ -72,7 +73,14 @@ fn transfer() -> Operation {
 }
 
 fn scatter() -> Operation {
-    Operation { goal: Goal { peers: region(7).peers, leader: Some(StoreId(2)) }, ..operation() }
+    Operation {
+        goal: Goal {
+            absorbs: Some((RegionId(7), Epoch::FIRST)),
+            peers: region(7).peers,
+            leader: Some(StoreId(2)),
+        },
+        ..operation()
+    }
 }
 
 fn change(change: RegionChange) -> HostCall {
@@ -131,6 +139,7 @@ fn requests_come_back() {
         size: RegionSize { size_bytes: 14, key_count: 15 },
     };
     let report = StoreReport {
+        used_regions: vec![RegionId(7)],
         record: record(1),
         number: 3,
         follows: 2,
@@ -171,6 +180,7 @@ fn requests_come_back() {
         ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() }.into(),
         ChangeSettings {
             leader_zones: Some(Vec::new()),
+            merge_after: Some(Duration::ZERO),
             is_balancing: None,
             replace_after: Some(Duration::from_secs(60)),
             session_life: Some(Duration::from_secs(400)),

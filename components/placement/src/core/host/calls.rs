@@ -18,8 +18,8 @@ use crate::core::{
     },
     directory::key_bytes,
     limits::{
-        IDS_PER_CALL_MAX, MESSAGE_KEY_BYTES_MAX, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN, SCAN_PAGE_REGIONS,
-        SESSION_LIFE_MAX, SESSION_LIFE_MIN, TSO_BATCH_MAX,
+        IDS_PER_CALL_MAX, MERGE_AFTER_MAX, MERGE_AFTER_MIN, MESSAGE_KEY_BYTES_MAX, REPLACE_AFTER_MAX,
+        REPLACE_AFTER_MIN, SCAN_PAGE_REGIONS, SESSION_LIFE_MAX, SESSION_LIFE_MIN, TSO_BATCH_MAX,
     },
     protocol::{Caller, Request, Response},
 };
@@ -110,6 +110,11 @@ impl Serving {
         let refusal = "the peers of a silent store cannot be replaced";
         check_time(ask.replace_after, REPLACE_AFTER_MIN..=REPLACE_AFTER_MAX, refusal)?;
         check_time(ask.session_life, SESSION_LIFE_MIN..=SESSION_LIFE_MAX, "clients' sessions cannot expire")?;
+        check_time(
+            ask.merge_after.filter(|time| !time.is_zero()),
+            MERGE_AFTER_MIN..=MERGE_AFTER_MAX,
+            "unused regions cannot be merged",
+        )?;
         let zones = ask.leader_zones.as_deref().unwrap_or_default();
         for (at, zone) in zones.iter().enumerate() {
             if zones[..at].contains(zone) {

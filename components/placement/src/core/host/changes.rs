@@ -30,7 +30,11 @@ impl Serving {
             return Err(Error::EpochNotMatch { region_id: *region_id, current: region.epoch });
         }
         self.check_free(&region)?;
-        let goal = self.goal_of(&region, change)?;
+        let (region, goal) = if let RegionChange::Merge(other_id) = change {
+            self.merge_goal(&region, *other_id)?
+        } else {
+            (region.clone(), self.goal_of(&region, change)?)
+        };
         if self.operations.running_count() + txn.begun().count() >= OPERATIONS_RUNNING_MAX {
             return Err(Error::Busy { reason: format!("{OPERATIONS_RUNNING_MAX} operations are running") });
         }
@@ -68,6 +72,7 @@ impl Serving {
                 }
                 voters.push(*id);
             }
+            RegionChange::Merge(_) => unreachable!("the goal of a merge may be that of the other region"),
             RegionChange::TransferLeader(id) => {
                 if find(*id)?.role != PeerRole::Voter {
                     return Err(Error::Invalid(format!("the peer on store {id} does not vote")));

@@ -14,6 +14,7 @@
 mod awaited;
 mod calls;
 mod changes;
+mod merges;
 mod operations;
 mod reports;
 mod retire;

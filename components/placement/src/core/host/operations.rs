@@ -62,6 +62,7 @@ impl Serving {
                 id => self.directory.find_by_id(id).cloned(),
             };
             let ended = match region {
+                _ if operation.goal.absorbs.is_some() => self.merge_outcome(operation),
                 Some(region) => {
                     let ended = how_ended(self.now, operation, &region, &mut self.soft);
                     if ended.is_none() && self.soft.is_newly_stuck(self.now, operation.id) {
@@ -138,11 +139,12 @@ impl Serving {
         }
         let Some(operation) = self.operations.find_by_region(region_id) else {
             let operation_id = self.soft.stopped_change(self.now, region_id)?;
-            let stay = Goal { peers: region.peers.clone(), leader: None };
+            let stay = Goal::with_peers(region.peers.clone());
             let goal = RegionGoal { region_id, epoch: region.epoch, operation_id, goal: stay };
             return Some((store_id, goal));
         };
-        let is_possible = !operation.is_done(region, self.soft.seen(region))
+        let is_possible = operation.region_id == region_id
+            && !operation.is_done(region, self.soft.seen(region))
             && !operation.is_overtaken(region)
             && operation.find_silent_store(region, |id| self.soft.is_live(self.now, id)).is_none();
         is_possible.then(|| (store_id, operation.next_goal(region)))
@@ -334,12 +336,14 @@ impl Serving {
                     region,
                     leader: self.soft.leader_store(region),
                     is_healthy: self.soft.is_healthy(region),
+                    is_cold: self.is_cold(region.id),
                     troubled_peers: self.soft.troubled_peers(region),
                     size_bytes: self.soft.size(region.id).map(|size| size.size_bytes),
                 })
                 .collect(),
             wanted_learners,
             voter_count: self.voter_count(),
+            merge_bytes_max: self.merge_bytes_max(),
             is_balancing: settings.is_some_and(|settings| settings.is_balancing),
             budget: OPERATIONS_RUNNING_MAX.saturating_sub(self.operations.running_count()),
             transfers_running: transfers.count(),

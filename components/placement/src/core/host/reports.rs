@@ -59,6 +59,10 @@ impl Serving {
             is_complete &= self.take_descriptor(&lead.region);
             self.soft.set_leader(lead);
         }
+        for region_id in report.used_regions.into_iter().filter(|id| self.directory.find_by_id(*id).is_some())
+        {
+            self.soft.note_use(self.now, region_id);
+        }
         for region_id in report.leads_no_longer {
             self.soft.clear_leader(region_id, from);
         }

@@ -115,7 +115,7 @@ impl Serving {
                 let new = txn.begun().find(|operation| operation.region_id == *id);
                 let operation = self.operations.find_by_region(*id).or(new);
                 match operation.map(|operation| &operation.goal) {
-                    Some(Goal { peers, leader }) => !peers.is_empty() && leader.is_some(),
+                    Some(Goal { peers, leader, .. }) => !peers.is_empty() && leader.is_some(),
                     None => scattered.get(id) == Some(&Scattered::Settled),
                 }
             };

@@ -25,6 +25,10 @@ pub(super) struct Soft {
     /// The last leader of each region. It is remembered while the region has none.
     leaders: BTreeMap<RegionId, LeaderSoft>,
     pub(super) placement_group: Option<Region>,
+    /// The last time at which a store listed a region as used, or at which the region was split.
+    used_at: BTreeMap<RegionId, Instant>,
+    /// The time at which the settings began to ask stores for such lists.
+    pub(super) usage_since: Instant,
     /// For each running operation its progress, the time of the last step, and whether the log mentions that it is stuck.
     progress: BTreeMap<u64, (Progress, Instant, bool)>,
     /// Changes of peers that ended before their goal. The regions' leaders may still be at work on them.
@@ -142,6 +146,17 @@ impl Soft {
     /// Forgets a region that no longer exists.
     pub(super) fn forget_region(&mut self, region_id: RegionId) {
         self.leaders.remove(&region_id);
+        self.used_at.remove(&region_id);
+    }
+
+    pub(super) fn note_use(&mut self, now: Now, region_id: RegionId) {
+        self.used_at.insert(region_id, now.monotonic);
+    }
+
+    /// Returns the time for which this host knows that a region was not used.
+    pub(super) fn unused_for(&self, now: Now, region_id: RegionId) -> Duration {
+        let used_at = self.used_at.get(&region_id).copied().unwrap_or_default();
+        now.monotonic.since(used_at.max(self.led_since).max(self.usage_since))
     }
 
     /// Returns the size of a region; `None`: no leader has reported it.

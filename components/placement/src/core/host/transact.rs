@@ -1,6 +1,8 @@
 //! The host's transactions: one at a time. Each takes writes from the front of the queue until it is full, and adds the rows
 //! that placement changes by itself: timestamps, ids, operations and the directory. Callers are answered after the commit.
 
+use std::time::Duration;
+
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
@@ -137,6 +139,7 @@ impl Serving {
             replace_after: REPLACE_AFTER,
             session_life: SESSION_LIFE,
             leader_zones: Vec::new(),
+            merge_after: Duration::ZERO,
         }));
         txn.add(Row::NextId(txn.next_id));
         txn.add(Row::Store(record.clone()));
@@ -206,10 +209,14 @@ impl Serving {
                     OperationKind::MovePeers => "move-peers",
                     OperationKind::TransferLeader => "transfer-leader",
                     OperationKind::Scatter => "scatter",
+                    OperationKind::Merge => "merge",
                 };
                 metrics::counter!(names::PLACEMENT_OPERATIONS, "kind" => kind).increment(1);
             }
             Row::Operation(_, Some(picture)) => self.soft.end_operation(self.now, picture),
+            Row::Settings(_) if self.settings.as_ref().is_some_and(|old| old.merge_after.is_zero()) => {
+                self.soft.usage_since = self.now.monotonic
+            }
             Row::Bound(_) => self.timestamps.is_used = false,
             Row::Address(..)
             | Row::Learners(..)
@@ -305,6 +312,10 @@ impl Serving {
 
     fn commit_directory(&mut self, replacements: &[Replacement]) {
         self.directory.commit(replacements);
+        // An operator may split a region ahead of its load.
+        for split in replacements.iter().filter(|replacement| replacement.added.len() > 1) {
+            split.added.iter().for_each(|region| self.soft.note_use(self.now, region.id));
+        }
         for region in replacements.iter().flat_map(|replacement| &replacement.removed) {
             if self.directory.find_by_id(region.id).is_none() {
                 self.soft.forget_region(region.id);

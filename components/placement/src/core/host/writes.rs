@@ -4,7 +4,7 @@ use types::{ClusterSettings, StoreRecord};
 
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
-    api::{ChangeRequest, Error, OperationState},
+    api::{ChangeRequest, Error, OperationState, RegionChange},
     ask::{AllocateIds, CancelOperation, ChangeSettings, HostAnswer, Registered, SetStoreState},
     limits::HOST_WAITING_MAX,
     protocol::Caller,
@@ -32,9 +32,10 @@ impl Write {
             Write::CancelOperation(CancelOperation { operation_id }) => {
                 txn.operations().any(|picture| picture.operation.id == *operation_id)
             }
-            Write::ChangeRegion(ChangeRequest { region_id, .. }) => {
+            Write::ChangeRegion(ChangeRequest { region_id, change, .. }) => {
+                let is_named = |id| id == *region_id || *change == RegionChange::Merge(id);
                 txn.changes_stores()
-                    || txn.operations().any(|picture| picture.operation.region_id == *region_id)
+                    || txn.operations().any(|picture| picture.operation.region_ids().any(is_named))
             }
             Write::Register(_) | Write::SetStoreState(_) | Write::ChangeSettings(_) => {
                 txn.changes_stores() || txn.begun().next().is_some()
@@ -74,12 +75,18 @@ impl Serving {
                     replace_after: ask.replace_after.unwrap_or(settings.replace_after),
                     session_life: ask.session_life.unwrap_or(settings.session_life),
                     leader_zones: ask.leader_zones.clone().unwrap_or(settings.leader_zones),
+                    merge_after: ask.merge_after.unwrap_or(settings.merge_after),
                     ..settings
                 }));
                 Ok(Some(HostAnswer::ChangeSettings(())))
             }
             Write::CancelOperation(CancelOperation { operation_id: id }) => {
                 let operation = self.operations.find(*id).ok_or(Error::OperationNotFound(*id))?;
+                if operation.goal.absorbs.is_some() {
+                    return Err(Error::Invalid(
+                        "a merge cannot be cancelled: it ends within seconds".to_owned(),
+                    ));
+                }
                 let reason = "an operator cancelled it".to_owned();
                 self.draft_end(operation, OperationState::Cancelled, reason, txn);
                 Ok(Some(HostAnswer::CancelOperation(())))

@@ -1,6 +1,6 @@
 //! Scheduling: a pure, seeded function from a picture of the cluster to goals for its regions. Repair comes first, then
-//! locality, then the regions that operators scatter. The rest of the budget levels the stores: numbers of peers, then their
-//! bytes, then numbers of leaders.
+//! locality, then the regions that operators scatter, then merges. The rest of the budget levels the stores: numbers of peers,
+//! then their bytes, then numbers of leaders.
 //!
 //! A scheduler sees no rows, terms or messages, and keeps no state. To add one, write a file here, a call in [`plan`] and a
 //! script in `testdata`.
@@ -9,6 +9,7 @@ mod balance;
 mod exchange;
 mod leaders;
 mod locality;
+mod merge;
 mod movable;
 mod repair;
 mod scatter;
@@ -42,6 +43,8 @@ pub struct Picture<'a> {
     pub wanted_learners: BTreeSet<PeerId>,
     /// The number of voters that a region should have. The placement group has its own rule.
     pub voter_count: usize,
+    /// The size of the largest region that a merge may make.
+    pub merge_bytes_max: u64,
     /// True if peers and leaders are levelled.
     pub is_balancing: bool,
     /// The number of operations that may begin.
@@ -60,6 +63,8 @@ pub struct RegionSummary<'a> {
     pub leader: Option<StoreId>,
     /// True if the leader is known, and every peer is up and up to date.
     pub is_healthy: bool,
+    /// True if clients have not used it for long enough to be merged.
+    pub is_cold: bool,
     /// The peers that are down, and those that are far behind.
     pub troubled_peers: [&'a [PeerId]; 2],
     /// The size by the leader's estimate; `None`: no leader has reported it.
@@ -125,6 +130,7 @@ pub fn plan(mut picture: Picture<'_>, scatters: Vec<Scatter>) -> Plan {
     for asked in scatters {
         plan.scattered.extend(scatter::scatter(&mut picture, asked, &mut plan.goals));
     }
+    merge::merge(&mut picture, &mut plan.goals);
     if picture.is_balancing {
         level_peers(&mut picture, &mut plan.goals);
         leaders::level(&mut picture, &mut plan.goals);

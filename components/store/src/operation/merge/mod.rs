@@ -47,7 +47,6 @@
 //! - The source's writes and reads wait from the `Freeze` until the leader of the target has applied `Absorb`: some
 //!   round trips between the stores, and at most [`MERGE_FROZEN_MAX`](crate::limits::MERGE_FROZEN_MAX) if a store dies.
 //! - Both regions keep their peers during the merge. If a store dies, the source is thawed, and both can be repaired.
-//! - Nothing outside of tests requests a merge yet.
 
 mod absorb;
 mod drive;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use engine::KvEngine;
-use types::{Epoch, LogPosition, MergeCommand, MergeStep, Peer, PeerRole, Region, RegionId, StoreId};
+use types::{Epoch, LogPosition, MergeCommand, MergeStep, Region, RegionId};
 
 use super::MergePart;
 use crate::{
@@ -60,23 +60,16 @@ fn check_neighbours(target: &Region, source: &Region) -> Result<()> {
     if target.id == RegionId::PLACEMENT || source.id == RegionId::PLACEMENT {
         return Err(Error::Invalid("the placement group is merged with no region".to_owned()));
     }
-    if target.range.end_key.is_empty() || target.range.end_key != source.range.start_key {
+    if !target.is_left_of(source) {
         return Err(Error::Invalid(format!("region {} does not begin where region {} ends", ids.1, ids.0)));
     }
     if target.configuration().is_joint() || source.configuration().is_joint() {
         return Err(Error::Refused("the peers of one of the regions are being changed".to_owned()));
     }
-    if homes(target) != homes(source) {
+    if !target.has_stores_of(source) {
         return Err(Error::Refused(format!("regions {} and {} are on different stores", ids.0, ids.1)));
     }
     Ok(())
-}
-
-fn homes(region: &Region) -> Vec<(StoreId, PeerRole)> {
-    let mut homes: Vec<_> =
-        region.peers.iter().map(|Peer { store_id, role, .. }| (*store_id, *role)).collect();
-    homes.sort_unstable();
-    homes
 }
 
 impl Applier {
@@ -122,6 +115,7 @@ impl Applier {
 #[cfg(test)]
 mod tests {
     use types::{Index, KeyRange, PeerId};
+    use types::{Peer, PeerRole, StoreId};
 
     use super::*;
 

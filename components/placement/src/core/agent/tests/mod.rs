@@ -76,6 +76,10 @@ impl Locals for Regions {
         self.0.lock().unwrap().orphan_peers.clone()
     }
 
+    fn take_used_regions(&self) -> Vec<RegionId> {
+        Vec::new()
+    }
+
     fn region_room(&self) -> usize {
         self.0.lock().unwrap().region_room
     }

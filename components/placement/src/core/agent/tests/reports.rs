@@ -182,7 +182,7 @@ fn goals_of_an_older_term_are_refused() {
         region_id: RegionId(2),
         epoch: Epoch::FIRST,
         operation_id,
-        goal: Goal { peers: vec![peer(2)], leader: None },
+        goal: Goal::with_peers(vec![peer(2)]),
     };
     let push = |term: u64| {
         let answer =

@@ -49,7 +49,7 @@ impl Cluster {
 
     fn picture(&mut self, seed: u64) -> Picture<'_> {
         self.count();
-        let summary = |region| summary_of(region, &self.stores, &self.leaders, &self.sizes);
+        let summary = |region| summary_of(region, &self.stores, &self.leaders, &self.sizes, &[]);
         Picture {
             stores: self.stores.clone(),
             placement_group: None,
@@ -59,6 +59,7 @@ impl Cluster {
             voter_count: 3,
             is_balancing: true,
             budget: 64,
+            merge_bytes_max: 0,
             transfers_running: 0,
             seed,
         }

@@ -7,6 +7,7 @@
 //! - `region 7: 1 2* 3l = 40`: a region of 40 MiB with peers on three stores; without `=` its size is unknown. `*` leads, else
 //!   the first one does; `l` is a learner, `w` a wanted learner, `i` a voter that joins and `o` one that leaves.
 //! - `at 1=a 2=b/r1 3=b/r2/h1 | a`: the zones, racks and hosts of stores; zone `a` should lead.
+//! - `cold 7 8`: no client uses these regions. Regions with consecutive ids are neighbours.
 //! - `changing 200`: the placement group's operation is 200 ms old.
 //! - `scatter 7 8 | 9`: a request scatters regions 7 and 8, whose group also holds region 9.
 //! - `voters 3`, `budget 64`, and `off`, which stops levelling.
@@ -26,7 +27,7 @@ fn run(block: &script::Block<'_>) -> String {
     let (mut leaders, mut sizes) = (BTreeMap::new(), BTreeMap::new());
     let (mut changing, mut voter_count, mut budget, mut is_balancing) = (None, 3, 64, true);
     let mut groups: Vec<[Vec<RegionId>; 2]> = Vec::new();
-    let mut wanted_learners = BTreeSet::new();
+    let (mut wanted_learners, mut cold) = (BTreeSet::new(), Vec::new());
     for line in block.commands() {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         match word {
@@ -46,6 +47,7 @@ fn run(block: &script::Block<'_>) -> String {
                 sizes.extend(size.map(|size| (region.id, size.parse::<u64>().unwrap() << 20)));
             }
             "at" => locate(rest, &mut stores),
+            "cold" => cold = region_ids(rest),
             "off" => is_balancing = false,
             "changing" => changing = Some(Duration::from_millis(rest.parse().unwrap())),
             "scatter" => {
@@ -70,7 +72,7 @@ fn run(block: &script::Block<'_>) -> String {
             stores.get_mut(leader).unwrap().leader_count += 1;
         }
     }
-    let summary = |region| summary_of(region, &stores, &leaders, &sizes);
+    let summary = |region| summary_of(region, &stores, &leaders, &sizes, &cold);
     let picture = Picture {
         stores: stores.clone(),
         placement_group: regions.iter().find(|region| region.id == RegionId::PLACEMENT),
@@ -81,6 +83,7 @@ fn run(block: &script::Block<'_>) -> String {
         is_balancing,
         budget,
         transfers_running: 0,
+        merge_bytes_max: 24 << 20,
         seed: 1,
     };
     let groups = groups.into_iter().map(|[asked, others]| group_of(asked, &others, &regions, &leaders));
@@ -117,6 +120,9 @@ fn tell(plan: Plan) -> String {
 
 /// Returns the voters and the leader of a goal as text, without learners that stay.
 fn show((region_id, goal): (RegionId, Goal)) -> String {
+    if let Some((source_id, _)) = goal.absorbs {
+        return format!("region {region_id} absorbs {source_id}\n");
+    }
     let voters: Vec<String> = goal.stores_with(PeerRole::Voter).iter().map(StoreId::to_string).collect();
     let voters = Some(voters.join(" ")).filter(|voters| !voters.is_empty());
     let leader = goal.leader.map(|id| format!("led by {id}"));
@@ -152,6 +158,7 @@ fn summary_of<'a>(
     stores: &BTreeMap<StoreId, StoreSummary>,
     leaders: &BTreeMap<RegionId, StoreId>,
     sizes: &BTreeMap<RegionId, u64>,
+    cold: &[RegionId],
 ) -> RegionSummary<'a> {
     let is_live = |id: &StoreId| stores.get(id).is_some_and(|store| store.is_live);
     RegionSummary {
@@ -159,6 +166,7 @@ fn summary_of<'a>(
         leader: leaders.get(&region.id).copied().filter(is_live),
         is_healthy: region.peers.iter().all(|peer| is_live(&peer.store_id)),
         size_bytes: sizes.get(&region.id).copied(),
+        is_cold: cold.contains(&region.id),
         troubled_peers: [&[], &[]],
     }
 }
@@ -203,7 +211,7 @@ fn region(rest: &str) -> Region {
     };
     Region {
         id: RegionId(id),
-        range: KeyRange::ALL,
+        range: KeyRange::new(format!("{id:05}"), format!("{:05}", id + 1)),
         epoch: Epoch::FIRST,
         peers: peers.split(' ').map(peer).collect(),
     }

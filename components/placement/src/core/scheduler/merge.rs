@@ -1,0 +1,61 @@
+//! Merges neighbours that are cold, healthy and small together. If they are on different stores, the smaller one first moves
+//! to the stores of the other, and a later look merges them.
+
+use std::cmp::Reverse;
+
+use types::{Goal, RegionId, StoreId};
+
+use super::{Goals, Picture, RegionSummary, movable::takes_part, repair::voters_of};
+
+pub(super) fn merge(picture: &mut Picture<'_>, goals: &mut Goals) {
+    let mut regions = std::mem::take(&mut picture.regions).into_iter().peekable();
+    while let Some(left) = regions.next() {
+        match regions.next_if(|right| picture.budget > 0 && may_merge(picture, &left, right)) {
+            // Levelling leaves the pair alone even if it has to wait.
+            Some(right) => {
+                let goal = goal_of(picture, left, right);
+                picture.budget -= usize::from(goal.is_some());
+                goals.extend(goal);
+            }
+            None => picture.regions.push(left),
+        }
+    }
+}
+
+fn may_merge(picture: &Picture<'_>, left: &RegionSummary<'_>, right: &RegionSummary<'_>) -> bool {
+    // A region with a learner or a further voter is as an operator wants it.
+    let is_plain = |summary: &RegionSummary<'_>| {
+        let voters = voters_of(summary.region);
+        let is_usable = |id| picture.stores.get(id).is_some_and(|store| takes_part(store) && !store.is_full);
+        voters.len() == summary.region.peers.len() && voters.iter().all(is_usable)
+    };
+    let size_bytes = left.size_bytes.zip(right.size_bytes).map(|(left, right)| left.saturating_add(right));
+    [left, right].into_iter().all(|summary| summary.is_cold && summary.is_healthy && is_plain(summary))
+        && left.region.peers.len() == right.region.peers.len()
+        && left.region.is_left_of(right.region)
+        && size_bytes.is_some_and(|size_bytes| size_bytes <= picture.merge_bytes_max)
+}
+
+/// Returns the next step of a pair; `None` while a store that it needs is busy.
+fn goal_of(
+    picture: &mut Picture<'_>,
+    left: RegionSummary<'_>,
+    right: RegionSummary<'_>,
+) -> Option<(RegionId, Goal)> {
+    if left.region.has_stores_of(right.region) {
+        return Some((left.region.id, Goal::absorbing(right.region)));
+    }
+    let rank = |summary: &RegionSummary<'_>| {
+        (picture.crowding(&voters_of(summary.region)), Reverse(summary.size_bytes))
+    };
+    let (staying, moving) = if rank(&left) <= rank(&right) { (left, right) } else { (right, left) };
+    let (from, to) = (voters_of(moving.region), voters_of(staying.region));
+    let arriving: Vec<StoreId> = to.iter().copied().filter(|id| !from.contains(id)).collect();
+    if !arriving.iter().all(|id| picture.stores.get(id).is_some_and(|store| store.may_get())) {
+        return None;
+    }
+    for (from, to) in from.into_iter().filter(|id| !to.contains(id)).zip(arriving) {
+        picture.count_peer_move(from, to, moving.size_bytes.unwrap_or(0));
+    }
+    Some((moving.region.id, Goal::on_stores(moving.region, &to, &[])))
+}
