@@ -223,7 +223,9 @@ impl State {
             address: record.address,
             incarnation: record.incarnation.0,
         });
+        let lost_stores = self.running().into_iter().flat_map(|running| running.store.lost_stores());
         Hello {
+            lost_store_ids: lost_stores.map(|id| id.0).collect(),
             binary_version: VERSION.to_owned(),
             cluster_version_min: CLUSTER_VERSION,
             cluster_version_max: CLUSTER_VERSION,

@@ -23,8 +23,8 @@ use crate::{
 
 /// The time for which a status may be asked for again while something is unavailable: an election is over soon, and a new
 /// placement leader has soon heard every store.
-const SETTLE_MAX: Duration = Duration::from_secs(3);
-const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const SETTLE_MAX: Duration = Duration::from_secs(3);
+pub(crate) const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A store, as answers show it.
 #[derive(Clone, Debug, Serialize)]

@@ -46,7 +46,7 @@ pub struct Endpoints {
 
 /// Connections to the stores that a command may ask.
 pub struct Context {
-    stores: Vec<(String, Admin)>,
+    stores: Vec<(String, Channel)>,
 }
 
 impl Endpoints {
@@ -71,7 +71,7 @@ impl Context {
             let channel = credentials.channel(address).map_err(|reason| {
                 Failure::new(Code::Usage, reason).hint("say --insecure where the network is trusted")
             })?;
-            Ok((address.clone(), AdminClient::new(channel)))
+            Ok((address.clone(), channel))
         };
         Ok(Context { stores: addresses.iter().map(connect).collect::<Result<_>>()? })
     }
@@ -93,9 +93,19 @@ impl Context {
         action: &str,
         question: impl AsyncFn(Admin) -> std::result::Result<Response<T>, Status>,
     ) -> Result<T> {
+        self.call(answer_timeout, action, async |channel| question(AdminClient::new(channel)).await).await
+    }
+
+    /// Asks like [`Context::ask_within`], but any service.
+    pub(crate) async fn call<T>(
+        &self,
+        answer_timeout: Duration,
+        action: &str,
+        question: impl AsyncFn(Channel) -> std::result::Result<Response<T>, Status>,
+    ) -> Result<T> {
         let mut last = Failure::new(Code::Usage, "no store is named").hint("name one with --addr");
-        for (address, admin) in &self.stores {
-            let failure = match timeout(answer_timeout, question(admin.clone())).await {
+        for (address, channel) in &self.stores {
+            let failure = match timeout(answer_timeout, question(channel.clone())).await {
                 Ok(Ok(answer)) => return Ok(answer.into_inner()),
                 Ok(Err(status)) => failure_of(action, address, &status),
                 Err(_) => Failure::new(

@@ -43,7 +43,8 @@ const ENTRIES: &[Entry] = &[
     Entry {
         word: "no-majority",
         meaning: "Most copies of a region are on stores that are down. It can be neither read nor written.",
-        remedy: "Start these stores with the data directories that they had. Erase nothing: their disks may hold the only copies.",
+        remedy: "Start these stores with the data directories that they had. Erase nothing: their disks may hold the only copies. \
+                 If the disks are lost for good, run `sheaf recover plan --out plan.json`.",
     },
     Entry {
         word: "removed",

@@ -26,6 +26,7 @@ mod keys;
 mod op;
 mod output;
 mod print;
+mod recover;
 mod region;
 mod setting;
 mod status;
@@ -65,6 +66,9 @@ pub enum Verb {
     /// Read, write and count the data of clients.
     #[command(subcommand)]
     Key(key::Verb),
+    /// Let regions go on after most of their stores are lost for good.
+    #[command(subcommand)]
+    Recover(recover::Verb),
     /// Say what a word of an answer, a log line or a metric means, and what to do.
     Explain(explain::Args),
 }
@@ -85,6 +89,7 @@ impl Verb {
                 Verb::Op(verb) => op::run(verb).await,
                 Verb::Setting(verb) => setting::run(verb).await,
                 Verb::Key(verb) => key::run(verb).await,
+                Verb::Recover(verb) => recover::run(verb).await,
                 Verb::Explain(args) => explain::explain(&args),
             }
         })

@@ -80,7 +80,7 @@ fn fenced_stores(log: &dyn LogEngine) -> engine::Result<Vec<StoreId>> {
 impl Store {
     /// Declares stores lost for good, durably. Refused for this store, and for one that was heard a short while ago.
     /// Blocks.
-    pub fn fence(&self, lost: &[StoreId]) -> Result<()> {
+    pub(crate) fn fence(&self, lost: &[StoreId]) -> Result<()> {
         let now = self.inner.clock.monotonic();
         let fence = &self.inner.fence;
         let news: Vec<_> = lost.iter().copied().filter(|store| !fence.is_lost(*store)).collect();
@@ -109,14 +109,7 @@ impl Store {
     }
 
     /// Returns whether a store was heard a short while ago, or may have been before this one was started.
-    #[must_use]
-    pub fn may_live(&self, store: StoreId) -> bool {
+    pub(crate) fn may_live(&self, store: StoreId) -> bool {
         !self.inner.fence.is_silent(self.inner.clock.monotonic(), store)
-    }
-
-    /// Notes that another store gives a sign of life outside the stream of messages. Returns whether it was declared
-    /// lost.
-    pub fn on_sign_of_life(&self, store: StoreId) -> bool {
-        self.inner.fence.note(self.inner.clock.monotonic(), store)
     }
 }

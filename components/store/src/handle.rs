@@ -146,7 +146,7 @@ impl Store {
     /// Takes a batch of messages from another store. Those that name a third store as their sender are refused, and so
     /// is everything from a store that was declared lost.
     pub fn receive(&self, from: StoreId, messages: Vec<StoreMessage>) {
-        if self.on_sign_of_life(from) {
+        if self.inner.fence.note(self.inner.clock.monotonic(), from) {
             let refused = metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "lost");
             return refused.increment(messages.len() as u64);
         }

@@ -53,7 +53,7 @@ mod shared;
 mod size;
 mod sleep;
 mod standing;
-mod survey;
+
 mod upkeep;
 mod view;
 mod waiting;

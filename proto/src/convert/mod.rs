@@ -26,6 +26,7 @@ mod error;
 mod kvrpcpb;
 mod metapb;
 mod raft;
+mod recovery;
 mod region_command;
 mod route;
 mod store;

@@ -46,3 +46,6 @@ pub(super) const SCATTER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The longest wait for the answer to a request that one store forwards to another.
 pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Bytes of a store's survey or of a plan of a recovery: 100,000 regions with keys of 200 bytes.
+pub(super) const SURVEY_BYTES_MAX: usize = 64 << 20;

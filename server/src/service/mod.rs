@@ -13,6 +13,7 @@ mod meta_storage;
 mod patience;
 mod pd;
 mod pd_convert;
+mod recovery;
 mod region_error;
 mod scan;
 mod scatter;
@@ -47,9 +48,11 @@ impl Services {
     /// Returns the router for gRPC and HTTP.
     pub(crate) fn router(&self, state: &Arc<State>) -> Router {
         use proto::{
-            admin::admin_server::AdminServer, health::health_server::HealthServer,
+            admin::{admin_server::AdminServer, recovery_server::RecoveryServer},
+            health::health_server::HealthServer,
             keyspacepb::keyspace_server::KeyspaceServer,
-            meta_storagepb::meta_storage_server::MetaStorageServer, pdpb::pd_server::PdServer,
+            meta_storagepb::meta_storage_server::MetaStorageServer,
+            pdpb::pd_server::PdServer,
             tikvpb::tikv_server::TikvServer,
         };
         let state = || Arc::clone(state);
@@ -66,6 +69,10 @@ impl Services {
             .add_service(MetaStorageServer::new(meta_storage::MetaStorage::new(state())))
             .add_service(HealthServer::new(health::Health::new(state())))
             .add_service(AdminServer::new(admin::Admin::new(state())))
+            .add_service(
+                RecoveryServer::new(recovery::Recovery(state()))
+                    .max_decoding_message_size(limits::SURVEY_BYTES_MAX),
+            )
             .add_service(self.transport.clone().into_server());
         routes.into_axum_router()
     }

@@ -29,15 +29,24 @@ const HINTS_PAUSE: Duration = Duration::from_millis(50);
 /// Says hello to each store once, and then wherever a hint sends this process. Returns only if this store is not where it belongs.
 pub(super) async fn greet(state: Arc<State>, ident: StoreIdent) -> Failure {
     let state = &state;
+    let known = state.book.addresses();
     let mut contact = Contact::new(ident.cluster_id, &state.address);
     loop {
         let book = state.book.addresses().into_iter().map(|(_, address)| address);
         let addresses = contact.begin_round(book.chain(state.settings.join.clone()), state.book.take_hints());
         let visits = addresses.into_iter().map(|address| async move {
             let answer = visit(state, ident, &address).await;
-            (address, greeting_of(answer))
+            (address, answer)
         });
-        match contact.end_round(join_all(visits).await) {
+        let answers = join_all(visits).await;
+        if let Some(failure) = answers
+            .iter()
+            .find_map(|(address, answer)| find_fence(&known, ident, address, answer.as_ref().ok()?))
+        {
+            return failure;
+        }
+        let greetings = answers.into_iter().map(|(address, answer)| (address, greeting_of(answer)));
+        match contact.end_round(greetings.collect()) {
             Next::Again => drop(timeout(ROUND_INTERVAL, state.book.hinted()).await),
             Next::AwaitHint => state.book.hinted().await,
             Next::Fail(misplaced) => return failure_of(&misplaced),
@@ -84,6 +93,27 @@ fn decide(book: &AddressBook, answer: &Hello, other: &str, there: Option<&Hello>
         tracing::info!(store = %store_id, address, wrong = other, "the address of a store is corrected");
         book.correct(store_id, address, Incarnation(answer.incarnation));
     }
+}
+
+/// Returns the failure of a store that a recovery has declared lost. Lost stores that return together are a majority of their
+/// old regions, so the word of one survivor has to end them. It counts only from an address that this store knew at its start.
+fn find_fence(
+    known: &[(StoreId, String)],
+    own: StoreIdent,
+    address: &str,
+    answer: &Hello,
+) -> Option<Failure> {
+    let is_known = answer.cluster_id == own.cluster_id.0
+        && known.contains(&(StoreId(answer.store_id), address.to_owned()));
+    (is_known && answer.lost_store_ids.contains(&own.store_id.0)).then(|| {
+        let text = format!(
+            "a recovery has declared store {} lost for good, says store {}",
+            own.store_id, answer.store_id
+        );
+        let hint = "keep this directory, which may hold writes that the cluster has lost; \
+                    start a new store with another one";
+        Failure::new(Code::Refused, text).hint(hint)
+    })
 }
 
 fn failure_of(misplaced: &Misplaced) -> Failure {

@@ -108,6 +108,7 @@ calls! {
         ChangeRegion(ChangeRequest) => u64,
         ScatterRegions(ScatterRequest) => Scattered,
         SetStoreState(SetStoreState) => (),
+        RetireLostStore(RetireLostStore) => (),
         ChangeSettings(ChangeSettings) => (),
         CancelOperation(CancelOperation) => (),
         ListOperations(ListOperations) => Vec<OperationPicture>,
@@ -238,6 +239,13 @@ pub struct Scattered {
 pub struct SetStoreState {
     pub store_id: StoreId,
     pub state: StoreState,
+}
+
+/// Retires the id of a store that a recovery has fenced, although regions have too few copies without it. Placement waits
+/// until every region has a majority on other stores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RetireLostStore {
+    pub store_id: StoreId,
 }
 
 /// Changes settings of the cluster; `None` leaves one as it is.

@@ -299,3 +299,10 @@ pub const MERGE_BYTES_MAX: u64 = 24 << 20;
 
 /// A merged region also has at most this part of the size at which stores split, so that it is not split again soon.
 pub const MERGE_SPLIT_PART: u64 = 4;
+
+/// Regions that one step of a recovery begins over lost keys. Their ids fit into one call.
+pub const FOUNDED_REGIONS_MAX: usize = 1_024;
+
+/// After the n-th recovery of the placement group, ids begin at n times this number. The lost stores may have given out ids
+/// of which the surviving rows know nothing.
+pub const IDS_PER_RECOVERY: u64 = 1_000_000_000;

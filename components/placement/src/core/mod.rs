@@ -7,6 +7,7 @@
 //! - `founding`: where a cluster begins, and how a process without an identity joins one.
 //! - `contact`: the stores to which a store says hello after its start.
 //! - `division`, `scattering`: the calls of clients that split at many keys, and spread many regions.
+//! - `recovery`: the plan and the steps by which regions go on without their majorities.
 //! - `agent`: what happens on every store.
 //! - `protocol`, `codec`: the messages between stores, and the bytes of messages and rows.
 
@@ -28,6 +29,7 @@ pub mod need;
 pub mod operation;
 pub mod protocol;
 
+pub mod recovery;
 pub mod registry;
 pub mod rows;
 pub mod scattering;

@@ -231,8 +231,9 @@ impl Applier {
         let mut region = (*self.region).clone();
         if change.is_forced() {
             region.epoch = region.epoch.after_recovery();
-            // The new epoch releases the neighbour that wanted to absorb this region.
-            if self.merge_part().is_some_and(|part| part.is_frozen() && !part.is_sealed()) {
+            // The other region's survivor may lack its steps of the merge, so even a seal would wait for ever. The recovery
+            // forces the target first: by then it has either absorbed the source, or never will.
+            if self.merge_part().is_some() {
                 self.set_merge_part(None, round);
             }
         } else {

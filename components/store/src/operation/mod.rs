@@ -8,8 +8,7 @@
 //! | replace the data of a peer | [`snapshot`] | a leader that has truncated the log that the peer needs |
 //! | create a peer without data | [`create`] | a message of the region's leader |
 //! | end a peer | [`destroy`] | a configuration without the peer |
-//! | lead without a quorum | [`force`] | an operator's plan of a recovery |
-//! | begin a region anew | [`found`] | the same, where every copy was lost |
+//! | lead without a majority, or begin a region anew | [`recovery`] | an operator's plan |
 //!
 //! The rounds of the raft workers, apply workers and the log writer know no operation by name. They call the functions
 //! of this file, which stand in the order of the stages:
@@ -38,11 +37,10 @@ mod change_peers;
 mod close;
 mod create;
 mod destroy;
-mod force;
-mod found;
 mod merge;
 mod peer;
 mod propose;
+mod recovery;
 mod replay;
 pub(crate) mod snapshot;
 mod split;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::MessageBody;
 use store::Error;
-use types::{Epoch, KeyRange, Outcome, Peer, PeerId, PeerRole, Region, RegionId, StoreId};
+use types::{Epoch, KeyRange, Outcome, Peer, PeerId, PeerRole, RecoveryOrder, Region, RegionId, StoreId};
 
 use crate::{
     FIRST,
@@ -34,15 +34,24 @@ fn is_refused(result: Result<(), Error>) -> bool {
 fn a_survivor_leads_without_the_lost_and_keeps_what_it_has() {
     let mut cluster = survivor();
     let before = cluster.region(FIRST).epoch;
-    assert!(is_refused(cluster.store(FIRST).fence(&[SECOND, THIRD])), "they were heard a moment ago");
+    assert!(
+        is_refused(cluster.store(FIRST).recover(RecoveryOrder::Fence(vec![SECOND, THIRD]))),
+        "they were heard a moment ago"
+    );
     cluster.pass(Duration::from_secs(11));
     assert_eq!(cluster.leader(RegionId::FIRST), None);
-    assert!(is_refused(cluster.store(FIRST).fence(&[FIRST])));
-    cluster.store(FIRST).force(vec![(RegionId::FIRST, vec![])]);
+    assert!(is_refused(cluster.store(FIRST).recover(RecoveryOrder::Fence(vec![FIRST]))));
+    cluster
+        .store(FIRST)
+        .recover(RecoveryOrder::Force(vec![(RegionId::FIRST, vec![])]))
+        .expect("the order is taken");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.leader(RegionId::FIRST), None, "nobody was declared lost");
-    cluster.store(FIRST).fence(&[SECOND, THIRD]).expect("both are silent");
-    cluster.store(FIRST).force(vec![(RegionId::FIRST, vec![])]);
+    cluster.store(FIRST).recover(RecoveryOrder::Fence(vec![SECOND, THIRD])).expect("both are silent");
+    cluster
+        .store(FIRST)
+        .recover(RecoveryOrder::Force(vec![(RegionId::FIRST, vec![])]))
+        .expect("the order is taken");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(FIRST));
     assert_eq!(cluster.read(FIRST, get("a")), value("1"));
@@ -50,8 +59,8 @@ fn a_survivor_leads_without_the_lost_and_keeps_what_it_has() {
     let region = cluster.region(FIRST);
     assert_eq!(region.epoch, before.after_recovery());
     assert_eq!(region.peers.iter().map(|peer| peer.store_id).collect::<Vec<_>>(), [FIRST]);
-    let survey = cluster.store(FIRST).survey().expect("memory does not fail");
-    let of_region = survey.iter().find(|peer| peer.region_id == RegionId::FIRST).expect("it is there");
+    let survey = cluster.store(FIRST).survey(Vec::new()).expect("memory does not fail");
+    let of_region = survey.peers.iter().find(|peer| peer.region_id == RegionId::FIRST).expect("it is there");
     assert!(of_region.is_serving);
     assert_eq!(of_region.peers, region.peers);
 }
@@ -60,11 +69,14 @@ fn a_survivor_leads_without_the_lost_and_keeps_what_it_has() {
 fn the_fence_outlives_a_restart_and_a_living_store_holds_everything_up() {
     let mut cluster = survivor();
     cluster.pass(Duration::from_secs(11));
-    cluster.store(FIRST).fence(&[SECOND, THIRD]).expect("both are silent");
+    cluster.store(FIRST).recover(RecoveryOrder::Fence(vec![SECOND, THIRD])).expect("both are silent");
     cluster.restart(FIRST);
     assert_eq!(cluster.store(FIRST).lost_stores(), [SECOND, THIRD]);
-    cluster.store(FIRST).fence(&[SECOND, THIRD]).expect("they are lost already");
-    cluster.store(FIRST).force(vec![(RegionId::FIRST, vec![])]);
+    cluster.store(FIRST).recover(RecoveryOrder::Fence(vec![SECOND, THIRD])).expect("they are lost already");
+    cluster
+        .store(FIRST)
+        .recover(RecoveryOrder::Force(vec![(RegionId::FIRST, vec![])]))
+        .expect("the order is taken");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.leader(RegionId::FIRST), None, "after a start, nobody has been silent for long");
     cluster.pass(Duration::from_secs(9));
@@ -85,11 +97,17 @@ fn the_fence_outlives_a_restart_and_a_living_store_holds_everything_up() {
     cluster.receive(FIRST, SECOND, request);
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.picture(FIRST, RegionId::FIRST).map(|picture| picture.term), Some(term));
-    cluster.store(FIRST).force(vec![(RegionId::FIRST, vec![])]);
+    cluster
+        .store(FIRST)
+        .recover(RecoveryOrder::Force(vec![(RegionId::FIRST, vec![])]))
+        .expect("the order is taken");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.leader(RegionId::FIRST), None);
     cluster.pass(Duration::from_secs(10));
-    cluster.store(FIRST).force(vec![(RegionId::FIRST, vec![])]);
+    cluster
+        .store(FIRST)
+        .recover(RecoveryOrder::Force(vec![(RegionId::FIRST, vec![])]))
+        .expect("the order is taken");
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(FIRST));
 }
@@ -103,11 +121,17 @@ fn a_region_begins_anew_where_its_keys_are_free() {
         epoch: Epoch::FIRST.after_recovery(),
         peers: vec![Peer { id: PeerId(9_000), store_id: store, role: PeerRole::Voter }],
     };
-    cluster.store(FIRST).found(vec![founded(FIRST, "m")]);
+    cluster
+        .store(FIRST)
+        .recover(RecoveryOrder::Found(vec![founded(FIRST, "m")]))
+        .expect("the order is taken");
     cluster.advance(Duration::from_secs(1));
     assert!(cluster.picture(FIRST, CHILD).is_none(), "region 2 has these keys here");
     for _ in 0..2 {
-        cluster.store(SECOND).found(vec![founded(SECOND, "m")]);
+        cluster
+            .store(SECOND)
+            .recover(RecoveryOrder::Found(vec![founded(SECOND, "m")]))
+            .expect("the order is taken");
     }
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.leaders(CHILD), [SECOND]);

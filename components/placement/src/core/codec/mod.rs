@@ -16,8 +16,8 @@ use super::{
     api::{self, ScatterRequest, Timestamp},
     ask::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FindRegion, Found, GetAllStores,
-        GetStore, HostAnswer, HostCall, ListOperations, LookUp, RegisterStore, Registered, ScanPage,
-        Scattered, SetStoreState, SplitRegions,
+        GetStore, HostAnswer, HostCall, ListOperations, LookUp, RegisterStore, Registered, RetireLostStore,
+        ScanPage, Scattered, SetStoreState, SplitRegions,
     },
     protocol::{Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
 };
@@ -79,6 +79,7 @@ pub fn decode_request(body: Bytes) -> Result<Message> {
                 .into()
         }
         Wire::ChangeSettings(ask) => ChangeSettings::from(ask).into(),
+        Wire::RetireLostStore(ask) => RetireLostStore { store_id: StoreId(ask.store_id) }.into(),
         Wire::CancelOperation(ask) => CancelOperation { operation_id: ask.operation_id }.into(),
         Wire::ListOperations(ask) => {
             ListOperations { region_id: (ask.region_id != 0).then_some(RegionId(ask.region_id)) }.into()
@@ -148,6 +149,7 @@ pub fn decode_response(body: Bytes) -> Result<Response> {
         Wire::SetStoreState(wire::SetStoreStateResponse {}) => HostAnswer::SetStoreState(()),
         Wire::ChangeSettings(wire::ChangeSettingsResponse {}) => HostAnswer::ChangeSettings(()),
         Wire::CancelOperation(wire::CancelOperationResponse {}) => HostAnswer::CancelOperation(()),
+        Wire::RetireLostStore(wire::RetireLostStoreResponse {}) => HostAnswer::RetireLostStore(()),
         Wire::ListOperations(list) => HostAnswer::ListOperations(all(list.operations, operation_from)?),
     };
     Ok(Response::Answer(answer))
@@ -191,6 +193,9 @@ fn call_to(call: HostCall) -> wire::request::Request {
                 store_id: store_id.0,
                 state: wire::StoreState::from(state).into(),
             })
+        }
+        HostCall::RetireLostStore(ask) => {
+            Wire::RetireLostStore(wire::RetireLostStore { store_id: ask.store_id.0 })
         }
         HostCall::ChangeSettings(ask) => Wire::ChangeSettings(ask.into()),
         HostCall::CancelOperation(CancelOperation { operation_id }) => {
@@ -246,6 +251,7 @@ fn answer_to(answer: HostAnswer) -> wire::response::Response {
         HostAnswer::SetStoreState(()) => Wire::SetStoreState(wire::SetStoreStateResponse {}),
         HostAnswer::ChangeSettings(()) => Wire::ChangeSettings(wire::ChangeSettingsResponse {}),
         HostAnswer::CancelOperation(()) => Wire::CancelOperation(wire::CancelOperationResponse {}),
+        HostAnswer::RetireLostStore(()) => Wire::RetireLostStore(wire::RetireLostStoreResponse {}),
         HostAnswer::ListOperations(operations) => Wire::ListOperations(wire::ListOperationsResponse {
             operations: operations.into_iter().map(Into::into).collect(),
         }),

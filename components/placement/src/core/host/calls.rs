@@ -100,6 +100,7 @@ impl Serving {
             }
             HostCall::ChangeRegion(request) => Write::ChangeRegion(request),
             HostCall::SetStoreState(ask) => Write::SetStoreState(ask),
+            HostCall::RetireLostStore(ask) => Write::RetireLostStore(ask.store_id),
             HostCall::CancelOperation(ask) => Write::CancelOperation(ask),
         };
         self.enqueue(Some(caller), write)?;

@@ -15,6 +15,7 @@ use crate::core::{
     },
     need::{Need, has_live_majority, is_needed},
     registry::is_displaced,
+    rows::Row,
     scheduler::{Plan, StoreSummary, Stuck, placement_voter_count},
 };
 
@@ -59,8 +60,8 @@ impl StuckStores {
 }
 
 impl Serving {
-    /// Refuses to retire the id of a store that is alive and has peers, or that a region needs. Every retirement passes this
-    /// check.
+    /// Refuses to retire the id of a store that is alive and has peers, or that a region needs. Every retirement outside a
+    /// recovery passes this check.
     pub(super) fn check_unneeded(&self, id: StoreId) -> Result<(), Error> {
         let group = self
             .soft
@@ -85,6 +86,27 @@ impl Serving {
             }));
         }
         if need.is_empty() { Ok(()) } else { Err(Error::Invalid(refusal(id, &need, stranded_count))) }
+    }
+
+    /// Retires the id of a store that a recovery has fenced. Its copies are lost already, so only majorities count.
+    pub(super) fn retire_lost(&self, id: StoreId, txn: &mut Transaction) -> Result<(), Error> {
+        if self.soft.is_live(self.now, id) {
+            return Err(Error::Invalid(format!("store {id} is alive")));
+        }
+        let is_stranded = |region: &&Region| !has_live_majority(region, |id| self.soft.is_live(self.now, id));
+        if let Some(region) = self.directory.regions().find(is_stranded) {
+            return Err(Error::Busy {
+                reason: format!("region {} has not reported a majority yet", region.id),
+            });
+        }
+        match self.registry.find(id) {
+            Some(_) => txn.add_stores(self.registry.set_state(id, StoreState::Removed, || Ok(()))?),
+            // Its registration was lost. The row keeps a new store from getting the fenced id.
+            None => {
+                txn.add(Row::Store(StoreRecord { id, state: StoreState::Removed, ..StoreRecord::default() }))
+            }
+        }
+        Ok(())
     }
 
     /// Returns whether a region needs a store. A region without a live leader, or whose operation brings a peer to the store,
@@ -214,7 +236,10 @@ fn refusal(id: StoreId, need: &Need, stranded_count: usize) -> String {
             text,
             "their copies are not replaced yet. Start it again, or run `sheaf store drain {id}` and wait until it has no peers"
         ),
-        count => write!(text, "{count} of them have no majority without it. Start it again with its disk"),
+        count => write!(
+            text,
+            "{count} of them have no majority without it. Start it again with its disk; if the disk is lost, run `sheaf recover plan`"
+        ),
     };
     debug_assert!(advice.is_ok(), "a string takes everything");
     text

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{ClusterSettings, Instant, KeyRange, Region, RegionId, StoreId, Term};
+use types::{ClusterSettings, Epoch, Instant, KeyRange, Region, RegionId, StoreId, Term};
 
 use super::{
     Effect, HostConfig, Tag, awaited::Awaited, retire::StuckStores, scatter::Scatters, soft::Soft,
@@ -18,8 +18,8 @@ use crate::core::{
     ids::IdBlock,
     learners::Learners,
     limits::{
-        GOAL_REPEAT_INTERVAL, SCHEDULE_FREE_REGIONS, SCHEDULE_INTERVAL, SCHEDULE_PAUSE_PER_REGION,
-        SCHEDULE_PAUSES_IDLE, TXN_BYTES_MAX, TXN_MEMORY_PART,
+        GOAL_REPEAT_INTERVAL, IDS_PER_RECOVERY, SCHEDULE_FREE_REGIONS, SCHEDULE_INTERVAL,
+        SCHEDULE_PAUSE_PER_REGION, SCHEDULE_PAUSES_IDLE, TXN_BYTES_MAX, TXN_MEMORY_PART,
     },
     operation::Operations,
     protocol::{Caller, ReportAnswer, Response},
@@ -151,6 +151,9 @@ impl Serving {
             soft: Soft::default(),
         };
         rows.into_iter().for_each(|row| serving.apply(row));
+        let group = local_regions.iter().find(|region| region.id == RegionId::PLACEMENT);
+        let recovery_count = group.map_or(0, |group| group.epoch.version / Epoch::RECOVERY_STEP);
+        serving.ids.next_row = serving.ids.next_row.max(recovery_count * IDS_PER_RECOVERY);
         if !is_founded {
             serving.found(config, local_regions);
         }

@@ -1,6 +1,6 @@
 //! The writes that wait in the host's queue. Each drafts its rows and its answer when a transaction takes it.
 
-use types::{ClusterSettings, StoreRecord};
+use types::{ClusterSettings, StoreId, StoreRecord};
 
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
@@ -18,6 +18,7 @@ pub(super) enum Write {
     /// The record of a process that needs a store id, or of a store that differs from its row.
     Register(StoreRecord),
     SetStoreState(SetStoreState),
+    RetireLostStore(StoreId),
     ChangeSettings(ChangeSettings),
     ChangeRegion(ChangeRequest),
     CancelOperation(CancelOperation),
@@ -37,9 +38,10 @@ impl Write {
                 txn.changes_stores()
                     || txn.operations().any(|picture| picture.operation.region_ids().any(is_named))
             }
-            Write::Register(_) | Write::SetStoreState(_) | Write::ChangeSettings(_) => {
-                txn.changes_stores() || txn.begun().next().is_some()
-            }
+            Write::Register(_)
+            | Write::SetStoreState(_)
+            | Write::RetireLostStore(_)
+            | Write::ChangeSettings(_) => txn.changes_stores() || txn.begun().next().is_some(),
         }
     }
 }
@@ -67,6 +69,10 @@ impl Serving {
                 let change = self.registry.set_state(*store_id, *state, check_unneeded)?;
                 txn.add_stores(change);
                 Ok(Some(HostAnswer::SetStoreState(())))
+            }
+            Write::RetireLostStore(id) => {
+                self.retire_lost(*id, txn)?;
+                Ok(Some(HostAnswer::RetireLostStore(())))
             }
             Write::ChangeSettings(ask) => {
                 let Some(settings) = self.settings.clone() else { return Ok(None) };

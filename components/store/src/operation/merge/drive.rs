@@ -185,7 +185,7 @@ impl Peer {
         };
         let (seen, its_part) = view.read(|view| (view.region.clone(), view.merge_part.clone()));
         let epoch = seen?.epoch;
-        // The seal is final, also if an operator has forced other peers on the source since.
+
         if let Some(MergePart::Source { change_id, frozen, is_sealed: true, .. }) = its_part.as_deref()
             && *change_id == part.change_id()
         {

@@ -6,28 +6,17 @@ use std::sync::Arc;
 use engine::{LifecycleChange, LifecycleRecord, LogWrite};
 use types::Region;
 
-use super::{Effect, OperationMail, replay::write_record, split::Birth};
 use crate::{
-    Store,
     apply::{ApplyMail, ApplyWorker},
+    operation::{Effect, OperationMail, replay::write_record, split::Birth},
     round::RaftWorker,
     upkeep::UpkeepMail,
     view::{RegionView, ViewState},
 };
 
-impl Store {
-    /// Begins empty regions whose only voter is on this store. One that is there already, or whose keys belong to
-    /// another region here, is left as it is.
-    pub fn found(&self, regions: Vec<Region>) {
-        for region in regions {
-            self.inner.router.send_operation(region.id, OperationMail::Found(Box::new(region)));
-        }
-    }
-}
-
 impl RaftWorker {
     /// Records the beginning of a region, with the first state of its peer.
-    pub(super) fn on_found(&mut self, region: Region) {
+    pub(in crate::operation) fn on_found(&mut self, region: Region) {
         let region_id = region.id;
         let Some(me) = region.find_peer_on(self.shared.ident.store_id) else { return };
         let is_taken = self.peers.contains_key(&region_id) || self.is_barred(region_id, me.id);
@@ -46,7 +35,7 @@ impl RaftWorker {
 
 impl ApplyWorker {
     /// Writes the rows of the region, shows it to everyone, and lets its peer begin.
-    pub(super) fn found(&mut self, record: LifecycleRecord, birth: Birth) {
+    pub(in crate::operation) fn found(&mut self, record: LifecycleRecord, birth: Birth) {
         let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
         if self.shared.or_fatal("found a region", written).is_none() {
             return;

@@ -3,24 +3,11 @@
 use actor::Now;
 use types::{ConfigurationChange, PeerId, RegionId};
 
-use super::OperationMail;
-use crate::{Store, round::RaftWorker};
-
-impl Store {
-    /// Makes the peers of these regions campaign without the lost stores and without the peers that are named: those
-    /// are on stores that live and have no copy. A peer that does so already goes on. The result shows in
-    /// [`Store::survey`].
-    pub fn force(&self, regions: Vec<(RegionId, Vec<PeerId>)>) {
-        for (region_id, absent) in regions {
-            let mail = OperationMail::Force { region_id, absent };
-            self.inner.router.send_operation(region_id, mail);
-        }
-    }
-}
+use crate::round::RaftWorker;
 
 impl RaftWorker {
     /// Begins a forced election. Every refusal is temporary or shows in the next survey, so it is only logged.
-    pub(super) fn on_force(&mut self, now: Now, region_id: RegionId, absent: &[PeerId]) {
+    pub(in crate::operation) fn on_force(&mut self, now: Now, region_id: RegionId, absent: &[PeerId]) {
         let fence = &self.shared.fence;
         if let Some(living) = fence.living(now.monotonic) {
             tracing::warn!(region = region_id.0, %living, "no leader is forced: a lost store was heard, or may have been");
@@ -30,6 +17,9 @@ impl RaftWorker {
             return;
         };
         let Some((_, last)) = peer.group.configurations().last() else { return };
+        if !last.peers.iter().any(|peer| fence.is_lost(peer.store_id)) {
+            return;
+        }
         let is_lost = |peer: &&types::Peer| fence.is_lost(peer.store_id) || absent.contains(&peer.id);
         let lost: Vec<_> = last.peers.iter().filter(is_lost).map(|peer| peer.id).collect();
         peer.sleep.note_request(now.monotonic);

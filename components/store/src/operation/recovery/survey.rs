@@ -2,13 +2,26 @@
 
 use std::collections::BTreeMap;
 
-use types::PeerSurvey;
+use types::{PeerSurvey, StoreRecord, StoreSurvey};
 
-use crate::{Store, codec::ApplyState};
+use crate::{Store, codec::ApplyState, operation::MergePart};
 
 impl Store {
-    /// Returns the report of every peer here, in order of regions. It reads the engines, and so blocks.
-    pub fn survey(&self) -> engine::Result<Vec<PeerSurvey>> {
+    /// Returns the report of this store, with the process's address book. It reads the engines, and so blocks.
+    pub fn survey(&self, address_book: Vec<StoreRecord>) -> engine::Result<StoreSurvey> {
+        let addresses: BTreeMap<_, _> =
+            address_book.into_iter().map(|store| (store.id, store.address)).collect();
+        Ok(StoreSurvey {
+            cluster_id: self.ident().cluster_id,
+            store_id: self.ident().store_id,
+            lost_stores: self.lost_stores(),
+            heard_stores: addresses.keys().copied().filter(|id| self.may_live(*id)).collect(),
+            addresses,
+            peers: self.survey_peers()?,
+        })
+    }
+
+    fn survey_peers(&self) -> engine::Result<Vec<PeerSurvey>> {
         let mut states: BTreeMap<_, _> = self.inner.log.raft_states_with_ends()?.into_iter().collect();
         let mut surveys = Vec::new();
         for picture in self.regions() {
@@ -28,6 +41,7 @@ impl Store {
                 peers,
                 last,
                 written_at: applied.map(|state| state.region_clock).unwrap_or_default(),
+                is_merging: MergePart::read(region_id, |key| self.inner.kv.get(key))?.is_some(),
                 is_serving: leads && picture.applied.term == picture.term,
             });
         }

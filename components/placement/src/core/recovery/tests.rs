@@ -1,0 +1,158 @@
+//! Five stores, of which 1 and 2 survive.
+
+use types::{Index, PeerSurvey, Term, WallTime};
+
+use super::*;
+
+const CLUSTER: ClusterId = ClusterId(9);
+const LOST: [StoreId; 3] = [StoreId(3), StoreId(4), StoreId(5)];
+
+struct Survivors(Vec<StoreSurvey>);
+
+impl Survivors {
+    /// Returns survivors that serve the placement group.
+    fn new() -> Survivors {
+        let survey = |id| StoreSurvey {
+            cluster_id: CLUSTER,
+            store_id: StoreId(id),
+            addresses: (1..=5).map(|id| (StoreId(id), String::new())).collect(),
+            lost_stores: Vec::new(),
+            heard_stores: Vec::new(),
+            peers: Vec::new(),
+        };
+        let mut survivors = Survivors(vec![survey(1), survey(2)]);
+        survivors.hold(1, ("", ""), 1, &[1, 2, 3]);
+        survivors.peer(1, 1).is_serving = true;
+        survivors
+    }
+
+    /// Gives the survivors their peers of a region with voters on `stores`. A single voter serves.
+    fn hold(&mut self, id: u64, (start, end): (&'static str, &'static str), version: u64, stores: &[u64]) {
+        let voter = |store: &u64| Peer {
+            id: PeerId(id * 10 + store),
+            store_id: StoreId(*store),
+            role: PeerRole::Voter,
+        };
+        let region = Region {
+            id: RegionId(id),
+            range: KeyRange::new(start, end),
+            epoch: Epoch { version, conf_version: 1 },
+            peers: stores.iter().map(voter).collect(),
+        };
+        for survey in &mut self.0 {
+            survey.peers.retain(|peer| peer.region_id != region.id);
+            survey.peers.extend(region.find_peer_on(survey.store_id).map(|peer| PeerSurvey {
+                region_id: region.id,
+                peer_id: peer.id,
+                region: Some(region.clone()),
+                peers: region.peers.clone(),
+                last: (Term(2), Index(10)),
+                written_at: WallTime(0),
+                is_serving: stores.len() == 1,
+                is_merging: false,
+            }));
+        }
+    }
+
+    fn peer(&mut self, store: usize, region: u64) -> &mut PeerSurvey {
+        self.0[store - 1].peers.iter_mut().find(|peer| peer.region_id.0 == region).unwrap()
+    }
+
+    fn plan(&self) -> Result<RecoveryPlan, Refusal> {
+        plan(CLUSTER, &self.0, &[])
+    }
+
+    fn fence(&mut self) {
+        self.0.iter_mut().for_each(|survey| survey.lost_stores = LOST.to_vec());
+    }
+
+    fn orders(&self, plan: &RecoveryPlan) -> Vec<(StoreId, RecoveryOrder)> {
+        match next_step(plan, &self.0).unwrap() {
+            Step::Order { orders, .. } => orders,
+            Step::Found(regions) => vec![regions.into_order(100)],
+            Step::Retire(_) => panic!("the recovery is done"),
+        }
+    }
+
+    /// Returns the stores and regions of the peers that the next step forces.
+    fn forced(&self, plan: &RecoveryPlan) -> Vec<(u64, u64)> {
+        let orders = self.orders(plan).into_iter().flat_map(|(store, order)| {
+            let RecoveryOrder::Force(regions) = order else { panic!("{order:?}") };
+            regions.into_iter().map(move |(region, _)| (store.0, region.0))
+        });
+        orders.collect()
+    }
+}
+
+#[test]
+fn the_fence_comes_first_then_placement_then_the_longest_log() {
+    let mut survivors = Survivors::new();
+    survivors.hold(1, ("", ""), 1, &[1, 3, 4]);
+    survivors.hold(7, ("", ""), 1, &[1, 2, 3, 4, 5]);
+    survivors.peer(2, 7).last = (Term(3), Index(9));
+    let plan = survivors.plan().unwrap();
+    survivors.0[0].lost_stores = LOST.to_vec();
+    assert_eq!(survivors.orders(&plan), [(StoreId(2), RecoveryOrder::Fence(LOST.to_vec()))]);
+    survivors.fence();
+    assert_eq!(survivors.forced(&plan), [(1, 1)]);
+    survivors.hold(1, ("", ""), 1, &[1]);
+    assert_eq!(survivors.forced(&plan), [(2, 7)]);
+    assert_eq!(coverage(&survivors.0).unserved, [RegionId(7)]);
+    survivors.hold(7, ("", ""), 1, &[2]);
+    assert_eq!(next_step(&plan, &survivors.0), Ok(Step::Retire(LOST.to_vec())));
+}
+
+#[test]
+fn there_is_no_plan_while_a_majority_could_answer() {
+    let mut survivors = Survivors::new();
+    survivors.hold(7, ("", ""), 1, &[1, 2, 3]);
+    assert_eq!(survivors.plan(), Err(Refusal::MajorityLeft));
+    survivors.hold(7, ("", ""), 1, &[1, 3, 4]);
+    assert_eq!(plan(CLUSTER, &survivors.0, &[StoreId(2)]), Err(Refusal::Alive(StoreId(2))));
+    assert_eq!(plan(CLUSTER, &survivors.0, &LOST[..2]), Err(Refusal::Silent(StoreId(5))));
+    survivors.0[1].heard_stores = vec![StoreId(4)];
+    assert_eq!(survivors.plan(), Err(Refusal::Heard(StoreId(4), StoreId(2))));
+}
+
+#[test]
+fn a_plan_is_refused_in_another_situation() {
+    let mut survivors = Survivors::new();
+    survivors.hold(7, ("", ""), 1, &[1, 3, 4]);
+    let plan = survivors.plan().unwrap();
+    let foreign = RecoveryPlan { cluster_id: ClusterId(8), ..plan.clone() };
+    assert!(matches!(next_step(&foreign, &survivors.0), Err(Refusal::OtherCluster { .. })));
+    assert_eq!(next_step(&plan, &survivors.0[..1]), Err(Refusal::Silent(StoreId(2))));
+    survivors.peer(1, 7).last = (Term(2), Index(11));
+    assert_eq!(next_step(&plan, &survivors.0), Err(Refusal::Changed(RegionId(7))));
+    survivors.hold(7, ("", ""), 1, &[1, 2, 4]);
+    assert_eq!(next_step(&plan, &survivors.0), Err(Refusal::Changed(RegionId(7))));
+}
+
+#[test]
+fn a_region_that_missed_a_split_is_not_forced_over_its_child() {
+    let mut survivors = Survivors::new();
+    survivors.hold(7, ("", ""), 1, &[1, 3, 4]);
+    survivors.hold(8, ("m", ""), 2, &[2]);
+    let plan = survivors.plan().unwrap();
+    assert_eq!((plan.regions.len(), plan.lost_ranges.clone()), (0, vec![KeyRange::new("", "m")]));
+    survivors.fence();
+    assert_eq!(survivors.orders(&plan), [(StoreId(1), RecoveryOrder::Discard(vec![RegionId(7)]))]);
+    survivors.hold(7, ("", ""), 1, &[3, 4]);
+    let [(StoreId(1), RecoveryOrder::Found(regions))] = &survivors.orders(&plan)[..] else {
+        panic!("nothing begins")
+    };
+    assert_eq!(regions[0].range, KeyRange::new("", "m"));
+}
+
+#[test]
+fn the_source_of_a_merge_waits_for_its_target() {
+    let mut survivors = Survivors::new();
+    survivors.hold(7, ("", "m"), 2, &[1, 3, 4]);
+    survivors.hold(8, ("m", ""), 2, &[1, 3, 4]);
+    survivors.peer(1, 8).is_merging = true;
+    let plan = survivors.plan().unwrap();
+    survivors.fence();
+    assert_eq!(survivors.forced(&plan), [(1, 7)]);
+    survivors.hold(7, ("", "m"), 2, &[1]);
+    assert_eq!(survivors.forced(&plan), [(1, 8)]);
+}

@@ -1,0 +1,53 @@
+//! One store's part in the recovery of lost majorities (decision 0033). The store reports its peers ([`survey`]) and carries
+//! out orders; `placement::core::recovery` decides which.
+
+mod force;
+mod found;
+mod survey;
+
+use types::{RecoveryOrder, Region, RegionId};
+
+use super::OperationMail;
+use crate::{AdminAction, AdminRequest, Responder, Result, Store};
+
+impl Store {
+    /// Carries out a step of a recovery. Only the fence blocks, and is durable on return. The next [`Store::survey`] shows
+    /// the result of the other orders.
+    pub fn recover(&self, order: RecoveryOrder) -> Result<()> {
+        let router = &self.inner.router;
+        match order {
+            RecoveryOrder::Fence(stores) => self.fence(&stores)?,
+            RecoveryOrder::Force(regions) => {
+                for (region_id, absent) in regions {
+                    router.send_operation(region_id, OperationMail::Force { region_id, absent });
+                }
+            }
+            RecoveryOrder::Discard(regions) => regions.into_iter().for_each(|id| self.discard(id)),
+            RecoveryOrder::Found(regions) => {
+                for region in regions {
+                    router.send_operation(region.id, OperationMail::Found(Box::new(region)));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends a peer, but only one without a leader whose region names a fenced store.
+    fn discard(&self, region_id: RegionId) {
+        let picture = self.region(region_id).filter(|picture| picture.leader.is_none());
+        let Some(region) = picture.and_then(|picture| picture.region) else { return };
+        let mut peers = region.peers.clone();
+        peers.retain(|peer| self.inner.fence.is_lost(peer.store_id));
+        if peers.is_empty() {
+            return;
+        }
+        tracing::warn!(region = region_id.0, "the recovery discards this outdated peer");
+        let without = Region { peers, epoch: region.epoch.after_recovery(), ..Region::clone(&region) };
+        self.admin(AdminRequest {
+            region_id,
+            epoch: None,
+            action: AdminAction::DestroyPeer(without),
+            responder: Responder::new(drop),
+        });
+    }
+}

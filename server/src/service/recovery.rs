@@ -1,0 +1,165 @@
+//! The recovery of lost majorities. [`placement::core::recovery`] decides; here the stores are surveyed and get their orders.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    sync::Arc,
+};
+
+use futures::future::{join_all, try_join_all};
+use placement::{
+    AllocateIds, RetireLostStore,
+    core::recovery::{self, Step},
+};
+use proto::admin::{self, recovery_client::RecoveryClient, recovery_server};
+use tokio::{task::spawn_blocking, time::timeout};
+use tonic::{Request, Response, Status, transport::Channel};
+use transport::dial;
+use types::{RecoveryOrder, RecoveryPlan, StoreId, StoreSurvey};
+
+use super::{
+    limits::{FORWARD_TIMEOUT, SURVEY_BYTES_MAX},
+    tikv::not_started,
+};
+use crate::state::{Running, State};
+
+pub(super) struct Recovery(pub(super) Arc<State>);
+
+/// The stores that have answered a survey.
+#[derive(Default)]
+struct Survivors {
+    surveys: Vec<StoreSurvey>,
+    clients: BTreeMap<StoreId, RecoveryClient<Channel>>,
+}
+
+impl Recovery {
+    fn running(&self) -> Result<&Running, Status> {
+        self.0.running().ok_or_else(not_started)
+    }
+
+    /// Surveys this store, and every store that a surveyed one knows.
+    async fn survey_all(&self) -> Result<Survivors, Status> {
+        let cluster_id = self.running()?.ident.cluster_id;
+        let mut survivors = Survivors::default();
+        let (mut asked, mut next) = (BTreeSet::new(), BTreeSet::from([self.0.address.clone()]));
+        while !next.is_empty() {
+            let answers =
+                join_all(next.iter().map(|address| timeout(FORWARD_TIMEOUT, self.survey_at(address)))).await;
+            asked.append(&mut next);
+            for (client, survey) in answers.into_iter().flatten().flatten() {
+                if survey.cluster_id == cluster_id
+                    && survivors.clients.insert(survey.store_id, client).is_none()
+                {
+                    next.extend(
+                        survey.addresses.values().filter(|address| !asked.contains(*address)).cloned(),
+                    );
+                    survivors.surveys.push(survey);
+                }
+            }
+        }
+        if survivors.surveys.is_empty() {
+            return Err(Status::unavailable(format!(
+                "this store does not answer at its own address, {}",
+                self.0.address
+            )));
+        }
+        Ok(survivors)
+    }
+
+    async fn survey_at(&self, address: &str) -> Option<(RecoveryClient<Channel>, StoreSurvey)> {
+        let channel = dial(self.0.credentials, address, 1 << 20).await.ok()?;
+        let mut client = RecoveryClient::new(channel).max_decoding_message_size(SURVEY_BYTES_MAX);
+        let survey = client.survey(admin::SurveyRequest {}).await.ok()?;
+        Some((client, survey.into_inner().try_into().ok()?))
+    }
+
+    /// Takes the next step of a plan, and returns its description; `None` if the recovery is done.
+    async fn take_step(&self, plan: &RecoveryPlan) -> Result<Option<String>, Status> {
+        let (running, survivors) = (self.running()?, self.survey_all().await?);
+        let (stage, orders) = match recovery::next_step(plan, &survivors.surveys).map_err(refused)? {
+            Step::Order { stage, orders } => (stage, orders),
+            Step::Found(regions) => {
+                let first_id =
+                    running.ask(AllocateIds { count: regions.id_count() }).await.map_err(unavailable)?;
+                ("empty regions begin over the lost keys".to_owned(), vec![regions.into_order(first_id)])
+            }
+            Step::Retire(stores) => {
+                for store_id in stores {
+                    running.ask(RetireLostStore { store_id }).await.map_err(unavailable)?;
+                }
+                return Ok(None);
+            }
+        };
+        let calls = orders.into_iter().map(|(store_id, order)| {
+            let mut client = survivors.clients[&store_id].clone();
+            let order = admin::RecoveryOrder {
+                cluster_id: plan.cluster_id.0,
+                store_id: store_id.0,
+                order: Some(order.into()),
+            };
+            async move { timeout(FORWARD_TIMEOUT, client.order(order)).await.map_err(unavailable)? }
+        });
+        try_join_all(calls).await?;
+        Ok(Some(stage))
+    }
+}
+
+#[tonic::async_trait]
+impl recovery_server::Recovery for Recovery {
+    async fn plan(
+        &self,
+        request: Request<admin::PlanRequest>,
+    ) -> Result<Response<admin::RecoveryPlan>, Status> {
+        let named: Vec<_> = request.into_inner().lost_store_ids.into_iter().map(StoreId).collect();
+        let surveys = self.survey_all().await?.surveys;
+        let plan = recovery::plan(self.running()?.ident.cluster_id, &surveys, &named).map_err(refused)?;
+        Ok(Response::new(plan.into()))
+    }
+
+    async fn advance(
+        &self,
+        request: Request<admin::RecoveryPlan>,
+    ) -> Result<Response<admin::AdvanceResponse>, Status> {
+        let plan = RecoveryPlan::try_from(request.into_inner()).map_err(refused)?;
+        Ok(Response::new(admin::AdvanceResponse { stage: self.take_step(&plan).await? }))
+    }
+
+    async fn verify(
+        &self,
+        _: Request<admin::VerifyRequest>,
+    ) -> Result<Response<admin::VerifyResponse>, Status> {
+        let coverage = recovery::coverage(&self.survey_all().await?.surveys);
+        Ok(Response::new(admin::VerifyResponse {
+            serving_count: coverage.serving_count as u64,
+            unserved_region_ids: coverage.unserved.into_iter().map(|id| id.0).collect(),
+            lost_ranges: coverage.lost_ranges.into_iter().map(Into::into).collect(),
+        }))
+    }
+
+    async fn survey(&self, _: Request<admin::SurveyRequest>) -> Result<Response<admin::StoreSurvey>, Status> {
+        let (store, book) = (self.running()?.store.clone(), self.0.book.records());
+        let survey = spawn_blocking(move || store.survey(book)).await.map_err(unavailable)?;
+        Ok(Response::new(survey.map_err(unavailable)?.into()))
+    }
+
+    async fn order(
+        &self,
+        request: Request<admin::RecoveryOrder>,
+    ) -> Result<Response<admin::OrderResponse>, Status> {
+        let (order, Running { ident, store, .. }) = (request.into_inner(), self.running()?);
+        if (order.cluster_id, order.store_id) != (ident.cluster_id.0, ident.store_id.0) {
+            return Err(refused(format!("this is store {} of cluster {}", ident.store_id, ident.cluster_id)));
+        }
+        let (order, store) = (RecoveryOrder::try_from(order).map_err(refused)?, store.clone());
+        spawn_blocking(move || store.recover(order)).await.map_err(unavailable)?.map_err(refused)?;
+        Ok(Response::new(admin::OrderResponse {}))
+    }
+}
+
+fn refused(reason: impl Display) -> Status {
+    Status::failed_precondition(reason.to_string())
+}
+
+fn unavailable(reason: impl Display) -> Status {
+    Status::unavailable(reason.to_string())
+}
