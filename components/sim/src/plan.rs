@@ -11,7 +11,7 @@ use types::RegionId;
 
 use crate::{
     operator::Operator,
-    world::{Alarm, Clocks, HostId, Rng, World, network::Site},
+    world::{Alarm, CallBody, Clocks, HostId, Rng, World, network::Site},
 };
 
 /// The number of the alarm for the next fault. Higher numbers end a fault.
@@ -64,6 +64,8 @@ enum Kind {
     Merge,
     /// An operator changes the zone that should lead, or lets placement merge regions.
     Settings,
+    /// An operator compacts a log on one store.
+    Compact,
 }
 
 /// A way in which the network is cut.
@@ -82,7 +84,7 @@ enum Cut {
 }
 
 /// The usual weight of each kind.
-const KINDS: [(Kind, u64); 26] = [
+const KINDS: [(Kind, u64); 27] = [
     (Kind::Crash, 10),
     (Kind::CrashLeader, 14),
     (Kind::PowerLoss, 10),
@@ -109,6 +111,7 @@ const KINDS: [(Kind, u64); 26] = [
     (Kind::Scatter, 6),
     (Kind::Merge, 30),
     (Kind::Settings, 8),
+    (Kind::Compact, 8),
 ];
 
 /// The action that ends a fault.
@@ -265,6 +268,9 @@ impl Plan {
             Kind::Transfer => operator.transfer(world, self.region(world)),
             Kind::Move => operator.move_peer(world, self.region(world)),
             Kind::Split => operator.split(world),
+            Kind::Compact => {
+                world.call(Site::Operator, self.any(world), CallBody::Compact(self.region(world)));
+            }
             Kind::Settings => operator.change_settings(world),
             Kind::Merge => {
                 operator.merge(world);

@@ -69,3 +69,10 @@ impl LastSplit {
         LastSplit { change_id: trace.change_id, keys }
     }
 }
+
+/// A request to truncate the log of this store's peer as far as it is applied.
+pub(crate) struct Compaction {
+    pub(crate) region_id: RegionId,
+    /// Takes the number of entries that the log has dropped.
+    pub(crate) responder: Responder<u64>,
+}

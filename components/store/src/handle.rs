@@ -12,7 +12,7 @@ use types::{Entry, EntryKind, Instant, KeyRange, Outcome, Region, RegionId, Stor
 
 use crate::{
     Error, LeaderPreference,
-    admin::{AdminRequest, SplitKeys},
+    admin::{AdminRequest, Compaction, SplitKeys},
     codec::{self, RegionRow},
     fence::Fence,
     ledger::{Account, Ledger},
@@ -29,6 +29,7 @@ use crate::{
     session::SessionLife,
     size::SizeMail,
     standing::Standing,
+    upkeep::UpkeepMail,
     view::{RegionPicture, Views},
     waiting::refuse_late,
 };
@@ -131,6 +132,12 @@ impl Store {
     /// Carries out a request of an operator or of placement about one region.
     pub fn admin(&self, request: AdminRequest) {
         self.inner.router.send_operation(request.region_id, OperationMail::Admin(request));
+    }
+
+    /// Flushes the data, and truncates the log of a region's peer here up to the last entry that it has applied. The answer is
+    /// the number of dropped entries. A follower that lacks them gets a snapshot.
+    pub fn compact(&self, region_id: RegionId, responder: Responder<u64>) {
+        self.inner.router.upkeep.send(UpkeepMail::Compact(Compaction { region_id, responder }));
     }
 
     /// Finds keys at which a region with a peer here can be divided into 2 to 256 equal parts. It reads the whole

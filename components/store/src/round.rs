@@ -12,6 +12,7 @@ use types::{Index, Instant, LogPosition, RegionId, StoreId, Term};
 
 use crate::{
     Error, LeaderPreference,
+    admin::Compaction,
     apply::AppliedNotice,
     codec::ApplyState,
     fitness::{Reason, Unfitness},
@@ -62,6 +63,8 @@ pub(crate) enum RaftMail {
     StoreUnreachable(StoreId),
     /// The KV engine was flushed: logs may be truncated.
     Flushed,
+    /// The KV engine was flushed for this request.
+    Compact(Compaction),
     /// The disk has more or less room than before.
     Space(Space),
     /// The ledger needs the memory of entries that can be read back from the disk.
@@ -202,6 +205,9 @@ impl RaftWorker {
             RaftMail::ListSleepers(to) => self.list_sleepers(to),
             RaftMail::StoreUnreachable(store) => self.on_unreachable(now.monotonic, store),
             RaftMail::Flushed => self.on_flushed(now.monotonic),
+            RaftMail::Compact(Compaction { region_id, responder }) => {
+                responder.reply(self.compact(region_id))
+            }
             RaftMail::Space(space) => self.space = space,
             RaftMail::Relieve => self.relieve(),
         }
@@ -327,9 +333,7 @@ impl RaftWorker {
         let may_wait = peers.map(|peer| peer.log_bytes()).sum::<u64>() <= LOG_STORE_BYTES_MAX;
         for region_id in with_log {
             let Some(peer) = self.peers.get_mut(&region_id) else { continue };
-            let flushed = ApplyState::read(region_id, |key| self.shared.kv.get_flushed(key));
-            let Some(flushed) = self.shared.or_fatal("read the flushed apply state", flushed) else { return };
-            let position = flushed.map_or_else(LogPosition::default, |state| state.position);
+            let Some(position) = flushed_position(&self.shared, region_id) else { return };
             if position.index > Index(0) {
                 peer.truncate_log(now, &self.shared, position, may_wait, &mut self.out);
             }
@@ -338,6 +342,12 @@ impl RaftWorker {
                 self.with_log.insert(region_id);
             }
         }
+    }
+
+    fn compact(&mut self, region_id: RegionId) -> Result<u64, Error> {
+        let peer = self.peers.get_mut(&region_id).ok_or(Error::RegionNotFound(region_id))?;
+        let flushed = flushed_position(&self.shared, region_id).ok_or(Error::Stopping)?;
+        Ok(peer.compact_log(&self.shared, flushed.index, &mut self.out))
     }
 
     /// Frees the memory of all entries that can be read back from the disk.
@@ -542,4 +552,10 @@ impl RaftWorker {
             }
         }
     }
+}
+
+/// Returns the last entry of a region whose effect is flushed; `None` if the engine has failed.
+fn flushed_position(shared: &Shared, region_id: RegionId) -> Option<LogPosition> {
+    let flushed = ApplyState::read(region_id, |key| shared.kv.get_flushed(key));
+    Some(shared.or_fatal("read the flushed apply state", flushed)?.unwrap_or_default().position)
 }

@@ -10,6 +10,7 @@ use telemetry::names;
 use types::Instant;
 
 use crate::{
+    admin::Compaction,
     ledger::Account,
     limits::{DISK_CHECK_INTERVAL, DISK_CHECK_INTERVAL_LOW, FLUSH_INTERVAL, SPACE_AMPLE_BYTES},
     liveness::LivenessMail,
@@ -55,6 +56,7 @@ impl Space {
 pub(crate) enum UpkeepMail {
     /// A lifecycle record has taken effect, un-flushed.
     RecordApplied(Box<LifecycleRecord>),
+    Compact(Compaction),
 }
 
 /// The actor for slow disk work that no region waits for.
@@ -80,7 +82,7 @@ impl Upkeep {
         }
     }
 
-    fn flush(&mut self, now: Instant) {
+    fn flush(&mut self, now: Instant, compactions: Vec<Compaction>) {
         self.last_flush = now;
         let records = std::mem::take(&mut self.applied_records);
         let began = self.shared.clock.monotonic();
@@ -91,6 +93,9 @@ impl Upkeep {
         metrics::counter!(names::KV_FLUSHES).increment(1);
         metrics::histogram!(names::KV_FLUSH_SECONDS).record(self.shared.clock.monotonic().since(began));
         self.forget(records);
+        for compaction in compactions {
+            self.shared.router.send_raft(compaction.region_id, RaftMail::Compact(compaction));
+        }
         self.shared.router.broadcast_raft(|| RaftMail::Flushed);
     }
 
@@ -170,12 +175,14 @@ impl Worker for Upkeep {
 
     fn round(&mut self, now: Now, mail: &mut Vec<UpkeepMail>) {
         let now = now.monotonic;
-        let mut is_flush_due = false;
+        let mut compactions = Vec::new();
         for mail in mail.drain(..) {
             match mail {
                 UpkeepMail::RecordApplied(record) => self.applied_records.push(*record),
+                UpkeepMail::Compact(compaction) => compactions.push(compaction),
             }
         }
+        let mut is_flush_due = !compactions.is_empty();
         if now >= self.next_check {
             let was_full = self.space.is_full();
             self.next_check = now + self.check_space();
@@ -191,7 +198,7 @@ impl Worker for Upkeep {
             is_flush_due |= self.space.is_full() && !was_full && unflushed > 0;
         }
         if is_flush_due {
-            self.flush(now);
+            self.flush(now, compactions);
         } else if now.since(self.last_flush) >= FLUSH_INTERVAL {
             // Nothing was written, but entries that the logs keep for a while may have become too old.
             self.last_flush = now;

@@ -23,6 +23,7 @@ use types::{
 use super::{
     admin_convert::{region_problems, status_response},
     limits::FORWARD_TIMEOUT,
+    patience::responder,
     pd::status_of,
     pd_convert::first_page,
     tikv::not_started,
@@ -333,6 +334,17 @@ impl admin_server::Admin for Admin {
             request.terms,
         )
         .await
+    }
+
+    async fn compact_region(
+        &self,
+        request: Request<admin::CompactRegionRequest>,
+    ) -> Result<Response<admin::CompactRegionResponse>, Status> {
+        let (responder, receiver) = responder();
+        self.running()?.store.compact(RegionId(request.into_inner().region_id), responder);
+        let (result, _) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
+        let dropped_entry_count = result.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        Ok(Response::new(admin::CompactRegionResponse { dropped_entry_count }))
     }
 
     async fn allocate_ids(

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use client::KeyRange;
 use proto::{
-    admin::{MergeRegionsRequest, MovePeersRequest, SplitRegionRequest, TransferLeaderRequest},
+    admin::{
+        CompactRegionRequest, MergeRegionsRequest, MovePeersRequest, SplitRegionRequest,
+        TransferLeaderRequest,
+    },
     placement::RegionView,
     vocabulary::Region,
 };
@@ -13,7 +16,7 @@ use super::{Merge, Move, Split};
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
-    cluster::{is_voter, leader_store, region_of},
+    cluster::{is_voter, leader_store, region_of, store_lines},
     context::Admin,
     keys::KeyFormat,
     op,
@@ -166,6 +169,35 @@ pub(super) async fn lead(changing: &Changing, waiting: &Waiting, region_id: u64,
     let question = async |mut admin: Admin| admin.transfer_leader(request).await;
     let operation_id = context.ask(&action, question).await?.operation_id;
     op::wait(&context, waiting, operation_id).await
+}
+
+pub(super) async fn compact(changing: &Changing, region_id: u64) -> Result<Code> {
+    let context = changing.endpoints.context()?;
+    let view = context.region(region_id).await?.view;
+    if !changing
+        .is_agreed(&format!("{} drops its log; a copy that lags then needs a snapshot", described(&view)))?
+    {
+        return Ok(Code::Done);
+    }
+    let (peers, stores) = (region_of(&view).peers, store_lines(&context.status().await?));
+    let mut code = Code::Done;
+    for store in stores.into_iter().filter(|store| peers.iter().any(|peer| peer.store_id == store.id)) {
+        let question =
+            async |mut admin: Admin| admin.compact_region(CompactRegionRequest { region_id }).await;
+        let there = Context::new(&[store.address], changing.endpoints.credentials());
+        match async { there?.ask("compact the log", question).await }.await {
+            Ok(answer) => print_line(&format!(
+                "store {} has dropped {} log entries",
+                store.id,
+                units::count(answer.dropped_entry_count)
+            )),
+            Err(failure) => {
+                print_error(&format!("store {} keeps its log\n{failure}", store.id));
+                code = Code::Partial;
+            }
+        }
+    }
+    Ok(code)
 }
 
 /// Names a change, so that it happens once, however often it is asked for.

@@ -55,6 +55,14 @@ pub enum Verb {
     /// Move the copy of a region from one store to another.
     #[command(after_help = "Example: sheaf region move 2 --from 1 --to 4 --yes")]
     Move(Move),
+    /// Write the data of a region to disk now, and drop its log, on each of its stores.
+    #[command(after_help = "Example: sheaf region compact 2 --yes")]
+    Compact {
+        #[command(flatten)]
+        region: Id,
+        #[command(flatten)]
+        changing: Changing,
+    },
     /// Let the copy on another store lead a region.
     #[command(after_help = "Example: sheaf region lead 2 --on 3 --yes")]
     Lead {
@@ -184,6 +192,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Find { key, key_format, reading } => show::find(&reading, &key, key_format).await,
         Verb::Split(args) => change::split(&args).await,
         Verb::Merge(args) => change::merge(&args).await,
+        Verb::Compact { region, changing } => change::compact(&changing, region.region_id).await,
         Verb::Move(args) => change::relocate(&args).await,
         Verb::Lead { region, on, waiting, changing } => {
             change::lead(&changing, &waiting, region.region_id, on).await

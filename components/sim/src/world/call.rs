@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use store::{AdminAction, RequestContext};
-use types::{Answer, Epoch, Outcome, Query, RegionId, Request, Token};
+use types::{Answer, Epoch, Outcome, Query, RecoveryOrder, RegionId, Request, Token};
 
 use super::{HostId, network::Site};
 
@@ -28,6 +28,8 @@ pub enum CallBody {
     Placement(placement::Call),
     /// A request of an operator.
     Admin(RegionId, Option<Epoch>, AdminAction),
+    Compact(RegionId),
+    Recover(RecoveryOrder),
 }
 
 /// The result of a call.

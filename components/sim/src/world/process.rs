@@ -134,6 +134,12 @@ impl Process {
                 let responder = self.answers.responder(id, AnswerBody::Read);
                 self.store.read(vec![ReadRequest { context, query, responder }]);
             }
+            CallBody::Compact(region_id) => self
+                .store
+                .compact(region_id, self.answers.responder(id, |result| AnswerBody::Admin(result.map(drop)))),
+            CallBody::Recover(order) => {
+                self.answers.responder(id, AnswerBody::Admin).reply(self.store.recover(order))
+            }
             CallBody::Placement(call) => self.placement.call(call, self.answers.placement_responder(id)),
             CallBody::Admin(region_id, epoch, action) => {
                 let responder = self.answers.responder(id, AnswerBody::Admin);

@@ -126,11 +126,23 @@ impl Peer {
         may_wait: bool,
         out: &mut RoundOutput,
     ) {
-        let truncated = self.group.truncated().index;
         let target = self.truncation_target(now, shared, flushed.index, may_wait);
-        if target <= truncated || !self.is_worth_a_write(shared, target) {
-            return;
+        if target > self.group.truncated().index && self.is_worth_a_write(shared, target) {
+            self.truncate_to(shared, target, out);
         }
+    }
+
+    /// Truncates the log as far as no crash needs it. Returns the number of dropped entries.
+    pub(crate) fn compact_log(&mut self, shared: &Shared, flushed: Index, out: &mut RoundOutput) -> u64 {
+        let (truncated, target) = (self.group.truncated().index, flushed.min(self.group.applied_index()));
+        if target > truncated {
+            self.truncate_to(shared, target, out);
+        }
+        self.group.truncated().index.since(truncated)
+    }
+
+    fn truncate_to(&mut self, shared: &Shared, target: Index, out: &mut RoundOutput) {
+        let truncated = self.group.truncated().index;
         let position = self.group.position(target).or_else(|| {
             let read = shared.log.read_entries(self.region_id, target, target, usize::MAX);
             shared.or_fatal("read the log", read)?.first().map(Entry::position)
@@ -139,7 +151,7 @@ impl Peer {
         let truncated_bytes = self.log_age.bytes_up_to(position.index);
         self.group.compact(position);
         self.log_age.on_truncated(position.index);
-        tracing::debug!(region = self.region_id.0, index = position.index.0, now = now.0, "log is truncated");
+        tracing::debug!(region = self.region_id.0, index = position.index.0, "log is truncated");
         out.batch.writes.push(LogWrite {
             region_id: self.region_id,
             previous_last_index: self.written_index,

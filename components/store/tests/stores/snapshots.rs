@@ -496,3 +496,25 @@ fn snapshots_leave_no_faster_than_their_rate() {
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.stored(THIRD, "z-639").as_deref(), Some(value.as_bytes()));
 }
+
+#[test]
+fn a_log_that_is_compacted_on_request_is_not_needed_after_a_loss_of_power() {
+    let mut cluster = Cluster::with_stores(3);
+    cluster.grow_to_three_voters();
+    cluster.cut(THIRD);
+    assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
+    assert!(cluster.truncated(FIRST, RegionId::FIRST) < cluster.last_index(FIRST));
+    for store in [FIRST, SECOND] {
+        cluster.store(store).compact(RegionId::FIRST, store::Responder::new(drop));
+        cluster.advance(Duration::from_millis(300));
+        assert_eq!(cluster.truncated(store, RegionId::FIRST), cluster.last_index(store));
+    }
+    cluster.sent.clear();
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(3));
+    assert!(header_count(&cluster) > 0, "the store that lagged gets a snapshot");
+    cluster.lose_power(&[FIRST, SECOND], &[FIRST]);
+    for store in [FIRST, THIRD] {
+        assert_eq!(cluster.stored(store, "a").as_deref(), Some(b"1".as_slice()));
+    }
+}
