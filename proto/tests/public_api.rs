@@ -103,7 +103,7 @@ fn contexts_with_our_fields() {
 }
 
 fn token() -> kvrpcpb::SheafToken {
-    kvrpcpb::SheafToken { region_id: 2, version: 3, index: 4, term: 5 }
+    kvrpcpb::SheafToken { region_id: 2, version: 3, index: 4, term: 5, cluster_id: 0 }
 }
 
 fn token_bytes() -> Vec<u8> {

@@ -35,22 +35,21 @@
 //! | is behind in `T`'s region, or will be there by a snapshot | it waits for the index |
 //! | is a split's child that was born after `T` | the replica reads, however short its own log is |
 //! | has not applied the split that created `T`'s region | its version is lower: it refuses |
-//! | gets a token of a future index, or of another cluster | it waits for a while, and then refuses |
+//! | gets a token of a future index | it waits for a while, and then refuses |
 //!
 //! # Caveats
 //!
 //! The rule needs keys that both regions have held. [`Token`]s of other keys compare at random.
-//!
-//! A token of another cluster may name an index that this cluster has applied too. Then the answer is a state of this
-//! cluster like any other. The term reveals many such tokens, and no client has one unless it mixes clusters.
 
 use std::{cmp::Ordering, time::Duration};
 
-use crate::{Index, LogPosition, Region, RegionId, Term};
+use crate::{ClusterId, Index, LogPosition, Region, RegionId, Term};
 
 /// A state of the keys of a region: the one after an entry of its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Token {
+    /// The server fills it in, and refuses tokens of other clusters. Zero inside a store.
+    pub cluster_id: ClusterId,
     pub region_id: RegionId,
     /// The version of the region's epoch. It rises whenever the region's range changes.
     pub version: u64,
@@ -79,6 +78,7 @@ impl Token {
             version: region.epoch.version,
             index: position.index,
             term: position.term,
+            ..Token::default()
         }
     }
 
@@ -130,7 +130,13 @@ mod tests {
             self.states[at].version += 1 + self.draw(3) as u64;
             let region_id = RegionId(self.states.len() as u64);
             let version = self.states[at].version;
-            self.states.push(Token { region_id, version, index: Index::FIRST, term: Term::FIRST });
+            self.states.push(Token {
+                region_id,
+                version,
+                index: Index::FIRST,
+                term: Term::FIRST,
+                ..Token::default()
+            });
             if self.holder == at && self.draw(2) == 0 {
                 self.holder = self.states.len() - 1;
             }
@@ -149,7 +155,13 @@ mod tests {
     #[test]
     fn a_later_state_of_a_key_includes_every_earlier_one_and_no_other_does() {
         for seed in 0..50 {
-            let first = Token { region_id: RegionId(0), version: 1, index: Index::FIRST, term: Term::FIRST };
+            let first = Token {
+                region_id: RegionId(0),
+                version: 1,
+                index: Index::FIRST,
+                term: Term::FIRST,
+                ..Token::default()
+            };
             let mut regions = Regions { states: vec![first], holder: 0, random: seed };
             let mut history = vec![first];
             for _ in 0..200 {
@@ -180,7 +192,8 @@ mod tests {
 
     #[test]
     fn a_token_of_another_log_is_not_included() {
-        let state = Token { region_id: RegionId(2), version: 1, index: Index(10), term: Term(3) };
+        let state =
+            Token { region_id: RegionId(2), version: 1, index: Index(10), term: Term(3), ..Token::default() };
         assert!(state.includes(&Token { index: Index(9), term: Term(2), ..state }));
         assert!(!state.includes(&Token { term: Term(2), ..state }), "an entry has one term");
         assert!(!state.includes(&Token { index: Index(9), term: Term(4), ..state }), "terms do not fall");

@@ -133,6 +133,7 @@ impl From<Token> for wire::SheafToken {
             version: token.version,
             index: token.index.0,
             term: token.term.0,
+            cluster_id: token.cluster_id.0,
         }
     }
 }
@@ -144,6 +145,7 @@ impl From<wire::SheafToken> for Token {
             version: token.version,
             index: Index(token.index),
             term: Term(token.term),
+            cluster_id: ClusterId(token.cluster_id),
         }
     }
 }
@@ -184,7 +186,13 @@ mod tests {
             cluster_id: Some(ClusterId(6)),
             api_version: ApiVersion::V2,
             is_replica_read: true,
-            token: Some(Token { region_id: RegionId(2), version: 11, index: Index(12), term: Term(13) }),
+            token: Some(Token {
+                region_id: RegionId(2),
+                version: 11,
+                index: Index(12),
+                term: Term(13),
+                ..Token::default()
+            }),
             staleness_max: Some(Duration::from_millis(14)),
             is_stale_read: true,
             session: Some(SessionStamp { client_id: 7, sequence: 8, low_water_mark: 9, is_part: false }),

@@ -180,13 +180,13 @@ impl BatchStream {
     fn write<W: Write>(&self, id: u64, mut request: W, wrap: fn(W::Response) -> Reply, work: &mut Work) {
         work.count(W::NAME);
         let context = request.take_context();
-        let wants_token = wants_token(context.as_ref());
+        let sign = self.gate.signer(wants_token(context.as_ref()));
         match self.gate.write(context, || request.command()) {
             Ok((context, request)) => {
                 let (sink, region_id) = (Arc::clone(&self.sink), context.region_id);
                 let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
                     let result = result.map_err(|error| Refusal::of(error, region_id));
-                    sink.push(id, Some(wrap(written::<W>(result, token.filter(|_| wants_token)))));
+                    sink.push(id, Some(wrap(written::<W>(result, sign(token)))));
                 };
                 let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
                 work.proposals.push(Proposal { context, request, responder });
@@ -198,7 +198,7 @@ impl BatchStream {
     fn read<R: Read>(&self, id: u64, mut request: R, wrap: fn(R::Response) -> Reply, work: &mut Work) {
         work.count(R::NAME);
         let context = request.take_context();
-        let wants_token = wants_token(context.as_ref());
+        let sign = self.gate.signer(wants_token(context.as_ref()));
         match self.gate.read(context, || request.query()) {
             Ok((context, query)) => {
                 let (sink, region_id, gate) = (Arc::clone(&self.sink), context.region_id, self.gate);
@@ -207,7 +207,7 @@ impl BatchStream {
                     let result = result
                         .map(|answer| gate.answer(answer))
                         .map_err(|error| Refusal::of(error, region_id));
-                    let response = answered::<R>(result, token.filter(|_| wants_token));
+                    let response = answered::<R>(result, sign(token));
                     sink.push_or(id, bytes, Some(wrap(response)), || {
                         Some(wrap(R::Response::refused(Refusal::of(no_room(), region_id))))
                     });

@@ -7,7 +7,7 @@ use proto::{
     kvrpcpb,
 };
 use store::RequestContext;
-use types::{Answer, ClusterId, Command, KeyMode, Query, RegionId, ReplicaRead, Request};
+use types::{Answer, ClusterId, Command, KeyMode, Query, RegionId, ReplicaRead, Request, Token};
 
 use super::{
     keyspace_codec::{decode_answer, encode_command, encode_query},
@@ -56,6 +56,12 @@ impl Gate {
         Ok((self.store_context(&context), query))
     }
 
+    /// Returns the function that puts this cluster's id on the token of an answer, or drops a token that is not wanted.
+    pub(super) fn signer(self, is_wanted: bool) -> impl Fn(Option<Token>) -> Option<Token> {
+        let cluster_id = self.cluster_id;
+        move |token| token.filter(|_| is_wanted).map(|token| Token { cluster_id, ..token })
+    }
+
     /// Converts the keys of an answer to the client's form.
     pub(super) fn answer(self, answer: Answer) -> Answer {
         match self.key_mode {
@@ -79,7 +85,8 @@ impl Gate {
             );
             return Err(Refusal::text(text));
         }
-        if context.is_stale_read {
+        let is_foreign = |token: Token| ![ClusterId(0), self.cluster_id].contains(&token.cluster_id);
+        if context.is_stale_read || context.token.is_some_and(is_foreign) {
             let peer_id = context.peer.map_or(0, |peer| peer.id.0);
             return Err(Refusal::data_is_not_ready(context.region_id, peer_id));
         }
@@ -126,7 +133,7 @@ impl Gate {
 mod tests {
     use bytes::Bytes;
     use proto::metapb;
-    use types::{Index, Term, Token};
+    use types::{Index, Term};
 
     use super::*;
 
@@ -162,6 +169,13 @@ mod tests {
     }
 
     #[test]
+    fn there_is_no_data_for_a_token_of_another_cluster() {
+        let sheaf_token = Some(Box::new(kvrpcpb::SheafToken { cluster_id: 4_711, ..Default::default() }));
+        let refusal = read(KeyMode::Raw, kvrpcpb::Context { sheaf_token, ..context() }).expect_err("refused");
+        assert!(refusal.into_region_error().data_is_not_ready.is_some());
+    }
+
+    #[test]
     fn the_placement_group_is_not_there_for_clients() {
         let refusal =
             read(KeyMode::Raw, kvrpcpb::Context { region_id: 1, ..context() }).expect_err("refused");
@@ -182,9 +196,16 @@ mod tests {
         let asked = |context| read(KeyMode::Raw, context).expect("taken").0.replica_read;
         let replica_read = kvrpcpb::Context { replica_read: true, ..context() };
         assert_eq!(asked(replica_read.clone()), Some(ReplicaRead::default()));
-        let token = Some(Box::new(kvrpcpb::SheafToken { region_id: 2, version: 1, index: 9, term: 3 }));
+        let token = Some(Box::new(kvrpcpb::SheafToken {
+            region_id: 2,
+            version: 1,
+            index: 9,
+            term: 3,
+            cluster_id: 0,
+        }));
         let demanding = kvrpcpb::Context { sheaf_token: token, sheaf_staleness_max_ms: 5, ..replica_read };
-        let token = Token { region_id: RegionId(2), version: 1, index: Index(9), term: Term(3) };
+        let token =
+            Token { region_id: RegionId(2), version: 1, index: Index(9), term: Term(3), ..Token::default() };
         let staleness_max = Some(Duration::from_millis(5));
         assert_eq!(asked(demanding.clone()), Some(ReplicaRead { token: Some(token), staleness_max }));
         // Without the flag only the leader answers, and its answers include every token.

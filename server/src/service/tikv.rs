@@ -46,6 +46,7 @@ impl Tikv {
         let mut request = request.into_inner();
         let context = request.take_context();
         let wants_token = wants_token(context.as_ref());
+        let sign = gate.signer(wants_token);
         let (context, request) = match gate.write(context, || request.command()) {
             Ok(taken) => taken,
             Err(refusal) => return Ok(Response::new(W::Response::refused(refusal))),
@@ -55,7 +56,7 @@ impl Tikv {
         running.store.submit(vec![Proposal { context, request, responder }]);
         let (result, token) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
         let result = result.map_err(|error| Refusal::of(error, region_id));
-        Ok(Response::new(written::<W>(result, token.filter(|_| wants_token))))
+        Ok(Response::new(written::<W>(result, sign(token))))
     }
 
     async fn read<R: Read>(&self, request: Request<R>) -> Result<Response<R::Response>, Status> {
@@ -66,6 +67,7 @@ impl Tikv {
         let mut request = request.into_inner();
         let context = request.take_context();
         let wants_token = wants_token(context.as_ref());
+        let sign = gate.signer(wants_token);
         let (context, query) = match gate.read(context, || request.query()) {
             Ok(taken) => taken,
             Err(refusal) => return Ok(Response::new(R::Response::refused(refusal))),
@@ -90,7 +92,7 @@ impl Tikv {
             (result, _) => result,
         };
         let result = result.map(|answer| gate.answer(answer)).map_err(|error| Refusal::of(error, region_id));
-        let mut response = Response::new(answered::<R>(result, token.filter(|_| wants_token)));
+        let mut response = Response::new(answered::<R>(result, sign(token)));
         response.extensions_mut().insert(Admitted::room(held));
         Ok(response)
     }

@@ -160,7 +160,7 @@ mod tests {
     }
 
     fn token(index: u64) -> Token {
-        Token { region_id: RegionId(7), version: 1, index: Index(index), term: Term(1) }
+        Token { region_id: RegionId(7), version: 1, index: Index(index), term: Term(1), ..Token::default() }
     }
 
     fn session(read_from: ReadFrom) -> SessionCalls {

@@ -141,7 +141,13 @@ mod tests {
     }
 
     fn token(region: &Region, index: u64) -> Token {
-        Token { region_id: region.id, version: region.epoch.version, index: Index(index), term: Term(1) }
+        Token {
+            region_id: region.id,
+            version: region.epoch.version,
+            index: Index(index),
+            term: Term(1),
+            ..Token::default()
+        }
     }
 
     #[test]

@@ -144,7 +144,13 @@ impl State {
     pub fn token(&self, key: &[u8]) -> Token {
         let region = self.find(key).unwrap();
         let index = Index(self.write_count);
-        Token { region_id: region.id, version: region.epoch.version, index, term: Term(1) }
+        Token {
+            region_id: region.id,
+            version: region.epoch.version,
+            index,
+            term: Term(1),
+            ..Token::default()
+        }
     }
 
     /// Splits the region that holds a key at this key. The right half keeps the region's id.

@@ -82,7 +82,8 @@ mod tests {
 
     #[test]
     fn a_replica_reads_waits_or_refuses_by_the_token_of_the_client() {
-        let token = Token { region_id: RegionId(2), version: 5, index: Index(10), term: Term(3) };
+        let token =
+            Token { region_id: RegionId(2), version: 5, index: Index(10), term: Term(3), ..Token::default() };
         let other = RegionId(7);
         let refused = "DataNotReady(RegionId(2))";
         for (token, expected) in [
