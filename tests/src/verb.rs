@@ -2,8 +2,10 @@
 
 use std::{process::Stdio, time::Duration};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use tokio::{process::Command, time::timeout};
+
+use crate::Cluster;
 
 /// The longest time for a run. Even on a busy machine it needs only a small part of it.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -16,6 +18,17 @@ pub struct Verb {
     pub output: String,
     /// The text on standard error.
     pub error: String,
+}
+
+impl Cluster {
+    /// Runs a command of `sheaf` against the stores that answer. Fails unless it exits with `code`.
+    pub async fn sheaf(&self, line: &str, code: i32) -> Result<Verb> {
+        let addresses: Vec<_> = self.answering().map(|at| self.addresses()[at].clone()).collect();
+        let line = format!("{line} --addr {}", addresses.join(","));
+        let ended = Verb::run(&line.split_whitespace().collect::<Vec<_>>()).await?;
+        ensure!(ended.code == Some(code), "sheaf {line} should exit with {code}: {ended:?}");
+        Ok(ended)
+    }
 }
 
 impl Verb {

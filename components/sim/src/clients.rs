@@ -638,7 +638,8 @@ fn recorded_outcome(key: &Bytes, reply: &Reply) -> history::Outcome {
 }
 
 /// Returns the key of a number below a hundred. The keys have the order of the numbers.
-pub(crate) fn key(number: u64) -> Bytes {
+#[must_use]
+pub fn key(number: u64) -> Bytes {
     Bytes::from(format!("key-{number:02}"))
 }
 

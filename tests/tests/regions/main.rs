@@ -9,9 +9,12 @@
 mod blow;
 mod faults;
 mod late_disks;
+mod merges;
 mod moves;
+mod recovery;
 mod repair;
 mod scans;
 mod sessions;
 mod splits;
 mod status;
+mod zones;

@@ -31,7 +31,7 @@ use bytes::Bytes;
 use engine::{KvEngine, LogEngine};
 use raft::MessageBody;
 use store::{Lane, RegionPicture, SnapshotMessage, SnapshotStatus, Store, StoreMessage, Unreachable};
-use types::{Incarnation, RegionId, StoreId, StoreRecord, Token};
+use types::{Incarnation, RegionId, StoreId, StoreRecord, StoreSurvey, Token};
 
 pub use self::{
     agenda::Alarm,
@@ -192,6 +192,14 @@ impl World {
         let pictures = self.hosts().filter_map(|host| self.store(host)).flat_map(|store| store.regions());
         let with_keys = pictures.filter(|peer| peer.id != RegionId::PLACEMENT && peer.region.is_some());
         with_keys.map(|peer| peer.id).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// Returns the surveys of the running stores, for a recovery.
+    #[must_use]
+    pub fn surveys(&self) -> Vec<StoreSurvey> {
+        self.hosts()
+            .filter_map(|host| self.store(host)?.survey(self.hosts[host.0].known_stores.clone()).ok())
+            .collect()
     }
 
     /// Returns the engines of a machine's running process.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use store::{Error, RequestContext, StoreMessage};
+use store::{Error, LeaderPreference, RequestContext, StoreMessage};
 use types::{Answer, Command, CompareAndSwap, Outcome, Pair, RegionId, StoreId};
 
 use crate::{
@@ -194,4 +194,18 @@ fn a_lease_ends_with_a_pause_that_no_clock_of_the_machine_shows() {
 fn successor_of_paused(cluster: &Cluster) -> StoreId {
     let leaders = cluster.leaders(RegionId::FIRST);
     leaders.into_iter().find(|leader| *leader != FIRST).expect("another store leads meanwhile")
+}
+
+#[test]
+fn the_store_in_the_zone_that_should_lead_wins_the_election() {
+    for (preferred, other) in [(STORES[1], STORES[2]), (STORES[2], STORES[1])] {
+        let mut cluster = Cluster::with_stores(3);
+        cluster.grow_to_three_voters();
+        cluster.store(preferred).set_leader_preference(LeaderPreference::Here);
+        cluster.store(other).set_leader_preference(LeaderPreference::Elsewhere);
+        cluster.advance(Duration::from_millis(300));
+        cluster.kill(FIRST);
+        cluster.advance(Duration::from_secs(3));
+        assert_eq!(cluster.leader(RegionId::FIRST), Some(preferred));
+    }
 }

@@ -1,6 +1,10 @@
 //! Situations that random faults seldom reach, each brought about on purpose under several seeds. As in every run, nothing
 //! is lost, no read is stale, and the cluster recovers.
 
+mod merges;
+mod recovery;
+mod zones;
+
 use std::time::Duration;
 
 use sim::{
@@ -19,12 +23,14 @@ const HOST_COUNT: usize = 3;
 
 /// Three stores that serve clients on a good network.
 fn begin(seed: u64) -> Result<Scene, Violation> {
-    begin_with(seed, store::Config::default(), 1)
+    begin_in(machines(seed, HOST_COUNT, store::Config::default()), seed, 1)
 }
 
-fn begin_with(seed: u64, config: store::Config, region_count: usize) -> Result<Scene, Violation> {
-    let config = store::Config { reserve_bytes: 1, ..config };
-    let mut world = World::new(seed, HOST_COUNT, config, Trace::new(false));
+fn machines(seed: u64, count: usize, config: store::Config) -> World {
+    World::new(seed, count, store::Config { reserve_bytes: 1, ..config }, Trace::new(false))
+}
+
+fn begin_in(mut world: World, seed: u64, region_count: usize) -> Result<Scene, Violation> {
     world.network().set_rates(Rates::GOOD);
     let workload = Workload { client_count: 6, key_count: 12, think_time_max: Duration::from_millis(40) };
     let clients = Clients::new(seed, workload);
@@ -33,12 +39,21 @@ fn begin_with(seed: u64, config: store::Config, region_count: usize) -> Result<S
     scene.operator.begin(&mut scene.world);
     scene.clients.begin(&mut scene.world);
     pass(&mut scene, Duration::from_secs(5))?;
+    scene.operator.end_divisions();
     Ok(scene)
 }
 
 fn pass(scene: &mut Scene, time: Duration) -> Result<(), Violation> {
     let end = scene.world.now() + time;
     scene.advance(end, |_| false).map(drop)
+}
+
+/// Runs until a condition holds, which must happen within `seconds`.
+#[track_caller]
+fn reach(scene: &mut Scene, seconds: u64, is_reached: impl Fn(&Scene) -> bool) -> Result<(), Violation> {
+    let end = scene.world.now() + Duration::from_secs(seconds);
+    assert!(scene.advance(end, is_reached)?, "not within {seconds} s:\n{}", sim::checks::show(&scene.world));
+    Ok(())
 }
 
 fn leader(scene: &Scene, region_id: RegionId) -> Option<HostId> {
@@ -71,7 +86,7 @@ fn regions_split_while_appliers_are_slow() -> Result<(), Violation> {
         for host in (0..HOST_COUNT).map(HostId) {
             scene.world.slow_disk(host, Some(Duration::from_millis(600)));
         }
-        for _ in 0..20 {
+        for _ in 0..40 {
             scene.operator.split(&mut scene.world);
             pass(&mut scene, Duration::from_millis(500))?;
         }
@@ -108,8 +123,8 @@ fn another_store_leads_placement_when_the_disk_of_its_leader_is_full() -> Result
 #[test]
 fn placement_repairs_many_regions_with_little_memory() -> Result<(), Violation> {
     let config = store::Config { memory_limit_bytes: 4 << 10, ..store::Config::default() };
-    let mut scene = begin_with(1, config, 200)?;
-    scene.operator.end_divisions();
+    let mut scene = begin_in(machines(1, HOST_COUNT, config), 1, 200)?;
+
     let lost = scene.world.store(HostId(2)).expect("it runs").ident().store_id;
     scene.world.wipe(HostId(2));
     scene.world.alarm(scene.world.now(), Alarm::Operator(2));
@@ -117,6 +132,6 @@ fn placement_repairs_many_regions_with_little_memory() -> Result<(), Violation> 
         let peers = scene.world.store(HostId(0)).expect("it runs").regions();
         peers.iter().filter_map(|peer| peer.region.as_ref()).all(|region| region.find_peer_on(lost).is_none())
     };
-    assert!(scene.advance(scene.world.now() + Duration::from_secs(120), is_repaired)?, "repair is stuck");
+    reach(&mut scene, 120, is_repaired)?;
     recover(&mut scene)
 }

@@ -1,0 +1,76 @@
+//! Two of three stores are lost for good.
+
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, ensure};
+use tests::{Cluster, Options, eventually};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+
+const REFUSED: i32 = 5;
+const TIMED_OUT: i32 = 7;
+const UNAVAILABLE: i32 = 10;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_store_recovers_a_thousand_regions() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.whole(3).await?;
+    let keys: Vec<String> = (0..1_000).map(|number| format!("key-{number:04}")).collect();
+    cluster.split_at(&keys[1..]).await?;
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("plan.json").display().to_string();
+    let (plan, apply) = (format!("recover plan --out {file}"), format!("recover apply {file} --yes"));
+    refused(&cluster, &format!("{plan} --lost 1,2"), "is alive").await?;
+    cluster.kill(0)?;
+    refused(&cluster, &plan, "still has a majority").await?;
+    // Both remaining stores have to take these writes.
+    cluster.client().await?.batch_put(keys.iter().map(|key| (key.clone(), "before"))).await?;
+    cluster.kill(1)?;
+    cluster.sheaf("recover verify", UNAVAILABLE).await?;
+    eventually("ten seconds of silence", PATIENCE, async || cluster.sheaf(&plan, 0).await.map(drop)).await?;
+    let shown = cluster.sheaf(&format!("recover show {file}"), 0).await?;
+    ensure!(shown.output.contains("1,001 regions"), "{shown:?}");
+
+    let written = fs::read_to_string(&file)?;
+    fs::write(&file, written.replace("key-0500", "key-0501"))?;
+    refused(&cluster, &apply, "was edited").await?;
+    fs::write(&file, written)?;
+    refused(&Cluster::start(Options { stores: 1, ..Options::default() }).await?, &apply, "belong to cluster")
+        .await?;
+
+    let began = Instant::now();
+    // The pauses between the first steps alone take longer.
+    cluster.sheaf(&format!("{apply} --timeout 300ms"), TIMED_OUT).await?;
+    cluster.sheaf(&apply, 0).await?;
+    cluster.sheaf("recover verify", 0).await?;
+    println!("1,000 regions are recovered after {:.1?}", began.elapsed());
+    let client = cluster.client().await?;
+    for key in &keys {
+        ensure!(client.get(key.clone()).await?.is_some_and(|value| value == "before"), "{key} is lost");
+    }
+    client.batch_put(keys.iter().map(|key| (key.clone(), "after"))).await?;
+
+    // Together, the lost stores would be a majority of their old regions.
+    cluster.spawn(0)?;
+    cluster.spawn(1)?;
+    for at in [0, 1] {
+        eventually("a lost store to end", PATIENCE, async || {
+            cluster.try_wait(at)?.map(drop).context("it runs")
+        })
+        .await?;
+    }
+    cluster.sheaf("recover verify", 0).await.map(drop)
+}
+
+/// Waits until a command is refused for this reason. Another one may come first, for ten seconds after a store's death.
+async fn refused(cluster: &Cluster, line: &str, reason: &str) -> Result<()> {
+    eventually(line, PATIENCE, async || {
+        let ended = cluster.sheaf(line, REFUSED).await?;
+        ensure!(ended.error.contains(reason), "{ended:?}");
+        Ok(())
+    })
+    .await
+}
