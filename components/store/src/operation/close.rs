@@ -22,6 +22,7 @@ use crate::{
     apply::{ApplyMail, ApplyWorker},
     peer::{Peer, RoundOutput},
     round::RaftWorker,
+    shared::Shared,
 };
 
 /// A request to close a peer.
@@ -95,13 +96,21 @@ impl RaftWorker {
 impl Peer {
     /// Brings a peer that is to be closed up to the last entry that its successor needs. The group may have lost its
     /// other peers, so that no leader can say that the entry is committed.
-    pub(super) fn advance_closing(&mut self, now: Instant, out: &mut RoundOutput) {
+    pub(super) fn advance_closing(&mut self, now: Instant, shared: &Shared, out: &mut RoundOutput) {
         let Some(behind) = self.operations.closing.as_ref().and_then(|closing| closing.behind) else {
             return;
         };
-        if self.group.commit_index() < behind && self.group.conclude(now, behind) {
-            out.unfinished.push(self.region_id);
+        if self.group.commit_index() >= behind {
+            return;
         }
+        if !self.group.conclude(now, behind) {
+            return (shared.fatal)(&format!(
+                "a merge needs entry {behind} of region {}, which this store has acknowledged and no longer has: \
+                 was its disk restored from an older copy?",
+                self.region_id
+            ));
+        }
+        out.unfinished.push(self.region_id);
     }
 
     /// Returns whether this peer can be closed now.

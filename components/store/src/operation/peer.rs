@@ -118,7 +118,7 @@ impl Peer {
         self.report_oversized(now, &*shared.placement);
         self.drop_refused_snapshot(shared, out);
         self.drive_merge(now, shared, out);
-        self.advance_closing(now, out);
+        self.advance_closing(now, shared, out);
         self.ask_membership(now, out);
     }
 

@@ -12,6 +12,7 @@ mod leases;
 mod ledger;
 mod logs;
 mod memory;
+mod merge_hazards;
 mod merges;
 mod mortal;
 mod newcomers;

@@ -26,7 +26,7 @@ fn may_merge(picture: &Picture<'_>, left: &RegionSummary<'_>, right: &RegionSumm
     // A region with a learner or a further voter is as an operator wants it.
     let is_plain = |summary: &RegionSummary<'_>| {
         let voters = voters_of(summary.region);
-        let is_usable = |id| picture.stores.get(id).is_some_and(|store| takes_part(store) && !store.is_full);
+        let is_usable = |id| picture.stores.get(id).is_some_and(takes_part);
         voters.len() == summary.region.peers.len() && voters.iter().all(is_usable)
     };
     let size_bytes = left.size_bytes.zip(right.size_bytes).map(|(left, right)| left.saturating_add(right));
@@ -36,7 +36,7 @@ fn may_merge(picture: &Picture<'_>, left: &RegionSummary<'_>, right: &RegionSumm
         && size_bytes.is_some_and(|size_bytes| size_bytes <= picture.merge_bytes_max)
 }
 
-/// Returns the next step of a pair; `None` while a store that it needs is busy.
+/// Returns the next step of a pair; `None` while a store that it needs is busy or full.
 fn goal_of(
     picture: &mut Picture<'_>,
     left: RegionSummary<'_>,

@@ -89,8 +89,9 @@ impl RaftWorker {
                     Some(region) => region.epoch.version < version,
                     None => view.is_installing(),
                 };
-                if !self.shared.views.find(successor).is_some_and(|view| view.read(needs_data)) {
-                    peer.on_absorbed(from, peer_id);
+                let view = self.shared.views.find(successor);
+                if !view.as_ref().is_some_and(|view| view.read(needs_data)) {
+                    peer.on_absorbed(from, peer_id, view.and_then(|view| view.region()).as_deref());
                 }
             }
         }
@@ -252,10 +253,18 @@ impl Peer {
         }
     }
 
-    /// Takes another store's word that this peer's region was absorbed.
-    fn on_absorbed(&mut self, from: StoreId, peer_id: PeerId) {
+    /// Takes another store's word that this peer's region was absorbed. A `successor` here that is past the merge makes this
+    /// store a second witness: with one of three stores down, the keys would otherwise stay blocked for their new region.
+    fn on_absorbed(&mut self, from: StoreId, peer_id: PeerId, successor: Option<&Region>) {
         let Some(region) = self.region.clone().filter(|_| peer_id == self.me.id) else { return };
-        if !self.operations.is_removed && self.is_confirmed(from, &region) {
+        let fits = |successor: &Region| {
+            successor.range.start_key < region.range.start_key
+                && successor.epoch.version > region.epoch.version
+        };
+        let is_witness = self.contact.is_leaderless && successor.is_some_and(fits);
+        let is_confirmed =
+            self.is_confirmed(from, &region) || (is_witness && self.is_confirmed(self.me.store_id, &region));
+        if !self.operations.is_removed && is_confirmed {
             tracing::info!(
                 region = self.region_id.0,
                 peer = self.me.id.0,

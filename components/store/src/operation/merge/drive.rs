@@ -122,6 +122,8 @@ impl Peer {
             out.operations.push((*target_id, OperationMail::MergeMoved(*target_id)));
         }
         let Some(part) = part else { return before };
+        // A new leader may take a change of peers before it has applied the merge's first step. Each would wait for the other.
+        self.operations.change = None;
         let goes_on = |before: &mut Box<MergeDrive>| before.part.change_id() == part.change_id();
         let responders = before.take_if(goes_on).map(|drive| drive.responders).unwrap_or_default();
         self.operations.merge = Some(Box::new(MergeDrive { part, since: now, look_at: now, responders }));
