@@ -131,9 +131,14 @@ fn a_peer_that_is_added_behind_a_split_can_be_removed_again_under_any_leader() {
 fn a_peer_that_began_before_its_addition_gets_past_a_split() {
     let mut cluster = three_of_four_with_patient_second();
     let old = header_of(&cluster, SECOND, NEWCOMER);
-    STORES.into_iter().for_each(|store| cluster.hang(store, "apply-0"));
     cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(_)));
-    add_newcomer_behind_a_split(&mut cluster, PeerRole::Learner);
+    let split = cluster.split_at(FIRST, "m", 7);
+    assert_eq!(cluster.admin(FIRST, split), Ok(()));
+    hand_leadership_to_second(&mut cluster);
+    let peers =
+        [cluster.region(SECOND).peers.clone(), vec![Peer { role: PeerRole::Learner, ..NEWCOMER }]].concat();
+    assert_eq!(cluster.admin(SECOND, AdminAction::SetPeers { peers, change_id: 9 }), Ok(()));
+    cluster.advance(Duration::from_millis(100));
     let term = cluster.picture(SECOND, RegionId::FIRST).expect("it leads").term;
     let header = SnapshotHeader { term, ..old };
     for message in snapshot_of(header, &[("a", "1"), ("z", "1")]) {
@@ -143,7 +148,6 @@ fn a_peer_that_began_before_its_addition_gets_past_a_split() {
     assert_eq!(cluster.ranges(FOURTH), halves()[..1]);
     assert_eq!(cluster.stored(FOURTH, "z"), None, "what no region has here is deleted");
     cluster.lose_power(&[FOURTH], &[FOURTH]);
-    STORES.into_iter().for_each(|store| cluster.resume(store, "apply-0"));
     cluster.lose_nothing();
     cluster.advance(Duration::from_secs(3));
     assert_eq!(cluster.ranges(FOURTH), halves()[..1]);
