@@ -49,7 +49,7 @@ pub(crate) struct ViewState {
     /// The data is between two states until this index is applied: a snapshot is being put in place.
     pub(crate) installing_to: Index,
     /// The last read index that was confirmed for a read with a bound on its staleness.
-    pub(crate) confirmed: Option<ConfirmedIndex>,
+    pub(crate) confirmed: Option<Box<ConfirmedIndex>>,
     /// True if the region was read under the lease since its peer looked last. Such reads do not reach the raft worker,
     /// and have to keep the region awake.
     pub(crate) was_read: bool,

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    num::NonZeroU64,
     sync::Arc,
     time::Duration,
 };
@@ -33,7 +34,7 @@ use crate::{
 pub(crate) struct Applier {
     pub(crate) region: Arc<Region>,
     /// The name of the last region command that was applied.
-    last_command: Option<u64>,
+    last_command: Option<NonZeroU64>,
     pub(crate) state: ApplyState,
     /// `None` until the region is counted for the first time.
     pub(crate) sizing: Option<Box<Sizing>>,
@@ -100,7 +101,7 @@ impl Applier {
         let known = view.region().filter(|known| **known == region);
         Ok(Applier {
             region: known.unwrap_or_else(|| Arc::new(region)),
-            last_command: last_split.map(|split| split.change_id),
+            last_command: last_split.and_then(|split| NonZeroU64::new(split.change_id)),
             sizing: None,
             sessions: None,
             state: state.ok_or_else(|| missing("apply state"))?,
@@ -314,7 +315,7 @@ impl Applier {
         change_id: u64,
     ) -> Vec<CommittedEntries> {
         self.set_region(region);
-        self.last_command = Some(change_id);
+        self.last_command = NonZeroU64::new(change_id);
         self.state.position = position;
         self.take_paused()
     }
@@ -327,7 +328,7 @@ impl Applier {
     }
 
     pub(crate) fn last_command(&self) -> Option<u64> {
-        self.last_command
+        self.last_command.map(NonZeroU64::get)
     }
 
     /// Takes the size that was counted while a snapshot came.

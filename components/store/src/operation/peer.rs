@@ -1,6 +1,6 @@
 //! The operations on a region, as one of its peers knows them.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, num::NonZeroU64};
 
 use types::{Index, Instant};
 
@@ -36,7 +36,7 @@ pub(crate) struct Operations {
     /// A command that the applier has reached, and at which it has stopped.
     pub(super) reached: Option<Box<ReachedCommand>>,
     /// The name of the last command that was applied.
-    pub(super) last_command: Option<u64>,
+    pub(super) last_command: Option<NonZeroU64>,
     /// The merge in which the region takes part.
     pub(super) merge: Option<Box<MergeDrive>>,
     /// Set while this peer is to end because a neighbour absorbs its region.
@@ -57,12 +57,17 @@ impl Operations {
             proposed: None,
             region_entries: BTreeSet::new(),
             reached: None,
-            last_command,
+            last_command: last_command.and_then(NonZeroU64::new),
             merge: None,
             closing: None,
             oversized: None,
             is_removed: false,
         }
+    }
+
+    /// Returns whether this command is the last one that was applied.
+    pub(super) fn is_last(&self, change_id: u64) -> bool {
+        self.last_command.is_some_and(|last| last.get() == change_id)
     }
 
     /// Returns whether any operation is under way. The region does not sleep until it is done.

@@ -1,5 +1,7 @@
 //! Commands that a leader has proposed, and the callers that wait for them.
 
+use std::num::NonZeroU64;
+
 use types::{Entry, EntryKind, Index, Instant, MergeCommand, MergeStep, RegionCommand};
 
 use super::{change_id_of, check};
@@ -19,7 +21,7 @@ impl Peer {
     /// is under way is joined.
     pub(super) fn propose_command(&mut self, now: Instant, command: RegionCommand, responder: Responder<()>) {
         let change_id = change_id_of(&command);
-        if self.operations.last_command == Some(change_id) {
+        if self.operations.is_last(change_id) {
             return responder.reply(Ok(()));
         }
         if let Some(proposed) = &mut self.operations.proposed {
@@ -59,7 +61,7 @@ impl Peer {
     /// Answers the callers of a command that is applied.
     pub(super) fn finish_command(&mut self, notice: &AppliedNotice) {
         if notice.region.is_some() {
-            self.operations.last_command = notice.last_command;
+            self.operations.last_command = notice.last_command.and_then(NonZeroU64::new);
             self.operations.reached = None;
         }
         let applied = notice.position.index;

@@ -37,7 +37,8 @@ pub(super) fn find_own_route(
     }
     if let Some(staleness_max) = read.staleness_max {
         let is_recent = |asked_at| now.since(asked_at) <= staleness_max;
-        let Some(confirmed) = state.confirmed.filter(|confirmed| is_recent(confirmed.asked_at)) else {
+        let Some(confirmed) = state.confirmed.as_ref().filter(|confirmed| is_recent(confirmed.asked_at))
+        else {
             return Ok(None);
         };
         needed = needed.max(confirmed.index);
@@ -104,7 +105,7 @@ mod tests {
     fn a_bound_on_staleness_needs_an_index_that_was_asked_for_within_it() {
         let within = |millis| ReplicaRead { token: None, staleness_max: Some(Duration::from_millis(millis)) };
         assert_eq!(route(&follower(), within(500)), "ask the leader");
-        let confirmed = |index| Some(ConfirmedIndex { asked_at: Instant::from_millis(500), index });
+        let confirmed = |index| Some(Box::new(ConfirmedIndex { asked_at: Instant::from_millis(500), index }));
         let state = ViewState { confirmed: confirmed(Index(10)), ..follower() };
         assert_eq!(route(&state, within(500)), "now");
         assert_eq!(route(&state, within(499)), "ask the leader");

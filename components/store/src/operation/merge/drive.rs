@@ -73,7 +73,7 @@ impl Peer {
         {
             return drive.responders.push(responder);
         }
-        if self.operations.last_command == Some(merge.change_id) {
+        if self.operations.is_last(merge.change_id) {
             return responder.reply(Ok(()));
         }
         let Some(source) = source else {
