@@ -33,13 +33,14 @@ impl RaftGroup {
         if let Some(unknown) = lost.iter().find(|peer| !is_known(peer) || **peer == self.options.id) {
             return Err(Error::UnknownPeer(*unknown));
         }
-        if !is_known(&self.options.id) || self.log.is_uninitialised() {
+        if self.find_own_peer().is_none() || self.log.is_uninitialised() {
             return Err(Error::ForceRefused("this peer is not in the configuration"));
         }
         if quorum::joint(configuration, |peer| !lost.contains(&peer)) {
             return Err(Error::ForceRefused("a quorum is left"));
         }
-        if self.leader().is_some() || self.has_promised(now) {
+        // A learner never campaigns, so it remembers a dead leader for ever.
+        if self.knows_live_leader(now) {
             return Err(Error::ForceRefused("a leader may still live"));
         }
         let until = now + self.options.behaviour.election_timeout * FORCE_TIMEOUTS;
@@ -82,11 +83,23 @@ impl RaftGroup {
         let survivors = present.iter().filter(|peer| !forced.lost.contains(&peer.id)).map(|peer| {
             let role = match peer.role {
                 PeerRole::Voter | PeerRole::IncomingVoter | PeerRole::DemotingVoter => PeerRole::Voter,
-                PeerRole::Learner if peer.id == self.options.id => PeerRole::Voter,
+
                 PeerRole::Learner => PeerRole::Learner,
             };
             Peer { role, ..*peer }
         });
-        ConfigurationChange { peers: survivors.collect(), change_id: forced.change_id }
+        let mut peers: Vec<Peer> = survivors.filter(|peer| peer.id != self.options.id).collect();
+        peers.extend(self.find_own_peer().map(|peer| Peer { role: PeerRole::Voter, ..peer }));
+        peers.sort_unstable();
+        ConfigurationChange { peers, change_id: forced.change_id }
+    }
+
+    /// Returns this peer as any configuration of its log names it. The last one may remove the only surviving copy.
+    fn find_own_peer(&self) -> Option<Peer> {
+        self.configurations()
+            .iter()
+            .flat_map(|(_, change)| &change.peers)
+            .find(|peer| peer.id == self.options.id)
+            .copied()
     }
 }

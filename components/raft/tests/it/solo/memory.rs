@@ -1,7 +1,7 @@
 //! Peers that have lost acknowledged entries (decision 0026), and leadership without a quorum.
 
 use raft::{Error, MessageBody, Role, Stamp};
-use types::{Index, PeerId, Term};
+use types::{Entry, EntryKind, Index, PeerId, Term};
 
 use super::{Solo, disk, entries, granted, heartbeat, vote_request};
 use crate::cluster::{configuration, first_position};
@@ -188,4 +188,19 @@ fn a_learner_is_asked_and_may_win() {
     learner.step(1, 2, vote(true));
     assert_eq!(learner.group.role(), Role::Leader);
     assert_eq!(learner.group.configuration().voters, [PeerId(1), PeerId(4)]);
+}
+
+#[test]
+fn a_peer_whose_log_ends_with_its_removal_may_win() {
+    let mut disk = disk(&[1, 2, 3], &[], 1);
+    disk.base_configuration = Some((Index::FIRST, configuration(&[1, 2, 3], &[4])));
+    let (index, term, kind) = (Index(2), Term(1), EntryKind::Configuration);
+    let payload = configuration(&[1, 2, 3], &[]).encode();
+    let chain = first_position().chain.link(index, term, kind, &payload);
+    disk.entries.insert(index, Entry { index, term, kind, payload, chain });
+    let mut solo = Solo::new(4, disk);
+    solo.group.force_leader(solo.now, &[1, 2, 3].map(PeerId), 77).expect("a quorum is lost");
+    solo.settle();
+    assert_eq!(solo.group.role(), Role::Leader);
+    assert_eq!(solo.group.configuration().voters, [PeerId(4)]);
 }
