@@ -217,8 +217,16 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     // 3. No requests: all peers become equal.
     scene.clients.stop();
     scene.readers.stop();
-    let deadline = scene.world.now() + CONVERGENCE_MAX;
-    scene.advance(deadline, |scene| are_idle(scene) && checks::unsettled(&scene.world).is_none())?;
+    loop {
+        let (deadline, region_count) =
+            (scene.world.now() + CONVERGENCE_MAX, scene.world.client_regions().len());
+        let is_settled =
+            scene.advance(deadline, |scene| are_idle(scene) && checks::unsettled(&scene.world).is_none())?;
+        // Without clients all regions turn cold, and placement may merge them. That ends, so it gets more time.
+        if is_settled || scene.world.client_regions().len() >= region_count {
+            break;
+        }
+    }
     scene.checks.at_end(&scene.world)?;
     scene.operator.check_splits(&scene.checks.regions_seen())?;
     let hosts: Vec<_> = scene.world.hosts().collect();
