@@ -54,6 +54,12 @@ impl Fence {
         self.stores.lock().iter().filter(|(_, contact)| contact.is_lost).map(|(id, _)| *id).collect()
     }
 
+    /// Returns the stores that have given a sign of life a short while ago.
+    pub(crate) fn heard_stores(&self, now: Instant) -> Vec<StoreId> {
+        let is_heard = |contact: &Contact| contact.heard_at.is_some_and(|at| now.since(at) < LOST_AFTER);
+        self.stores.lock().iter().filter(|(_, contact)| is_heard(contact)).map(|(id, _)| *id).collect()
+    }
+
     /// Returns a lost store that has given a sign of life a short while ago. After a start, every one counts as heard.
     pub(crate) fn living(&self, now: Instant) -> Option<StoreId> {
         self.lost_stores().into_iter().find(|store| !self.is_silent(now, *store))

@@ -347,3 +347,6 @@ pub(crate) const TERM_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The interval at which an apply worker checks whether a postponed count of a region is due.
 pub(crate) const COUNT_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Stores outside its region that a peer without a leader asks about its membership at one time, each time other ones.
+pub(crate) const OTHER_STORES_ASKED_MAX: usize = 4;

@@ -124,7 +124,7 @@ impl Peer {
         self.drop_refused_snapshot(shared, out);
         self.drive_merge(now, shared, out);
         self.advance_closing(now, shared, out);
-        self.ask_membership(now, out);
+        self.ask_membership(now, &shared.fence, out);
     }
 
     /// Takes the steps that wait for entries to be applied.

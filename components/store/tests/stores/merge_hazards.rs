@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft::MessageBody;
 use store::{AdminAction, Error, RegionPicture, StoreMessage};
-use types::{Index, KeyRange, Outcome, RecoveryOrder, RegionId, StoreId};
+use types::{Index, KeyRange, Outcome, Peer, PeerId, PeerRole, RecoveryOrder, RegionId, StoreId};
 
 use crate::{
     CHILD, FIRST,
@@ -225,4 +225,40 @@ fn a_stale_source_makes_room_with_one_store_down() {
     assert_eq!(cluster.region(THIRD).range, KeyRange::new("", "k"), "the target has got its snapshot");
     assert_eq!(cluster.find_region(THIRD, "z"), Some(RegionId(11)));
     assert_eq!(cluster.put_to(RegionId(11), "z", "2"), Ok(Outcome::Done));
+}
+
+/// The third store misses that both regions move to stores that it has never seen in them, and merge there. Placement has no
+/// row of the source by then, so only those stores can end its peer.
+#[test]
+fn a_peer_that_missed_a_move_and_a_merge_ends() {
+    let mut cluster = Cluster::with_stores(6);
+    cluster.grow_to_three_voters();
+    let split = cluster.split_at(FIRST, "m", 7);
+    assert_eq!(cluster.admin(FIRST, split), Ok(()));
+    cluster.advance(Duration::from_millis(300));
+    let move_away = |cluster: &mut Cluster, region_id, change_id: u64| {
+        let voter = |at| Peer {
+            id: PeerId(change_id * 1_000 + at),
+            store_id: StoreId(1_003 + at),
+            role: PeerRole::Voter,
+        };
+        // The leader moves too, and the next one needs the goal again.
+        for _ in 0..3 {
+            let leader = cluster.leader(region_id).expect("it is led");
+            drop(cluster.admin_of(
+                leader,
+                region_id,
+                AdminAction::SetPeers { peers: (0..3).map(voter).collect(), change_id },
+            ));
+            cluster.advance(Duration::from_secs(2));
+        }
+    };
+    move_away(&mut cluster, TARGET, 8);
+    cluster.cut(THIRD);
+    move_away(&mut cluster, SOURCE, 9);
+    merge(&mut cluster, 10);
+    assert_eq!(cluster.find_region(THIRD, "z"), Some(SOURCE));
+    cluster.heal(THIRD);
+    cluster.pass(Duration::from_secs(20));
+    assert_eq!(cluster.ranges(THIRD), []);
 }

@@ -11,7 +11,7 @@
 //!
 //! A peer may also have missed the merge by which its whole region has ended. The tombstones of the other peers name the
 //! region that has absorbed it. A peer of that region on this store ends this one itself, for it may need the data. So
-//! this peer ends by itself only if there is none, or if that one is past the merge.
+//! this peer ends by itself only if there is none, or if that one is past the merge. It then believes any two stores.
 //!
 //! Deleted data does not come back, and one store may be wrong. So a peer believes placement, but of the region's other
 //! peers only a majority, and at least two stores. A *blank* peer (without data, log or vote) has nothing to lose: it
@@ -22,10 +22,12 @@ use std::ops::ControlFlow;
 use kv::keys;
 use raft::{Message, MessageBody};
 use types::{Epoch, Index, Instant, PeerId, Region, RegionId, StoreId};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
     Error, Result,
-    limits::{CONTACTS_MAX, MEMBERSHIP_ASK_INTERVAL},
+    fence::Fence,
+    limits::{CONTACTS_MAX, MEMBERSHIP_ASK_INTERVAL, OTHER_STORES_ASKED_MAX},
     message::{MembershipMessage, StoreMessage},
     operation::{MergePart, close::parse_successor},
     peer::{Peer, RoundOutput},
@@ -186,7 +188,12 @@ impl Peer {
     }
 
     /// Asks every store that has, or had, a peer of the region whether this peer is still one of them.
-    pub(in crate::operation) fn ask_membership(&mut self, now: Instant, out: &mut RoundOutput) {
+    pub(in crate::operation) fn ask_membership(
+        &mut self,
+        now: Instant,
+        fence: &Fence,
+        out: &mut RoundOutput,
+    ) {
         if self.leads_on() || self.sleep.is_asleep() {
             // No leader was expected to send anything until now.
             self.contact.renew(now);
@@ -194,6 +201,7 @@ impl Peer {
         if now < self.question_due() {
             return;
         }
+        let is_repeated = self.contact.is_leaderless;
         self.contact = Contact { at: now, is_leaderless: true };
         if self.is_blank() {
             // It ends in this round or stays: a leader may give it data in the next. Nothing bars the region behind it,
@@ -206,6 +214,13 @@ impl Peer {
         let known = self.group.configurations().iter().flat_map(|(_, change)| &change.peers);
         let heard = self.hints.iter().flat_map(|hints| hints.contacts.values());
         let mut stores: Vec<_> = known.chain(heard).map(|peer| peer.store_id).collect();
+        if is_repeated {
+            // The region may have moved to stores that this log never named, and ended there in a merge.
+            let mut others = fence.heard_stores(now);
+            others.retain(|store| !stores.contains(store));
+            others.sort_by_cached_key(|store| xxh3_64_with_seed(&store.0.to_be_bytes(), now.0));
+            stores.extend(others.into_iter().take(OTHER_STORES_ASKED_MAX));
+        }
         stores.sort_unstable();
         stores.dedup();
         for store in stores.into_iter().filter(|store| *store != self.me.store_id) {
@@ -262,8 +277,8 @@ impl Peer {
                 && successor.epoch.version > region.epoch.version
         };
         let is_witness = self.contact.is_leaderless && successor.is_some_and(fits);
-        let is_confirmed =
-            self.is_confirmed(from, &region) || (is_witness && self.is_confirmed(self.me.store_id, &region));
+        // Any two stores count: this peer may not know the region's last voters.
+        let is_confirmed = self.note_witness(from).len() + usize::from(is_witness) > 1;
         if !self.operations.is_removed && is_confirmed {
             tracing::info!(
                 region = self.region_id.0,
@@ -281,13 +296,18 @@ impl Peer {
             return false;
         }
         region.peers.iter().for_each(|peer| self.note_sender(*peer));
+        let witnesses = self.note_witness(from);
+        let is_witness = |id| region.find_peer(id).is_some_and(|peer| witnesses.contains(&peer.store_id));
+        witnesses.len() > 1 && raft::quorum::joint(&region.configuration(), is_witness)
+    }
+
+    fn note_witness(&mut self, from: StoreId) -> &[StoreId] {
         let witnesses = &mut self.hints.get_or_insert_default().removal_witnesses;
         if !witnesses.contains(&from) {
             witnesses.truncate(CONTACTS_MAX - 1);
             witnesses.push(from);
         }
-        let is_witness = |id| region.find_peer(id).is_some_and(|peer| witnesses.contains(&peer.store_id));
-        witnesses.len() > 1 && raft::quorum::joint(&region.configuration(), is_witness)
+        witnesses
     }
 
     /// Ends this peer on the order of placement, which shows the directory's descriptor without it.
