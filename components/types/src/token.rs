@@ -27,7 +27,7 @@
 //! in which the one before it ended. A region that holds the key at a higher version comes later, and includes the
 //! state. One at a lower version comes earlier. Two regions that hold the key never have the same version.
 //!
-//! What follows for a replica that is asked for state `T`:
+//! A replica therefore answers a request for state `T` as follows:
 //!
 //! | replica | answer |
 //! | --- | --- |
