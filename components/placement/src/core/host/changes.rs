@@ -7,7 +7,7 @@ use crate::core::{
     api::{ChangeRequest, Error, RegionChange},
     ask::HostAnswer,
     limits::OPERATIONS_RUNNING_MAX,
-    scheduler::provisional_voters_max,
+    scheduler::{provisional_voters_max, voters_of},
 };
 
 impl Serving {
@@ -47,7 +47,7 @@ impl Serving {
     /// Returns the goal of a change of this region, if the stores that it names can take part.
     fn goal_of(&self, region: &Region, change: &RegionChange) -> Result<Goal, Error> {
         let find = |id: StoreId| region.find_peer_on(id).ok_or_else(|| no_peer(region.id, id));
-        let mut voters: Vec<StoreId> = voters_of(region).collect();
+        let mut voters: Vec<StoreId> = voters_of(region);
         let mut learners: Vec<StoreId> = self.wanted_learners(region).map(|peer| peer.store_id).collect();
         match change {
             RegionChange::SetStores(wanted) => voters.clone_from(wanted),
@@ -95,7 +95,7 @@ impl Serving {
     /// Refuses a goal with fewer copies than the region has and should have.
     fn check_copies(&self, region: &Region, count: usize) -> Result<(), Error> {
         let wanted = self.voter_count();
-        if count >= wanted || count >= voters_of(region).count() {
+        if count >= wanted || count >= voters_of(region).len() {
             return Ok(());
         }
         Err(Error::Invalid(format!(
@@ -108,7 +108,7 @@ impl Serving {
     fn check_provisional(&self, region: &Region, ids: &[StoreId]) -> Result<(), Error> {
         let provisional: Vec<StoreId> =
             ids.iter().copied().filter(|id| self.registry.is_provisional(*id)).collect();
-        let is_new = |id: &&StoreId| voters_of(region).all(|voter| voter != **id);
+        let is_new = |id: &&StoreId| !voters_of(region).contains(id);
         match provisional.iter().find(is_new) {
             Some(id) if provisional.len() > provisional_voters_max(ids.len()) => {
                 Err(Error::Invalid(format!(
@@ -153,10 +153,6 @@ impl Serving {
         }
         Err(Error::Invalid(format!("store {id} has not reported for a while: nothing can move there")))
     }
-}
-
-fn voters_of(region: &Region) -> impl Iterator<Item = StoreId> {
-    region.peers.iter().filter(|peer| peer.role == PeerRole::Voter).map(|peer| peer.store_id)
 }
 
 fn check_none(region: &Region, id: StoreId) -> Result<(), Error> {

@@ -8,6 +8,9 @@ use types::{Goal, RegionId, StoreId};
 use super::{Goals, Picture, RegionSummary, movable::takes_part, repair::voters_of};
 
 pub(super) fn merge(picture: &mut Picture<'_>, goals: &mut Goals) {
+    if !picture.regions.iter().any(|summary| summary.is_cold) {
+        return;
+    }
     let mut regions = std::mem::take(&mut picture.regions).into_iter().peekable();
     while let Some(left) = regions.next() {
         match regions.next_if(|right| picture.budget > 0 && may_merge(picture, &left, right)) {
@@ -23,7 +26,7 @@ pub(super) fn merge(picture: &mut Picture<'_>, goals: &mut Goals) {
 }
 
 fn may_merge(picture: &Picture<'_>, left: &RegionSummary<'_>, right: &RegionSummary<'_>) -> bool {
-    // A region with a learner or a further voter is as an operator wants it.
+    // A region with a learner is as an operator wants it.
     let is_plain = |summary: &RegionSummary<'_>| {
         let voters = voters_of(summary.region);
         let is_usable = |id| picture.stores.get(id).is_some_and(takes_part);

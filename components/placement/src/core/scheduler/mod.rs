@@ -24,7 +24,7 @@ use types::{Goal, PeerId, Region, RegionId, StoreId, StoreState};
 use self::movable::Movable;
 pub use self::{
     locality::Location,
-    repair::{Obstacle, Stuck, placement_voter_count, provisional_voters_max},
+    repair::{Obstacle, Stuck, placement_voter_count, provisional_voters_max, voters_of},
     scatter::{Scatter, Scattered, Tally},
 };
 use super::limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_TARGET_MAX};

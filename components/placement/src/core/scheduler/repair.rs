@@ -146,7 +146,9 @@ fn goal_for(region: &Region, picture: &mut Picture<'_>) -> Result<Option<Goal>, 
     Ok(Some(Goal::on_stores(region, &goal, &learners)))
 }
 
-pub(super) fn voters_of(region: &Region) -> Vec<StoreId> {
+/// Returns the stores of a region's voters, without those that a joint configuration adds or demotes.
+#[must_use]
+pub fn voters_of(region: &Region) -> Vec<StoreId> {
     region.peers.iter().filter(|peer| peer.role == PeerRole::Voter).map(|peer| peer.store_id).collect()
 }
 
