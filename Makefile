@@ -16,8 +16,9 @@ demo: build                   ## three stores under load, until Ctrl-C (ARGS="--
 build: setup                  ## target/release/sheaf
 	cargo build --release -p server
 
-setup:                        ## installs what is missing
+setup:                        ## installs what is missing, and compiles RocksDB
 	@scripts/setup.sh
+	@scripts/rocksdb.sh
 
 test: setup lint unit mixed build processes  ## everything that must pass
 
