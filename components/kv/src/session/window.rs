@@ -42,8 +42,13 @@ impl Window {
         if low_water_mark - self.low_water_mark >= SessionStamp::WINDOW {
             self.words = [0; WORD_COUNT];
         } else {
-            for (word, bit) in (self.low_water_mark..low_water_mark).map(place) {
-                self.words[word] &= !bit;
+            // Word by word: a client that writes to many regions raises the mark of each by hundreds.
+            let mut number = self.low_water_mark;
+            while number < low_water_mark {
+                let count = (WORD_BITS - number % WORD_BITS).min(low_water_mark - number);
+                let (word, first_bit) = place(number);
+                self.words[word] &= !((u64::MAX >> (WORD_BITS - count)) * first_bit);
+                number += count;
             }
         }
         self.low_water_mark = low_water_mark;
