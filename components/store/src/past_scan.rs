@@ -276,6 +276,7 @@ mod tests {
             term: None,
             replica_read: None,
             patience: None,
+            wants_token: false,
         };
         PastScan::new(Instant::ZERO, &context, scan, refusal)
     }

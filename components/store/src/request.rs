@@ -22,6 +22,8 @@ pub struct RequestContext {
     pub replica_read: Option<ReplicaRead>,
     /// The time for which the client waits, from when the store gets the request; `None`: it does not say.
     pub patience: Option<Duration>,
+    /// True if the client may next read the state that the answer shows from another replica.
+    pub wants_token: bool,
 }
 
 /// Answers one request, exactly once: by [`Responder::reply`], or by being dropped, which answers "undetermined".

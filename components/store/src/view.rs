@@ -55,6 +55,8 @@ pub(crate) struct ViewState {
     pub(crate) was_read: bool,
     /// True if a client has read or written here since placement asked last.
     pub(crate) was_used: bool,
+    /// True if a client that also reads from followers has come since the region woke.
+    pub(crate) has_replica_readers: bool,
     pub(crate) is_asleep: bool,
     /// True while more writes wait than the region can carry out in time: new ones are refused at once.
     pub(crate) is_crowded: bool,
@@ -124,6 +126,7 @@ impl ViewState {
             confirmed: None,
             was_read: false,
             was_used: false,
+            has_replica_readers: false,
             is_asleep: false,
             is_crowded: false,
         }

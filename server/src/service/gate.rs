@@ -125,6 +125,7 @@ impl Gate {
                 .is_replica_read
                 .then_some(ReplicaRead { token: context.token, staleness_max: context.staleness_max }),
             patience: [self.patience, context.patience].into_iter().flatten().min(),
+            wants_token: context.token.is_some(),
         }
     }
 }

@@ -256,6 +256,7 @@ impl RaftGroup {
             led_since: now,
             first_index: next_index,
             uncommitted_bytes: 0,
+            last_urgent: Index(0),
             reads: LeaderReads::default(),
             transfer: None,
             has_sent_timeout_now: false,

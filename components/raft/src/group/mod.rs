@@ -109,6 +109,18 @@ impl RaftGroup {
         self.propose_as(now, EntryKind::Command, payload)
     }
 
+    /// Proposes a command that no follower waits for. Followers learn of its commit with the next append or heartbeat,
+    /// which saves half of the messages of a group with few writes.
+    pub fn propose_quietly(&mut self, now: Instant, payload: Bytes) -> Result<(Index, Term)> {
+        let RoleState::Leader(leader) = &self.role else { return self.propose(now, payload) };
+        let last_urgent = leader.last_urgent;
+        let proposed = self.propose(now, payload);
+        if let RoleState::Leader(leader) = &mut self.role {
+            leader.last_urgent = last_urgent;
+        }
+        proposed
+    }
+
     /// Proposes a change of the region itself.
     pub fn propose_region(&mut self, now: Instant, payload: Bytes) -> Result<(Index, Term)> {
         self.propose_as(now, EntryKind::Region, payload)

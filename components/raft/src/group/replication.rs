@@ -19,6 +19,7 @@ impl RaftGroup {
     pub(super) fn append_own(&mut self, kind: EntryKind, payload: Bytes) -> LogPosition {
         if let RoleState::Leader(leader) = &mut self.role {
             leader.uncommitted_bytes += payload.len() + Entry::OVERHEAD_BYTES;
+            leader.last_urgent = self.log.last().index.next();
         }
         self.log.append(self.hard_state.term, kind, payload)
     }
@@ -117,7 +118,7 @@ impl RaftGroup {
                 || (wants_append(&self.options, &self.log, progress)
                     && !(is_on_disk && self.retry.is_waiting()))
                 || (progress.search.is_some() && !self.retry.is_waiting())
-                || wants_commit(progress, self.hard_state.commit)
+                || wants_commit(progress, self.hard_state.commit.min(leader.last_urgent))
         };
         leader.progress.iter().any(wants)
     }
@@ -132,6 +133,7 @@ impl RaftGroup {
             options: &self.options,
             term: self.hard_state.term,
             commit: self.hard_state.commit,
+            last_urgent: leader.last_urgent,
             log: &self.log,
             reader,
             outbox: &mut self.outbox,
@@ -196,6 +198,7 @@ struct Sender<'a> {
     options: &'a OwnOptions,
     term: types::Term,
     commit: Index,
+    last_urgent: Index,
     log: &'a Log,
     reader: &'a mut dyn LogReader,
     outbox: &'a mut Outbox,
@@ -208,7 +211,7 @@ impl Sender<'_> {
     /// Sends everything that a peer needs now. An error means that a part of it waits for the log reader.
     fn send_to(&mut self, progress: &mut Progress) -> Result<(), NotInMemory> {
         let appended = self.send_appends(progress);
-        if progress.wants_heartbeat || wants_commit(progress, self.commit) {
+        if progress.wants_heartbeat || wants_commit(progress, self.commit.min(self.last_urgent)) {
             self.send_heartbeat(progress);
         }
         appended

@@ -68,6 +68,8 @@ pub(super) struct Leader {
     pub(super) first_index: Index,
     /// Bytes of uncommitted entries of this term.
     pub(super) uncommitted_bytes: usize,
+    /// The last entry whose commit is worth a message of its own.
+    pub(super) last_urgent: Index,
     pub(super) reads: LeaderReads,
     pub(super) transfer: Option<Transfer>,
     /// True if this leader has sent TimeoutNow in this term. From then on another peer may be elected at any moment, so

@@ -127,6 +127,9 @@ impl Peer {
         if let Err(error) = self.check_request(&mut admitted.proposal.request) {
             return admitted.proposal.responder.reply(Err(error));
         }
+        if admitted.proposal.context.wants_token {
+            self.view.update(|view| view.has_replica_readers = true);
+        }
         self.requests.get_or_insert_default().proposals.waiting.push(admitted);
     }
 
@@ -215,7 +218,11 @@ impl Peer {
         reservation.move_to(Account::Entries);
         reservation.shrink_to(entry_bytes);
         let payload = reservation.hold(payload);
-        match self.group.propose(now.monotonic, payload) {
+        let proposed = match self.view.read(|view| view.has_replica_readers) {
+            true => self.group.propose(now.monotonic, payload),
+            false => self.group.propose_quietly(now.monotonic, payload),
+        };
+        match proposed {
             Ok((index, term)) => {
                 metrics::counter!(telemetry::names::PROPOSE_ENTRIES).increment(1);
                 self.track(index, term, responders);

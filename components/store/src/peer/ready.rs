@@ -287,6 +287,7 @@ impl Peer {
             view.is_crowded = is_crowded;
             view.last = last;
             view.is_asleep = is_asleep;
+            view.has_replica_readers &= !is_asleep;
             view.leader = leader;
             view.term = term;
             view.commit_index = commit_index;

@@ -231,6 +231,7 @@ impl ReadWorker {
             let route = find_route(state, &request.context, now, &self.shared.standing)?;
             state.was_read |= route.needs_lease();
             state.was_used = true;
+            state.has_replica_readers |= request.context.replica_read.is_some();
             Ok((route, state.installing_to))
         });
         let (route, installing_to) = match route {
