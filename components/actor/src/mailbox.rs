@@ -4,6 +4,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
+/// The most items for which a sender runs the receiver's round. More are worth a thread that works beside the sender.
+const LENT_ITEMS_MAX: usize = 4;
+
 /// The number of an actor, by which its scheduler knows it. Numbers begin at zero and have no gaps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ActorId(pub usize);
@@ -13,6 +16,11 @@ pub struct ActorId(pub usize);
 pub trait Scheduler: Send + Sync {
     /// Called when the actor's mailbox was empty and has received mail.
     fn wake(&self, actor: ActorId);
+
+    /// Like [`Scheduler::wake`], but the caller offers its own thread for the actor's round.
+    fn lend_thread(&self, actor: ActorId) {
+        self.wake(actor);
+    }
 }
 
 /// The mail for one actor. Batches form here: all mail that arrives during a round belongs to the next one.
@@ -32,14 +40,26 @@ impl<M> Mailbox<M> {
     }
 
     pub fn send(&self, mail: M) {
-        let was_empty = {
-            let mut queue = self.mail.lock();
-            queue.push(mail);
-            queue.len() == 1
-        };
-        if was_empty {
+        if self.push(mail) {
             self.scheduler.wake(self.actor);
         }
+    }
+
+    /// Sends mail with `item_count` requests or messages. For a few of them a wake-up costs more than the work, so an idle
+    /// actor may run its round within this call. The caller must hold no lock.
+    pub fn send_or_run(&self, item_count: usize, mail: M) {
+        if item_count > LENT_ITEMS_MAX {
+            self.send(mail);
+        } else if self.push(mail) {
+            self.scheduler.lend_thread(self.actor);
+        }
+    }
+
+    /// Returns whether the mailbox was empty.
+    fn push(&self, mail: M) -> bool {
+        let mut queue = self.mail.lock();
+        queue.push(mail);
+        queue.len() == 1
     }
 
     /// Adds several pieces of mail at once, in order.

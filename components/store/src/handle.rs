@@ -1,4 +1,4 @@
-//! The store as the rest of the process sees it: every call enqueues and returns.
+//! The store as the rest of the process sees it: a call enqueues, runs at most one short round, and returns.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -8,7 +8,7 @@ use std::{
 use actor::{Clock, Now};
 use engine::{KvEngine, LogEngine, StoreIdent};
 use raft::MessageBody;
-use types::{Entry, EntryKind, Instant, KeyRange, Outcome, Region, RegionId, StoreId};
+use types::{Entry, EntryKind, Instant, KeyRange, Outcome, Query, Region, RegionId, StoreId};
 
 use crate::{
     Error, LeaderPreference,
@@ -75,7 +75,7 @@ impl Store {
         for (at, group) in
             Router::by_worker(router.raft.len(), admitted, |admitted| admitted.proposal.context.region_id)
         {
-            router.raft[at].send(RaftMail::Propose(group));
+            router.raft[at].send_or_run(group.len(), RaftMail::Propose(group));
         }
     }
 
@@ -125,7 +125,11 @@ impl Store {
                 let of_clients = |read: &mut ReadRequest| read.context.region_id != RegionId::PLACEMENT;
                 refuse_late(reads.extract_if(.., of_clients).map(|read| read.responder), &error);
             }
-            router.read[at].send(ReadMail::Read { reads, arrived });
+            if reads.iter().all(|read| matches!(read.query, Query::Get { .. })) {
+                router.read[at].send_or_run(reads.len(), ReadMail::Read { reads, arrived });
+            } else {
+                router.read[at].send(ReadMail::Read { reads, arrived });
+            }
         }
     }
 
@@ -183,7 +187,7 @@ impl Store {
         }
         for (at, group) in Router::by_worker(router.raft.len(), envelopes, |envelope| envelope.region_id) {
             if !group.is_empty() {
-                router.raft[at].send(RaftMail::Messages(group));
+                router.raft[at].send_or_run(group.len(), RaftMail::Messages(group));
             }
         }
     }

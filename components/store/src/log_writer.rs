@@ -63,7 +63,7 @@ impl Worker for LogWriter {
         joined.messages.send(&*self.shared.transport);
         // 3. Tell the workers.
         for (worker, persisted) in joined.persisted {
-            self.shared.router.raft[worker].send(RaftMail::Persisted(persisted));
+            self.shared.router.raft[worker].send_or_run(persisted.len(), RaftMail::Persisted(persisted));
         }
         // After the Readies, so that a peer that ends gets no result later.
         for (worker, recorded) in joined.recorded {

@@ -224,7 +224,7 @@ impl ApplyWorker {
         // 6. Raft workers and read workers.
         for (mailbox, notices) in self.shared.router.raft.iter().zip(notices) {
             if !notices.is_empty() {
-                mailbox.send(RaftMail::Applied(notices));
+                mailbox.send_or_run(notices.len(), RaftMail::Applied(notices));
             }
         }
         for (region_id, position, command) in self.effects.reached.drain(..) {
