@@ -182,7 +182,7 @@ impl Readers {
         let context = RequestContext {
             region_id: call.region.id,
             peer: Some((attempt.peer.id, attempt.peer.store_id)),
-            epoch: Some(call.region.epoch),
+            epoch: Some(call.region.epoch), wants_token: true,
             replica_read: attempt
                 .replica_read
                 .map(|read| if self.is_forgetful { forget(read) } else { read }),

@@ -20,6 +20,8 @@ pub enum Reason {
     ApplyStuck = 1 << 3,
     /// The log writer has not ended a write for long: the disk hangs.
     LogStuck = 1 << 4,
+    /// An operator has asked for it.
+    Resigned = 1 << 5,
 }
 
 /// The reasons for which a store should lead nothing now. Without any, it is fit to lead.
@@ -28,17 +30,25 @@ pub struct Unfitness(u32);
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Reason; 5] =
-        [Reason::Stopping, Reason::ClockOff, Reason::DiskFull, Reason::ApplyStuck, Reason::LogStuck];
+    pub const ALL: [Reason; 6] = [
+        Reason::Stopping,
+        Reason::ClockOff,
+        Reason::DiskFull,
+        Reason::ApplyStuck,
+        Reason::LogStuck,
+        Reason::Resigned,
+    ];
 
-    /// The label of its metric.
-    pub(crate) fn name(self) -> &'static str {
+    /// Returns the label of its metric.
+    #[must_use]
+    pub fn name(self) -> &'static str {
         match self {
             Reason::Stopping => "stopping",
             Reason::ClockOff => "clock_off",
             Reason::DiskFull => "disk_full",
             Reason::ApplyStuck => "apply_stuck",
             Reason::LogStuck => "log_stuck",
+            Reason::Resigned => "resigned",
         }
     }
 
@@ -54,6 +64,7 @@ impl Reason {
                 "its data engine does not finish a write: look at the disk's load and at compactions"
             }
             Reason::LogStuck => "its disk does not finish a write of the log: check the device",
+            Reason::Resigned => "an operator has drained its leaders",
         }
     }
 }

@@ -11,7 +11,7 @@ use raft::MessageBody;
 use types::{Entry, EntryKind, Instant, KeyRange, Outcome, Query, Region, RegionId, StoreId};
 
 use crate::{
-    Error, LeaderPreference,
+    Error, LeaderPreference, Stages, StoreCondition,
     admin::{AdminRequest, Compaction, SplitKeys},
     codec::{self, RegionRow},
     fence::Fence,
@@ -52,6 +52,7 @@ pub(crate) struct Inner {
     pub(crate) kv: Arc<dyn KvEngine>,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) standing: Arc<Standing>,
+    pub(crate) stages: Arc<Stages>,
     pub(crate) session_life: Arc<SessionLife>,
     pub(crate) fence: Arc<Fence>,
 }
@@ -322,6 +323,21 @@ impl Store {
     /// Hands over all leaderships, for the store is about to stop. Poll [`Store::leader_count`] for the end.
     pub fn drain(&self) {
         self.inner.router.liveness.send(LivenessMail::Stopping);
+    }
+
+    /// Hands over all leaderships and takes none, until this is undone or the store restarts.
+    pub fn set_resigned(&self, is_resigned: bool) {
+        self.inner.router.liveness.send(LivenessMail::Resigned(is_resigned));
+    }
+
+    #[must_use]
+    pub fn condition(&self) -> StoreCondition {
+        self.inner.standing.condition.lock().clone()
+    }
+
+    #[must_use]
+    pub fn stages(&self) -> &Stages {
+        &self.inner.stages
     }
 
     /// Returns whether placement may let this store lead regions: it is fit to, and has been for a while (see

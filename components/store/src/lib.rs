@@ -52,6 +52,7 @@ mod session;
 mod shared;
 mod size;
 mod sleep;
+mod stages;
 mod standing;
 
 mod upkeep;
@@ -76,4 +77,6 @@ pub use ports::{Lane, PlacementClient, Transport};
 pub use report::{LeadChanges, OversizedRegion};
 pub use request::{Proposal, ReadRequest, RequestContext, Responder};
 pub use shared::Fatal;
+pub use stages::Stages;
+pub use standing::StoreCondition;
 pub use view::RegionPicture;

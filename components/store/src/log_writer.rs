@@ -57,7 +57,9 @@ impl Worker for LogWriter {
             if self.shared.or_fatal("write the log", result).is_none() {
                 return;
             }
-            count(&joined, self.shared.clock.monotonic().since(began));
+            let took = self.shared.clock.monotonic().since(began);
+            self.shared.stages.fsync.record(took, usize::from(joined.is_synced));
+            count(&joined, took);
         }
         // 2. The batch is durable: send the votes and acknowledgements that depend on it.
         joined.messages.send(&*self.shared.transport);

@@ -10,7 +10,7 @@ use engine::{KvEngine, LogEngine, StoreIdent};
 use raft::Behaviour;
 
 use crate::{
-    Config,
+    Config, Stages,
     fence::Fence,
     ledger::Ledger,
     meta::Meta,
@@ -39,6 +39,7 @@ pub(crate) struct Shared {
     pub(crate) meta: Arc<Meta>,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) standing: Arc<Standing>,
+    pub(crate) stages: Arc<Stages>,
     pub(crate) session_life: Arc<SessionLife>,
     pub(crate) fence: Arc<Fence>,
     /// The sequence of the newest lifecycle record.

@@ -4,7 +4,10 @@
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use actor::Now;
-use types::{Instant, WallTime};
+use parking_lot::Mutex;
+use types::{Instant, StoreId, WallTime};
+
+use crate::Unfitness;
 
 /// The standing of a store. Its liveness worker changes all but the count of diverged regions.
 #[derive(Debug)]
@@ -17,6 +20,17 @@ pub(crate) struct Standing {
     leads_from: AtomicU64,
     /// Regions whose log on this store differs from their leader's. The raft workers count them.
     diverged_region_count: AtomicU64,
+    pub(crate) condition: Mutex<StoreCondition>,
+}
+
+/// The liveness worker's judgement at its last beat, for operators.
+#[derive(Clone, Debug, Default)]
+pub struct StoreCondition {
+    pub unfitness: Unfitness,
+    /// The lead of this store's wall clock over those of a majority.
+    pub clock_offset_ms: i64,
+    /// The other stores whose beats do not arrive.
+    pub suspected: Vec<StoreId>,
 }
 
 /// Returns the lead of the wall clock over the monotonic one, in milliseconds.
@@ -34,6 +48,7 @@ impl Standing {
             leases_from: AtomicU64::new(leases_from.0),
             leads_from: AtomicU64::new(Instant::ZERO.0),
             diverged_region_count: AtomicU64::new(0),
+            condition: Mutex::default(),
         }
     }
 

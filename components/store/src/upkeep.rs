@@ -153,12 +153,9 @@ impl Upkeep {
         }
         let is_full = self.space.is_full();
         if is_full != before.is_full() {
-            tracing::warn!(
-                free_bytes = free,
-                reserve_bytes = reserve,
-                is_full,
-                "free space of the data directory"
-            );
+            let news =
+                if is_full { "is full: make room on it, or drain the store" } else { "has room again" };
+            tracing::warn!(free_bytes = free, reserve_bytes = reserve, "the disk {news}");
             self.shared.router.liveness.send(LivenessMail::DiskFull(is_full));
             self.shared.router.snapshot.send(SnapshotMail::DiskFull(is_full));
         }

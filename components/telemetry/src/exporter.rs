@@ -2,13 +2,10 @@
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
-use crate::names::{self, Kind, Metric};
-
-/// The upper bounds of the buckets for durations, in seconds. They range from a fast fsync to a failover.
-const SECONDS_BUCKETS: [f64; 16] = [
-    0.000_05, 0.000_1, 0.000_2, 0.000_4, 0.000_8, 0.001_6, 0.003_2, 0.006_4, 0.012_8, 0.025_6, 0.051_2,
-    0.102_4, 0.204_8, 0.409_6, 0.819_2, 1.638_4,
-];
+use crate::{
+    Samples, latency,
+    names::{self, Kind, Metric},
+};
 
 #[derive(Clone)]
 pub struct Exporter {
@@ -23,7 +20,10 @@ impl Exporter {
     /// Installs the recorder for the whole process. Metric handles that were made earlier count nothing.
     pub fn install() -> Result<Exporter, InstallError> {
         let handle = PrometheusBuilder::new()
-            .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS_BUCKETS)?
+            .set_buckets_for_metric(
+                Matcher::Suffix("_seconds".to_owned()),
+                &latency::bounds().collect::<Vec<_>>(),
+            )?
             .install_recorder()?;
         for metric in names::ALL {
             match metric.kind {
@@ -31,21 +31,28 @@ impl Exporter {
                 Kind::Gauge => metrics::describe_gauge!(metric.name, metric.help),
                 Kind::Histogram => metrics::describe_histogram!(metric.name, metric.help),
             }
-            if metric.labels.is_empty() && metric.name != names::PROCESS_CPU_SECONDS {
+            if metric.labels.is_empty() && !metric.name.ends_with("_seconds_total") {
                 show_at_zero(metric);
             }
         }
         Ok(Exporter { handle })
     }
 
-    /// Returns every metric in the text format of Prometheus. `cpu_seconds` is the CPU time of the process, if it is
-    /// known. It is added here because the recorder's counters are whole numbers.
+    /// Returns every metric in the text format of Prometheus. The caller adds the counters of seconds, because the recorder's
+    /// are whole numbers, and the histograms that the process keeps itself, each with the values of its one label.
     #[must_use]
-    pub fn render(&self, cpu_seconds: Option<f64>) -> String {
+    pub fn render(&self, seconds: &[(&str, f64)], latencies: &[(&str, Vec<(&str, Samples)>)]) -> String {
         let mut text = self.handle.render();
-        let metric = names::ALL.iter().find(|metric| metric.name == names::PROCESS_CPU_SECONDS);
-        if let (Some(seconds), Some(Metric { name, help, .. })) = (cpu_seconds, metric) {
-            text.push_str(&format!("# HELP {name} {help}\n# TYPE {name} counter\n{name} {seconds}\n"));
+        for Metric { name, help, labels, .. } in names::ALL {
+            if let Some((_, seconds)) = seconds.iter().find(|(given, _)| given == name) {
+                text += &format!("# HELP {name} {help}\n# TYPE {name} counter\n{name} {seconds}\n");
+            }
+            if let Some((_, series)) = latencies.iter().find(|(given, _)| given == name) {
+                text += &format!("# HELP {name} {help}\n# TYPE {name} histogram\n");
+                for (value, samples) in series {
+                    text += &histogram(name, &format!("{}=\"{value}\"", labels[0]), samples);
+                }
+            }
         }
         text
     }
@@ -54,6 +61,16 @@ impl Exporter {
     pub fn run_upkeep(&self) {
         self.handle.run_upkeep();
     }
+}
+
+fn histogram(name: &str, label: &str, samples: &Samples) -> String {
+    let (count, sum) = (samples.count(), samples.sum_seconds());
+    let buckets = samples
+        .cumulative()
+        .map(|(bound, count)| (bound.to_string(), count))
+        .chain([("+Inf".to_owned(), count)]);
+    let buckets = buckets.map(|(bound, count)| format!("{name}_bucket{{{label},le=\"{bound}\"}} {count}\n"));
+    buckets.chain([format!("{name}_sum{{{label}}} {sum}\n{name}_count{{{label}}} {count}\n")]).collect()
 }
 
 /// Shows a metric as zero before its first event. Otherwise the rate over that event would be wrong.

@@ -13,10 +13,19 @@
 #[cfg(feature = "exporter")]
 mod exporter;
 #[cfg(feature = "exporter")]
+mod journal;
+mod latency;
+#[cfg(feature = "exporter")]
 mod logging;
 pub mod names;
 
 #[cfg(feature = "exporter")]
 pub use exporter::{Exporter, InstallError};
 #[cfg(feature = "exporter")]
+pub use journal::{Journal, Line};
+pub use latency::{Latency, Samples};
+#[cfg(feature = "exporter")]
 pub use logging::{LogFormat, LoggingError, start_logging};
+
+/// The name of the log lines that `sheaf events` shows beside warnings. Their message is a whole sentence.
+pub const EVENT: &str = "event";

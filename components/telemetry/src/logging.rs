@@ -2,7 +2,9 @@
 
 use std::{io, str::FromStr};
 
-use tracing_subscriber::{EnvFilter, fmt, util::SubscriberInitExt};
+use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt, prelude::*, registry};
+
+use crate::Journal;
 
 /// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,13 +39,19 @@ impl FromStr for LogFormat {
 }
 
 /// Writes the log lines that pass `filter` (`info`, `warn,store=debug`, …) to standard error, for the whole process.
-pub fn start_logging(format: LogFormat, filter: &str) -> Result<(), LoggingError> {
+/// Returns the journal, which keeps the lines from `info` up whatever the filter is.
+pub fn start_logging(format: LogFormat, filter: &str) -> Result<Journal, LoggingError> {
     let filter = EnvFilter::try_new(filter)
         .map_err(|source| LoggingError::Filter { filter: filter.to_owned(), source })?;
-    let lines = fmt().with_env_filter(filter).with_writer(io::stderr);
-    match format {
-        LogFormat::Text => lines.with_ansi(false).finish().try_init()?,
-        LogFormat::Json => lines.json().flatten_event(true).finish().try_init()?,
-    }
-    Ok(())
+    let lines = fmt::layer().with_writer(io::stderr);
+    let lines = match format {
+        LogFormat::Text => lines.with_ansi(false).boxed(),
+        LogFormat::Json => lines.json().flatten_event(true).boxed(),
+    };
+    let journal = Journal::default();
+    registry()
+        .with(lines.with_filter(filter))
+        .with(journal.clone().with_filter(LevelFilter::INFO))
+        .try_init()?;
+    Ok(journal)
 }

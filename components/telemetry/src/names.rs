@@ -49,6 +49,7 @@ metrics! {
     PROPOSE_ENTRIES = "sheaf_propose_entries_total", Counter, [], "Log entries made of client writes.";
 
     PROPOSE_BUSY = "sheaf_propose_busy_total", Counter, [], "Client writes refused as busy because the store's memory limit leaves no room.";
+    WRITE_STAGE_SECONDS = "sheaf_write_stage_seconds", Histogram, ["stage"], "Time of a write on its leader: until it is proposed (queue), then durable there (log), then committed (replication), then applied (apply).";
     REQUESTS_DROPPED = "sheaf_requests_dropped_total", Counter, ["reason"], "Requests dropped before they began, because they had waited in a queue for too long (late), or because their client had disconnected or timed out (not_awaited).";
     RAFT_ROUNDS = "sheaf_raft_rounds_total", Counter, [], "Rounds of the raft workers.";
     RAFT_ROUND_REGIONS = "sheaf_raft_round_regions_total", Counter, [], "Regions with work in a round of a raft worker, counted once per round.";
@@ -90,7 +91,7 @@ metrics! {
     STORE_REGIONS = "sheaf_store_regions", Gauge, [], "Regions with a peer on this store.";
     STORE_LEADERS = "sheaf_store_leaders", Gauge, [], "Regions that this store leads.";
     STORE_SUSPECTED = "sheaf_store_suspected_stores", Gauge, [], "Stores that this store suspects to be down.";
-    STORE_UNFIT = "sheaf_store_unfit", Gauge, ["reason"], "Set to 1 while this store should lead no region, for this reason: stopping, clock_off, disk_full, apply_stuck, log_stuck.";
+    STORE_UNFIT = "sheaf_store_unfit", Gauge, ["reason"], "Set to 1 while this store should lead no region, for this reason: stopping, clock_off, disk_full, apply_stuck, log_stuck, resigned.";
     STORE_CLOCK_OFFSET_SECONDS = "sheaf_store_clock_offset_seconds", Gauge, [], "Seconds by which this store's wall clock is ahead of the clocks of a majority of stores; 0 if no majority disagrees with it.";
     STORE_BEATS_SENT = "sheaf_store_beats_sent_total", Counter, [], "Beats sent to other stores.";
     STORE_BEATS_RECEIVED = "sheaf_store_beats_received_total", Counter, [], "Beats received from other stores.";
@@ -100,6 +101,8 @@ metrics! {
     SLEEP_OFFERS_FAILED = "sheaf_store_sleep_offers_failed_total", Counter, [], "Number of times that an idle leader could not sleep because a peer did not agree.";
     SLEEP_COMPARISONS = "sheaf_store_sleep_comparisons_total", Counter, [], "Number of times that this store and another disagreed about sleeping regions and compared them one by one.";
     STORE_AVAILABLE_BYTES = "sheaf_store_available_bytes", Gauge, [], "Free bytes on the device of the data directory.";
+    STORE_CAPACITY_BYTES = "sheaf_store_capacity_bytes", Gauge, [], "Size of the device of the data directory.";
+    STORE_LEADERLESS = "sheaf_store_leaderless_regions", Gauge, [], "Regions whose peer on this store knows no leader.";
     SIZE_COUNTS = "sheaf_size_counts_total", Counter, [], "Regions that were read to find their exact size.";
     SIZE_COUNTED_BYTES = "sheaf_size_counted_bytes_total", Counter, [], "Bytes read to find the exact size of regions.";
     SIZE_SPLITS_WANTED = "sheaf_size_splits_wanted_total", Counter, [], "Reports to placement that a region is too large.";
@@ -128,9 +131,15 @@ metrics! {
     PLACEMENT_OPERATIONS_RUNNING = "sheaf_placement_running_operations", Gauge, [], "Operations that are running.";
 
     SERVER_REQUESTS = "sheaf_server_requests_total", Counter, ["method"], "Client requests.";
+    SERVER_REQUEST_SECONDS = "sheaf_server_request_seconds", Histogram, ["method"], "Time from the arrival of a request to its successful answer, also within BatchCommands.";
     SERVER_REFUSED = "sheaf_server_refused_total", Counter, ["error"], "Client requests that were answered with an error.";
     SERVER_CONNECTIONS = "sheaf_server_connections", Gauge, [], "Open connections of clients, other stores and operators.";
     SERVER_CONNECTIONS_REFUSED = "sheaf_server_connections_refused_total", Counter, [], "Connections that were refused because of the limit of open files.";
+    ACCESS_REFUSED = "sheaf_access_refused_total", Counter, ["reason"], "Connections and requests that this store refused because of their certificate or role.";
+    TLS_HANDSHAKES = "sheaf_tls_handshakes_total", Counter, ["kind"], "Completed handshakes with callers: full or resumed.";
+    TLS_RELOADS = "sheaf_tls_reloads_total", Counter, ["result"], "Changes of the certificate files, which this store accepted or refused.";
+    TLS_EXPIRY_SECONDS = "sheaf_tls_expiry_timestamp_seconds", Gauge, ["certificate"], "End of the validity of this store's certificate (store) and of its newest CA (ca), in seconds since 1970.";
+    AUDIT_LOST = "sheaf_audit_lost_lines_total", Counter, [], "Lines of the audit trail that could not be written.";
     SERVER_STREAMS = "sheaf_server_streams", Gauge, [], "Open BatchCommands streams.";
     SERVER_BATCHES_RECEIVED = "sheaf_server_batches_received_total", Counter, [], "Batches of commands received.";
     SERVER_COMMANDS_RECEIVED = "sheaf_server_commands_received_total", Counter, [], "Commands received in batches.";
@@ -138,6 +147,7 @@ metrics! {
     SERVER_ANSWERS_SENT = "sheaf_server_answers_sent_total", Counter, [], "Answers sent in batches.";
 
     PROCESS_CPU_SECONDS = "process_cpu_seconds_total", Counter, [], "User and system CPU time of the process, in seconds.";
+    PROCESS_CPU_WAIT_SECONDS = "sheaf_process_cpu_wait_seconds_total", Counter, [], "Time for which threads of the process were ready to run and waited for a processor, in seconds.";
     PROCESS_RESIDENT_BYTES = "process_resident_memory_bytes", Gauge, [], "Resident memory of the process.";
     PROCESS_START_SECONDS = "process_start_time_seconds", Gauge, [], "Start of the process, in seconds since 1970.";
 }

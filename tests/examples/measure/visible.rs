@@ -108,7 +108,7 @@ fn applied_at(cluster: &Cluster) -> Result<BTreeMap<u64, Duration>> {
     let mut applied: BTreeMap<u64, Duration> = BTreeMap::new();
     for at in 0..cluster.addresses().len() {
         let log = cluster.log(at);
-        for line in log.lines().filter(|line| line.contains("region is split")) {
+        for line in log.lines().filter(|line| line.contains(" is split into ")) {
             let time = line.split(['T', 'Z']).nth(1).context("no time")?;
             let mut parts = time.split(':').map(str::parse::<f64>);
             let mut part = || parts.next().context("no time of day");

@@ -81,7 +81,7 @@ async fn a_disk_that_fills_up_refuses_writes_and_heals() -> Result<()> {
         client.raw_get(get(format!("fill-{written:04}"))).await?.into_inner().not_found,
         "nothing was done"
     );
-    assert!(cluster.log(0).contains("free space of the data directory"), "{}", cluster.log(0));
+    assert!(cluster.log(0).contains("the disk is full"), "{}", cluster.log(0));
 
     fs::remove_file(&filler)?;
     eventually("writes to be taken again", PATIENCE, async || {

@@ -27,6 +27,7 @@ use crate::{
     read::{ConfirmedRead, ReadProof},
     request::Responder,
     size::SizeEstimate,
+    stages::StageTimes,
     view::RegionView,
 };
 
@@ -68,6 +69,8 @@ pub(crate) struct Effects {
     /// Region commands that were reached.
     pub(crate) reached: Vec<(RegionId, LogPosition, ReachedCommand)>,
     pub(super) sessions: SessionWatch,
+    /// The entries of clients that this store has proposed, each with the number of its writes.
+    pub(super) timed: Vec<(StageTimes, usize)>,
     entry_count: u64,
     request_count: u64,
 }
@@ -196,6 +199,9 @@ impl Applier {
         effects.request_count += command.requests.len() as u64;
         let mut responders = proposal.map_or_else(Vec::new, |proposal| {
             assert_eq!(proposal.term, term, "only the leader of the entry's term answers for it");
+            if self.region.id != RegionId::PLACEMENT {
+                effects.timed.push((proposal.times, proposal.responders.len()));
+            }
             proposal.responders
         });
         assert!(

@@ -26,6 +26,7 @@ use crate::{
     round::RaftMail,
     shared::Shared,
     size::Measured,
+    stages::StageTimes,
 };
 
 /// Mail of an apply worker.
@@ -76,6 +77,7 @@ pub(crate) struct InFlight {
     pub(crate) term: Term,
     /// Answers to its requests, in their order.
     pub(crate) responders: Vec<Responder<Outcome>>,
+    pub(crate) times: StageTimes,
 }
 
 impl InFlight {
@@ -216,6 +218,10 @@ impl ApplyWorker {
             self.effects.reads.extend(applier.take_ready_reads().map(|read| (region_id, read)));
         }
         // 5. Answers.
+        let applied = self.shared.clock.monotonic();
+        for (times, count) in std::mem::take(&mut self.effects.timed) {
+            self.shared.stages.record(times, applied, count);
+        }
         let answer_count = self.effects.answers.len();
         for (responder, result, token) in self.effects.answers.drain(..) {
             responder.reply_with(result, Some(token));

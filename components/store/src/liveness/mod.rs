@@ -16,6 +16,7 @@ use types::{Instant, StoreId};
 use self::{clock::WallClock, pair::OtherStore, pulse::Pulse};
 pub(crate) use self::{pair::StoreHealth, pulse::WatchedActor};
 use crate::{
+    StoreCondition,
     apply::ApplyMail,
     fitness::{Reason, Unfitness},
     limits::{BEAT_INTERVAL_MAX, DIGEST_INTERVAL, LEADS_AGAIN_AFTER, STUCK_TIMEOUTS, WEDGED_AFTER},
@@ -51,6 +52,8 @@ pub(crate) enum LivenessMail {
     DiskFull(bool),
     /// This store is about to stop.
     Stopping,
+    /// An operator has asked this store to lead nothing, or to lead again.
+    Resigned(bool),
     /// Peers of a raft worker have fallen asleep, or have woken.
     Slept(Vec<(StoreId, SleepChange)>),
     /// From another store: a digest of the regions that sleep there, led there, by this store's agreement.
@@ -77,6 +80,7 @@ pub(crate) struct Liveness {
     clock: WallClock,
     is_disk_full: bool,
     is_stopping: bool,
+    is_resigned: bool,
     /// The reasons for which this store should lead nothing now, as its beats report them.
     unfitness: Unfitness,
 }
@@ -94,6 +98,7 @@ impl Liveness {
             clock: WallClock::new(standing::wall_lead_ms(now)),
             is_disk_full: false,
             is_stopping: false,
+            is_resigned: false,
             unfitness: Unfitness::default(),
             shared,
         }
@@ -114,6 +119,7 @@ impl Liveness {
             }
             LivenessMail::DiskFull(is_full) => self.is_disk_full = is_full,
             LivenessMail::Stopping => self.is_stopping = true,
+            LivenessMail::Resigned(is_resigned) => self.is_resigned = is_resigned,
             LivenessMail::Slept(changes) => {
                 for (id, change) in changes {
                     if let Some(store) = self.stores.get_mut(&id) {
@@ -158,7 +164,7 @@ impl Liveness {
             self.shared.standing.distrust_leases(now);
         }
         if was_suspected && store.is_live() {
-            tracing::info!(store = from.0, "store is back");
+            tracing::info!(name: telemetry::EVENT, store = from.0, "store {from} is back");
         }
         self.tell(now, from);
     }
@@ -166,7 +172,7 @@ impl Liveness {
     fn suspect(&mut self, now: Instant, id: StoreId) {
         let Some(store) = self.stores.get_mut(&id) else { return };
         if !store.is_suspected() {
-            tracing::info!(store = id.0, "store is suspected to be down");
+            tracing::info!(name: telemetry::EVENT, store = id.0, "store {id} is suspected to be down");
         }
         store.suspect(now);
         self.tell(now, id);
@@ -210,8 +216,11 @@ impl Liveness {
         }
         outbox.send(&*self.shared.transport);
         self.ask_pulses(now);
-        let suspected_count = self.stores.values().filter(|store| store.is_suspected()).count();
-        metrics::gauge!(names::STORE_SUSPECTED).set(u32::try_from(suspected_count).unwrap_or(u32::MAX));
+        let suspected: Vec<_> =
+            self.stores.iter().filter(|(_, store)| store.is_suspected()).map(|(id, _)| *id).collect();
+        metrics::gauge!(names::STORE_SUSPECTED).set(suspected.len() as f64);
+        *self.shared.standing.condition.lock() =
+            StoreCondition { unfitness: self.unfitness, clock_offset_ms: self.clock.offset_ms(), suspected };
     }
 
     fn ask_pulses(&mut self, now: Instant) {
@@ -271,6 +280,7 @@ impl Liveness {
         };
         let unfitness = Unfitness::default()
             .and(Reason::Stopping, self.is_stopping)
+            .and(Reason::Resigned, self.is_resigned)
             .and(Reason::ClockOff, self.clock.is_off())
             .and(Reason::DiskFull, self.is_disk_full)
             .and(Reason::ApplyStuck, is_stuck(|actor| matches!(actor, WatchedActor::Apply(_))))
@@ -291,7 +301,10 @@ impl Liveness {
         let (name, clock_offset_ms) = (reason.name(), self.clock.offset_ms());
         metrics::gauge!(names::STORE_UNFIT, "reason" => name).set(f64::from(u8::from(is_given)));
         if reason == Reason::Stopping {
-            tracing::info!("this store is about to stop, and hands over the regions that it leads");
+            tracing::info!(
+                name: telemetry::EVENT,
+                "this store is about to stop, and hands over the regions that it leads"
+            );
         } else if is_given {
             tracing::warn!(
                 reason = name,
@@ -301,6 +314,7 @@ impl Liveness {
             );
         } else {
             tracing::info!(
+                name: telemetry::EVENT,
                 reason = name,
                 clock_offset_ms,
                 "this store may lead regions again, unless it has another reason not to"

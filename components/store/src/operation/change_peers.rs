@@ -194,8 +194,8 @@ impl Peer {
             SafeStep::Reached => {
                 if change.has_begun {
                     let stores: Vec<_> = change.goal.iter().map(|peer| peer.store_id.to_string()).collect();
-                    let stores = stores.join(", ");
-                    tracing::info!(region = self.region_id.0, stores, "peer change complete");
+                    let (region, stores) = (self.region_id.0, stores.join(", "));
+                    tracing::info!(name: telemetry::EVENT, region, "region {region} is on stores {stores}");
                 }
                 self.operations.change = None;
                 return;

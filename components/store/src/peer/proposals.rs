@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, iter::Peekable, vec};
 
 use raft::RaftGroup;
-use types::{Entry, Index, Instant, LogCommand, Outcome, RegionId, Request, Term, WallTime};
+use types::{Entry, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime};
 
 use super::{
     Peer, Requests,
@@ -22,6 +22,7 @@ use crate::{
     request::{Admitted, Responder},
     session::SessionLife,
     shared::Shared,
+    stages::StageTimes,
 };
 
 /// The fates of proposals, as committed entries decide them.
@@ -51,6 +52,8 @@ struct Joined {
     requests: Vec<Request>,
     responders: Vec<Responder<Outcome>>,
     reservation: Reservation,
+    /// The middle between the first and the last arrival.
+    arrived: Instant,
 }
 
 impl Proposals {
@@ -75,6 +78,13 @@ impl Proposals {
         let count = self.in_flight.partition_point(|proposal| proposal.index <= last.index);
         committed.extend(self.in_flight.drain(..count));
         Fates { committed, replaced }
+    }
+
+    /// Notes the time at which the entries up to `index` have become durable.
+    pub(crate) fn on_durable(&mut self, now: Instant, index: Index) {
+        for proposal in self.in_flight.iter_mut().take_while(|proposal| proposal.index <= index) {
+            proposal.times.durable.get_or_insert(now);
+        }
     }
 
     /// Refuses the proposals that are not in the log, and lets those that are wait for their fate, for a while.
@@ -194,15 +204,16 @@ impl Peer {
 
     /// Takes the proposals that these entries commit. If another entry has the index of a proposal, the
     /// proposal did not happen, and its clients get an error.
-    pub(crate) fn take_committed(&mut self, entries: &[Entry]) -> Vec<InFlight> {
+    pub(crate) fn take_committed(&mut self, now: Instant, entries: &[Entry]) -> Vec<InFlight> {
         let Some(requests) = self.requests.as_deref_mut() else { return Vec::new() };
-        let Fates { committed, replaced } = requests.proposals.take_committed(entries);
+        let Fates { mut committed, replaced } = requests.proposals.take_committed(entries);
+        committed.iter_mut().for_each(|proposal| proposal.times.committed = now);
         replaced.into_iter().for_each(|orphan| orphan.answer(&self.not_leader()));
         committed
     }
 
     fn propose(&mut self, now: actor::Now, joined: Joined, session_life: &SessionLife) {
-        let Joined { requests, responders, mut reservation } = joined;
+        let Joined { requests, responders, mut reservation, arrived } = joined;
         metrics::counter!(telemetry::names::PROPOSE_REQUESTS).increment(requests.len() as u64);
         let has_session = requests.iter().any(|request| request.session.is_some());
         let session_horizon = if has_session { session_life.horizon(now.wall) } else { WallTime(0) };
@@ -225,7 +236,8 @@ impl Peer {
         match proposed {
             Ok((index, term)) => {
                 metrics::counter!(telemetry::names::PROPOSE_ENTRIES).increment(1);
-                self.track(index, term, responders);
+                let times = StageTimes { arrived, proposed: now.monotonic, ..StageTimes::default() };
+                self.track(InFlight { index, term, responders, times });
             }
             Err(error) => {
                 let error = match error {
@@ -242,10 +254,13 @@ impl Peer {
         }
     }
 
-    fn track(&mut self, index: Index, term: Term, responders: Vec<Responder<Outcome>>) {
+    fn track(&mut self, proposal: InFlight) {
         let in_flight = &mut self.requests.get_or_insert_default().proposals.in_flight;
-        assert!(in_flight.back().is_none_or(|last| last.index < index), "proposals get ascending indexes");
-        in_flight.push_back(InFlight { index, term, responders });
+        assert!(
+            in_flight.back().is_none_or(|last| last.index < proposal.index),
+            "proposals get ascending indexes"
+        );
+        in_flight.push_back(proposal);
     }
 }
 
@@ -264,6 +279,7 @@ fn join(first: Waiting, others: &mut Peekable<vec::IntoIter<Waiting>>, bytes_max
         (Vec::with_capacity(others.len() + 1), Vec::with_capacity(others.len() + 1));
     let mut size_bytes = first.size_bytes;
     let mut reservation = first.reservation;
+    let mut arrived = first.arrived;
     requests.push(first.request);
     responders.push(first.responder);
     let mut fits = |other: &Waiting| {
@@ -272,10 +288,11 @@ fn join(first: Waiting, others: &mut Peekable<vec::IntoIter<Waiting>>, bytes_max
     };
     while let Some(other) = others.next_if(|other| fits(other)) {
         reservation.absorb(other.reservation);
+        arrived = Instant(first.arrived.0.midpoint(other.arrived.0));
         requests.push(other.request);
         responders.push(other.responder);
     }
-    Joined { requests, responders, reservation }
+    Joined { requests, responders, reservation, arrived }
 }
 
 fn from_invalid(invalid: &kv::Invalid, region_id: RegionId) -> Error {
@@ -293,6 +310,8 @@ fn from_invalid(invalid: &kv::Invalid, region_id: RegionId) -> Error {
 mod tests {
     use std::sync::{Arc, Mutex};
 
+    use types::Term;
+
     use super::*;
 
     const NOT_LEADER: Error = Error::NotLeader { region_id: RegionId::FIRST, leader: None };
@@ -303,7 +322,15 @@ mod tests {
         let answer = Answer::default();
         let answered = Arc::clone(&answer);
         let responder = Responder::new(move |result| *answered.lock().unwrap() = Some(result));
-        (InFlight { index: Index(index), term: Term(term), responders: vec![responder] }, answer)
+        (
+            InFlight {
+                index: Index(index),
+                term: Term(term),
+                responders: vec![responder],
+                times: StageTimes::default(),
+            },
+            answer,
+        )
     }
 
     fn entries(terms: &[(u64, u64)]) -> Vec<Entry> {

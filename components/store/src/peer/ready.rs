@@ -150,7 +150,7 @@ impl Peer {
         }
         let committed =
             if ready.must_persist() { self.persist(now, shared, ready, out) } else { ready.committed };
-        self.hand_over_committed(committed, out);
+        self.hand_over_committed(now, committed, out);
     }
 
     /// Adds the Ready's durable part to the round's batch. Returns the committed entries.
@@ -202,14 +202,17 @@ impl Peer {
     /// Takes the news that the Readies up to this number are durable.
     pub(crate) fn on_persisted(&mut self, now: Instant, number: u64, out: &mut RoundOutput) {
         self.group.on_persisted(now, number);
+        if let Some(requests) = &mut self.requests {
+            requests.proposals.on_durable(now, self.group.persisted_index());
+        }
         self.install_recorded(number, out);
     }
 
-    fn hand_over_committed(&mut self, entries: Vec<Entry>, out: &mut RoundOutput) {
+    fn hand_over_committed(&mut self, now: Instant, entries: Vec<Entry>, out: &mut RoundOutput) {
         if entries.is_empty() {
             return;
         }
-        let proposals = self.take_committed(&entries);
+        let proposals = self.take_committed(now, &entries);
         let committed = CommittedEntries { region_id: self.region_id, entries, proposals };
         out.applies.push((self.region_id, ApplyMail::Commit(committed)));
     }

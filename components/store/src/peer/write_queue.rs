@@ -35,7 +35,7 @@ pub(super) struct Waiting {
     pub(super) responder: Responder<Outcome>,
     pub(super) reservation: Reservation,
     pub(super) size_bytes: usize,
-    arrived: Instant,
+    pub(super) arrived: Instant,
     patience: Option<Duration>,
 }
 

@@ -40,9 +40,9 @@ impl Lines {
 #[test]
 fn a_change_of_peers_is_one_line_without_structures() {
     let lines = Lines::of(|| Cluster::with_stores(3).grow_to_three_voters());
-    let changes: Vec<_> = lines.iter().filter(|line| line.contains("peer change complete")).collect();
+    let changes: Vec<_> = lines.iter().filter(|line| line.contains(" is on stores ")).collect();
     assert_eq!(changes.len(), 1, "{lines:#?}");
-    assert!(changes[0].contains("stores=\"1000, 1001, 1002\""), "{}", changes[0]);
+    assert!(changes[0].contains("stores 1000, 1001, 1002"), "{}", changes[0]);
     assert!(!lines.iter().any(|line| line.contains(" { ")), "{lines:#?}");
 }
 
@@ -60,7 +60,7 @@ fn a_store_that_was_said_to_be_down_is_said_to_be_back() {
     });
     let count = |text: &str| lines.iter().filter(|line| line.ends_with(text)).count();
     // Both other stores suspect the third one, and the third one suspects both.
-    assert_eq!(count("store is suspected to be down store=1002"), 4, "{lines:#?}");
-    assert_eq!(count("store is back store=1002"), 4);
-    assert_eq!(count("store is suspected to be down store=1000"), count("store is back store=1000"));
+    assert_eq!(count("is suspected to be down store=1002"), 4, "{lines:#?}");
+    assert_eq!(count("is back store=1002"), 4);
+    assert_eq!(count("is suspected to be down store=1000"), count("is back store=1000"));
 }

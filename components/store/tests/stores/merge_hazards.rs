@@ -95,6 +95,30 @@ fn an_old_freeze_does_not_count_for_a_later_merge() {
     check_merged(&mut cluster, "between");
 }
 
+/// The third store has acknowledged entries of the source that it does not have, as after the restore of an older disk.
+#[test]
+#[should_panic(expected = "was its disk restored from an older copy?")]
+fn a_store_that_lacks_the_end_of_the_source_stops_instead_of_merging() {
+    let mut cluster = two_regions(SECOND);
+    let (third, mut sent) = (peer(&cluster, THIRD, SOURCE), Index(0));
+    cluster.alter(move |message| {
+        let StoreMessage::Raft(envelope) = message else { return };
+        let (to, from, body) = (envelope.to.id, envelope.from.id, &mut envelope.message.body);
+        if to == third.peer.id
+            && let MessageBody::Append { prev, entries, .. } = body
+        {
+            sent = entries.drain(..).next_back().map_or(sent, |entry| entry.index);
+            *prev = third.last;
+        } else if from == third.peer.id
+            && let MessageBody::AppendAccepted { match_index, .. } = body
+        {
+            *match_index = sent;
+        }
+    });
+    merge(&mut cluster, 8);
+    cluster.advance(Duration::from_secs(1));
+}
+
 /// The only survivor has some of `Hold` and `Absorb`, and some of `Freeze` and `Seal`. As in a recovery, the target is
 /// forced first.
 #[test]

@@ -34,7 +34,7 @@ fn shown<T: Send + 'static>() -> (Shown<T>, Responder<T>) {
 fn put(cluster: &mut Cluster, region_id: RegionId, key: &'static str, value: &'static str) -> Token {
     let leader = cluster.leader(region_id).expect("the region is led");
     let (pending, responder) = shown();
-    let context = RequestContext { region_id, ..RequestContext::default() };
+    let context = RequestContext { region_id, wants_token: true, ..RequestContext::default() };
     let pair = Pair { key: Bytes::from(key), value: Bytes::from(value), ttl_seconds: 0 };
     let request = Request { session: None, command: Command::Put(pair) };
     cluster.store(leader).submit(vec![Proposal { context, request, responder }]);
@@ -82,6 +82,18 @@ fn three_stores() -> Cluster {
 fn question_count(cluster: &Cluster) -> usize {
     let is_question = |message: &StoreMessage| matches!(message, StoreMessage::Raft(envelope) if matches!(envelope.message.body, MessageBody::ReadIndexRequest { .. }));
     cluster.sent.iter().filter(|(_, message)| is_question(message)).count()
+}
+
+#[test]
+fn followers_learn_of_a_commit_at_once_only_if_clients_read_from_them() {
+    let mut cluster = three_stores();
+    let lag = |cluster: &Cluster| cluster.commit_index(FIRST).since(cluster.commit_index(THIRD));
+    assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
+    assert_eq!(lag(&cluster), 1);
+    cluster.advance(Duration::from_millis(110));
+    assert_eq!(lag(&cluster), 0, "a heartbeat has brought it");
+    put(&mut cluster, RegionId::FIRST, "a", "2");
+    assert_eq!(lag(&cluster), 0);
 }
 
 #[test]

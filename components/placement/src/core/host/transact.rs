@@ -213,7 +213,13 @@ impl Serving {
                 };
                 metrics::counter!(names::PLACEMENT_OPERATIONS, "kind" => kind).increment(1);
             }
-            Row::Operation(_, Some(picture)) => self.soft.end_operation(self.now, picture),
+            Row::Operation(_, Some(picture)) => {
+if let (OperationState::Done, Some(leader)) = (picture.state, picture.operation.goal.leader) {
+let (region, store) = (picture.operation.region_id.0, leader.0);
+tracing::info!(name: telemetry::EVENT, region, store, "store {store} leads region {region}");
+}
+self.soft.end_operation(self.now, picture);
+}
             Row::Settings(_) if self.settings.as_ref().is_some_and(|old| old.merge_after.is_zero()) => {
                 self.soft.usage_since = self.now.monotonic
             }

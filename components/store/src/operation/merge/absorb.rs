@@ -95,18 +95,14 @@ impl RaftWorker {
 impl ApplyWorker {
     /// Writes the effect, shows the larger region to everyone, and goes on behind the command.
     pub(in crate::operation) fn absorb(&mut self, record: LifecycleRecord) {
-        let LifecycleChange::Merge { region, source, position, .. } = &record.change else { return };
+        let LifecycleChange::Merge { region, source, .. } = &record.change else { return };
         let (target_id, source_id) = (region.id, source.region_id);
         let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
         if self.shared.or_fatal("merge two regions", written).is_none() {
             return;
         }
-        tracing::info!(
-            region = target_id.0,
-            source = source_id.0,
-            index = position.index.0,
-            "regions are merged"
-        );
+        let region = target_id.0;
+        tracing::info!(name: telemetry::EVENT, region, "region {region} has absorbed region {source_id}");
         let before = self.regions.remove(&target_id);
         let (paused, reads) =
             before.map(|mut applier| (applier.take_paused(), applier.take_waiting())).unzip();

@@ -40,12 +40,8 @@ impl ApplyWorker {
         if self.shared.or_fatal("split a region", written).is_none() {
             return;
         }
-        tracing::info!(
-            region = parent.0,
-            children = births.len(),
-            index = position.index.0,
-            "region is split"
-        );
+        let count = births.len() + 1;
+        tracing::info!(name: telemetry::EVENT, region = parent.0, "region {parent} is split into {count} regions");
         let regions = parts(region, children);
         let sizes = applier.divide_size(&regions, *position);
         let waiting = applier.resume(region.clone(), *position, *change_id);
