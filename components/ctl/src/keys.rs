@@ -49,24 +49,10 @@ impl RangeArgs {
     pub(crate) fn range(&self, format: KeyFormat) -> Result<KeyRange, String> {
         let parse = |text: &Option<String>| format.parse(text.as_deref().unwrap_or_default());
         if self.prefix.is_some() {
-            let start_key = parse(&self.prefix)?;
-            let end_key = end_of_prefix(&start_key);
-            return Ok(KeyRange::new(start_key, end_key));
+            return Ok(KeyRange::with_prefix(&parse(&self.prefix)?));
         }
         Ok(KeyRange::new(parse(&self.from)?, parse(&self.to)?))
     }
-}
-
-/// Returns the first key behind all that begin with `prefix`; none, where they reach the end of all keys.
-fn end_of_prefix(prefix: &[u8]) -> Vec<u8> {
-    let mut end = prefix.to_vec();
-    while let Some(last) = end.pop() {
-        if let Some(next) = last.checked_add(1) {
-            end.push(next);
-            break;
-        }
-    }
-    end
 }
 
 fn parse_text(text: &str) -> Result<Vec<u8>, String> {
@@ -148,8 +134,8 @@ mod tests {
 
     #[test]
     fn a_prefix_ends_where_the_next_one_begins() {
-        assert_eq!(end_of_prefix(b"user/"), b"user0");
-        assert_eq!(end_of_prefix(b"a\xff\xff"), b"b");
-        assert_eq!(end_of_prefix(b"\xff"), b"");
+        assert_eq!(KeyRange::with_prefix(b"user/").end_key.to_vec(), b"user0");
+        assert_eq!(KeyRange::with_prefix(b"a\xff\xff").end_key.to_vec(), b"b");
+        assert_eq!(KeyRange::with_prefix(b"\xff").end_key.to_vec(), b"");
     }
 }

@@ -10,7 +10,10 @@ use store::{
     AdminAction, AdminRequest, Lane, LeadChanges, LeaderPreference, OversizedRegion, PlacementClient,
     PlacementMessage, SplitKeys, Store, StoreMessage, Transport,
 };
-use types::{Epoch, Goal, Instant, KeyMode, Merge, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term};
+use types::{
+    ClusterSettings, Epoch, Goal, Instant, KeyMode, Merge, Region, RegionId, StoreId, StoreLoad, StoreRecord,
+    Term,
+};
 
 use crate::{
     core::{
@@ -59,6 +62,9 @@ pub trait PlacementEvents: Send + Sync {
     /// Called when the address book has changed. It has every store that is not removed, this one included, in order of id.
     /// The process passes it to the transport and to [`Store::set_stores`], and persists it.
     fn on_stores(&self, stores: Vec<StoreRecord>);
+
+    /// Called when the settings of the cluster have changed.
+    fn on_settings(&self, settings: ClusterSettings);
 
     /// Called when this store was removed from the cluster. The process must not continue under its id.
     fn on_removed(&self);
@@ -224,6 +230,7 @@ impl PlacementWorker {
                         false if settings.leader_zones.is_empty() => LeaderPreference::Anywhere,
                         false => LeaderPreference::Elsewhere,
                     });
+                    self.events.on_settings(settings);
                 }
                 Effect::Removed => self.events.on_removed(),
             }

@@ -182,7 +182,8 @@ impl Readers {
         let context = RequestContext {
             region_id: call.region.id,
             peer: Some((attempt.peer.id, attempt.peer.store_id)),
-            epoch: Some(call.region.epoch), wants_token: true,
+            epoch: Some(call.region.epoch),
+            wants_token: true,
             replica_read: attempt
                 .replica_read
                 .map(|read| if self.is_forgetful { forget(read) } else { read }),

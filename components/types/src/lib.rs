@@ -6,6 +6,7 @@
 //! Start with [`Region`], a key range and its peers. Then read [`Entry`], the content of a log, and [`Command`], the
 //! work that an entry gives to the state machine.
 
+mod access;
 mod chain;
 mod command;
 mod configuration;
@@ -24,6 +25,7 @@ mod route;
 mod store;
 mod token;
 
+pub use access::{AccessRole, Rights};
 pub use chain::Chain;
 pub use command::{
     Answer, Command, CompareAndSwap, Condition, LogCommand, Outcome, Pair, PlacementTxn, Query, Request,

@@ -27,6 +27,14 @@ impl KeyRange {
         KeyRange { start_key: start_key.into(), end_key: end_key.into() }
     }
 
+    /// Returns the range of all keys that begin with `prefix`.
+    #[must_use]
+    pub fn with_prefix(prefix: &[u8]) -> KeyRange {
+        let last = prefix.iter().rposition(|byte| *byte < u8::MAX);
+        let end_key = last.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
+        KeyRange::new(prefix.to_vec(), end_key.unwrap_or_default())
+    }
+
     /// Returns the end in the order of the keyspace.
     #[must_use]
     pub fn end(&self) -> EndKey<'_> {

@@ -1,8 +1,8 @@
 //! The stores of a cluster, and the settings that hold for all of them.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use crate::{ClusterId, Incarnation, StoreId, WallTime};
+use crate::{ClusterId, Incarnation, Rights, StoreId, WallTime};
 
 /// The form of clients' keys. `init` chooses it, and it never changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -17,7 +17,7 @@ pub enum KeyMode {
 }
 
 /// The settings of a cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ClusterSettings {
     /// Never zero.
     pub cluster_id: ClusterId,
@@ -38,6 +38,12 @@ pub struct ClusterSettings {
     pub leader_zones: Vec<String>,
     /// Placement merges small neighbours that no client has used for this long. Zero: it merges none by itself.
     pub merge_after: Duration,
+    /// Rights by the name of a certificate. They replace those that the certificate itself names.
+    pub grants: BTreeMap<String, Rights>,
+    /// The number of changes so far.
+    pub revision: u64,
+    /// The author and the time of the last change of each setting.
+    pub changed: BTreeMap<String, (String, WallTime)>,
 }
 
 /// The part that a store has in the cluster.
@@ -77,6 +83,8 @@ pub struct StoreRecord {
     pub registration_nonce: u64,
     /// The silent store whose address this one has taken; zero: none. Placement ignores what a store says of itself here.
     pub replaces: StoreId,
+    /// The name in its certificate: only that certificate speaks for this id. Empty without TLS.
+    pub certificate_name: String,
 }
 
 impl ClusterSettings {

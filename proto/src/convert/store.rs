@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use types::{
-    ClusterId, ClusterSettings, Incarnation, KeyMode, StoreId, StoreLoad, StorePicture, StoreRecord,
-    StoreState, WallTime,
+    AccessRole, ClusterId, ClusterSettings, Incarnation, KeyMode, Rights, StoreId, StoreLoad, StorePicture,
+    StoreRecord, StoreState, WallTime,
 };
 
 use super::{Error, Result, non_zero, required};
@@ -70,6 +70,7 @@ impl From<StoreRecord> for wire::StoreRow {
             started_at_millis: record.started.0,
             registration_nonce: record.registration_nonce,
             replaces_store_id: record.replaces.0,
+            certificate_name: record.certificate_name,
             ..wire::StoreRow::default()
         }
     }
@@ -90,7 +91,24 @@ impl TryFrom<wire::StoreRow> for StoreRecord {
             started: WallTime(row.started_at_millis),
             registration_nonce: row.registration_nonce,
             replaces: StoreId(row.replaces_store_id),
+            certificate_name: row.certificate_name,
         })
+    }
+}
+
+impl From<(String, Rights)> for wire::Grant {
+    fn from((name, rights): (String, Rights)) -> wire::Grant {
+        wire::Grant {
+            name,
+            role: rights.role.map_or("", AccessRole::name).to_owned(),
+            prefixes: rights.prefixes,
+        }
+    }
+}
+
+impl From<wire::Grant> for (String, Rights) {
+    fn from(grant: wire::Grant) -> (String, Rights) {
+        (grant.name, Rights { role: AccessRole::named(&grant.role), prefixes: grant.prefixes })
     }
 }
 
@@ -106,6 +124,13 @@ impl From<ClusterSettings> for wire::SettingsRow {
             replace_after_millis: u64::try_from(settings.replace_after.as_millis()).unwrap_or(u64::MAX),
             session_life_millis: u64::try_from(settings.session_life.as_millis()).unwrap_or(u64::MAX),
             leader_zones: settings.leader_zones,
+            grants: settings.grants.into_iter().map(Into::into).collect(),
+            revision: settings.revision,
+            changed: settings
+                .changed
+                .into_iter()
+                .map(|(setting, (author, at))| wire::SettingChange { setting, author, at_millis: at.0 })
+                .collect(),
             merge_after_millis: u64::try_from(settings.merge_after.as_millis()).unwrap_or(u64::MAX),
             ..wire::SettingsRow::default()
         }
@@ -124,6 +149,13 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             voter_count: row.voter_count,
             is_balancing: !row.is_balance_stopped,
             leader_zones: row.leader_zones,
+            grants: row.grants.into_iter().map(Into::into).collect(),
+            revision: row.revision,
+            changed: row
+                .changed
+                .into_iter()
+                .map(|last| (last.setting, (last.author, WallTime(last.at_millis))))
+                .collect(),
             merge_after: Duration::from_millis(row.merge_after_millis),
             replace_after: match row.replace_after_millis {
                 0 => REPLACE_AFTER_DEFAULT,
@@ -212,12 +244,20 @@ mod tests {
                 state,
                 registration_nonce: 5,
                 replaces: StoreId(6),
+                certificate_name: "n1".to_owned(),
             };
             assert_eq!(StoreRecord::try_from(wire::StoreRow::from(record.clone())), Ok(record));
         }
         for key_mode in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces] {
             let settings = ClusterSettings {
                 leader_zones: vec!["a".to_owned()],
+                grants: [(
+                    "app".to_owned(),
+                    Rights { role: Some(AccessRole::Client), prefixes: vec!["a/".into()] },
+                )]
+                .into(),
+                revision: 3,
+                changed: [("balancing".to_owned(), ("ada".to_owned(), WallTime(9)))].into(),
                 merge_after: Duration::from_secs(60),
                 cluster_id: ClusterId(1),
                 key_mode,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    ClusterSettings, Epoch, Goal, KeyMode, Peer, PeerRole, RegionId, StoreId, StoreRecord, Term,
+    ClusterSettings, Epoch, Goal, KeyMode, Peer, PeerRole, RegionId, StoreId, StoreRecord, Term, WallTime,
     memcomparable,
 };
 
@@ -22,6 +22,8 @@ pub struct ChangeRequest {
     pub change_id: u64,
     /// The operation fails after this time; `None` stands for [`super::limits::OPERATION_DEADLINE`].
     pub deadline: Option<Duration>,
+    /// The operator who asks.
+    pub author: String,
 }
 
 /// A change of a region's peers, leader or range.
@@ -47,7 +49,7 @@ impl ChangeRequest {
     /// Returns a change of a region at any epoch, under a new id, with the default deadline.
     #[must_use]
     pub fn new(region_id: RegionId, change: RegionChange) -> ChangeRequest {
-        ChangeRequest { region_id, change, epoch: None, change_id: 0, deadline: None }
+        ChangeRequest { region_id, change, epoch: None, change_id: 0, deadline: None, author: String::new() }
     }
 }
 
@@ -115,6 +117,8 @@ pub struct ClusterPicture {
     /// The settings that this store received last. The cluster id and the key mode are always right.
     pub settings: ClusterSettings,
     pub this_store: StoreId,
+    /// The time of the host's last answer to a report of this store; zero: none has come since its start.
+    pub heard_at: WallTime,
     /// The store on which the placement group is led, where known.
     pub placement_leader: Option<StoreId>,
     /// The address book: every store that is not removed, this one included, in order of id.

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    ClusterSettings, Epoch, KeyRange, Region, RegionId, RegionRoute, StoreId, StorePicture, StoreRecord,
-    StoreState,
+    ClusterSettings, Epoch, KeyRange, Region, RegionId, RegionRoute, Rights, StoreId, StorePicture,
+    StoreRecord, StoreState,
 };
 
 use super::api::{
@@ -261,6 +261,11 @@ pub struct ChangeSettings {
     pub leader_zones: Option<Vec<String>>,
     /// Placement merges small neighbours that no client has used for this long; zero: never.
     pub merge_after: Option<Duration>,
+    /// The new rights of a certificate's name.
+    pub grant: Option<(String, Rights)>,
+    /// Placement refuses the change if the settings have another revision.
+    pub expected_revision: Option<u64>,
+    pub author: String,
 }
 
 /// Cancels a running operation. Steps that are done stay.

@@ -306,3 +306,6 @@ pub const FOUNDED_REGIONS_MAX: usize = 1_024;
 /// After the n-th recovery of the placement group, ids begin at n times this number. The lost stores may have given out ids
 /// of which the surviving rows know nothing.
 pub const IDS_PER_RECOVERY: u64 = 1_000_000_000;
+
+/// The most bytes of names and prefixes in the table of roles, which every store receives once a second.
+pub const GRANTS_BYTES_MAX: usize = 64 << 10;

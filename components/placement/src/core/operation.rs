@@ -30,6 +30,8 @@ pub struct Operation {
     pub created: WallTime,
     /// The operation fails if it has not reached its goal by then.
     pub deadline: WallTime,
+    /// The operator who asked for it. Empty: placement began it.
+    pub author: String,
 }
 
 /// The step that a region has reached on the way to its goal.

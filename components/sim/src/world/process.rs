@@ -7,7 +7,7 @@ use engine::{KvEngine, LogEngine, StoreIdent, mem::MemDisk};
 use parking_lot::Mutex;
 use placement::{Client, DiskSpace, PlacementEvents, PlacementSetup, PlacementWorker};
 use store::{AdminRequest, Lane, Proposal, ReadRequest, Store, StoreMessage, Transport};
-use types::{ClusterId, Incarnation, KeyMode, Query, StoreId, StoreRecord};
+use types::{ClusterId, ClusterSettings, Incarnation, KeyMode, Query, StoreId, StoreRecord};
 
 use super::{
     AnswerBody, Call, CallBody, CallId,
@@ -196,6 +196,8 @@ impl News {
 }
 
 impl PlacementEvents for News {
+    fn on_settings(&self, _: ClusterSettings) {}
+
     fn on_stores(&self, stores: Vec<StoreRecord>) {
         *self.stores.lock() = Some(stores);
     }

@@ -19,12 +19,12 @@ mod scan;
 mod splits;
 mod timing;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
     ClusterId, ClusterSettings, Goal, Instant, KeyMode, LeaderReport, Peer, Region, RegionId, Split, StoreId,
-    StoreLoad, StoreRecord, Term,
+    StoreLoad, StoreRecord, Term, WallTime,
 };
 
 pub use self::splits::FoundKeys;
@@ -111,6 +111,7 @@ pub struct Agent {
     /// The address book.
     stores: BTreeMap<StoreId, StoreRecord>,
     finder: Finder,
+    heard_at: WallTime,
     /// By request id.
     errands: BTreeMap<u64, Errand>,
     reports: Reports,
@@ -143,17 +144,17 @@ impl Agent {
             now: Instant::ZERO,
             locals,
             finder: Finder::new(record.id),
+            heard_at: WallTime(0),
             settings: ClusterSettings {
                 cluster_id,
                 key_mode,
                 cluster_version: 0,
-                created: types::WallTime(0),
+                created: WallTime(0),
                 voter_count: 0,
                 is_balancing: true,
                 replace_after: REPLACE_AFTER,
                 session_life: SESSION_LIFE,
-                leader_zones: Vec::new(),
-                merge_after: Duration::ZERO,
+                ..ClusterSettings::default()
             },
             record,
             stores,
@@ -214,7 +215,10 @@ impl Agent {
             Response::Report(answer) if !self.finder.admit_host(self.now, answer.placement_term) => {
                 return self.on_not_host(from, request_id, None);
             }
-            Response::Report(answer) => self.on_report_answer(request_id, *answer),
+            Response::Report(answer) => {
+                self.heard_at = now.wall;
+                self.on_report_answer(request_id, *answer);
+            }
             Response::Failed(error) if self.reports.is_awaiting(request_id) => {
                 self.on_report_refused(request_id, error);
             }
@@ -255,6 +259,7 @@ impl Agent {
         ClusterPicture {
             settings: self.settings.clone(),
             this_store: self.record.id,
+            heard_at: self.heard_at,
             placement_leader: self.finder.leader(),
             stores: self.stores.values().cloned().collect(),
         }

@@ -19,6 +19,9 @@ impl From<ChangeSettings> for wire::ChangeSettings {
             session_life_millis: ask.session_life.map(millis),
             merge_after_millis: ask.merge_after.map(millis),
             leader_zones: ask.leader_zones.map(|names| wire::Zones { names }),
+            grant: ask.grant.map(Into::into),
+            expected_revision: ask.expected_revision,
+            author: ask.author,
         }
     }
 }
@@ -31,6 +34,9 @@ impl From<wire::ChangeSettings> for ChangeSettings {
             session_life: ask.session_life_millis.map(Duration::from_millis),
             merge_after: ask.merge_after_millis.map(Duration::from_millis),
             leader_zones: ask.leader_zones.map(|zones| zones.names),
+            grant: ask.grant.map(Into::into),
+            expected_revision: ask.expected_revision,
+            author: ask.author,
         }
     }
 }
@@ -56,6 +62,7 @@ pub(super) fn change_to(request: ChangeRequest) -> wire::StartOperation {
         epoch: request.epoch.map(Into::into),
         change_id: request.change_id,
         deadline_millis: request.deadline.map_or(0, deadline),
+        author: request.author,
     }
 }
 
@@ -81,6 +88,7 @@ pub(super) fn change_from(start: wire::StartOperation) -> Result<ChangeRequest> 
         change,
         epoch: start.epoch.map(Epoch::from),
         change_id: start.change_id,
+        author: start.author,
         deadline: (start.deadline_millis != 0).then(|| Duration::from_millis(start.deadline_millis)),
     })
 }

@@ -102,7 +102,7 @@ impl From<OperationPicture> for wire::OperationRow {
             OperationKind::Merge => wire::OperationKind::Merge,
         };
         let eta = picture.eta.map_or(0, |eta| u64::try_from(eta.as_millis()).unwrap_or(u64::MAX).max(1));
-        let Operation { id, region_id, goal, epoch, created, deadline } = picture.operation;
+        let Operation { id, region_id, goal, epoch, created, deadline, author } = picture.operation;
         wire::OperationRow {
             id,
             kind: kind.into(),
@@ -115,6 +115,7 @@ impl From<OperationPicture> for wire::OperationRow {
             deadline_at_millis: deadline.0,
             progress_percent: picture.progress_percent,
             eta_millis: eta,
+            author,
             reason: picture.reason,
             epoch: Some(epoch.into()),
             ..Default::default()
@@ -159,6 +160,7 @@ pub(super) fn operation_from(row: wire::OperationRow) -> Result<OperationPicture
         }
     };
     let operation = Operation {
+        author: row.author,
         id: convert::non_zero(row.id, "OperationRow", "id")?,
         region_id: RegionId(convert::non_zero(row.region_id, "OperationRow", "region_id")?),
         goal: goal_from(row.goal_peers, row.goal_leader_store_id, row.goal_absorbs)?,

@@ -39,12 +39,20 @@ fn record(id: u64) -> StoreRecord {
         state: StoreState::Draining,
         registration_nonce: 6,
         replaces: StoreId(7),
+        certificate_name: "n1".to_owned(),
     }
 }
 
 fn settings() -> ClusterSettings {
     ClusterSettings {
         leader_zones: vec!["a".to_owned()],
+        grants: [(
+            "app".to_owned(),
+            types::Rights { role: Some(types::AccessRole::Client), prefixes: vec!["a/".into()] },
+        )]
+        .into(),
+        revision: 3,
+        changed: [("balancing".to_owned(), ("ada".to_owned(), WallTime(9)))].into(),
         merge_after: Duration::from_secs(60),
         cluster_id: ClusterId(9),
         key_mode: KeyMode::Keyspaces,
@@ -59,6 +67,7 @@ fn settings() -> ClusterSettings {
 
 fn operation() -> Operation {
     Operation {
+        author: "ada".to_owned(),
         id: 1_500,
         region_id: RegionId(7),
         goal: Goal::with_peers(vec![region(7).peers[0]]),
@@ -85,6 +94,7 @@ fn scatter() -> Operation {
 
 fn change(change: RegionChange) -> HostCall {
     HostCall::ChangeRegion(ChangeRequest {
+        author: "ada".to_owned(),
         epoch: Some(Epoch { conf_version: 3, version: 4 }),
         change_id: 1_700,
         deadline: Some(std::time::Duration::from_millis(77)),
@@ -180,6 +190,9 @@ fn requests_come_back() {
         ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() }.into(),
         ChangeSettings {
             leader_zones: Some(Vec::new()),
+            grant: Some(("app".to_owned(), types::Rights::default())),
+            expected_revision: Some(0),
+            author: "ada".to_owned(),
             merge_after: Some(Duration::ZERO),
             is_balancing: None,
             replace_after: Some(Duration::from_secs(60)),

@@ -1,8 +1,6 @@
 //! Requests of agents. The host answers a question from its rows at once. A write waits for a transaction, a timestamp for
 //! proof of leadership.
 
-use std::{ops::RangeInclusive, time::Duration};
-
 use types::{KeyRange, Region, RegionRoute, StoreId, StorePicture, StoreRecord, StoreState};
 
 use super::{
@@ -13,14 +11,11 @@ use super::{
 use crate::core::{
     api::Error,
     ask::{
-        AllocateTimestamps, ChangeSettings, FindRegion, Found, GetAllStores, GetStore, HostAnswer, HostCall,
-        ListOperations, LookUp, RegisterStore, ScanPage,
+        AllocateTimestamps, FindRegion, Found, GetAllStores, GetStore, HostAnswer, HostCall, ListOperations,
+        LookUp, RegisterStore, ScanPage,
     },
     directory::key_bytes,
-    limits::{
-        IDS_PER_CALL_MAX, MERGE_AFTER_MAX, MERGE_AFTER_MIN, MESSAGE_KEY_BYTES_MAX, REPLACE_AFTER_MAX,
-        REPLACE_AFTER_MIN, SCAN_PAGE_REGIONS, SESSION_LIFE_MAX, SESSION_LIFE_MIN, TSO_BATCH_MAX,
-    },
+    limits::{IDS_PER_CALL_MAX, MESSAGE_KEY_BYTES_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
     protocol::{Caller, Request, Response},
 };
 
@@ -107,29 +102,6 @@ impl Serving {
         Ok(None)
     }
 
-    fn check_settings(&self, ask: &ChangeSettings) -> Result<(), Error> {
-        let refusal = "the peers of a silent store cannot be replaced";
-        check_time(ask.replace_after, REPLACE_AFTER_MIN..=REPLACE_AFTER_MAX, refusal)?;
-        check_time(ask.session_life, SESSION_LIFE_MIN..=SESSION_LIFE_MAX, "clients' sessions cannot expire")?;
-        check_time(
-            ask.merge_after.filter(|time| !time.is_zero()),
-            MERGE_AFTER_MIN..=MERGE_AFTER_MAX,
-            "unused regions cannot be merged",
-        )?;
-        let zones = ask.leader_zones.as_deref().unwrap_or_default();
-        for (at, zone) in zones.iter().enumerate() {
-            if zones[..at].contains(zone) {
-                return Err(Error::Invalid(format!("zone {zone:?} is named twice")));
-            }
-            if zone.is_empty() || self.registry.records().all(|store| store.location()[0] != zone) {
-                return Err(Error::Invalid(format!(
-                    "no store is in zone {zone:?}: `sheaf store list` shows the labels of the stores"
-                )));
-            }
-        }
-        Ok(())
-    }
-
     /// Returns a region as the directory has it now.
     fn look_up(&self, find: &FindRegion) -> Found {
         let route = |region| self.soft.route(self.now, region);
@@ -172,15 +144,4 @@ fn check_count(count: u64, count_max: u64, what: &str) -> Result<(), Error> {
         return Ok(());
     }
     Err(Error::Invalid(format!("{count} {what} cannot be given at once: ask for 1 to {count_max}")))
-}
-
-/// Refuses a time outside its bounds. `refusal` says what cannot happen after that time.
-fn check_time(time: Option<Duration>, bounds: RangeInclusive<Duration>, refusal: &str) -> Result<(), Error> {
-    match time {
-        Some(time) if !bounds.contains(&time) => {
-            let (min, max) = (bounds.start(), bounds.end());
-            Err(Error::Invalid(format!("{refusal} after {time:?}: name {min:?} to {max:?}")))
-        }
-        Some(_) | None => Ok(()),
-    }
 }

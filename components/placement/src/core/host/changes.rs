@@ -7,6 +7,7 @@ use crate::core::{
     api::{ChangeRequest, Error, RegionChange},
     ask::HostAnswer,
     limits::OPERATIONS_RUNNING_MAX,
+    operation::Operation,
     scheduler::{provisional_voters_max, voters_of},
 };
 
@@ -18,7 +19,7 @@ impl Serving {
         request: &ChangeRequest,
         txn: &mut Transaction,
     ) -> Result<Option<HostAnswer>, Error> {
-        let ChangeRequest { region_id, change, epoch, change_id, deadline } = request;
+        let ChangeRequest { region_id, change, epoch, change_id, deadline, author } = request;
         if *change_id != 0 && self.operations.is_known(*change_id) {
             return Ok(Some(HostAnswer::ChangeRegion(*change_id)));
         }
@@ -40,7 +41,7 @@ impl Serving {
         }
         let Some(operation) = self.draft(&region, goal, *change_id, *deadline) else { return Ok(None) };
         let operation_id = operation.id;
-        txn.begin(self.now, operation);
+        txn.begin(self.now, Operation { author: author.clone(), ..operation });
         Ok(Some(HostAnswer::ChangeRegion(operation_id)))
     }
 

@@ -20,6 +20,7 @@ mod reports;
 mod retire;
 mod scatter;
 mod serving;
+mod settings;
 mod soft;
 mod transact;
 mod writes;

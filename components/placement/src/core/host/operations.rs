@@ -208,6 +208,7 @@ impl Serving {
             goal,
             epoch: region.epoch,
             created: self.now.wall,
+            author: String::new(),
             deadline: WallTime(self.now.wall.0.saturating_add(time_ms)),
         })
     }

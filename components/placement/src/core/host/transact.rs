@@ -1,8 +1,6 @@
 //! The host's transactions: one at a time. Each takes writes from the front of the queue until it is full, and adds the rows
 //! that placement changes by itself: timestamps, ids, operations and the directory. Callers are answered after the commit.
 
-use std::time::Duration;
-
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
@@ -138,8 +136,7 @@ impl Serving {
             is_balancing: true,
             replace_after: REPLACE_AFTER,
             session_life: SESSION_LIFE,
-            leader_zones: Vec::new(),
-            merge_after: Duration::ZERO,
+            ..ClusterSettings::default()
         }));
         txn.add(Row::NextId(txn.next_id));
         txn.add(Row::Store(record.clone()));
@@ -214,12 +211,12 @@ impl Serving {
                 metrics::counter!(names::PLACEMENT_OPERATIONS, "kind" => kind).increment(1);
             }
             Row::Operation(_, Some(picture)) => {
-if let (OperationState::Done, Some(leader)) = (picture.state, picture.operation.goal.leader) {
-let (region, store) = (picture.operation.region_id.0, leader.0);
-tracing::info!(name: telemetry::EVENT, region, store, "store {store} leads region {region}");
-}
-self.soft.end_operation(self.now, picture);
-}
+                if let (OperationState::Done, Some(leader)) = (picture.state, picture.operation.goal.leader) {
+                    let (region, store) = (picture.operation.region_id.0, leader.0);
+                    tracing::info!(name: telemetry::EVENT, region, store, "store {store} leads region {region}");
+                }
+                self.soft.end_operation(self.now, picture);
+            }
             Row::Settings(_) if self.settings.as_ref().is_some_and(|old| old.merge_after.is_zero()) => {
                 self.soft.usage_since = self.now.monotonic
             }

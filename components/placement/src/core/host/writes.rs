@@ -1,8 +1,8 @@
 //! The writes that wait in the host's queue. Each drafts its rows and its answer when a transaction takes it.
 
-use types::{ClusterSettings, StoreId, StoreRecord};
+use types::{StoreId, StoreRecord};
 
-use super::{serving::Serving, transact::Transaction};
+use super::{serving::Serving, settings, transact::Transaction};
 use crate::core::{
     api::{ChangeRequest, Error, OperationState, RegionChange},
     ask::{AllocateIds, CancelOperation, ChangeSettings, HostAnswer, Registered, SetStoreState},
@@ -75,15 +75,8 @@ impl Serving {
                 Ok(Some(HostAnswer::RetireLostStore(())))
             }
             Write::ChangeSettings(ask) => {
-                let Some(settings) = self.settings.clone() else { return Ok(None) };
-                txn.add(Row::Settings(ClusterSettings {
-                    is_balancing: ask.is_balancing.unwrap_or(settings.is_balancing),
-                    replace_after: ask.replace_after.unwrap_or(settings.replace_after),
-                    session_life: ask.session_life.unwrap_or(settings.session_life),
-                    leader_zones: ask.leader_zones.clone().unwrap_or(settings.leader_zones),
-                    merge_after: ask.merge_after.unwrap_or(settings.merge_after),
-                    ..settings
-                }));
+                let Some(old) = &self.settings else { return Ok(None) };
+                txn.add(Row::Settings(settings::changed(old, ask.clone(), self.now.wall)?));
                 Ok(Some(HostAnswer::ChangeSettings(())))
             }
             Write::CancelOperation(CancelOperation { operation_id: id }) => {

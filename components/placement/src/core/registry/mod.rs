@@ -86,8 +86,10 @@ impl Registry {
         if record.id != StoreId(0) {
             return self.register_known(record, is_live);
         }
+        // A nonce is no secret, so it must not replace the certificate of a store that has started.
+        let is_bound = |row: &StoreRecord| !row.certificate_name.is_empty() && row.incarnation.0 > 0;
         match self.find_by_nonce(record.registration_nonce) {
-            Some(row) if record.incarnation < row.incarnation => {
+            Some(row) if record.incarnation < row.incarnation || is_bound(row) => {
                 Err(Error::Invalid(format!("store {} has started again since", row.id)))
             }
             // The same process asks again, because its answer was lost.
@@ -218,7 +220,7 @@ pub fn is_displaced(record: &StoreRecord) -> bool {
 }
 
 fn check_texts(record: &StoreRecord) -> Result<(), Error> {
-    let texts = [&record.address, &record.status_address, &record.version];
+    let texts = [&record.address, &record.status_address, &record.version, &record.certificate_name];
     let labels = record.labels.iter().flat_map(|(key, value)| [key, value]);
     if record.address.is_empty() {
         return Err(Error::Invalid("a store without an address cannot be reached: give it one".to_owned()));

@@ -90,6 +90,18 @@ fn a_store_is_provisional_until_every_disk_before_it_is_accounted_for() {
     assert_eq!(removed, Err(Error::StoreRemoved(StoreId(1_000))));
 }
 
+#[test]
+fn the_nonce_of_a_store_does_not_give_its_id_to_another_certificate() {
+    let named = |name: &str, starts, record| StoreRecord {
+        certificate_name: name.to_owned(),
+        incarnation: types::Incarnation(starts),
+        ..record
+    };
+    let mut registry = Registry::default();
+    registry.insert(named("north", 1, record(2, "a:1", 7)));
+    assert!(register(&mut registry, &named("thief", 2, record(0, "b:1", 7)), 3, &[]).is_err());
+}
+
 /// The answer was lost, and another process took the address before this one repeated its request.
 #[test]
 fn a_process_gets_one_id_however_often_it_asks() {
