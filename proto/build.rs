@@ -7,13 +7,14 @@ use std::{collections::BTreeSet, env, error::Error, fmt::Write as _, fs, path::P
 use heck::{ToSnakeCase, ToUpperCamelCase};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "vocabulary.proto",
     "raft.proto",
     "command.proto",
     "disk.proto",
     "placement.proto",
     "admin.proto",
+    "inspect.proto",
     "recovery.proto",
     "tikv/metapb.proto",
     "tikv/errorpb.proto",

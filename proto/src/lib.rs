@@ -30,3 +30,6 @@ pub use generated::{
 };
 
 pub use prost::Message;
+
+/// The metadata key with which a store tells a client that its writes must carry no session.
+pub const NO_SESSIONS: &str = "sheaf-no-sessions";
