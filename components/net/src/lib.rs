@@ -1,28 +1,50 @@
-#![allow(clippy::disallowed_methods, reason = "I/O shell: sockets and time-outs")]
+#![allow(clippy::disallowed_methods, reason = "I/O shell: sockets, files and time-outs")]
 //! Connections, and how they are secured.
 //!
-//! Stores, clients and the command line open every connection here, and a listener asks here whether it may be opened. So TLS
-//! has one place to go: a variant of [`Credentials`], its [`url`](Credentials::url) and its
-//! [`connect`](Credentials::connect).
+//! Stores, clients and the command line open every connection here, with their [`Credentials`]. [`Tls`] holds the
+//! certificates of a process, and tells which [`Certificate`] the other side has. The server decides what its holder may do.
+
+mod certificate;
+mod flaw;
+mod tls;
 
 use std::{
     io,
     net::{IpAddr, SocketAddr},
+    path::Path,
+    sync::Arc,
     time::Duration,
 };
 
 use hyper_util::rt::TokioIo;
-use tokio::{net::TcpStream, time::timeout};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    time::timeout,
+};
 use tonic::transport::{Channel, Endpoint};
 
+pub use self::{
+    certificate::Certificate,
+    flaw::Flaw,
+    tls::{Accepted, CA_FILE, CERTIFICATE_FILE, Chain, KEY_FILE, Tls, read_key},
+};
+
+/// A connection, with or without TLS.
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
 /// The security of the connections of this process.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 pub enum Credentials {
     /// Plaintext, on the loopback interface only.
     #[default]
     Loopback,
     /// Plaintext everywhere: `--insecure`.
     Insecure,
+    /// TLS with certificates on both sides: `--certs`.
+    Tls(Arc<Tls>),
 }
 
 /// The times and sizes of a connection.
@@ -61,6 +83,12 @@ pub enum DialError {
 }
 
 impl DialError {
+    /// Returns whether the handshake of TLS has failed, which no retry mends.
+    #[must_use]
+    pub fn is_of_tls(&self) -> bool {
+        matches!(self, DialError::Io { source, .. } if source.kind() == io::ErrorKind::InvalidData)
+    }
+
     /// Returns whether no process listens at the address.
     #[must_use]
     pub fn is_refused(&self) -> bool {
@@ -87,24 +115,40 @@ impl Credentials {
         if is_insecure_allowed { Credentials::Insecure } else { Credentials::Loopback }
     }
 
+    /// Returns TLS with the files of the folder `certs`, or plaintext without one.
+    pub fn load(certs: Option<&Path>, is_insecure_allowed: bool) -> Result<Credentials, Flaw> {
+        let Some(folder) = certs else { return Ok(Credentials::plaintext(is_insecure_allowed)) };
+        Ok(Credentials::Tls(Arc::new(Tls::load(folder)?)))
+    }
+
+    #[must_use]
+    pub fn tls(&self) -> Option<&Arc<Tls>> {
+        match self {
+            Credentials::Tls(tls) => Some(tls),
+            Credentials::Loopback | Credentials::Insecure => None,
+        }
+    }
+
     /// Returns whether a connection from or to `address` is allowed.
-    pub fn check(self, address: SocketAddr) -> Result<(), CredentialsError> {
+    pub fn check(&self, address: SocketAddr) -> Result<(), CredentialsError> {
         match self {
             Credentials::Loopback if !address.ip().is_loopback() => Err(CredentialsError { address }),
-            Credentials::Loopback | Credentials::Insecure => Ok(()),
+            Credentials::Loopback | Credentials::Insecure | Credentials::Tls(_) => Ok(()),
         }
     }
 
     /// Returns the URL of the process that listens at `host:port`.
     #[must_use]
-    pub fn url(self, address: &str) -> String {
+    pub fn url(&self, address: &str) -> String {
         match self {
             Credentials::Loopback | Credentials::Insecure => format!("http://{address}"),
+            Credentials::Tls(_) => format!("https://{address}"),
         }
     }
 
     /// Connects to `host:port`, without delay for small writes.
-    pub async fn connect(self, address: &str) -> io::Result<TcpStream> {
+    /// With TLS it also returns the certificate of the other side.
+    pub async fn connect(&self, address: &str) -> io::Result<(Box<dyn Stream>, Option<Certificate>)> {
         let mut last_error = io::Error::new(io::ErrorKind::NotFound, format!("{address} has no address"));
         for resolved in tokio::net::lookup_host(address).await? {
             if let Err(error) = self.check(resolved) {
@@ -114,7 +158,10 @@ impl Credentials {
             match TcpStream::connect(resolved).await {
                 Ok(stream) => {
                     stream.set_nodelay(true)?;
-                    return Ok(stream);
+                    return match self.tls() {
+                        Some(tls) => Box::pin(tls.connect(address, stream)).await,
+                        None => Ok((Box::new(stream), None)),
+                    };
                 }
                 Err(error) => last_error = error,
             }
@@ -123,10 +170,14 @@ impl Credentials {
     }
 
     /// Opens one HTTP/2 connection to `host:port`. The channel ends with it.
-    pub async fn dial(self, address: &str, limits: &Limits) -> Result<Channel, DialError> {
+    pub async fn dial(
+        &self,
+        address: &str,
+        limits: &Limits,
+    ) -> Result<(Channel, Option<Certificate>), DialError> {
         let address = address_of(address);
         let timed_out = || DialError::TimedOut { address: address.to_owned(), after: limits.connect_timeout };
-        let stream = timeout(limits.connect_timeout, self.connect(address))
+        let (stream, certificate) = timeout(limits.connect_timeout, self.connect(address))
             .await
             .map_err(|_| timed_out())?
             .map_err(|source| DialError::Io { address: address.to_owned(), source })?;
@@ -141,6 +192,7 @@ impl Credentials {
             .await
             .map_err(|_| timed_out())?
             .map_err(failed)
+            .map(|channel| (channel, certificate))
     }
 
     /// Returns a channel to `host:port`, or to the URL of one. Its first call opens the connection, and so does the first one after
@@ -149,25 +201,25 @@ impl Credentials {
     /// # Errors
     ///
     /// If the address is malformed, or not allowed.
-    pub fn channel(self, address: &str) -> Result<Channel, String> {
-        let address = address_of(address);
-        if address.starts_with("https://") {
-            return Err(format!("{address}: this version does not speak TLS"));
+    pub fn channel(&self, address: &str) -> Result<Channel, String> {
+        if address.starts_with("https://") && self.tls().is_none() {
+            return Err(format!("{address} needs TLS, and no certificate is given"));
         }
+        let address = address_of(address);
         if let Some(address) = literal(address) {
             self.check(address).map_err(|error| error.to_string())?;
         }
         let limits = Limits::default();
         let endpoint = self.endpoint(address, &limits).map_err(|error| format!("{address}: {error}"))?;
-        let address = address.to_owned();
+        let target = (self.clone(), address.to_owned());
         let connector = tower::service_fn(move |_: http::Uri| {
-            let address = address.clone();
-            async move { self.connect(&address).await.map(TokioIo::new) }
+            let (credentials, address) = target.clone();
+            async move { credentials.connect(&address).await.map(|(stream, _)| TokioIo::new(stream)) }
         });
         Ok(endpoint.connect_with_connector_lazy(connector))
     }
 
-    fn endpoint(self, address: &str, limits: &Limits) -> Result<Endpoint, tonic::transport::Error> {
+    fn endpoint(&self, address: &str, limits: &Limits) -> Result<Endpoint, tonic::transport::Error> {
         Ok(Endpoint::from_shared(self.url(address))?
             .connect_timeout(limits.connect_timeout)
             .initial_stream_window_size(limits.window_bytes)
@@ -181,7 +233,7 @@ impl Credentials {
 /// Returns `host:port` of an address that may have a scheme, as PD's clients get it.
 #[must_use]
 pub fn address_of(url: &str) -> &str {
-    url.strip_prefix("http://").unwrap_or(url)
+    url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")).unwrap_or(url)
 }
 
 /// Returns an address that needs no resolver.

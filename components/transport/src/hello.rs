@@ -1,6 +1,6 @@
 //! The greeting with which a process learns which store listens at an address.
 
-use net::{Credentials, DialError};
+use net::{Certificate, Credentials, DialError};
 use proto::raft::{Hello, HelloRequest, store_transport_client::StoreTransportClient};
 use tokio::time::timeout;
 use tonic::{Request, Status};
@@ -24,13 +24,17 @@ pub enum HelloError {
     Empty,
 }
 
-/// Introduces this process to the one at `address`, and returns that one's introduction.
-pub async fn hello(credentials: Credentials, address: &str, own: Hello) -> Result<Hello, HelloError> {
-    let channel = dial(credentials, address, 1 << 20).await?;
+/// Introduces this process to the one at `address`, and returns that one's introduction and certificate.
+pub async fn hello(
+    credentials: &Credentials,
+    address: &str,
+    own: Hello,
+) -> Result<(Hello, Option<Certificate>), HelloError> {
+    let (channel, certificate) = dial(credentials, address, 1 << 20).await?;
     let mut client = StoreTransportClient::new(channel);
     let answer = timeout(HELLO_TIMEOUT, client.hello(Request::new(HelloRequest { hello: Some(own) })))
         .await
         .map_err(|_| HelloError::TimedOut)?
         .map_err(|status| HelloError::Refused(Box::new(status)))?;
-    answer.into_inner().hello.ok_or(HelloError::Empty)
+    Ok((answer.into_inner().hello.ok_or(HelloError::Empty)?, certificate))
 }

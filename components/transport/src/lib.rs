@@ -35,5 +35,5 @@ pub use limits::REQUEST_BYTES_MAX;
 pub use link::dial;
 pub use membership::Membership;
 pub use net::{Credentials, DialError};
-pub use service::{HelloAnswer, Service};
+pub use service::{HelloAnswer, SenderCheck, Service};
 pub use transport::{GrpcTransport, Identity};

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use net::{Credentials, DialError};
+use net::{Certificate, Credentials, DialError};
 use proto::raft::{self as wire, store_transport_client::StoreTransportClient};
 use store::{Lane, Unreachable};
 use tokio::{
@@ -28,7 +28,11 @@ use crate::{
 };
 
 /// Opens an HTTP/2 connection to `host:port`. Its streams may have `window_bytes` in flight.
-pub async fn dial(credentials: Credentials, address: &str, window_bytes: u32) -> Result<Channel, DialError> {
+pub async fn dial(
+    credentials: &Credentials,
+    address: &str,
+    window_bytes: u32,
+) -> Result<(Channel, Option<Certificate>), DialError> {
     let limits = net::Limits {
         connect_timeout: CONNECT_TIMEOUT,
         window_bytes,
@@ -85,10 +89,15 @@ impl Link {
 
     async fn connect_and_send(&mut self, address: &str) -> End {
         let generation = self.queue.on_connecting();
-        let channel = match dial(self.shared.credentials, address, http2_window_bytes(self.lane)).await {
-            Ok(channel) => channel,
-            Err(error) => return End::NotOpened(error),
-        };
+        let (channel, certificate) =
+            match dial(&self.shared.credentials, address, http2_window_bytes(self.lane)).await {
+                Ok(dialed) => dialed,
+                Err(error) => return End::NotOpened(error),
+            };
+        let check_receiver = || self.shared.membership.check_receiver(certificate.as_ref(), self.to);
+        if let Err(status) = check_receiver() {
+            return End::Broken { status: Box::new(status), was_open: false };
+        }
         let window = Arc::new(Window::default());
         let frames = FrameMaker::new(
             Arc::clone(&self.queue),
@@ -115,7 +124,8 @@ impl Link {
                 ack = acks.message() => ack,
                 _ = self.address.changed() => return End::Moved,
             };
-            match ack {
+            // Once more, so that a revoked store gets at most one further window.
+            match check_receiver().and(ack) {
                 Ok(Some(ack)) => window.on_acknowledged(ack.sequence),
                 Ok(None) => {
                     let status = Box::new(Status::unavailable("the other store has closed the lane"));
@@ -163,7 +173,7 @@ impl Link {
                 self.shared.membership.on_twin();
             }
             End::Broken { status, .. } if is_refusal(status) => {
-                if backoff.is_first() {
+                if backoff.is_first_refusal() {
                     tracing::warn!(
                         store = self.to.0,
                         lane,
@@ -176,13 +186,18 @@ impl Link {
             End::Broken { status, .. } => {
                 tracing::debug!(store = self.to.0, lane, address, reason = status.message(), "lane broke");
             }
+            End::NotOpened(error) if error.is_of_tls() => {
+                if backoff.is_first_refusal() {
+                    tracing::warn!(store = self.to.0, lane, %error, "lane refused");
+                }
+            }
             End::NotOpened(error) => tracing::debug!(store = self.to.0, lane, %error, "lane not opened"),
             End::Moved => {}
         }
         self.shared.on_unreachable(self.to, how);
         if was_open {
             // The next attempt shows at once whether the other store is still there.
-            backoff.reset();
+            *backoff = Backoff::new();
             return Duration::ZERO;
         }
         backoff.next()
@@ -191,26 +206,31 @@ impl Link {
 
 /// Returns whether the other store has refused the stream.
 fn is_refusal(status: &Status) -> bool {
-    matches!(status.code(), Code::FailedPrecondition | Code::InvalidArgument)
+    matches!(
+        status.code(),
+        Code::FailedPrecondition | Code::InvalidArgument | Code::Unauthenticated | Code::PermissionDenied
+    )
 }
 
 /// The pause between attempts. It doubles each time, with jitter, so that the lanes of many stores do not retry in
 /// step.
 struct Backoff {
     attempt_count: u32,
+    was_refused: bool,
 }
 
 impl Backoff {
     fn new() -> Backoff {
-        Backoff { attempt_count: 0 }
+        Backoff { attempt_count: 0, was_refused: false }
     }
 
     fn reset(&mut self) {
         self.attempt_count = 0;
     }
 
-    fn is_first(&self) -> bool {
-        self.attempt_count == 0
+    /// Notes a refusal. Returns true for the first one since the lane was open.
+    fn is_first_refusal(&mut self) -> bool {
+        !std::mem::replace(&mut self.was_refused, true)
     }
 
     fn next(&mut self) -> Duration {

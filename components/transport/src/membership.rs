@@ -1,6 +1,7 @@
 //! The port through which the transport asks which stores belong to the cluster.
 
 use futures::future::BoxFuture;
+use net::Certificate;
 use proto::{Message, raft::StoreRemoved};
 use tonic::{Code, Status};
 use types::{ClusterId, StoreId};
@@ -19,6 +20,9 @@ pub trait Membership: Send + Sync {
 
     /// Reports that another store hears a different process under the id of this one.
     fn on_twin(&self);
+
+    /// Refuses the process at the address of a store if its certificate does not speak for that store.
+    fn check_receiver(&self, certificate: Option<&Certificate>, store_id: StoreId) -> Result<(), Status>;
 }
 
 /// Returns the status with which the lanes of a removed store end.

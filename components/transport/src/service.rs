@@ -33,6 +33,9 @@ use crate::{
 /// A function that answers a Hello. It gets the other side's introduction, and returns this one's.
 pub type HelloAnswer = Arc<dyn Fn(Hello) -> Hello + Send + Sync>;
 
+/// A function that refuses the ids for which a caller may not speak. The listener adds it to the extensions of a request.
+pub type SenderCheck = Arc<dyn Fn(StoreId) -> Result<(), Status> + Send + Sync>;
+
 /// The service `StoreTransport`. It answers Hello from the start, and accepts lanes once a transport is attached.
 #[derive(Clone)]
 pub struct Service {
@@ -45,6 +48,7 @@ struct Receiver {
     shared: Arc<Shared>,
     metrics: Arc<LaneMetrics>,
     from: StoreId,
+    check_sender: SenderCheck,
     run: Run,
     sequence: u64,
     unacknowledged_bytes: usize,
@@ -81,7 +85,9 @@ impl StoreTransport for Service {
     type LaneStream = Acks;
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
+        let check_sender = sender_check(&request);
         let other = request.into_inner().hello.unwrap_or_default();
+        check_sender(StoreId(other.store_id))?;
         Ok(Response::new(HelloResponse { hello: Some((self.hello)(other)) }))
     }
 
@@ -92,19 +98,25 @@ impl StoreTransport for Service {
                 return Err(refuse("not_started", Status::unavailable("the store has not started yet")));
             }
         };
+        let check_sender = sender_check(&request);
         let mut frames = request.into_inner();
         let first = timeout(CONNECT_TIMEOUT, frames.message())
             .await
             .map_err(|_| refuse("silent", Status::deadline_exceeded("no frame came")))??
             .ok_or_else(|| refuse("empty", Status::invalid_argument("the stream has no frame")))?;
-        let receiver = Receiver::accept(shared, frames, first)?;
+        let receiver = Receiver::accept(shared, check_sender, frames, first)?;
         Ok(Response::new(Box::pin(receiver.into_stream())))
     }
 }
 
 impl Receiver {
     /// Checks the sender of a stream by its first frame.
-    fn accept(shared: Arc<Shared>, frames: Streaming<Frame>, first: Frame) -> Result<Receiver, Status> {
+    fn accept(
+        shared: Arc<Shared>,
+        check_sender: SenderCheck,
+        frames: Streaming<Frame>,
+        first: Frame,
+    ) -> Result<Receiver, Status> {
         let open = first.open.ok_or_else(|| {
             refuse("unnamed", Status::invalid_argument("the first frame does not name its sender"))
         })?;
@@ -123,6 +135,7 @@ impl Receiver {
             metrics: Arc::clone(&shared.metrics[place_of(lane)]),
             shared,
             from,
+            check_sender,
             run,
             sequence: 0,
             unacknowledged_bytes: 0,
@@ -180,6 +193,8 @@ impl Receiver {
         if frame.open.is_some() {
             return Err(refuse("malformed", Status::invalid_argument("the lane is already open")));
         }
+        // With every frame: this store may learn of a new one only after the lane is open.
+        (self.check_sender)(self.from)?;
         if let Err(error) = self.shared.admit(self.from, self.run) {
             return Err(refuse("other_run", Status::already_exists(error.to_string())));
         }
@@ -213,6 +228,10 @@ impl Receiver {
             store.receive(self.from, messages);
         }
     }
+}
+
+fn sender_check<T>(request: &Request<T>) -> SenderCheck {
+    request.extensions().get::<SenderCheck>().cloned().unwrap_or_else(|| Arc::new(|_| Ok(())))
 }
 
 /// Checks that the stream is meant for this store.

@@ -46,7 +46,7 @@ use crate::{
 };
 
 /// The options of a client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct Options {
     pub retry: RetryPolicy,
     /// The number of connections to each store, with one stream each. One of them carries about half a million small
@@ -84,9 +84,10 @@ pub(crate) type SharedCalls = Arc<Mutex<SessionCalls>>;
 
 impl Driver {
     /// Learns the cluster from the given addresses.
-    pub(crate) async fn connect(addresses: &[String], options: Options) -> Result<Driver> {
-        let joined = Placement::join(addresses, options.credentials).await;
+    pub(crate) async fn connect(addresses: &[String], mut options: Options) -> Result<Driver> {
+        let joined = Placement::join(addresses, options.credentials.clone()).await;
         let placement = joined.map_err(|reason| Error::TimedOutBeforeSending(Cause::Placement(reason)))?;
+        options.retry.has_sessions &= placement.allows_sessions;
         Ok(Driver {
             options,
             started: Instant::now(),

@@ -35,6 +35,8 @@ pub struct Split {
 /// The stores that answer for placement.
 pub(super) struct Placement {
     credentials: Credentials,
+    /// False for a client that is limited to some keys.
+    pub(super) allows_sessions: bool,
     cluster_id: ClusterId,
     /// Addresses that can be asked, beginning with the given ones.
     endpoints: Vec<String>,
@@ -52,6 +54,7 @@ impl Placement {
     pub(super) async fn join(seeds: &[String], credentials: Credentials) -> Result<Placement, String> {
         let mut placement = Placement {
             credentials,
+            allows_sessions: true,
             cluster_id: ClusterId(0),
             endpoints: seeds.to_vec(),
             current: AtomicUsize::new(0),
@@ -59,11 +62,14 @@ impl Placement {
             addresses: Mutex::default(),
             lookups: Semaphore::new(limits::LOOKUPS_MAX),
         };
-        let members = placement
+        let (members, allows_sessions) = placement
             .ask(limits::PLACEMENT_TIMEOUT, |mut client| async move {
-                client.get_members(pdpb::GetMembersRequest { header: None }).await
+                let answer = client.get_members(pdpb::GetMembersRequest { header: None }).await?;
+                let allows_sessions = !answer.metadata().contains_key(proto::NO_SESSIONS);
+                Ok(answer.map(|members| (members, allows_sessions)))
             })
             .await?;
+        placement.allows_sessions = allows_sessions;
         placement.cluster_id = ClusterId(check_header(members.header)?);
         for url in members.members.into_iter().flat_map(|member| member.client_urls) {
             let address = address_of(&url).to_owned();
@@ -189,7 +195,8 @@ impl Placement {
             }
             Err(reason) => self.addresses.lock().get(&store_id).cloned().ok_or(reason)?,
         };
-        let connected = self.credentials.dial(&address, &net::Limits::default()).await;
+        let connected =
+            self.credentials.dial(&address, &net::Limits::default()).await.map(|(channel, _)| channel);
         connected.map_err(|error| format!("connect to {address}: {}", innermost(&error)))
     }
 
@@ -257,6 +264,9 @@ impl Placement {
                 Ok(Ok(response)) => {
                     self.current.store(at, Ordering::Relaxed);
                     return Ok(response.into_inner());
+                }
+                Ok(Err(status)) if std::error::Error::source(&status).is_none() => {
+                    reason = format!("{address}: {}", status.message())
                 }
                 Ok(Err(status)) => reason = format!("{address}: {}", innermost(&status)),
                 Err(_) => reason = format!("{address} is silent"),
