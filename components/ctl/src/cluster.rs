@@ -1,14 +1,14 @@
 //! The cluster as its services describe it, for every noun.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use client::KeyRange;
 use proto::{
     admin::{
         ClusterStatusRequest, ClusterStatusResponse, ListOperationsRequest, ListRegionsRequest,
-        ListRegionsResponse, RegionProblem,
+        ListRegionsResponse, Period, RegionProblem, Vitals, VitalsRequest,
     },
-    placement::{OperationRow, RegionView, StoreState, StoreView},
+    placement::{OperationRow, RegionView, SettingsRow, StoreState, StoreView},
     vocabulary::{Peer, PeerRole, Region},
 };
 use serde::Serialize;
@@ -17,7 +17,12 @@ use tokio::time::{Instant, sleep};
 use crate::{
     Code, Context, Failure, Result,
     context::Admin,
-    output::{Column, Table},
+    moment::Moment,
+    table::{
+        Cell,
+        Column::{Left, Right, Wide},
+        Table,
+    },
     units,
 };
 
@@ -33,19 +38,42 @@ pub(crate) struct StoreLine {
     pub(crate) address: String,
     pub(crate) state: &'static str,
     /// Absent: the store is heard, or was never heard.
-    silent_seconds: Option<u64>,
+    pub(crate) silent_seconds: Option<u64>,
     pub(crate) regions: Option<u64>,
     pub(crate) leads: Option<u64>,
     /// Bytes of the regions with a copy there.
     used_bytes: Option<u64>,
-    free_bytes: Option<u64>,
-    capacity_bytes: Option<u64>,
+    pub(crate) free_bytes: Option<u64>,
+    pub(crate) capacity_bytes: Option<u64>,
     /// True if the store should lead nothing now: its disk is full or stuck, its clock is off, or it is stopping.
     is_unfit: bool,
+    /// Regions whose log there differs from their leader's.
+    pub(crate) diverged_regions: u64,
     /// The reason why regions stay on a store that drains.
     pub(crate) obstacle: Option<String>,
     pub(crate) version: String,
     pub(crate) labels: Vec<String>,
+    zone: String,
+    pub(crate) started: Moment,
+    /// Absent: the store has sent no vitals.
+    #[serde(flatten)]
+    pub(crate) pace: Option<Pace>,
+}
+
+/// The load and the latency of a store during a few seconds.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Pace {
+    pub(crate) at: Moment,
+    pub(crate) writes_per_second: u64,
+    pub(crate) reads_per_second: u64,
+    pub(crate) write_p99_seconds: f64,
+    pub(crate) read_p99_seconds: f64,
+    /// The means of queue, log, replication and apply.
+    pub(crate) stage_seconds: [f64; 4],
+    pub(crate) fsync_seconds: f64,
+    /// The share of their time for which threads with work waited for a processor.
+    pub(crate) cpu_wait_percent: u64,
+    pub(crate) clock_offset_seconds: f64,
 }
 
 /// A region with its problems, the worst one first.
@@ -58,19 +86,22 @@ pub(crate) struct Found {
 impl Context {
     /// Asks for the state of the cluster.
     pub(crate) async fn status(&self) -> Result<ClusterStatusResponse> {
-        let request = ClusterStatusRequest {};
+        self.status_with(None).await
+    }
+
+    /// Asks for the state of the cluster, and for these vitals of each store.
+    pub(crate) async fn status_with(&self, vitals: Option<VitalsRequest>) -> Result<ClusterStatusResponse> {
+        let request = ClusterStatusRequest { vitals };
         self.ask("ask for the cluster's status", async |mut admin| admin.cluster_status(request).await).await
     }
 
-    /// Asks for the state of the cluster until it `is_settled`, for at most [`SETTLE_MAX`].
-    pub(crate) async fn settled_status(
-        &self,
-        is_settled: impl Fn(&ClusterStatusResponse) -> bool,
-    ) -> Result<ClusterStatusResponse> {
+    /// Asks for the state of the cluster until nothing is unavailable, for at most [`SETTLE_MAX`].
+    pub(crate) async fn settled_status(&self, vitals: VitalsRequest) -> Result<ClusterStatusResponse> {
         let deadline = Instant::now() + SETTLE_MAX;
         loop {
-            let status = self.status().await?;
-            if is_settled(&status) || Instant::now() >= deadline {
+            let status = self.status_with(Some(vitals)).await?;
+            let is_settled = !status.is_from_memory && status.regions_without_leader_count == 0;
+            if is_settled || Instant::now() >= deadline {
                 return Ok(status);
             }
             sleep(SETTLE_INTERVAL).await;
@@ -79,12 +110,25 @@ impl Context {
 
     /// Returns a store that is not removed.
     pub(crate) async fn store(&self, store_id: u64) -> Result<(StoreLine, ClusterStatusResponse)> {
-        let status = self.status().await?;
+        let status = self.status_with(Some(VitalsRequest::default())).await?;
         let line = store_lines(&status).into_iter().find(|line| line.id == store_id);
         Ok((line.ok_or_else(|| no_store(store_id))?, status))
     }
 
-    /// Returns the regions of a range with their problems, in the order of their keys; of one store, if it is named.
+    /// Returns the address of a store.
+    pub async fn address_of(&self, store_id: u64) -> Result<String> {
+        Ok(self.store(store_id).await?.0.address)
+    }
+
+    /// Returns the settings of the cluster.
+    pub(crate) async fn settings(&self) -> Result<SettingsRow> {
+        let no_cluster = || {
+            Failure::new(Code::Unavailable, "the store belongs to no cluster yet").hint("run `sheaf init`")
+        };
+        self.status().await?.settings.ok_or_else(no_cluster)
+    }
+
+    /// Returns the regions of a range with their problems and load, in the order of their keys; of one store, if it is named.
     pub(crate) async fn regions(&self, range: KeyRange, store_id: Option<u64>) -> Result<Vec<Found>> {
         let mut regions = Vec::new();
         let mut next_key = Some(range.start_key);
@@ -94,6 +138,7 @@ impl Context {
                 range: Some(range),
                 store_id: store_id.unwrap_or_default(),
                 has_problems: true,
+                has_load: true,
                 ..ListRegionsRequest::default()
             };
             let question = async |mut admin: Admin| admin.list_regions(request.clone()).await;
@@ -151,12 +196,12 @@ fn found_in(answer: ListRegionsResponse) -> impl Iterator<Item = Found> {
 pub(crate) fn store_lines(status: &ClusterStatusResponse) -> Vec<StoreLine> {
     let now_millis = units::now_millis();
     let mut lines: Vec<StoreLine> =
-        status.stores.iter().map(|view| store_line(view, &status.used_bytes, now_millis)).collect();
+        status.stores.iter().map(|view| store_line(view, status, now_millis)).collect();
     lines.sort_unstable_by_key(|line| line.id);
     lines
 }
 
-fn store_line(view: &StoreView, used_bytes: &BTreeMap<u64, u64>, now_millis: u64) -> StoreLine {
+fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64) -> StoreLine {
     let row = view.store.clone().unwrap_or_default();
     let is_silent = !view.is_alive && view.last_report_at_millis > 0;
     let state = match (row.state(), view.is_alive) {
@@ -165,7 +210,7 @@ fn store_line(view: &StoreView, used_bytes: &BTreeMap<u64, u64>, now_millis: u64
         (StoreState::Draining, true) => "draining",
         (StoreState::Up | StoreState::Unspecified, true) => "up",
     };
-    let used_bytes = view.stats.map(|_| used_bytes.get(&row.id).copied().unwrap_or_default());
+    let used_bytes = view.stats.map(|_| status.used_bytes.get(&row.id).copied().unwrap_or_default());
     StoreLine {
         id: row.id,
         address: row.address,
@@ -177,41 +222,105 @@ fn store_line(view: &StoreView, used_bytes: &BTreeMap<u64, u64>, now_millis: u64
         free_bytes: view.stats.map(|stats| stats.available_bytes),
         capacity_bytes: view.stats.map(|stats| stats.capacity_bytes),
         is_unfit: view.stats.is_some_and(|stats| stats.is_unfit),
+        diverged_regions: view.stats.map_or(0, |stats| stats.diverged_region_count),
         obstacle: Some(view.obstacle.clone()).filter(|obstacle| !obstacle.is_empty()),
         version: row.binary_version,
+        zone: row
+            .labels
+            .iter()
+            .filter(|label| label.key == "zone")
+            .map(|label| label.value.as_str())
+            .collect(),
+        started: Moment(row.started_at_millis),
+        pace: vitals_of(status, row.id).and_then(|vitals| vitals.recent.as_ref()).map(Pace::new),
         labels: row.labels.iter().map(|label| format!("{}={}", label.key, label.value)).collect(),
     }
 }
 
 /// Returns the table of stores.
 pub(crate) fn store_table(lines: &[StoreLine]) -> Table {
-    use Column::{Left, Right};
-    let mut table = Table::new(&[
+    let columns = [
         Left("STORE"),
         Left("ADDRESS"),
+        Left("ZONE"),
         Left("STATE"),
         Right("REGIONS"),
         Right("LEADS"),
         Right("USED"),
         Right("FREE"),
-        Left("LABELS"),
-    ]);
-    let unknown = || "-".to_owned();
-    let number = |number: Option<u64>| number.map_or_else(unknown, units::count);
-    let size = |bytes: Option<u64>| bytes.map_or_else(unknown, units::size);
-    for line in lines {
-        table.row([
-            line.id.to_string(),
-            line.address.clone(),
-            line.described_state(),
-            number(line.regions),
-            number(line.leads),
-            size(line.used_bytes),
-            size(line.free_bytes),
-            line.labels.join(" "),
-        ]);
+        Right("WRITES/S"),
+        Right("P99"),
+        Wide("READS/S"),
+        Wide("CPU WAIT"),
+        Wide("VERSION"),
+        Wide("LABELS"),
+    ];
+    let row = |line: &StoreLine| {
+        [
+            Cell::id(line.id),
+            line.address.clone().into(),
+            line.zone.clone().into(),
+            line.described_state().into(),
+            line.regions.map(Cell::count).into(),
+            line.leads.map(Cell::count).into(),
+            line.used_bytes.map(Cell::size).into(),
+            line.free_bytes.map(Cell::size).into(),
+            line.pace.map(|pace| Cell::count(pace.writes_per_second)).into(),
+            line.pace.and_then(Pace::p99).into(),
+            line.pace.map(|pace| Cell::count(pace.reads_per_second)).into(),
+            line.pace.map(|pace| Cell::percent(pace.cpu_wait_percent)).into(),
+            line.version.clone().into(),
+            line.labels.join(" ").into(),
+        ]
+    };
+    Table::new(columns, lines.iter().map(row))
+}
+
+pub(crate) fn vitals_of(status: &ClusterStatusResponse, store_id: u64) -> Option<&Vitals> {
+    status.vitals.iter().find(|vitals| vitals.store_id == store_id)
+}
+
+/// Returns the remark that an answer is not placement's, if it is not.
+pub(crate) fn memory_remark(status: &ClusterStatusResponse) -> Option<String> {
+    status.is_from_memory.then(|| {
+        let store = status.answered_by_store_id;
+        match status.placement_heard_at_millis {
+            0 => format!("Store {store} answers from its disk: it has not heard placement since its start."),
+            at => format!("Store {store} answers from memory: it last heard placement at {}.", Moment(at)),
+        }
+    })
+}
+
+impl Pace {
+    #[expect(clippy::cast_possible_truncation, reason = "rates are rounded, and far below 2^53")]
+    pub(crate) fn new(period: &Period) -> Pace {
+        let [writes, reads, fsyncs] =
+            [period.writes, period.reads, period.fsyncs].map(Option::unwrap_or_default);
+        Pace {
+            at: Moment(period.end_millis),
+            writes_per_second: writes.per_second.ceil() as u64,
+            reads_per_second: reads.per_second.ceil() as u64,
+            write_p99_seconds: writes.p99_seconds,
+            read_p99_seconds: reads.p99_seconds,
+            stage_seconds: [
+                period.queue_seconds,
+                period.log_seconds,
+                period.replication_seconds,
+                period.apply_seconds,
+            ],
+            fsync_seconds: fsyncs.mean_seconds,
+            cpu_wait_percent: (100.0 * period.waiting_threads
+                / (period.waiting_threads + period.running_threads)) as u64,
+            clock_offset_seconds: period.clock_offset_millis as f64 / 1_000.0,
+        }
     }
-    table
+
+    /// Returns the higher of the two percentiles; `None` without requests.
+    pub(crate) fn p99(self) -> Option<Cell> {
+        Some(self.write_p99_seconds.max(self.read_p99_seconds))
+            .filter(|seconds| *seconds > 0.0)
+            .map(Cell::latency)
+    }
 }
 
 impl StoreLine {

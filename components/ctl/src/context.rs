@@ -1,9 +1,12 @@
 //! The way of a question to a store.
 
-use std::{error::Error, time::Duration};
+use std::{error::Error, path::PathBuf, time::Duration};
 
-use client::Credentials;
-use proto::admin::admin_client::AdminClient;
+use client::{Client, Credentials, Options};
+use proto::{
+    admin::{admin_client::AdminClient, inspect_client::InspectClient},
+    pdpb::{GetMembersRequest, pd_client::PdClient},
+};
 use tokio::time::timeout;
 use tonic::{Response, Status, transport::Channel};
 
@@ -12,11 +15,16 @@ use crate::{Code, Failure, Result};
 /// The environment variable that names the stores to ask.
 pub const ENDPOINTS_VARIABLE: &str = "SHEAF_CLUSTER";
 
+/// The environment variable that names the certificates with which a command connects.
+pub const CERTS_VARIABLE: &str = "SHEAF_CERTS";
+
 /// The time for which one store may take to answer: `init` may be passed on, and wait for a store that is being opened.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The exit codes of refusals; the code of any other one is [`Code::Failed`].
-const CODES: [(tonic::Code, Code); 5] = [
+const CODES: [(tonic::Code, Code); 7] = [
+    (tonic::Code::Unauthenticated, Code::Refused),
+    (tonic::Code::PermissionDenied, Code::Refused),
     (tonic::Code::FailedPrecondition, Code::Refused),
     (tonic::Code::InvalidArgument, Code::Refused),
     (tonic::Code::ResourceExhausted, Code::Refused),
@@ -36,44 +44,80 @@ pub struct Endpoints {
         value_name = "HOST:PORT,…",
         env = ENDPOINTS_VARIABLE,
         default_value = "127.0.0.1:20160",
-        value_delimiter = ','
+        value_delimiter = ',',
+        help_heading = "Cluster"
     )]
     addr: Vec<String>,
+    /// Connect with TLS and the certificates in this directory.
+    #[arg(long, value_name = "DIR", env = CERTS_VARIABLE, help_heading = "Cluster")]
+    certs: Option<PathBuf>,
     /// Allow plaintext beyond the loopback interface.
-    #[arg(long)]
+    #[arg(long, help_heading = "Cluster")]
     insecure: bool,
 }
 
 /// Connections to the stores that a command may ask.
 pub struct Context {
     stores: Vec<(String, Channel)>,
+    credentials: Credentials,
 }
 
 impl Endpoints {
     /// Prepares connections; each is opened with its first question. It must be called on a runtime.
     pub fn context(&self) -> Result<Context> {
-        Context::new(&self.addr, self.credentials())
-    }
-
-    pub(crate) fn addresses(&self) -> &[String] {
-        &self.addr
-    }
-
-    pub(crate) fn credentials(&self) -> Credentials {
-        if self.insecure { Credentials::Insecure } else { Credentials::Loopback }
+        let credentials = Credentials::load(self.certs.as_deref(), self.insecure);
+        Context::new(
+            &self.addr,
+            &credentials.map_err(|flaw| Failure::new(Code::Usage, "read the certificates").because(&flaw))?,
+        )
     }
 }
 
 impl Context {
     /// Prepares connections to these addresses; each is opened with its first question. It must be called on a runtime.
-    pub fn new(addresses: &[String], credentials: Credentials) -> Result<Context> {
+    pub fn new(addresses: &[String], credentials: &Credentials) -> Result<Context> {
         let connect = |address: &String| {
             let channel = credentials.channel(address).map_err(|reason| {
-                Failure::new(Code::Usage, reason).hint("say --insecure where the network is trusted")
+                Failure::new(Code::Usage, reason)
+                    .hint("name certificates with --certs, or say --insecure where the network is trusted")
             })?;
             Ok((address.clone(), channel))
         };
-        Ok(Context { stores: addresses.iter().map(connect).collect::<Result<_>>()? })
+        Ok(Context {
+            stores: addresses.iter().map(connect).collect::<Result<_>>()?,
+            credentials: credentials.clone(),
+        })
+    }
+
+    /// Returns the way to one store, for a request that stores do not forward.
+    pub(crate) fn at(&self, address: &str) -> Result<Context> {
+        Context::new(&[address.to_owned()], &self.credentials)
+    }
+
+    /// Returns a client for the keys.
+    pub(crate) async fn client(&self) -> Result<Client> {
+        // The client's error would not tell a refusal from a store that is down.
+        let question = async |channel| PdClient::new(channel).get_members(GetMembersRequest::default()).await;
+        self.call(ANSWER_TIMEOUT, "use the keys", question).await?;
+        let addresses: Vec<_> = self.stores.iter().map(|(address, _)| address).collect();
+        let connected = Client::connect_with(
+            &addresses,
+            Options { credentials: self.credentials.clone(), ..Options::default() },
+        )
+        .await;
+        connected.map_err(|error| Failure::new(Code::Unreachable, "no store answers").because(&error))
+    }
+
+    /// Asks like [`Context::ask`], but the service for vitals and events.
+    pub(crate) async fn inspect<T>(
+        &self,
+        action: &str,
+        question: impl AsyncFn(InspectClient<Channel>) -> std::result::Result<Response<T>, Status>,
+    ) -> Result<T> {
+        self.call(ANSWER_TIMEOUT, action, async |channel| {
+            question(InspectClient::new(channel).max_decoding_message_size(usize::MAX)).await
+        })
+        .await
     }
 
     /// Asks the stores in turn until one answers. `action` is the purpose in the imperative, for errors. Every question may be
@@ -93,7 +137,10 @@ impl Context {
         action: &str,
         question: impl AsyncFn(Admin) -> std::result::Result<Response<T>, Status>,
     ) -> Result<T> {
-        self.call(answer_timeout, action, async |channel| question(AdminClient::new(channel)).await).await
+        self.call(answer_timeout, action, async |channel| {
+            question(AdminClient::new(channel).max_decoding_message_size(usize::MAX)).await
+        })
+        .await
     }
 
     /// Asks like [`Context::ask_within`], but any service.
@@ -124,10 +171,14 @@ impl Context {
 
 fn failure_of(action: &str, address: &str, status: &Status) -> Failure {
     if let Some(cause) = innermost(status) {
-        let hint = format!(
-            "name stores that run with --addr, or in {ENDPOINTS_VARIABLE}; off the loopback interface add --insecure"
-        );
+        let hint = format!("name stores that run with --addr, or in {ENDPOINTS_VARIABLE}");
         let text = format!("no store answers at {address}");
+        if cause
+            .downcast_ref::<std::io::Error>()
+            .is_some_and(|error| error.kind() == std::io::ErrorKind::InvalidData)
+        {
+            return Failure::new(Code::Unreachable, format!("TLS with {address} has failed")).because(cause);
+        }
         return Failure::new(Code::Unreachable, text).because(cause).hint(hint);
     }
     let code = CODES.iter().find(|(said, _)| *said == status.code()).map_or(Code::Failed, |(_, code)| *code);

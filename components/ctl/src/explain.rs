@@ -16,13 +16,23 @@ const ENTRIES: &[Entry] = &[
         remedy: "Wait. If it lasts, look at the disk and the network of its store.",
     },
     Entry {
+        word: "config",
+        meaning: "A store's configuration differs from that of most stores. That is allowed, and often an oversight.",
+        remedy: "To see the difference: sheaf store show ID",
+    },
+    Entry {
         word: "disk_full",
         meaning: "A store has less free space than its reserve. It leads nothing, and refuses writes if no other store has room.",
         remedy: "Make room outside of the data directory, or move regions away: sheaf store drain ID",
     },
     Entry {
+        word: "diverged",
+        meaning: "The log of a region differs from its leader's at the same place. A disk or the memory of one of the two stores is faulty.",
+        remedy: "Find the faulty machine, then: sheaf store drain ID",
+    },
+    Entry {
         word: "down",
-        meaning: "The cluster has not heard the store for ten seconds. After the time of the setting replace_after its copies are made elsewhere.",
+        meaning: "The store sends no beats and does not answer. After the time of the setting replace_after its copies are made elsewhere.",
         remedy: "Start the store with its data directory. If its disk is lost: sheaf store drain ID, then sheaf store forget ID",
     },
     Entry {
@@ -31,9 +41,29 @@ const ENTRIES: &[Entry] = &[
         remedy: "To watch it: sheaf store drain ID. To end it: sheaf store drain ID --undo",
     },
     Entry {
+        word: "expires",
+        meaning: "A certificate or its CA ends within 30 days. After that, no store accepts its holder.",
+        remedy: "Renew it, and copy the files over the old ones; no restart is needed: sheaf cert store NAME --renew",
+    },
+    Entry {
         word: "few-copies",
         meaning: "A region has fewer copies on live stores than wanted. It works, but may not survive the next loss.",
         remedy: "Start the stores that are down, or add one. Missing copies are then made without a command.",
+    },
+    Entry {
+        word: "hot-region",
+        meaning: "One region takes most of the requests, so one store does most of the work.",
+        remedy: "Split it: sheaf region split ID --parts 4. That does not help if the requests are for one key.",
+    },
+    Entry {
+        word: "insecure",
+        meaning: "A store accepts plaintext from the network. Anybody who reaches it can read, change and destroy all data.",
+        remedy: "Make certificates with `sheaf cert`, and start all stores with --certs instead of --insecure.",
+    },
+    Entry {
+        word: "large",
+        meaning: "A region has more than twice the size at which regions are split. It is slow to move.",
+        remedy: "Split it: sheaf region split ID. A region with one key cannot be split.",
     },
     Entry {
         word: "no-leader",
@@ -47,9 +77,29 @@ const ENTRIES: &[Entry] = &[
                  If the disks are lost for good, run `sheaf recover plan --out plan.json`.",
     },
     Entry {
+        word: "processor",
+        meaning: "Threads of the stores have work and wait for a processor.",
+        remedy: "Look for other programs on the machines with `top`. If there are none, add cores or stores.",
+    },
+    Entry {
         word: "removed",
         meaning: "The id of the store was retired, by an operator or after a long silence. No region needs it.",
         remedy: "To use the machine again, start a store with an empty data directory. It gets a new id.",
+    },
+    Entry {
+        word: "revoked",
+        meaning: "An operator has taken every right from the name or the serial number of a certificate.",
+        remedy: "To see the table: sheaf role list. To undo it: sheaf role grant NAME ROLE",
+    },
+    Entry {
+        word: "slow-disk",
+        meaning: "The stores spend most of their time in fsync, and each one takes 10 ms or more. Every write waits for that.",
+        remedy: "Use SSDs that no other program uses. More writes in flight raise the throughput, for they share an fsync.",
+    },
+    Entry {
+        word: "slow-store",
+        meaning: "One store waits for its disk or its processor, and the others do not. The regions that it leads are slow.",
+        remedy: "Let others lead while you look at the machine: sheaf store drain ID --leaders-only",
     },
     Entry {
         word: "undetermined",
@@ -58,7 +108,7 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "unfit",
-        meaning: "The store should lead nothing now: its disk is full or stuck, its clock is off, or it is stopping.",
+        meaning: "The store should lead nothing now: its disk is full or stuck, its clock is off, it is stopping, or its leaders are drained.",
         remedy: "Look for \"this store hands over the regions that it leads\" in its log, which names the reason.",
     },
 ];

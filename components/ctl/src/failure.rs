@@ -32,6 +32,8 @@ pub enum Code {
     TimedOut,
     /// A part of the cluster is unavailable.
     Unavailable,
+    /// The cluster works, and needs attention.
+    Attention,
     /// Ctrl-C ended the command.
     Interrupted,
 }
@@ -89,6 +91,7 @@ impl Code {
             Code::Partial => 6,
             Code::TimedOut => 7,
             Code::Unavailable => 10,
+            Code::Attention => 11,
             Code::Interrupted => 130,
         }
     }

@@ -3,17 +3,26 @@
 use clap::ValueEnum;
 use proto::{admin::InitRequest, placement::KeysMode};
 
-use crate::{Code, Context, Endpoints, Result, print_line};
+use crate::{
+    Code, Context, Endpoints, Result, print_line,
+    status::{Verdict, stores_that_may_fail, verdict_of},
+    wait::{Progress, Waited, Waiting},
+};
 
 /// The flags of `init`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: sheaf init --addr 127.0.0.1:20160")]
+#[command(after_help = "Example: sheaf init --addr 127.0.0.1:20160 --wait-for 3")]
 pub struct Args {
     #[command(flatten)]
     endpoints: Endpoints,
     /// The form of clients' keys. It never changes.
     #[arg(long, value_enum, default_value_t = Keys::Raw)]
     keys: Keys,
+    /// Wait until N stores are up, and every region has its copies.
+    #[arg(long, value_name = "N")]
+    wait_for: Option<usize>,
+    #[command(flatten)]
+    waiting: Waiting,
 }
 
 /// The form of clients' keys.
@@ -26,12 +35,33 @@ pub enum Keys {
 }
 
 pub(crate) async fn run(args: Args) -> Result<Code> {
-    let (cluster_id, was_initialized) = init(&args.endpoints.context()?, args.keys).await?;
+    let context = args.endpoints.context()?;
+    let (cluster_id, was_initialized) = init(&context, args.keys).await?;
     print_line(&if was_initialized {
         format!("cluster {cluster_id} was initialized before")
     } else {
         format!("cluster {cluster_id} is initialized")
     });
+    let Some(wanted) = args.wait_for else { return Ok(Code::Done) };
+    let look = async || {
+        let status = context.status().await?;
+        let up = status.stores.iter().filter(|store| store.is_alive).count();
+        let copies = status.settings.as_ref().map_or(0, |settings| settings.voter_count as usize).min(wanted);
+        let is_whole = up >= wanted
+            && verdict_of(&status).0 == Verdict::Healthy
+            && stores_that_may_fail(&status) >= copies.saturating_sub(1) / 2;
+        Ok(if is_whole {
+            Progress::Ended(up)
+        } else {
+            Progress::Running(format!("{up} of {wanted} stores are up"))
+        })
+    };
+    match args.waiting.watch(look).await? {
+        Waited::Ended(up, _) => {
+            print_line(&format!("Every region has its copies, on {up} stores. Next: sheaf status"))
+        }
+        Waited::Left(code) => return Ok(code),
+    }
     Ok(Code::Done)
 }
 

@@ -1,14 +1,17 @@
 //! `sheaf key`: the data of clients.
 
-use client::{Client, Error, Options};
+use client::{Error, KeyRange};
 use serde::Serialize;
+use serde_json::json;
 
 use crate::{
-    Code, Endpoints, Failure, Result,
+    Code, Context, Failure, Result,
     change::Changing,
     keys::{KeyFormat, RangeArgs},
-    output::{Column, Reading, Table},
-    print_line, units,
+    output::{Answer, Reading},
+    print_line,
+    table::{Column::Left, Table},
+    units,
 };
 
 /// The verbs of a key.
@@ -83,47 +86,37 @@ struct Pair {
     value: String,
 }
 
-/// The answer of `key scan`.
-#[derive(Serialize)]
-struct Pairs {
-    pairs: Vec<Pair>,
-    /// True if there may be more keys than the limit allowed.
-    has_more: bool,
-}
-
-/// The answer of `key count`.
-#[derive(Serialize)]
-struct Counted {
-    keys: u64,
-    bytes: u64,
-}
-
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
-        Verb::Get { key, key_format, reading } => get(&reading, &key, key_format).await,
+        Verb::Get { key, key_format, reading } => {
+            reading.show(async |context| get(context, &key, key_format).await).await
+        }
         Verb::Put { key, value, key_format, changing } => {
             write(&changing, &key, Some(&value), key_format).await
         }
         Verb::Delete { key, key_format, changing } => write(&changing, &key, None, key_format).await,
-        Verb::Scan { range, limit, key_format, reading } => scan(&reading, &range, limit, key_format).await,
-        Verb::Count { range, key_format, reading } => count(&reading, &range, key_format).await,
+        Verb::Scan { range, limit, key_format, reading } => {
+            reading.show(async |context| scan(context, &range, limit, key_format).await).await
+        }
+        Verb::Count { range, key_format, reading } => {
+            reading.show(async |context| count(context, &range, key_format).await).await
+        }
     }
 }
 
-async fn get(reading: &Reading, key: &str, format: KeyFormat) -> Result<Code> {
-    let client = connect(&reading.endpoints).await?;
+async fn get(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
+    let client = context.client().await?;
     let value = client.get(bytes_of(key, format)?).await.map_err(|error| failure("read the key", &error))?;
     let value = value.ok_or_else(|| Failure::new(Code::NotFound, format!("there is no key \"{key}\"")))?;
     let pair = Pair { key: key.to_owned(), value: format.show(&value) };
-    reading.print("sheaf.key/v1", &pair, &pair.value);
-    Ok(Code::Done)
+    Ok(Answer::new("sheaf.key/v1", &pair, &pair.value))
 }
 
 /// Sets a key, or deletes it if there is no value.
 async fn write(changing: &Changing, key: &str, value: Option<&str>, format: KeyFormat) -> Result<Code> {
     let bytes = bytes_of(key, format)?;
     let new = value.map(|value| bytes_of(value, format)).transpose()?;
-    let client = connect(&changing.endpoints).await?;
+    let client = changing.endpoints.context()?.client().await?;
     let old = client.get(bytes.clone()).await.map_err(|error| failure("read the key", &error))?;
     let old = old.map_or_else(
         || "does not exist".to_owned(),
@@ -145,43 +138,54 @@ async fn write(changing: &Changing, key: &str, value: Option<&str>, format: KeyF
     Ok(Code::Done)
 }
 
-async fn scan(reading: &Reading, range: &RangeArgs, limit: u32, format: KeyFormat) -> Result<Code> {
+async fn scan(context: &Context, range: &RangeArgs, limit: u32, format: KeyFormat) -> Result<Answer> {
     let range = range.range(format).map_err(|reason| Failure::new(Code::Usage, reason))?;
-    let client = connect(&reading.endpoints).await?;
+    let client = context.client().await?;
     let found = client.scan(range, limit).await.map_err(|error| failure("scan the keys", &error))?;
     let has_more = found.len() as u64 == u64::from(limit);
     let shown = found.iter().map(|(key, value)| Pair { key: format.show(key), value: format.show(value) });
     let pairs: Vec<Pair> = shown.collect();
-    let mut text = format!("{}\n", units::counted(pairs.len() as u64, "key"));
-    if !pairs.is_empty() {
-        let mut table = Table::new(&[Column::Left("KEY"), Column::Left("VALUE")]);
-        pairs.iter().for_each(|pair| table.row([pair.key.clone(), pair.value.clone()]));
-        text.push_str(&format!("\n{table}"));
-    }
-    if let Some((last, _)) = found.last().filter(|_| has_more) {
-        let next = format.show(&[last.as_ref(), &[0]].concat());
-        text.push_str(&format!("\nThere may be more: sheaf key scan --from '{next}' --limit {limit}"));
-    }
-    reading.print("sheaf.key.scan/v1", &Pairs { pairs, has_more }, text);
-    Ok(Code::Done)
+    let table = Table::new(
+        [Left("KEY"), Left("VALUE")],
+        pairs.iter().map(|pair| [pair.key.clone().into(), pair.value.clone().into()]),
+    );
+    let next =
+        found.last().filter(|_| has_more).map(|(last, _)| format.show(&[last.as_ref(), &[0]].concat()));
+    Ok(Answer::new(
+        "sheaf.key.scan/v1",
+        json!({ "pairs": pairs, "has_more": has_more }),
+        units::counted(pairs.len() as u64, "key"),
+    )
+    .table("pairs", table)
+    .foot(next.map(|next| format!("There may be more: sheaf key scan --from '{next}' --limit {limit}"))))
 }
 
-async fn count(reading: &Reading, range: &RangeArgs, format: KeyFormat) -> Result<Code> {
+async fn count(context: &Context, range: &RangeArgs, format: KeyFormat) -> Result<Answer> {
     let range = range.range(format).map_err(|reason| Failure::new(Code::Usage, reason))?;
-    let client = connect(&reading.endpoints).await?;
+    let client = context.client().await?;
     let sum = client.checksum(range).await.map_err(|error| failure("count the keys", &error))?;
-    let counted = Counted { keys: sum.total_pairs, bytes: sum.total_bytes };
-    let text =
-        format!("{}, {} with their values", units::counted(counted.keys, "key"), units::size(counted.bytes));
-    reading.print("sheaf.key.count/v1", &counted, text);
-    Ok(Code::Done)
+    let head = format!(
+        "{}, {} with their values",
+        units::counted(sum.total_pairs, "key"),
+        units::size(sum.total_bytes)
+    );
+    Ok(Answer::new("sheaf.key.count/v1", json!({ "keys": sum.total_pairs, "bytes": sum.total_bytes }), head))
 }
 
-async fn connect(endpoints: &Endpoints) -> Result<Client> {
-    let options = Options { credentials: endpoints.credentials(), ..Options::default() };
-    Client::connect_with(endpoints.addresses(), options).await.map_err(|error| {
-        let text = format!("no store answers at {}", endpoints.addresses().join(", "));
-        Failure::new(Code::Unreachable, text).because(&error)
+/// Deletes all keys that begin with `prefix`, once the operator has seen their number.
+pub fn delete_prefix(changing: &Changing, prefix: &str) -> Result<Code> {
+    crate::block_on(async {
+        let (client, range) =
+            (changing.endpoints.context()?.client().await?, KeyRange::with_prefix(prefix.as_bytes()));
+        let sum = client.checksum(range.clone()).await.map_err(|error| failure("count the keys", &error))?;
+        let keys = format!("{} below \"{prefix}\"", units::counted(sum.total_pairs, "key"));
+        if changing.is_agreed(&format!("This deletes {keys} ({})", units::size(sum.total_bytes)))? {
+            client.delete_range(range).await.map_err(|error| failure("delete the keys", &error))?;
+            print_line(&format!(
+                "Deleted {keys}\nTo merge empty regions: sheaf setting set merge_after 10min"
+            ));
+        }
+        Ok(Code::Done)
     })
 }
 

@@ -6,7 +6,7 @@
 //! The operator's command line: `sheaf NOUN VERB`, one file for each noun.
 //!
 //! ```text
-//!   Verb ── arguments ──▶ Context ── admin service of any live store ──▶ answer ──▶ lines of text
+//!   Verb ── arguments ──▶ Context ── admin service of any live store ──▶ Answer ──▶ text or JSON
 //! ```
 //!
 //! It talks to stores as any other program could: through the services of `proto` and through `client`. It must not know the
@@ -14,33 +14,45 @@
 //!
 //! Start with [`Verb`], then `context.rs` (how a question reaches a store), then the file of a noun.
 
+mod cert;
 mod change;
+mod check;
 mod cluster;
 mod context;
+mod debug;
+mod events;
 mod explain;
 mod failure;
 mod generate;
 mod init;
 mod key;
 mod keys;
+mod moment;
 mod op;
 mod output;
+mod overview;
 mod print;
 mod recover;
 mod region;
+mod role;
 mod setting;
 mod status;
 mod store;
+mod table;
+mod top;
 mod units;
 mod wait;
 
 use clap::Subcommand;
 
 pub use self::{
-    context::{Context, ENDPOINTS_VARIABLE, Endpoints},
+    change::Changing,
+    context::{CERTS_VARIABLE, Context, ENDPOINTS_VARIABLE, Endpoints},
     failure::{Code, Failure, Result},
     generate::{Verb as Generate, generate},
     init::{Keys, init},
+    key::delete_prefix,
+    overview::overview,
     print::{print_error, print_line},
 };
 
@@ -51,6 +63,12 @@ pub enum Verb {
     Init(init::Args),
     /// Say whether all is well, and show the stores.
     Status(status::Args),
+    /// Name everything that needs attention, and the limit of a slow cluster.
+    Check(check::Args),
+    /// Show the busiest stores and regions, each second.
+    Top(top::Args),
+    /// List the events of the cluster, or its audit trail.
+    Events(events::Args),
     /// List, show, empty and retire stores.
     #[command(subcommand)]
     Store(store::Verb),
@@ -66,9 +84,18 @@ pub enum Verb {
     /// Read, write and count the data of clients.
     #[command(subcommand)]
     Key(key::Verb),
+    /// Make, list and check certificates.
+    #[command(subcommand)]
+    Cert(cert::Verb),
+    /// Grant and revoke the roles of certificates.
+    #[command(subcommand)]
+    Role(role::Verb),
     /// Let regions go on after most of their stores are lost for good.
     #[command(subcommand)]
     Recover(recover::Verb),
+    /// Gather the facts for a bug report.
+    #[command(subcommand)]
+    Debug(debug::Verb),
     /// Say what a word of an answer, a log line or a metric means, and what to do.
     Explain(explain::Args),
 }
@@ -76,22 +103,29 @@ pub enum Verb {
 impl Verb {
     /// Runs the command to its end, and returns the exit code.
     pub fn run(self) -> Result<Code> {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()
-            .map_err(|error| Failure::new(Code::Failed, "start the runtime").because(&error))?;
-        runtime.block_on(async {
+        block_on(async {
             match self {
                 Verb::Init(args) => init::run(args).await,
                 Verb::Status(args) => status::run(args).await,
+                Verb::Check(args) => check::run(args).await,
+                Verb::Top(args) => top::run(args).await,
+                Verb::Events(args) => events::run(args).await,
                 Verb::Store(verb) => store::run(verb).await,
                 Verb::Region(verb) => region::run(verb).await,
                 Verb::Op(verb) => op::run(verb).await,
                 Verb::Setting(verb) => setting::run(verb).await,
                 Verb::Key(verb) => key::run(verb).await,
+                Verb::Cert(verb) => cert::run(verb).await,
+                Verb::Role(verb) => role::run(verb).await,
                 Verb::Recover(verb) => recover::run(verb).await,
+                Verb::Debug(verb) => debug::run(verb).await,
                 Verb::Explain(args) => explain::explain(&args),
             }
         })
     }
+}
+
+fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.map_err(|error| Failure::new(Code::Failed, "start the runtime").because(&error))?.block_on(work)
 }

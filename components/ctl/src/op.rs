@@ -7,12 +7,19 @@ use proto::{
     placement::{OperationKind, OperationRow, OperationState},
 };
 use serde::Serialize;
+use serde_json::json;
 
 use crate::{
     Code, Context, Endpoints, Failure, Result,
     change::Changing,
-    output::{Column, Reading, Table},
-    print_error, print_line, units,
+    output::{Answer, Reading},
+    print_line,
+    table::{
+        Cell,
+        Column::{Left, Right, Wide},
+        Table,
+    },
+    units,
     wait::{Progress, Waited, Waiting},
 };
 
@@ -28,6 +35,9 @@ pub enum Verb {
         /// Only operations on this region.
         #[arg(long, value_name = "ID")]
         region: Option<u64>,
+        /// Only operations whose region is to be on this store.
+        #[arg(long, value_name = "ID")]
+        store: Option<u64>,
         #[command(flatten)]
         reading: Reading,
     },
@@ -69,9 +79,10 @@ pub struct Id {
 
 /// An operation, as answers show it.
 #[derive(Debug, Serialize)]
-struct Line {
+pub(crate) struct Line {
     id: u64,
     what: String,
+    by: String,
     region: u64,
     state: &'static str,
     done_percent: u32,
@@ -82,16 +93,14 @@ struct Line {
     reason: String,
 }
 
-/// The answer of `op list`.
-#[derive(Serialize)]
-struct List {
-    operations: Vec<Line>,
-}
-
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
-        Verb::List { ended, region, reading } => list(&reading, ended, region).await,
-        Verb::Show { operation, reading } => show(&reading, operation.operation_id).await,
+        Verb::List { ended, region, store, reading } => {
+            reading.show(async |context| list(context, ended, region, store).await).await
+        }
+        Verb::Show { operation, reading } => {
+            reading.show(async |context| show(context, operation.operation_id).await).await
+        }
         Verb::Wait { operation, waiting, endpoints } => {
             wait(&endpoints.context()?, &waiting, operation.operation_id).await
         }
@@ -103,7 +112,15 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 pub(crate) async fn wait(context: &Context, waiting: &Waiting, operation_id: u64) -> Result<Code> {
     let look = async || {
         let row = find(context, operation_id).await?;
-        let text = format!("{} %  {}: {}", row.progress_percent, description(&row), row.reason);
+        let left = (row.eta_millis > 0)
+            .then(|| format!("  {} left", units::about(Duration::from_millis(row.eta_millis))));
+        let text = format!(
+            "{} %{}  {}: {}",
+            row.progress_percent,
+            left.unwrap_or_default(),
+            description(&row),
+            row.reason
+        );
         Ok(if row.state() == OperationState::Running {
             Progress::Running(text)
         } else {
@@ -125,7 +142,7 @@ pub(crate) async fn wait(context: &Context, waiting: &Waiting, operation_id: u64
             Err(Failure::new(Code::Failed, text).because(&cause))
         }
         Waited::Left(code) => {
-            print_error(&format!("operation {operation_id} goes on: sheaf op wait {operation_id}"));
+            print_line(&format!("operation {operation_id} goes on: sheaf op wait {operation_id}"));
             Ok(code)
         }
     }
@@ -139,35 +156,29 @@ async fn find(context: &Context, operation_id: u64) -> Result<OperationRow> {
     })
 }
 
-async fn list(reading: &Reading, has_ended: bool, region: Option<u64>) -> Result<Code> {
-    let mut rows = reading.endpoints.context()?.operations(has_ended).await?;
+async fn list(context: &Context, has_ended: bool, region: Option<u64>, store: Option<u64>) -> Result<Answer> {
+    let mut rows = context.operations(has_ended).await?;
     rows.retain(|row| region.is_none_or(|region| row.region_id == region));
-    let running = rows.iter().filter(|row| row.state() == OperationState::Running).count();
-    let operations: Vec<Line> = rows.iter().map(Line::new).collect();
-    let mut text = match running {
-        0 => "No operation is running.\n".to_owned(),
-        count => format!("{} running.\n", units::counted(count as u64, "operation")),
+    rows.retain(|row| {
+        store.is_none_or(|id| {
+            row.goal_leader_store_id == id || row.goal_peers.iter().any(|peer| peer.store_id == id)
+        })
+    });
+    let lines: Vec<Line> = rows.iter().map(Line::new).collect();
+    let head = match rows.iter().filter(|row| row.state() == OperationState::Running).count() {
+        0 => "No operation is running.".to_owned(),
+        count => format!("{} running.", units::counted(count as u64, "operation")),
     };
-    if !operations.is_empty() {
-        text.push_str(&format!("\n{}", table(&operations)));
-    }
-    if let Some(first) = operations.iter().find(|line| line.state == "running") {
-        text.push_str(&format!("\nTo wait for one: sheaf op wait {}", first.id));
-    }
-    reading.print("sheaf.op.list/v1", &List { operations }, text);
-    Ok(Code::Done)
+    Ok(Answer::new("sheaf.op.list/v1", json!({ "operations": lines }), head)
+        .table("operations", table(&lines))
+        .foot(lines.iter().find_map(Line::next_command)))
 }
 
-async fn show(reading: &Reading, operation_id: u64) -> Result<Code> {
-    let row = find(&reading.endpoints.context()?, operation_id).await?;
-    let line = Line::new(&row);
-    let mut text =
-        format!("operation {operation_id} is {}\n\n{}", line.state, table(std::slice::from_ref(&line)));
-    if line.state == "running" {
-        text.push_str(&format!("\nTo wait for it: sheaf op wait {operation_id}"));
-    }
-    reading.print("sheaf.op/v1", &line, text);
-    Ok(Code::Done)
+async fn show(context: &Context, operation_id: u64) -> Result<Answer> {
+    let line = Line::new(&find(context, operation_id).await?);
+    Ok(Answer::new("sheaf.op/v1", &line, format!("operation {operation_id} is {}", line.state))
+        .foot(line.next_command())
+        .table("", table(&[line])))
 }
 
 async fn cancel(changing: &Changing, operation_id: u64) -> Result<Code> {
@@ -192,30 +203,41 @@ async fn cancel(changing: &Changing, operation_id: u64) -> Result<Code> {
 }
 
 fn table(lines: &[Line]) -> Table {
-    use Column::{Left, Right};
-    let columns =
-        [Left("OP"), Left("WHAT"), Left("STATE"), Right("AGE"), Right("DONE"), Right("LEFT"), Left("REASON")];
-    let mut table = Table::new(&columns);
-    for line in lines {
-        let left = line.left_seconds.map(|seconds| units::about(Duration::from_secs(seconds)));
-        table.row([
-            line.id.to_string(),
-            line.what.clone(),
-            line.state.to_owned(),
-            units::about(Duration::from_secs(line.age_seconds)),
-            format!("{} %", line.done_percent),
-            left.unwrap_or_default(),
-            line.reason.clone(),
-        ]);
-    }
-    table
+    let columns = [
+        Left("OP"),
+        Left("WHAT"),
+        Left("BY"),
+        Left("STATE"),
+        Wide("AGE"),
+        Right("DONE"),
+        Right("LEFT"),
+        Left("WAITS FOR"),
+    ];
+    let row = |line: &Line| {
+        [
+            Cell::id(line.id),
+            line.what.clone().into(),
+            line.by.clone().into(),
+            line.state.into(),
+            Cell::seconds(line.age_seconds),
+            Cell::percent(line.done_percent.into()),
+            line.left_seconds.map(Cell::seconds).into(),
+            if line.state == "done" { "" } else { &line.reason }.into(),
+        ]
+    };
+    Table::new(columns, lines.iter().map(row))
 }
 
 impl Line {
-    fn new(row: &OperationRow) -> Line {
+    fn next_command(&self) -> Option<String> {
+        (self.state == "running").then(|| format!("To wait for it: sheaf op wait {}", self.id))
+    }
+
+    pub(crate) fn new(row: &OperationRow) -> Line {
         Line {
             id: row.id,
             what: description(row),
+            by: if row.author.is_empty() { "placement" } else { &row.author }.to_owned(),
             region: row.region_id,
             state: state_of(row),
             done_percent: if row.state() == OperationState::Done { 100 } else { row.progress_percent },

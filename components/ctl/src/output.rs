@@ -1,134 +1,158 @@
-//! Answers as tables for people and as JSON for programs.
+//! Answers as text for people and as JSON for programs.
 
-use std::fmt;
+use std::{
+    io::{Write, stdout},
+    time::Duration,
+};
 
 use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::{signal::ctrl_c, time::sleep};
 
-use crate::{Endpoints, print_line};
+use crate::{
+    Code, Context, Endpoints, Result,
+    moment::Moment,
+    print_error,
+    table::{Shape, Table},
+};
 
-/// The form of an answer.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Format {
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Format {
     /// A sentence, a table, and the next command.
-    #[default]
     Table,
+    /// The same with all columns.
+    Wide,
     /// One JSON object with a `schema`, on one line.
     Json,
+    /// One JSON object for each row.
+    Jsonl,
 }
 
-/// Flags of every command that only reads.
+/// Flags of every command that only reads a cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Reading {
     #[command(flatten)]
     pub(crate) endpoints: Endpoints,
+    #[command(flatten)]
+    pub(crate) output: Output,
+}
+
+/// Flags that choose the form of an answer.
+#[derive(Clone, Debug, clap::Args)]
+pub struct Output {
     /// The form of the answer.
-    #[arg(short, long, value_enum, default_value_t = Format::Table)]
-    pub(crate) output: Format,
+    #[arg(short, long, value_enum, default_value_t = Format::Table, help_heading = "Output")]
+    output: Format,
+    /// Ask again each second, and print each new answer, until Ctrl-C.
+    #[arg(long, help_heading = "Output")]
+    pub(crate) watch: bool,
+    #[command(flatten)]
+    shape: Shape,
 }
 
-/// Rows below a header, with columns as wide as their widest cell. Columns without any text are left out.
-#[derive(Clone, Debug)]
-pub(crate) struct Table {
-    columns: Vec<Column>,
-    rows: Vec<Vec<String>>,
-}
-
-/// A column of a table.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Column {
-    /// Words and ids.
-    Left(&'static str),
-    /// Numbers.
-    Right(&'static str),
+/// The answer of a command that reads.
+pub(crate) struct Answer {
+    data: Value,
+    /// The answer in a sentence.
+    head: String,
+    /// The table, with the field of `data` that has its rows.
+    table: Option<(&'static str, Table)>,
+    /// Remarks, and the next command.
+    foot: Vec<String>,
+    code: Code,
 }
 
 impl Reading {
-    /// Prints an answer: `text` for people, or `data` under the name and version of its schema.
-    pub(crate) fn print(&self, schema: &str, data: &impl Serialize, text: impl fmt::Display) {
-        match self.output {
-            Format::Table => print_line(text.to_string().trim_end()),
-            Format::Json => print_line(&with_schema(schema, data)),
-        }
+    /// Asks the cluster, and prints the answer.
+    pub(crate) async fn show(&self, ask: impl AsyncFn(&Context) -> Result<Answer>) -> Result<Code> {
+        let context = self.endpoints.context()?;
+        self.output.show(async || ask(&context).await).await
     }
 }
 
-fn with_schema(schema: &str, data: &impl Serialize) -> String {
-    #[derive(Serialize)]
-    struct Answer<'a, T> {
-        schema: &'a str,
-        #[serde(flatten)]
-        data: &'a T,
-    }
-    serde_json::to_string(&Answer { schema, data }).expect("answers are structs of numbers and texts")
-}
-
-impl Table {
-    pub(crate) fn new(columns: &[Column]) -> Table {
-        Table { columns: columns.to_vec(), rows: Vec::new() }
-    }
-
-    /// Adds a row with one cell for each column.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        debug_assert_eq!(cells.len(), self.columns.len(), "a row has a cell for each column");
-        self.rows.push(cells.into());
-    }
-}
-
-impl Column {
-    fn name(self) -> &'static str {
-        match self {
-            Column::Left(name) | Column::Right(name) => name,
-        }
-    }
-}
-
-impl fmt::Display for Table {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width_of = |text: &str| text.chars().count();
-        let mut columns = Vec::new();
-        for (at, column) in self.columns.iter().enumerate() {
-            let widest = self.rows.iter().map(|row| width_of(&row[at])).max();
-            if widest != Some(0) {
-                columns.push((at, *column, widest.unwrap_or_default().max(width_of(column.name()))));
+impl Output {
+    pub(crate) async fn show(&self, ask: impl AsyncFn() -> Result<Answer>) -> Result<Code> {
+        let showing = async {
+            let mut shown = String::new();
+            loop {
+                match ask().await {
+                    Ok(answer) => {
+                        let (code, text) = (answer.code, self.text_of(answer)?);
+                        let gap = if shown.is_empty() || self.is_json() { "" } else { "\n" };
+                        // The reader may have gone away (`| head`), which is no failure.
+                        let is_read = text == shown || writeln!(stdout(), "{gap}{text}").is_ok();
+                        if !self.watch || !is_read {
+                            return Ok(code);
+                        }
+                        shown = text;
+                    }
+                    Err(failure) if self.watch && failure.may_pass() => print_error(&failure.to_string()),
+                    Err(failure) => return Err(failure),
+                }
+                sleep(WATCH_INTERVAL).await;
             }
+        };
+        tokio::select! {
+            ended = Box::pin(showing) => ended,
+            _ = ctrl_c() => Ok(Code::Interrupted),
         }
-        let header: Vec<String> = self.columns.iter().map(|column| column.name().to_owned()).collect();
-        for row in std::iter::once(&header).chain(&self.rows) {
-            let cells = columns.iter().map(|(at, column, width)| match column {
-                Column::Left(_) => format!("{:<width$}", row[*at]),
-                Column::Right(_) => format!("{:>width$}", row[*at]),
+    }
+
+    fn is_json(&self) -> bool {
+        matches!(self.output, Format::Json | Format::Jsonl)
+    }
+
+    fn text_of(&self, answer: Answer) -> Result<String> {
+        let rows = answer.table.as_ref().and_then(|(field, _)| answer.data[field].as_array());
+        if let (Format::Jsonl, Some(rows)) = (self.output, rows) {
+            let lines = rows.iter().cloned().map(|mut row| {
+                row["schema"] = answer.data["schema"].clone();
+                row.to_string()
             });
-            writeln!(f, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())?;
+            return Ok(lines.collect::<Vec<_>>().join("\n"));
         }
-        Ok(())
+        if self.is_json() {
+            return Ok(answer.into_json().to_string());
+        }
+        let table = answer
+            .table
+            .map(|(_, table)| table.shaped(&self.shape, self.output == Format::Wide))
+            .transpose()?;
+        if self.shape.no_header {
+            return Ok(table.unwrap_or(answer.head));
+        }
+        let mut parts = vec![answer.head, table.unwrap_or_default(), answer.foot.join("\n")];
+        parts.retain(|part| !part.is_empty());
+        Ok(parts.join("\n\n"))
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn columns_are_as_wide_as_their_widest_cell() {
-        let mut table = Table::new(&[
-            Column::Left("STORE"),
-            Column::Right("SIZE"),
-            Column::Left("STATE"),
-            Column::Left("LABELS"),
-        ]);
-        table.row(["1".into(), "7.5 MiB".into(), "up".into(), String::new()]);
-        table.row(["1003".into(), "–".into(), "down for 2 min".into(), String::new()]);
-        let lines = ["STORE     SIZE  STATE", "1      7.5 MiB  up", "1003         –  down for 2 min", ""];
-        assert_eq!(table.to_string(), lines.join("\n"));
+impl Answer {
+    /// Makes an answer of `data`, which becomes a JSON object, and of its first line for people.
+    pub(crate) fn new(schema: &str, data: impl Serialize, head: impl Into<String>) -> Answer {
+        let mut data = json!(data);
+        data["schema"] = schema.into();
+        Answer { data, head: head.into(), table: None, foot: Vec::new(), code: Code::Done }
     }
 
-    #[test]
-    fn a_schema_comes_with_every_answer() {
-        #[derive(Serialize)]
-        struct Answer {
-            regions: u64,
-        }
-        let answer = with_schema("sheaf.example/v1", &Answer { regions: 3 });
-        assert_eq!(answer, r#"{"schema":"sheaf.example/v1","regions":3}"#);
+    pub(crate) fn table(self, field: &'static str, table: Table) -> Answer {
+        Answer { table: Some((field, table)), ..self }
+    }
+
+    pub(crate) fn foot(mut self, lines: impl IntoIterator<Item: Into<String>>) -> Answer {
+        self.foot.extend(lines.into_iter().map(Into::into));
+        self
+    }
+
+    /// Sets the exit code if `is_so`.
+    pub(crate) fn code_if(self, is_so: bool, code: Code) -> Answer {
+        if is_so { Answer { code, ..self } } else { self }
+    }
+
+    pub(crate) fn into_json(mut self) -> Value {
+        self.data["as_of"] = json!(Moment::now());
+        self.data
     }
 }

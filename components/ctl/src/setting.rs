@@ -4,12 +4,16 @@ use std::time::Duration;
 
 use proto::placement::{ChangeSettings, SettingsRow, Zones};
 use serde::Serialize;
+use serde_json::json;
 
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
-    output::{Column, Reading, Table},
-    print_line, units,
+    moment::Moment,
+    output::{Answer, Reading},
+    print_line,
+    table::{Cell, Column::Left, Table},
+    units,
 };
 
 /// The verbs of a setting.
@@ -36,6 +40,9 @@ pub enum Verb {
         name: Name,
         /// Its new value.
         value: String,
+        /// Refuse the change unless the setting has this value.
+        #[arg(long, value_name = "OLD")]
+        expect: Option<String>,
         #[command(flatten)]
         changing: Changing,
     },
@@ -44,6 +51,9 @@ pub enum Verb {
     Unset {
         /// The setting's name.
         name: Name,
+        /// Refuse the change unless the setting has this value.
+        #[arg(long, value_name = "OLD")]
+        expect: Option<String>,
         #[command(flatten)]
         changing: Changing,
     },
@@ -72,60 +82,69 @@ struct Line {
     name: &'static str,
     value: String,
     default: &'static str,
-}
-
-/// The answer of `setting list`.
-#[derive(Serialize)]
-struct List {
-    settings: Vec<Line>,
+    changed: Option<Moment>,
+    by: Option<String>,
 }
 
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
-        Verb::List { reading } => {
-            let row = current(&reading.endpoints.context()?).await?;
-            let settings: Vec<Line> = Name::ALL.iter().map(|name| name.line(&row)).collect();
-            let text = format!(
-                "{}\n\n{}\nTo change one: sheaf setting set NAME VALUE",
-                units::counted(settings.len() as u64, "setting"),
-                table(&settings)
-            );
-            reading.print("sheaf.setting.list/v1", &List { settings }, text);
-        }
-        Verb::Get { name, reading } => {
-            let line = name.line(&current(&reading.endpoints.context()?).await?);
-            reading.print("sheaf.setting/v1", &line, &line.value);
-        }
-        Verb::Set { name, value, changing } => change(&changing, name, &value).await?,
-        Verb::Unset { name, changing } => change(&changing, name, name.default()).await?,
+        Verb::List { reading } => reading.show(list).await,
+        Verb::Get { name, reading } => reading.show(async |context| get(context, name).await).await,
+        Verb::Set { name, value, expect, changing } => change(&changing, name, &value, expect).await,
+        Verb::Unset { name, expect, changing } => change(&changing, name, name.default(), expect).await,
     }
-    Ok(Code::Done)
 }
 
-async fn change(changing: &Changing, name: Name, value: &str) -> Result<()> {
-    let request = name.request(value).map_err(|reason| Failure::new(Code::Usage, reason))?;
-    let context = changing.endpoints.context()?;
-    let old = name.line(&current(&context).await?).value;
+pub(crate) async fn list(context: &Context) -> Result<Answer> {
+    let settings = context.settings().await?;
+    let lines = Name::ALL.map(|name| name.line(&settings));
+    let row = |line: &Line| {
+        [
+            line.name.into(),
+            line.value.clone().into(),
+            line.default.into(),
+            line.changed.map(Moment::cell).into(),
+            line.by.clone().map(Cell::from).into(),
+        ]
+    };
+    let table = Table::new(
+        [Left("SETTING"), Left("VALUE"), Left("DEFAULT"), Left("CHANGED"), Left("BY")],
+        lines.iter().map(row),
+    );
+    Ok(Answer::new(
+        "sheaf.setting.list/v1",
+        json!({ "settings": lines }),
+        units::counted(lines.len() as u64, "setting"),
+    )
+    .table("settings", table)
+    .foot(["To change one: sheaf setting set NAME VALUE"]))
+}
+
+async fn get(context: &Context, name: Name) -> Result<Answer> {
+    let line = name.line(&context.settings().await?);
+    Ok(Answer::new("sheaf.setting/v1", &line, &line.value))
+}
+
+async fn change(changing: &Changing, name: Name, value: &str, expected: Option<String>) -> Result<Code> {
+    let parse = |value: &str| name.request(value).map_err(|reason| Failure::new(Code::Usage, reason));
+    let (mut request, context) = (parse(value)?, changing.endpoints.context()?);
+    let settings = context.settings().await?;
+    let old = name.line(&settings).value;
+    if let Some(expected) = expected {
+        if parse(&expected)? != parse(&old)? {
+            return Err(Failure::new(
+                Code::Refused,
+                format!("nothing was done: {} is {old}, not {expected}", name.text()),
+            ));
+        }
+        request.expected_revision = Some(settings.revision);
+    }
     if changing.is_agreed(&format!("{}: {old} becomes {value}", name.text()))? {
         let action = format!("change the setting {}", name.text());
         context.ask(&action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("{} is {value}", name.text()));
     }
-    Ok(())
-}
-
-async fn current(context: &Context) -> Result<SettingsRow> {
-    let no_cluster =
-        || Failure::new(Code::Unavailable, "the store belongs to no cluster yet").hint("run `sheaf init`");
-    context.status().await?.settings.ok_or_else(no_cluster)
-}
-
-fn table(lines: &[Line]) -> Table {
-    let mut table = Table::new(&[Column::Left("SETTING"), Column::Left("VALUE"), Column::Left("DEFAULT")]);
-    for line in lines {
-        table.row([line.name.to_owned(), line.value.clone(), line.default.to_owned()]);
-    }
-    table
+    Ok(Code::Done)
 }
 
 impl Name {
@@ -164,7 +183,14 @@ impl Name {
             Name::SessionLife if row.session_life_millis == 0 => self.default().to_owned(),
             Name::SessionLife => units::exactly(Duration::from_millis(row.session_life_millis)),
         };
-        Line { name: self.text(), value, default: self.default() }
+        let last = row.changed.iter().find(|last| last.setting == self.text());
+        Line {
+            name: self.text(),
+            value,
+            default: self.default(),
+            changed: last.map(|last| Moment(last.at_millis)),
+            by: last.map(|last| last.author.clone()),
+        }
     }
 
     fn request(self, value: &str) -> std::result::Result<ChangeSettings, String> {

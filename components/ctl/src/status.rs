@@ -1,23 +1,27 @@
 //! `sheaf status`: one sentence about the cluster, then its stores.
 
 use proto::{
-    admin::ClusterStatusResponse,
-    placement::KeysMode,
+    admin::{ClusterStatusResponse, VitalsRequest},
     vocabulary::{PeerRole, Region},
 };
 use serde::Serialize;
+use serde_json::json;
 
 use crate::{
-    Code, Result,
-    cluster::{StoreLine, store_lines, store_table},
-    output::Reading,
-    units,
+    Code, Context, Result, check,
+    cluster::{Pace, memory_remark, store_lines, store_table},
+    op,
+    output::{Answer, Reading},
+    top, units,
 };
 
 /// The flags of `status`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: sheaf status --addr 127.0.0.1:20160")]
 pub struct Args {
+    /// Show only the store that answers, and ask no other.
+    #[arg(long)]
+    local: bool,
     #[command(flatten)]
     reading: Reading,
 }
@@ -25,7 +29,7 @@ pub struct Args {
 /// The state of a cluster in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Verdict {
+pub(crate) enum Verdict {
     /// Every region has all its copies.
     Healthy,
     /// Every region can be read and written, and some have fewer copies than wanted.
@@ -34,51 +38,91 @@ enum Verdict {
     Unavailable,
 }
 
-/// The answer of `status`.
-#[derive(Debug, Serialize)]
-struct Answer {
-    verdict: Verdict,
-    summary: String,
-    /// The number of stores that may fail at the same time without harm; zero unless the cluster is healthy.
-    stores_that_may_fail: usize,
-    /// True if placement does not answer: the store that was asked tells what it remembers.
-    is_from_memory: bool,
-    answered_by: u64,
-    /// A number above 2^53, so a text.
-    cluster_id: String,
-    keys: &'static str,
-    copies_wanted: u32,
-    placement_leader: u64,
-    regions: RegionCounts,
-    stores: Vec<StoreLine>,
-    running_operations: Option<usize>,
-    warnings: Vec<String>,
-    next: Vec<&'static str>,
-}
-
-#[derive(Debug, Serialize)]
-struct RegionCounts {
-    count: u64,
-    without_majority: u64,
-    without_leader: u64,
-    with_few_copies: u64,
-}
-
 pub(crate) async fn run(args: Args) -> Result<Code> {
-    let context = args.reading.endpoints.context()?;
-    let is_settled = |status: &ClusterStatusResponse| {
-        status.settings.is_none() || verdict_of(status).0 != Verdict::Unavailable
-    };
-    let status = context.settled_status(is_settled).await?;
+    if args.local {
+        return args.reading.show(local).await;
+    }
+    args.reading
+        .show(async |context| {
+            Ok(answer(context, &context.settled_status(VitalsRequest::default()).await?).await)
+        })
+        .await
+}
+
+pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) -> Answer {
+    let ((verdict, mut summary, mut next), stores) = (verdict_of(status), store_lines(status));
+    let settings = status.settings.clone().unwrap_or_default();
     let is_known = status.settings.is_some() && !status.is_from_memory;
     let operations = if is_known { context.operations(false).await.ok() } else { None };
-    let answer = Answer::new(&status, operations.map(|operations| operations.len()));
-    args.reading.print("sheaf.status/v1", &answer, answer.text());
-    Ok(if answer.verdict == Verdict::Unavailable { Code::Unavailable } else { Code::Done })
+    let operations: Option<Vec<_>> = operations.map(|rows| rows.iter().map(op::Line::new).collect());
+    let problems = check::findings(status);
+    if next.is_empty() && !problems.is_empty() {
+        next.push("sheaf check");
+    }
+    if status.is_insecure {
+        summary +=
+            "\nINSECURE: without TLS, anybody who reaches a store can read, change and destroy all data.";
+    }
+    let data = json!({
+        "verdict": verdict,
+        "summary": summary,
+        "stores_that_may_fail": if verdict == Verdict::Healthy { stores_that_may_fail(status) } else { 0 },
+        "is_partial": status.is_from_memory,
+        "remark": memory_remark(status),
+        "is_insecure": status.is_insecure,
+        "answered_by": status.answered_by_store_id,
+        // It is above 2^53.
+        "cluster_id": settings.cluster_id.to_string(),
+        "keys": settings.keys().as_str_name().trim_start_matches("KEYS_MODE_").to_lowercase(),
+        "copies_wanted": settings.voter_count,
+        "placement_leader": status.placement_leader_store_id,
+        "regions": {
+            "count": status.region_count,
+            "without_majority": status.regions_without_majority_count,
+            "without_leader": status.regions_without_leader_count,
+            "with_few_copies": status.regions_with_few_copies_count,
+        },
+        "problems": problems,
+        "stores": stores,
+        "operations": operations,
+        "next": next,
+    });
+    let running = match operations.map(|operations| operations.len() as u64) {
+        None => String::new(),
+        Some(0) => "No operation is running. ".to_owned(),
+        Some(count) => format!("{} running: sheaf op list. ", units::counted(count, "operation")),
+    };
+    let regions = units::counted(status.region_count, "region");
+    let totals = format!(
+        "{regions}, {} copies wanted of each. {running}Cluster {}.",
+        settings.voter_count, settings.cluster_id
+    );
+    let remarks = status.warnings.iter().map(|warning| format!("warning: {warning}")).chain([totals]);
+    Answer::new("sheaf.status/v1", data, summary)
+        .table("stores", store_table(&stores))
+        .foot(memory_remark(status))
+        .foot(remarks.filter(|_| status.settings.is_some()))
+        .foot(next.iter().map(|next| format!("  {next}")))
+        .code_if(verdict == Verdict::Unavailable, Code::Unavailable)
+}
+
+async fn local(context: &Context) -> Result<Answer> {
+    let vitals = context
+        .inspect("ask for the vitals", async |mut store| store.get_vitals(VitalsRequest::default()).await)
+        .await?;
+    let (id, pace) = (vitals.store_id, Pace::new(&vitals.recent.unwrap_or_default()));
+    let head = match vitals.unfit_reasons.as_slice() {
+        [] => format!("store {id} is up"),
+        reasons => format!("store {id} is up, but unfit to lead: {}", reasons.join(", ")),
+    };
+    let data = json!({ "id": id, "unfit_reasons": vitals.unfit_reasons, "pace": pace });
+    Ok(Answer::new("sheaf.status.local/v1", data, head)
+        .table("", top::pace_table(&[(id, pace)]))
+        .foot(["For the whole cluster: sheaf status"]))
 }
 
 /// Returns the verdict with the sentence that explains it, and the next commands.
-fn verdict_of(status: &ClusterStatusResponse) -> (Verdict, String, Vec<&'static str>) {
+pub(crate) fn verdict_of(status: &ClusterStatusResponse) -> (Verdict, String, Vec<&'static str>) {
     let unavailable = |text: String, next| (Verdict::Unavailable, format!("UNAVAILABLE: {text}"), next);
     let count = status.region_count;
     if status.settings.is_none() {
@@ -117,73 +161,13 @@ fn verdict_of(status: &ClusterStatusResponse) -> (Verdict, String, Vec<&'static 
 }
 
 /// Returns the number of stores whose loss no region would notice, in a cluster whose regions have all their copies.
-fn stores_that_may_fail(status: &ClusterStatusResponse) -> usize {
+pub(crate) fn stores_that_may_fail(status: &ClusterStatusResponse) -> usize {
     let spare = |voter_count: usize| voter_count.saturating_sub(1) / 2;
     let wanted = status.settings.as_ref().map_or(0, |settings| settings.voter_count as usize);
     let live = status.stores.iter().filter(|store| store.is_alive).count();
     let voters = |group: &Region| group.peers.iter().filter(|peer| peer.role() == PeerRole::Voter).count();
     let placement = status.placement_group.as_ref().map_or(0, voters);
     spare(wanted.min(live)).min(spare(placement))
-}
-
-impl Answer {
-    fn new(status: &ClusterStatusResponse, running_operations: Option<usize>) -> Answer {
-        let (verdict, summary, next) = verdict_of(status);
-        let settings = status.settings.clone().unwrap_or_default();
-        Answer {
-            verdict,
-            summary,
-            stores_that_may_fail: if verdict == Verdict::Healthy { stores_that_may_fail(status) } else { 0 },
-            is_from_memory: status.is_from_memory,
-            answered_by: status.answered_by_store_id,
-            cluster_id: settings.cluster_id.to_string(),
-            keys: match settings.keys() {
-                KeysMode::Unspecified => "unknown",
-                KeysMode::Raw => "raw",
-                KeysMode::Txn => "txn",
-                KeysMode::Keyspaces => "keyspaces",
-            },
-            copies_wanted: settings.voter_count,
-            placement_leader: status.placement_leader_store_id,
-            regions: RegionCounts {
-                count: status.region_count,
-                without_majority: status.regions_without_majority_count,
-                without_leader: status.regions_without_leader_count,
-                with_few_copies: status.regions_with_few_copies_count,
-            },
-            stores: store_lines(status),
-            running_operations,
-            warnings: if status.settings.is_some() { status.warnings.clone() } else { Vec::new() },
-            next,
-        }
-    }
-
-    fn text(&self) -> String {
-        let mut text = format!("{}\n\n", self.summary);
-        if !self.stores.is_empty() {
-            text.push_str(&store_table(&self.stores).to_string());
-            text.push('\n');
-        }
-        if self.is_from_memory {
-            text.push_str(&format!("Store {} tells what it remembers.\n", self.answered_by));
-        }
-        text.extend(self.warnings.iter().map(|warning| format!("warning: {warning}\n")));
-        if self.keys != "unknown" {
-            let regions = units::counted(self.regions.count, "region");
-            let copies = self.copies_wanted;
-            text.push_str(&format!("{regions}, {copies} copies wanted of each. "));
-            text.push_str(&match self.running_operations {
-                None => String::new(),
-                Some(0) => "No operation is running. ".to_owned(),
-                Some(count) => {
-                    format!("{} running: sheaf op list. ", units::counted(count as u64, "operation"))
-                }
-            });
-            text.push_str(&format!("Cluster {}.\n", self.cluster_id));
-        }
-        text.extend(self.next.iter().map(|next| format!("  {next}\n")));
-        text
-    }
 }
 
 #[cfg(test)]

@@ -1,17 +1,20 @@
 //! `sheaf store`: the processes of a cluster.
 
+use std::time::{Duration, Instant};
+
 use client::KeyRange;
 use proto::{
-    admin::{ClusterStatusResponse, DrainRequest, ForgetStoreRequest, ListStoresRequest},
+    admin::{ClusterStatusResponse, DrainRequest, ForgetStoreRequest, ListStoresRequest, VitalsRequest},
     placement::{RegionView, StoreState},
 };
-use serde::Serialize;
+use serde_json::json;
 
 use crate::{
     Code, Context, Result,
     change::Changing,
-    cluster::{StoreLine, no_store, region_of, store_lines, store_table},
-    output::Reading,
+    check,
+    cluster::{leader_store, memory_remark, no_store, region_of, store_lines, store_table},
+    output::{Answer, Reading},
     print_error, print_line, units,
     wait::{Progress, Waited, Waiting},
 };
@@ -37,16 +40,18 @@ pub enum Verb {
         reading: Reading,
     },
     /// Move every copy and every leader off a store, dead or alive, and wait until it is empty.
-    #[command(after_help = "Example: sheaf store drain 4 --yes\nExample: sheaf store drain 4 --undo --yes")]
+    #[command(
+        after_help = "Example: sheaf store drain 4 --leaders-only --yes\nExample: sheaf store drain 4 --yes\nExample: sheaf store drain 4 --undo --yes"
+    )]
     Drain {
         #[command(flatten)]
         store: Id,
         /// End the drain: the store takes regions again.
         #[arg(long, conflicts_with_all = ["detach", "timeout"])]
         undo: bool,
-        /// Return once the drain has begun.
-        #[arg(long, conflicts_with = "timeout")]
-        detach: bool,
+        /// Move only the leaders, as before maintenance. The store leads again after --undo, or after its restart.
+        #[arg(long)]
+        leaders_only: bool,
         #[command(flatten)]
         waiting: Waiting,
         #[command(flatten)]
@@ -70,58 +75,83 @@ pub struct Id {
     store_id: u64,
 }
 
-/// The answer of `store list`.
-#[derive(Serialize)]
-struct List {
-    /// True if placement does not answer: the store that was asked tells what it remembers.
-    is_from_memory: bool,
-    stores: Vec<StoreLine>,
-}
-
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
-        Verb::List { state, reading } => list(&reading, state.as_deref()).await,
-        Verb::Show { store, reading } => show(&reading, store.store_id).await,
-        Verb::Drain { store, undo: true, changing, .. } => fill(&changing, store.store_id).await,
-        Verb::Drain { store, undo: false, detach, waiting, changing } => {
-            drain(&changing, (!detach).then_some(&waiting), store.store_id).await
+        Verb::List { state, reading } => {
+            reading.show(async |context| list(context, state.as_deref()).await).await
         }
+        Verb::Show { store, reading } => {
+            reading.show(async |context| show(context, store.store_id).await).await
+        }
+        Verb::Drain { store, undo: true, changing, .. } => fill(&changing, store.store_id).await,
+        Verb::Drain { store, leaders_only: true, waiting, changing, .. } => {
+            resign(&changing, &waiting, store.store_id).await
+        }
+        Verb::Drain { store, waiting, changing, .. } => drain(&changing, &waiting, store.store_id).await,
         Verb::Forget { store, changing } => forget(&changing, store.store_id).await,
     }
 }
 
-async fn list(reading: &Reading, state: Option<&str>) -> Result<Code> {
-    let status = reading.endpoints.context()?.status().await?;
-    let is_from_memory = status.is_from_memory;
+async fn list(context: &Context, state: Option<&str>) -> Result<Answer> {
+    let status = context.status_with(Some(VitalsRequest::default())).await?;
     let mut stores = store_lines(&status);
     stores.retain(|store| state.is_none_or(|state| store.state == state));
-    let mut text = format!("{}\n\n{}", units::counted(stores.len() as u64, "store"), store_table(&stores));
-    if is_from_memory {
-        text.push_str("\nPlacement does not answer: this is what one store remembers. Next: sheaf status");
-    }
-    reading.print("sheaf.store.list/v1", &List { is_from_memory, stores }, text);
-    Ok(if is_from_memory { Code::Partial } else { Code::Done })
+    let data = json!({ "is_partial": status.is_from_memory, "stores": stores });
+    Ok(Answer::new("sheaf.store.list/v1", data, units::counted(stores.len() as u64, "store"))
+        .table("stores", store_table(&stores))
+        .foot(memory_remark(&status))
+        .code_if(status.is_from_memory, Code::Partial))
 }
 
-async fn show(reading: &Reading, store_id: u64) -> Result<Code> {
-    let (line, _) = reading.endpoints.context()?.store(store_id).await?;
-    let mut text = format!(
-        "store {store_id} is {}\n\n{}\n",
-        line.described_state(),
-        store_table(std::slice::from_ref(&line))
-    );
-    text.push_str(&format!("version {}", line.version));
-    text.extend(line.labels.iter().map(|label| format!(", {label}")));
-    if let Some(obstacle) = &line.obstacle {
-        text.push_str(&format!("\nIt cannot be emptied yet: {obstacle}"));
-    }
-    text.push_str(&format!("\nIts regions: sheaf region list --store {store_id}"));
-    reading.print("sheaf.store/v1", &line, text);
-    Ok(Code::Done)
+async fn show(context: &Context, store_id: u64) -> Result<Answer> {
+    let (line, status) = context.store(store_id).await?;
+    let (mut data, differing) = (json!(line), check::differing_settings(&status, store_id));
+    data["differing_settings"] = json!(differing);
+    let disk = line.free_bytes.zip(line.capacity_bytes);
+    Ok(Answer::new("sheaf.store/v1", data, format!("store {store_id} is {}", line.described_state()))
+        .table("", store_table(std::slice::from_ref(&line)))
+        .foot([format!("version {}, started {}", line.version, line.started)])
+        .foot(disk.map(|(free, all)| format!("disk: {} of {} free", units::size(free), units::size(all))))
+        .foot(line.pace.map(|pace| format!("clock: {:+} s from the majority's", pace.clock_offset_seconds)))
+        .foot(line.labels.iter().map(|label| format!("label: {label}")))
+        .foot(differing.iter().map(|setting| format!("unlike most stores: {setting}")))
+        .foot(line.obstacle.map(|obstacle| format!("It cannot be emptied yet: {obstacle}")))
+        .foot([format!("Its regions: sheaf region list --store {store_id}")]))
 }
 
-/// Begins to drain a store, and waits for the end if `waiting` is given.
-async fn drain(changing: &Changing, waiting: Option<&Waiting>, store_id: u64) -> Result<Code> {
+async fn resign(changing: &Changing, waiting: &Waiting, store_id: u64) -> Result<Code> {
+    let context = changing.endpoints.context()?;
+    let (line, _) = context.store(store_id).await?;
+    let count = units::counted(line.leads.unwrap_or_default(), "region");
+    if !changing.is_agreed(&format!("store {store_id}: other stores lead its {count}. Its copies stay"))? {
+        return Ok(Code::Done);
+    }
+    let request = DrainRequest { store_id, is_undone: false };
+    context
+        .at(&line.address)?
+        .ask("drain the leaders", async |mut admin| admin.resign(request).await)
+        .await?;
+    let look = async || {
+        let regions = context.regions(KeyRange::ALL, Some(store_id)).await?;
+        Ok(match regions.iter().filter(|found| leader_store(&found.view) == Some(store_id)).count() {
+            0 => Progress::Ended(()),
+            left => Progress::Running(format!(
+                "no other copy has taken {} yet",
+                units::counted(left as u64, "region")
+            )),
+        })
+    };
+    let (state, code) = match waiting.watch(look).await? {
+        Waited::Ended(..) => ("leads no region", Code::Done),
+        Waited::Left(code) => ("goes on handing over", code),
+    };
+    print_line(&format!(
+        "store {store_id} {state}\nTo let it lead again: sheaf store drain {store_id} --undo"
+    ));
+    Ok(code)
+}
+
+async fn drain(changing: &Changing, waiting: &Waiting, store_id: u64) -> Result<Code> {
     let context = changing.endpoints.context()?;
     let (_, status) = context.store(store_id).await?;
     let regions = regions_on(&context, &status, store_id).await?;
@@ -131,17 +161,14 @@ async fn drain(changing: &Changing, waiting: Option<&Waiting>, store_id: u64) ->
     let request = DrainRequest { store_id, is_undone: false };
     let action = format!("drain store {store_id}");
     context.ask(&action, async |mut admin| admin.drain(request).await).await?;
-    let Some(waiting) = waiting else {
-        print_line(&format!("store {store_id} drains. To watch it: sheaf store drain {store_id}"));
-        return Ok(Code::Done);
-    };
-    let total = regions.len();
+
+    let (total, began) = (regions.len(), Instant::now());
     let look = async || {
         let (line, status) = context.store(store_id).await?;
         let left = regions_on(&context, &status, store_id).await?.len();
         Ok(match left {
             0 => Progress::Ended(()),
-            left => Progress::Running(drain_progress(total, left, line.obstacle.as_deref())),
+            left => Progress::Running(drain_progress(total, left, began.elapsed(), line.obstacle.as_deref())),
         })
     };
     match waiting.watch(look).await? {
@@ -197,23 +224,28 @@ fn drain_consequences(status: &ClusterStatusResponse, store_id: u64, regions: &[
     text
 }
 
-fn drain_progress(total: usize, left: usize, obstacle: Option<&str>) -> String {
+fn drain_progress(total: usize, left: usize, elapsed: Duration, obstacle: Option<&str>) -> String {
     let done = total.saturating_sub(left);
     let mut text =
         format!("{} %  {done} of {}", done * 100 / total.max(1), units::counted(total as u64, "region"));
     if let Some(obstacle) = obstacle {
         text.push_str(&format!("  it waits: {obstacle}"));
+    } else if done > 0 {
+        text.push_str(&format!("  {} left", units::about(elapsed.mul_f64(left as f64 / done as f64))));
     }
     text
 }
 
 async fn fill(changing: &Changing, store_id: u64) -> Result<Code> {
     let context = changing.endpoints.context()?;
-    context.store(store_id).await?;
+    let (line, _) = context.store(store_id).await?;
     if changing.is_agreed(&format!("store {store_id} takes regions again"))? {
         let request = DrainRequest { store_id, is_undone: true };
         let action = format!("end the drain of store {store_id}");
         context.ask(&action, async |mut admin| admin.drain(request).await).await?;
+        if line.state != "down" {
+            context.at(&line.address)?.ask(&action, async |mut admin| admin.resign(request).await).await?;
+        }
         print_line(&format!("store {store_id} takes regions again"));
     }
     Ok(Code::Done)

@@ -78,6 +78,16 @@ pub(crate) fn listed(ids: &[u64]) -> String {
     }
 }
 
+/// Returns a latency in milliseconds, such as `0.4 ms` or `25 ms`.
+pub(crate) fn latency(seconds: f64) -> String {
+    format!("{:.*} ms", usize::from(seconds < 0.01), seconds * 1_000.0)
+}
+
+/// Returns stores as a sentence names them: `store 1`, `stores 1 and 2`.
+pub(crate) fn stores(ids: &[u64]) -> String {
+    format!("store{} {}", if ids.len() == 1 { "" } else { "s" }, listed(ids))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -25,6 +25,9 @@ pub struct Waiting {
     /// Wait at most this long (such as 30s or 5min), then leave it running. Default: until it has ended.
     #[arg(long, value_name = "DURATION", value_parser = units::parse_duration)]
     timeout: Option<Duration>,
+    /// Return once the cluster has begun, and leave it running.
+    #[arg(long, conflicts_with = "timeout")]
+    detach: bool,
 }
 
 /// One look at something that goes on.
@@ -57,6 +60,7 @@ impl Waiting {
             loop {
                 match shown.during(look()).await {
                     Ok(Progress::Ended(end)) => return Ok(Waited::Ended(end, began.elapsed())),
+                    Ok(Progress::Running(_)) if self.detach => return Ok(Waited::Left(Code::Done)),
                     Ok(Progress::Running(text)) => {
                         answered_at = Instant::now();
                         shown.update(&text);

@@ -14,10 +14,10 @@ use tonic::transport::Channel;
 
 use self::plan::{Keys, Plan, SCHEMA};
 use crate::{
-    Code, Result,
+    Code, Context, Result,
     change::Changing,
     cluster::{SETTLE_INTERVAL, SETTLE_MAX},
-    output::Reading,
+    output::{Answer, Reading},
     print_error, print_line, units,
     wait::{Progress, Waited, Waiting},
 };
@@ -53,6 +53,8 @@ pub enum Verb {
     },
     /// Carry out a plan. After an interruption, the same command resumes it.
     #[command(after_help = "Example: sheaf recover apply plan.json --yes")]
+    // The command drives the recovery, so it cannot leave it running.
+    #[command(mut_arg("detach", |flag| flag.hide(true).conflicts_with("file")))]
     Apply {
         /// The plan.
         file: PathBuf,
@@ -79,36 +81,30 @@ struct Verified {
 
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
-        Verb::Plan { out, lost, reading } => plan(&reading, lost, &out).await,
-        Verb::Show { file, reading } => show(&reading, &file),
+        Verb::Plan { out, lost, reading } => {
+            reading.show(async |context| plan(context, lost.clone(), &out).await).await
+        }
+        Verb::Show { file, reading } => reading.output.show(async || show(&file)).await,
         Verb::Apply { file, waiting, changing } => apply(&changing, &waiting, &file).await,
-        Verb::Verify { reading } => verify(&reading).await,
+        Verb::Verify { reading } => reading.show(verify).await,
     }
 }
 
-async fn plan(reading: &Reading, lost_store_ids: Vec<u64>, path: &Path) -> Result<Code> {
+async fn plan(context: &Context, lost_store_ids: Vec<u64>, path: &Path) -> Result<Answer> {
     let request = PlanRequest { lost_store_ids };
     let question = async |channel| client(channel).plan(request.clone()).await;
-    let plan =
-        Plan::new(reading.endpoints.context()?.call(SURVEY_TIMEOUT, "plan a recovery", question).await?);
+    let plan = Plan::new(context.call(SURVEY_TIMEOUT, "plan a recovery", question).await?);
     plan.write(path)?;
-    let mut text = plan.summary();
-    if !plan.is_empty() {
-        text +=
-            &format!("\n\nNothing has changed yet. To read the plan: sheaf recover show {}", path.display());
-    }
-    reading.print(SCHEMA, &plan, text);
-    Ok(Code::Done)
+    let next = format!("Nothing has changed yet. To read the plan: sheaf recover show {}", path.display());
+    Ok(Answer::new(SCHEMA, &plan, plan.summary()).foot((!plan.is_empty()).then_some(next)))
 }
 
-fn show(reading: &Reading, path: &Path) -> Result<Code> {
+fn show(path: &Path) -> Result<Answer> {
     let (plan, _) = Plan::read(path)?;
-    let mut text = plan.summary();
-    if !plan.is_empty() {
-        text += &format!("\n\n{}\nTo carry it out: sheaf recover apply {}", plan.table(), path.display());
-    }
-    reading.print(SCHEMA, &plan, text);
-    Ok(Code::Done)
+    let next = format!("To carry it out: sheaf recover apply {}", path.display());
+    Ok(Answer::new(SCHEMA, &plan, plan.summary())
+        .table("regions_without_majority", plan.table())
+        .foot((!plan.is_empty()).then_some(next)))
 }
 
 async fn apply(changing: &Changing, waiting: &Waiting, path: &Path) -> Result<Code> {
@@ -141,8 +137,8 @@ async fn apply(changing: &Changing, waiting: &Waiting, path: &Path) -> Result<Co
     }
 }
 
-async fn verify(reading: &Reading) -> Result<Code> {
-    let (context, deadline) = (reading.endpoints.context()?, Instant::now() + SETTLE_MAX);
+async fn verify(context: &Context) -> Result<Answer> {
+    let deadline = Instant::now() + SETTLE_MAX;
     let (answer, is_whole) = loop {
         let question = async |channel| client(channel).verify(VerifyRequest {}).await;
         let answer = context.call(SURVEY_TIMEOUT, "survey the stores", question).await?;
@@ -162,8 +158,7 @@ async fn verify(reading: &Reading) -> Result<Code> {
     } else {
         verified.problems()
     };
-    reading.print("sheaf.recover.verify/v1", &verified, text);
-    Ok(if is_whole { Code::Done } else { Code::Unavailable })
+    Ok(Answer::new("sheaf.recover.verify/v1", &verified, text).code_if(!is_whole, Code::Unavailable))
 }
 
 impl Verified {

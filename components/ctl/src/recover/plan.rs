@@ -11,7 +11,11 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Code, Failure, Result,
     keys::KeyFormat,
-    output::{Column, Table},
+    table::{
+        Cell,
+        Column::{Left, Right},
+        Table,
+    },
     units,
 };
 
@@ -120,16 +124,15 @@ impl Plan {
 
     /// Returns a row for each region and each lost range.
     pub(super) fn table(&self) -> Table {
-        use Column::{Left, Right};
-        let mut table = Table::new(&[
+        let columns = [
             Left("REGION"),
             Left("KEYS"),
             Left("SURVIVOR"),
             Right("TERM"),
             Right("INDEX"),
             Left("MAY BE LOST"),
-        ]);
-        for line in &self.regions_without_majority {
+        ];
+        let stranded = self.regions_without_majority.iter().map(|line| {
             let keys =
                 if line.region == PLACEMENT_GROUP { "(placement)".to_owned() } else { line.keys.to_string() };
             let age = Duration::from_millis(units::now_millis().saturating_sub(line.last_write_at_millis));
@@ -137,19 +140,20 @@ impl Plan {
                 0 => "any write; this copy has none".to_owned(),
                 _ => format!("writes of the last {}", units::about(age)),
             };
-            table.row([
-                line.region.to_string(),
-                keys,
-                format!("store {}", line.winning_store),
-                line.last_term.to_string(),
-                line.last_index.to_string(),
-                loss,
-            ]);
-        }
-        for keys in &self.keys_without_copy {
-            table.row(["-", &keys.to_string(), "none", "-", "-", "everything"].map(str::to_owned));
-        }
-        table
+            [
+                Cell::id(line.region),
+                keys.into(),
+                format!("store {}", line.winning_store).into(),
+                Cell::id(line.last_term),
+                Cell::id(line.last_index),
+                loss.into(),
+            ]
+        });
+        let lost = self
+            .keys_without_copy
+            .iter()
+            .map(|keys| ["-", &keys.to_string(), "none", "-", "-", "everything"].map(Cell::from));
+        Table::new(columns, stranded.chain(lost))
     }
 
     fn checksum(&self) -> u32 {

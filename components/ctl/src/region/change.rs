@@ -12,16 +12,16 @@ use proto::{
     vocabulary::Region,
 };
 
-use super::{Merge, Move, Split};
+use super::{Merge, Move, Split, show::quoted};
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
     cluster::{is_voter, leader_store, region_of, store_lines},
     context::Admin,
     keys::KeyFormat,
-    op,
-    output::{Column, Table},
-    print_error, print_line, units,
+    op, print_error, print_line,
+    table::{Cell, Column::Left, Table},
+    units,
     wait::{Progress, Waited, Waiting},
 };
 
@@ -73,12 +73,10 @@ pub(super) async fn split(args: &Split) -> Result<Code> {
 }
 
 fn born(regions: &[Region], format: KeyFormat) -> Table {
-    let mut table = Table::new(&[Column::Left("REGION"), Column::Left("FROM")]);
-    for region in regions {
-        let start_key = region.range.as_ref().map(|range| format.show(&range.start_key));
-        table.row([region.id.to_string(), format!("\"{}\"", start_key.unwrap_or_default())]);
-    }
-    table
+    let row = |region: &Region| {
+        [Cell::id(region.id), quoted(&format.show(&region.range.clone().unwrap_or_default().start_key))]
+    };
+    Table::new([Left("REGION"), Left("FROM")], regions.iter().map(row))
 }
 
 pub(super) async fn merge(args: &Merge) -> Result<Code> {
@@ -118,7 +116,7 @@ async fn right_neighbour(context: &Context, view: &RegionView) -> Result<RegionV
 }
 
 pub(super) async fn relocate(args: &Move) -> Result<Code> {
-    let Move { region, from, to, detach, waiting, changing } = args;
+    let Move { region, from, to, waiting, changing } = args;
     let region_id = region.region_id;
     let context = changing.endpoints.context()?;
     let view = context.region(region_id).await?.view;
@@ -142,10 +140,7 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
     let action = format!("move region {region_id}");
     let question = async |mut admin: Admin| admin.move_peers(request.clone()).await;
     let operation_id = context.ask(&action, question).await?.operation_id;
-    if *detach {
-        print_line(&format!("operation {operation_id} has begun: sheaf op wait {operation_id}"));
-        return Ok(Code::Done);
-    }
+
     op::wait(&context, waiting, operation_id).await
 }
 
@@ -184,7 +179,7 @@ pub(super) async fn compact(changing: &Changing, region_id: u64) -> Result<Code>
     for store in stores.into_iter().filter(|store| peers.iter().any(|peer| peer.store_id == store.id)) {
         let question =
             async |mut admin: Admin| admin.compact_region(CompactRegionRequest { region_id }).await;
-        let there = Context::new(&[store.address], changing.endpoints.credentials());
+        let there = context.at(&store.address);
         match async { there?.ask("compact the log", question).await }.await {
             Ok(answer) => print_line(&format!(
                 "store {} has dropped {} log entries",

@@ -1,10 +1,10 @@
 //! `sheaf region`: the key ranges of a cluster, each with copies on several stores.
 
 mod change;
-mod show;
+pub(crate) mod show;
+pub(crate) mod top;
 
 use clap::ValueEnum;
-use proto::admin::RegionProblem;
 
 use crate::{
     Code, Result,
@@ -22,6 +22,21 @@ pub enum Verb {
         after_help = "Example: sheaf region list\nExample: sheaf region list --problem no-majority,few-copies"
     )]
     List(List),
+    /// List the regions with the most load during the last five seconds.
+    #[command(after_help = "Example: sheaf region top --by writes --limit 3")]
+    Top {
+        /// The amount by which regions are ranked.
+        #[arg(long, value_enum, default_value_t = top::Measure::Writes)]
+        by: top::Measure,
+        /// The number of regions, at most.
+        #[arg(long, value_name = "N", default_value_t = 10)]
+        limit: usize,
+        /// The form of keys.
+        #[arg(long, value_enum, default_value_t)]
+        key_format: KeyFormat,
+        #[command(flatten)]
+        reading: Reading,
+    },
     /// Show one region and its copies.
     #[command(after_help = "Example: sheaf region show 2")]
     Show {
@@ -141,9 +156,7 @@ pub struct Move {
     /// The store that gets it.
     #[arg(long, value_name = "STORE")]
     to: u64,
-    /// Return once the move has begun.
-    #[arg(long, conflicts_with = "timeout")]
-    detach: bool,
+
     #[command(flatten)]
     waiting: Waiting,
     #[command(flatten)]
@@ -159,7 +172,8 @@ pub struct Id {
 }
 
 /// A reason to look at a region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
 pub(crate) enum Problem {
     /// Most copies are on stores that are down: it can be neither read nor written.
     NoMajority,
@@ -169,27 +183,26 @@ pub(crate) enum Problem {
     FewCopies,
     /// A copy is not up to date yet.
     Behind,
-}
-
-impl Problem {
-    fn is(self, problem: RegionProblem) -> bool {
-        problem
-            == match self {
-                Problem::NoMajority => RegionProblem::NoMajority,
-                Problem::NoLeader => RegionProblem::NoLeader,
-                Problem::FewCopies => RegionProblem::FewCopies,
-                Problem::Behind => RegionProblem::Behind,
-            }
-    }
+    /// It has more than twice the size at which regions are split.
+    Large,
 }
 
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
-        Verb::List(args) => show::list(&args).await,
-        Verb::Show { region, key_format, reading } => {
-            show::show(&reading, region.region_id, key_format).await
+        Verb::List(args) => args.reading.show(async |context| show::list(context, &args).await).await,
+        Verb::Top { by, limit, key_format, reading } => {
+            reading.show(async |context| top::answer(context, by, limit, key_format).await).await
         }
-        Verb::Find { key, key_format, reading } => show::find(&reading, &key, key_format).await,
+        Verb::Show { region, key_format, reading } => {
+            reading
+                .show(async |context| {
+                    show::show(context, &context.region(region.region_id).await?, key_format).await
+                })
+                .await
+        }
+        Verb::Find { key, key_format, reading } => {
+            reading.show(async |context| show::find(context, &key, key_format).await).await
+        }
         Verb::Split(args) => change::split(&args).await,
         Verb::Merge(args) => change::merge(&args).await,
         Verb::Compact { region, changing } => change::compact(&changing, region.region_id).await,

@@ -1,20 +1,26 @@
 //! The verbs that look at regions.
 
-use std::collections::BTreeMap;
+use std::time::Duration;
 
 use client::KeyRange;
 use proto::{
-    admin::{ClusterStatusResponse, RegionProblem},
-    vocabulary::{PeerRole, Region},
+    admin::{ClusterStatusResponse, RegionProblem, VitalsRequest},
+    vocabulary::{Peer, PeerRole, Region},
 };
 use serde::Serialize;
+use serde_json::json;
 
 use super::{List, Problem};
 use crate::{
     Code, Context, Failure, Result,
-    cluster::{Found, leader_store, region_of, store_lines},
+    cluster::{Found, StoreLine, leader_store, memory_remark, region_of, store_lines, vitals_of},
     keys::KeyFormat,
-    output::{Column, Reading, Table},
+    output::Answer,
+    table::{
+        Cell,
+        Column::{Left, Right, Wide},
+        Table,
+    },
     units,
 };
 
@@ -23,18 +29,20 @@ const KEY_WIDTH_MAX: usize = 24;
 
 /// A region, as answers show it.
 #[derive(Debug, Serialize)]
-struct Line {
+pub(crate) struct Line {
     id: u64,
-    start_key: String,
+    pub(crate) start_key: String,
     /// Empty: the end of all keys.
-    end_key: String,
+    pub(crate) end_key: String,
     size_bytes: u64,
     key_count: u64,
     /// Absent: not known.
     leader: Option<u64>,
     copies: Vec<Copy>,
-    copies_wanted: usize,
-    problems: Vec<&'static str>,
+    copies_wanted: u32,
+    pub(crate) problems: Vec<Problem>,
+    /// The problems in words, with their cause.
+    explanation: String,
 }
 
 /// A region's copy on a store.
@@ -46,115 +54,107 @@ struct Copy {
     state: String,
     is_live: bool,
     is_behind: bool,
+    /// The number of entries that another copy has applied, and this one has not. Absent: not known.
+    lag_entries: Option<u64>,
 }
 
-/// The stores that hold the copies of regions.
-struct Stores {
-    states: BTreeMap<u64, (String, bool)>,
-    copies_wanted: usize,
-}
-
-/// The answer of `region list`.
-#[derive(Serialize)]
-struct Regions {
-    regions: Vec<Line>,
-}
-
-pub(super) async fn list(args: &List) -> Result<Code> {
-    let List { problem, store, range, key_format, reading } = args;
-    let range = range.range(*key_format).map_err(|reason| Failure::new(Code::Usage, reason))?;
-    let context = reading.endpoints.context()?;
-    let stores = Stores::ask(&context).await?;
-    let mut found = context.regions(range, *store).await?;
-    found.retain(|found| {
-        let has_one = |wanted: &Problem| found.problems.iter().any(|problem| wanted.is(*problem));
-        problem.is_empty() || problem.iter().any(has_one)
+pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
+    let range = args.range.range(args.key_format).map_err(|reason| Failure::new(Code::Usage, reason))?;
+    let status = context.status().await?;
+    let mut regions = lines(&context.regions(range, args.store).await?, &status, args.key_format);
+    regions.retain(|line| {
+        args.problem.is_empty() || args.problem.iter().any(|wanted| line.problems.contains(wanted))
     });
-    let regions: Vec<Line> = found.iter().map(|found| Line::new(found, &stores, *key_format)).collect();
-    let size = regions.iter().map(|region| region.size_bytes).sum();
-    let mut text = format!("{}, {}\n", units::counted(regions.len() as u64, "region"), units::size(size));
-    if !regions.is_empty() {
-        text.push_str(&format!("\n{}", table(&regions)));
-    }
+    let size = units::size(regions.iter().map(|region| region.size_bytes).sum());
+    let head = format!("{}, {size}", units::counted(regions.len() as u64, "region"));
     let troubled = regions.iter().find(|region| !region.problems.is_empty());
-    text.extend(
-        troubled.map(|region| format!("\nTo see the copies of one: sheaf region show {}", region.id)),
-    );
-    reading.print("sheaf.region.list/v1", &Regions { regions }, text);
-    Ok(Code::Done)
+    Ok(Answer::new(
+        "sheaf.region.list/v1",
+        json!({ "regions": regions, "is_partial": status.is_from_memory }),
+        head,
+    )
+    .table("regions", table(&regions))
+    .foot(memory_remark(&status))
+    .foot(troubled.map(|region| format!("To see the copies of one: sheaf region show {}", region.id))))
 }
 
-pub(super) async fn show(reading: &Reading, region_id: u64, format: KeyFormat) -> Result<Code> {
-    let context = reading.endpoints.context()?;
-    let found = context.region(region_id).await?;
-    print(reading, &Line::new(&found, &Stores::ask(&context).await?, format));
-    Ok(Code::Done)
-}
-
-pub(super) async fn find(reading: &Reading, key: &str, format: KeyFormat) -> Result<Code> {
+pub(super) async fn find(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
     let start_key = format.parse(key).map_err(|reason| Failure::new(Code::Usage, reason))?;
     // The first key behind this one has a zero byte more.
     let end_key = [start_key.as_slice(), &[0]].concat();
-    let context = reading.endpoints.context()?;
     let found = context.regions(KeyRange::new(start_key, end_key), None).await?;
     let found =
         found.first().ok_or_else(|| Failure::new(Code::NotFound, format!("no region holds {key:?}")))?;
-    print(reading, &Line::new(found, &Stores::ask(&context).await?, format));
-    Ok(Code::Done)
+    show(context, found, format).await
 }
 
-fn print(reading: &Reading, line: &Line) {
+pub(super) async fn show(context: &Context, found: &Found, format: KeyFormat) -> Result<Answer> {
+    let region_id = region_of(&found.view).id;
+    let status = context.status_with(Some(VitalsRequest { region_id, ..VitalsRequest::default() })).await?;
+    let line = Line::new(found, &status, &store_lines(&status), format);
     let leader = line.leader.map_or_else(|| "no leader".to_owned(), |store| format!("led by store {store}"));
     let end = if line.end_key.is_empty() { "the end".to_owned() } else { format!("\"{}\"", line.end_key) };
-    let mut text = format!(
-        "region {}  \"{}\" to {end}  {}  {} keys  {leader}\n",
-        line.id,
-        line.start_key,
-        units::size(line.size_bytes),
-        units::count(line.key_count)
+    let (size, keys) = (units::size(line.size_bytes), units::counted(line.key_count, "key"));
+    let head = format!("region {region_id}  \"{}\" to {end}  {size}  {keys}  {leader}", line.start_key);
+    let row = |copy: &Copy| {
+        [
+            Cell::new(copy.store, format!("store {}", copy.store)),
+            if line.leader == Some(copy.store) { "leader" } else { copy.role }.into(),
+            copy.state.clone().into(),
+            copy.lag_entries.map(|lag| Cell::new(lag, format!("{} entries", units::count(lag)))).into(),
+        ]
+    };
+    let table = Table::new(
+        [Left("COPY ON"), Left("ROLE"), Left("STATE"), Right("BEHIND")],
+        line.copies.iter().map(row),
     );
-    text.extend(line.problems.iter().map(|problem| format!("problem: {problem}\n")));
-    let columns =
-        [Column::Left("COPY ON"), Column::Left("ROLE"), Column::Left("STORE IS"), Column::Left("BEHIND")];
-    let mut table = Table::new(&columns);
-    for copy in &line.copies {
-        let role = if line.leader == Some(copy.store) { "leader" } else { copy.role };
-        let is_behind = if copy.is_behind { "yes" } else { "no" };
-        table.row([
-            format!("store {}", copy.store),
-            role.to_owned(),
-            copy.state.clone(),
-            is_behind.to_owned(),
-        ]);
-    }
-    reading.print("sheaf.region/v1", line, format!("{text}\n{table}"));
+    let problem = line
+        .problems
+        .first()
+        .map(|worst| format!("problem: {}\n  sheaf explain {}", line.explanation, word_of(*worst)));
+    Ok(Answer::new("sheaf.region/v1", &line, head)
+        .table("copies", table)
+        .foot(memory_remark(&status))
+        .foot(problem))
 }
 
-/// Returns the table of regions.
+pub(crate) fn lines(found: &[Found], status: &ClusterStatusResponse, format: KeyFormat) -> Vec<Line> {
+    let stores = store_lines(status);
+    found.iter().map(|found| Line::new(found, status, &stores, format)).collect()
+}
+
 fn table(lines: &[Line]) -> Table {
-    use Column::{Left, Right};
-    let mut table = Table::new(&[
+    let columns = [
         Left("REGION"),
         Left("FROM"),
+        Wide("TO"),
         Right("SIZE"),
         Right("KEYS"),
         Left("COPIES"),
+        Left("STORES"),
         Left("LEADER"),
         Left("PROBLEM"),
-    ]);
-    for line in lines {
+    ];
+    let row = |line: &Line| {
         let live = line.copies.iter().filter(|copy| copy.is_live).count();
-        table.row([
-            line.id.to_string(),
-            format!("\"{}\"", shortened(&line.start_key)),
-            units::size(line.size_bytes),
-            units::count(line.key_count),
-            format!("{live} of {}", line.copies_wanted),
-            line.leader.map_or_else(|| "-".to_owned(), |store| store.to_string()),
-            line.problems.join(", "),
-        ]);
-    }
-    table
+        let stores: Vec<_> = line.copies.iter().map(|copy| copy.store.to_string()).collect();
+        [
+            Cell::id(line.id),
+            quoted(&line.start_key),
+            quoted(&line.end_key),
+            Cell::size(line.size_bytes),
+            Cell::count(line.key_count),
+            format!("{live} of {}", line.copies_wanted).into(),
+            stores.join(",").into(),
+            line.leader.map(Cell::id).into(),
+            line.explanation.clone().into(),
+        ]
+    };
+    Table::new(columns, lines.iter().map(row))
+}
+
+pub(super) fn quoted(key: &str) -> Cell {
+    format!("\"{}\"", shortened(key)).into()
 }
 
 fn shortened(key: &str) -> String {
@@ -164,52 +164,41 @@ fn shortened(key: &str) -> String {
     key.chars().take(KEY_WIDTH_MAX - 1).chain(['…']).collect()
 }
 
-impl Stores {
-    async fn ask(context: &Context) -> Result<Stores> {
-        Ok(Stores::new(&context.status().await?))
-    }
-
-    fn new(status: &ClusterStatusResponse) -> Stores {
-        let wanted = status.settings.as_ref().map_or(0, |settings| settings.voter_count as usize);
-        let states = store_lines(status).into_iter().map(|line| {
-            let is_live = line.state != "down";
-            (line.id, (line.described_state(), is_live))
-        });
-        Stores { states: states.collect(), copies_wanted: wanted }
-    }
+fn word_of(problem: Problem) -> String {
+    json!(problem).as_str().unwrap_or_default().to_owned()
 }
 
 impl Line {
-    fn new(found: &Found, stores: &Stores, format: KeyFormat) -> Line {
-        let Found { view, problems } = found;
-        let Region { id, range, peers, .. } = region_of(view);
-        let range = range.unwrap_or_default();
-        let copies = peers.iter().map(|peer| {
-            let state = stores.states.get(&peer.store_id).cloned();
-            let (state, is_live) = state.unwrap_or_else(|| ("unknown".to_owned(), false));
-            let role = match peer.role() {
-                PeerRole::Voter => "voter",
-                PeerRole::Learner => "learner",
-                PeerRole::IncomingVoter => "incoming voter",
-                PeerRole::DemotingVoter => "outgoing voter",
-            };
-            Copy {
-                store: peer.store_id,
-                role,
-                state,
-                is_live,
-                is_behind: view.pending_peers.contains(&peer.id),
-            }
-        });
-        let mut copies: Vec<Copy> = copies.collect();
-        copies.sort_unstable_by_key(|copy| copy.store);
-        let problems = problems.iter().filter_map(|problem| match problem {
+    fn new(found: &Found, status: &ClusterStatusResponse, stores: &[StoreLine], format: KeyFormat) -> Line {
+        let (view, settings) = (&found.view, status.settings.as_ref());
+        let Region { id, range, mut peers, .. } = region_of(view);
+        peers.sort_unstable_by_key(|peer| peer.store_id);
+        let problems = found.problems.iter().filter_map(|problem| match problem {
             RegionProblem::Unspecified => None,
-            RegionProblem::NoMajority => Some("no majority"),
-            RegionProblem::NoLeader => Some("no leader"),
-            RegionProblem::FewCopies => Some("few copies"),
-            RegionProblem::Behind => Some("behind"),
+            RegionProblem::NoMajority => Some(Problem::NoMajority),
+            RegionProblem::NoLeader => Some(Problem::NoLeader),
+            RegionProblem::FewCopies => Some(Problem::FewCopies),
+            RegionProblem::Behind => Some(Problem::Behind),
         });
+        let split_bytes =
+            status.stores.iter().filter_map(|store| Some(store.stats?.region_split_bytes)).max();
+        let is_large = split_bytes.is_some_and(|bytes| bytes > 0 && view.size_bytes > 2 * bytes);
+        let problems: Vec<_> = problems.chain(is_large.then_some(Problem::Large)).collect();
+
+        let mut words: Vec<_> = problems.iter().copied().map(word_of).collect();
+        let down = stores
+            .iter()
+            .filter(|store| store.state == "down" && peers.iter().any(|peer| peer.store_id == store.id));
+        words.extend(down.clone().map(|store| format!("store {} is {}", store.id, store.described_state())));
+        let left = down
+            .filter_map(|store| settings?.replace_after_millis.checked_sub(1_000 * store.silent_seconds?))
+            .max();
+        if let Some(left) =
+            left.filter(|_| !problems.contains(&Problem::NoMajority) && stores.len() > peers.len())
+        {
+            words.push(format!("replaced in {}", units::about(Duration::from_millis(left))));
+        }
+        let range = range.unwrap_or_default();
         Line {
             id,
             start_key: format.show(&range.start_key),
@@ -217,9 +206,31 @@ impl Line {
             size_bytes: view.size_bytes,
             key_count: view.key_count,
             leader: leader_store(view),
-            copies,
-            copies_wanted: stores.copies_wanted,
-            problems: problems.collect(),
+            copies: peers.iter().map(|peer| Copy::new(peer, found, status, stores)).collect(),
+            copies_wanted: settings.map_or(0, |settings| settings.voter_count),
+            problems,
+            explanation: words.join("; "),
+        }
+    }
+}
+
+impl Copy {
+    fn new(peer: &Peer, found: &Found, status: &ClusterStatusResponse, stores: &[StoreLine]) -> Copy {
+        let store = stores.iter().find(|store| store.id == peer.store_id);
+        let newest = status.vitals.iter().filter_map(|vitals| vitals.applied_index).max();
+        Copy {
+            store: peer.store_id,
+            role: match peer.role() {
+                PeerRole::Voter => "voter",
+                PeerRole::Learner => "learner",
+                PeerRole::IncomingVoter => "incoming voter",
+                PeerRole::DemotingVoter => "outgoing voter",
+            },
+            state: store.map_or_else(|| "unknown".to_owned(), StoreLine::described_state),
+            is_live: store.is_some_and(|store| store.state != "down"),
+            is_behind: found.view.pending_peers.contains(&peer.id),
+            lag_entries: vitals_of(status, peer.store_id)
+                .and_then(|vitals| Some(newest? - vitals.applied_index?)),
         }
     }
 }

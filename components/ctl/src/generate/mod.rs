@@ -1,4 +1,6 @@
-//! `sheaf generate`: files for the shell, the manual and the service manager.
+//! `sheaf generate`: files for the shell, the manual, the service manager and monitoring.
+
+mod dashboard;
 
 use std::io::{Write, stdout};
 
@@ -48,6 +50,12 @@ pub enum Verb {
     /// Print a systemd unit for a store.
     #[command(after_help = "Example: sheaf generate systemd")]
     Systemd,
+    /// Print alert rules for Prometheus.
+    #[command(after_help = "Example: sheaf generate alerts")]
+    Alerts,
+    /// Print a dashboard for Grafana.
+    #[command(after_help = "Example: sheaf generate dashboard")]
+    Dashboard,
 }
 
 /// Prints a file about `command`, the whole command line of the program.
@@ -60,6 +68,8 @@ pub fn generate(verb: &Verb, mut command: Command) -> Result<Code> {
             written.map_err(|error| Failure::new(Code::Failed, "write the manual page").because(&error))?;
         }
         Verb::Systemd => file.extend_from_slice(SYSTEMD_UNIT.as_bytes()),
+        Verb::Alerts => file.extend_from_slice(include_bytes!("alerts.yml")),
+        Verb::Dashboard => file = format!("{:#}\n", dashboard::dashboard()).into_bytes(),
     }
     // The reader may have gone away (`| head`), which is no failure.
     drop(stdout().lock().write_all(&file));

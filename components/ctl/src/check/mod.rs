@@ -1,0 +1,266 @@
+//! `sheaf check`: everything that needs attention, each with its next step. `speed.rs` finds the limit of a slow cluster.
+
+mod speed;
+
+use proto::admin::{ClusterStatusResponse, Period, Vitals, VitalsRequest};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{
+    Code, Result,
+    cert::EXPIRY_WARNING,
+    cluster::{StoreLine, store_lines, vitals_of},
+    moment::Moment,
+    output::{Answer, Reading},
+    status::{Verdict, verdict_of},
+    table::{
+        Cell,
+        Column::{Left, Wide},
+        Table,
+    },
+    units,
+};
+
+/// Keys of the configuration in which stores differ by nature.
+const OWN_KEYS: [&str; 7] = ["addr", "advertise_addr", "certs", "data_dir", "join", "labels", "single"];
+/// A disk is nearly full below this number of reserves.
+const RESERVES_AMPLE: u64 = 4;
+
+/// The flags of `check`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: sheaf check --only clock,config")]
+pub struct Args {
+    /// Check only these topics.
+    #[arg(long, value_enum, value_delimiter = ',', value_name = "TOPIC,…")]
+    only: Vec<Topic>,
+    #[command(flatten)]
+    reading: Reading,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Topic {
+    Regions,
+    Stores,
+    Disk,
+    Clock,
+    Config,
+    Security,
+    Speed,
+}
+
+/// The weight of a finding, the worst one first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Severity {
+    Unavailable,
+    Wrong,
+    Soon,
+    Slow,
+}
+
+/// The word that `sheaf explain` knows, with topic and severity.
+type Kind = (&'static str, Topic, Severity);
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Finding {
+    code: &'static str,
+    #[serde(skip)]
+    topic: Topic,
+    severity: Severity,
+    what: String,
+    stores: Vec<u64>,
+    since: Option<Moment>,
+    next: Vec<String>,
+}
+
+pub(crate) async fn run(args: Args) -> Result<Code> {
+    let vitals = VitalsRequest { has_history: true, ..VitalsRequest::default() };
+    args.reading.show(async |context| Ok(answer(&context.settled_status(vitals).await?, &args.only))).await
+}
+
+fn answer(status: &ClusterStatusResponse, topics: &[Topic]) -> Answer {
+    let mut found = findings(status);
+    found.retain(|finding| topics.is_empty() || topics.contains(&finding.topic));
+    let head = match found.len() {
+        0 => "Nothing needs attention.".to_owned(),
+        1 => "1 thing needs attention.".to_owned(),
+        count => format!("{count} things need attention."),
+    };
+    let row = |finding: &Finding| {
+        [
+            Cell::new(finding.severity as u8, format!("{:?}", finding.severity).to_lowercase()),
+            finding.code.into(),
+            finding.what.clone().into(),
+            finding.since.map(|since| Cell::seconds(since.age().as_secs())).into(),
+            finding.next.join("; ").into(),
+        ]
+    };
+    let table = Table::new(
+        [Left("SEVERITY"), Wide("CODE"), Left("WHAT"), Left("SINCE"), Left("NEXT")],
+        found.iter().map(row),
+    );
+    Answer::new("sheaf.check/v1", json!({ "problems": found }), head)
+        .table("problems", table)
+        .foot(found.first().map(|worst| format!("For more: sheaf explain {}", worst.code)))
+        .code_if(!found.is_empty(), Code::Attention)
+        .code_if(found.iter().any(|finding| finding.severity == Severity::Unavailable), Code::Unavailable)
+}
+
+/// Returns everything that needs attention, the worst first.
+pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
+    let stores = store_lines(status);
+    let mut found = Vec::from_iter(of_regions(status, &stores));
+    for store in &stores {
+        let of_vitals = vitals_of(status, store.id).into_iter().flat_map(of_vitals);
+        found.extend(
+            of_store(status, store)
+                .into_iter()
+                .chain(of_vitals)
+                .map(|finding| Finding { stores: vec![store.id], ..finding }),
+        );
+    }
+    found.extend(speed::limits(&status.vitals, status.region_count));
+    found.sort_by_key(|finding| finding.severity);
+    found
+}
+
+/// Returns the settings in which a store differs from most stores, as `key = value`.
+pub(crate) fn differing_settings(status: &ClusterStatusResponse, store_id: u64) -> Vec<String> {
+    let is_rare = |(key, value): &(&String, &String)| {
+        let alike = status.vitals.iter().filter(|other| other.configuration.get(*key) == Some(value));
+        2 * alike.count() <= status.vitals.len() && !OWN_KEYS.contains(&key.as_str())
+    };
+    let settings = vitals_of(status, store_id).into_iter().flat_map(|vitals| &vitals.configuration);
+    settings.filter(is_rare).map(|(key, value)| format!("{key} = {value}")).collect()
+}
+
+fn of_regions(status: &ClusterStatusResponse, stores: &[StoreLine]) -> Option<Finding> {
+    let (verdict, summary, next) = verdict_of(status);
+    let has_no_majority = status.regions_without_majority_count > 0 || status.is_from_memory;
+    let (code, severity) = match verdict {
+        Verdict::Healthy => return None,
+        Verdict::Degraded => ("few-copies", Severity::Wrong),
+        Verdict::Unavailable => {
+            (if has_no_majority { "no-majority" } else { "no-leader" }, Severity::Unavailable)
+        }
+    };
+    let (_, what) = summary.lines().next()?.split_once(' ')?;
+    let down = || stores.iter().filter(|store| store.state == "down");
+    let finding = Finding::new((code, Topic::Regions, severity), what.to_owned(), &next.concat());
+    Some(Finding {
+        stores: down().map(|store| store.id).collect(),
+        since: down().filter_map(silent_since).max(),
+        ..finding
+    })
+}
+
+fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {
+    let (id, mut found) = (store.id, Vec::new());
+    let wrong = |code, topic, what: &str, next: &str| {
+        Finding::new((code, topic, Severity::Wrong), format!("store {id} {what}"), next)
+    };
+    if store.state == "down" || vitals_of(status, id).is_none() {
+        found.push(
+            wrong("down", Topic::Stores, "does not answer", "start it with its data directory")
+                .since(silent_since(store)),
+        );
+    }
+    if let Some(obstacle) = &store.obstacle {
+        found.push(wrong(
+            "draining",
+            Topic::Stores,
+            &format!("cannot be emptied: {obstacle}"),
+            &format!("sheaf store drain {id} --undo"),
+        ));
+    }
+    if store.diverged_regions > 0 {
+        found.push(wrong(
+            "diverged",
+            Topic::Disk,
+            "has logs that differ from their leaders'",
+            &format!("sheaf events --store {id}"),
+        ));
+    }
+    let differing = differing_settings(status, id).join(", ");
+    if !differing.is_empty() {
+        found.push(wrong(
+            "config",
+            Topic::Config,
+            &format!("has {differing}, unlike most stores"),
+            &format!("sheaf store show {id}"),
+        ));
+    }
+    found
+}
+
+fn of_vitals(vitals: &Vitals) -> Vec<Finding> {
+    let (id, recent, mut found) = (vitals.store_id, vitals.recent.unwrap_or_default(), Vec::new());
+    let drain = format!("sheaf store drain {id}");
+    for reason in &vitals.unfit_reasons {
+        let unfit = |topic, cause: &str, next: &str| {
+            Finding::new(
+                ("unfit", topic, Severity::Wrong),
+                format!("store {id} leads nothing: {cause}"),
+                next,
+            )
+        };
+        found.push(match reason.as_str() {
+            "clock_off" => {
+                let cause =
+                    format!("its clock is off by {:+.1} s", recent.clock_offset_millis as f64 / 1_000.0);
+                unfit(Topic::Clock, &cause, "check its time service").since(since(vitals, |period| {
+                    period.clock_offset_millis.abs() > recent.clock_offset_millis.abs() / 2
+                }))
+            }
+            "disk_full" => unfit(Topic::Disk, "its disk is full", &drain),
+            "apply_stuck" | "log_stuck" => unfit(Topic::Disk, "its disk does not finish a write", &drain),
+            "resigned" => {
+                unfit(Topic::Stores, "an operator has drained its leaders", &format!("{drain} --undo"))
+            }
+            other => unfit(Topic::Stores, other, "sheaf status"),
+        });
+    }
+    if let Some(began) = since(vitals, |period| period.free_bytes < RESERVES_AMPLE * vitals.reserve_bytes) {
+        let what = format!(
+            "store {id} has {} free; it refuses writes below {}",
+            units::size(recent.free_bytes),
+            units::size(vitals.reserve_bytes)
+        );
+        found.push(Finding::new(("disk_full", Topic::Disk, Severity::Soon), what, &drain).since(Some(began)));
+    }
+    if let Some(own) =
+        vitals.certificate.as_ref().filter(|own| Moment(own.expires_at_millis).left() < EXPIRY_WARNING)
+    {
+        let what =
+            format!("the certificate of store {id}, or its CA, expires: {}", Moment(own.expires_at_millis));
+        found.push(Finding::new(("expires", Topic::Security, Severity::Soon), what, "sheaf cert check"));
+    }
+    if vitals.configuration.get("insecure").is_some_and(|value| value == "true") {
+        found.push(Finding::new(
+            ("insecure", Topic::Security, Severity::Wrong),
+            format!("store {id} lets anybody in"),
+            "sheaf cert --help",
+        ));
+    }
+    found
+}
+
+/// Returns the time from which a condition has held without a break; `None` if it does not hold now.
+fn since(vitals: &Vitals, holds: impl Fn(&Period) -> bool) -> Option<Moment> {
+    let periods = vitals.history.iter().chain(&vitals.recent).rev();
+    periods.take_while(|period| holds(period)).last().map(|period| Moment(period.end_millis))
+}
+
+fn silent_since(store: &StoreLine) -> Option<Moment> {
+    Some(Moment(Moment::now().0.saturating_sub(1_000 * store.silent_seconds?)))
+}
+
+impl Finding {
+    fn new((code, topic, severity): Kind, what: String, next: &str) -> Finding {
+        Finding { code, topic, severity, what, stores: Vec::new(), since: None, next: vec![next.to_owned()] }
+    }
+
+    fn since(self, since: Option<Moment>) -> Finding {
+        Finding { since, ..self }
+    }
+}

@@ -1,0 +1,123 @@
+//! The limit of a slow cluster: the processors, the disks, one store, or one region.
+
+use proto::admin::{Period, Vitals};
+
+use super::{Finding, Severity, Topic, since};
+use crate::{cluster::Pace, units};
+
+/// The mean fsync of a slow disk. An SSD takes a tenth of it.
+const FSYNC_SLOW_SECONDS: f64 = 0.010;
+/// The share of the time that a store spends in fsync if the disk limits it.
+const FSYNC_BUSY_SHARE: f64 = 0.5;
+/// The mean number of waiting threads from which the processor limits a store.
+const WAITING_THREADS_MANY: f64 = 0.25;
+/// The least number of requests a second of a hot region.
+const HOT_RATE_MIN: u64 = 100;
+
+pub(super) fn limits(all: &[Vitals], region_count: u64) -> impl Iterator<Item = Finding> {
+    let disk = shortage(all, waits_for_disk, ("slow-disk", "use faster disks"), |pace| {
+        format!("an fsync takes {}", units::latency(pace.fsync_seconds))
+    });
+    let processor = shortage(
+        all,
+        waits_for_processor,
+        ("processor", "add cores or stores, or stop other programs"),
+        |pace| format!("threads wait for a processor {} % of their time", pace.cpu_wait_percent),
+    );
+    [disk, processor, hot_region(all, region_count)].into_iter().flatten()
+}
+
+fn waits_for_disk(period: &Period) -> bool {
+    let fsyncs = period.fsyncs.unwrap_or_default();
+    // The wait for a processor makes an fsync look long, too.
+    fsyncs.mean_seconds >= FSYNC_SLOW_SECONDS
+        && fsyncs.mean_seconds * fsyncs.per_second >= FSYNC_BUSY_SHARE.max(period.waiting_threads / 2.0)
+}
+
+fn waits_for_processor(period: &Period) -> bool {
+    period.waiting_threads >= WAITING_THREADS_MANY.max(period.running_threads / 2.0)
+}
+
+/// Reports the stores that lack something. If it is one of three or more, that store is the limit.
+fn shortage(
+    all: &[Vitals],
+    lacks: fn(&Period) -> bool,
+    (code, next): (&'static str, &str),
+    describe: fn(Pace) -> String,
+) -> Option<Finding> {
+    let short: Vec<_> = all.iter().filter(|vitals| vitals.recent.as_ref().is_some_and(lacks)).collect();
+    let (first, stores) = (short.first()?, short.iter().map(|vitals| vitals.store_id).collect::<Vec<_>>());
+    let fact = describe(Pace::new(&first.recent?));
+    let (code, what, next) = match stores[..] {
+        [id] if all.len() >= 3 => (
+            "slow-store",
+            format!("store {id} alone is slow: {fact}"),
+            format!("sheaf store drain {id} --leaders-only"),
+        ),
+        _ => (code, format!("on {} {fact}", units::stores(&stores)), next.to_owned()),
+    };
+    Some(Finding {
+        stores,
+        since: since(first, lacks),
+        ..Finding::new((code, Topic::Speed, Severity::Slow), what, &next)
+    })
+}
+
+/// Reports a region with most of the requests, and with at least twice its share.
+fn hot_region(all: &[Vitals], region_count: u64) -> Option<Finding> {
+    let paces = all.iter().filter_map(|vitals| vitals.recent.as_ref()).map(Pace::new);
+    let total: u64 = paces.map(|pace| pace.writes_per_second + pace.reads_per_second).sum();
+    let (rate, id) = all
+        .iter()
+        .flat_map(|vitals| &vitals.regions)
+        .map(|load| (load.writes + load.reads, load.region_id))
+        .max()?;
+    (rate >= HOT_RATE_MIN && 2 * rate > total && rate * region_count >= 2 * total).then(|| {
+        let what = format!("region {id} takes {} % of all requests", 100 * rate / total.max(rate));
+        Finding::new(
+            ("hot-region", Topic::Speed, Severity::Slow),
+            what,
+            &format!("sheaf region split {id} --parts 4"),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::admin::{RegionLoad, Requests};
+
+    use super::*;
+
+    /// Returns the limits of stores with these milliseconds of an fsync, waiting threads, and writes to their one busy region.
+    fn codes(stores: [(f64, f64, u32); 3], region_count: u64) -> Vec<&'static str> {
+        let vitals = (1..).zip(stores).map(|(store_id, (millis, waiting_threads, writes))| Vitals {
+            store_id,
+            recent: Some(Period {
+                fsyncs: Some(Requests {
+                    mean_seconds: millis / 1e3,
+                    per_second: 900.0 / millis,
+                    ..Requests::default()
+                }),
+                writes: Some(Requests { per_second: writes.into(), ..Requests::default() }),
+                running_threads: 0.5,
+                waiting_threads,
+                ..Period::default()
+            }),
+            regions: vec![RegionLoad { region_id: store_id, writes: writes.into(), ..RegionLoad::default() }],
+            ..Vitals::default()
+        });
+        limits(&vitals.collect::<Vec<_>>(), region_count).map(|finding| finding.code).collect()
+    }
+
+    #[test]
+    fn each_limit_has_its_name_and_no_other() {
+        let (well, idle) = ((0.5, 0.05, 1_000), (0.5, 0.0, 0));
+        assert_eq!(codes([well; 3], 12), [""; 0]);
+        assert_eq!(codes([well, idle, idle], 1), [""; 0], "the only region takes all requests");
+        assert_eq!(codes([well, idle, idle], 12), ["hot-region"]);
+        assert_eq!(codes([(30.0, 0.05, 1_000); 3], 12), ["slow-disk"]);
+        assert_eq!(codes([(12.0, 3.0, 1_000); 3], 12), ["processor"]);
+        assert_eq!(codes([well, (30.0, 0.05, 1_000), well], 12), ["slow-store"]);
+        assert_eq!(codes([well, (0.5, 2.0, 1_000), well], 12), ["slow-store"]);
+    }
+}

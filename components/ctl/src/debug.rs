@@ -1,0 +1,74 @@
+//! `sheaf debug`: the facts for a bug report.
+
+use std::{path::PathBuf, time::Duration};
+
+use client::KeyRange;
+use proto::admin::VitalsRequest;
+use serde_json::json;
+
+use crate::{
+    Changing, Code, Failure, Result, events, keys::KeyFormat, op, overview, print_line, region::show,
+    setting, status, units,
+};
+
+/// Fields of log lines with the text of an error, which may quote a key.
+const QUOTING_FIELDS: [&str; 3] = ["error", "failure", "panic"];
+
+#[derive(clap::Subcommand)]
+pub enum Verb {
+    /// Write one file with the status, settings, metrics and logs of all stores, without keys and values.
+    #[command(after_help = "Example: sheaf debug bundle --since 1h --yes")]
+    Bundle {
+        /// The file.
+        #[arg(long, value_name = "FILE", default_value = "sheaf-debug.json")]
+        out: PathBuf,
+        /// Only log lines of this last time.
+        #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = units::parse_duration)]
+        since: Duration,
+        #[command(flatten)]
+        changing: Changing,
+    },
+}
+
+pub(crate) async fn run(Verb::Bundle { out, since, changing }: Verb) -> Result<Code> {
+    let context = changing.endpoints.context()?;
+    let status = context
+        .status_with(Some(VitalsRequest { has_history: true, has_metrics: true, ..VitalsRequest::default() }))
+        .await?;
+    let mut log = events::ask(&context, since, true).await?.events;
+    log.iter_mut().for_each(|line| line.fields.retain(|name, _| !QUOTING_FIELDS.contains(&name.as_str())));
+    let mut regions = show::lines(&context.regions(KeyRange::ALL, None).await?, &status, KeyFormat::Hex);
+    // The bounds of regions are keys of clients.
+    regions.iter_mut().for_each(|region| (region.start_key, region.end_key) = Default::default());
+    let mut stores = overview::vitals(&status);
+    for (store, vitals) in stores.iter_mut().zip(&status.vitals) {
+        (store["configuration"], store["metrics"]) = (json!(vitals.configuration), json!(vitals.metrics));
+    }
+    let content = format!(
+        "{} of {} stores, {} and {}",
+        stores.len(),
+        status.stores.len(),
+        units::counted(regions.len() as u64, "region"),
+        units::counted(log.len() as u64, "log line")
+    );
+    let path = out.display();
+    if !changing
+        .is_agreed(&format!("{path} gets {content}: with addresses and names, without keys and values"))?
+    {
+        return Ok(Code::Done);
+    }
+    let operations = context.operations(true).await.unwrap_or_default();
+    let bundle = json!({
+        "schema": "sheaf.debug.bundle/v1",
+        "status": status::answer(&context, &status).await.into_json(),
+        "settings": setting::list(&context).await?.into_json(),
+        "operations": operations.iter().map(op::Line::new).collect::<Vec<_>>(),
+        "regions": regions,
+        "stores": stores,
+        "log": log.into_iter().map(events::Line::new).collect::<Vec<_>>(),
+    });
+    std::fs::write(&out, format!("{bundle:#}\n"))
+        .map_err(|error| Failure::new(Code::Failed, format!("write {path}")).because(&error))?;
+    print_line(&format!("{path} has {content}"));
+    Ok(if stores.len() < status.stores.len() { Code::Partial } else { Code::Done })
+}

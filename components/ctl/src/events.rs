@@ -1,0 +1,187 @@
+//! `sheaf events`: the story of the cluster in the words of its log, and the audit trail.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use proto::admin::{Event, ListEventsRequest, ListEventsResponse};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{
+    Code, Context, Result,
+    moment::Moment,
+    output::{Answer, Reading},
+    table::{
+        Cell,
+        Column::{Left, Wide},
+        Table,
+    },
+    units,
+};
+
+/// The time within which the same words from several stores are one event.
+const ECHO_MILLIS: u64 = 3_000;
+
+/// The flags of `events`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example: sheaf events --since 1h --region 2\nExample: sheaf events --audit")]
+pub struct Args {
+    /// Only events of this last time.
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = units::parse_duration)]
+    since: Duration,
+    /// Only events about this store.
+    #[arg(long, value_name = "ID")]
+    store: Option<u64>,
+    /// Only events about this region.
+    #[arg(long, value_name = "ID")]
+    region: Option<u64>,
+    /// Show the audit trail: each change and each refusal, with its caller.
+    #[arg(long)]
+    audit: bool,
+    #[command(flatten)]
+    reading: Reading,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Line {
+    at: Moment,
+    recorded_by: u64,
+    is_warning: bool,
+    text: String,
+    fields: BTreeMap<String, String>,
+}
+
+pub(crate) async fn run(args: Args) -> Result<Code> {
+    args.reading.show(async |context| answer(context, &args).await).await
+}
+
+async fn answer(context: &Context, args: &Args) -> Result<Answer> {
+    let ListEventsResponse { events, silent_store_ids } = match args.audit {
+        true => {
+            context
+                .inspect("read the audit trail", async |mut store| {
+                    store.list_audit(request(args.since)).await
+                })
+                .await?
+        }
+        false => ask(context, args.since, false).await?,
+    };
+    let mut lines = if args.audit { events.into_iter().map(Line::new).collect() } else { story(events) };
+    lines.retain(|line| line.names("store", args.store) && line.names("region", args.region));
+    let head =
+        format!("{} in the last {}", units::counted(lines.len() as u64, "event"), units::about(args.since));
+    let (schema, table) =
+        if args.audit { ("sheaf.audit/v1", audit_table(&lines)) } else { ("sheaf.events/v1", table(&lines)) };
+    let is_partial = !silent_store_ids.is_empty();
+    Ok(Answer::new(schema, json!({ "events": lines, "is_partial": is_partial }), head)
+        .table("events", table)
+        .foot(
+            is_partial
+                .then(|| format!("Those of {} are missing: sheaf status", units::stores(&silent_store_ids))),
+        )
+        .code_if(is_partial, Code::Partial))
+}
+
+pub(crate) async fn ask(context: &Context, since: Duration, has_details: bool) -> Result<ListEventsResponse> {
+    let request = ListEventsRequest { has_details, ..request(since) };
+    context.inspect("ask for the events", async |mut store| store.list_events(request).await).await
+}
+
+fn request(since: Duration) -> ListEventsRequest {
+    ListEventsRequest {
+        since_millis: Moment::now().0.saturating_sub(since.as_secs() * 1_000),
+        ..ListEventsRequest::default()
+    }
+}
+
+/// Returns each event once, although several stores have seen it.
+pub(crate) fn story(events: Vec<Event>) -> Vec<Line> {
+    let mut told: BTreeMap<String, (u64, u64)> = BTreeMap::new();
+    let mut lines = Vec::new();
+    for mut line in events.into_iter().map(Line::new) {
+        if line.is_warning {
+            line.text.extend(line.fields.iter().map(|(name, value)| format!(" {name}={value}")));
+        }
+        if !line.text.starts_with("store ") && !line.text.starts_with("region ") {
+            line.text = format!("store {}: {}", line.recorded_by, line.text);
+        }
+        if told.get(&line.text).is_none_or(|(at, by)| *by == line.recorded_by || line.at.0 > at + ECHO_MILLIS)
+        {
+            told.insert(line.text.clone(), (line.at.0, line.recorded_by));
+            lines.push(line);
+        }
+    }
+    lines
+}
+
+fn table(lines: &[Line]) -> Table {
+    Table::new(
+        [Left("TIME"), Wide("SEEN BY"), Left("WHAT")],
+        lines.iter().map(|line| [line.at.cell(), Cell::id(line.recorded_by), line.text.clone().into()]),
+    )
+}
+
+fn audit_table(lines: &[Line]) -> Table {
+    let columns = [
+        Left("TIME"),
+        Wide("STORE"),
+        Left("NAME"),
+        Left("ROLE"),
+        Left("ADDRESS"),
+        Left("METHOD"),
+        Left("TARGET"),
+        Left("RESULT"),
+    ];
+    let row = |line: &Line| {
+        let [name, role, address, target, result] =
+            ["name", "role", "address", "target", "result"].map(|name| line.field(name).into());
+        let method = line.field("method").rsplit('.').next().unwrap_or_default();
+        [line.at.cell(), Cell::id(line.recorded_by), name, role, address, method.into(), target, result]
+    };
+    Table::new(columns, lines.iter().map(row))
+}
+
+impl Line {
+    pub(crate) fn new(event: Event) -> Line {
+        Line {
+            at: Moment(event.at_millis),
+            recorded_by: event.store_id,
+            is_warning: event.is_warning,
+            text: event.text,
+            fields: event.fields,
+        }
+    }
+
+    fn field(&self, name: &str) -> &str {
+        self.fields.get(name).map_or("", String::as_str)
+    }
+
+    /// Returns whether the line has an id behind its noun, as in `store 2` and `stores 1, 2`; true if none is wanted.
+    fn names(&self, noun: &str, id: Option<u64>) -> bool {
+        let text = format!("{} {}", self.text, self.field("target"));
+        let lists = text
+            .split(noun)
+            .skip(1)
+            .filter_map(|rest| rest.trim_start_matches('s').split(char::is_alphabetic).next());
+        let mut ids = lists.flat_map(|list| list.split(|letter: char| !letter.is_ascii_digit()));
+        id.is_none_or(|id| ids.any(|named| named.parse() == Ok(id)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_is_told_once_and_found_by_its_ids() {
+        let seen = |(store_id, at_millis)| Event {
+            store_id,
+            at_millis,
+            text: "region 12 is on stores 1, 3".into(),
+            ..Event::default()
+        };
+        let lines = story([(1, 0), (3, 5), (1, 9), (3, 9_000)].map(seen).into());
+        assert_eq!(lines.iter().map(|line| line.at.0).collect::<Vec<_>>(), [0, 9, 9_000]);
+        assert_eq!([1, 2, 3, 12].map(|id| lines[0].names("store", Some(id))), [true, false, true, false]);
+        assert_eq!([1, 12].map(|id| lines[0].names("region", Some(id))), [false, true]);
+    }
+}

@@ -1,0 +1,120 @@
+//! `sheaf role`: the cluster's table of rights, which replace those that certificates name.
+
+use proto::placement::{ChangeSettings, Grant};
+use serde_json::json;
+use types::{AccessRole, Rights};
+
+use crate::{
+    Changing, Code, Context, Failure, Result,
+    keys::KeyFormat,
+    output::{Answer, Reading},
+    print_line,
+    table::{Column::Left, Table},
+    units,
+};
+
+#[derive(clap::Subcommand)]
+pub enum Verb {
+    /// List the names whose role the cluster has granted or revoked.
+    #[command(after_help = "Example: sheaf role list")]
+    List {
+        #[command(flatten)]
+        reading: Reading,
+    },
+    /// Give a role to every certificate of the cluster's CA with this name.
+    #[command(after_help = "Example: sheaf role grant shop client --prefix shop/ --yes")]
+    Grant {
+        /// The name in the certificate, or `serial:` and its serial number.
+        name: String,
+        /// The role.
+        #[arg(value_parser = AccessRole::ALL.map(AccessRole::name))]
+        role: String,
+        #[command(flatten)]
+        prefixes: Prefixes,
+        #[command(flatten)]
+        changing: Changing,
+    },
+    /// Take every right from a name, and close its connections.
+    #[command(after_help = "Example: sheaf role revoke shop --yes")]
+    Revoke {
+        /// The name in the certificate, or `serial:` and its serial number.
+        name: String,
+        #[command(flatten)]
+        changing: Changing,
+    },
+}
+
+/// The flags that limit a client.
+#[derive(Default, clap::Args)]
+pub struct Prefixes {
+    /// Allow only keys that begin with this. It may be repeated.
+    #[arg(long, value_name = "KEY", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    prefix: Vec<String>,
+}
+
+pub(crate) async fn run(verb: Verb) -> Result<Code> {
+    match verb {
+        Verb::List { reading } => reading.show(list).await,
+        Verb::Grant { name, role, prefixes, changing } => {
+            grant(&changing, &name, prefixes.rights(AccessRole::named(&role))?).await
+        }
+        Verb::Revoke { name, changing } => grant(&changing, &name, Rights::default()).await,
+    }
+}
+
+async fn list(context: &Context) -> Result<Answer> {
+    let grants: Vec<(String, Rights)> =
+        context.settings().await?.grants.into_iter().map(Grant::into).collect();
+    let line = |(name, rights): &(String, Rights)| {
+        let prefixes: Vec<_> = rights.prefixes.iter().map(|prefix| KeyFormat::Text.show(prefix)).collect();
+        json!({ "name": name, "role": rights.role.map(AccessRole::name), "prefixes": prefixes })
+    };
+    let head = format!(
+        "{} in the table. Other certificates have the role that they name.",
+        units::counted(grants.len() as u64, "name")
+    );
+    let table = Table::new(
+        [Left("NAME"), Left("ROLE")],
+        grants.iter().map(|(name, rights)| [name.clone().into(), described(rights).into()]),
+    );
+    Ok(Answer::new(
+        "sheaf.role.list/v1",
+        json!({ "grants": grants.iter().map(line).collect::<Vec<_>>() }),
+        head,
+    )
+    .table("grants", table)
+    .foot(["To add one: sheaf role grant NAME ROLE"]))
+}
+
+async fn grant(changing: &Changing, name: &str, rights: Rights) -> Result<Code> {
+    // Other tools print a serial number in capitals, or with colons.
+    let serial = name.strip_prefix("serial:").map(|digits| digits.to_lowercase().replace(':', ""));
+    let name = serial
+        .map_or_else(|| name.to_owned(), |digits| format!("serial:{}", digits.trim_start_matches("00")));
+    let (context, role) = (changing.endpoints.context()?, described(&rights));
+    if changing.is_agreed(&format!(
+        "the role of {name} becomes {role}. Its connections with another role are closed"
+    ))? {
+        let request =
+            ChangeSettings { grant: Some((name.clone(), rights).into()), ..ChangeSettings::default() };
+        context
+            .ask("change the role", async |mut admin| admin.change_settings(request.clone()).await)
+            .await?;
+        print_line(&format!("the role of {name} is {role}"));
+    }
+    Ok(Code::Done)
+}
+
+pub(crate) fn described(rights: &Rights) -> String {
+    let prefixes = rights.prefixes.iter().map(|prefix| format!(" \"{}…\"", KeyFormat::Text.show(prefix)));
+    format!("{}{}", rights.role.map_or("none", AccessRole::name), prefixes.collect::<String>())
+}
+
+impl Prefixes {
+    pub(crate) fn rights(&self, role: Option<AccessRole>) -> Result<Rights> {
+        let parse = |text: &String| {
+            KeyFormat::Text.parse(text).map(Into::into).map_err(|reason| Failure::new(Code::Usage, reason))
+        };
+        Ok(Rights { role, prefixes: self.prefix.iter().map(parse).collect::<Result<_>>()? })
+    }
+}

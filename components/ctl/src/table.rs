@@ -1,0 +1,201 @@
+//! Tables, and the flags that choose their columns and order.
+
+use std::{fmt, time::Duration};
+
+use crate::{Code, Failure, Result, units};
+
+/// Rows below a header, with columns as wide as their widest cell.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Table {
+    columns: Vec<Column>,
+    rows: Vec<Vec<Cell>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Column {
+    /// Words and ids.
+    Left(&'static str),
+    /// Amounts.
+    Right(&'static str),
+    /// Details, which only `-o wide` and `--columns` show.
+    Wide(&'static str),
+}
+
+/// A text, with the number by which it is sorted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Cell {
+    number: Option<u128>,
+    text: String,
+}
+
+/// The flags that shape a table.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct Shape {
+    /// Only these columns of the table, in this order.
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', help_heading = "Output")]
+    columns: Vec<String>,
+    /// Sort the table by a column; with `-` before its name, the greatest first.
+    #[arg(long, value_name = "NAME", allow_hyphen_values = true, help_heading = "Output")]
+    sort: Option<String>,
+    /// Print the rows of the table and nothing else.
+    #[arg(long, help_heading = "Output")]
+    pub(crate) no_header: bool,
+}
+
+impl Table {
+    pub(crate) fn new<const N: usize>(
+        columns: [Column; N],
+        rows: impl IntoIterator<Item = [Cell; N]>,
+    ) -> Table {
+        Table { columns: columns.into(), rows: rows.into_iter().map(Vec::from).collect() }
+    }
+
+    /// Returns the lines of the table; none if it has no rows.
+    pub(crate) fn shaped(mut self, shape: &Shape, is_wide: bool) -> Result<String> {
+        if let Some(name) = &shape.sort {
+            let at = self.find(name.trim_start_matches('-'))?;
+            self.rows.sort_by(|one, other| one[at].cmp(&other[at]));
+            if name.starts_with('-') {
+                self.rows.reverse();
+            }
+        }
+        let places = match shape.columns.as_slice() {
+            [] => self.usual_places(is_wide),
+            names => names.iter().map(|name| self.find(name)).collect::<Result<_>>()?,
+        };
+        Ok(self.lines(&places, !shape.no_header))
+    }
+
+    fn find(&self, name: &str) -> Result<usize> {
+        let names: Vec<_> =
+            self.columns.iter().map(|column| column.name().to_lowercase().replace(' ', "-")).collect();
+        names.iter().position(|known| *known == name.to_lowercase()).ok_or_else(|| {
+            Failure::new(Code::Usage, format!("there is no column {name}"))
+                .hint(format!("the columns are: {}", names.join(", ")))
+        })
+    }
+
+    /// Returns the columns with any text.
+    fn usual_places(&self, is_wide: bool) -> Vec<usize> {
+        let places =
+            (0..self.columns.len()).filter(|at| is_wide || !matches!(self.columns[*at], Column::Wide(_)));
+        places.filter(|at| self.rows.iter().any(|row| !row[*at].text.is_empty())).collect()
+    }
+
+    fn lines(&self, places: &[usize], has_header: bool) -> String {
+        let header: Vec<Cell> = self.columns.iter().map(|column| column.name().into()).collect();
+        let rows = || (has_header && !self.rows.is_empty()).then_some(&header).into_iter().chain(&self.rows);
+        let widths: Vec<usize> =
+            places.iter().filter_map(|at| rows().map(|row| row[*at].text.chars().count()).max()).collect();
+        let line = |row: &Vec<Cell>| {
+            let cells = places.iter().zip(&widths).map(|(at, width)| {
+                let Cell { text, .. } = &row[*at];
+                let gap = " ".repeat(width - text.chars().count());
+                if matches!(self.columns[*at], Column::Right(_)) {
+                    gap + text
+                } else {
+                    format!("{text}{gap}")
+                }
+            });
+            cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+        };
+        rows().map(line).collect::<Vec<_>>().join("\n")
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.lines(&self.usual_places(false), true))
+    }
+}
+
+impl Column {
+    fn name(self) -> &'static str {
+        match self {
+            Column::Left(name) | Column::Right(name) | Column::Wide(name) => name,
+        }
+    }
+}
+
+impl Cell {
+    pub(crate) fn new(number: impl Into<u128>, text: String) -> Cell {
+        Cell { number: Some(number.into()), text }
+    }
+
+    pub(crate) fn id(id: u64) -> Cell {
+        Cell::new(id, id.to_string())
+    }
+
+    pub(crate) fn count(count: u64) -> Cell {
+        Cell::new(count, units::count(count))
+    }
+
+    pub(crate) fn size(bytes: u64) -> Cell {
+        Cell::new(bytes, units::size(bytes))
+    }
+
+    pub(crate) fn percent(percent: u64) -> Cell {
+        Cell::new(percent, format!("{percent} %"))
+    }
+
+    pub(crate) fn seconds(seconds: u64) -> Cell {
+        Cell::new(seconds, units::about(Duration::from_secs(seconds)))
+    }
+
+    pub(crate) fn latency(seconds: f64) -> Cell {
+        Cell::new(
+            Duration::try_from_secs_f64(seconds).unwrap_or_default().as_micros(),
+            units::latency(seconds),
+        )
+    }
+}
+
+impl From<&str> for Cell {
+    /// Strangers choose some texts, such as names in the audit trail, and must not steer the terminal with them.
+    fn from(text: &str) -> Cell {
+        Cell { number: None, text: text.replace(char::is_control, " ") }
+    }
+}
+
+impl From<String> for Cell {
+    fn from(text: String) -> Cell {
+        text.as_str().into()
+    }
+}
+
+impl From<Option<Cell>> for Cell {
+    fn from(known: Option<Cell>) -> Cell {
+        known.unwrap_or_else(|| "-".into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn table() -> Table {
+        let columns =
+            [Column::Left("STORE"), Column::Right("SIZE"), Column::Left("ZONE"), Column::Wide("VERSION")];
+        Table::new(
+            columns,
+            [(9, 900), (10, 7_864_320)]
+                .map(|(id, bytes)| [Cell::id(id), Cell::size(bytes), "".into(), "0.1".into()]),
+        )
+    }
+
+    #[test]
+    fn columns_are_as_wide_as_their_widest_cell_and_empty_ones_are_left_out() {
+        assert_eq!(table().to_string(), "STORE     SIZE\n9        900 B\n10     7.5 MiB");
+    }
+
+    #[test]
+    fn flags_choose_columns_and_sort_by_amount() {
+        let shape = Shape {
+            columns: vec!["version".into(), "STORE".into()],
+            sort: Some("-size".into()),
+            no_header: true,
+        };
+        assert_eq!(table().shaped(&shape, false).expect("known columns"), "0.1  10\n0.1  9");
+        assert!(table().shaped(&Shape { sort: Some("age".into()), ..shape }, false).is_err());
+    }
+}
