@@ -12,5 +12,7 @@ struct Cli {
 }
 
 fn main() -> ExitCode {
-    bench::cli::run(Cli::parse().args)
+    let ended =
+        bench::cli::run(Cli::parse().args).inspect_err(|failure| ctl::print_error(&failure.to_string()));
+    ended.map_or_else(|failure| failure.exit_code(), ctl::Code::number).into()
 }

@@ -291,8 +291,9 @@ impl Report {
         let verdict = &self.verdict;
         let errors = if verdict.is_within_errors { "ok" } else { "too many errors" };
         print(format!(
-            "verdict    {errors}: a share of {} of all operations failed, {} is allowed",
-            verdict.error_ratio, verdict.error_ratio_max
+            "verdict    {errors}: {:.3} % of all operations failed, {} % may",
+            100.0 * verdict.error_ratio,
+            100.0 * verdict.error_ratio_max
         ));
         for note in &verdict.notes {
             print(format!("           {note}"));

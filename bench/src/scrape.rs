@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use client::Credentials;
 use telemetry::names;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
     time::timeout,
 };
 
@@ -48,25 +48,29 @@ const QUOTIENTS: [(&str, &str, &str); 8] = [
 ];
 
 /// Reads the counters of the store at an address.
-pub(crate) async fn scrape(address: &str) -> Result<Counters, String> {
-    let text =
-        timeout(SCRAPE_TIMEOUT, fetch(address)).await.map_err(|_| "the store does not answer".to_owned())?;
+pub(crate) async fn scrape(credentials: &Credentials, address: &str) -> Result<Counters, String> {
+    let text = timeout(SCRAPE_TIMEOUT, fetch(credentials, address))
+        .await
+        .map_err(|_| "the store does not answer".to_owned())?;
     Ok(parse(&text.map_err(|error| error.to_string())?))
 }
 
 /// Reads the counters of all stores. Stores that do not answer are left out.
-pub(crate) async fn scrape_all(addresses: &[String]) -> BTreeMap<String, Counters> {
+pub(crate) async fn scrape_all(
+    credentials: &Credentials,
+    addresses: &[String],
+) -> BTreeMap<String, Counters> {
     let mut counters = BTreeMap::new();
     for address in addresses {
-        if let Ok(found) = scrape(address).await {
+        if let Ok(found) = scrape(credentials, address).await {
             counters.insert(address.clone(), found);
         }
     }
     counters
 }
 
-async fn fetch(address: &str) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(address).await?;
+async fn fetch(credentials: &Credentials, address: &str) -> std::io::Result<String> {
+    let (mut stream, _) = credentials.connect(address).await?;
     let request = format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
     let mut response = Vec::new();
@@ -186,9 +190,12 @@ mod tests {
                 stream.write_all(answer.as_bytes()).await.unwrap();
             }
         });
-        assert_eq!(scrape(&address).await.unwrap()["sheaf_log_entries_total"].to_bits(), 30.0_f64.to_bits());
-        assert!(scrape(&address).await.unwrap_err().contains("404"));
+        assert_eq!(
+            scrape(&Credentials::Loopback, &address).await.unwrap()["sheaf_log_entries_total"].to_bits(),
+            30.0_f64.to_bits()
+        );
+        assert!(scrape(&Credentials::Loopback, &address).await.unwrap_err().contains("404"));
         server.await.unwrap();
-        assert!(scrape_all(&[address]).await.is_empty());
+        assert!(scrape_all(&Credentials::Loopback, &[address]).await.is_empty());
     }
 }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
@@ -26,6 +26,8 @@ const LOG_TAIL_LINES: usize = 10;
 pub(crate) struct Spawned {
     stores: Vec<StoreProcess>,
     dir: TempDir,
+    /// The operator's certificates, if the stores speak TLS.
+    pub(crate) certs: Option<PathBuf>,
 }
 
 struct StoreProcess {
@@ -40,6 +42,7 @@ impl Spawned {
         store_count: usize,
         dir: Option<&Path>,
         settings: &[String],
+        has_tls: bool,
     ) -> Result<Spawned> {
         let executable = std::env::current_exe().context("find the path of this executable")?;
         let dir = match dir {
@@ -48,7 +51,23 @@ impl Spawned {
         };
         let dir = dir.context("create a directory for the stores")?;
         let addresses = free_addresses(store_count)?;
-        let mut spawned = Spawned { stores: Vec::new(), dir };
+        let authority = dir.path().join("certs");
+        let cert = |words: &str| -> Result<()> {
+            let made = Command::new(&executable)
+                .arg("cert")
+                .args(words.split(' '))
+                .arg("--dir")
+                .arg(&authority)
+                .output()?;
+            ensure!(made.status.success(), "make certificates: {}", String::from_utf8_lossy(&made.stderr));
+            Ok(())
+        };
+        if has_tls {
+            cert("ca")?;
+            cert("operator bench")?;
+        }
+        let mut spawned =
+            Spawned { stores: Vec::new(), dir, certs: has_tls.then(|| authority.join("bench")) };
         for (at, address) in (1..).zip(&addresses) {
             let home = spawned.dir.path().join(format!("store-{at}"));
             let log = spawned.dir.path().join(format!("store-{at}.log"));
@@ -58,6 +77,10 @@ impl Spawned {
                 .args(["start", "--exit-with-parent", "--addr", address, "--join", &addresses.join(",")])
                 .arg("--data-dir")
                 .arg(home);
+            if has_tls {
+                cert(&format!("store store-{at} --hosts 127.0.0.1"))?;
+                command.arg("--certs").arg(authority.join(format!("store-{at}")));
+            }
             for setting in settings {
                 command.args(["--set", setting]);
             }
@@ -108,6 +131,8 @@ impl Spawned {
             self.check().map_err(|error| error.to_string())?;
             let mut init = tokio::process::Command::new(executable);
             init.args(["init", "--addr", address]).stdin(Stdio::null()).kill_on_drop(true);
+            init.env_remove(ctl::CERTS_VARIABLE)
+                .envs(self.certs.iter().map(|certs| (ctl::CERTS_VARIABLE, certs)));
             let output = init.output().await.map_err(|error| error.to_string())?;
             if output.status.success() {
                 return Ok(());

@@ -24,6 +24,16 @@ pub(crate) enum Fate {
 /// Something that carries out operations.
 pub(crate) trait Target: 'static {
     fn execute(&self, work: Work) -> impl Future<Output = Fate>;
+
+    /// Reads the key of a put, and then carries out the put.
+    async fn update(&self, work: Work) -> Fate {
+        if let Work::Put(pair) = &work
+            && let failed @ Fate::Failed(_) = self.execute(Work::Get { key: pair.key.clone() }).await
+        {
+            return failed;
+        }
+        self.execute(work).await
+    }
 }
 
 impl Target for Client {
@@ -32,6 +42,9 @@ impl Target for Client {
             Ok(Reply::Read(Answer::Value(None))) => Fate::Missing,
             Ok(Reply::Read(Answer::Value(Some(value)))) => {
                 Fate::Done { read_bytes: u64::try_from(value.len()).unwrap_or(u64::MAX) }
+            }
+            Ok(Reply::Read(Answer::Pairs(pairs))) => {
+                Fate::Done { read_bytes: pairs.iter().map(|(_, value)| value.len() as u64).sum() }
             }
             Ok(Reply::Read(_) | Reply::Written(_)) => Fate::Done { read_bytes: 0 },
             Err(Error::Undetermined(cause)) => Fate::Undetermined(name(&cause)),

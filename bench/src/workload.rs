@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use client::core::Work;
-use types::Pair;
+use types::{KeyRange, Pair, Scan};
 
 use crate::{
     distribution::{Chooser, Distribution},
@@ -13,11 +13,17 @@ use crate::{
 /// The least number of digits of a key if only some parts of the keyspace get load: each part then has enough keys.
 const SCALED_DIGITS_MIN: usize = 12;
 
+/// The most pairs of a scan, as in YCSB.
+const SCAN_PAIRS_MAX: u64 = 100;
+
 /// The kinds of operations, which are measured separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Put,
     Get,
+    Scan,
+    /// A get, and then a put of the same key.
+    Update,
 }
 
 impl Kind {
@@ -25,6 +31,8 @@ impl Kind {
         match self {
             Kind::Put => "put",
             Kind::Get => "get",
+            Kind::Scan => "scan",
+            Kind::Update => "update",
         }
     }
 }
@@ -38,10 +46,27 @@ pub(crate) enum KeyOrder {
     Ordered,
 }
 
+/// The share of reads among all operations, and the kinds of reads and writes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Mix {
+    pub(crate) read_fraction: f64,
+    pub(crate) read: Kind,
+    pub(crate) write: Kind,
+}
+
+impl Mix {
+    /// Returns a mix of gets and puts.
+    pub(crate) fn plain(read_fraction: f64) -> Mix {
+        Mix { read_fraction, read: Kind::Get, write: Kind::Put }
+    }
+}
+
 /// The properties of keys and values, and their frequencies.
 #[derive(Clone, Debug)]
 pub(crate) struct Workload {
-    pub(crate) get_fraction: f64,
+    pub(crate) mix: Mix,
+    /// The beginning of every key, before its `key_bytes`.
+    pub(crate) prefix: String,
     pub(crate) key_count: u64,
     pub(crate) key_bytes: usize,
     pub(crate) key_order: KeyOrder,
@@ -168,7 +193,8 @@ impl Workload {
     fn spell(&self, place: u64) -> Bytes {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
         let digits = self.digits();
-        let mut key = BytesMut::with_capacity(self.key_bytes);
+        let mut key = BytesMut::with_capacity(self.prefix.len() + self.key_bytes);
+        key.put_slice(self.prefix.as_bytes());
         for digit in (0..digits).rev() {
             key.put_u8(DIGITS[usize::try_from((place >> (4 * digit)) & 15).expect("four bits")]);
         }
@@ -202,23 +228,31 @@ impl Generator {
 
     /// Returns the next operation.
     pub(crate) fn next(&mut self) -> Operation {
-        let is_get = self.workload.get_fraction > 0.0 && self.random.fraction() < self.workload.get_fraction;
-        let number = self.chooser.next(&mut self.random, !is_get);
+        let Mix { read_fraction, read, write } = self.workload.mix;
+        let is_read = read_fraction > 0.0 && self.random.fraction() < read_fraction;
+        let number = self.chooser.next(&mut self.random, !is_read);
         let place = self.workload.place(number);
         let (key, part) = (self.workload.spell(place), self.workload.part_of(place));
         let key_bytes = u64::try_from(key.len()).unwrap_or(u64::MAX);
-        if is_get {
-            return Operation { kind: Kind::Get, size_bytes: key_bytes, part, work: Work::Get { key } };
+        if is_read {
+            let work = if read == Kind::Scan { self.scan_from(key) } else { Work::Get { key } };
+            return Operation { kind: read, size_bytes: key_bytes, part, work };
         }
         let value = self.value();
         let size_bytes = key_bytes + u64::try_from(value.len()).unwrap_or(u64::MAX);
-        Operation { kind: Kind::Put, size_bytes, part, work: Work::Put(Pair { key, value, ttl_seconds: 0 }) }
+        Operation { kind: write, size_bytes, part, work: Work::Put(Pair { key, value, ttl_seconds: 0 }) }
     }
 
     /// Returns pairs with the keys of these numbers, for the preload.
     pub(crate) fn pairs(&mut self, numbers: std::ops::Range<u64>) -> Work {
         let pair = |number| Pair { key: self.workload.key(number), value: self.value(), ttl_seconds: 0 };
         Work::BatchPut { pairs: numbers.map(pair).collect() }
+    }
+
+    fn scan_from(&mut self, start_key: Bytes) -> Work {
+        let range = KeyRange { start_key, ..KeyRange::with_prefix(self.workload.prefix.as_bytes()) };
+        let limit = u32::try_from(1 + self.random.below(SCAN_PAIRS_MAX)).expect("scans are short");
+        Work::Scan(Scan { range, limit, is_key_only: false, is_reverse: false })
     }
 
     fn value(&mut self) -> Bytes {
@@ -237,7 +271,8 @@ mod tests {
 
     fn workload(key_bytes: usize, key_count: u64, key_order: KeyOrder) -> Workload {
         Workload {
-            get_fraction: 0.5,
+            mix: Mix::plain(0.5),
+            prefix: String::new(),
             key_count,
             key_bytes,
             key_order,

@@ -1,5 +1,6 @@
-//! `sheaf bench put|get|mixed`.
+//! `sheaf bench`: its verbs, and the course of a run.
 
+mod compare;
 mod regions;
 mod units;
 
@@ -7,7 +8,6 @@ use std::{
     io::{self, Write},
     path::PathBuf,
     pin::pin,
-    process::ExitCode,
     sync::Arc,
     time::Duration,
 };
@@ -15,6 +15,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
 use client::{Client, Credentials, Options as ClientOptions, ReadFrom, SessionOptions, core::RetryPolicy};
+use ctl::Code;
 use futures::{StreamExt, stream};
 use tokio::time::{Instant, timeout};
 
@@ -30,8 +31,11 @@ use crate::{
     report::{Facts, Meta, Phase, Report, SCHEMA, Servers},
     scrape,
     spawn::Spawned,
-    workload::{Generator, KeyOrder, Workload},
+    workload::{Generator, KeyOrder, Kind, Mix, Workload},
 };
+
+/// The beginning of the keys in a cluster that the run has not started.
+const PREFIX: &str = "bench/";
 
 /// Voters of a region if the cluster has enough stores.
 const VOTERS: usize = 3;
@@ -48,7 +52,7 @@ pub struct Args {
 enum Verb {
     /// Write keys.
     #[command(
-        after_help = "Example: sheaf bench put --endpoints 127.0.0.1:20160 --rate 2k --duration 10s --report run.json"
+        after_help = "Example: sheaf bench put --addr 127.0.0.1:20160 --rate 2k --duration 5s --report before.json\nExample: sheaf bench put --spawn 3 --tls --rate 2k --duration 5s --report after.json"
     )]
     Put(Options),
     /// Read single keys. All keys are written before the run.
@@ -65,12 +69,77 @@ enum Verb {
         #[command(flatten)]
         options: Options,
     },
+    /// Write every key once, for later runs.
+    #[command(after_help = "Example: sheaf bench load --keys 10k")]
+    Load(Options),
+    /// Run one of YCSB's workloads on the keys that `load` has written.
+    #[command(after_help = "Example: sheaf bench run --workload e --keys 10k --warmup 1s --duration 3s")]
+    Run {
+        /// The mix of operations. Keys are zipfian unless --dist says otherwise.
+        #[arg(long, value_enum)]
+        workload: Ycsb,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Say whether two reports differ by more than their noise.
+    #[command(after_help = "Example: sheaf bench compare before.json after.json")]
+    Compare {
+        /// The report of the first run.
+        before: PathBuf,
+        /// The report of the second run.
+        after: PathBuf,
+        /// The form of the answer.
+        #[arg(short, long, value_enum, default_value_t = Output::Text)]
+        output: Output,
+    },
+    /// Delete the keys that runs have left in a cluster.
+    #[command(after_help = "Example: sheaf bench clean --yes")]
+    Clean {
+        /// The beginning of the keys.
+        #[arg(long, default_value = PREFIX, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        prefix: String,
+        #[command(flatten)]
+        changing: ctl::Changing,
+    },
+}
+
+/// The workloads of YCSB. The number of keys is fixed here, so its inserts overwrite keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Ycsb {
+    /// Half gets, half puts.
+    A,
+    /// 95 % gets.
+    B,
+    /// Only gets.
+    C,
+    /// 95 % gets, mostly of the newest keys.
+    D,
+    /// 95 % scans of up to 100 keys.
+    E,
+    /// Half gets, half a get followed by a put.
+    F,
+}
+
+impl Ycsb {
+    fn mix(self) -> Mix {
+        match self {
+            Ycsb::A => Mix::plain(0.5),
+            Ycsb::B | Ycsb::D => Mix::plain(0.95),
+            Ycsb::C => Mix::plain(1.0),
+            Ycsb::E => Mix { read: Kind::Scan, ..Mix::plain(0.95) },
+            Ycsb::F => Mix { write: Kind::Update, ..Mix::plain(0.5) },
+        }
+    }
+
+    fn distribution(self) -> Distribution {
+        if self == Ycsb::D { Distribution::Latest } else { Distribution::Zipfian { theta: 0.99 } }
+    }
 }
 
 #[derive(Clone, Debug, clap::Args)]
 struct Options {
-    /// Stores of the cluster that gets the load.
-    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', required_unless_present = "spawn")]
+    /// Stores of the cluster that gets the load. [default: those of SHEAF_CLUSTER]
+    #[arg(long = "addr", alias = "endpoints", value_name = "HOST:PORT,…", value_delimiter = ',')]
     endpoints: Vec<String>,
     /// Start N stores as child processes for the run.
     #[arg(long, value_name = "N", conflicts_with = "endpoints", value_parser = clap::value_parser!(u8).range(1..=9))]
@@ -81,6 +150,12 @@ struct Options {
     /// Set a configuration key of the started stores.
     #[arg(long, value_name = "KEY=VALUE", requires = "spawn", conflicts_with = "endpoints")]
     store_set: Vec<String>,
+    /// Let the started stores speak TLS.
+    #[arg(long, requires = "spawn", conflicts_with = "endpoints")]
+    tls: bool,
+    /// Connect with TLS and the certificates in this directory.
+    #[arg(long, value_name = "DIR", env = ctl::CERTS_VARIABLE)]
+    certs: Option<PathBuf>,
     /// Length of the measurement.
     #[arg(long, default_value = "60s", value_parser = units::duration, conflicts_with = "ops")]
     duration: Duration,
@@ -102,12 +177,15 @@ struct Options {
     /// Number of different keys.
     #[arg(long, value_name = "N", default_value = "1M", value_parser = units::count)]
     keys: u64,
-    /// Length of each key.
+    /// The beginning of every key. [default: bench/, and none with --spawn]
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Length of each key behind its prefix.
     #[arg(long, value_name = "BYTES", default_value = "16", value_parser = units::bytes)]
     key_len: usize,
-    /// Order of the keys: whether consecutive numbers get neighbouring keys.
-    #[arg(long, value_enum, default_value_t = KeyOrder::Hashed)]
-    key_order: KeyOrder,
+    /// Order of the keys: whether consecutive numbers get neighbouring keys. [default: hashed; ordered for a hotspot]
+    #[arg(long, value_enum)]
+    key_order: Option<KeyOrder>,
     /// Length of each value. Values do not compress.
     #[arg(long, value_name = "BYTES", default_value = "256", value_parser = units::bytes)]
     value_size: usize,
@@ -120,9 +198,9 @@ struct Options {
     /// Put load on N of the regions, evenly spaced among the others. [default: all]
     #[arg(long, value_name = "N", value_parser = units::count)]
     active: Option<u64>,
-    /// Distribution of the keys: uniform, zipfian[:0.99], sequential, latest, hotspot[:0.2/0.8].
-    #[arg(long, default_value = "uniform")]
-    dist: Distribution,
+    /// Distribution of the keys: uniform (default), zipfian[:0.99], sequential, latest, hotspot[:0.2/0.8].
+    #[arg(long)]
+    dist: Option<Distribution>,
     /// Seed of all random choices.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -165,6 +243,7 @@ struct Options {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Output {
+    #[value(alias = "table")]
     Text,
     Json,
 }
@@ -176,36 +255,37 @@ enum Replicas {
     Any,
 }
 
-/// Runs a benchmark to its end. Returns 0 on success, and 1 if the benchmark could not run or if more operations failed
-/// than `--errors-max` allows. Call it outside of any tokio runtime.
-#[must_use]
-pub fn run(args: Args) -> ExitCode {
-    match try_run(args) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            say(&format!("error: {error:#}"));
-            ExitCode::FAILURE
+/// Runs a verb to its end. A run fails if more operations failed than `--errors-max` allows. Call it outside of any tokio
+/// runtime.
+pub fn run(args: Args) -> ctl::Result<Code> {
+    Ok(match args.load {
+        Verb::Put(options) => run_load(Mix::plain(0.0), &options)?,
+        Verb::Get(options) => run_load(Mix::plain(1.0), &options)?,
+        Verb::Mixed { get_ratio, options } => run_load(Mix::plain(get_ratio), &options)?,
+        Verb::Load(options) => {
+            let (ops, dist) = (Some(options.keys), Some(Distribution::Sequential));
+            run_load(Mix::plain(0.0), &Options { ops, dist, warmup: Duration::ZERO, ..options })?
         }
-    }
+        Verb::Run { workload, options } => {
+            let dist = options.dist.or_else(|| Some(workload.distribution()));
+            run_load(workload.mix(), &Options { dist, no_preload: options.spawn.is_none(), ..options })?
+        }
+        Verb::Compare { before, after, output } => compare::run(&before, &after, output)?,
+        Verb::Clean { prefix, changing } => ctl::delete_prefix(&changing, &prefix)?,
+    })
 }
 
-fn try_run(args: Args) -> Result<bool> {
-    let (get_fraction, options) = match args.load {
-        Verb::Put(options) => (0.0, options),
-        Verb::Get(options) => (1.0, options),
-        Verb::Mixed { get_ratio, options } => (get_ratio, options),
-    };
+fn run_load(mix: Mix, options: &Options) -> Result<Code> {
     if cfg!(debug_assertions) && !options.allow_debug {
         bail!("the results of a debug build are meaningless: build with --release, or pass --allow-debug");
     }
-    let workload = options.workload(get_fraction);
+    let workload = options.workload(mix);
     workload.check().map_err(|reason| anyhow!(reason))?;
     // The generator has one thread. It takes CPU from the stores on the same machine, and a second thread would cost
     // more in kernel wake-ups than it brings.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("start the runtime")?;
-    let report = runtime.block_on(measure(&options, workload))?;
+    let report = runtime.block_on(measure(options, workload))?;
     let json = serde_json::to_string_pretty(&report).context("encode the report as JSON")?;
     if let Some(path) = &options.report {
         std::fs::write(path, &json).with_context(|| format!("write {}", path.display()))?;
@@ -215,12 +295,13 @@ fn try_run(args: Args) -> Result<bool> {
         Output::Json => json + "\n",
     };
     io::stdout().write_all(text.as_bytes()).context("print the report")?;
-    Ok(report.verdict.is_within_errors)
+    Ok(if report.verdict.is_within_errors { Code::Done } else { Code::Failed })
 }
 
 /// The cluster that gets the load.
 struct Cluster {
     client: Client,
+    credentials: Credentials,
     spawned: Option<Spawned>,
     addresses: Vec<String>,
 }
@@ -241,12 +322,12 @@ async fn measure(options: &Options, workload: Workload) -> Result<Report> {
         phases.extend(regions::divide(&cluster.client, &workload, cluster.addresses.len()).await?);
     }
     let target = options.target(&cluster.client);
-    if workload.get_fraction > 0.0 && !options.no_preload {
+    if workload.mix.read_fraction > 0.0 && !options.no_preload {
         let started = Instant::now();
         preload(&target, &workload).await?;
         phases.push(Phase { name: "preload", seconds: started.elapsed().as_secs_f64() });
     }
-    let before = scrape::scrape_all(&cluster.addresses).await;
+    let before = scrape::scrape_all(&cluster.credentials, &cluster.addresses).await;
     let cpu_before = cluster.spawned.as_ref().map(Spawned::cpu_times).unwrap_or_default();
     let client_before = host::cpu_time(None).unwrap_or_default();
     let started = Instant::now();
@@ -301,14 +382,22 @@ fn report(meta: Meta, phases: Vec<Phase>, servers: Servers, facts: &Facts<'_>, o
 }
 
 impl Options {
-    fn workload(&self, get_fraction: f64) -> Workload {
+    fn workload(&self, mix: Mix) -> Workload {
+        let usual_prefix = if self.spawn.is_some() { "" } else { PREFIX };
+        // Hashed keys would spread a hotspot over all regions.
+        let is_hotspot = matches!(self.dist, Some(Distribution::Hotspot { .. }));
         Workload {
-            get_fraction,
+            mix,
+            prefix: self.prefix.as_deref().unwrap_or(usual_prefix).to_owned(),
             key_count: self.keys,
             key_bytes: self.key_len,
-            key_order: self.key_order,
+            key_order: self.key_order.unwrap_or(if is_hotspot {
+                KeyOrder::Ordered
+            } else {
+                KeyOrder::Hashed
+            }),
             value_bytes: self.value_size,
-            distribution: self.dist,
+            distribution: self.dist.unwrap_or(Distribution::Uniform),
             seed: self.seed,
             region_count: self.regions,
             active_count: self.active.unwrap_or(self.regions),
@@ -317,9 +406,9 @@ impl Options {
 
     /// Returns a notice of the keys and regions that the run leaves behind in a cluster that it did not start.
     fn remains(&self, workload: &Workload) -> Option<String> {
-        let is_written = workload.get_fraction < 1.0 || !self.no_preload;
+        let is_written = workload.mix.read_fraction < 1.0 || !self.no_preload;
         let is_divided = workload.region_count > 1 && !self.no_split;
-        let keys = format!("up to {} keys of {} bytes, spread over the keyspace", self.keys, self.key_len);
+        let keys = format!("up to {} keys below {:?} (see `sheaf bench clean`)", self.keys, workload.prefix);
         let regions = format!("{} regions", workload.region_count);
         let remains = match (is_written, is_divided) {
             (true, true) => format!("{keys}, and {regions}"),
@@ -355,7 +444,7 @@ impl Options {
         Client::clone(&client.session(SessionOptions { read_from, staleness_max: None }))
     }
 
-    fn client_options(&self) -> ClientOptions {
+    fn client_options(&self, credentials: Credentials) -> ClientOptions {
         ClientOptions {
             retry: RetryPolicy {
                 has_sessions: !self.no_sessions,
@@ -363,7 +452,7 @@ impl Options {
                 ..RetryPolicy::default()
             },
             streams_per_store: self.streams.into(),
-            credentials: if self.insecure { Credentials::Insecure } else { Credentials::Loopback },
+            credentials,
         }
     }
 
@@ -371,14 +460,22 @@ impl Options {
     async fn cluster(&self) -> Result<Cluster> {
         let deadline = Instant::now() + CLUSTER_WAIT_MAX;
         let Some(store_count) = self.spawn else {
-            let client = self.connect(&self.endpoints, deadline).await?;
+            let named = std::env::var(ctl::ENDPOINTS_VARIABLE)
+                .ok()
+                .map(|list| list.split(',').map(str::to_owned).collect());
+            let seeds = Some(self.endpoints.clone()).filter(|given| !given.is_empty()).or(named);
+            let seeds = seeds.context("no cluster is named: use --addr, or start one with --spawn 3")?;
+            let credentials = Credentials::load(self.certs.as_deref(), self.insecure)?;
+            let client = self.connect(&seeds, &credentials, deadline).await?;
             let addresses = client.endpoints().to_vec();
-            return Ok(Cluster { client, spawned: None, addresses });
+            return Ok(Cluster { client, credentials, spawned: None, addresses });
         };
         let store_count = usize::from(store_count);
-        let spawned = Spawned::start(store_count, self.spawn_dir.as_deref(), &self.store_set).await?;
+        let spawned =
+            Spawned::start(store_count, self.spawn_dir.as_deref(), &self.store_set, self.tls).await?;
+        let credentials = Credentials::load(spawned.certs.as_deref(), false)?;
         let addresses = spawned.addresses();
-        let client = self.connect(&addresses, deadline).await?;
+        let client = self.connect(&addresses, &credentials, deadline).await?;
         // A write to a region without all its replicas is cheaper than a replicated one and would flatter the result.
         let replicated = load::poll_until(deadline, CLUSTER_POLL, async || {
             spawned.check().map_err(|error| error.to_string())?;
@@ -390,12 +487,17 @@ impl Options {
             Err(format!("the first region has only {voter_count} voters"))
         });
         replicated.await.map_err(|reason| anyhow!("wait for replication: {reason}"))?;
-        Ok(Cluster { client, spawned: Some(spawned), addresses })
+        Ok(Cluster { client, credentials, spawned: Some(spawned), addresses })
     }
 
-    async fn connect(&self, addresses: &[String], deadline: Instant) -> Result<Client> {
+    async fn connect(
+        &self,
+        addresses: &[String],
+        credentials: &Credentials,
+        deadline: Instant,
+    ) -> Result<Client> {
         let attempt = async || {
-            let connected = Client::connect_with(addresses, self.client_options()).await;
+            let connected = Client::connect_with(addresses, self.client_options(credentials.clone())).await;
             connected.map_err(|error| error.to_string())
         };
         let mut connecting = pin!(load::poll_until(deadline, CLUSTER_POLL, attempt));
@@ -447,7 +549,7 @@ impl Cluster {
         before: &std::collections::BTreeMap<String, scrape::Counters>,
         cpu_before: &[(String, Duration)],
     ) -> Servers {
-        let after = scrape::scrape_all(&self.addresses).await;
+        let after = scrape::scrape_all(&self.credentials, &self.addresses).await;
         let nothing = scrape::Counters::new();
         let counted = after.iter().map(|(address, after)| {
             (address.clone(), scrape::difference(before.get(address).unwrap_or(&nothing), after))
@@ -527,7 +629,7 @@ mod tests {
 
         let args = parse("bench put --spawn 3 --regions 10k --active 10").unwrap();
         let Verb::Put(options) = args.load else { panic!("another verb") };
-        let workload = options.workload(0.0);
+        let workload = options.workload(Mix::plain(0.0));
         assert_eq!((workload.region_count, workload.active_count), (10_000, 10));
         workload.check().unwrap();
 
@@ -542,25 +644,21 @@ mod tests {
     #[test]
     fn a_run_says_what_it_leaves_behind() {
         let remains = |line: &str| {
-            let (get_fraction, options) = match parse(line).unwrap().load {
-                Verb::Put(options) => (0.0, options),
-                Verb::Get(options) => (1.0, options),
-                Verb::Mixed { get_ratio, options } => (get_ratio, options),
+            let (Verb::Put(options) | Verb::Get(options)) = parse(line).unwrap().load else {
+                panic!("another verb")
             };
-            options.remains(&options.workload(get_fraction)).unwrap_or_default()
+            let mix = Mix::plain(if line.contains("get") { 1.0 } else { 0.0 });
+            options.remains(&options.workload(mix)).unwrap_or_default()
         };
-        assert!(
-            remains("bench put --endpoints a:1 --keys 10")
-                .ends_with("10 keys of 16 bytes, spread over the keyspace")
-        );
-        assert!(remains("bench get --endpoints a:1 --regions 12").ends_with("the keyspace, and 12 regions"));
+        assert!(remains("bench put --endpoints a:1 --keys 10").contains("10 keys below \"bench/\""));
+        assert!(remains("bench get --endpoints a:1 --regions 12").ends_with(", and 12 regions"));
         assert_eq!(remains("bench get --endpoints a:1 --no-preload"), "");
     }
 
     #[test]
     fn contradictions_are_refused() {
         for line in [
-            "bench put",
+            "bench clean --prefix=",
             "bench put --spawn 3 --endpoints a:1",
             "bench put --spawn 3 --rate 1k --concurrency 5",
             "bench put --spawn 3 --ops 5 --duration 1s",
@@ -576,7 +674,7 @@ mod tests {
     fn a_debug_build_measures_nothing_unasked() {
         let args = parse("bench put --endpoints 127.0.0.1:1").unwrap();
         if cfg!(debug_assertions) {
-            assert!(try_run(args).unwrap_err().to_string().contains("debug build"));
+            assert!(run(args).unwrap_err().to_string().contains("debug build"));
         }
     }
 }

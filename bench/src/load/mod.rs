@@ -23,7 +23,7 @@ use crate::{
     limits::{DRAIN_MAX, PACER_TICK_MAX, PACER_TICK_MIN},
     record::{Ended, Recorder, Second},
     target::Target,
-    workload::{Generator, Operation},
+    workload::{Generator, Kind, Operation},
 };
 
 /// The shape of the load.
@@ -190,7 +190,11 @@ impl<T: Target> Run<T> {
     /// Carries out one operation and returns the time at which it ended.
     async fn carry_out(&self, operation: Operation, due: Duration, sent: Duration) -> Duration {
         let Operation { kind, size_bytes, part, work } = operation;
-        let fate = self.target.execute(work).await;
+        let fate = if kind == Kind::Update {
+            Box::pin(self.target.update(work)).await
+        } else {
+            self.target.execute(work).await
+        };
         let ended = self.now();
         let mut recorder = self.recorder.borrow_mut();
         recorder.in_flight -= 1;

@@ -8,7 +8,7 @@ use crate::{
     distribution::Distribution,
     record::Tally,
     target::Fate,
-    workload::{KeyOrder, Kind, Workload},
+    workload::{KeyOrder, Kind, Mix, Workload},
 };
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -39,7 +39,8 @@ impl Target for Fake {
 
 fn generator() -> Generator {
     Generator::new(Workload {
-        get_fraction: 0.0,
+        mix: Mix::plain(0.0),
+        prefix: String::new(),
         key_count: 100,
         key_bytes: 16,
         key_order: KeyOrder::Hashed,
