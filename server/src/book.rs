@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use placement::limits::RECORD_TEXT_BYTES_MAX;
 use proto::{Message, placement as wire};
 use tokio::sync::{Notify, watch};
-use types::{Incarnation, KeyMode, StoreId, StoreRecord};
+use types::{ClusterSettings, Incarnation, KeyMode, StoreId, StoreRecord};
 
 /// The prefix of the log engine's local rows that hold the book: one row for each store, by id.
 const STORE_PREFIX: &[u8] = b"store:";
@@ -20,6 +20,8 @@ const STORE_PREFIX: &[u8] = b"store:";
 /// The row with the form of clients' keys, which `init` chose.
 const KEY_MODE_ROW: &[u8] = b"key-mode";
 
+/// The row with the settings of the cluster, which hold the table of roles.
+const SETTINGS_ROW: &[u8] = b"settings";
 /// The row with the nonce under which this store asks for an id.
 const NONCE_ROW: &[u8] = b"registration-nonce";
 
@@ -52,6 +54,7 @@ struct Entries {
 pub(crate) struct LocalRows {
     pub(crate) records: Vec<StoreRecord>,
     pub(crate) key_mode: Option<KeyMode>,
+    pub(crate) settings: ClusterSettings,
     pub(crate) registration_nonce: Option<u64>,
 }
 
@@ -75,6 +78,15 @@ impl AddressBook {
             .get(&id)
             .map(|record| record.address.clone())
             .filter(|address| !address.is_empty())
+    }
+
+    /// Returns whether a store was registered under this certificate's name, or under none that the book knows.
+    pub(crate) fn fits_certificate(&self, id: StoreId, name: &str) -> bool {
+        self.entries
+            .lock()
+            .records
+            .get(&id)
+            .is_none_or(|record| ["", name].contains(&record.certificate_name.as_str()))
     }
 
     /// Returns a receiver that is notified of every change. The number only counts them.
@@ -189,7 +201,12 @@ impl AddressBook {
 impl LocalRows {
     /// Reads the rows. One that cannot be read counts as absent: this store learns its content again.
     pub(crate) fn read(log: &dyn LogEngine) -> engine::Result<LocalRows> {
-        let mut rows = LocalRows { records: Vec::new(), key_mode: None, registration_nonce: None };
+        let mut rows = LocalRows {
+            records: Vec::new(),
+            key_mode: None,
+            settings: ClusterSettings::default(),
+            registration_nonce: None,
+        };
         for (key, value) in log.local_rows()? {
             if key.starts_with(STORE_PREFIX) {
                 match wire::StoreRow::decode(value).map_err(Into::into).and_then(StoreRecord::try_from) {
@@ -200,6 +217,11 @@ impl LocalRows {
                 }
             } else if key == KEY_MODE_ROW {
                 rows.key_mode = key_mode_of(&value);
+            } else if key == SETTINGS_ROW {
+                rows.settings = wire::SettingsRow::decode(value)
+                    .ok()
+                    .and_then(|row| row.try_into().ok())
+                    .unwrap_or_default();
             } else if key == NONCE_ROW {
                 rows.registration_nonce = value.as_ref().try_into().ok().map(u64::from_be_bytes);
             }
@@ -210,6 +232,11 @@ impl LocalRows {
     /// Writes the form of clients' keys, durably.
     pub(crate) fn write_key_mode(log: &dyn LogEngine, key_mode: KeyMode) -> engine::Result<()> {
         write_row(log, KEY_MODE_ROW, Bytes::from_static(name_of(key_mode).as_bytes()))
+    }
+
+    /// Writes the settings of the cluster, durably.
+    pub(crate) fn write_settings(log: &dyn LogEngine, settings: ClusterSettings) -> engine::Result<()> {
+        write_row(log, SETTINGS_ROW, wire::SettingsRow::from(settings).encode_to_vec().into())
     }
 
     /// Writes the nonce, durably.

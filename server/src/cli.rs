@@ -10,7 +10,9 @@ use transport::CLUSTER_VERSION;
 use crate::{
     config::Settings,
     data_dir::FORMAT,
-    demo, exit,
+    demo,
+    demo::Fault,
+    exit,
     failure::{Code, Failure, Result},
     start,
     state::VERSION,
@@ -34,7 +36,7 @@ enum Verb {
     Demo(DemoArgs),
     /// Put load on a cluster and measure it.
     Bench(Box<bench::cli::Args>),
-    /// Print completions, manual pages or a systemd unit.
+    /// Print completions, manual pages, a systemd unit, alert rules or a dashboard.
     #[command(subcommand)]
     Generate(ctl::Generate),
     /// Print the version of the program and of its formats.
@@ -45,7 +47,7 @@ enum Verb {
 /// The flags of `start`. Each one is a key of the configuration.
 #[derive(Args)]
 #[command(
-    after_help = "Example: sheaf start --data-dir sheaf-1 --addr 127.0.0.1:20161 --join 127.0.0.1:20161,127.0.0.1:20162,127.0.0.1:20163\nExample: sheaf start --data-dir sheaf-1 --single"
+    after_help = "Example: sheaf start --data-dir sheaf-1 --addr 127.0.0.1:20161 --join 127.0.0.1:20161,127.0.0.1:20162,127.0.0.1:20163\nExample: sheaf start --data-dir sheaf-1 --single\nExample: sheaf start --data-dir sheaf-1 --check"
 )]
 struct StartArgs {
     /// The directory of the store's data.
@@ -75,6 +77,12 @@ struct StartArgs {
     /// The format of log lines: text or json.
     #[arg(long, value_name = "FORMAT")]
     log_format: Option<String>,
+    /// Speak TLS with the certificates in this directory, which `sheaf cert store` makes.
+    #[arg(long, value_name = "DIR")]
+    certs: Option<String>,
+    /// Check the configuration, the certificates and the data directory, and start nothing.
+    #[arg(long)]
+    check: bool,
     /// Allow plaintext beyond the loopback interface.
     #[arg(long)]
     insecure: bool,
@@ -84,7 +92,7 @@ struct StartArgs {
 }
 
 #[derive(Args)]
-#[command(after_help = "Example: sheaf demo --load-seconds 5 --exit-after 10s")]
+#[command(after_help = "Example: sheaf demo --kill 2 --exit-after 15s")]
 struct DemoArgs {
     /// The number of stores.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
@@ -95,6 +103,12 @@ struct DemoArgs {
     /// The time for which to write, in seconds.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=86_400))]
     load_seconds: u32,
+    /// Kill this store while clients write, and start it again after five seconds.
+    #[arg(long, value_name = "ID")]
+    kill: Option<u64>,
+    /// Freeze this store for five seconds while clients write.
+    #[arg(long, value_name = "ID")]
+    pause: Option<u64>,
 }
 
 /// Runs what the command line says.
@@ -107,12 +121,17 @@ pub fn run() -> ExitCode {
         Verb::Demo(args) => demo::demo(&demo::Options {
             store_count: args.stores.into(),
             exit_after: args.exit_after,
+            faults: args.kill.map(Fault::Kill).into_iter().chain(args.pause.map(Fault::Pause)).collect(),
             load: Duration::from_secs(args.load_seconds.into()),
         })
         .map(|()| Code::Done),
-        Verb::Bench(args) => return bench::cli::run(*args),
+        Verb::Bench(args) => bench::cli::run(*args),
         Verb::Version => {
             print_line(&format!("sheaf {VERSION}"));
+            print_line(&format!(
+                "commit {}",
+                option_env!("BUILD_COMMIT").unwrap_or("unknown: a development build")
+            ));
             print_line(&format!("data format {FORMAT}, cluster version {CLUSTER_VERSION}"));
             Ok(Code::Done)
         }
@@ -132,9 +151,12 @@ fn exit_code(result: Result<Code>) -> u8 {
 }
 
 fn run_start(args: StartArgs) -> Result<()> {
-    let exits_with_parent = args.exit_with_parent;
+    let (exits_with_parent, is_check) = (args.exit_with_parent, args.check);
     let file = args.config.clone();
     let settings = Settings::load(flags_of(args)?, file.as_deref())?;
+    if is_check {
+        return start::check(&settings).map(|()| print_line("The store can start. Nothing was started."));
+    }
     start::start(settings, exits_with_parent)
 }
 
@@ -154,6 +176,7 @@ fn flags_of(args: StartArgs) -> Result<Vec<(String, String)>> {
         ("advertise_addr", args.advertise_addr),
         ("join", args.join),
         ("labels", args.labels),
+        ("certs", args.certs),
         ("log_format", args.log_format),
         ("single", args.single.then(|| "true".to_owned())),
         ("insecure", args.insecure.then(|| "true".to_owned())),

@@ -30,6 +30,15 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
+    /// Checks that `path` is missing, empty, or a data directory of this format. It changes nothing.
+    pub(crate) fn check(path: &Path) -> Result<()> {
+        if !path.exists() || is_unused(path).unwrap_or(false) {
+            Ok(())
+        } else {
+            check_marker(path, &path.join(MARKER))
+        }
+    }
+
     /// Locks the directory `path`. If it is missing or empty, it becomes a new data directory.
     pub(crate) fn open(path: &Path) -> Result<DataDir> {
         let failed = |error: &io::Error| {
@@ -67,6 +76,10 @@ impl DataDir {
 
     pub(crate) fn log(&self) -> PathBuf {
         self.path.join("log")
+    }
+
+    pub(crate) fn audit(&self) -> PathBuf {
+        self.path.join("audit")
     }
 
     pub(crate) fn kv(&self) -> PathBuf {

@@ -9,20 +9,16 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use metrics::gauge;
 
 use serde_json::json;
-use telemetry::names;
 use types::KeyMode;
 
 use crate::{
     book::name_of,
-    operator::{readiness, visit_regions},
+    console,
+    operator::{metrics_text, readiness, visit_regions},
     state::{Phase, State, VERSION},
 };
-
-/// The unit of a process's CPU times in the kernel's files: hundredths of a second.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Returns the router of all pages.
 pub(crate) fn router(state: Arc<State>) -> Router {
@@ -32,18 +28,13 @@ pub(crate) fn router(state: Arc<State>) -> Router {
         .route("/readyz", get(readyz))
         .route("/config", get(config))
         .route("/pd/api/v1/regions", get(regions))
-        .with_state(state)
+        .with_state(Arc::clone(&state))
+        .merge(console::router(state))
 }
 
 /// Returns the metrics in Prometheus' text format.
 async fn metrics(Extracted(state): Extracted<Arc<State>>) -> Response {
-    if let Some(running) = state.running() {
-        let regions = running.store.regions();
-        gauge!(names::STORE_REGIONS).set(regions.len() as f64);
-        gauge!(names::STORE_LEADERS).set(running.store.leader_count() as f64);
-    }
-    gauge!(names::PROCESS_START_SECONDS).set(state.started.0 as f64 / 1_000.0);
-    let text = state.exporter.render(observe_process());
+    let text = metrics_text(&state);
     ([("content-type", "text/plain; version=0.0.4")], text).into_response()
 }
 
@@ -113,17 +104,4 @@ async fn regions(Extracted(state): Extracted<Arc<State>>) -> Response {
 
 fn json_response(status: StatusCode, body: &serde_json::Value) -> Response {
     (status, [("content-type", "application/json")], format!("{body}\n")).into_response()
-}
-
-/// Updates the metric of the process's memory, and returns its CPU time in seconds. `None`: the kernel has no such file.
-fn observe_process() -> Option<f64> {
-    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
-    // The second field is a name in parentheses, with any characters. The other fields are counted from its end.
-    let (_, behind) = stat.rsplit_once(')')?;
-    let fields: Vec<&str> = behind.split_whitespace().collect();
-    let number = |place: usize| fields.get(place)?.parse::<u64>().ok();
-    if let Some(pages) = number(21) {
-        gauge!(names::PROCESS_RESIDENT_BYTES).set(pages as f64 * 4_096.0);
-    }
-    Some((number(11)? + number(12)?) as f64 / TICKS_PER_SECOND)
 }

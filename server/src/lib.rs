@@ -3,7 +3,8 @@
 //!
 //! ```text
 //!   one port ── gRPC ──▶ service/ ── decode ──▶ Store, placement ── answer ──▶ encode
-//!            └─ HTTP/1 ─▶ http.rs (metrics, health, configuration)
+//!            └─ HTTP/1 ─▶ http.rs (metrics, health, configuration), console/
+//!   access/ checks every request first.
 //!
 //!   start/: data directory → engines → (init or join) → store, placement, threads → services
 //! ```
@@ -14,16 +15,19 @@
 //!
 //! Start with [`cli::run`], then `start/mod.rs`, then `service/batch.rs`, by which nearly every request comes.
 
+mod access;
 mod book;
 pub mod cli;
 mod clock;
 mod config;
+mod console;
 mod data_dir;
 mod demo;
 mod exit;
 mod failure;
 mod http;
 mod listener;
+mod machine;
 mod operator;
 mod random;
 mod service;

@@ -7,22 +7,28 @@ use std::{
 
 use actor::Clock as _;
 use engine::StoreIdent;
+use net::Certificate;
+use parking_lot::Mutex;
 use placement::{Ask, Founding};
 use proto::raft::{Hello, StoreAddress};
 use store::Store;
-use telemetry::Exporter;
+use telemetry::{Exporter, Journal};
 use tokio::{
     sync::{Notify, mpsc, oneshot, watch},
     time::timeout,
 };
-use transport::{CLUSTER_VERSION, Credentials};
+use tonic::{Status, transport::Channel};
+use transport::{CLUSTER_VERSION, Credentials, HelloError};
 use types::{ClusterId, Incarnation, KeyMode, StoreId, StoreRecord, WallTime};
 
 use crate::{
+    access::Access,
     book::{AddressBook, name_of},
     clock::SystemClock,
     config::Settings,
+    data_dir::DataDir,
     listener::LedgerSlot,
+    operator::Sampler,
 };
 
 /// The longest time for which `init` waits until the store is open.
@@ -54,7 +60,10 @@ pub(crate) struct State {
     pub(crate) started: WallTime,
     pub(crate) clock: Arc<SystemClock>,
     pub(crate) book: Arc<AddressBook>,
+    pub(crate) access: Arc<Access>,
     pub(crate) exporter: Exporter,
+    pub(crate) journal: Journal,
+    pub(crate) sampler: Mutex<Sampler>,
     phase: watch::Sender<Phase>,
     ident: OnceLock<StoreIdent>,
     /// The nonce under which this process asks for an id.
@@ -89,19 +98,24 @@ impl State {
         settings: Settings,
         address: String,
         credentials: Credentials,
-        exporter: Exporter,
+        (exporter, journal): (Exporter, Journal),
+        data_dir: &DataDir,
     ) -> (Arc<State>, mpsc::Receiver<InitRequest>) {
         // Further calls of `init` wait until there is room.
         let (init, requests) = mpsc::channel(16);
         let clock = Arc::new(SystemClock::new());
+        let book = Arc::default();
         let state = State {
             settings,
             address,
             credentials,
             started: clock.wall(),
             clock,
-            book: Arc::default(),
+            access: Arc::new(Access::new(&data_dir.audit(), Arc::clone(&book))),
+            book,
             exporter,
+            journal,
+            sampler: Mutex::default(),
             phase: watch::Sender::new(Phase::Opening),
             ident: OnceLock::new(),
             registration_nonce: OnceLock::new(),
@@ -209,9 +223,32 @@ impl State {
             labels: self.settings.labels.clone(),
             incarnation,
             started: self.started,
+            certificate_name: self.credentials.tls().map(|tls| tls.certificate().name).unwrap_or_default(),
             registration_nonce,
             ..StoreRecord::default()
         }
+    }
+
+    /// Connects to the store `id`, or with zero to any store. Returns its certificate, too.
+    pub(crate) async fn dial(
+        &self,
+        id: StoreId,
+        address: &str,
+    ) -> Result<(Channel, Option<Certificate>), Status> {
+        let (channel, certificate) = transport::dial(&self.credentials, address, 1 << 20)
+            .await
+            .map_err(|error| Status::unavailable(error.to_string()))?;
+        self.access.check_answer(certificate.as_ref(), id)?;
+        Ok((channel, certificate))
+    }
+
+    /// Says hello to an address. An answer counts only with the certificate of the store that it claims to come from.
+    pub(crate) async fn greet(&self, address: &str) -> Result<Hello, HelloError> {
+        let (answer, certificate) = transport::hello(&self.credentials, address, self.hello()).await?;
+        self.access
+            .check_answer(certificate.as_ref(), StoreId(answer.store_id))
+            .map_err(|status| HelloError::Refused(Box::new(status)))?;
+        Ok(answer)
     }
 
     /// Returns the hello of this process.

@@ -51,6 +51,10 @@ struct Members {
 }
 
 impl Membership for Members {
+    fn check_receiver(&self, _: Option<&net::Certificate>, _: StoreId) -> Result<(), tonic::Status> {
+        Ok(())
+    }
+
     fn was_removed(&self, store_id: StoreId) -> BoxFuture<'static, bool> {
         self.asked_about.lock().push(store_id);
         let is_removed = self.removed.lock().contains(&store_id);

@@ -16,13 +16,14 @@ pub(crate) struct Key {
 }
 
 impl Key {
-    /// Returns the name of the environment variable that sets the key. `SHEAF_ADDR` would look like the address of the store to
-    /// which a command connects, so `addr` has another name there.
+    /// Returns the name of the environment variable that sets the key. `SHEAF_ADDR` and `SHEAF_CERTS` would look like
+    /// the address and the certificates with which a command connects, so these keys have other names there.
     pub(crate) fn environment(&self) -> String {
-        if self.name == "addr" {
-            return "SHEAF_LISTEN_ADDR".to_owned();
+        match self.name {
+            "addr" => "SHEAF_LISTEN_ADDR".to_owned(),
+            "certs" => "SHEAF_STORE_CERTS".to_owned(),
+            name => format!("SHEAF_{}", name.to_uppercase()),
         }
-        format!("SHEAF_{}", self.name.to_uppercase())
     }
 }
 
@@ -77,6 +78,16 @@ pub(crate) const KEYS: &[Key] = &[
         range: "true or false",
         doc: "The store founds a cluster alone; others may join it later.",
         set: |settings, text| boolean(text).map(|single| settings.is_single = single),
+    },
+    Key {
+        name: "certs",
+        default: "none",
+        range: "a path",
+        doc: "Directory with `ca.crt`, `tls.crt` and `tls.key`. The store then speaks only TLS, and checks roles.",
+        set: |settings, text| {
+            settings.certs = Some(text.into());
+            Ok(())
+        },
     },
     Key {
         name: "insecure",

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use ctl::ENDPOINTS_VARIABLE;
+use ctl::{CERTS_VARIABLE, ENDPOINTS_VARIABLE};
 use keys::KEYS;
 use telemetry::LogFormat;
 pub(crate) use value::duration;
@@ -27,6 +27,7 @@ pub(crate) struct Settings {
     pub(crate) join: Vec<String>,
     pub(crate) is_single: bool,
     pub(crate) is_insecure: bool,
+    pub(crate) certs: Option<PathBuf>,
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) log_format: LogFormat,
     pub(crate) log_filter: String,
@@ -68,6 +69,7 @@ impl Default for Settings {
             join: Vec::new(),
             is_single: false,
             is_insecure: false,
+            certs: None,
             labels: Vec::new(),
             log_format: LogFormat::Text,
             log_filter: "info".to_owned(),
@@ -140,6 +142,12 @@ impl Settings {
                 "a leader must be able to miss a heartbeat without losing its followers",
             );
         }
+        if self.is_insecure && self.certs.is_some() {
+            return refuse(
+                "both `insecure` and `certs` are given",
+                "a store speaks TLS (--certs) or plaintext (--insecure)",
+            );
+        }
         if self.is_single && !self.join.is_empty() {
             return refuse(
                 "both `single` and `join` are given",
@@ -161,8 +169,11 @@ pub(crate) fn warn_of_unknown_variables() {
 /// Returns the variables that only look like settings, each with the most similar setting.
 fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<(String, String)> {
     let known: Vec<String> = KEYS.iter().map(keys::Key::environment).collect();
-    let is_unknown =
-        |name: &String| name.starts_with("SHEAF_") && name != ENDPOINTS_VARIABLE && !known.contains(name);
+    let is_unknown = |name: &String| {
+        name.starts_with("SHEAF_")
+            && ![ENDPOINTS_VARIABLE, CERTS_VARIABLE].contains(&name.as_str())
+            && !known.contains(name)
+    };
     let nearest = |name: &str| known.iter().min_by_key(|known| value::distance(name, known)).cloned();
     names
         .filter(is_unknown)

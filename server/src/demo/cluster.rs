@@ -8,6 +8,8 @@ use std::{
     time::Duration,
 };
 
+use anyhow::Context;
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::{
     process::{Child, Command},
     time::timeout,
@@ -70,6 +72,27 @@ impl DemoCluster {
     /// Returns the addresses in ascending order. The store with the first address founds the cluster.
     pub(super) fn addresses(&self) -> &[String] {
         &self.addresses
+    }
+
+    pub(super) fn signal(&self, address: &str, signal: Signal) -> Result<()> {
+        let pid = self.children[self.place_of(address)?].id().and_then(|id| Pid::from_raw(id.cast_signed()));
+        Ok(kill_process(pid.context("the store has ended")?, signal).context("signal a store")?)
+    }
+
+    /// Starts a store again that was killed.
+    pub(super) async fn restart(&mut self, address: &str) -> Result<()> {
+        let at = self.place_of(address)?;
+        self.children[at].wait().await.context("wait for a store's end")?;
+        self.children[at] = self.spawn(at).context("start a store")?;
+        Ok(())
+    }
+
+    fn place_of(&self, address: &str) -> Result<usize> {
+        Ok(self
+            .addresses
+            .iter()
+            .position(|own| own == address)
+            .context("the demo has not started that store")?)
     }
 
     /// Returns an error if a store has exited.

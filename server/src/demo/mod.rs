@@ -1,6 +1,7 @@
 //! `sheaf demo` starts a whole cluster on this machine within a few seconds, can put load on it, and removes it at the end.
 
 mod cluster;
+mod fault;
 mod folder;
 mod load;
 
@@ -14,6 +15,7 @@ use tokio::{
 use types::{KeyRange, PeerRole, Region};
 
 use self::cluster::DemoCluster;
+pub(crate) use self::fault::Fault;
 use crate::{
     cli::print_line,
     failure::{Code, Failure, Result},
@@ -24,6 +26,7 @@ pub(crate) struct Options {
     pub(crate) store_count: usize,
     pub(crate) exit_after: Option<Duration>,
     pub(crate) load: Duration,
+    pub(crate) faults: Vec<Fault>,
 }
 
 /// The longest time for each step of the start. It suffices on a busy machine, too.
@@ -65,7 +68,7 @@ async fn run(options: &Options) -> Result<()> {
 /// Starts the cluster, prints its state and some commands to try, and then only watches the stores.
 async fn show(cluster: &mut DemoCluster, options: &Options, began: Instant) -> Result<()> {
     print_line(&format!("starting {} stores …", options.store_count));
-    let first = cluster.addresses()[0].clone();
+
     let (cluster_id, _) = init(cluster).await?;
     let connecting = Instant::now();
     let client = loop {
@@ -85,17 +88,9 @@ async fn show(cluster: &mut DemoCluster, options: &Options, began: Instant) -> R
         write_first(cluster, &client).await?;
         print_line(&format!("first write on three copies after {:.2} s", began.elapsed().as_secs_f64()));
     }
-    if !options.load.is_zero() {
-        load::run(&client, options.load).await?;
-    }
-    print_line(&format!("\nthe cluster answers at {}", cluster.addresses().join(", ")));
-    print_line("try, in another terminal:");
-    print_line(&format!("  export SHEAF_CLUSTER={}", cluster.addresses().join(",")));
-    for command in ["status", "key put fruit apple", "region find fruit", "region split 2", "region list"] {
-        print_line(&format!("  sheaf {command}"));
-    }
-    print_line(&format!("  curl {}/metrics", client::Credentials::Loopback.url(&first)));
-    print_line("any TiKV client takes these addresses as its PD endpoints, in RAW mode");
+    print_guide(cluster.addresses());
+    let load = async { if options.load.is_zero() { Ok(()) } else { load::run(&client, options.load).await } };
+    tokio::try_join!(load, fault::cause(&options.faults, cluster))?;
     if options.exit_after.is_none() {
         print_line("Ctrl-C stops the cluster and removes its data");
     }
@@ -105,8 +100,23 @@ async fn show(cluster: &mut DemoCluster, options: &Options, began: Instant) -> R
     }
 }
 
+fn print_guide(addresses: &[String]) {
+    print_line(&format!("\nthe cluster answers at {}", addresses.join(", ")));
+    print_line("any TiKV client takes these addresses as its PD endpoints, in RAW mode");
+    print_line(&format!("the console is at http://{}/\n\ntry, in another terminal:", addresses[0]));
+    let folder = std::env::current_exe().unwrap_or_default().with_file_name("");
+    print_line(&format!(
+        "  export PATH=\"{}:$PATH\" SHEAF_CLUSTER={}",
+        folder.display(),
+        addresses.join(",")
+    ));
+    for command in ["status", "key put fruit apple", "region split 2 --at fruit", "region list", "events\n"] {
+        print_line(&format!("  sheaf {command}"));
+    }
+}
+
 async fn init(cluster: &mut DemoCluster) -> Result<(u64, bool)> {
-    let context = Context::new(&cluster.addresses()[..1], client::Credentials::Loopback)?;
+    let context = Context::new(&cluster.addresses()[..1], &client::Credentials::Loopback)?;
     let began = Instant::now();
     loop {
         cluster.check()?;

@@ -7,10 +7,8 @@ use std::{
     task::{Context, Poll},
 };
 
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
-};
+use net::Stream;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::connections::Connection;
 
@@ -20,14 +18,14 @@ const PREFACE_BYTES: usize = 24;
 
 /// The socket of a connection.
 pub(super) struct FirstBytes {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
     connection: Arc<Connection>,
     /// Bytes of the preface that are still to come.
     missing_bytes: usize,
 }
 
 impl FirstBytes {
-    pub(super) fn new(stream: TcpStream, connection: Arc<Connection>) -> FirstBytes {
+    pub(super) fn new(stream: Box<dyn Stream>, connection: Arc<Connection>) -> FirstBytes {
         FirstBytes { stream, connection, missing_bytes: PREFACE_BYTES }
     }
 }

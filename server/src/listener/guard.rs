@@ -31,9 +31,13 @@ use super::{
     memory::ConnectionMemory,
     requests::{ArrivingBody, Messages},
 };
+use crate::access::{Caller, Change, Rule};
 
 /// The calls whose requests are streams of messages.
 const STREAMS: [&str; 3] = ["/tikvpb.Tikv/BatchCommands", "/pdpb.PD/Tso", "/pdpb.PD/QueryRegion"];
+
+/// The service for other stores.
+const TRANSPORT: &str = "/sheaf.raft.v1.StoreTransport/";
 
 /// The path of the messages of other stores.
 const LANE: &str = "/sheaf.raft.v1.StoreTransport/Lane";
@@ -42,6 +46,7 @@ const LANE: &str = "/sheaf.raft.v1.StoreTransport/Lane";
 #[derive(Clone)]
 pub(super) struct Guard {
     router: Router,
+    caller: Arc<Caller>,
     connection: Arc<Connection>,
     memory: Arc<ConnectionMemory>,
     unread: Arc<Unread>,
@@ -53,23 +58,51 @@ type Refusal = (StatusCode, &'static str);
 impl Guard {
     pub(super) fn new(
         router: Router,
+        caller: Arc<Caller>,
         connection: Arc<Connection>,
         memory: Arc<ConnectionMemory>,
         unread: Arc<Unread>,
     ) -> Guard {
-        Guard { router, connection, memory, unread }
+        Guard { router, caller, connection, memory, unread }
     }
 
     /// Returns the answer to a request that no service may see.
-    fn refusal<B>(&self, request: &Request<B>) -> Option<Response> {
+    fn refusal<B>(&self, request: &Request<B>, rule: Option<Rule>) -> Option<Response> {
         if let Err((status, text)) = check_form(request.method(), request.version(), request.headers()) {
             return Some((status, format!("{text}\n")).into_response());
+        }
+        let permitted = match rule {
+            Some(rule) => self.caller.check_call(request.uri().path(), rule),
+            None => Err(Status::unimplemented("there is no such method or page")),
+        };
+        if let Err(status) = permitted {
+            let code = if rule.is_some() { StatusCode::FORBIDDEN } else { StatusCode::NOT_FOUND };
+            let is_grpc = request.method() == Method::POST;
+            return Some(if is_grpc {
+                status.into_http()
+            } else {
+                (code, format!("{}\n", status.message())).into_response()
+            });
         }
         if self.connection.admits(asker_of(request.method(), request.uri().path())) {
             return None;
         }
         let text = "the store has as many connections of clients as its limit of open files allows";
         Some(Status::unavailable(text).into_http())
+    }
+
+    /// Tells the service who calls. Returns the line for the audit trail, if the call is a change.
+    fn introduce<B>(&self, request: &mut Request<B>, rule: Option<Rule>) -> Option<Arc<Change>> {
+        let caller = || Arc::clone(&self.caller);
+        request.extensions_mut().insert(caller());
+        if request.uri().path().starts_with(TRANSPORT) {
+            let check = caller().sender_check(request.uri().path().to_owned());
+            request.extensions_mut().insert(check);
+        }
+        let change =
+            matches!(rule, Some(Rule::Change(_))).then(|| Change::begin(caller(), request.uri().path()))?;
+        request.extensions_mut().insert(Arc::clone(&change));
+        Some(change)
     }
 
     /// Wraps the body of a request, so that its bytes are counted while they arrive.
@@ -80,8 +113,13 @@ impl Guard {
     {
         request.extensions_mut().insert(Arc::clone(&self.memory));
         let path = request.uri().path();
-        // Frames of other stores never wait for room, because they bring the acknowledgements that free it.
-        if request.method() != Method::POST || path == LANE {
+        // The services would read the body of any method.
+        if request.method() != Method::POST {
+            return request.map(|_| Body::empty());
+        }
+        // Frames of other stores never wait for room, because they bring the acknowledgements that free it. A stranger
+        // reserves none: it reaches only the health check, whose messages are tiny.
+        if path == LANE || !self.caller.is_welcome() {
             return request.map(Body::new);
         }
         let messages = if STREAMS.contains(&path) { Messages::Many } else { Messages::One };
@@ -103,15 +141,23 @@ where
         Service::<Request<Body>>::poll_ready(&mut self.router, context)
     }
 
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        if let Some(refusal) = self.refusal(&request) {
+    fn call(&mut self, mut request: Request<B>) -> Self::Future {
+        let rule = Rule::of(request.uri().path());
+        if let Some(refusal) = self.refusal(&request, rule) {
             return std::future::ready(Ok(refusal)).boxed();
         }
+        let change = self.introduce(&mut request, rule);
         let answering = self.router.call(self.count(request));
         let (memory, unread) = (Arc::clone(&self.memory), Arc::clone(&self.unread));
         answering
             .map(move |answer| {
                 answer.map(|mut response: Response| {
+                    if let Some(change) = change {
+                        change.end(
+                            Status::from_header_map(response.headers())
+                                .map_or(tonic::Code::Ok, |status| status.code()),
+                        );
+                    }
                     let admitted = response.extensions_mut().remove::<Admitted>();
                     response.map(|body| Body::new(LeavingBody::new(body, memory, unread, admitted)))
                 })

@@ -4,10 +4,11 @@ mod answers;
 mod connections;
 mod first_bytes;
 mod guard;
+mod handshake;
 mod memory;
 mod requests;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use axum::Router;
 use hyper_util::{
@@ -15,7 +16,10 @@ use hyper_util::{
     server::conn::auto::Builder,
     service::TowerToHyperService,
 };
-use tokio::net::{TcpListener, TcpStream};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    runtime::Handle,
+};
 
 pub(crate) use self::{
     answers::Admitted,
@@ -23,6 +27,7 @@ pub(crate) use self::{
     memory::{ConnectionMemory, HeldBytes, LedgerSlot},
 };
 use self::{answers::Unread, connections::Connection, first_bytes::FirstBytes, guard::Guard};
+use crate::state::State;
 
 /// The most bytes in flight in one stream, of another store's lane or of a client's batches. They are in memory before they are
 /// counted. A gigabit link sends them in 30 ms.
@@ -34,6 +39,10 @@ const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 /// The most concurrent requests of one connection; clients hold further ones back. A stream takes 17 KiB while its request is on the
 /// way, and clients send nearly everything through a few long streams.
 const STREAMS_MAX: u32 = 1_024;
+
+/// The limits of a connection without a role.
+const STRANGER_STREAMS_MAX: u32 = 8;
+const STRANGER_WINDOW_BYTES: u32 = 64 << 10;
 
 /// The most bytes of an HTTP/2 frame: more than the default of 16 KiB, because batches are large.
 const FRAME_BYTES_MAX: u32 = 256 << 10;
@@ -58,15 +67,21 @@ pub(crate) async fn serve(
     listener: TcpListener,
     router: Router,
     connections: Arc<Connections>,
-    ledger: LedgerSlot,
+    state: Arc<State>,
+    handshakes: Handle,
 ) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok(accepted) => {
                 // Without a place the stream is closed at once, so that its file is free again.
                 if let Some(connection) = Connections::open(&connections) {
-                    let memory = ConnectionMemory::new(Arc::clone(&ledger));
-                    tokio::spawn(serve_connection(stream, Arc::new(connection), memory, router.clone()));
+                    tokio::spawn(serve_connection(
+                        accepted,
+                        Arc::new(connection),
+                        router.clone(),
+                        Arc::clone(&state),
+                        handshakes.clone(),
+                    ));
                 }
             }
             Err(error) => {
@@ -78,15 +93,19 @@ pub(crate) async fn serve(
 }
 
 async fn serve_connection(
-    stream: TcpStream,
+    (stream, address): (TcpStream, SocketAddr),
     connection: Arc<Connection>,
-    memory: Arc<ConnectionMemory>,
     router: Router,
+    state: Arc<State>,
+    handshakes: Handle,
 ) {
-    if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "a connection was gone at once");
-        return;
-    }
+    let mut not_admitted = pin!(connection.not_admitted());
+    let greeted = tokio::select! {
+        greeted = handshake::greet(&state, &handshakes, stream, address) => greeted,
+        () = &mut not_admitted => None,
+    };
+    let Some(handshake::Greeted { stream, caller, chain }) = greeted else { return };
+    let memory = ConnectionMemory::new(Arc::clone(&state.ledger));
     let mut builder = Builder::new(TokioExecutor::new());
     builder
         .http2()
@@ -98,10 +117,16 @@ async fn serve_connection(
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
+    if !caller.is_welcome() {
+        builder
+            .http2()
+            .max_concurrent_streams(STRANGER_STREAMS_MAX)
+            .initial_connection_window_size(STRANGER_WINDOW_BYTES);
+    }
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
     let stream = FirstBytes::new(stream, Arc::clone(&connection));
     let unread = Arc::new(Unread::default());
-    let guard = Guard::new(router, Arc::clone(&connection), memory, Arc::clone(&unread));
+    let guard = Guard::new(router, Arc::clone(&caller), Arc::clone(&connection), memory, Arc::clone(&unread));
     let serving = builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(guard));
     tokio::select! {
         ended = serving => {
@@ -109,7 +134,8 @@ async fn serve_connection(
                 tracing::debug!(%error, "a connection ended");
             }
         }
-        () = connection.not_admitted() => tracing::debug!("a connection was closed that asked for nothing"),
+        () = handshake::lapsed(&state, &caller, &chain) => tracing::debug!("a connection has lost its rights"),
+        () = not_admitted => tracing::debug!("a connection was closed that asked for nothing"),
         () = unread.timed_out() => tracing::debug!("a connection was closed whose client does not read its answers"),
     }
 }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use placement::{ClusterPicture, GetAllStores, GetCluster, Health, Result};
-use transport::hello;
 use types::{RegionRoute, StoreId, StorePicture};
 
 use super::visit_regions;
@@ -51,9 +50,12 @@ impl Stores {
         let mut pictures = running.ask(GetAllStores { is_without_removed: true }).await?;
         // The placement leader has at least heard itself.
         let is_from_memory = pictures.iter().all(|picture| picture.load.is_none());
-        if is_from_memory {
-            greet_all(state, running.ident.store_id, &mut pictures).await;
-        }
+        // Placement calls a store down after ten seconds. Its beats and a hello tell within two.
+        let suspected = running.store.condition().suspected;
+        let is_doubtful = |picture: &&mut StorePicture| {
+            is_from_memory || (picture.is_live && suspected.contains(&picture.record.id))
+        };
+        greet_all(state, running.ident.store_id, pictures.iter_mut().filter(is_doubtful).collect()).await;
         Ok(Stores { pictures, is_from_memory })
     }
 
@@ -68,13 +70,12 @@ impl Stores {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let silence = if self.is_from_memory { "does not answer" } else { "was not heard for ten seconds" };
         let silent = self.pictures.iter().filter(|picture| !picture.is_live).map(|picture| {
             let address = match picture.record.address.as_str() {
                 "" => "whose address another store has taken,",
                 address => &format!("at {address}"),
             };
-            format!("store {} {address} {silence}", picture.record.id)
+            format!("store {} {address} does not answer", picture.record.id)
         });
         let stuck = self.pictures.iter().filter(|picture| !picture.obstacle.is_empty());
         let stuck = stuck
@@ -94,10 +95,9 @@ impl Stores {
 }
 
 /// Finds out which stores are live by greeting them.
-async fn greet_all(state: &State, own: StoreId, stores: &mut [StorePicture]) {
-    let hellos = stores.iter_mut().map(|picture| async move {
-        picture.is_live = picture.record.id == own
-            || hello(state.credentials, &picture.record.address, state.hello()).await.is_ok();
+async fn greet_all(state: &State, own: StoreId, stores: Vec<&mut StorePicture>) {
+    let hellos = stores.into_iter().map(|picture| async move {
+        picture.is_live = picture.record.id == own || state.greet(&picture.record.address).await.is_ok();
     });
     join_all(hellos).await;
 }

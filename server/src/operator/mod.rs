@@ -1,13 +1,19 @@
-//! Questions of operators about the whole cluster, answered in the words of `placement`.
+//! Questions of operators about the whole cluster, and about this store.
 //!
 //! They know neither gRPC nor HTTP: each service converts the same answer to its own form.
 
 mod cluster;
+mod metrics;
 mod readiness;
 mod regions;
+mod requests;
+mod vitals;
 
 pub(crate) use self::{
     cluster::{ClusterStatus, Stores, cluster_status},
+    metrics::metrics_text,
     readiness::readiness,
     regions::{Problem, problems_of, visit_regions},
+    requests::Method,
+    vitals::{Sampler, sample, sum_loads, vitals},
 };

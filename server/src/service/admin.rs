@@ -15,20 +15,22 @@ use proto::{
 };
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Channel};
-use transport::{dial, hello};
 use types::{
     Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, RegionSize, StoreId, StoreRecord, StoreState,
 };
 
 use super::{
-    admin_convert::{region_problems, status_response},
+    admin_convert::{add_loads, add_vitals, region_problems, status_response},
+    inspect::all_vitals,
     limits::FORWARD_TIMEOUT,
     patience::responder,
     pd::status_of,
     pd_convert::first_page,
+    settings,
     tikv::not_started,
 };
 use crate::{
+    access::{Caller, audited},
     operator::{Stores, cluster_status, problems_of},
     state::{Running, State},
 };
@@ -57,7 +59,7 @@ impl Admin {
         let cluster = running.ask(GetCluster).await.map_err(status_of)?;
         let unknown = || Status::unavailable("the leader of the placement group is not known");
         let leader = cluster.placement_leader.ok_or_else(unknown)?;
-        let request = forwarded(admin::ClusterStatusRequest {});
+        let request = forwarded(admin::ClusterStatusRequest::default());
         let mut there = self.dial(leader).await?;
         let answer = timeout(FORWARD_TIMEOUT, there.cluster_status(request)).await;
         let answer =
@@ -72,8 +74,8 @@ impl Admin {
         let address = self.state.book.address_of(store_id).ok_or_else(|| {
             Status::unavailable(format!("the address of store {store_id}, which leads it, is not known"))
         })?;
-        let channel = dial(self.state.credentials, &address, 1 << 20).await;
-        channel.map(AdminClient::new).map_err(|error| Status::unavailable(error.to_string()))
+        let channel = self.state.dial(store_id, &address).await?.0;
+        Ok(AdminClient::new(channel))
     }
 
     /// Returns a region with its leader. The region may also be the placement group, which the directory does not contain.
@@ -131,7 +133,7 @@ impl Admin {
     async fn call_back(&self, record: &StoreRecord) -> Result<(), Status> {
         let refuse = |text: String| Err(Status::failed_precondition(text));
         let address = &record.address;
-        let answer = match hello(self.state.credentials, address, self.state.hello()).await {
+        let answer = match self.state.greet(address).await {
             Ok(answer) => answer,
             Err(error) => {
                 return refuse(format!(
@@ -157,6 +159,7 @@ impl Admin {
     /// Asks placement to begin a change of a region.
     async fn change_region(
         &self,
+        caller: &Caller,
         region_id: u64,
         change: RegionChange,
         terms: Option<admin::ChangeTerms>,
@@ -165,6 +168,7 @@ impl Admin {
         let change = ChangeRequest {
             epoch: terms.epoch.map(Epoch::from),
             change_id: terms.change_id,
+            author: caller.name().to_owned(),
             deadline: (terms.deadline_millis > 0).then(|| Duration::from_millis(terms.deadline_millis)),
             ..ChangeRequest::new(RegionId(region_id), change)
         };
@@ -180,6 +184,10 @@ fn own_placement_group(running: &Running) -> Option<(Region, Option<StoreId>)> {
     Some((region, picture.leader.map(|leader| leader.store_id)))
 }
 
+fn drain_target(request: &admin::DrainRequest) -> String {
+    format!("store {}{}", request.store_id, if request.is_undone { " (undo)" } else { "" })
+}
+
 /// Returns a request that the other store does not forward again.
 fn forwarded<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
@@ -193,7 +201,8 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::InitRequest>,
     ) -> Result<Response<admin::InitResponse>, Status> {
-        let key_mode = match request.into_inner().keys {
+        let (request, _) = audited(request, |_| "the cluster".to_owned());
+        let key_mode = match request.keys {
             // Unspecified.
             0 => Some(KeyMode::Raw),
             keys => convert::key_mode_of(keys).ok(),
@@ -222,7 +231,12 @@ impl admin_server::Admin for Admin {
             // Without an answer about the group, the rest of the status is still useful.
             None => self.placement_group(running).await.ok().map(|(region, _)| region),
         };
-        Ok(Response::new(status_response(status, group, running.ident.store_id)))
+        let mut answer = status_response(status, group, running.ident.store_id);
+        answer.is_insecure = self.state.settings.is_insecure;
+        if let Some(wanted) = request.into_inner().vitals {
+            add_vitals(&mut answer, all_vitals(&self.state, running, wanted).await);
+        }
+        Ok(Response::new(answer))
     }
 
     async fn list_stores(
@@ -245,7 +259,11 @@ impl admin_server::Admin for Admin {
             id => (vec![self.route(running, RegionId(id)).await?], None),
         };
         let problems = if request.has_problems { self.problems(running, &routes).await? } else { vec![] };
-        let regions = routes.into_iter().map(Into::into).collect();
+        let mut regions: Vec<_> = routes.into_iter().map(Into::into).collect();
+        if request.has_load {
+            let wanted = admin::VitalsRequest { has_all_regions: true, ..Default::default() };
+            add_loads(&mut regions, &all_vitals(&self.state, running, wanted).await);
+        }
         Ok(Response::new(admin::ListRegionsResponse { regions, next_key, problems }))
     }
 
@@ -253,56 +271,62 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::TransferLeaderRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
-        let request = request.into_inner();
+        let (request, caller) =
+            audited(request, |ask| format!("region {} to store {}", ask.region_id, ask.to_store_id));
         let change = RegionChange::TransferLeader(StoreId(request.to_store_id));
-        self.change_region(request.region_id, change, None).await
+        self.change_region(&caller, request.region_id, change, None).await
     }
 
     async fn add_peer(
         &self,
         request: Request<admin::AddPeerRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
-        let request = request.into_inner();
+        let (request, caller) =
+            audited(request, |ask| format!("region {} on store {}", ask.region_id, ask.store_id));
         let store_id = StoreId(request.store_id);
         let change = match request.is_learner {
             true => RegionChange::AddLearner(store_id),
             false => RegionChange::AddPeer(store_id),
         };
-        self.change_region(request.region_id, change, request.terms).await
+        self.change_region(&caller, request.region_id, change, request.terms).await
     }
 
     async fn promote_learner(
         &self,
         request: Request<admin::PromoteLearnerRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
-        let request = request.into_inner();
+        let (request, caller) =
+            audited(request, |ask| format!("region {} on store {}", ask.region_id, ask.store_id));
         let change = RegionChange::PromoteLearner(StoreId(request.store_id));
-        self.change_region(request.region_id, change, request.terms).await
+        self.change_region(&caller, request.region_id, change, request.terms).await
     }
 
     async fn remove_peer(
         &self,
         request: Request<admin::RemovePeerRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
-        let request = request.into_inner();
+        let (request, caller) =
+            audited(request, |ask| format!("region {} on store {}", ask.region_id, ask.store_id));
         let change = RegionChange::RemovePeer(StoreId(request.store_id));
-        self.change_region(request.region_id, change, request.terms).await
+        self.change_region(&caller, request.region_id, change, request.terms).await
     }
 
     async fn move_peers(
         &self,
         request: Request<admin::MovePeersRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
-        let request = request.into_inner();
+        let (request, caller) =
+            audited(request, |ask| format!("region {} to stores {:?}", ask.region_id, ask.store_ids));
         let store_ids = request.store_ids.into_iter().map(StoreId).collect();
-        self.change_region(request.region_id, RegionChange::SetStores(store_ids), request.terms).await
+        self.change_region(&caller, request.region_id, RegionChange::SetStores(store_ids), request.terms)
+            .await
     }
 
     async fn split_region(
         &self,
         request: Request<admin::SplitRegionRequest>,
     ) -> Result<Response<admin::SplitRegionResponse>, Status> {
-        let request = request.into_inner();
+        let (request, _) = audited(request, |ask| format!("region {}", ask.region_id));
         let at = match (request.split_keys, request.is_at_middle, request.part_count) {
             (keys, false, None) => SplitAt::Keys(keys),
             (keys, true, None) if keys.is_empty() => SplitAt::Middle,
@@ -327,8 +351,10 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::MergeRegionsRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
-        let request = request.into_inner();
+        let (request, caller) =
+            audited(request, |ask| format!("region {} and region {}", ask.region_id, ask.neighbour_id));
         self.change_region(
+            &caller,
             request.region_id,
             RegionChange::Merge(RegionId(request.neighbour_id)),
             request.terms,
@@ -340,8 +366,9 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::CompactRegionRequest>,
     ) -> Result<Response<admin::CompactRegionResponse>, Status> {
+        let (request, _) = audited(request, |ask| format!("region {}", ask.region_id));
         let (responder, receiver) = responder();
-        self.running()?.store.compact(RegionId(request.into_inner().region_id), responder);
+        self.running()?.store.compact(RegionId(request.region_id), responder);
         let (result, _) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
         let dropped_entry_count = result.map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(Response::new(admin::CompactRegionResponse { dropped_entry_count }))
@@ -360,18 +387,34 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::DrainRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
-        let request = request.into_inner();
+        let (request, _) = audited(request, drain_target);
         let state = if request.is_undone { StoreState::Up } else { StoreState::Draining };
         self.ask(SetStoreState { store_id: StoreId(request.store_id), state }).await?;
         // Draining is a state of the store. The operations that follow from it are those of its regions.
         Ok(Response::new(admin::OperationStarted { operation_id: 0 }))
     }
 
+    async fn resign(
+        &self,
+        request: Request<admin::DrainRequest>,
+    ) -> Result<Response<admin::ResignResponse>, Status> {
+        let ((request, _), Running { ident, store, .. }) = (audited(request, drain_target), self.running()?);
+        if request.store_id != ident.store_id.0 {
+            return Err(Status::failed_precondition(format!(
+                "this is store {}: ask the store itself",
+                ident.store_id
+            )));
+        }
+        store.set_resigned(!request.is_undone);
+        Ok(Response::new(admin::ResignResponse {}))
+    }
+
     async fn forget_store(
         &self,
         request: Request<admin::ForgetStoreRequest>,
     ) -> Result<Response<admin::ForgetStoreResponse>, Status> {
-        let store_id = StoreId(request.into_inner().store_id);
+        let (request, _) = audited(request, |ask| format!("store {}", ask.store_id));
+        let store_id = StoreId(request.store_id);
         self.ask(SetStoreState { store_id, state: StoreState::Removed }).await?;
         Ok(Response::new(admin::ForgetStoreResponse {}))
     }
@@ -380,8 +423,14 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::SetBalancingRequest>,
     ) -> Result<Response<admin::SetBalancingResponse>, Status> {
-        let is_balancing = Some(request.into_inner().is_balancing);
-        self.ask(ChangeSettings { is_balancing, ..ChangeSettings::default() }).await?;
+        let (request, caller) = audited(request, |ask| format!("balancing = {}", ask.is_balancing));
+        let is_balancing = Some(request.is_balancing);
+        self.ask(ChangeSettings {
+            is_balancing,
+            author: caller.name().to_owned(),
+            ..ChangeSettings::default()
+        })
+        .await?;
         Ok(Response::new(admin::SetBalancingResponse {}))
     }
 
@@ -389,7 +438,8 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<wire::ChangeSettings>,
     ) -> Result<Response<admin::ChangeSettingsResponse>, Status> {
-        self.ask(ChangeSettings::from(request.into_inner())).await?;
+        let (request, caller) = audited(request, settings::target_of);
+        self.ask(settings::checked(&self.state, &caller, request).await?).await?;
         Ok(Response::new(admin::ChangeSettingsResponse {}))
     }
 
@@ -412,7 +462,8 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::CancelOperationRequest>,
     ) -> Result<Response<admin::CancelOperationResponse>, Status> {
-        let operation_id = request.into_inner().operation_id;
+        let (request, _) = audited(request, |ask| format!("operation {}", ask.operation_id));
+        let operation_id = request.operation_id;
         self.ask(CancelOperation { operation_id }).await?;
         Ok(Response::new(admin::CancelOperationResponse {}))
     }
@@ -421,9 +472,17 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<wire::RegisterStore>,
     ) -> Result<Response<wire::RegisterStoreResponse>, Status> {
-        let row = request.into_inner().store.ok_or_else(|| Status::invalid_argument("no store is named"))?;
+        let (request, caller) = audited(request, |ask| {
+            ask.store.iter().map(|row| format!("the store at {}", row.address)).collect()
+        });
+        let row = request.store.ok_or_else(|| Status::invalid_argument("no store is named"))?;
         let record =
             StoreRecord::try_from(row).map_err(|error| Status::invalid_argument(error.to_string()))?;
+
+        let record = StoreRecord {
+            certificate_name: caller.certificate().map(|own| own.name.clone()).unwrap_or_default(),
+            ..record
+        };
         self.call_back(&record).await?;
         let Registered { store_id, settings, stores } = self.ask(RegisterStore { record }).await?;
         Ok(Response::new(wire::RegisterStoreResponse {

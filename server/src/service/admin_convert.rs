@@ -1,9 +1,9 @@
 //! Conversions of placement's answers to the operators' protocol.
 
-use proto::admin;
+use proto::{admin, placement::RegionView};
 use types::{Region, RegionId, StoreId};
 
-use crate::operator::{ClusterStatus, Problem};
+use crate::operator::{ClusterStatus, Problem, sum_loads};
 
 /// Returns the state of the cluster as the store `own` answers it.
 pub(super) fn status_response(
@@ -24,7 +24,9 @@ pub(super) fn status_response(
         stores: stores.pictures.into_iter().map(Into::into).collect(),
         warnings,
         answered_by_store_id: own.0,
+        placement_heard_at_millis: cluster.heard_at.0,
         used_bytes: used_bytes.into_iter().map(|(id, bytes)| (id.0, bytes)).collect(),
+        ..Default::default()
     }
 }
 
@@ -39,4 +41,32 @@ pub(super) fn region_problems(region_id: RegionId, problems: &[Problem]) -> admi
         })
     };
     admin::RegionProblems { region_id: region_id.0, problems: problems.iter().map(number).collect() }
+}
+
+/// Adds vitals to a status, and their rates to the stats of its stores.
+#[expect(clippy::cast_possible_truncation, reason = "rates are rounded, and far below 2^53")]
+pub(super) fn add_vitals(status: &mut admin::ClusterStatusResponse, all: Vec<admin::Vitals>) {
+    let rates = |requests: Option<admin::Requests>| {
+        requests.map_or((0, 0), |of| (of.per_second.ceil() as u64, of.bytes_per_second.ceil() as u64))
+    };
+    for view in &mut status.stores {
+        let vitals =
+            all.iter().find(|vitals| view.store.as_ref().is_some_and(|row| row.id == vitals.store_id));
+        if let (Some(stats), Some(recent)) = (&mut view.stats, vitals.and_then(|vitals| vitals.recent)) {
+            (stats.write_count_per_second, stats.write_bytes_per_second) = rates(recent.writes);
+            (stats.read_count_per_second, stats.read_bytes_per_second) = rates(recent.reads);
+        }
+    }
+    status.vitals = all;
+}
+
+/// Adds to each region its load on all stores.
+pub(super) fn add_loads(regions: &mut [RegionView], all: &[admin::Vitals]) {
+    let loads = sum_loads(all.iter().flat_map(|vitals| &vitals.regions));
+    for view in regions {
+        if let Some(load) = view.region.as_ref().and_then(|region| loads.get(&region.id)) {
+            (view.write_count_per_second, view.write_bytes_per_second) = (load.writes, load.written_bytes);
+            (view.read_count_per_second, view.read_bytes_per_second) = (load.reads, load.read_bytes);
+        }
+    }
 }

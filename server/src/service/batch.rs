@@ -9,6 +9,7 @@ use std::{
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
+    time::Instant,
 };
 
 use futures::Stream;
@@ -33,12 +34,13 @@ use super::{
     region_error::Refusal,
     sink::{Batch, Sink},
 };
-use crate::listener::ConnectionMemory;
+use crate::{access::Caller, listener::ConnectionMemory};
 
 /// One stream of a client: requests in, answers out. The connection polls it, so it needs no task of its own.
 pub(super) struct BatchStream {
     store: Store,
     gate: Gate,
+    caller: Arc<Caller>,
     requests: Streaming<BatchCommandsRequest>,
     sink: Arc<Sink>,
     state: StreamState,
@@ -68,8 +70,8 @@ struct StreamMetrics {
 }
 
 /// The requests of one message.
-#[derive(Default)]
 struct Work {
+    arrived: Instant,
     proposals: Vec<Proposal>,
     reads: Vec<ReadRequest>,
     /// The number of requests of each method.
@@ -90,6 +92,7 @@ impl BatchStream {
     pub(super) fn new(
         store: Store,
         gate: Gate,
+        caller: Arc<Caller>,
         requests: Streaming<BatchCommandsRequest>,
         memory: &Arc<ConnectionMemory>,
     ) -> BatchStream {
@@ -103,7 +106,7 @@ impl BatchStream {
         metrics.streams.increment(1);
         let sink = Arc::new(Sink::new(memory.hold(Account::Answers)));
         let state = StreamState::Open;
-        BatchStream { store, gate, requests, sink, state, held: None, has_yielded: false, metrics }
+        BatchStream { store, gate, caller, requests, sink, state, held: None, has_yielded: false, metrics }
     }
 
     /// Accepts every message that has arrived, until the sink is full.
@@ -138,7 +141,8 @@ impl BatchStream {
         }
         self.metrics.batches_received.increment(1);
         self.metrics.commands_received.increment(batch.requests.len() as u64);
-        let mut work = Work::default();
+        let mut work =
+            Work { arrived: Instant::now(), proposals: Vec::new(), reads: Vec::new(), counts: Vec::new() };
         for (request, id) in batch.requests.into_iter().zip(batch.request_ids) {
             self.on_request(id, request.cmd, &mut work);
         }
@@ -181,11 +185,17 @@ impl BatchStream {
         work.count(W::NAME);
         let context = request.take_context();
         let sign = self.gate.signer(wants_token(context.as_ref()));
-        match self.gate.write(context, || request.command()) {
+        match self
+            .gate
+            .write(context, |has_session| self.caller.permit_write(W::NAME, has_session, request.command()))
+        {
             Ok((context, request)) => {
                 let (sink, region_id) = (Arc::clone(&self.sink), context.region_id);
+                let (arrived, bytes) = (work.arrived, kv::command::size_bytes(&request.command));
                 let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
-                    let result = result.map_err(|error| Refusal::of(error, region_id));
+                    let result = result
+                        .inspect(|_| W::METHOD.record(arrived, region_id, bytes))
+                        .map_err(|error| Refusal::of(error, region_id));
                     sink.push(id, Some(wrap(written::<W>(result, sign(token)))));
                 };
                 let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
@@ -199,12 +209,14 @@ impl BatchStream {
         work.count(R::NAME);
         let context = request.take_context();
         let sign = self.gate.signer(wants_token(context.as_ref()));
-        match self.gate.read(context, || request.query()) {
+        match self.gate.read(context, || self.caller.permit_read(R::NAME, request.query())) {
             Ok((context, query)) => {
                 let (sink, region_id, gate) = (Arc::clone(&self.sink), context.region_id, self.gate);
+                let arrived = work.arrived;
                 let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
                     let bytes = result.as_ref().map_or(0, answer_bytes);
                     let result = result
+                        .inspect(|_| R::METHOD.record(arrived, region_id, bytes))
                         .map(|answer| gate.answer(answer))
                         .map_err(|error| Refusal::of(error, region_id));
                     let response = answered::<R>(result, sign(token));

@@ -5,6 +5,7 @@ use proto::{convert, kvrpcpb as wire};
 use types::{Answer, Command, Outcome, Query, Token};
 
 use super::{limits::NO_ROOM_RETRY_AFTER, region_error::Refusal};
+use crate::operator::Method;
 
 /// A response that can hold an error.
 pub(super) trait Response: Default + Send + 'static {
@@ -19,6 +20,7 @@ pub(super) trait Write: Sized + Send {
 
     /// The name of the method, also in metrics.
     const NAME: &'static str;
+    const METHOD: Method;
 
     fn take_context(&mut self) -> Option<wire::Context>;
 
@@ -31,6 +33,7 @@ pub(super) trait Read: Sized + Send {
 
     /// The name of the method, also in metrics.
     const NAME: &'static str;
+    const METHOD: Method;
 
     fn take_context(&mut self) -> Option<wire::Context>;
 
@@ -81,6 +84,7 @@ macro_rules! call {
         impl Write for wire::$request {
             type Response = wire::$response;
             const NAME: &'static str = stringify!($method);
+            const METHOD: Method = Method::$request;
 
             fn take_context(&mut self) -> Option<wire::Context> {
                 self.context.take()
@@ -95,6 +99,7 @@ macro_rules! call {
         impl Read for wire::$request {
             type Response = wire::$response;
             const NAME: &'static str = stringify!($method);
+            const METHOD: Method = Method::$request;
 
             fn take_context(&mut self) -> Option<wire::Context> {
                 self.context.take()

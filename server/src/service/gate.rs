@@ -24,14 +24,14 @@ pub(super) struct Gate {
 }
 
 impl Gate {
-    /// Converts a write for the store.
+    /// Converts a write for the store. `command` learns whether the write has a session.
     pub(super) fn write(
         self,
         context: Option<kvrpcpb::Context>,
-        command: impl FnOnce() -> convert::Result<Command>,
+        command: impl FnOnce(bool) -> Result<Command, String>,
     ) -> Result<(RequestContext, Request), Refusal> {
         let context = self.context(context)?;
-        let command = command().map_err(|error| Refusal::text(error.to_string()))?;
+        let command = command(context.session.is_some()).map_err(Refusal::text)?;
         let command = match self.key_mode {
             KeyMode::Raw | KeyMode::Txn => command,
             KeyMode::Keyspaces => encode_command(command).map_err(Refusal::text)?,
@@ -45,10 +45,10 @@ impl Gate {
     pub(super) fn read(
         self,
         context: Option<kvrpcpb::Context>,
-        query: impl FnOnce() -> convert::Result<Query>,
+        query: impl FnOnce() -> Result<Query, String>,
     ) -> Result<(RequestContext, Query), Refusal> {
         let context = self.context(context)?;
-        let query = query().map_err(|error| Refusal::text(error.to_string()))?;
+        let query = query().map_err(Refusal::text)?;
         let query = match self.key_mode {
             KeyMode::Raw | KeyMode::Txn => query,
             KeyMode::Keyspaces => encode_query(query).map_err(Refusal::text)?,

@@ -6,6 +6,7 @@ mod batch;
 mod calls;
 mod gate;
 mod health;
+mod inspect;
 mod keyspace;
 mod keyspace_codec;
 mod limits;
@@ -17,6 +18,7 @@ mod recovery;
 mod region_error;
 mod scan;
 mod scatter;
+mod settings;
 mod sink;
 mod split;
 mod tikv;
@@ -48,7 +50,9 @@ impl Services {
     /// Returns the router for gRPC and HTTP.
     pub(crate) fn router(&self, state: &Arc<State>) -> Router {
         use proto::{
-            admin::{admin_server::AdminServer, recovery_server::RecoveryServer},
+            admin::{
+                admin_server::AdminServer, inspect_server::InspectServer, recovery_server::RecoveryServer,
+            },
             health::health_server::HealthServer,
             keyspacepb::keyspace_server::KeyspaceServer,
             meta_storagepb::meta_storage_server::MetaStorageServer,
@@ -67,8 +71,12 @@ impl Services {
             .add_service(pd)
             .add_service(KeyspaceServer::new(keyspace::Keyspace::new(state())))
             .add_service(MetaStorageServer::new(meta_storage::MetaStorage::new(state())))
-            .add_service(HealthServer::new(health::Health::new(state())))
+            .add_service(
+                HealthServer::new(health::Health::new(state()))
+                    .max_decoding_message_size(limits::HEALTH_BYTES_MAX),
+            )
             .add_service(AdminServer::new(admin::Admin::new(state())))
+            .add_service(InspectServer::new(inspect::Inspect(state())))
             .add_service(
                 RecoveryServer::new(recovery::Recovery(state()))
                     .max_decoding_message_size(limits::SURVEY_BYTES_MAX),

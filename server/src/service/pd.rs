@@ -24,7 +24,10 @@ use super::{
     split::divide,
     tikv::not_started,
 };
-use crate::state::{Running, State};
+use crate::{
+    access::{Caller, audited},
+    state::{Running, State},
+};
 
 pub(super) struct Pd {
     state: Arc<State>,
@@ -92,21 +95,26 @@ impl pd_server::Pd for Pd {
         &self,
         request: Request<pdpb::GetMembersRequest>,
     ) -> Result<Response<pdpb::GetMembersResponse>, Status> {
+        let caller = Caller::of(&request);
         let running = self.running(request.into_inner().header.as_ref())?;
         let cluster = running.ask(GetCluster).await.map_err(status_of)?;
-        let credentials = self.state.credentials;
+        let credentials = &self.state.credentials;
         let reachable = cluster.stores.iter().filter(|record| !record.address.is_empty());
         let members: Vec<_> = reachable.map(|record| member(record, credentials)).collect();
         let find = |id: StoreId| members.iter().find(|member| member.member_id == id.0).cloned();
         // Any store answers, so this one will do while the leader is not known.
         let own = self.state.record(running.ident.store_id, running.ident.incarnation, 0);
         let leader = cluster.placement_leader.and_then(find).unwrap_or_else(|| member(&own, credentials));
-        Ok(Response::new(pdpb::GetMembersResponse {
+        let mut answer = Response::new(pdpb::GetMembersResponse {
             header: Some(header(running.ident.cluster_id)),
             members,
             leader: Some(leader.clone()),
             etcd_leader: Some(leader),
-        }))
+        });
+        if caller.is_limited() {
+            answer.metadata_mut().insert(proto::NO_SESSIONS, 1.into());
+        }
+        Ok(answer)
     }
 
     async fn tso(
@@ -255,7 +263,7 @@ impl pd_server::Pd for Pd {
         request: Request<pdpb::SplitRegionsRequest>,
     ) -> Result<Response<pdpb::SplitRegionsResponse>, Status> {
         let time = time_of(request.metadata(), SPLIT_TIMEOUT);
-        let request = request.into_inner();
+        let (request, _) = audited(request, |ask| format!("the regions at {} keys", ask.split_keys.len()));
         let running = self.running(request.header.as_ref())?;
         let outcome = divide(running, request.split_keys, request.retry_limit, time).await?;
         Ok(Response::new(pdpb::SplitRegionsResponse {
@@ -270,7 +278,7 @@ impl pd_server::Pd for Pd {
         request: Request<pdpb::ScatterRegionRequest>,
     ) -> Result<Response<pdpb::ScatterRegionResponse>, Status> {
         let time = time_of(request.metadata(), SCATTER_TIMEOUT);
-        let request = request.into_inner();
+        let (request, _) = audited(request, |ask| format!("{} regions", ask.regions_id.len().max(1)));
         let running = self.running(request.header.as_ref())?;
         let cluster_id = running.ident.cluster_id;
         // Older clients name one region.

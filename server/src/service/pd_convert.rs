@@ -25,7 +25,7 @@ pub(super) fn refusal(cluster_id: ClusterId, kind: pdpb::ErrorType, message: Str
 }
 
 /// Converts a store to a member of PD. Its address is a URL, which some clients need here.
-pub(super) fn member(record: &StoreRecord, credentials: Credentials) -> pdpb::Member {
+pub(super) fn member(record: &StoreRecord, credentials: &Credentials) -> pdpb::Member {
     let url = credentials.url(&record.address);
     pdpb::Member {
         name: format!("store-{}", record.id),

@@ -14,14 +14,16 @@ use placement::{
 use proto::admin::{self, recovery_client::RecoveryClient, recovery_server};
 use tokio::{task::spawn_blocking, time::timeout};
 use tonic::{Request, Response, Status, transport::Channel};
-use transport::dial;
 use types::{RecoveryOrder, RecoveryPlan, StoreId, StoreSurvey};
 
 use super::{
     limits::{FORWARD_TIMEOUT, SURVEY_BYTES_MAX},
     tikv::not_started,
 };
-use crate::state::{Running, State};
+use crate::{
+    access::audited,
+    state::{Running, State},
+};
 
 pub(super) struct Recovery(pub(super) Arc<State>);
 
@@ -67,9 +69,10 @@ impl Recovery {
     }
 
     async fn survey_at(&self, address: &str) -> Option<(RecoveryClient<Channel>, StoreSurvey)> {
-        let channel = dial(self.0.credentials, address, 1 << 20).await.ok()?;
+        let (channel, certificate) = self.0.dial(StoreId(0), address).await.ok()?;
         let mut client = RecoveryClient::new(channel).max_decoding_message_size(SURVEY_BYTES_MAX);
         let survey = client.survey(admin::SurveyRequest {}).await.ok()?;
+        self.0.access.check_answer(certificate.as_ref(), StoreId(survey.get_ref().store_id)).ok()?;
         Some((client, survey.into_inner().try_into().ok()?))
     }
 
@@ -120,7 +123,8 @@ impl recovery_server::Recovery for Recovery {
         &self,
         request: Request<admin::RecoveryPlan>,
     ) -> Result<Response<admin::AdvanceResponse>, Status> {
-        let plan = RecoveryPlan::try_from(request.into_inner()).map_err(refused)?;
+        let (request, _) = audited(request, |plan| format!("lost stores {:?}", plan.lost_store_ids));
+        let plan = RecoveryPlan::try_from(request).map_err(refused)?;
         Ok(Response::new(admin::AdvanceResponse { stage: self.take_step(&plan).await? }))
     }
 
@@ -146,7 +150,8 @@ impl recovery_server::Recovery for Recovery {
         &self,
         request: Request<admin::RecoveryOrder>,
     ) -> Result<Response<admin::OrderResponse>, Status> {
-        let (order, Running { ident, store, .. }) = (request.into_inner(), self.running()?);
+        let (request, _) = audited(request, |order| format!("store {}", order.store_id));
+        let (order, Running { ident, store, .. }) = (request, self.running()?);
         if (order.cluster_id, order.store_id) != (ident.cluster_id.0, ident.store_id.0) {
             return Err(refused(format!("this is store {} of cluster {}", ident.store_id, ident.cluster_id)));
         }

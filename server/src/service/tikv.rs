@@ -1,6 +1,6 @@
 //! The data service: single requests, and the stream of [`super::batch`].
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use metrics::counter;
 use proto::{kvrpcpb as wire, tikvpb};
@@ -20,6 +20,7 @@ use super::{
     split::split_for_client,
 };
 use crate::{
+    access::{Caller, audited},
     listener::{Admitted, ConnectionMemory, HeldBytes},
     state::{Running, State},
 };
@@ -43,19 +44,25 @@ impl Tikv {
         let (running, gate) = self.running()?;
         let gate = Gate { patience: timeout_of(request.metadata()), ..gate };
         counter!(names::SERVER_REQUESTS, "method" => W::NAME).increment(1);
+        let (caller, arrived) = (Caller::of(&request), Instant::now());
         let mut request = request.into_inner();
         let context = request.take_context();
         let wants_token = wants_token(context.as_ref());
         let sign = gate.signer(wants_token);
-        let (context, request) = match gate.write(context, || request.command()) {
+        let (context, request) = match gate
+            .write(context, |has_session| caller.permit_write(W::NAME, has_session, request.command()))
+        {
             Ok(taken) => taken,
             Err(refusal) => return Ok(Response::new(W::Response::refused(refusal))),
         };
         let region_id = context.region_id;
+        let bytes = kv::command::size_bytes(&request.command);
         let (responder, receiver) = responder();
         running.store.submit(vec![Proposal { context, request, responder }]);
         let (result, token) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
-        let result = result.map_err(|error| Refusal::of(error, region_id));
+        let result = result
+            .inspect(|_| W::METHOD.record(arrived, region_id, bytes))
+            .map_err(|error| Refusal::of(error, region_id));
         Ok(Response::new(written::<W>(result, sign(token))))
     }
 
@@ -64,11 +71,12 @@ impl Tikv {
         let gate = Gate { patience: timeout_of(request.metadata()), ..gate };
         counter!(names::SERVER_REQUESTS, "method" => R::NAME).increment(1);
         let mut held = memory_of(&request).hold(Account::Answers);
+        let (caller, arrived) = (Caller::of(&request), Instant::now());
         let mut request = request.into_inner();
         let context = request.take_context();
         let wants_token = wants_token(context.as_ref());
         let sign = gate.signer(wants_token);
-        let (context, query) = match gate.read(context, || request.query()) {
+        let (context, query) = match gate.read(context, || caller.permit_read(R::NAME, request.query())) {
             Ok(taken) => taken,
             Err(refusal) => return Ok(Response::new(R::Response::refused(refusal))),
         };
@@ -91,7 +99,10 @@ impl Tikv {
             }
             (result, _) => result,
         };
-        let result = result.map(|answer| gate.answer(answer)).map_err(|error| Refusal::of(error, region_id));
+        let result = result
+            .inspect(|answer| R::METHOD.record(arrived, region_id, answer_bytes(answer)))
+            .map(|answer| gate.answer(answer))
+            .map_err(|error| Refusal::of(error, region_id));
         let mut response = Response::new(answered::<R>(result, sign(token)));
         response.extensions_mut().insert(Admitted::room(held));
         Ok(response)
@@ -126,8 +137,8 @@ macro_rules! unary {
                 request: Request<Streaming<tikvpb::BatchCommandsRequest>>,
             ) -> Result<Response<BatchStream>, Status> {
                 let (running, gate) = self.running()?;
-                let memory = memory_of(&request);
-                let stream = BatchStream::new(running.store.clone(), gate, request.into_inner(), &memory);
+                let (memory, caller) = (memory_of(&request), Caller::of(&request));
+                let stream = BatchStream::new(running.store.clone(), gate, caller, request.into_inner(), &memory);
                 let mut response = Response::new(stream);
                 response.extensions_mut().insert(Admitted::counted());
                 Ok(response)
@@ -139,7 +150,10 @@ macro_rules! unary {
             ) -> Result<Response<wire::SplitRegionResponse>, Status> {
                 let (running, gate) = self.running()?;
                 counter!(names::SERVER_REQUESTS, "method" => "split_region").increment(1);
-                split_for_client(running, gate, request.into_inner()).await.map(Response::new)
+                let (request, _) = audited(request, |ask| {
+                    format!("region {}", ask.context.as_ref().map_or(0, |context| context.region_id))
+                });
+                split_for_client(running, gate, request).await.map(Response::new)
             }
 
             $(

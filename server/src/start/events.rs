@@ -3,13 +3,15 @@
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use futures::future::BoxFuture;
+use net::Certificate;
 use parking_lot::Mutex;
 use placement::{DiskSpace, GetStore, PlacementEvents};
+use tonic::Status;
 use transport::Membership;
-use types::{StoreId, StoreRecord, StoreState};
+use types::{ClusterSettings, StoreId, StoreRecord, StoreState};
 
 use super::fatal;
-use crate::state::State;
+use crate::{machine, state::State};
 
 /// Placement retires an id only when no region needs the store: here an empty directory costs nothing. But the disk may have
 /// been mounted so late that another store has run below the mount.
@@ -50,21 +52,16 @@ impl PlacementEvents for Events {
         self.state.book.replace(stores);
     }
 
+    fn on_settings(&self, settings: ClusterSettings) {
+        self.state.access.set_settings(settings);
+    }
+
     fn on_removed(&self) {
         self.end_as_removed();
     }
 
     fn disk_space(&self) -> DiskSpace {
-        match rustix::fs::statvfs(&self.path) {
-            Ok(space) => DiskSpace {
-                capacity_bytes: space.f_blocks.saturating_mul(space.f_frsize),
-                available_bytes: space.f_bavail.saturating_mul(space.f_frsize),
-            },
-            Err(error) => {
-                tracing::warn!(%error, "the free space of the device is not known");
-                DiskSpace::default()
-            }
-        }
+        machine::disk_space(&self.path)
     }
 }
 
@@ -92,6 +89,10 @@ impl Membership for Events {
         } else if is_news {
             tracing::warn!(store = %by, others = others.len(), "a store says that this one was removed: it goes on until most of the others say so");
         }
+    }
+
+    fn check_receiver(&self, certificate: Option<&Certificate>, store_id: StoreId) -> Result<(), Status> {
+        self.state.access.check_answer(certificate, store_id)
     }
 
     fn on_twin(&self) {

@@ -22,11 +22,12 @@ use tokio::{
     time::{Instant, Interval, interval, interval_at, timeout},
 };
 use tonic::{Request, Status};
-use transport::{HelloError, dial, hello};
+use transport::HelloError;
 use types::{ClusterId, Incarnation, KeyMode, StoreId, StoreRecord};
 
 use super::open::{Engines, blocking};
 use crate::{
+    access::Access,
     book::LocalRows,
     failure::{Code, Failure, Result},
     random::random_number,
@@ -187,9 +188,7 @@ impl Newcomer {
     async fn hello_all(&self) -> Vec<(&str, std::result::Result<Hello, HelloError>)> {
         let state = &self.state;
         let others = state.settings.join.iter().filter(|address| **address != state.address);
-        let hellos = others.map(|address| async move {
-            (address.as_str(), hello(state.credentials, address, state.hello()).await)
-        });
+        let hellos = others.map(|address| async move { (address.as_str(), state.greet(address).await) });
         join_all(hellos).await
     }
 
@@ -218,9 +217,8 @@ impl Newcomer {
                 "the store at {founder}, which founds the cluster, has not done so: {cause}; run `sheaf init` again"
             )
         };
-        let channel = dial(self.state.credentials, founder, 1 << 20)
-            .await
-            .map_err(|error| failed(&error.to_string()))?;
+        let (channel, _) =
+            self.state.dial(StoreId(0), founder).await.map_err(|status| failed(status.message()))?;
         let request = Request::new(admin::InitRequest { keys: KeysMode::from(key_mode).into() });
         let answer = timeout(CALL_TIMEOUT, AdminClient::new(channel).init(request))
             .await
@@ -236,7 +234,7 @@ impl Newcomer {
         let nonce = blocking(move || nonce(&*log)).await?.map_err(|error| disk_failure(&error))?;
         self.state.set_registration_nonce(nonce);
         match self.call_register(&member.address, nonce).await {
-            Ok(answer) => registration_of(answer).map(Some).map_err(|error| {
+            Ok(answer) => registration_of(answer, &self.state.access).map(Some).map_err(|error| {
                 Failure::new(Code::Failed, format!("read the registration from {}", member.address))
                     .because(&error)
                     .hint("use the same version of sheaf on every store")
@@ -254,9 +252,7 @@ impl Newcomer {
         nonce: u64,
     ) -> std::result::Result<RegisterStoreResponse, Status> {
         let record = self.state.record(StoreId(0), Incarnation(0), nonce);
-        let channel = dial(self.state.credentials, address, 1 << 20)
-            .await
-            .map_err(|error| Status::unavailable(error.to_string()))?;
+        let (channel, _) = self.state.dial(StoreId(0), address).await?;
         let request = Request::new(RegisterStore { store: Some(record.into()) });
         let answer = timeout(CALL_TIMEOUT, AdminClient::new(channel).register_store(request)).await;
         Ok(answer.map_err(|_| Status::deadline_exceeded("no answer"))??.into_inner())
@@ -266,7 +262,9 @@ impl Newcomer {
     async fn join(&self, registration: Registration) -> Result<()> {
         let Registration { cluster_id, store_id, key_mode, stores } = registration;
         let (log, book) = (Arc::clone(&self.log), Arc::clone(&self.state.book));
+        let settings = self.state.access.settings.borrow().clone();
         let written = blocking(move || {
+            LocalRows::write_settings(&*log, settings)?;
             LocalRows::write_key_mode(&*log, key_mode)?;
             bootstrap::join(&*log, cluster_id, store_id)?;
             book.load(stores);
@@ -288,8 +286,10 @@ pub(super) fn greeting_of(answer: std::result::Result<Hello, HelloError>) -> Gre
     }
 }
 
-fn registration_of(answer: RegisterStoreResponse) -> convert::Result<Registration> {
+/// Converts a registration, and takes over the roles that the cluster has granted.
+fn registration_of(answer: RegisterStoreResponse, access: &Access) -> convert::Result<Registration> {
     let settings = convert::required(answer.settings, "RegisterStoreResponse", "settings")?;
+    access.set_settings(settings.clone().try_into()?);
     Ok(Registration {
         cluster_id: ClusterId(settings.cluster_id),
         store_id: StoreId(answer.store_id),

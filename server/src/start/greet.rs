@@ -10,7 +10,7 @@ use futures::future::join_all;
 use placement::core::contact::{Contact, Misplaced, Next};
 use proto::raft::Hello;
 use tokio::time::{sleep, timeout};
-use transport::{HelloError, hello};
+use transport::HelloError;
 use types::{Incarnation, StoreId};
 
 use super::found::greeting_of;
@@ -70,7 +70,7 @@ async fn visit(state: &State, own: StoreIdent, address: &str) -> Result<Hello, H
 }
 
 async fn ask(state: &State, address: &str) -> Result<Hello, HelloError> {
-    let answer = hello(state.credentials, address, state.hello()).await;
+    let answer = state.greet(address).await;
     answer.inspect_err(|error| tracing::debug!(address, %error, "no answer to a hello"))
 }
 

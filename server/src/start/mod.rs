@@ -10,64 +10,103 @@ mod stop;
 
 use std::{
     io::ErrorKind,
+    net::{SocketAddr, ToSocketAddrs},
     path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use telemetry::Exporter;
-use tokio::net::TcpListener;
+use telemetry::{Exporter, Journal};
+use tokio::{
+    net::TcpListener,
+    runtime::{Builder, Handle, Runtime},
+};
 use transport::Credentials;
 
 use crate::{
+    access,
     cli::print_error,
     config::{Settings, warn_of_unknown_variables},
     data_dir::DataDir,
     exit,
     failure::{Code, Failure, Result},
     listener::{self, Connections},
-    service,
+    operator, service,
     state::{Phase, State},
 };
 
-/// The interval at which the exporter moves samples into their buckets.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval at which the exporter moves samples into their buckets, and the store takes its vitals.
+const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a store until a signal stops it. With `ends_with_parent` it also stops when its standard input ends.
 pub(crate) fn start(settings: Settings, ends_with_parent: bool) -> Result<()> {
-    telemetry::start_logging(settings.log_format, &settings.log_filter)
+    let journal = telemetry::start_logging(settings.log_format, &settings.log_filter)
         .map_err(|error| Failure::new(Code::Usage, "start logging").because(&error))?;
     warn_of_unknown_variables();
     let exporter = Exporter::install().map_err(|error| Failure::new(Code::Failed, error.to_string()))?;
     abort_on_panic();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(settings.runtime_thread_count)
-        .thread_name("runtime")
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::new(Code::Failed, "start the runtime").because(&error))?;
-    let result = runtime.block_on(run(settings, exporter, ends_with_parent));
+    let (runtime, handshakes) =
+        (start_runtime("runtime", settings.runtime_thread_count)?, start_runtime("handshakes", 1)?);
+    let result =
+        runtime.block_on(run(settings, (exporter, journal), handshakes.handle().clone(), ends_with_parent));
     // All data is flushed or lost by now. Tasks that still wait on sockets need not end.
     runtime.shutdown_background();
     result
 }
 
-async fn run(settings: Settings, exporter: Exporter, ends_with_parent: bool) -> Result<()> {
+/// Checks what a start would check before it opens the engines. The store may be running: this takes neither its port nor its
+/// directory.
+pub(crate) fn check(settings: &Settings) -> Result<()> {
+    DataDir::check(data_path(settings)?)?;
+    open_files::check(&settings.engines)?;
+    let credentials = access::load_credentials(settings)?;
+    let mut resolved = settings
+        .addr
+        .to_socket_addrs()
+        .map_err(|error| Failure::new(Code::Usage, format!("resolve {}", settings.addr)).because(&error))?;
+    resolved.try_for_each(|address| check_exposure(settings, &credentials, address))
+}
+
+fn start_runtime(name: &str, thread_count: usize) -> Result<Runtime> {
+    let runtime =
+        Builder::new_multi_thread().worker_threads(thread_count).thread_name(name).enable_all().build();
+    runtime.map_err(|error| Failure::new(Code::Failed, "start the runtime").because(&error))
+}
+
+fn data_path(settings: &Settings) -> Result<&Path> {
+    settings.data_dir.as_deref().ok_or_else(|| {
+        Failure::new(Code::Usage, "no data directory is given")
+            .hint("name one with --data-dir; it is created if it is not there")
+    })
+}
+
+async fn run(
+    settings: Settings,
+    telemetry: (Exporter, Journal),
+    handshakes: Handle,
+    ends_with_parent: bool,
+) -> Result<()> {
     let began = Instant::now();
-    let Some(path) = settings.data_dir.clone() else {
-        return Err(Failure::new(Code::Usage, "no data directory is given")
-            .hint("name one with --data-dir; it is created if it is not there"));
-    };
+    let path = data_path(&settings)?.to_owned();
     let connections_max = open_files::check(&settings.engines)?;
     let stop = stop::Signals::listen(ends_with_parent)?;
-    let credentials = Credentials::plaintext(settings.is_insecure);
-    let listener = bind(&settings, credentials).await?;
+    let credentials = access::load_credentials(&settings)?;
+    let listener = bind(&settings, &credentials).await?;
     let address = advertised(&settings, &listener)?;
     let data_dir = DataDir::open(&path)?;
-    let (state, requests) = State::new(settings, address, credentials, exporter);
+    let (state, requests) = State::new(settings, address, credentials, telemetry, &data_dir);
     let stores = service::Services::new(&state);
     let connections = Connections::new(connections_max);
-    tokio::spawn(listener::serve(listener, stores.router(&state), connections, Arc::clone(&state.ledger)));
+    tokio::spawn(listener::serve(
+        listener,
+        stores.router(&state),
+        connections,
+        Arc::clone(&state),
+        handshakes,
+    ));
+    if let Some(tls) = state.credentials.tls() {
+        tokio::spawn(access::watch_files(Arc::clone(tls)));
+    }
     tokio::spawn(upkeep(Arc::clone(&state)));
     tracing::info!(address = %state.address, data_dir = %path.display(), "listening");
 
@@ -84,7 +123,8 @@ async fn run(settings: Settings, exporter: Exporter, ends_with_parent: bool) -> 
     let threads = open::store(&state, &engines, &data_dir, &stores).await?;
     state.enter(Phase::Serving);
     let elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-    tracing::info!(store = threads.ident.store_id.0, elapsed_ms, "serving");
+    let store = threads.ident.store_id.0;
+    tracing::info!(name: telemetry::EVENT, store, elapsed_ms, "store {store} is serving");
     let greeting = tokio::spawn(greet::greet(Arc::clone(&state), threads.ident));
     let watched = Arc::clone(&state);
     let watching = tokio::spawn(async move { sole::watch(&watched).await });
@@ -102,19 +142,20 @@ async fn run(settings: Settings, exporter: Exporter, ends_with_parent: bool) -> 
     }
 }
 
-async fn bind(settings: &Settings, credentials: Credentials) -> Result<TcpListener> {
+async fn bind(settings: &Settings, credentials: &Credentials) -> Result<TcpListener> {
     let failed = |error: &std::io::Error| {
         Failure::new(Code::Failed, format!("listen on {}", settings.addr)).because(error)
     };
     let listener =
         TcpListener::bind(&settings.addr).await.map_err(|error| failed(&error).hint(bind_hint(&error)))?;
     let bound = listener.local_addr().map_err(|error| failed(&error))?;
-    credentials.check(bound).map_err(|error| {
-        Failure::new(Code::Refused, format!("listen on {}", settings.addr))
-            .because(&error)
-            .hint("listen on 127.0.0.1, or say --insecure where the network is trusted")
-    })?;
+    check_exposure(settings, credentials, bound)?;
     Ok(listener)
+}
+
+fn check_exposure(settings: &Settings, credentials: &Credentials, address: SocketAddr) -> Result<()> {
+    credentials.check(address).map_err(|error| {
+Failure::new(Code::Refused, format!("listen on {}", settings.addr)).because(&error).hint("name certificates with --certs (see `sheaf cert`), or say --insecure where the network is trusted") })
 }
 
 fn bind_hint(error: &std::io::Error) -> &'static str {
@@ -156,10 +197,12 @@ fn advertised(settings: &Settings, listener: &TcpListener) -> Result<String> {
 }
 
 async fn upkeep(state: Arc<State>) {
-    let mut interval = tokio::time::interval(UPKEEP_INTERVAL);
     loop {
-        interval.tick().await;
+        tokio::time::sleep(UPKEEP_INTERVAL).await;
         state.exporter.run_upkeep();
+        if let Some(running) = state.running() {
+            operator::sample(&state, running);
+        }
     }
 }
 

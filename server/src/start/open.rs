@@ -1,6 +1,6 @@
 //! The start of a store's engines, of the store, of placement, and of their threads.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use actor::{
     Actor, ActorId, Clock, Mailbox, Scheduler,
@@ -38,7 +38,7 @@ pub(super) struct Threads {
     pub(super) pool: Pool,
 }
 
-/// Opens both engines.
+/// Opens both engines, and reads the table of roles.
 pub(super) async fn engines(state: &State, data_dir: &DataDir) -> Result<Engines> {
     let options = options(&state.settings.engines);
     let (log_path, kv_path) = (data_dir.log(), data_dir.kv());
@@ -54,6 +54,7 @@ pub(super) async fn engines(state: &State, data_dir: &DataDir) -> Result<Engines
     })
     .await?;
     let log = log.map_err(|error| failed("log", &error))?;
+    state.access.set_settings(LocalRows::read(&log).map_err(|error| failed("log", &error))?.settings);
     let kv = kv.map_err(|error| failed("data", &error))?;
     Ok(Engines { log: Arc::new(log), kv: Arc::new(kv) })
 }
@@ -76,6 +77,7 @@ pub(super) async fn store(
     state.set_ident(threads.ident);
     services.transport.attach(transport.clone());
     runtime.spawn(keep_book(Arc::clone(state), running.store.clone(), transport, Arc::clone(&engines.log)));
+    runtime.spawn(keep_grants(Arc::clone(state), Arc::clone(&engines.log)));
     state.set_running(running);
     Ok(threads)
 }
@@ -114,7 +116,7 @@ impl Parts {
         });
         let membership = Arc::clone(&events) as Arc<dyn Membership>;
         let transport =
-            GrpcTransport::new(identity, self.state.credentials, membership, self.runtime.clone());
+            GrpcTransport::new(identity, self.state.credentials.clone(), membership, self.runtime.clone());
         let placement_id = ActorId(actor_count);
         let mailbox = Mailbox::new(placement_id, Arc::clone(&scheduler) as Arc<dyn Scheduler>);
         let client = Client::new(Arc::clone(&mailbox));
@@ -132,6 +134,7 @@ impl Parts {
             Store::open(config, ident, ports, ActorId(0)).map_err(|error| failed(&error))?;
         let key_mode = rows.key_mode.unwrap_or_default();
         self.state.book.load(rows.records.clone());
+
         let worker = PlacementWorker::new(PlacementSetup {
             store: store.clone(),
             transport: Arc::new(transport.clone()) as Arc<dyn Transport>,
@@ -169,6 +172,23 @@ async fn keep_book(state: Arc<State>, store: Store, transport: GrpcTransport, lo
         }
         if changes.changed().await.is_err() {
             return;
+        }
+    }
+}
+
+/// Writes each change of the table of roles.
+async fn keep_grants(state: Arc<State>, log: Arc<dyn LogEngine>) {
+    let (mut changes, mut written) = (state.access.settings.subscribe(), BTreeMap::new());
+    loop {
+        let Ok(settings) =
+            changes.wait_for(|settings| settings.grants != written).await.map(|settings| settings.clone())
+        else {
+            return;
+        };
+        written.clone_from(&settings.grants);
+        let log = Arc::clone(&log);
+        if let Ok(Err(error)) = spawn_blocking(move || LocalRows::write_settings(&*log, settings)).await {
+            tracing::warn!(%error, "the table of roles was not written");
         }
     }
 }

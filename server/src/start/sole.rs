@@ -15,7 +15,6 @@ use engine::StoreIdent;
 use futures::future::join_all;
 use proto::raft::Hello;
 use tokio::time::{sleep, timeout};
-use transport::hello;
 
 use super::open::{Engines, blocking};
 use crate::{
@@ -91,7 +90,7 @@ async fn find_twin(state: &State, own: StoreIdent, places: BTreeSet<String>) -> 
 async fn ask_all(state: &State, addresses: BTreeSet<String>) -> Vec<(String, Hello)> {
     let others = addresses.into_iter().filter(|address| !address.is_empty() && *address != state.address);
     let answers = others.map(|address| async move {
-        let answer = timeout(ANSWER_TIMEOUT, hello(state.credentials, &address, state.hello())).await;
+        let answer = timeout(ANSWER_TIMEOUT, state.greet(&address)).await;
         Some((address, answer.ok()?.ok()?))
     });
     join_all(answers).await.into_iter().flatten().collect()

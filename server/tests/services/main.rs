@@ -297,7 +297,8 @@ async fn health_http_and_operators() {
     let mut client = AdminClient::new(host.channel.clone());
     let again = client.init(admin::InitRequest::default()).await.expect("answered").into_inner();
     assert_eq!((again.cluster_id, again.was_initialized), (host.cluster_id, true));
-    let status = client.cluster_status(admin::ClusterStatusRequest {}).await.expect("answered").into_inner();
+    let status =
+        client.cluster_status(admin::ClusterStatusRequest::default()).await.expect("answered").into_inner();
     assert_eq!((status.region_count, status.stores.len()), (1, 1));
     let regions =
         client.list_regions(admin::ListRegionsRequest::default()).await.expect("answered").into_inner();

@@ -1,0 +1,207 @@
+//! The audit trail: one line of JSON for each change of the cluster and for each refusal. No line holds a key or a value.
+//!
+//! Changes and refusals have separate files, so that a stranger cannot rotate the changes away.
+//!
+//! # Caveats
+//! A line is written after its call. A store whose disk fails counts the lost lines, and goes on.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, Write},
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
+
+use crossbeam_channel::{Receiver, Sender};
+use parking_lot::Mutex;
+use proto::admin::Event;
+use serde_json::{Value, json};
+use telemetry::names;
+use tonic::Request;
+
+use super::Caller;
+use crate::clock::wall_now;
+
+/// The size at which a file is rotated: about 15,000 lines.
+const FILE_BYTES_MAX: u64 = 4 << 20;
+/// The number of files of a trail, the present one included.
+const FILE_COUNT: usize = 4;
+/// The most lines that wait for the disk. No request waits for it.
+const QUEUE_LINES_MAX: usize = 8_192;
+/// The most lines of each trail in one answer.
+const ANSWER_LINES_MAX: usize = 2_000;
+/// The most bytes of a field, some of which callers choose.
+const FIELD_BYTES_MAX: usize = 400;
+/// The interval at which the store's ordinary log repeats a kind of refusal.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) struct Audit {
+    changes: Trail,
+    refusals: Trail,
+    warned_at: Mutex<BTreeMap<&'static str, Instant>>,
+}
+
+/// A file that rotates, with the thread that writes it. The first line starts the thread.
+struct Trail {
+    path: PathBuf,
+    lines: OnceLock<Sender<String>>,
+}
+
+/// A call that changes the cluster. Dropping it writes its line, so a cancelled call has one too.
+pub(crate) struct Change {
+    caller: Arc<Caller>,
+    method: String,
+    target: OnceLock<String>,
+    result: OnceLock<String>,
+}
+
+/// Names the target of a change for the audit trail. Returns the message and its sender.
+pub(crate) fn audited<T>(request: Request<T>, target: impl FnOnce(&T) -> String) -> (T, Arc<Caller>) {
+    let change: &Arc<Change> = request.extensions().get().expect("the rule of the method is `Change`");
+    change.target.get_or_init(|| target(request.get_ref()));
+    let caller = Arc::clone(&change.caller);
+    (request.into_inner(), caller)
+}
+
+impl Change {
+    pub(crate) fn begin(caller: Arc<Caller>, method: &str) -> Arc<Change> {
+        Arc::new(Change {
+            caller,
+            method: method.to_owned(),
+            target: OnceLock::new(),
+            result: OnceLock::new(),
+        })
+    }
+
+    /// Takes the code of the answer, and not its message, which may quote a key.
+    pub(crate) fn end(&self, code: tonic::Code) {
+        self.result.get_or_init(|| {
+            if code == tonic::Code::Ok { "accepted".to_owned() } else { format!("failed: {code:?}") }
+        });
+    }
+}
+
+impl Drop for Change {
+    fn drop(&mut self) {
+        let result = self.result.get().map_or("unknown: the caller left", String::as_str);
+        let target = self.target.get().map_or("", String::as_str);
+        self.caller.access.audit.changes.record(&self.caller, &self.method, target, result);
+    }
+}
+
+impl Audit {
+    pub(super) fn new(folder: &Path) -> Audit {
+        let trail = |name| Trail { path: folder.join(name), lines: OnceLock::new() };
+        Audit {
+            changes: trail("changes.jsonl"),
+            refusals: trail("refusals.jsonl"),
+            warned_at: Mutex::default(),
+        }
+    }
+
+    pub(super) fn record_refusal(&self, caller: &Caller, method: &str, kind: &'static str, text: &str) {
+        self.refusals.record(caller, method, "", &format!("refused: {text}"));
+        let mut warned_at = self.warned_at.lock();
+        if warned_at.get(kind).is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            warned_at.insert(kind, Instant::now());
+            tracing::warn!(address = %caller.address, "a caller is refused: {text}");
+        }
+    }
+
+    /// Reads the newest lines from the disk.
+    pub(crate) fn read(&self) -> Vec<Event> {
+        [&self.changes, &self.refusals].into_iter().flat_map(|trail| read(&trail.path)).collect()
+    }
+}
+
+impl Trail {
+    fn record(&self, caller: &Caller, method: &str, target: &str, result: &str) {
+        let [name, method, target, result] = [caller.name(), method, target, result]
+            .map(|text| &text[..text.floor_char_boundary(FIELD_BYTES_MAX)]);
+        let line = json!({
+            "at_millis": wall_now().0, "name": name, "role": caller.role_name(), "address": caller.address,
+            "method": method, "target": target, "result": result,
+        });
+        let lines = self.lines.get_or_init(|| {
+            let ((sender, receiver), path) = (crossbeam_channel::bounded(QUEUE_LINES_MAX), self.path.clone());
+            // Without the thread the channel is closed, and every line counts as lost.
+            drop(std::thread::Builder::new().name("audit".to_owned()).spawn(move || write(&path, &receiver)));
+            sender
+        });
+        if lines.try_send(format!("{line}\n")).is_err() {
+            metrics::counter!(names::AUDIT_LOST).increment(1);
+        }
+    }
+}
+
+fn write(path: &Path, lines: &Receiver<String>) {
+    for first in lines {
+        let batch: Vec<String> = [first].into_iter().chain(lines.try_iter().take(QUEUE_LINES_MAX)).collect();
+        if let Err(error) = append(path, &batch.concat()) {
+            metrics::counter!(names::AUDIT_LOST).increment(batch.len() as u64);
+            tracing::error!(%error, path = %path.display(), "lines of the audit trail are lost");
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+}
+
+fn append(path: &Path, text: &str) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    if fs::metadata(path).is_ok_and(|file| file.len() >= FILE_BYTES_MAX) {
+        for age in (1..FILE_COUNT).rev().filter(|age| aged(path, age - 1).exists()) {
+            fs::rename(aged(path, age - 1), aged(path, age))?;
+        }
+    }
+    let mut file = File::options().create(true).read(true).append(true).mode(0o600).open(path)?;
+    let mut last = [b'\n'];
+    file.read_at(&mut last, file.metadata()?.len().saturating_sub(1))?;
+    // A crash may have cut the last line short.
+    if last != [b'\n'] {
+        file.write_all(b"\n")?;
+    }
+    file.write_all(text.as_bytes())?;
+    file.sync_data()
+}
+
+fn read(path: &Path) -> Vec<Event> {
+    let mut events = Vec::new();
+    for text in (0..2).flat_map(|age| fs::read(aged(path, age))) {
+        events.extend(
+            text.rsplit(|byte| *byte == b'\n').filter_map(event_of).take(ANSWER_LINES_MAX - events.len()),
+        );
+    }
+    events.reverse();
+    events
+}
+
+fn event_of(line: &[u8]) -> Option<Event> {
+    let line: BTreeMap<String, Value> = serde_json::from_slice(line).ok()?;
+    let at_millis = line.get("at_millis")?.as_u64()?;
+    let fields = line.into_iter().filter_map(|(name, value)| Some((name, value.as_str()?.to_owned())));
+    Some(Event { at_millis, fields: fields.collect(), ..Event::default() })
+}
+
+/// Returns the name of a file after `age` rotations.
+fn aged(path: &Path, age: usize) -> PathBuf {
+    if age == 0 { path.to_owned() } else { path.with_added_extension(age.to_string()) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trail_keeps_its_newest_lines_in_a_few_files_and_survives_a_torn_one() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("changes.jsonl");
+        let torn = "x".repeat(usize::try_from(FILE_BYTES_MAX / 2).expect("small"));
+        for at in 0..12 {
+            append(&path, &format!("{}\n{torn}", json!({ "at_millis": at }))).expect("written");
+        }
+        assert_eq!(fs::read_dir(&folder).expect("listed").count(), FILE_COUNT);
+        assert_eq!(read(&path).iter().map(|event| event.at_millis).collect::<Vec<_>>(), [8, 9, 10, 11]);
+    }
+}

@@ -1,0 +1,166 @@
+//! The other end of a connection, and the checks of its requests.
+
+use std::{
+    cell::Cell,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+};
+
+use bytes::Bytes;
+use net::{Certificate, Flaw};
+use proto::convert;
+use telemetry::names;
+use tonic::{Request, Status};
+use transport::SenderCheck;
+use types::{AccessRole, Command, KeyRange, Query, Rights};
+
+use super::{Access, Rule};
+
+pub(crate) struct Caller {
+    pub(super) access: Arc<Access>,
+    pub(super) address: SocketAddr,
+    proof: Proof,
+    rights: Rights,
+    /// The keys that it may use. Empty: all keys.
+    ranges: Vec<KeyRange>,
+}
+
+/// The evidence of a caller's identity.
+pub(crate) enum Proof {
+    /// This store runs without TLS, and allows everything.
+    NotNeeded,
+    Verified(Certificate),
+    Lacking(Flaw),
+}
+
+impl Caller {
+    pub(crate) fn new(access: Arc<Access>, address: SocketAddr, proof: Proof) -> Caller {
+        let rights = if let Proof::Verified(certificate) = &proof {
+            access.rights_of(certificate)
+        } else {
+            Rights::default()
+        };
+        let ranges = rights.prefixes.iter().map(|prefix| KeyRange::with_prefix(prefix)).collect();
+        Caller { access, address, proof, rights, ranges }
+    }
+
+    pub(crate) fn of<T>(request: &Request<T>) -> Arc<Caller> {
+        Arc::clone(request.extensions().get().expect("the listener adds it to every request"))
+    }
+
+    pub(crate) fn certificate(&self) -> Option<&Certificate> {
+        if let Proof::Verified(certificate) = &self.proof { Some(certificate) } else { None }
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        self.certificate().map_or("anonymous", |certificate| &certificate.name)
+    }
+
+    pub(super) fn role_name(&self) -> &'static str {
+        self.rights.role.map_or("none", AccessRole::name)
+    }
+
+    /// Returns whether the caller may use more than the methods that are open to all.
+    pub(crate) fn is_welcome(&self) -> bool {
+        self.rights.role.is_some() || matches!(self.proof, Proof::NotNeeded)
+    }
+
+    /// Returns whether the caller may use only some keys.
+    pub(crate) fn is_limited(&self) -> bool {
+        !self.ranges.is_empty()
+    }
+
+    /// Returns when the caller would get other rights on a new connection.
+    pub(crate) async fn rights_changed(&self) {
+        let mut settings = self.access.settings.subscribe();
+        let differ = |settings: &_| {
+            self.certificate().is_some_and(|own| super::rights_under(settings, own) != self.rights)
+        };
+        drop(settings.wait_for(differ).await);
+    }
+
+    /// Checks that the caller may call a method.
+    pub(crate) fn check_call(&self, path: &str, rule: Rule) -> Result<(), Status> {
+        let (Rule::For(roles) | Rule::Change(roles)) = rule else { return Ok(()) };
+        let (name, needed) = (self.name(), roles[0].name());
+        let (kind, state) = match (&self.proof, self.rights.role) {
+            (Proof::NotNeeded, _) => return Ok(()),
+            (Proof::Lacking(flaw), _) => {
+                let text = format!("{flaw}. This call needs the role {needed}");
+                return Err(Status::unauthenticated(self.refuse(path, flaw.kind, text)));
+            }
+            (Proof::Verified(_), _) if !self.access.has_settings.load(Ordering::Acquire) => {
+                return Err(Status::unavailable("the store is starting, and does not know the roles yet"));
+            }
+            (Proof::Verified(_), Some(role)) if roles.contains(&role) => return Ok(()),
+            (Proof::Verified(_), Some(role)) => ("role", format!("has the role {}", role.name())),
+            (Proof::Verified(own), None) if own.rights.role.is_some() => ("revoked", "is revoked".to_owned()),
+            (Proof::Verified(_), None) => ("role", "has no role".to_owned()),
+        };
+        let text = format!(
+            "{name:?} {state}, and this call needs the role {needed}: use another certificate, or ask an operator for `sheaf role grant`"
+        );
+        Err(Status::permission_denied(self.refuse(path, kind, text)))
+    }
+
+    /// Returns the check of the store ids that the caller claims.
+    pub(crate) fn sender_check(self: Arc<Self>, path: String) -> SenderCheck {
+        Arc::new(move |id| {
+            let checked = self.certificate().map_or(Ok(()), |own| self.access.check_store(own, id));
+            checked.map_err(|text| Status::permission_denied(self.refuse(&path, "other_store", text)))
+        })
+    }
+
+    /// Returns a command if the caller may use all of its keys.
+    pub(crate) fn permit_write(
+        &self,
+        method: &str,
+        has_session: bool,
+        command: convert::Result<Command>,
+    ) -> Result<Command, String> {
+        let mut command = command.map_err(|error| error.to_string())?;
+        // With the id of another client's session, it could read that client's answers or suppress its writes.
+        if has_session && self.is_limited() {
+            let text = "a client that is limited to prefixes has no sessions: connect again".to_owned();
+            return Err(self.refuse(method, "prefix", text));
+        }
+        self.check_keys(method, |on_key, on_range| command.change_keys(on_key, on_range)).map(|()| command)
+    }
+
+    /// Returns a query if the caller may use all of its keys.
+    pub(crate) fn permit_read(&self, method: &str, query: convert::Result<Query>) -> Result<Query, String> {
+        let mut query = query.map_err(|error| error.to_string())?;
+        self.check_keys(method, |on_key, on_range| query.change_keys(on_key, on_range)).map(|()| query)
+    }
+
+    /// Checks keys before any data is read, so that a refusal cannot tell whether a key exists.
+    fn check_keys(
+        &self,
+        method: &str,
+        visit: impl FnOnce(&dyn Fn(&mut Bytes) -> Result<(), ()>, &dyn Fn(&mut KeyRange)) -> Result<(), ()>,
+    ) -> Result<(), String> {
+        let is_within = Cell::new(true);
+        let on_key =
+            |key: &mut Bytes| self.ranges.iter().find(|own| own.contains_key(key)).map(drop).ok_or(());
+        let on_range = |range: &mut KeyRange| {
+            is_within.update(|is| is && self.ranges.iter().any(|own| own.contains_range(range)))
+        };
+        if !self.is_limited() || (visit(&on_key, &on_range).is_ok() && is_within.get()) {
+            return Ok(());
+        }
+        let prefixes: Vec<_> =
+            self.rights.prefixes.iter().map(|prefix| format!("\"{}\"", prefix.escape_ascii())).collect();
+        Err(self.refuse(
+            method,
+            "prefix",
+            format!("{:?} may only use keys that begin with {}", self.name(), prefixes.join(" or ")),
+        ))
+    }
+
+    /// Counts and records a refusal, and returns its text.
+    pub(crate) fn refuse(&self, method: &str, kind: &'static str, text: String) -> String {
+        metrics::counter!(names::ACCESS_REFUSED, "reason" => kind).increment(1);
+        self.access.audit.record_refusal(self, method, kind, &text);
+        text
+    }
+}

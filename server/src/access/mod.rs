@@ -1,0 +1,104 @@
+//! Access control (docs/security.md).
+//!
+//! ```text
+//!   certificate + grants ──▶ Caller ── each request ──▶ rules ── change or refusal ──▶ audit
+//! ```
+//!
+//! A caller's rights are fixed for the life of its connection. The listener closes a connection whose rights have changed.
+
+mod audit;
+mod caller;
+mod certificates;
+mod rules;
+
+use std::{
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use net::Certificate;
+use tokio::sync::watch;
+use tonic::Status;
+use types::{AccessRole, ClusterSettings, Rights, StoreId};
+
+use self::audit::Audit;
+pub(crate) use self::{
+    audit::{Change, audited},
+    caller::{Caller, Proof},
+    certificates::{load_credentials, watch_files},
+    rules::Rule,
+};
+use crate::book::AddressBook;
+
+/// The knowledge with which this store judges its callers.
+pub(crate) struct Access {
+    /// The newest settings that placement has sent. They are kept on disk, so that no restart undoes a revocation.
+    pub(crate) settings: watch::Sender<ClusterSettings>,
+    /// False while a starting store has not read them.
+    has_settings: AtomicBool,
+    pub(crate) audit: Audit,
+    book: Arc<AddressBook>,
+}
+
+impl Access {
+    pub(crate) fn new(audit_folder: &Path, book: Arc<AddressBook>) -> Access {
+        Access {
+            settings: watch::Sender::default(),
+            has_settings: AtomicBool::new(false),
+            audit: Audit::new(audit_folder),
+            book,
+        }
+    }
+
+    pub(crate) fn set_settings(&self, settings: ClusterSettings) {
+        self.settings.send_if_modified(|known| std::mem::replace(known, settings) != *known);
+        self.has_settings.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn rights_of(&self, certificate: &Certificate) -> Rights {
+        rights_under(&self.settings.borrow(), certificate)
+    }
+
+    /// Checks that a certificate speaks for a store: it names the id, or the id was registered under its name. An id that
+    /// this store does not know may be that of a new store.
+    pub(crate) fn check_store(&self, certificate: &Certificate, id: StoreId) -> Result<(), String> {
+        let is_its = match certificate.store_id {
+            Some(named) => id == named || id == StoreId(0),
+            None => self.book.fits_certificate(id, &certificate.name),
+        };
+        if is_its {
+            return Ok(());
+        }
+        Err(format!(
+            "the certificate of {:?} is not that of store {id}: use that store's, or one that was made with `--id {id}`",
+            certificate.name
+        ))
+    }
+
+    /// Checks the certificate of a process that has answered as the store `id`. Without TLS there is none.
+    pub(crate) fn check_answer(&self, certificate: Option<&Certificate>, id: StoreId) -> Result<(), Status> {
+        let Some(certificate) = certificate else { return Ok(()) };
+        if self.rights_of(certificate).role != Some(AccessRole::Store) {
+            return Err(Status::permission_denied(format!(
+                "{:?} answers there, and is revoked",
+                certificate.name
+            )));
+        }
+        self.check_store(certificate, id).map_err(Status::permission_denied)
+    }
+}
+
+/// Returns the rights of a certificate: those granted to its serial number, else to its name, else its own. A
+/// revocation of either counts.
+pub(crate) fn rights_under(settings: &ClusterSettings, certificate: &Certificate) -> Rights {
+    let names = [&format!("serial:{}", certificate.serial), &certificate.name];
+    names
+        .into_iter()
+        .filter_map(|name| settings.grants.get(name))
+        .min_by_key(|rights| rights.role.is_some())
+        .unwrap_or(&certificate.rights)
+        .clone()
+}

@@ -1,0 +1,66 @@
+//! The one table of the roles that may call each method. A method that it lacks is refused.
+
+use types::AccessRole::{self, Client, Operator, Reader, Store};
+
+/// The callers of a method.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rule {
+    /// Anybody, also without a certificate.
+    Open,
+    /// These roles.
+    For(&'static [AccessRole]),
+    /// These roles, and each call goes into the audit trail.
+    Change(&'static [AccessRole]),
+}
+
+const USE: Rule = Rule::For(&[Client, Operator]);
+/// Stores look at one another to answer readers.
+const LOOK: Rule = Rule::For(&[Reader, Operator, Store]);
+const OPERATE: Rule = Rule::Change(&[Operator]);
+
+const TIKV: &str = "/tikvpb.Tikv/";
+const PD: &str = "/pdpb.PD/";
+const ADMIN: &str = "/sheaf.admin.v1.Admin/";
+const INSPECT: &str = "/sheaf.admin.v1.Inspect/";
+const RECOVERY: &str = "/sheaf.admin.v1.Recovery/";
+
+/// Services with methods. `*` stands for any end of a name.
+const RULES: &[(&str, &[&str], Rule)] = &[
+    (TIKV, &["BatchCommands", "Raw*"], USE),
+    (TIKV, &["SplitRegion"], OPERATE),
+    (PD, &["Get*", "Tso", "ScanRegions", "BatchScanRegions", "QueryRegion"], USE),
+    (PD, &["SplitRegions", "ScatterRegion"], OPERATE),
+    ("/keyspacepb.Keyspace/", &["LoadKeyspace"], USE),
+    ("/meta_storagepb.MetaStorage/", &["Get"], USE),
+    ("/sheaf.raft.v1.StoreTransport/", &["Hello", "Lane"], Rule::For(&[Store])),
+    (ADMIN, &["ClusterStatus", "ListStores", "ListRegions", "ListOperations"], LOOK),
+    (ADMIN, &["TransferLeader", "AddPeer", "PromoteLearner", "RemovePeer", "MovePeers"], OPERATE),
+    (ADMIN, &["SplitRegion", "MergeRegions", "CompactRegion", "CancelOperation"], OPERATE),
+    (ADMIN, &["Drain", "Resign", "ForgetStore", "SetBalancing", "ChangeSettings"], OPERATE),
+    (ADMIN, &["AllocateIds"], Rule::For(&[Operator])),
+    // A store passes an operator's call on to the founder.
+    (ADMIN, &["Init"], Rule::Change(&[Operator, Store])),
+    (ADMIN, &["RegisterStore"], Rule::Change(&[Store])),
+    (INSPECT, &["GetVitals", "ListEvents"], LOOK),
+    (INSPECT, &["ListAudit"], Rule::For(&[Operator, Store])),
+    (RECOVERY, &["Plan", "Verify"], Rule::For(&[Operator])),
+    (RECOVERY, &["Advance"], OPERATE),
+    (RECOVERY, &["Survey"], Rule::For(&[Store])),
+    (RECOVERY, &["Order"], Rule::Change(&[Store])),
+    ("/grpc.health.v1.Health/", &["Check", "Watch"], Rule::Open),
+    ("/", &["livez", "readyz"], Rule::Open),
+    ("/", &["", "console/*", "metrics", "config"], LOOK),
+    ("/pd/api/v1/", &["regions"], Rule::For(&[Reader, Client, Operator])),
+];
+
+impl Rule {
+    pub(crate) fn of(path: &str) -> Option<Rule> {
+        RULES.iter().find_map(|(service, methods, rule)| {
+            let called = path.strip_prefix(service)?;
+            let is_called = |method: &&str| {
+                method.strip_suffix('*').map_or(*method == called, |start| called.starts_with(start))
+            };
+            methods.iter().any(is_called).then_some(*rule)
+        })
+    }
+}

@@ -1,0 +1,43 @@
+//! The faults that the demo causes on purpose.
+
+use std::time::Duration;
+
+use ctl::Context;
+use rustix::process::Signal;
+use tokio::time::sleep;
+
+use super::cluster::DemoCluster;
+use crate::{cli::print_line, failure::Result};
+
+/// The time before a fault, in which the load shows its usual speed.
+const CALM: Duration = Duration::from_secs(3);
+const FAULT_LENGTH: Duration = Duration::from_secs(5);
+
+/// A fault of the store with this id.
+#[derive(Clone, Copy)]
+pub(crate) enum Fault {
+    Kill(u64),
+    Pause(u64),
+}
+
+/// Causes the faults one after the other, and mends each.
+pub(super) async fn cause(faults: &[Fault], cluster: &mut DemoCluster) -> Result<()> {
+    let context = Context::new(cluster.addresses(), &client::Credentials::Loopback)?;
+    for fault in faults {
+        sleep(CALM).await;
+        let (id, signal, state) = match *fault {
+            Fault::Kill(id) => (id, Signal::KILL, "killed"),
+            Fault::Pause(id) => (id, Signal::STOP, "frozen"),
+        };
+        let address = context.address_of(id).await?;
+        cluster.signal(&address, signal)?;
+        print_line(&format!("store {id} is {state}"));
+        sleep(FAULT_LENGTH).await;
+        match fault {
+            Fault::Kill(_) => cluster.restart(&address).await?,
+            Fault::Pause(_) => cluster.signal(&address, Signal::CONT)?,
+        }
+        print_line(&format!("store {id} runs again, and catches up"));
+    }
+    Ok(())
+}

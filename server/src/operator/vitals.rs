@@ -1,0 +1,195 @@
+//! The vitals of this store: load, latency and waits, for the last seconds and for the last hour (decision 0036).
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, VecDeque},
+    ops::Add,
+    time::{Duration, Instant},
+};
+
+use proto::admin::{Period, RegionLoad, Requests, StoreCertificate, Vitals, VitalsRequest};
+use store::{Reason, Stages};
+use telemetry::Samples;
+use types::RegionId;
+
+use super::{metrics_text, requests};
+use crate::{
+    clock::wall_now,
+    machine,
+    state::{Running, State},
+};
+
+/// The number of readings, a second apart, that make a period.
+const PERIOD_READINGS: usize = 5;
+/// An hour.
+const PERIODS_MAX: usize = 720;
+/// The number of regions whose load every answer has.
+const BUSIEST_COUNT: usize = 10;
+
+/// The last readings, and the periods that earlier ones have made.
+#[derive(Default)]
+pub(crate) struct Sampler {
+    readings: VecDeque<Reading>,
+
+    recent: Period,
+    history: VecDeque<Period>,
+    /// The time for which threads have waited for a processor, also those that have ended.
+    pub(super) waited: Duration,
+}
+
+/// The counters of the store at one moment.
+struct Reading {
+    at: Instant,
+    /// Writes, reads, fsyncs, and the four stages.
+    latencies: [Samples; 7],
+    thread_times: [Duration; 2],
+    /// The counts since the reading before.
+    loads: Vec<RegionLoad>,
+}
+
+/// Takes a reading.
+pub(crate) fn sample(state: &State, running: &Running) {
+    let Stages { queue, log, replication, apply, fsync } = running.store.stages();
+    let [writes, reads] = [true, false].map(|is_write| {
+        requests::latencies(is_write).map(|(_, samples)| samples).fold(Samples::default(), Add::add)
+    });
+    let reading = Reading {
+        at: Instant::now(),
+        latencies: [
+            writes,
+            reads,
+            fsync.samples(),
+            queue.samples(),
+            log.samples(),
+            replication.samples(),
+            apply.samples(),
+        ],
+        thread_times: machine::thread_times(),
+        loads: requests::take_loads(),
+    };
+    let space = state.settings.data_dir.as_deref().map(machine::disk_space).unwrap_or_default();
+    metrics::gauge!(telemetry::names::STORE_CAPACITY_BYTES).set(space.capacity_bytes as f64);
+    let present = Period {
+        end_millis: wall_now().0,
+        free_bytes: space.available_bytes,
+        clock_offset_millis: running.store.condition().clock_offset_ms,
+        ..Period::default()
+    };
+    state.sampler.lock().push(reading, present);
+}
+
+/// Returns the vitals of this store.
+pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -> Vitals {
+    let unfitness = running.store.condition().unfitness;
+    let reasons = Reason::ALL.into_iter().filter(|reason| unfitness.has(*reason));
+    let certificate = state.credentials.tls().map(|tls| {
+        let own = tls.certificate();
+        StoreCertificate {
+            name: own.name,
+            serial: own.serial,
+            expires_at_millis: own.expires.min(tls.ca_expires()).0,
+        }
+    });
+    let metrics = if request.has_metrics { metrics_text(state) } else { String::new() };
+    let sampler = state.sampler.lock();
+    Vitals {
+        store_id: running.ident.store_id.0,
+        recent: (!sampler.readings.is_empty()).then_some(sampler.recent),
+        history: if request.has_history { sampler.history.clone().into() } else { Vec::new() },
+        regions: sampler.busiest(if request.has_all_regions { usize::MAX } else { BUSIEST_COUNT }),
+        unfit_reasons: reasons.map(|reason| reason.name().to_owned()).collect(),
+        reserve_bytes: state.settings.store.reserve_bytes,
+        region_split_bytes: state.settings.store.region_split_bytes,
+        configuration: state
+            .settings
+            .texts()
+            .filter_map(|(name, text)| Some((name.to_owned(), text?.to_owned())))
+            .collect(),
+        certificate,
+        applied_index: running.store.region(RegionId(request.region_id)).map(|region| region.applied.index.0),
+        metrics,
+    }
+}
+
+/// Adds up the loads of each region.
+pub(crate) fn sum_loads<'a>(loads: impl Iterator<Item = &'a RegionLoad>) -> BTreeMap<u64, RegionLoad> {
+    let mut sums = BTreeMap::<u64, RegionLoad>::new();
+    for load in loads {
+        let sum = sums.entry(load.region_id).or_default();
+        sum.region_id = load.region_id;
+        sum.writes += load.writes;
+        sum.reads += load.reads;
+        sum.written_bytes += load.written_bytes;
+        sum.read_bytes += load.read_bytes;
+    }
+    sums
+}
+
+impl Sampler {
+    /// Ends a period with this reading. `present` has the figures that are no differences.
+    fn push(&mut self, reading: Reading, present: Period) {
+        let waited_before = self.readings.back().map(|last| last.thread_times[1]).unwrap_or_default();
+        self.waited += reading.thread_times[1].saturating_sub(waited_before);
+        push_within(&mut self.readings, reading, PERIOD_READINGS + 1);
+        let (first, last) = (&self.readings[0], &self.readings[self.readings.len() - 1]);
+        let seconds = self.length().as_secs_f64();
+        let [writes, reads, fsyncs, queue, log, replication, apply] =
+            std::array::from_fn(|at| last.latencies[at] - first.latencies[at]);
+        let [running_threads, waiting_threads] = [0, 1]
+            .map(|at| last.thread_times[at].saturating_sub(first.thread_times[at]).as_secs_f64() / seconds);
+        let requests = |samples: Samples, bytes: u64| Requests {
+            per_second: samples.count() as f64 / seconds,
+            mean_seconds: samples.mean_seconds(),
+            p99_seconds: samples.p99_seconds(),
+            bytes_per_second: bytes as f64 / seconds,
+        };
+        self.recent = Period {
+            writes: Some(requests(writes, self.loads().map(|load| load.written_bytes).sum())),
+            reads: Some(requests(reads, self.loads().map(|load| load.read_bytes).sum())),
+            fsyncs: Some(requests(fsyncs, 0)),
+            queue_seconds: queue.mean_seconds(),
+            log_seconds: log.mean_seconds(),
+            replication_seconds: replication.mean_seconds(),
+            apply_seconds: apply.mean_seconds(),
+            running_threads,
+            waiting_threads,
+            ..present
+        };
+        // By the wall clock, so that the periods of all stores match and leave no gaps.
+        let slot = |period: &Period| period.end_millis / (1_000 * PERIOD_READINGS as u64);
+        if self.history.back().map(slot) != Some(slot(&self.recent)) {
+            push_within(&mut self.history, self.recent, PERIODS_MAX);
+        }
+    }
+
+    /// Returns the rates of at most `count` regions.
+    fn busiest(&self, count: usize) -> Vec<RegionLoad> {
+        let mut loads: Vec<_> = sum_loads(self.loads()).into_values().collect();
+        loads.sort_by_key(|load| Reverse(load.writes + load.reads));
+        loads.truncate(count);
+        let millis = u64::try_from(self.length().as_millis()).unwrap_or(u64::MAX);
+        for RegionLoad { writes, reads, written_bytes, read_bytes, .. } in &mut loads {
+            for count in [writes, reads, written_bytes, read_bytes] {
+                *count = (*count * 1_000).div_ceil(millis);
+            }
+        }
+        loads
+    }
+
+    fn loads(&self) -> impl Iterator<Item = &RegionLoad> {
+        self.readings.iter().skip(1).flat_map(|reading| &reading.loads)
+    }
+
+    /// Returns the time that the readings cover; never zero.
+    fn length(&self) -> Duration {
+        let ends = self.readings.front().zip(self.readings.back());
+        ends.map(|(first, last)| last.at - first.at).unwrap_or_default().max(Duration::from_secs(1))
+    }
+}
+
+fn push_within<T>(items: &mut VecDeque<T>, item: T, count_max: usize) {
+    if items.len() == count_max {
+        items.pop_front();
+    }
+    items.push_back(item);
+}

@@ -1,0 +1,134 @@
+//! Vitals, events and the audit trail. Each store has its own, and the one that is asked gathers those of the others.
+
+use std::{sync::Arc, time::UNIX_EPOCH};
+
+use futures::future::join_all;
+use proto::admin::{
+    Event, ListEventsRequest, ListEventsResponse, Vitals, VitalsRequest, inspect_client::InspectClient,
+    inspect_server,
+};
+use telemetry::Line;
+use tokio::{task::spawn_blocking, time::timeout};
+use tonic::{Request, Response, Status, transport::Channel};
+use types::StoreId;
+
+use super::{
+    limits::{GATHER_TIMEOUT, SURVEY_BYTES_MAX},
+    tikv::not_started,
+};
+use crate::{
+    operator::vitals,
+    state::{Running, State},
+};
+
+pub(super) struct Inspect(pub(super) Arc<State>);
+
+#[tonic::async_trait]
+impl inspect_server::Inspect for Inspect {
+    async fn get_vitals(&self, request: Request<VitalsRequest>) -> Result<Response<Vitals>, Status> {
+        Ok(Response::new(vitals(&self.0, self.0.running().ok_or_else(not_started)?, request.into_inner())))
+    }
+
+    async fn list_events(
+        &self,
+        request: Request<ListEventsRequest>,
+    ) -> Result<Response<ListEventsResponse>, Status> {
+        let (request, mut lines) = (request.into_inner(), self.0.journal.events());
+        if request.has_details {
+            lines.extend(self.0.journal.details());
+        }
+        let local = ListEventsRequest { is_local: true, ..request };
+        self.join(request, lines.into_iter().map(event_of).collect(), |mut other| async move {
+            other.list_events(local).await
+        })
+        .await
+    }
+
+    async fn list_audit(
+        &self,
+        request: Request<ListEventsRequest>,
+    ) -> Result<Response<ListEventsResponse>, Status> {
+        let (request, access) = (request.into_inner(), Arc::clone(&self.0.access));
+        let own = spawn_blocking(move || access.audit.read())
+            .await
+            .map_err(|error| Status::unavailable(error.to_string()))?;
+        let local = ListEventsRequest { is_local: true, ..request };
+        self.join(request, own, |mut other| async move { other.list_audit(local).await }).await
+    }
+}
+
+impl Inspect {
+    /// Joins this store's events with those of the others.
+    async fn join<F: Future<Output = Result<Response<ListEventsResponse>, Status>>>(
+        &self,
+        request: ListEventsRequest,
+        mut events: Vec<Event>,
+        question: impl Fn(InspectClient<Channel>) -> F,
+    ) -> Result<Response<ListEventsResponse>, Status> {
+        let own_id = self.0.ident().map_or(0, |ident| ident.store_id.0);
+        events.retain(|event| event.at_millis >= request.since_millis);
+        events.iter_mut().for_each(|event| event.store_id = own_id);
+        let mut silent_store_ids = Vec::new();
+        if let Some(running) = self.0.running().filter(|_| !request.is_local) {
+            for (id, answer) in gather(&self.0, running, question).await {
+                match answer {
+                    Some(answer) => events.extend(answer.events),
+                    None => silent_store_ids.push(id.0),
+                }
+            }
+        }
+        events.sort_by_key(|event| event.at_millis);
+        Ok(Response::new(ListEventsResponse { events, silent_store_ids }))
+    }
+}
+
+/// Returns the vitals of all stores that answer, in order of id.
+pub(super) async fn all_vitals(state: &State, running: &Running, request: VitalsRequest) -> Vec<Vitals> {
+    let others = gather(state, running, |mut other| async move { other.get_vitals(request).await }).await;
+    let others =
+        others.into_iter().filter_map(|(id, answer)| answer.filter(|vitals| vitals.store_id == id.0));
+    let mut all: Vec<_> = others.chain([vitals(state, running, request)]).collect();
+    all.sort_by_key(|vitals| vitals.store_id);
+    all
+}
+
+/// Asks all other stores at once. It does not wait long for one whose beats have stopped.
+async fn gather<T, F: Future<Output = Result<Response<T>, Status>>>(
+    state: &State,
+    running: &Running,
+    question: impl Fn(InspectClient<Channel>) -> F,
+) -> Vec<(StoreId, Option<T>)> {
+    let (question, suspected) = (&question, &running.store.condition().suspected);
+    let mut others = state.book.addresses();
+    others.retain(|(id, _)| *id != running.ident.store_id);
+    let answers = others.into_iter().map(|(id, address)| async move {
+        let answer = async {
+            let (channel, _) = state.dial(id, &address).await.ok()?;
+            Some(
+                question(InspectClient::new(channel).max_decoding_message_size(SURVEY_BYTES_MAX))
+                    .await
+                    .ok()?
+                    .into_inner(),
+            )
+        };
+        let patience = if suspected.contains(&id) { GATHER_TIMEOUT / 10 } else { GATHER_TIMEOUT };
+        (id, timeout(patience, answer).await.ok().flatten())
+    });
+    join_all(answers).await
+}
+
+fn event_of(line: Line) -> Event {
+    Event {
+        at_millis: line
+            .at
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_millis()
+            .try_into()
+            .unwrap_or(u64::MAX),
+        is_warning: line.is_warning,
+        text: line.message,
+        fields: line.fields.into_iter().map(|(name, text)| (name.to_owned(), text)).collect(),
+        ..Event::default()
+    }
+}
