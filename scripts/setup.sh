@@ -5,6 +5,7 @@ set -euo pipefail
 
 missing=()
 command -v git >/dev/null || missing+=(git)
+command -v openssl >/dev/null || missing+=(openssl)
 command -v make >/dev/null || missing+=(make)
 command -v clang++ >/dev/null || missing+=(clang)
 if [ -z "$(find /usr/lib* -name 'libclang*.so*' -print -quit 2>/dev/null)" ]; then

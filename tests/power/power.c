@@ -6,6 +6,7 @@
  *      new length before the blocks are written;
  *   i  make fsync succeed without making anything durable. With this setting, a test of durability must fail;
  *   e  make fsync fail with EIO;
+ *   s  make fsync take 30 ms longer, or
  *   h  make fsync hang, until
  *   g  lets it continue.
  *
@@ -64,6 +65,7 @@ static char *open_directories[FD_MAX];
 static char power_dir[PATH_MAX];
 static size_t power_dir_length;
 static int is_fsync_ignored, is_fsync_failing, is_fsync_held;
+static _Atomic int is_fsync_slow;
 static pthread_cond_t fsync_released = PTHREAD_COND_INITIALIZER;
 static int replaced_count;
 
@@ -205,6 +207,7 @@ static void obey(char command) {
     if (command == 'i') is_fsync_ignored = 1;
     if (command == 'e') is_fsync_failing = 1;
     is_fsync_held = command == 'h';
+    is_fsync_slow = command == 's';
     pthread_cond_broadcast(&fsync_released);
     pthread_mutex_unlock(&lock);
 }
@@ -326,6 +329,7 @@ static int sync_watched(int fd, int (*sync)(int)) {
     struct file *file = watched(fd);
     const char *directory = fd >= 0 && fd < FD_MAX ? open_directories[fd] : NULL;
     if (!file && !directory) return sync(fd);
+    if (is_fsync_slow) usleep(30000);
     pthread_mutex_lock(&lock);
     while (is_fsync_held) pthread_cond_wait(&fsync_released, &lock);
     int result = 0;

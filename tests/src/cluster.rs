@@ -16,7 +16,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use client::Client;
+use client::{Client, Credentials};
 use proto::pdpb::{GetRegionByIdRequest, GetRegionResponse, RequestHeader, pd_client::PdClient};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -37,6 +37,8 @@ pub struct Options {
     pub has_power_supply: bool,
     /// True if each store can be cut off from the other stores and from clients.
     pub has_wires: bool,
+    /// True if the stores speak TLS. Their names are `store-1` and so on, and the test acts as `operator`.
+    pub has_tls: bool,
     /// Lines for each store's configuration file.
     pub configuration: String,
     /// A command that starts each store, such as a shell that sets limits first. The variable `DATA_DIR` contains the
@@ -52,6 +54,7 @@ impl Default for Options {
             stores: 3,
             has_power_supply: false,
             has_wires: false,
+            has_tls: false,
             configuration: String::new(),
             launcher: Vec::new(),
             labels: Vec::new(),
@@ -88,6 +91,10 @@ impl Cluster {
         let power = options.has_power_supply.then(PowerSupply::build).transpose()?;
         let wires = options.has_wires.then(Wires::new);
         let mut cluster = Cluster { stores: Vec::new(), options, power, wires, directory };
+        if cluster.options.has_tls {
+            cluster.cert("ca")?;
+            cluster.cert("operator operator")?;
+        }
         for _ in 0..cluster.options.stores {
             cluster.prepare_store()?;
         }
@@ -112,6 +119,9 @@ impl Cluster {
         let name = format!("store-{}", at + 1);
         let data_dir = self.directory.path().join(&name);
         fs::create_dir(&data_dir)?;
+        if self.options.has_tls {
+            self.cert(&format!("store {name} --hosts 127.0.0.1"))?;
+        }
         let log = self.directory.path().join(format!("{name}.log"));
         let address = free_address()?;
         let own_address = self.wires.is_some().then(free_address).transpose()?;
@@ -126,7 +136,31 @@ impl Cluster {
     }
 
     pub async fn channel(&self, at: usize) -> Result<Channel> {
-        connect(&self.stores[at].address).await
+        let address = &self.stores[at].address;
+        if self.options.has_tls {
+            return self.credentials("operator")?.channel(address).map_err(anyhow::Error::msg);
+        }
+        Ok(Endpoint::new(format!("http://{address}"))?
+            .connect_timeout(Duration::from_secs(1))
+            .connect()
+            .await?)
+    }
+
+    /// Runs a verb of `sheaf cert` with the cluster's CA.
+    pub fn cert(&self, line: &str) -> Result<()> {
+        let line = format!("cert {line} --dir {}", self.certs("").display());
+        Cluster::run_well(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    /// Returns the directory with the certificate of a name.
+    #[must_use]
+    pub fn certs(&self, name: &str) -> PathBuf {
+        self.directory.path().join("certs").join(name)
+    }
+
+    /// Returns the credentials of a name; plaintext if it has no certificate.
+    pub fn credentials(&self, name: &str) -> Result<Credentials> {
+        Ok(Credentials::load(Some(self.certs(name)).filter(|certs| certs.exists()).as_deref(), false)?)
     }
 
     /// Returns the process id of a store.
@@ -146,7 +180,12 @@ impl Cluster {
 
     /// Returns a new client of the cluster.
     pub async fn client(&self) -> Result<Client> {
-        Ok(Client::connect(&self.addresses()).await?)
+        self.client_as("operator").await
+    }
+
+    pub async fn client_as(&self, name: &str) -> Result<Client> {
+        let options = client::Options { credentials: self.credentials(name)?, ..client::Options::default() };
+        Ok(Client::connect_with(&self.addresses(), options).await?)
     }
 
     /// Starts a store that does not run.
@@ -170,6 +209,9 @@ impl Cluster {
         command.env("DATA_DIR", &store.data_dir).arg("start").arg("--data-dir").arg(&store.data_dir);
         command.args(["--addr", store.own_address.as_ref().unwrap_or(&store.address)]);
         command.args(["--advertise-addr", &store.address, "--join", &self.addresses().join(",")]);
+        if self.options.has_tls {
+            command.arg("--certs").arg(self.certs(&format!("store-{}", at + 1)));
+        }
         if let Some(labels) = self.options.labels.get(at) {
             command.args(["--labels", labels]);
         }
@@ -197,9 +239,7 @@ impl Cluster {
     }
 
     async fn init(&self) -> Result<()> {
-        let address = self.stores[0].address.clone();
-        eventually("init the cluster", PATIENCE, async || Cluster::run_well(&["init", "--addr", &address]))
-            .await
+        eventually("init the cluster", PATIENCE, async || self.sheaf("init", 0).await.map(drop)).await
     }
 
     /// Waits until the first region has this many voters.
@@ -221,7 +261,7 @@ impl Cluster {
     pub async fn first_region(&self) -> Result<GetRegionResponse> {
         let mut last = anyhow::anyhow!("no store runs");
         for at in self.answering() {
-            match first_region_at(&self.stores[at].address).await {
+            match async { first_region_at(self.channel(at).await?).await }.await {
                 Ok(region) => return Ok(region),
                 Err(error) => last = error,
             }
@@ -237,7 +277,7 @@ impl Cluster {
             let (_, leader) = self.region(FIRST_REGION).await?;
             ensure!(leader != 0, "no leader");
             for at in self.answering() {
-                if self.has_store_id(&self.stores[at].address, leader).await.unwrap_or(false) {
+                if self.has_store_id(at, leader).await.unwrap_or(false) {
                     found = Some(at);
                     return Ok(());
                 }
@@ -248,12 +288,12 @@ impl Cluster {
         found.context("no leader")
     }
 
-    /// Returns whether the store with this id has this address.
-    async fn has_store_id(&self, address: &str, id: u64) -> Result<bool> {
-        let mut placement = PdClient::new(connect(address).await?);
+    /// Returns whether the store at this place has this id.
+    async fn has_store_id(&self, at: usize, id: u64) -> Result<bool> {
+        let mut placement = PdClient::new(self.channel(at).await?);
         let request = proto::pdpb::GetStoreRequest { header: Some(RequestHeader::default()), store_id: id };
         let response = placement.get_store(timed(request)).await?.into_inner();
-        Ok(response.store.is_some_and(|store| store.address == address))
+        Ok(response.store.is_some_and(|store| store.address == self.stores[at].address))
     }
 
     /// Kills a store.
@@ -408,18 +448,14 @@ impl Cluster {
     }
 }
 
-async fn first_region_at(address: &str) -> Result<GetRegionResponse> {
-    let mut placement = PdClient::new(connect(address).await?);
+async fn first_region_at(channel: Channel) -> Result<GetRegionResponse> {
+    let mut placement = PdClient::new(channel);
     let request = GetRegionByIdRequest {
         header: Some(RequestHeader::default()),
         region_id: FIRST_REGION,
         ..GetRegionByIdRequest::default()
     };
     Ok(placement.get_region_by_id(timed(request)).await?.into_inner())
-}
-
-async fn connect(address: &str) -> Result<Channel> {
-    Ok(Endpoint::new(format!("http://{address}"))?.connect_timeout(Duration::from_secs(1)).connect().await?)
 }
 
 fn timed<T>(message: T) -> tonic::Request<T> {

@@ -30,7 +30,7 @@ pub use cluster::{Cluster, Options, binary, eventually, free_address};
 #[cfg(feature = "processes")]
 pub use load::{Load, Tally};
 #[cfg(feature = "processes")]
-pub use observe::own_cpu_time;
+pub use observe::{cpu_time, own_cpu_time};
 #[cfg(feature = "processes")]
 pub use operate::refusal;
 #[cfg(feature = "processes")]

@@ -5,7 +5,6 @@ use std::{fs, time::Duration};
 use anyhow::{Context, Result, ensure};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
     time::timeout,
 };
 
@@ -43,15 +42,20 @@ impl Cluster {
 
     /// Sends a plain HTTP request to a store.
     pub async fn get(&self, at: usize, path: &str) -> Result<String> {
+        let response = self.get_as("operator", at, path).await?;
+        ensure!(response.starts_with("HTTP/1.1 200"), "{:?}", response.lines().next());
+        Ok(response)
+    }
+
+    /// Sends an HTTP request with the certificate of `name`, and returns any response.
+    pub async fn get_as(&self, name: &str, at: usize, path: &str) -> Result<String> {
         let address = &self.addresses()[at];
-        let mut stream = TcpStream::connect(address).await?;
+        let (mut stream, _) = self.credentials(name)?.connect(address).await?;
         let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut response = Vec::new();
         stream.read_to_end(&mut response).await?;
-        let response = String::from_utf8(response)?;
-        ensure!(response.starts_with("HTTP/1.1 200"), "{:?}", response.lines().next());
-        Ok(response)
+        Ok(String::from_utf8(response)?)
     }
 }
 
@@ -61,7 +65,7 @@ pub fn own_cpu_time() -> Result<Duration> {
 }
 
 /// Parses the CPU time, which the kernel reports in hundredths of a second.
-fn cpu_time(process: &str) -> Result<Duration> {
+pub fn cpu_time(process: &str) -> Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
     // The process name in parentheses may hold any character.
     let (_, fields) = stat.rsplit_once(") ").context("a process has a name")?;

@@ -59,7 +59,7 @@ impl Cluster {
 
     /// Returns the operators' view of the cluster.
     pub async fn status(&self) -> Result<ClusterStatusResponse> {
-        self.operate(async |mut admin| admin.cluster_status(ClusterStatusRequest {}).await).await
+        self.operate(async |mut admin| admin.cluster_status(ClusterStatusRequest::default()).await).await
     }
 
     /// Returns every region of the client keyspace, in order of their keys. Fails if there is a gap.

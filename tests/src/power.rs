@@ -23,7 +23,9 @@ pub enum Fsync {
     Fails,
     /// It does not return.
     Hangs,
-    /// Hanging calls continue.
+    /// It takes 30 ms longer.
+    Slow,
+    /// Hanging calls continue, at the usual speed.
     GoesOn,
 }
 
@@ -33,6 +35,7 @@ impl Fsync {
             Fsync::Lies => b'i',
             Fsync::Fails => b'e',
             Fsync::Hangs => b'h',
+            Fsync::Slow => b's',
             Fsync::GoesOn => b'g',
         }
     }

@@ -23,8 +23,21 @@ pub struct Verb {
 impl Cluster {
     /// Runs a command of `sheaf` against the stores that answer. Fails unless it exits with `code`.
     pub async fn sheaf(&self, line: &str, code: i32) -> Result<Verb> {
+        self.sheaf_as("operator", line, code).await
+    }
+
+    /// Runs a command with `-o json`, and returns its answer.
+    pub async fn json(&self, line: &str, code: i32) -> Result<serde_json::Value> {
+        Ok(serde_json::from_str(&self.sheaf(&format!("{line} -o json"), code).await?.output)?)
+    }
+
+    /// Runs a command like [`Cluster::sheaf`], with the certificate of `name` if there is one.
+    pub async fn sheaf_as(&self, name: &str, line: &str, code: i32) -> Result<Verb> {
         let addresses: Vec<_> = self.answering().map(|at| self.addresses()[at].clone()).collect();
-        let line = format!("{line} --addr {}", addresses.join(","));
+        let mut line = format!("{line} --addr {}", addresses.join(","));
+        if self.certs(name).exists() {
+            line += &format!(" --certs {}", self.certs(name).display());
+        }
         let ended = Verb::run(&line.split_whitespace().collect::<Vec<_>>()).await?;
         ensure!(ended.code == Some(code), "sheaf {line} should exit with {code}: {ended:?}");
         Ok(ended)

@@ -75,7 +75,13 @@ async fn a_demo_that_ends_by_itself_leaves_nothing_behind() -> Result<()> {
     let mut demo = demo(folder.path(), &["--load-seconds", "1", "--exit-after", "10s"])?;
     let text = read_to(&mut demo, "removed all data").await?;
     ends_well(&mut demo).await?;
-    for words in ["first write on three copies after", "writes/s", "the cluster answers at", "sheaf status"] {
+    for words in [
+        "first write on three copies after",
+        "writes/s",
+        "the cluster answers at",
+        "the console is at",
+        "sheaf status",
+    ] {
         assert!(text.contains(words), "{words} is missing in {text}");
     }
     assert_nothing_is_left(folder.path())
@@ -91,6 +97,20 @@ async fn a_demo_that_is_interrupted_leaves_nothing_behind() -> Result<()> {
     kill_process(Pid::from_raw(pid).context("a process id")?, Signal::INT)?;
     ends_well(&mut demo).await?;
     assert_nothing_is_left(folder.path())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_write_on_while_the_demo_breaks_its_stores() -> Result<()> {
+    let folder = TempDir::new()?;
+    let mut demo = demo(folder.path(), &["--kill", "1", "--pause", "2", "--load-seconds", "60"])?;
+    let text = read_to(&mut demo, "store 2 runs again").await?;
+    assert!(text.contains("store 1 is killed") && text.contains("store 2 is frozen"), "{text}");
+    assert!(
+        text.lines().filter(|line| line.contains("writes/s")).all(|line| line.ends_with("failed 0")),
+        "{text}"
+    );
+    assert_eq!(processes_of(folder.path())?.len(), 3, "the killed store runs again");
+    Ok(())
 }
 
 /// A killed demo cannot clean up. Its child processes end by themselves, and the next demo removes the directory.

@@ -19,6 +19,15 @@ async fn every_raw_call_of_the_stock_client_works() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_stock_client_connects_with_tls() -> Result<()> {
+    let cluster = Cluster::start(Options { has_tls: true, ..Options::default() }).await?;
+    cluster.cert("client app")?;
+    let [ca, certificate, key] = ["ca.crt", "tls.crt", "tls.key"].map(|file| cluster.certs("app").join(file));
+    let config = tikv_client::Config::default().with_security(ca, certificate, key);
+    points(&RawClient::new_with_config(cluster.addresses(), config).await?).await
+}
+
 /// This client's scans over several regions are correct if they end before the last region, which here begins after the
 /// data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -25,7 +25,11 @@ const writers = 4
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
-	client, err := rawkv.NewClient(ctx, os.Args[1:], config.DefaultConfig().Security)
+	security := config.DefaultConfig().Security
+	if certs := os.Getenv("SHEAF_CERTS"); certs != "" {
+		security = config.NewSecurity(certs+"/ca.crt", certs+"/tls.crt", certs+"/tls.key", nil)
+	}
+	client, err := rawkv.NewClient(ctx, os.Args[1:], security)
 	check(err)
 	points(ctx, client)
 	batchesAndScans(ctx, client)

@@ -5,11 +5,15 @@ line from standard input, and prints a line for each hundred writes. In the mean
 kills leaders. Every scan must return each key once and in order, and in the end every acknowledged write must be there.
 """
 
+import os
 import sys
 import threading
 import time
 
 import tikv
+
+CERTS = os.environ.get("SHEAF_CERTS")
+TLS = tikv.TLSConfig(ca=f"{CERTS}/ca.crt", cert=f"{CERTS}/tls.crt", key=f"{CERTS}/tls.key") if CERTS else None
 
 
 def points(client):
@@ -44,7 +48,7 @@ def batches_and_scans(client):
 
 
 def swaps(endpoints):
-    with tikv.RawClient(endpoints, atomic=True) as client:
+    with tikv.RawClient(endpoints, atomic=True, tls=TLS) as client:
         client.delete(b"tp/cas")
         assert client.compare_and_swap(b"tp/cas", None, b"1") == (True, None)
         assert client.compare_and_swap(b"tp/cas", b"0", b"2") == (False, b"1")
@@ -97,7 +101,7 @@ def load(client):
     print("end:", len(acknowledged), "acknowledged,", len(failures), "failed,", len(scans), "scans,", len(failed_scans), "failed")
 
 
-with tikv.RawClient(sys.argv[1:]) as client:
+with tikv.RawClient(sys.argv[1:], tls=TLS) as client:
     points(client)
     batches_and_scans(client)
     swaps(sys.argv[1:])

@@ -34,7 +34,7 @@ fn command(cluster: &Cluster, regions: usize) -> Result<Command> {
     let mut command = Command::new(binary()?);
     command.args(["bench", "put", "--quiet", "--endpoints", &cluster.addresses().join(",")]);
     // The regions stay as they are, although some may have been split further.
-    command.args(["--regions", &regions.to_string(), "--no-split"]);
+    command.args(["--regions", &regions.to_string(), "--no-split", "--prefix="]);
     Ok(command)
 }
 

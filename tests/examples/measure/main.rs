@@ -21,6 +21,7 @@ mod overload;
 mod presplit;
 mod probe;
 mod restart;
+mod table;
 mod visible;
 
 use anyhow::Result;
@@ -28,6 +29,8 @@ use clap::Parser;
 
 #[derive(Parser)]
 enum Verb {
+    /// Puts and gets of Sheaf and, if it is installed, of etcd: throughput, latency, and their cost.
+    Table(table::Options),
     /// Split an empty keyspace: time until it is split, until the leaders are spread, and until every region accepts a
     /// write.
     Presplit(presplit::Options),
@@ -51,6 +54,7 @@ enum Verb {
 #[tokio::main(worker_threads = 2)]
 async fn main() -> Result<()> {
     match Verb::parse() {
+        Verb::Table(options) => table::measure(&options).await,
         Verb::Presplit(options) => presplit::measure(&options).await,
         Verb::Idle(options) => idle::measure(&options).await,
         Verb::Restart(options) => restart::measure(&options).await,

@@ -27,7 +27,7 @@ async fn cluster_id(cluster: &Cluster) -> Result<u64> {
 
 async fn store_count(cluster: &Cluster) -> Result<usize> {
     let mut admin = AdminClient::new(cluster.channel(0).await?);
-    Ok(admin.cluster_status(ClusterStatusRequest {}).await?.into_inner().stores.len())
+    Ok(admin.cluster_status(ClusterStatusRequest::default()).await?.into_inner().stores.len())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -12,7 +12,8 @@ use tests::{Cluster, eventually};
 
 use crate::{DONE, END_TIMEOUT, run};
 
-const DOCUMENTS: [&str; 3] = ["README.md", "docs/recovery.md", "docs/operations.md"];
+const DOCUMENTS: [&str; 5] =
+    ["README.md", "docs/security.md", "docs/troubleshooting.md", "docs/recovery.md", "docs/operations.md"];
 
 /// Stores that a document starts. They end with it.
 #[derive(Default)]

@@ -78,6 +78,13 @@ async fn check(cluster: &Cluster, folder: &Path, command: &Leaf, line: &str) -> 
         let schema = answer["schema"].as_str().context("JSON has a schema")?;
         ensure!(schema.starts_with("sheaf."), "{schema}");
     }
+    if command.has_flag("--watch") {
+        let rows = run(cluster, folder, &format!("{line} -o jsonl")).await?;
+        let has_schema = |row| serde_json::from_str::<Value>(row).is_ok_and(|row| row["schema"].is_string());
+        ensure!(rows.code == DONE && rows.output.lines().all(has_schema), "{rows:?}");
+        let wide = run(cluster, folder, &format!("{line} -o wide --no-header")).await?;
+        ensure!(wide.code == DONE, "{wide:?}");
+    }
     Ok(())
 }
 
@@ -92,6 +99,8 @@ async fn exit_codes_tell_failures_apart() -> Result<()> {
         ("sheaf region list --problem none".to_owned(), 2),
         ("sheaf setting set balancing perhaps --yes".to_owned(), 2),
         (format!("sheaf status --addr {nobody}"), 3),
+        ("sheaf store list --sort colour".to_owned(), 2),
+        ("sheaf setting set balancing on --expect off --yes".to_owned(), 5),
         ("sheaf store show 99".to_owned(), 4),
         ("sheaf region show 99".to_owned(), 4),
         ("sheaf op show 99".to_owned(), 4),

@@ -1,10 +1,12 @@
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
+    clippy::print_stdout,
     reason = "I/O shell: real processes, real time"
 )]
 //! The command line as its help and the documents describe it: every example runs.
 
+mod answers;
 mod documents;
 mod examples;
 mod help;

@@ -59,7 +59,7 @@ async fn count(has_sessions: bool) -> Result<(Vec<u64>, Vec<u64>)> {
         ..client::Options::default()
     };
     for at in 0..CLIENTS {
-        let client = Client::connect_with(&cluster.addresses(), options).await?;
+        let client = Client::connect_with(&cluster.addresses(), options.clone()).await?;
         clients.push(tokio::spawn(drive(client, Arc::clone(&counts), at)));
     }
     cluster.lose_answers(true)?;

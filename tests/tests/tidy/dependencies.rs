@@ -22,15 +22,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("store", &["types", "raft", "kv", "engine", "actor", "check", "telemetry", "proto"]),
     ("placement", &["types", "actor", "telemetry", "store", "proto"]),
     ("engine_rocks", &["types", "engine", "proto"]),
-    ("net", &[]),
+    ("net", &["types"]),
     ("transport", &["types", "raft", "store", "telemetry", "proto", "net"]),
     ("client", &["types", "proto", "net"]),
-    ("ctl", &["types", "client", "proto"]),
+    ("ctl", &["types", "client", "proto", "net"]),
     (
         "sim",
         &["types", "raft", "kv", "engine", "actor", "store", "placement", "client", "check", "engine_rocks"],
     ),
-    ("bench", &["types", "client", "check", "telemetry", "proto"]),
+    ("bench", &["types", "client", "ctl", "check", "telemetry", "proto"]),
     (
         "server",
         &[
@@ -45,6 +45,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "store",
             "placement",
             "engine_rocks",
+            "net",
             "transport",
             "client",
             "ctl",

@@ -21,7 +21,7 @@ fn root() -> PathBuf {
         .to_path_buf()
 }
 
-/// Returns every file below the root with one of these endings, in order, except for build results.
+/// Returns every file below the root with one of these endings, in order, except for build results and links to them.
 fn files(endings: &[&str]) -> Vec<PathBuf> {
     let mut found = Vec::new();
     collect(&root(), endings, &mut found);
@@ -37,7 +37,7 @@ fn collect(folder: &Path, endings: &[&str], found: &mut Vec<PathBuf>) {
             if !["target", ".git", "corpus", "artifacts"].contains(&name) {
                 collect(&path, endings, found);
             }
-        } else if endings.iter().any(|ending| name.ends_with(ending)) {
+        } else if !path.is_symlink() && endings.iter().any(|ending| name.ends_with(ending)) {
             found.push(path);
         }
     }

@@ -5,7 +5,10 @@
     reason = "I/O shell: real processes, real time"
 )]
 //! Unmodified stock clients in other languages, while regions are split, and their leaders are moved and killed. `make
-//! clients` installs the clients.
+//! clients` installs the clients, and the two other programs that talk to a store: Prometheus and a browser.
+
+mod console;
+mod prometheus;
 
 use std::{path::PathBuf, process::Stdio, time::Duration};
 
@@ -161,24 +164,15 @@ async fn python_tikv_python() -> Result<()> {
     work_through_failures(&python("tikv_python_0_1_1.py")?, "tp").await
 }
 
-/// `promtool check metrics` has no objection: it uses the same library.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn prometheus_takes_the_metrics() -> Result<()> {
-    let cluster = Cluster::start(Options::default()).await?;
-    let client = cluster.client().await?;
-    client.put("key", "value").await?;
-    client.get("key").await?;
-    for at in 0..3 {
-        let response = cluster.get(at, "/metrics").await?;
-        let (_, page) = response.split_once("\r\n\r\n").context("a head and a page")?;
-        let mut lint = Command::new(installed("metrics-lint")?)
-            .stdin(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()?;
-        lint.stdin.take().context("its input")?.write_all(page.as_bytes()).await?;
-        let output = timeout(PATIENCE, lint.wait_with_output()).await.context("it does not end")??;
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+async fn stock_clients_connect_with_tls() -> Result<()> {
+    for (words, prefix) in [(vec![installed("go-client")?], "go"), (python("tikv_python_0_1_1.py")?, "tp")] {
+        let cluster = Cluster::start(Options { has_tls: true, ..Options::default() }).await?;
+        cluster.cert("client app")?;
+        let with_certs = vec!["env".to_owned(), format!("SHEAF_CERTS={}", cluster.certs("app").display())];
+        let mut program = Program::start(&[with_certs, words].concat(), cluster.addresses())?;
+        work_through_splits(&cluster, &mut program, prefix, 1).await?;
+        program.finish().await?;
     }
     Ok(())
 }

@@ -1,0 +1,66 @@
+# For `promtool test rules`: every alert fires for the store "ill", and none for the store "well".
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="sheaf",instance="well"}', values: 1+0x30 }
+      - { series: 'up{job="sheaf",instance="ill"}', values: 0+0x30 }
+      - { series: 'sheaf_store_leaderless_regions{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_store_leaderless_regions{job="sheaf",instance="ill"}', values: 3+0x30 }
+      - { series: 'sheaf_raft_logs_diverged_total{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_raft_logs_diverged_total{job="sheaf",instance="ill"}', values: 1+0x30 }
+      - { series: 'sheaf_store_unfit{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_store_unfit{job="sheaf",instance="ill"}', values: 1+0x30 }
+      - { series: 'sheaf_store_available_bytes{job="sheaf",instance="well"}', values: 50+0x30 }
+      - { series: 'sheaf_store_available_bytes{job="sheaf",instance="ill"}', values: 5+0x30 }
+      - { series: 'sheaf_store_capacity_bytes{job="sheaf",instance="well"}', values: 100+0x30 }
+      - { series: 'sheaf_store_capacity_bytes{job="sheaf",instance="ill"}', values: 100+0x30 }
+      - { series: 'sheaf_log_fsync_seconds_sum{job="sheaf",instance="well"}', values: 0+1x30 }
+      - { series: 'sheaf_log_fsync_seconds_sum{job="sheaf",instance="ill"}', values: 0+30x30 }
+      - { series: 'sheaf_log_fsync_seconds_count{job="sheaf",instance="well"}', values: 0+1000x30 }
+      - { series: 'sheaf_log_fsync_seconds_count{job="sheaf",instance="ill"}', values: 0+1000x30 }
+      - { series: 'sheaf_process_cpu_wait_seconds_total{job="sheaf",instance="well"}', values: 0+1x30 }
+      - { series: 'sheaf_process_cpu_wait_seconds_total{job="sheaf",instance="ill"}', values: 0+60x30 }
+      - { series: 'sheaf_tls_expiry_timestamp_seconds{job="sheaf",instance="well"}', values: 9000000+0x30 }
+      - { series: 'sheaf_tls_expiry_timestamp_seconds{job="sheaf",instance="ill"}', values: 90000+0x30 }
+    alert_rule_test:
+      - alertname: SheafStoreDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+            exp_annotations: { summary: "ill does not answer: sheaf explain down" }
+      - alertname: SheafRegionsUnavailable
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: critical }
+            exp_annotations: { summary: "ill has regions without a leader: sheaf explain no-majority" }
+      - alertname: SheafLogsDiverged
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: critical }
+            exp_annotations: { summary: "ill has a log that differs from that of its leader: sheaf explain diverged" }
+      - alertname: SheafStoreUnfit
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+            exp_annotations: { summary: "ill leads nothing: sheaf explain unfit" }
+      - alertname: SheafDiskNearlyFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+            exp_annotations: { summary: "ill has less than 10 % of its disk free: sheaf explain disk_full" }
+      - alertname: SheafDiskSlow
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+            exp_annotations: { summary: "ill needs more than 10 ms for an fsync: sheaf explain slow-disk" }
+      - alertname: SheafProcessorShort
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+            exp_annotations: { summary: "ill waits for processors: sheaf explain processor" }
+      - alertname: SheafCertificateExpires
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+            exp_annotations: { summary: "ill has a certificate that expires within 30 days: sheaf explain expires" }

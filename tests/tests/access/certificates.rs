@@ -1,0 +1,129 @@
+//! Certificates that are wrong, foreign, or replaced while the cluster works.
+
+use std::{
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
+    process::Command,
+};
+
+use anyhow::{Result, ensure};
+use tests::{Cluster, Load, Options, Verb, eventually};
+
+use crate::{PATIENCE, noted, start};
+
+/// Makes a certificate as a company would: by another tool, with RSA, and with the subject alone.
+fn openssl(cluster: &Cluster, name: &str, subject: &str, signer: &str) -> Result<()> {
+    fs::create_dir(cluster.certs(name))?;
+    fs::copy(cluster.certs("ca.crt"), cluster.certs(name).join("ca.crt"))?;
+    let line =
+        format!("req -x509 -newkey rsa:2048 -nodes -keyout tls.key -out tls.crt -subj {subject} {signer}");
+    let made =
+        Command::new("openssl").args(line.split_whitespace()).current_dir(cluster.certs(name)).output()?;
+    ensure!(made.status.success(), "{made:?}");
+    Ok(())
+}
+
+async fn fails_with(line: &str, code: i32, words: &str) -> Result<()> {
+    let ended = Verb::run(&line.split(' ').collect::<Vec<_>>()).await?;
+    ensure!(ended.code == Some(code) && format!("{ended:?}").contains(words), "{line}: {ended:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn both_sides_name_the_flaw_of_a_connection() -> Result<()> {
+    let cluster = start(1).await?;
+    cluster.cert("operator expired --valid-for 0s")?;
+    openssl(&cluster, "self-signed", "/CN=eve/OU=sheaf:operator", "")?;
+    let by_company =
+        "-CA ../self-signed/tls.crt -CAkey ../self-signed/tls.key -addext basicConstraints=CA:false";
+    openssl(&cluster, "foreign", "/CN=bob/OU=sheaf:operator", by_company)?;
+    for (name, reason, words) in [
+        ("expired", "expired", "has expired: renew"),
+        ("self-signed", "foreign", "self-signed"),
+        ("foreign", "foreign", "of another CA"),
+        ("nobody", "plaintext", "the store speaks TLS"),
+    ] {
+        eventually(name, PATIENCE, async || {
+            let refused = cluster.sheaf_as(name, "status", 5).await?;
+            ensure!(refused.error.contains(words), "{refused:?}");
+            Ok(())
+        })
+        .await?;
+        noted(&cluster, reason, words).await?;
+    }
+    let status =
+        |address: &str| format!("status --addr {address} --certs {}", cluster.certs("reader").display());
+    fails_with(&status(&cluster.addresses()[0].replace("127.0.0.1", "localhost")), 3, "is for another host")
+        .await?;
+    noted(&cluster, "distrusted", "the other side refuses this certificate").await?;
+
+    let plain = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    fails_with(&status(&plain.addresses()[0]), 3, "speaks no TLS").await?;
+    noted(&plain, "unexpected_tls", "the caller speaks TLS").await?;
+
+    // Once the store trusts the company's CA, its certificates work: with a role in the subject, or with a granted one.
+    let cas = [cluster.certs("ca.crt"), cluster.certs("self-signed/tls.crt")].map(fs::read_to_string);
+    fs::write(cluster.certs("store-1/ca.crt"), cas.into_iter().collect::<Result<String, _>>()?)?;
+    eventually("the new CA", PATIENCE, async || cluster.sheaf_as("foreign", "status", 0).await.map(drop))
+        .await?;
+    openssl(&cluster, "carol", "/CN=carol", by_company)?;
+    assert!(cluster.sheaf_as("carol", "status", 5).await?.error.contains("has no role"));
+    cluster.sheaf_as("foreign", "role grant carol reader --yes", 0).await?;
+    cluster.sheaf_as("carol", "status", 0).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unusable_files_start_no_store_and_stop_no_running_one() -> Result<()> {
+    let cluster = start(1).await?;
+    let start =
+        |name: &str| format!("start --single --data-dir {0}/data --certs {0}", cluster.certs(name).display());
+    fails_with(&start("client"), 2, "does not name the role store").await?;
+    fails_with(&(start("store-1") + " --addr localhost:0"), 2, "is for another host").await?;
+    let key = cluster.certs("store-1/tls.key");
+    fs::set_permissions(&key, Permissions::from_mode(0o644))?;
+    fails_with(&start("store-1"), 2, "chmod 600").await?;
+    fs::copy(cluster.certs("client/tls.key"), &key)?;
+    fails_with(&start("store-1"), 2, "does not fit").await?;
+    eventually("the running store to refuse the key", PATIENCE, async || {
+        ensure!(cluster.sheaf("events", 0).await?.output.contains("does not fit"));
+        ensure!(cluster.get(0, "/metrics").await?.contains("sheaf_tls_reloads_total{result=\"refused\"}"));
+        Ok(())
+    })
+    .await?;
+
+    cluster.sheaf("check --only security", 0).await?;
+    cluster.cert("store store-1 --renew --valid-for 29d")?;
+    fails_with(&format!("cert check --dir {}", cluster.certs("").display()), 11, "expires soon").await?;
+    eventually("the warning", PATIENCE, async || cluster.sheaf("check --only security", 11).await.map(drop))
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_operation_fails_while_the_ca_and_all_certificates_are_replaced() -> Result<()> {
+    let cluster = start(3).await?;
+    let load = Load::start(cluster.client_as("client").await?, 4, 64);
+    let answers_everywhere = async |name, code: &str| {
+        eventually("all stores to read their files", PATIENCE, async || {
+            for at in 0..3 {
+                ensure!(cluster.get_as(name, at, "/config").await?.starts_with(code));
+            }
+            Ok(())
+        })
+        .await?;
+        load.run_for(300).await
+    };
+    cluster.cert("ca --rotate")?;
+    cluster.cert("operator operator --renew")?;
+    answers_everywhere("operator", "HTTP/1.1 200").await?;
+    for holder in ["store store-1", "store store-2", "store store-3", "client client"] {
+        cluster.cert(&format!("{holder} --renew"))?;
+    }
+    answers_everywhere("reader", "HTTP/1.1 200").await?;
+    assert!(cluster.cert("ca --retire").is_err(), "the reader still has an old certificate");
+    fs::rename(cluster.certs("reader"), cluster.certs("../old"))?;
+    cluster.cert("ca --retire")?;
+    answers_everywhere("../old", "HTTP/1.1 403").await?;
+    let tally = load.finish().await?;
+    assert_eq!((tally.failed, tally.undetermined), (0, 0), "{tally:?}");
+    Ok(())
+}

@@ -1,0 +1,46 @@
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    clippy::print_stdout,
+    reason = "I/O shell: real processes, real time"
+)]
+//! Clusters with TLS: certificates, roles, and the audit trail.
+
+mod attacks;
+mod certificates;
+mod roles;
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use tests::{Cluster, Options, eventually};
+use tonic::transport::Channel;
+
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Starts a cluster with TLS, and makes certificates with the names `client` and `reader`.
+async fn start(stores: usize) -> Result<Cluster> {
+    let cluster = Cluster::start(Options { stores, has_tls: true, ..Options::default() }).await?;
+    cluster.cert("client client")?;
+    cluster.cert("reader reader")?;
+    Ok(cluster)
+}
+
+fn channel(cluster: &Cluster, name: &str, at: usize) -> Result<Channel> {
+    cluster.credentials(name)?.channel(&cluster.addresses()[at]).map_err(anyhow::Error::msg)
+}
+
+/// Waits until the first store has counted and logged a refusal.
+async fn noted(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
+    eventually(reason, PATIENCE, async || {
+        ensure!(
+            cluster
+                .get(0, "/metrics")
+                .await?
+                .contains(&format!("sheaf_access_refused_total{{reason=\"{reason}\"}}"))
+        );
+        ensure!(cluster.log(0).contains(words));
+        Ok(())
+    })
+    .await
+}

@@ -1,0 +1,193 @@
+//! The rights of each role, their grant and revocation, and the audit trail.
+
+use std::{fs, path::Path, time::Instant};
+
+use anyhow::{Context, Result, ensure};
+use client::KeyRange;
+use tests::{eventually, streamed};
+use tonic::Code;
+
+use crate::{PATIENCE, channel, noted, start};
+
+/// One caller for each role, one whose role is revoked, and one without a certificate.
+const CALLERS: [&str; 6] = ["store-1", "client", "operator", "reader", "revoked", "nobody"];
+const PAGES: [&str; 9] = [
+    "/",
+    "/console/page.css",
+    "/console/page.js",
+    "/console/overview",
+    "/metrics",
+    "/config",
+    "/livez",
+    "/readyz",
+    "/pd/api/v1/regions",
+];
+
+/// Returns the callers that docs/security.md allows.
+fn allowed(path: &str) -> &'static [&'static str] {
+    let has = |words: &[&str]| words.iter().any(|word| path.contains(word));
+    match path {
+        _ if has(&["Health/", "livez", "readyz"]) => &CALLERS,
+        _ if has(&["StoreTransport/", "RegisterStore", "Survey", "Order"]) => &["store-1"],
+        _ if has(&["/Init", "ListAudit"]) => &["store-1", "operator"],
+        "/pd/api/v1/regions" => &["client", "operator", "reader"],
+        _ if has(&["ClusterStatus", "/List", "GetVitals"]) || PAGES.contains(&path) => {
+            &["store-1", "operator", "reader"]
+        }
+        _ if has(&["/sheaf.", "Split", "Scatter"]) => &["operator"],
+        _ => &["client", "operator"],
+    }
+}
+
+/// Returns the path of every method in the .proto files.
+fn methods() -> Result<Vec<&'static str>> {
+    let (folder, mut paths) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto"), Vec::new());
+    for file in fs::read_dir(&folder)?.chain(fs::read_dir(folder.join("tikv"))?) {
+        let (text, mut package, mut service) = (fs::read_to_string(file?.path()).unwrap_or_default(), "", "");
+        for line in text.lines() {
+            match line.trim().split([' ', ';', '(']).collect::<Vec<_>>()[..] {
+                ["package", name, ..] => package = name,
+                ["service", name, ..] => service = name,
+                ["rpc", name, ..] => paths.push(&*format!("/{package}.{service}/{name}").leak()),
+                _ => {}
+            }
+        }
+    }
+    ensure!(paths.len() > 60, "the files are not read any more");
+    Ok(paths)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_method_and_page_answers_its_roles_and_no_others() -> Result<()> {
+    let cluster = start(1).await?;
+    cluster.cert("operator revoked")?;
+    cluster.sheaf("role revoke revoked --yes", 0).await?;
+    for name in CALLERS {
+        for path in methods()? {
+            let status =
+                streamed(&channel(&cluster, name, 0)?, path, futures::stream::iter([Default::default()]))
+                    .await
+                    .err();
+            let code = status.as_ref().map_or(Code::Ok, tonic::Status::code);
+            ensure!(code != Code::Unimplemented, "{path} has no rule");
+            let is_refused = [Code::PermissionDenied, Code::Unauthenticated].contains(&code);
+            ensure!(is_refused != allowed(path).contains(&name), "{name} calls {path}: {status:?}");
+            ensure!(!is_refused || status.is_some_and(|status| status.message().contains("needs the role")));
+        }
+        for path in PAGES {
+            let response = cluster.get_as(name, 0, path).await?;
+            let code = if allowed(path).contains(&name) { "HTTP/1.1 200" } else { "HTTP/1.1 403" };
+            ensure!(response.starts_with(code), "{name} gets {path}: {response}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_limited_client_learns_nothing_of_other_keys() -> Result<()> {
+    let cluster = start(1).await?;
+    cluster.cert("client shop --prefix shop/")?;
+    let (all, shop) = (cluster.client().await?, cluster.client_as("shop").await?);
+    all.put("bank/there", "1").await?;
+    shop.put("shop/a", "1").await?;
+    assert_eq!(shop.scan(KeyRange::with_prefix(b"shop/"), 9).await?.len(), 1);
+
+    let refusal = async |key| shop.get(key).await.err().map(|error| error.to_string()).context("refused");
+    assert_eq!(refusal("bank/there").await?, refusal("bank/absent").await?);
+    assert!(shop.batch_put([("shop/b", "2"), ("bank/there", "2")]).await.is_err());
+    assert!(shop.delete_range(KeyRange::new("a", "shop/z")).await.is_err());
+    assert!(shop.checksum(KeyRange::new("shop/", "")).await.is_err());
+    assert!(shop.scan(KeyRange::ALL, 9).await.is_err());
+    assert_eq!(
+        all.scan(KeyRange::ALL, 9).await?,
+        [("bank/there".into(), "1".into()), ("shop/a".into(), "1".into())]
+    );
+    noted(&cluster, "prefix", "may only use keys that begin with").await?;
+
+    cluster.sheaf("role grant shop client --prefix bank/ --yes", 0).await?;
+    cluster.sheaf_as("shop", "key get bank/there", 0).await?;
+    cluster.sheaf_as("shop", "key get shop/a", 1).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revocation_ends_open_streams_on_all_stores_and_outlasts_placement() -> Result<()> {
+    let mut cluster = start(3).await?;
+    cluster.whole(3).await?;
+    let mut streams = Vec::new();
+    for at in 0..3 {
+        streams.push(
+            streamed(
+                &channel(&cluster, "client", at)?,
+                "/tikvpb.Tikv/BatchCommands",
+                futures::stream::pending(),
+            )
+            .await?,
+        );
+    }
+    let began = Instant::now();
+    cluster.sheaf("role revoke client --yes", 0).await?;
+    for stream in &mut streams {
+        assert!(tokio::time::timeout(PATIENCE, stream.message()).await?.is_err());
+    }
+    println!("all streams have ended {:?} after the command began", began.elapsed());
+
+    for (name, words) in [("operator", "last operator"), ("store-2", "uses this certificate")] {
+        assert!(cluster.sheaf(&format!("role revoke {name} --yes"), 5).await?.error.contains(words));
+    }
+    cluster.signal(0, rustix::process::Signal::TERM)?;
+    cluster.wait(0)?;
+    (1..3).try_for_each(|at| cluster.kill(at))?;
+    cluster.spawn(0)?;
+    eventually("the lone store to serve", PATIENCE, async || {
+        cluster.sheaf("status --local", 0).await.map(drop)
+    })
+    .await?;
+    assert!(cluster.sheaf_as("client", "key get a", 5).await?.error.contains("is revoked"));
+    noted(&cluster, "revoked", "is revoked").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn changes_and_refusals_are_audited_and_no_secret_leaks() -> Result<()> {
+    let cluster = start(3).await?;
+    cluster.sheaf("key put planted-key planted-value --yes", 0).await?;
+    cluster.sheaf("region split 2 --at planted-key --yes", 0).await?;
+    cluster.sheaf("region split 2 --at planted-zone --yes", 5).await?;
+    cluster.sheaf("setting set balancing off --expect on --yes", 0).await?;
+    cluster.sheaf_as("reader", "store drain 2 --yes", 5).await?;
+    assert_eq!(cluster.json("setting get balancing", 0).await?["by"], "operator");
+    eventually("the lines to be written", PATIENCE, async || {
+        let trail =
+            cluster.sheaf("events --audit --columns name,role,method,target,result,address", 0).await?.output;
+        let trail = trail.split_whitespace().collect::<Vec<_>>().join(" ");
+        for line in [
+            "operator operator Admin/SplitRegion region 2 accepted 127.0.0.1:",
+            "operator operator Admin/SplitRegion region 2 failed",
+            "operator operator Admin/ChangeSettings balancing = false accepted",
+            "store Admin/RegisterStore the store at",
+            "reader reader Admin/Drain refused:",
+        ] {
+            ensure!(trail.contains(line), "{line} is not in {trail}");
+        }
+        Ok(())
+    })
+    .await?;
+
+    let bundle = cluster.certs("bundle.json");
+    cluster.sheaf(&format!("debug bundle --out {} --yes", bundle.display()), 0).await?;
+    let mut texts = vec![fs::read_to_string(bundle)?, cluster.sheaf("events --audit", 0).await?.output];
+    assert!(texts[0].contains("is split into") && texts[0].contains("sheaf_log_fsyncs_total"));
+    for at in 0..3 {
+        texts.extend([
+            cluster.log(at),
+            cluster.get(at, "/config").await?,
+            cluster.get(at, "/metrics").await?,
+        ]);
+    }
+    let key = fs::read_to_string(cluster.certs("store-1").join("tls.key"))?;
+    fs::write(cluster.certs("client").join("tls.key"), key.replace("-----\n", "----"))?;
+    texts.push(cluster.sheaf_as("client", "status", 2).await?.error);
+    for secret in key.lines().chain(["planted", "706c616e746564"]) {
+        assert_eq!(texts.iter().find(|text| text.contains(secret)), None, "{secret}");
+    }
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! The answers to "what is hot" and "why is it slow", with staged causes.
+
+use std::{process::Stdio, time::Instant};
+
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use tests::{Cluster, Fsync, Options, eventually};
+use tokio::process::{Child, Command};
+
+use crate::END_TIMEOUT;
+
+/// Starts a load over five regions, which ends when it is dropped.
+fn load(cluster: &Cluster, flags: &str) -> Result<Child> {
+    let line = format!(
+        "bench {flags} --regions 5 --keys 5k --key-order ordered --duration 600s --quiet --addr {}",
+        cluster.addresses().join(",")
+    );
+    Ok(Command::new(tests::binary()?)
+        .args(line.split(' '))
+        .stdout(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()?)
+}
+
+/// Waits until `check` names a limit, on these stores if any are given. Other tests may add a want of processors to it, but
+/// `check` must not name a disk or a region beside it.
+async fn names(cluster: &Cluster, code: &str, stores: Option<&[u64]>) -> Result<()> {
+    let began = Instant::now();
+    eventually(code, END_TIMEOUT, async || {
+        let answer = cluster.json("check --only speed", 11).await?;
+        let problems = answer["problems"].as_array().context("problems")?;
+        let is_it = |problem: &Value| {
+            problem["code"] == code && stores.is_none_or(|stores| problem["stores"] == json!(stores))
+        };
+        let is_noise = |problem: &Value| problem["what"].to_string().contains("processor");
+        ensure!(
+            problems.iter().any(is_it) && problems.iter().all(|problem| is_it(problem) || is_noise(problem)),
+            "{answer}"
+        );
+        Ok(())
+    })
+    .await?;
+    println!("{code} is named after {:?}", began.elapsed());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_names_the_limit_in_ten_staged_cases() -> Result<()> {
+    let cluster = Cluster::start(Options { has_power_supply: true, ..Options::default() }).await?;
+    for (verb, measure) in [("put", "writes"), ("get", "reads")] {
+        let _load = load(&cluster, &format!("{verb} --dist hotspot --rate 400"))?;
+        eventually("the hot region", END_TIMEOUT, async || {
+            let hottest = &cluster.json(&format!("region top --by {measure}"), 0).await?["regions"][0];
+            ensure!(
+                hottest["id"] == 2 && (70..90).contains(&hottest["share_percent"].as_u64().unwrap_or(0)),
+                "{hottest}"
+            );
+            Ok(())
+        })
+        .await?;
+        names(&cluster, "hot-region", None).await?;
+    }
+    for (flood, slow_sets) in [("put", [&[0][..], &[0, 1], &[1]]), ("mixed", [&[2], &[1, 2], &[0, 1, 2]])] {
+        let steady = load(&cluster, "put --no-split --rate 100")?;
+        for slow in slow_sets {
+            let mut ids = Vec::new();
+            for at in 0..3 {
+                cluster.set_fsync(at, if slow.contains(&at) { Fsync::Slow } else { Fsync::GoesOn }).await?;
+                ids.extend(slow.contains(&at).then_some(cluster.store_id(at).await?));
+            }
+            ids.sort_unstable();
+            names(&cluster, if slow.len() == 1 { "slow-store" } else { "slow-disk" }, Some(&ids)).await?;
+        }
+        drop(steady);
+        for at in 0..3 {
+            cluster.set_fsync(at, Fsync::GoesOn).await?;
+        }
+        let hog = |_| Command::new("sh").args(["-c", "while :; do :; done"]).kill_on_drop(true).spawn();
+        let _hogs =
+            (0..std::thread::available_parallelism()?.get()).map(hog).collect::<Result<Vec<_>, _>>()?;
+        let _load = load(&cluster, &format!("{flood} --no-split --concurrency 256"))?;
+        names(&cluster, "processor", None).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_series_of_a_store_do_not_grow_with_its_regions() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    cluster
+        .sheaf("bench mixed --regions 10k --keys 20k --ops 20k --warmup 0s --errors-max 100% --quiet", 0)
+        .await?;
+    let page = cluster.get(0, "/metrics").await?;
+    let count = page.lines().filter(|line| line.starts_with("sheaf_")).count();
+    println!("{count} series");
+    assert!(count <= 3_000);
+    // The load generator sends nothing but `BatchCommands`.
+    for series in ["request_seconds_count{method=\"raw_get\"} ", "stage_seconds_sum{stage=\"log\"} "] {
+        assert!(page.contains(series) && !page.contains(&format!("{series}0\n")), "{series}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_leads_nothing_until_the_drain_of_its_leaders_is_undone() -> Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    let leader = cluster.json("region show 2", 0).await?["leader"].clone();
+    cluster.sheaf(&format!("store drain {leader} --leaders-only --yes"), 0).await?;
+    assert_ne!(cluster.json("region show 2", 0).await?["leader"], leader);
+    eventually("the finding", END_TIMEOUT, async || cluster.sheaf("check --only stores", 11).await.map(drop))
+        .await?;
+    cluster.sheaf(&format!("store drain {leader} --undo --yes"), 0).await?;
+    eventually("its end", END_TIMEOUT, async || cluster.sheaf("check --only stores", 0).await.map(drop)).await
+}
