@@ -7,8 +7,9 @@ LINKED   := -p engine_rocks -p server -p tests
 UNLINKED := --workspace --exclude engine_rocks --exclude server --exclude tests
 TARGET   := $(or $(CARGO_TARGET_DIR),target)
 MIXED    := --manifest-path tests/raft_mixed/Cargo.toml --target-dir $(TARGET)/mixed
+PREFIX   ?= /usr/local
 
-.PHONY: demo build setup test lint unit mixed processes model mutants fuzz bench-raft
+.PHONY: demo build setup install release test lint unit mixed processes deny model mutants fuzz bench bench-raft clients
 
 demo: build                   ## three stores under load, until Ctrl-C (ARGS="--exit-after 10s" ends by itself)
 	$(TARGET)/release/sheaf demo $(ARGS)
@@ -19,6 +20,13 @@ build: setup                  ## target/release/sheaf
 setup:                        ## installs what is missing, and compiles RocksDB
 	@scripts/setup.sh
 	@scripts/rocksdb.sh
+
+install:                      ## what `make build` has built, with manual pages and completions, below PREFIX
+	scripts/install.sh $(TARGET)/release/sheaf $(DESTDIR)$(PREFIX) $(PREFIX)
+
+release: export BUILD_COMMIT = $(shell git describe --always --dirty)
+release: build                ## an archive for this kind of machine, with its checksum, in target/dist
+	scripts/release.sh $(TARGET)
 
 test: setup lint unit mixed build processes  ## everything that must pass
 
@@ -41,6 +49,9 @@ mixed:                        ## our Raft core and another implementation in one
 processes:                    ## RocksDB, the server, and real processes
 	cargo test --release $(LINKED) --features tests/processes
 
+deny:                         ## advisories, licences and sources of all dependencies (needs cargo-deny)
+	cargo deny --all-features check
+
 model:                        ## the Raft core in 28 million states
 	RAFT_MODEL_STATES=30000000 cargo test --release -p raft --lib model -- --nocapture
 
@@ -61,9 +72,13 @@ fuzz:                         ## invalid messages to a Raft group, for a minute 
 mutants:                      ## deliberate faults in a copy of the Raft core, which its tests must find
 	cargo test --package raft --test mutants -- --run
 
+bench: build                  ## Sheaf beside etcd, if that is installed; also writes sheaf-bench-table.json
+	cargo build --release $(LINKED) --features tests/processes --example measure
+	$(TARGET)/release/examples/measure table $(ARGS)
+
 bench-raft:                   ## the Raft core beside another implementation
 	cargo bench $(MIXED)
 
-clients: build                ## stock clients in Python and Go against real stores (needs python3 and go, and downloads them)
+clients: build                ## stock clients, promtool and a browser against real stores (needs python3, go and chromium)
 	scripts/clients.sh $(abspath $(TARGET))/clients
-	CLIENTS=$(abspath $(TARGET))/clients cargo test --release -p tests --features tests/clients --test clients
+	CLIENTS=$(abspath $(TARGET))/clients cargo test --release $(LINKED) --features tests/clients --test clients --test stock_client

@@ -1,0 +1,16 @@
+# docker build -t sheaf .
+FROM rust:1.95-bookworm AS build
+WORKDIR /src
+COPY . .
+RUN make build && make install DESTDIR=/image
+
+FROM debian:bookworm-slim
+COPY --from=build /image/usr/local /usr/local
+RUN useradd --system --uid 999 sheaf && install -d -o sheaf /var/lib/sheaf
+USER sheaf
+VOLUME /var/lib/sheaf
+EXPOSE 20160
+# A store also needs --advertise-addr, --certs (or --insecure), and --join (or --single).
+ENV SHEAF_DATA_DIR=/var/lib/sheaf SHEAF_LISTEN_ADDR=0.0.0.0:20160
+ENTRYPOINT ["sheaf"]
+CMD ["--help"]
