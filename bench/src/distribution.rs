@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use crate::random::Random;
+use types::Random;
 
 /// The frequency with which each key is chosen.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -24,7 +24,6 @@ mod host;
 mod limits;
 mod live;
 mod load;
-mod random;
 mod record;
 mod report;
 mod scrape;

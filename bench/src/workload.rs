@@ -2,12 +2,11 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use client::core::Work;
-use types::{KeyRange, Pair, Scan};
+use types::{KeyRange, Pair, Random, Scan};
 
 use crate::{
     distribution::{Chooser, Distribution},
     limits::VALUE_POOL_BYTES,
-    random::Random,
 };
 
 /// The least number of digits of a key if only some parts of the keyspace get load: each part then has enough keys.
@@ -220,7 +219,7 @@ impl Generator {
         let mut random = Random::new(workload.seed);
         let mut pool = BytesMut::with_capacity(VALUE_POOL_BYTES);
         while pool.len() < VALUE_POOL_BYTES {
-            pool.put_u64(random.next());
+            pool.put_u64(random.draw());
         }
         let chooser = Chooser::new(workload.distribution, workload.key_count);
         Generator { workload, chooser, random, pool: pool.freeze() }

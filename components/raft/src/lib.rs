@@ -50,7 +50,6 @@ mod model;
 mod options;
 mod progress;
 pub mod quorum;
-mod random;
 mod ready;
 mod status;
 

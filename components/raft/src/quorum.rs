@@ -83,12 +83,12 @@ mod tests {
 
     #[test]
     fn agrees_with_counting_for_every_size() {
-        let mut random = crate::random::Random::new(7);
+        let mut random = types::Random::new(7);
         for _ in 0..20_000 {
-            let count = random.next() % 12;
+            let count = random.draw() % 12;
             let voters: Vec<_> = (1..=count).map(PeerId).collect();
-            let salt = random.next();
-            let value = |peer: PeerId| crate::random::Random::new(peer.0 ^ salt).next() % 7;
+            let salt = random.draw();
+            let value = |peer: PeerId| types::Random::new(peer.0 ^ salt).draw() % 7;
             assert_eq!(majority(&voters, value), majority_by_counting(&voters, value));
         }
     }

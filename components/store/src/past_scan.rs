@@ -205,7 +205,7 @@ fn parts_of(range: KeyRange, regions: Vec<Arc<Region>>) -> Option<Vec<Part>> {
 
 #[cfg(test)]
 mod tests {
-    use types::{Epoch, RangeMap, RegionId};
+    use types::{Epoch, Random, RangeMap, RegionId};
 
     use super::*;
 
@@ -214,18 +214,12 @@ mod tests {
     /// Regions that go on splitting while a scan reads them. Every key has a pair.
     struct Regions {
         map: RangeMap<Region>,
-        random: u64,
+        random: Random,
     }
 
     impl Regions {
-        fn draw(&mut self, below: usize) -> usize {
-            self.random =
-                self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            usize::try_from(self.random >> 33).unwrap() % below
-        }
-
         fn split(&mut self) {
-            let key = Bytes::from(KEYS[self.draw(KEYS.len())]);
+            let key = Bytes::from(KEYS[self.random.place(KEYS.len())]);
             let parent = Region::clone(self.map.find(&key).expect("there is no gap"));
             if parent.range.start_key == key {
                 return;
@@ -239,7 +233,7 @@ mod tests {
         }
 
         fn read(&mut self, region: &Region, scan: &Scan) -> Result<Answer> {
-            if self.draw(3) == 0 {
+            if self.random.place(3) == 0 {
                 self.split();
             }
             let known = self.map.find_by_id(region.id).map(|known| known.epoch);
@@ -284,19 +278,19 @@ mod tests {
     #[test]
     fn the_answer_has_the_keys_of_the_region_that_the_client_knows() {
         let mut answered = 0;
-        for random in 0..2_000 {
-            let mut regions = Regions { map: RangeMap::default(), random };
+        for seed in 0..2_000 {
+            let mut regions = Regions { map: RangeMap::default(), random: Random::new(seed) };
             let past_range = KeyRange::new("b", "i");
             regions.map.insert(region(past_range.clone()));
             regions.map.insert(Region { id: RegionId(3), ..region(KeyRange::new("", "b")) });
             regions.map.insert(Region { id: RegionId(4), ..region(KeyRange::new("i", "")) });
             (0..3).for_each(|_| regions.split());
-            let (start, end) = (regions.draw(5), 4 + regions.draw(6));
+            let (start, end) = (regions.random.place(5), 4 + regions.random.place(6));
             let scan = Scan {
                 range: KeyRange::new(KEYS[start], if end == 9 { "" } else { KEYS[end] }),
-                limit: 1 + u32::try_from(regions.draw(8)).unwrap(),
+                limit: 1 + u32::try_from(regions.random.place(8)).unwrap(),
                 is_key_only: false,
-                is_reverse: regions.draw(2) == 0,
+                is_reverse: regions.random.place(2) == 0,
             };
             let refusal = Error::EpochNotMatch { current: vec![] };
             let mut past_scan = begin(scan.clone(), refusal.clone()).unwrap();
@@ -322,7 +316,7 @@ mod tests {
             let expected = Scan { range: scan.range.intersection(&past_range), ..scan };
             match result {
                 Ok(answer) => {
-                    assert_eq!(answer, Answer::Pairs(pairs_of(&expected)), "seed {random}");
+                    assert_eq!(answer, Answer::Pairs(pairs_of(&expected)), "seed {seed}");
                     answered += 1;
                 }
                 Err(error) => assert_eq!(error, refusal),

@@ -193,17 +193,14 @@ mod tests {
     /// Thousands of seeded changes, each compared with the same change of a list.
     #[test]
     fn it_does_what_a_list_does() {
-        let mut random = 1_u64;
-        let mut next = |below: usize| {
-            random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            usize::try_from(random >> 33).unwrap() % below
-        };
+        let mut random = crate::Random::new(1);
         let (mut map, mut list) = (RangeMap::default(), Vec::<Region>::new());
         for _ in 0..20_000 {
-            let (id, start, end) = (1 + next(8) as u64, next(KEYS.len()), next(KEYS.len()));
+            let (id, start, end) =
+                (1 + random.place(8) as u64, random.place(KEYS.len()), random.place(KEYS.len()));
             let new = region(id, KEYS[start], KEYS[end]);
             let gives_way = |old: &mut Region| old.id == new.id || old.range.overlaps(&new.range);
-            if next(4) == 0 {
+            if random.place(4) == 0 {
                 let removed: Vec<_> = list.extract_if(.., |old| old.id == new.id).collect();
                 assert_eq!(map.remove(new.id).map(Arc::unwrap_or_clone), removed.first().cloned());
             } else {

@@ -100,25 +100,20 @@ impl Token {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Random;
 
     /// Regions that split and merge at random. One of them holds the key.
     struct Regions {
         /// The present state of each region. Its id is its place.
         states: Vec<Token>,
         holder: usize,
-        random: u64,
+        random: Random,
     }
 
     impl Regions {
-        fn draw(&mut self, below: usize) -> usize {
-            self.random =
-                self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            usize::try_from(self.random >> 33).unwrap() % below
-        }
-
         /// Applies an entry, perhaps of another term.
         fn apply(&mut self, at: usize) {
-            let is_new_term = self.draw(4) == 0;
+            let is_new_term = self.random.place(4) == 0;
             let state = &mut self.states[at];
             state.index = state.index.next();
             state.term.0 += u64::from(is_new_term);
@@ -127,7 +122,7 @@ mod tests {
         /// Splits a region. The key stays in its region or goes to the child.
         fn split(&mut self, at: usize) {
             self.apply(at);
-            self.states[at].version += 1 + self.draw(3) as u64;
+            self.states[at].version += 1 + self.random.place(3) as u64;
             let region_id = RegionId(self.states.len() as u64);
             let version = self.states[at].version;
             self.states.push(Token {
@@ -137,7 +132,7 @@ mod tests {
                 term: Term::FIRST,
                 ..Token::default()
             });
-            if self.holder == at && self.draw(2) == 0 {
+            if self.holder == at && self.random.place(2) == 0 {
                 self.holder = self.states.len() - 1;
             }
         }
@@ -162,15 +157,16 @@ mod tests {
                 term: Term::FIRST,
                 ..Token::default()
             };
-            let mut regions = Regions { states: vec![first], holder: 0, random: seed };
+            let mut regions = Regions { states: vec![first], holder: 0, random: Random::new(seed) };
             let mut history = vec![first];
             for _ in 0..200 {
                 let count = regions.states.len();
-                let at = if regions.draw(2) == 0 { regions.holder } else { regions.draw(count) };
-                match regions.draw(8) {
+                let at =
+                    if regions.random.place(2) == 0 { regions.holder } else { regions.random.place(count) };
+                match regions.random.place(8) {
                     0 => regions.split(at),
                     1 => {
-                        let target = regions.draw(count);
+                        let target = regions.random.place(count);
                         if target != at {
                             regions.merge(at, target);
                         }

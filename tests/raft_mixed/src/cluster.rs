@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use raft::Message;
-use types::{Index, Instant, PeerId, Term};
+use types::{Index, Instant, PeerId, Random, Term};
 
 use crate::{Chains, Member, Ours, Theirs};
 
@@ -43,7 +43,7 @@ pub struct Cluster {
     events: BTreeMap<(Instant, u64), Event>,
     sequence: u64,
     now: Instant,
-    random: u64,
+    random: Random,
     chains: Chains,
     /// The probabilities of faults from now on.
     pub faults: Faults,
@@ -89,7 +89,7 @@ impl Cluster {
             events: BTreeMap::new(),
             sequence: 0,
             now,
-            random: seed,
+            random: Random::new(seed),
             chains: Chains::default(),
             faults: Faults::default(),
             leaders: BTreeMap::new(),
@@ -196,7 +196,7 @@ impl Cluster {
         let member = self.below(self.members.len() as u64);
         let member = usize::try_from(member).unwrap_or_default();
         if self.chance(self.faults.crash) {
-            let seed = self.next();
+            let seed = self.random.draw();
             self.members[member].crash(self.now, seed);
             // The restarted peer applies all entries again.
             self.applied[member] = Index(1);
@@ -292,15 +292,7 @@ impl Cluster {
     }
 
     fn below(&mut self, end: u64) -> u64 {
-        self.next() % end
-    }
-
-    fn next(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.random.draw() % end
     }
 }
 

@@ -19,6 +19,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::Random;
+
 use super::{Operation, Outcome, Record};
 
 /// Steps after which the search ends without a decision. They take seconds, and are far more than a history needs in
@@ -561,11 +563,6 @@ impl Events {
 
 /// Returns 128 bits that look random.
 fn name_of(step: usize) -> u128 {
-    let half = |seed: u64| {
-        let mixed = (seed ^ (seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        u128::from(mixed ^ (mixed >> 31))
-    };
-    let seed = (step as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    half(seed) << 64 | half(!seed)
+    let mut random = Random::new(step as u64);
+    u128::from(random.draw()) << 64 | u128::from(random.draw())
 }

@@ -1,3 +1,5 @@
+use types::Random;
+
 use super::*;
 
 /// One operation of a written history: client, call, reply (zero for none), operation and outcome.
@@ -248,18 +250,6 @@ fn keys_are_independent() {
     }
 }
 
-/// A splitmix64 generator.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % bound
-    }
-}
-
 /// The parameters of random histories.
 struct Workload {
     clients: u64,
@@ -402,7 +392,7 @@ fn has_order(left: &[&Record], register: &Option<Vec<u8>>) -> bool {
 fn small_histories_are_judged_as_by_trying_everything() {
     let (mut right_count, mut wrong_count) = (0, 0);
     for seed in 0..20_000 {
-        let mut random = Random(seed);
+        let mut random = Random::new(seed);
         let workload = Workload {
             clients: 1 + random.below(4),
             operations: 3 + usize::try_from(random.below(5)).unwrap(),
@@ -428,11 +418,11 @@ fn long_histories_are_decided() {
     for seed in 0..12 {
         let undetermined = seed % 3 * 10;
         let mut workload = Workload { clients: 16, operations: 4_000, values: 0, undetermined, spoilt: 0 };
-        let history = random_history(&mut Random(seed), &workload);
+        let history = random_history(&mut Random::new(seed), &workload);
         let summary = history.check().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         assert!(summary.step_count < 8_000, "seed {seed} took {} steps", summary.step_count);
         workload.spoilt = 1;
-        match random_history(&mut Random(seed), &workload).check() {
+        match random_history(&mut Random::new(seed), &workload).check() {
             Ok(_) => {}
             Err(Violation::NotLinearizable(_)) => wrong_count += 1,
             Err(violation) => panic!("seed {seed}: {violation}"),
@@ -445,7 +435,7 @@ fn long_histories_are_decided() {
 fn repeated_values_are_decided_in_histories_of_some_length() {
     for seed in 0..8 {
         let workload = Workload { clients: 8, operations: 600, values: 5, undetermined: seed % 2, spoilt: 0 };
-        let history = random_history(&mut Random(seed), &workload);
+        let history = random_history(&mut Random::new(seed), &workload);
         history.check().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }

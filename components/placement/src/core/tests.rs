@@ -10,8 +10,8 @@ use std::{
 use actor::Now;
 use bytes::Bytes;
 use types::{
-    ClusterId, Epoch, Instant, KeyMode, KeyRange, LeaderReport, Peer, PeerId, PeerRole, Region, RegionId,
-    RegionSize, StoreId, StoreLoad, StoreRecord, Term, WallTime,
+    ClusterId, Epoch, Instant, KeyMode, KeyRange, LeaderReport, Peer, PeerId, PeerRole, Random, Region,
+    RegionId, RegionSize, StoreId, StoreLoad, StoreRecord, Term, WallTime,
 };
 
 use super::{
@@ -38,7 +38,7 @@ const STORES: [u64; 3] = [1_000, 1_001, 1_002];
 type Answers = Arc<Mutex<Vec<(usize, Instant, Result<Answer>)>>>;
 
 struct World {
-    random: u64,
+    random: Random,
     now: Instant,
     clock: Arc<Mutex<Instant>>,
     stores: BTreeMap<u64, Process>,
@@ -137,7 +137,7 @@ impl World {
             wall_skew_ms: 60_000 * (id - 999),
         };
         World {
-            random: seed,
+            random: Random::new(seed),
             now: Instant::from_millis(1),
             clock: Arc::new(Mutex::new(Instant::from_millis(1))),
             stores: STORES.iter().map(|id| (*id, process(*id))).collect(),
@@ -151,12 +151,6 @@ impl World {
         }
     }
 
-    fn draw(&mut self, below: u64) -> u64 {
-        self.random =
-            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        (self.random >> 33) % below
-    }
-
     fn now_of(&self, id: u64) -> Now {
         let wall = 1_000_000 + self.now.0 / 1_000_000 + self.stores[&id].wall_skew_ms;
         Now { monotonic: self.now, wall: WallTime(wall) }
@@ -164,9 +158,9 @@ impl World {
 
     /// Sends a message over the network, which may lose or repeat it.
     fn send(&mut self, make: impl Fn() -> Delivery) {
-        let copies = if self.draw(100) < self.loss_percent { self.draw(3) } else { 1 };
+        let copies = if self.random.below(100) < self.loss_percent { self.random.below(3) } else { 1 };
         for _ in 0..copies {
-            let delay = 200 + self.draw(3_000);
+            let delay = 200 + self.random.below(3_000);
             self.deliver(Duration::from_micros(delay), make());
         }
     }
@@ -178,7 +172,7 @@ impl World {
 
     /// Moves the leadership of the group to another store, or to none.
     fn move_leader(&mut self) {
-        let at = self.draw(4);
+        let at = self.random.below(4);
         self.leader = STORES.get(usize::try_from(at).unwrap()).copied();
         // The first leader is the store that `init` ran on.
         if self.group.rows.is_empty() {
@@ -191,7 +185,7 @@ impl World {
             let now = self.now_of(id);
             let led_here = self.leader.filter(|leader| *leader == id).map(|_| self.group.term);
             // A store without a peer of the group, or with a slow one, does not learn of it.
-            if led_here.is_some() || id == STORES[0] || self.draw(2) == 0 {
+            if led_here.is_some() || id == STORES[0] || self.random.below(2) == 0 {
                 let process = self.stores.get_mut(&id).unwrap();
                 process.host.on_leader(now, self.leader.map(StoreId), led_here);
                 process.agent.on_leader(now, self.leader.map(StoreId), led_here);
@@ -327,7 +321,7 @@ impl World {
     }
 
     fn host_effect(&mut self, id: u64, effect: host::Effect) {
-        let delay = Duration::from_micros(100 + self.draw(2_000));
+        let delay = Duration::from_micros(100 + self.random.below(2_000));
         match effect {
             host::Effect::ReadRows { tag, after } => {
                 self.deliver(delay, Delivery::Rows { to: id, tag, after });
@@ -337,7 +331,7 @@ impl World {
                 let unknown = || Err("leadership was lost".to_owned());
                 let outcome = if self.is_led(id, tag.term) { self.group.apply(&txn) } else { unknown() };
                 // The host may not learn of a transaction that the group has applied.
-                let outcome = if self.draw(20) == 0 { unknown() } else { outcome };
+                let outcome = if self.random.below(20) == 0 { unknown() } else { outcome };
                 self.deliver(delay, Delivery::Proposed { to: id, tag, outcome });
             }
             host::Effect::Respond(caller, response) => {
@@ -363,16 +357,16 @@ impl World {
     }
 
     fn random_call(&mut self) -> Call {
-        match self.draw(8) {
+        match self.random.below(8) {
             0..4 => {
-                let count = 1 + u32::try_from(self.draw(1_000)).unwrap();
+                let count = 1 + u32::try_from(self.random.below(1_000)).unwrap();
                 AllocateTimestamps { count }.into()
             }
-            4 => AllocateIds { count: 1 + self.draw(300) }.into(),
+            4 => AllocateIds { count: 1 + self.random.below(300) }.into(),
             5 => FindRegion::ByKey(Bytes::from("k")).into(),
             6 => ScanRegions::of(KeyRange::ALL).into(),
             _ => {
-                let address = format!("new-{}:1", self.draw(5));
+                let address = format!("new-{}:1", self.random.below(5));
                 let record = StoreRecord { address, registration_nonce: 77, ..StoreRecord::default() };
                 RegisterStore { record }.into()
             }
@@ -387,17 +381,18 @@ fn calls_are_answered_once_and_tell_the_truth() {
         world.move_leader();
         let mut healed_at = Instant::MAX;
         for round in 0..60 {
-            let store = STORES[usize::try_from(world.draw(3)).unwrap()];
-            for _ in 0..world.draw(4) {
+            let store = STORES[usize::try_from(world.random.below(3)).unwrap()];
+            for _ in 0..world.random.below(4) {
                 let call = world.random_call();
                 world.call(store, call);
             }
-            if round < 50 && world.draw(8) == 0 {
+            if round < 50 && world.random.below(8) == 0 {
                 world.move_leader();
             }
             // An operator sets a clock, forward or back.
-            if world.draw(8) == 0 {
-                let (store, skew_ms) = (STORES[usize::try_from(world.draw(3)).unwrap()], world.draw(600_000));
+            if world.random.below(8) == 0 {
+                let (store, skew_ms) =
+                    (STORES[usize::try_from(world.random.below(3)).unwrap()], world.random.below(600_000));
                 world.stores.get_mut(&store).unwrap().wall_skew_ms = skew_ms;
             }
             // In the end the network is good, and a store leads.
@@ -409,7 +404,7 @@ fn calls_are_answered_once_and_tell_the_truth() {
                     world.move_leader();
                 }
             }
-            let pause = world.draw(400);
+            let pause = world.random.below(400);
             world.run(Duration::from_millis(pause));
         }
         world.run(CALL_DEADLINE + Duration::from_millis(1));

@@ -43,7 +43,7 @@ impl RaftGroup {
         follower.is_suspicious = true;
         let earliest = now.max(self.promised_until());
         let handicap = ElectionClock::handicap(&self.options, SUSPICION_DELAY_MAX);
-        let deadline = earliest + handicap + self.election.random.below(SUSPICION_DELAY_MAX);
+        let deadline = earliest + handicap + self.election.random.delay(SUSPICION_DELAY_MAX);
         self.election.deadline = self.election.deadline.min(deadline);
     }
 
@@ -93,7 +93,7 @@ impl RaftGroup {
         if now < promised_until {
             // The promises of the other peers end at about the same time. A random delay keeps the peers from
             // campaigning all at once.
-            self.election.deadline = promised_until + self.election.random.below(SUSPICION_DELAY_MAX);
+            self.election.deadline = promised_until + self.election.random.delay(SUSPICION_DELAY_MAX);
             return;
         }
         if is_forced {
@@ -141,7 +141,7 @@ impl RaftGroup {
         if is_granted {
             // This peer is about to elect the sender, so it should not campaign against it in the meantime.
             let wait = self.options.behaviour.election_timeout / 8;
-            let deadline = now + wait + self.election.random.below(wait);
+            let deadline = now + wait + self.election.random.delay(wait);
             if matches!(self.role, RoleState::Follower(_)) {
                 self.election.deadline = self.election.deadline.max(deadline);
             }

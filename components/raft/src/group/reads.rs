@@ -26,7 +26,7 @@ impl RaftGroup {
             RoleState::Leader(_) => self.queue_read(now, None, id),
             RoleState::Follower(follower) => match follower.leader() {
                 Some(leader) if follower.reads_count() < READS_MAX => {
-                    let wire_id = self.election.random.next();
+                    let wire_id = self.election.random.draw();
                     follower.reads().push_back(ForwardedRead { id, wire_id, expires_at });
                     self.reply(leader, MessageBody::ReadIndexRequest { id: wire_id });
                 }

@@ -2,11 +2,11 @@
 
 use std::{collections::VecDeque, num::NonZeroU64, time::Duration};
 
-use types::{Configuration, HardState, Index, Instant, PeerId, Term};
+use types::{Configuration, HardState, Index, Instant, PeerId, Random, Term};
 
 use crate::{
     CampaignReason, Message, OwnOptions, PROMISE, ReadState, Role, SleepContract, SnapshotMeta, Stamp,
-    limits::SUSPICION_DELAY_MAX, progress::Progress, quorum, random::Random,
+    limits::SUSPICION_DELAY_MAX, progress::Progress, quorum,
 };
 
 /// The role of a peer, with the state that only this role needs.
@@ -490,7 +490,7 @@ impl ElectionClock {
         clock.rearm(options, now);
         match vote {
             Some(own) if own == options.id => {
-                let soon = now.max(vote_not_before) + clock.random.below(SUSPICION_DELAY_MAX);
+                let soon = now.max(vote_not_before) + clock.random.delay(SUSPICION_DELAY_MAX);
                 clock.deadline = clock.deadline.min(soon);
             }
             Some(_) => clock.deadline += options.behaviour.election_timeout,
@@ -505,7 +505,7 @@ impl ElectionClock {
         let timeout = options.behaviour.election_timeout;
         let handicap = ElectionClock::handicap(options, timeout);
         let spread = timeout / options.priority.clamp(0, 10).unsigned_abs().saturating_add(1);
-        self.deadline = now + timeout + handicap + self.random.below(spread);
+        self.deadline = now + timeout + handicap + self.random.delay(spread);
     }
 
     /// Returns the additional wait of a peer with low priority, at most `whole`.
@@ -524,7 +524,7 @@ impl ElectionClock {
             }
         } else {
             let wait = options.behaviour.election_timeout * (1 << self.failed_rounds) / 8;
-            self.deadline = now + wait + self.random.below(wait);
+            self.deadline = now + wait + self.random.delay(wait);
         }
         self.failed_rounds = self.failed_rounds.saturating_add(1);
     }
@@ -535,7 +535,7 @@ impl ElectionClock {
     pub(super) fn await_votes(&mut self, options: &OwnOptions, now: Instant) {
         let wait =
             options.behaviour.election_timeout / 2 * (1 << self.failed_rounds.saturating_sub(1).min(2));
-        self.deadline = now + wait + self.random.below(wait);
+        self.deadline = now + wait + self.random.delay(wait);
     }
 
     /// Renews the promise to the leader, which is about to get an answer, and restarts the timeout.

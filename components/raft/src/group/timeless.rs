@@ -4,10 +4,10 @@
 //! elections are due, and leaders have been silent for long; heartbeats and check-quorum are not due until the model
 //! says so. The model explores the effect of a promise as the loss of the message that it would refuse.
 
-use types::{Index, Instant, LogPosition};
+use types::{Index, Instant, LogPosition, Random};
 
 use super::{RaftGroup, state::RoleState};
-use crate::{CampaignReason, InitialState, Options, progress::Progress, random::Random};
+use crate::{CampaignReason, InitialState, Options, progress::Progress};
 
 /// The time of every event.
 pub(crate) const MOMENT: Instant = Instant::from_millis(10_000);

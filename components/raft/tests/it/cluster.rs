@@ -11,8 +11,8 @@ use raft::{
     confchange::Changer,
 };
 use types::{
-    Chain, ClusterId, ConfigurationChange, Index, Instant, LogPosition, Peer, PeerId, PeerRole, RegionId,
-    StoreId, Term,
+    Chain, ClusterId, ConfigurationChange, Index, Instant, LogPosition, Peer, PeerId, PeerRole, Random,
+    RegionId, StoreId, Term,
 };
 
 use crate::{
@@ -68,7 +68,7 @@ pub(crate) struct Cluster {
     pub(crate) first: ConfigurationChange,
     network: BTreeMap<(Instant, u64), Message>,
     sequence: u64,
-    random: u64,
+    random: Random,
     is_verbose: bool,
 }
 
@@ -143,7 +143,7 @@ impl Cluster {
             first,
             network: BTreeMap::new(),
             sequence: 0,
-            random: seed,
+            random: Random::new(seed),
             is_verbose: std::env::var_os("RAFT_TRACE").is_some(),
         };
         cluster.ghost.on_committed(PeerId(0), first_position());
@@ -151,11 +151,7 @@ impl Cluster {
     }
 
     pub(crate) fn random(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
+        self.random.draw()
     }
 
     pub(crate) fn chance(&mut self, thousandths: u64) -> bool {

@@ -6,7 +6,7 @@ use std::{
     hash::{BuildHasherDefault, DefaultHasher, Hash, Hasher},
 };
 
-use types::{Configuration, Index, LogPosition, PeerId, Term};
+use types::{Configuration, Index, LogPosition, PeerId, Random, Term};
 
 use super::peer::{Disk, Input, Peer};
 use crate::{Message, MessageBody, RaftGroup};
@@ -31,10 +31,7 @@ impl Hasher for Spread {
     }
 
     fn write_u64(&mut self, number: u64) {
-        let mut z = (self.0 ^ number).wrapping_add(0x9e37_79b9_7f4a_7c15);
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        self.0 = z ^ (z >> 31);
+        self.0 = Random::new(self.0 ^ number).draw();
     }
 }
 

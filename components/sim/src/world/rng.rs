@@ -3,39 +3,35 @@
 
 use std::time::Duration;
 
+use types::Random;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// A named stream of random numbers. It uses SplitMix64, which is small, and equal on every machine and in every
-/// version.
+/// A named stream of random numbers.
 #[derive(Clone, Debug)]
 pub struct Rng {
-    state: u64,
+    random: Random,
 }
 
 impl Rng {
     /// Returns the stream of this name for a seed.
     #[must_use]
     pub fn new(seed: u64, name: &str) -> Rng {
-        Rng { state: xxh3_64_with_seed(name.as_bytes(), seed) }
+        Rng { random: Random::new(xxh3_64_with_seed(name.as_bytes(), seed)) }
     }
 
     /// Returns any number.
     pub fn draw(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.state ^ (self.state >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
+        self.random.draw()
     }
 
     /// Returns a number below `bound`, or zero if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
-        let wide = u128::from(self.draw()) * u128::from(bound);
-        u64::try_from(wide >> 64).expect("the upper half of a product of two u64 fits into one")
+        self.random.below(bound)
     }
 
     /// Returns an index into a list of this length, or zero if it is empty.
     pub fn place(&mut self, len: usize) -> usize {
-        usize::try_from(self.below(len as u64)).expect("a number below a length fits its type")
+        self.random.place(len)
     }
 
     /// Returns a number from `first` to `last`, including both.

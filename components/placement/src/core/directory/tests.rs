@@ -1,4 +1,4 @@
-use types::{Epoch, Peer, PeerId, PeerRole, StoreId};
+use types::{Epoch, Peer, PeerId, PeerRole, Random, StoreId};
 
 use super::*;
 
@@ -203,20 +203,16 @@ fn too_many_waiting_descriptors_are_all_forgotten() {
 #[test]
 fn random_histories_end_in_the_truth() {
     for seed in 1..200_u64 {
-        let mut state = seed;
-        let mut random = |below: usize| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            usize::try_from(state >> 33).unwrap() % below
-        };
+        let mut random = Random::new(seed);
         let mut directory = first();
         let mut truth = vec![region(2, "", "", 1, 1)];
         let mut reports: Vec<Region> = Vec::new();
         let mut next_id = 3;
         for _ in 0..60 {
-            let at = random(truth.len());
-            match random(3) {
+            let at = random.place(truth.len());
+            match random.place(3) {
                 0 => {
-                    let key = format!("{:03}", random(1000));
+                    let key = format!("{:03}", random.place(1000));
                     if truth[at].range.contains_key(key.as_bytes()) && truth[at].range.start_key != key {
                         let (left, version) = (truth[at].clone(), truth[at].epoch.version + 1);
                         let text = |key: &Bytes| String::from_utf8(key.to_vec()).unwrap();
@@ -240,9 +236,9 @@ fn random_histories_end_in_the_truth() {
                     reports.push(truth[at].clone());
                 }
             }
-            for _ in 0..random(3) {
+            for _ in 0..random.place(3) {
                 if !reports.is_empty() {
-                    directory.offer(reports[random(reports.len())].clone());
+                    directory.offer(reports[random.place(reports.len())].clone());
                     settle(&mut directory);
                     directory.check_tiling().unwrap();
                 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use types::{Peer, PeerId, PeerRole, RegionSize, StoreId};
+use types::{Peer, PeerId, PeerRole, Random, RegionSize, StoreId};
 
 use super::*;
 use crate::core::{api::SplitAt, limits::SPLIT_KEYS_MAX};
@@ -162,22 +162,16 @@ struct Unsteady {
     cluster: Cluster,
     /// The regions as the directory has them.
     known: BTreeMap<RegionId, Region>,
-    random: u64,
+    random: Random,
     /// The number of faults to come: errors, or splits by another caller.
     faults_left: usize,
 }
 
 impl Unsteady {
-    fn draw(&mut self, below: usize) -> usize {
-        self.random =
-            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(self.random >> 33).unwrap() % below
-    }
-
     fn split(&mut self, request: &SplitRequest) -> Result<Vec<Region>> {
-        if self.faults_left > 0 && self.draw(4) == 0 {
+        if self.faults_left > 0 && self.random.place(4) == 0 {
             self.faults_left -= 1;
-            if self.draw(2) == 0 {
+            if self.random.place(2) == 0 {
                 return Err(Error::Unavailable { reason: "an election".to_owned() });
             }
             let region = &self.cluster.regions[&request.region_id];
@@ -224,7 +218,7 @@ impl Unsteady {
                     division.on(Event::Continue)
                 }
                 Action::Wait(_) => {
-                    if self.draw(2) == 0 {
+                    if self.random.place(2) == 0 {
                         self.known = self.cluster.regions.clone();
                     }
                     division.on(Event::Continue)
@@ -238,18 +232,18 @@ impl Unsteady {
 
 #[test]
 fn regions_begin_at_every_key_although_others_split_them_too() {
-    for random in 0..300 {
+    for seed in 0..300 {
         let cluster = Cluster::new(5);
         let known = cluster.regions.clone();
-        let mut unsteady = Unsteady { cluster, known, random, faults_left: 6 };
-        let keys: Vec<Bytes> = (0..40).map(|_| key(1 + unsteady.draw(4_999))).collect();
+        let mut unsteady = Unsteady { cluster, known, random: Random::new(seed), faults_left: 6 };
+        let keys: Vec<Bytes> = (0..40).map(|_| key(1 + unsteady.random.place(4_999))).collect();
         // Each error costs a retry, and so does each round in which the directory is still behind.
         let mut division = Division::new(KeyMode::Raw, keys.clone(), 100).unwrap();
         let outcome = unsteady.drive(&mut division).unwrap();
-        assert_eq!(outcome.finished_percent, 100, "seed {random}");
+        assert_eq!(outcome.finished_percent, 100, "seed {seed}");
         let starts: BTreeSet<_> =
             unsteady.cluster.regions.values().map(|region| region.range.start_key.clone()).collect();
-        assert!(keys.iter().all(|key| starts.contains(key)), "seed {random}");
+        assert!(keys.iter().all(|key| starts.contains(key)), "seed {seed}");
         assert!(outcome.born.iter().all(|id| unsteady.cluster.regions.contains_key(id)));
     }
 }

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use types::Random;
+
 use super::*;
 
 const STORES: usize = 4;
@@ -41,7 +43,7 @@ enum Step {
 }
 
 struct World {
-    random: u64,
+    random: Random,
     /// In per cent, of each step and of each message.
     fault_rate: usize,
     stores: Vec<Store>,
@@ -61,25 +63,24 @@ fn place_of(address: &str) -> usize {
 impl World {
     fn new(seed: u64) -> World {
         let stores = (0..STORES).map(|_| Store::default()).collect();
-        let mut world =
-            World { random: seed, fault_rate: 10, stores, clusters: Vec::new(), forwarded: Vec::new() };
+        let mut world = World {
+            random: Random::new(seed),
+            fault_rate: 10,
+            stores,
+            clusters: Vec::new(),
+            forwarded: Vec::new(),
+        };
         // Any two lists have a store in common, and agree on nothing else.
-        let common = world.draw(STORES);
+        let common = world.random.place(STORES);
         for store in 0..STORES {
-            let is_named = |other: &usize| *other == store || *other == common || world.draw(2) == 0;
+            let is_named = |other: &usize| *other == store || *other == common || world.random.place(2) == 0;
             world.stores[store].join = (0..STORES).filter(is_named).map(address_of).collect();
         }
         world
     }
 
-    fn draw(&mut self, below: usize) -> usize {
-        self.random =
-            self.random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(self.random >> 33).expect("31 bits") % below
-    }
-
     fn is_fault(&mut self) -> bool {
-        self.draw(100) < self.fault_rate
+        self.random.place(100) < self.fault_rate
     }
 
     fn start(&mut self, store: usize) {
@@ -113,7 +114,7 @@ impl World {
     /// Lets one store go one step further, or something else happen.
     fn run(&mut self, steps: usize) {
         for _ in 0..steps {
-            let store = self.draw(STORES);
+            let store = self.random.place(STORES);
             if self.is_fault() {
                 self.stores[store].process = None;
             } else if self.stores[store].process.is_none() {
@@ -122,7 +123,7 @@ impl World {
                 self.advance(store);
             }
             if !self.forwarded.is_empty() {
-                let at = self.draw(self.forwarded.len());
+                let at = self.random.place(self.forwarded.len());
                 self.request(self.forwarded[at]);
                 // Else it arrives once more.
                 if !self.is_fault() {
@@ -190,7 +191,7 @@ impl World {
     }
 
     fn register(&mut self, store: usize, member: Member) -> Step {
-        let nonce = self.stores[store].nonce.unwrap_or(self.random);
+        let nonce = self.stores[store].nonce.unwrap_or_else(|| self.random.draw());
         self.stores[store].nonce = Some(nonce);
         if self.greet(&member.address) != Greeting::Member(member.cluster_id) {
             return Step::Idle;
@@ -214,7 +215,7 @@ impl World {
     fn settle(&mut self) {
         let fault_rate = std::mem::take(&mut self.fault_rate);
         for _ in 0..100 {
-            let store = self.draw(STORES);
+            let store = self.random.place(STORES);
             self.request(store);
             self.run(50);
         }
@@ -227,7 +228,7 @@ impl World {
 
     fn run_with_requests(&mut self, steps: usize) {
         for _ in 0..steps / 10 {
-            let store = self.draw(STORES);
+            let store = self.random.place(STORES);
             self.request(store);
             self.run(10);
         }
@@ -242,7 +243,7 @@ fn one_cluster_comes_to_be_whatever_happens() {
         world.run_with_requests(300);
         founded_before.insert(world.clusters.len());
         // The operator corrects the lists, and starts one store after another again.
-        let first = world.draw(STORES);
+        let first = world.random.place(STORES);
         for store in (0..STORES).map(|at| (first + at) % STORES) {
             world.stores[store].join = (0..STORES).map(address_of).collect();
             world.start(store);
@@ -251,7 +252,7 @@ fn one_cluster_comes_to_be_whatever_happens() {
         world.settle();
         // A store that has lost its disk joins again, and founds nothing.
         for _ in 0..3 {
-            let lost = world.draw(STORES);
+            let lost = world.random.place(STORES);
             let join = std::mem::take(&mut world.stores[lost].join);
             world.stores[lost] = Store { join, ..Store::default() };
             world.run_with_requests(200);
