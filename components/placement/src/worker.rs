@@ -419,13 +419,13 @@ fn refusal_of_split(error: store::Error) -> Error {
     let text = error.to_string();
     match error {
         store::Error::NotLeader { leader, .. } => {
-            Error::NotLeader { hint: leader.map(|leader| leader.store_id), term: Term(0) }
+            Error::NotLeader { hint: leader.map(|leader| leader.store_id) }
         }
         store::Error::RegionNotFound(_)
         | store::Error::NotInitialized(_)
         | store::Error::StoreNotMatch { .. }
         | store::Error::PeerMismatch { .. }
-        | store::Error::StaleTerm => Error::NotLeader { hint: None, term: Term(0) },
+        | store::Error::StaleTerm => Error::NotLeader { hint: None },
         store::Error::EpochNotMatch { current } => match current.first() {
             Some(Region { id, epoch, .. }) => Error::EpochNotMatch { region_id: *id, current: *epoch },
             None => Error::Unavailable { reason: text },

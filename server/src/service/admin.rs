@@ -329,7 +329,7 @@ impl admin_server::Admin for Admin {
         let (request, _) = audited(request, |ask| format!("region {}", ask.region_id));
         let at = match (request.split_keys, request.is_at_middle, request.part_count) {
             (keys, false, None) => SplitAt::Keys(keys),
-            (keys, true, None) if keys.is_empty() => SplitAt::Middle,
+            (keys, true, None) if keys.is_empty() => SplitAt::Parts(2),
             (keys, false, Some(count)) if keys.is_empty() => SplitAt::Parts(count),
             _ => {
                 let text = "a region is split at keys, at its middle or into parts: choose one of them";

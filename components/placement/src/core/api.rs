@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    ClusterSettings, Epoch, Goal, KeyMode, Peer, PeerRole, RegionId, StoreId, StoreRecord, Term, WallTime,
+    ClusterSettings, Epoch, Goal, KeyMode, Peer, PeerRole, RegionId, StoreId, StoreRecord, WallTime,
     memcomparable,
 };
 
@@ -83,23 +83,9 @@ pub enum SplitAt {
     /// At most [`super::limits::SPLIT_KEYS_MAX`] keys, ascending, inside the region and not at its start, in the form of the
     /// directory's boundaries.
     Keys(Vec<Bytes>),
-    /// The key with half of the region's bytes on each side. The leader's store finds it.
-    Middle,
     /// The keys that divide the region into N parts of about equal size, from 2 to [`super::limits::SPLIT_PARTS_MAX`]. A
     /// region with few keys gets fewer parts. The leader's store finds the keys.
     Parts(u32),
-}
-
-impl SplitAt {
-    /// Returns the number of parts, unless the request names the keys.
-    #[must_use]
-    pub fn part_count(&self) -> Option<u32> {
-        match self {
-            SplitAt::Keys(_) => None,
-            SplitAt::Middle => Some(2),
-            SplitAt::Parts(count) => Some(*count),
-        }
-    }
 }
 
 impl SplitRequest {
@@ -215,8 +201,6 @@ pub enum Error {
     NotLeader {
         /// The store that leads it, if known.
         hint: Option<StoreId>,
-        /// The term of that leader; zero: unknown.
-        term: Term,
     },
     /// No store answered within the deadline. A registration or an allocation may have happened: repeat it.
     #[error("placement is not available: {reason}")]

@@ -94,12 +94,6 @@ impl Tso {
         self.bound_ms = bound_ms;
     }
 
-    /// Returns the committed bound.
-    #[must_use]
-    pub fn bound_ms(&self) -> u64 {
-        self.bound_ms
-    }
-
     fn next(&self, wall: WallTime, count: u32) -> Timestamp {
         let wall_ms = wall_ms(wall);
         if wall_ms > self.last.physical_ms {
@@ -165,7 +159,7 @@ mod tests {
     #[test]
     fn nothing_is_given_at_the_bound() {
         let mut tso = led(0, 5_000);
-        let bound_ms = tso.bound_ms();
+        let bound_ms = tso.bound_ms;
         assert_eq!(bound_ms, 8_000);
         assert_eq!(tso.take(at(bound_ms), 1), Err(NotNow::Bound));
         assert!(tso.take(at(bound_ms - 1), 1).is_ok());
@@ -209,7 +203,7 @@ mod tests {
                 assert!(last.logical >= 999, "the first of the batch has no negative logical part");
                 highest = last;
             }
-            bound_ms = tso.bound_ms();
+            bound_ms = tso.bound_ms;
         }
     }
 

@@ -208,7 +208,7 @@ impl Agent {
             Response::Failed(error) if self.find_split(request_id).is_some() => {
                 return self.on_split_answer(from, request_id, Err(error));
             }
-            Response::Failed(Error::NotLeader { hint, .. }) => {
+            Response::Failed(Error::NotLeader { hint }) => {
                 return self.on_not_host(from, request_id, hint);
             }
             // This host does not know yet that another one has followed it.

@@ -96,7 +96,6 @@ pub(super) fn change_from(start: wire::StartOperation) -> Result<ChangeRequest> 
 pub(super) fn split_to(request: SplitRequest) -> wire::SplitRegion {
     let (keys, is_at_middle, part_count) = match request.at {
         SplitAt::Keys(keys) => (keys, false, 0),
-        SplitAt::Middle => (Vec::new(), true, 0),
         SplitAt::Parts(count) => (Vec::new(), false, count),
     };
     wire::SplitRegion {
@@ -113,7 +112,7 @@ pub(super) fn split_to(request: SplitRequest) -> wire::SplitRegion {
 pub(super) fn split_from(split: wire::SplitRegion) -> Result<SplitRequest> {
     let at = match (split.keys, split.is_at_middle, split.part_count) {
         (keys, false, 0) => SplitAt::Keys(keys),
-        (keys, true, 0) if keys.is_empty() => SplitAt::Middle,
+        (keys, true, 0) if keys.is_empty() => SplitAt::Parts(2),
         (keys, false, count) if keys.is_empty() => SplitAt::Parts(count),
         _ => {
             let reason = "it names its keys in two ways";

@@ -401,11 +401,9 @@ fn error_to(error: api::Error) -> wire::Error {
         ..Default::default()
     };
     match error {
-        api::Error::NotLeader { hint, term } => wire::Error {
-            leader_store_id: hint.map_or(0, |id| id.0),
-            placement_term: term.0,
-            ..of(Kind::NotLeader, 0)
-        },
+        api::Error::NotLeader { hint } => {
+            wire::Error { leader_store_id: hint.map_or(0, |id| id.0), ..of(Kind::NotLeader, 0) }
+        }
         api::Error::Unavailable { reason } => wire::Error { message: reason, ..of(Kind::Unavailable, 0) },
         api::Error::Busy { reason } => wire::Error { message: reason, ..of(Kind::Busy, 0) },
         api::Error::Invalid(reason) => wire::Error { message: reason, ..of(Kind::Invalid, 0) },
@@ -429,7 +427,6 @@ fn error_from(error: wire::Error) -> Result<api::Error> {
     Ok(match kind {
         Kind::NotLeader => api::Error::NotLeader {
             hint: (error.leader_store_id != 0).then_some(StoreId(error.leader_store_id)),
-            term: Term(error.placement_term),
         },
         Kind::Busy => api::Error::Busy { reason },
         Kind::Invalid | Kind::NotFound => api::Error::Invalid(reason),

@@ -133,7 +133,7 @@ fn splits() -> Vec<Message> {
     let named = SplitRequest { change_id: 1_700, ..SplitRequest::new(RegionId(3), vec!["a".into()]) };
     let (epoch, first_leader) = (Some(Epoch { conf_version: 3, version: 4 }), Some(StoreId(5)));
     let full = SplitRequest { epoch, first_leader, ..named.clone() };
-    let evenly = [SplitAt::Middle, SplitAt::Parts(7)];
+    let evenly = [SplitAt::Parts(2), SplitAt::Parts(7)];
     let evenly = evenly.map(|at| SplitRequest { at, ..named.clone() });
     [full, named].into_iter().chain(evenly).map(Message::Split).collect()
 }
@@ -297,8 +297,8 @@ fn responses_come_back() {
 #[test]
 fn errors_come_back() {
     let errors = [
-        api::Error::NotLeader { hint: Some(StoreId(3)), term: Term(4) },
-        api::Error::NotLeader { hint: None, term: Term(0) },
+        api::Error::NotLeader { hint: Some(StoreId(3)) },
+        api::Error::NotLeader { hint: None },
         api::Error::Unavailable { reason: "x".to_owned() },
         api::Error::Busy { reason: "y".to_owned() },
         api::Error::Invalid("z".to_owned()),

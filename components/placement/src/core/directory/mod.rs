@@ -178,12 +178,6 @@ impl Directory {
         debug_assert_eq!(self.check_tiling(), Ok(()));
     }
 
-    /// Returns the number of waiting descriptors.
-    #[must_use]
-    pub fn pending_count(&self) -> usize {
-        self.pending.len()
-    }
-
     /// Checks that the rows tile the keyspace.
     pub fn check_tiling(&self) -> Result<(), NotTiled> {
         let mut at = Some(Bytes::new());

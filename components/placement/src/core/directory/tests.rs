@@ -46,7 +46,7 @@ fn a_split_is_seen_when_all_of_it_is_known() {
     assert_eq!(directory.offer(region(2, "", "m", 2, 1)), Offer::Waiting);
     settle(&mut directory);
     assert_eq!(shown(&directory), "2[,m) 3[m,)");
-    assert_eq!(directory.pending_count(), 0);
+    assert_eq!(directory.pending.len(), 0);
     assert_eq!(directory.offer(region(2, "", "", 1, 1)), Offer::Known, "an old report changes nothing");
 }
 
@@ -195,7 +195,7 @@ fn too_many_waiting_descriptors_are_all_forgotten() {
         assert_eq!(directory.offer(region), Offer::Waiting);
     }
     assert_eq!(directory.offer(region(9, "m", "n", 2, 1)), Offer::Overflow);
-    assert_eq!(directory.pending_count(), 0);
+    assert_eq!(directory.pending.len(), 0);
     assert_eq!(directory.offer(region(9, "m", "n", 2, 1)), Offer::Waiting);
 }
 
@@ -250,7 +250,7 @@ fn random_histories_end_in_the_truth() {
             directory.check_tiling().unwrap();
         }
         assert_eq!(directory.regions().cloned().collect::<Vec<_>>(), truth, "seed {seed}");
-        assert_eq!(directory.pending_count(), 0, "seed {seed}");
+        assert_eq!(directory.pending.len(), 0, "seed {seed}");
     }
 }
 
@@ -272,7 +272,7 @@ fn a_split_into_many_is_one_replacement() {
     assert_eq!(planned.len(), 1);
     assert_eq!(planned[0].added.len(), 2_000);
     directory.commit(&planned);
-    assert_eq!((directory.regions().len(), directory.pending_count()), (2_000, 0));
+    assert_eq!((directory.regions().len(), directory.pending.len()), (2_000, 0));
 }
 
 /// With long keys the rows of one split are more than an entry of the log may hold.
@@ -284,7 +284,7 @@ fn a_split_that_no_transaction_could_hold_is_taken_in_steps() {
     let mut directory = first();
     assert!(parts.iter().all(|part| directory.offer(part.clone()) == Offer::Waiting));
     let mut steps = 0;
-    while directory.pending_count() > 0 {
+    while !directory.pending.is_empty() {
         let planned = directory.plan(10, STEP_BYTES);
         assert_eq!(planned.len(), 1);
         let bytes: usize = planned[0].added.iter().map(|region| key_bytes(&region.range)).sum();

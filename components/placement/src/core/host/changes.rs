@@ -2,7 +2,7 @@
 
 use types::{Goal, PeerRole, Region, StoreId, StoreState};
 
-use super::{operations::no_peer, serving::Serving, transact::Transaction};
+use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::{ChangeRequest, Error, RegionChange},
     ask::HostAnswer,
@@ -23,19 +23,16 @@ impl Serving {
         if *change_id != 0 && self.operations.is_known(*change_id) {
             return Ok(Some(HostAnswer::ChangeRegion(*change_id)));
         }
-        let region = self.find_region(*region_id).ok_or(Error::RegionNotFound(*region_id))?.clone();
+        let region = self.find_region(*region_id).ok_or(Error::RegionNotFound(*region_id))?;
         if *change_id >= self.ids.next_row {
             return Err(Error::Invalid(format!("{change_id} was never given out as an id: ask for one")));
         }
         if epoch.is_some_and(|epoch| epoch != region.epoch) {
             return Err(Error::EpochNotMatch { region_id: *region_id, current: region.epoch });
         }
-        self.check_free(&region)?;
-        let (region, goal) = if let RegionChange::Merge(other_id) = change {
-            self.merge_goal(&region, *other_id)?
-        } else {
-            (region.clone(), self.goal_of(&region, change)?)
-        };
+        self.check_free(region)?;
+        let (region, goal) = self.goal_of(region, change)?;
+        let region = region.clone();
         if self.operations.running_count() + txn.begun().count() >= OPERATIONS_RUNNING_MAX {
             return Err(Error::Busy { reason: format!("{OPERATIONS_RUNNING_MAX} operations are running") });
         }
@@ -45,9 +42,11 @@ impl Serving {
         Ok(Some(HostAnswer::ChangeRegion(operation_id)))
     }
 
-    /// Returns the goal of a change of this region, if the stores that it names can take part.
-    fn goal_of(&self, region: &Region, change: &RegionChange) -> Result<Goal, Error> {
-        let find = |id: StoreId| region.find_peer_on(id).ok_or_else(|| no_peer(region.id, id));
+    /// Returns the region that carries out a change, and its goal, if the stores that the change names can take part. Only a
+    /// merge may fall to another region.
+    fn goal_of<'a>(&'a self, region: &'a Region, change: &RegionChange) -> Result<(&'a Region, Goal), Error> {
+        let no_peer = |id| Error::Invalid(format!("region {} has no peer on store {id}", region.id));
+        let find = |id: StoreId| region.find_peer_on(id).ok_or_else(|| no_peer(id));
         let mut voters: Vec<StoreId> = voters_of(region);
         let mut learners: Vec<StoreId> = self.wanted_learners(region).map(|peer| peer.store_id).collect();
         match change {
@@ -58,14 +57,14 @@ impl Serving {
             }
             RegionChange::RemovePeer(id) if find(*id)?.role == PeerRole::Learner => {
                 learners.retain(|other| other != id);
-                return Ok(Goal::on_stores(region, &voters, &learners));
+                return Ok((region, Goal::on_stores(region, &voters, &learners)));
             }
             RegionChange::RemovePeer(id) => voters.retain(|other| other != id),
             RegionChange::AddLearner(id) => {
                 check_none(region, *id)?;
                 self.check_stores(region, &[*id])?;
                 learners.push(*id);
-                return Ok(Goal::on_stores(region, &voters, &learners));
+                return Ok((region, Goal::on_stores(region, &voters, &learners)));
             }
             RegionChange::PromoteLearner(id) => {
                 if find(*id)?.role != PeerRole::Learner {
@@ -73,13 +72,13 @@ impl Serving {
                 }
                 voters.push(*id);
             }
-            RegionChange::Merge(_) => unreachable!("the goal of a merge may be that of the other region"),
+            RegionChange::Merge(other_id) => return self.merge_goal(region, *other_id),
             RegionChange::TransferLeader(id) => {
                 if find(*id)?.role != PeerRole::Voter {
                     return Err(Error::Invalid(format!("the peer on store {id} does not vote")));
                 }
                 self.check_live(*id)?;
-                return Ok(Goal::led_on(*id));
+                return Ok((region, Goal::led_on(*id)));
             }
         }
         voters.sort_unstable();
@@ -90,7 +89,7 @@ impl Serving {
         self.check_provisional(region, &voters)?;
         // A change of voters does not wait for the learner of a silent store, but removes it.
         learners.retain(|id| !voters.contains(id) && self.soft.is_live(self.now, *id));
-        Ok(Goal::on_stores(region, &voters, &learners))
+        Ok((region, Goal::on_stores(region, &voters, &learners)))
     }
 
     /// Refuses a goal with fewer copies than the region has and should have.

@@ -13,7 +13,11 @@ use crate::core::{
 
 impl Serving {
     /// Returns the left one of two regions that an operator wants to merge, and its goal.
-    pub(super) fn merge_goal(&self, region: &Region, other_id: RegionId) -> Result<(Region, Goal), Error> {
+    pub(super) fn merge_goal<'a>(
+        &'a self,
+        region: &'a Region,
+        other_id: RegionId,
+    ) -> Result<(&'a Region, Goal), Error> {
         let other = self.find_region(other_id).ok_or(Error::RegionNotFound(other_id))?;
         let (target, source) = if other.is_left_of(region) { (other, region) } else { (region, other) };
         let refuse =
@@ -34,7 +38,7 @@ impl Serving {
                 silent.store_id
             ));
         }
-        Ok((target.clone(), Goal::absorbing(source)))
+        Ok((target, Goal::absorbing(source)))
     }
 
     /// Returns the outcome of a merge, if it ends now. The directory replaces both rows at once, so another epoch of either

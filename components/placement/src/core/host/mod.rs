@@ -160,7 +160,7 @@ impl Host {
     pub fn on_request(&mut self, now: Now, caller: Caller, request: Request) {
         match &mut self.phase {
             Phase::Idle => {
-                let error = Error::NotLeader { hint: self.leader, term: Term(0) };
+                let error = Error::NotLeader { hint: self.leader };
                 self.effects.push(Effect::Respond(caller, Response::Failed(error)));
             }
             Phase::Serving(serving) if serving.settings.is_some() => {

@@ -336,7 +336,6 @@ impl Serving {
                 .map(|region| RegionSummary {
                     region,
                     leader: self.soft.leader_store(region),
-                    is_healthy: self.soft.is_healthy(region),
                     is_cold: self.is_cold(region.id),
                     troubled_peers: self.soft.troubled_peers(region),
                     size_bytes: self.soft.size(region.id).map(|size| size.size_bytes),
@@ -382,10 +381,6 @@ fn how_ended(
         return None;
     };
     Some((OperationState::Failed, reason))
-}
-
-pub(super) fn no_peer(region_id: RegionId, store_id: StoreId) -> Error {
-    Error::Invalid(format!("region {region_id} has no peer on store {store_id}"))
 }
 
 fn is_joint(region: &Region) -> bool {

@@ -217,7 +217,7 @@ impl Serving {
                 Response::Answer(HostAnswer::AllocateTimestamps(timestamp))
             } else {
                 // The timestamps are lost. The caller looks for the next leader.
-                Response::Failed(Error::NotLeader { hint: None, term: Term(0) })
+                Response::Failed(Error::NotLeader { hint: None })
             };
             self.effects.push(Effect::Respond(caller, response));
         }

@@ -172,12 +172,6 @@ impl Soft {
         }
     }
 
-    /// Returns whether every peer of a region is up and up to date.
-    pub(super) fn is_healthy(&self, region: &Region) -> bool {
-        self.leader_of(region)
-            .is_some_and(|leader| leader.down_peers.is_empty() && leader.pending_peers.is_empty())
-    }
-
     /// Returns the peers of a region that are down, and those that are far behind.
     pub(super) fn troubled_peers(&self, region: &Region) -> [&[PeerId]; 2] {
         self.leader_of(region).map_or([&[], &[]], |leader| [&leader.down_peers, &leader.pending_peers])

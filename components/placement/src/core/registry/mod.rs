@@ -26,15 +26,6 @@ pub struct Change {
 }
 
 impl Registry {
-    /// Returns the registry with these rows.
-    #[must_use]
-    pub fn new(records: Vec<StoreRecord>, addresses: Vec<(String, StoreId)>) -> Registry {
-        Registry {
-            stores: records.into_iter().map(|record| (record.id, record)).collect(),
-            by_address: addresses.into_iter().collect(),
-        }
-    }
-
     /// Returns a store's row.
     #[must_use]
     pub fn find(&self, id: StoreId) -> Option<&StoreRecord> {

@@ -66,7 +66,7 @@ impl<'a> Led<'a> {
         let mut by_store: BTreeMap<StoreId, Vec<RegionSummary<'a>>> = BTreeMap::new();
         for summary in &picture.regions {
             let is_plain = summary.region.peers.iter().all(|peer| peer.role == PeerRole::Voter);
-            if let Some(leader) = summary.leader.filter(|_| summary.is_healthy && is_plain) {
+            if let Some(leader) = summary.leader.filter(|_| summary.is_healthy() && is_plain) {
                 by_store.entry(leader).or_default().push(*summary);
             }
         }

@@ -62,7 +62,7 @@ pub(super) fn spread(picture: &mut Picture<'_>, goals: &mut Goals) {
         goals.push((group.id, goal));
     }
     picture.take_goals(goals, |picture, summary| {
-        summary.is_healthy.then(|| spread_region(picture, summary.region, &mut settled))?
+        summary.is_healthy().then(|| spread_region(picture, summary.region, &mut settled))?
     });
 }
 

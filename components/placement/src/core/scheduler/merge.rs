@@ -33,7 +33,7 @@ fn may_merge(picture: &Picture<'_>, left: &RegionSummary<'_>, right: &RegionSumm
         voters.len() == summary.region.peers.len() && voters.iter().all(is_usable)
     };
     let size_bytes = left.size_bytes.zip(right.size_bytes).map(|(left, right)| left.saturating_add(right));
-    [left, right].into_iter().all(|summary| summary.is_cold && summary.is_healthy && is_plain(summary))
+    [left, right].into_iter().all(|summary| summary.is_cold && summary.is_healthy() && is_plain(summary))
         && left.region.peers.len() == right.region.peers.len()
         && left.region.is_left_of(right.region)
         && size_bytes.is_some_and(|size_bytes| size_bytes <= picture.merge_bytes_max)

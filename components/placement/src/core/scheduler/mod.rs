@@ -61,8 +61,6 @@ pub struct RegionSummary<'a> {
     pub region: &'a Region,
     /// The store that leads it, if it is known.
     pub leader: Option<StoreId>,
-    /// True if the leader is known, and every peer is up and up to date.
-    pub is_healthy: bool,
     /// True if clients have not used it for long enough to be merged.
     pub is_cold: bool,
     /// The peers that are down, and those that are far behind.
@@ -196,6 +194,13 @@ impl Picture<'_> {
     /// Returns whether the other regions wait for the placement group's change.
     fn is_group_first(&self) -> bool {
         self.placement_group_changing.is_some_and(|age| age < GROUP_ONE_HEAD_START)
+    }
+}
+
+impl RegionSummary<'_> {
+    /// Returns whether the leader is known, and every peer is up and up to date.
+    fn is_healthy(&self) -> bool {
+        self.leader.is_some() && self.troubled_peers.iter().all(|ids| ids.is_empty())
     }
 }
 

@@ -37,7 +37,7 @@ impl<'a> Movable<'a> {
         for summary in &picture.regions {
             let peers = &summary.region.peers;
             let is_live = |id| picture.stores.get(&id).is_some_and(|store| store.is_live);
-            let may_move = summary.is_healthy
+            let may_move = summary.is_healthy()
                 && peers.len() >= picture.voter_count
                 && peers.iter().all(|peer| peer.role == PeerRole::Voter && is_live(peer.store_id));
             for peer in peers.iter().filter(|_| may_move) {

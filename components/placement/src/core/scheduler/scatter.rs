@@ -97,7 +97,7 @@ fn is_ready(picture: &Picture<'_>, summary: &RegionSummary<'_>) -> bool {
     let stays =
         |id| picture.stores.get(&id).is_some_and(|store| store.is_live && store.state == StoreState::Up);
     let peers = &summary.region.peers;
-    summary.is_healthy && peers.iter().all(|peer| peer.role == PeerRole::Voter && stays(peer.store_id))
+    summary.is_healthy() && peers.iter().all(|peer| peer.role == PeerRole::Voter && stays(peer.store_id))
 }
 
 impl Seat {

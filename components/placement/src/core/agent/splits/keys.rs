@@ -87,7 +87,6 @@ pub(super) fn check_request(request: &SplitRequest, key_mode: KeyMode) -> Result
     }
     match &request.at {
         SplitAt::Keys(keys) => check_keys(keys, key_mode),
-        SplitAt::Middle => Ok(()),
         SplitAt::Parts(count) if (2..=SPLIT_PARTS_MAX).contains(count) => Ok(()),
         SplitAt::Parts(count) => {
             Err(Error::Invalid(format!("a region is divided into 2 to {SPLIT_PARTS_MAX} parts, not {count}")))

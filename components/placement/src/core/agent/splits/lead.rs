@@ -7,7 +7,7 @@ use std::{
 
 use actor::Now;
 use bytes::Bytes;
-use types::{Instant, Peer, PeerId, PeerRole, Region, RegionId, Split, SplitChild, StoreId, Term};
+use types::{Instant, Peer, PeerId, PeerRole, Region, RegionId, Split, SplitChild, StoreId};
 
 use super::keys::{check_request, settle_keys};
 use crate::core::{
@@ -130,11 +130,11 @@ impl Agent {
         }
         let (stage, time) = match &request.at {
             SplitAt::Keys(keys) => (Stage::Leasing(keys.clone()), CALL_DEADLINE),
-            SplitAt::Middle | SplitAt::Parts(_) => (Stage::Finding, SPLIT_FIND_DEADLINE),
+            &SplitAt::Parts(part_count) => {
+                self.effects.push(Effect::FindKeys { change_id, region_id, part_count });
+                (Stage::Finding, SPLIT_FIND_DEADLINE)
+            }
         };
-        if let Some(part_count) = request.at.part_count() {
-            self.effects.push(Effect::FindKeys { change_id, region_id, part_count });
-        }
         let callers = caller.into_iter().collect();
         self.splits.running.insert(change_id, Running { request, callers, stage, deadline: self.now + time });
         self.propose_split(change_id);
@@ -145,7 +145,6 @@ impl Agent {
         self.check_led(request)?;
         let new_count = match &request.at {
             SplitAt::Keys(keys) => keys.len(),
-            SplitAt::Middle => 1,
             SplitAt::Parts(count) => usize::try_from(*count).unwrap_or(usize::MAX).saturating_sub(1),
         };
         if new_count > self.locals.region_room() {
@@ -194,7 +193,7 @@ impl Agent {
         let leader_stores = match (request.first_leader, &request.at) {
             (Some(id), _) => vec![id],
             (None, SplitAt::Parts(_)) if keys.len() > 1 => self.turns(&region),
-            (None, SplitAt::Keys(_) | SplitAt::Middle | SplitAt::Parts(_)) => vec![self.record.id],
+            (None, SplitAt::Keys(_) | SplitAt::Parts(_)) => vec![self.record.id],
         };
         let child = |(start_key, region_id): (&Bytes, u64)| SplitChild {
             start_key: start_key.clone(),
@@ -213,10 +212,8 @@ impl Agent {
     /// Returns the region if it is led here. The store checks epoch and keys, because it knows whether this very change has
     /// divided the region already.
     fn check_led(&self, request: &SplitRequest) -> Result<Arc<Region>> {
-        let not_leader = |leader: Option<Peer>| Error::NotLeader {
-            hint: leader.map(|leader| leader.store_id),
-            term: Term(0),
-        };
+        let not_leader =
+            |leader: Option<Peer>| Error::NotLeader { hint: leader.map(|leader| leader.store_id) };
         let local = self.locals.find_by_id(request.region_id).ok_or_else(|| not_leader(None))?;
         if local.leader.is_none_or(|leader| leader.store_id != self.record.id) {
             return Err(not_leader(local.leader));

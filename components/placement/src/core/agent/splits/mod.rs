@@ -148,7 +148,7 @@ impl Agent {
             Err(error) => error,
         };
         match error {
-            Error::NotLeader { hint: other, .. } => {
+            Error::NotLeader { hint: other } => {
                 *hint = other.filter(|other| *other != from);
                 timing.redirect(now, hint.is_some(), Some(no_leader(request.region_id)));
             }

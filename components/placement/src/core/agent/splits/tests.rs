@@ -168,7 +168,7 @@ fn a_region_that_is_led_elsewhere_is_split_there() {
     assert_eq!(request.epoch, Some(Epoch { conf_version: 1, version: 4 }), "the epoch is the host's");
 
     // The store does not lead the region. The agent follows its hint at once, with the same change id.
-    let hint = Response::Failed(Error::NotLeader { hint: Some(StoreId(2)), term: Term(0) });
+    let hint = Response::Failed(Error::NotLeader { hint: Some(StoreId(2)) });
     let sent = splits_of(bench.respond(3, id, hint));
     assert_eq!(sent, [(StoreId(2), id, request.clone())]);
     // Without an answer, the agent sends the same request to the present leader.
@@ -298,7 +298,7 @@ fn leadership_that_is_lost_is_followed() {
     bench.round();
     let (_, split) = bench.splits.pop().expect("the agent proposes no split");
     bench.regions.set(region(2, "b", "t", 3), Some(led_by(3)));
-    let lost = Error::NotLeader { hint: Some(StoreId(3)), term: Term(0) };
+    let lost = Error::NotLeader { hint: Some(StoreId(3)) };
     bench.agent.on_split_ended(bench.now, split.change_id, Err(lost));
     let sent = splits_of(bench.round());
     assert_eq!(sent.len(), 1);
@@ -349,7 +349,7 @@ fn region_on(stores: &[u64]) -> Region {
 #[test]
 fn the_leaders_store_finds_the_keys_of_a_split_without_any() {
     let mut bench = bench();
-    let number = bench.ask(evenly(SplitAt::Middle));
+    let number = bench.ask(evenly(SplitAt::Parts(2)));
     bench.round();
     assert_eq!((bench.searches.as_slice(), bench.splits.len()), (&[(77, RegionId(2), 2)][..], 0));
     of_sizer(&mut bench, Ok(found(3, &["g"])));
@@ -406,7 +406,7 @@ fn a_region_that_cannot_be_divided_is_reported_with_the_reason() {
     for (answer, text) in cases {
         let mut bench = bench();
         let epoch = Some(Epoch { conf_version: 1, version: 3 });
-        let number = bench.ask(SplitRequest { epoch, ..evenly(SplitAt::Middle) });
+        let number = bench.ask(SplitRequest { epoch, ..evenly(SplitAt::Parts(2)) });
         bench.round();
         of_sizer(&mut bench, answer);
         assert!(bench.splits.is_empty());
@@ -447,7 +447,7 @@ fn a_change_id_that_the_store_remembers_is_not_split_again() {
     let mut bench = bench();
     bench.regions.set(region(2, "b", "g", 5), Some(peer(2)));
     bench.regions.set(region(7, "g", "t", 5), Some(peer(7)));
-    let number = bench.ask(evenly(SplitAt::Middle));
+    let number = bench.ask(evenly(SplitAt::Parts(2)));
     bench.round();
     let last_split = Some((77, vec![Bytes::from("g")]));
     of_sizer(&mut bench, Ok(FoundKeys { last_split, ..found(5, &["d"]) }));
@@ -460,10 +460,10 @@ fn a_change_id_that_the_store_remembers_is_not_split_again() {
 fn callers_learn_that_the_search_for_keys_goes_on() {
     // Neither caller times out while the search goes on, and a repeated request joins it.
     let mut bench = bench();
-    let number = bench.ask(evenly(SplitAt::Middle));
+    let number = bench.ask(evenly(SplitAt::Parts(2)));
     let caller = Caller { store_id: StoreId(3), request_id: 9 };
     for _ in 0..20 {
-        bench.agent.on_split_request(bench.now, caller, evenly(SplitAt::Middle));
+        bench.agent.on_split_request(bench.now, caller, evenly(SplitAt::Parts(2)));
         bench.pass(CALL_RESEND_AFTER);
     }
     assert_eq!((bench.searches.len(), bench.answer_of(&number)), (1, None));
@@ -480,7 +480,7 @@ fn callers_learn_that_the_search_for_keys_goes_on() {
 
     let mut other = Bench::new();
     lease(&mut other, 5_000);
-    let number = other.ask(evenly(SplitAt::Middle));
+    let number = other.ask(evenly(SplitAt::Parts(2)));
     let (to, id, _) = calls_of(other.round()).pop().expect("the agent does not ask the host");
     other.respond(to.0, id, found_at(3, 4));
     for _ in 0..20 {

@@ -291,7 +291,7 @@ fn lead(region: Region) -> LeaderReport {
 }
 
 fn not_leader(hint: Option<u64>) -> Response {
-    Response::Failed(Error::NotLeader { hint: hint.map(StoreId), term: Term(0) })
+    Response::Failed(Error::NotLeader { hint: hint.map(StoreId) })
 }
 
 fn at(key: &'static str) -> FindRegion {

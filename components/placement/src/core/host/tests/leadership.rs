@@ -34,7 +34,7 @@ fn a_host_that_does_not_lead_says_who_does() {
     bench.host.on_leader(bench.now, Some(StoreId(5)), None);
     assert_eq!(
         bench.call(&mut group, AllocateTimestamps { count: 1 }),
-        Err(Error::NotLeader { hint: Some(StoreId(5)), term: Term(0) })
+        Err(Error::NotLeader { hint: Some(StoreId(5)) })
     );
     assert_eq!(bench.host.deadline(), None, "an idle host needs no round");
 }

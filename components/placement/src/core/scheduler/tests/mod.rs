@@ -152,7 +152,7 @@ fn schedule(picture: Picture<'_>) -> Goals {
     plan(picture, Vec::new()).goals
 }
 
-/// Returns the summary of a region. It is healthy if all its stores are live.
+/// Returns the summary of a region. Its first peer on a silent store counts as down.
 fn summary_of<'a>(
     region: &'a Region,
     stores: &BTreeMap<StoreId, StoreSummary>,
@@ -161,13 +161,13 @@ fn summary_of<'a>(
     cold: &[RegionId],
 ) -> RegionSummary<'a> {
     let is_live = |id: &StoreId| stores.get(id).is_some_and(|store| store.is_live);
+    let down = region.peers.iter().find(|peer| !is_live(&peer.store_id));
     RegionSummary {
         region,
         leader: leaders.get(&region.id).copied().filter(is_live),
-        is_healthy: region.peers.iter().all(|peer| is_live(&peer.store_id)),
         size_bytes: sizes.get(&region.id).copied(),
         is_cold: cold.contains(&region.id),
-        troubled_peers: [&[], &[]],
+        troubled_peers: [down.map_or(&[], |peer| std::slice::from_ref(&peer.id)), &[]],
     }
 }
 
