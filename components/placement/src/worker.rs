@@ -17,11 +17,12 @@ use types::{
 
 use crate::{
     core::{
-        agent::{Agent, AgentConfig, Effect, FoundKeys, LocalRegion, Locals},
+        agent::{Agent, Effect, FoundKeys, LocalRegion, Locals},
         api::{Error, Responder, SplitRequest},
         ask::{Answer, Ask, Call},
+        bootstrap::Identity,
         codec,
-        host::{Host, HostConfig},
+        host::Host,
         limits::REGION_BYTES,
         protocol::{Caller, Message, OrphanPeer, RegionGoal, Response},
     },
@@ -119,18 +120,10 @@ impl PlacementWorker {
     pub fn new(setup: PlacementSetup) -> PlacementWorker {
         let PlacementSetup { store, transport, mailbox, self_record, known_stores, key_mode, events, seed } =
             setup;
-        let cluster_id = store.ident().cluster_id;
-        let memory_limit_bytes = store.ledger().limit_bytes();
-        let host = Host::new(HostConfig {
-            cluster_id,
-            key_mode,
-            record: self_record.clone(),
-            seed,
-            memory_limit_bytes,
-        });
         let record = self_record.clone();
-        let config = AgentConfig { cluster_id, key_mode, record: self_record, known_stores, seed };
-        let agent = Agent::new(config, Box::new(Here(store.clone())));
+        let identity = Identity { cluster_id: store.ident().cluster_id, key_mode, record: self_record, seed };
+        let host = Host::new(identity.clone(), store.ledger().limit_bytes());
+        let agent = Agent::new(identity, known_stores, Box::new(Here(store.clone())));
         let (outbox, is_unsettled) = (BTreeMap::new(), false);
         PlacementWorker { store, mailbox, record, transport, events, agent, host, outbox, is_unsettled }
     }

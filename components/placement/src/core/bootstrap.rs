@@ -1,8 +1,49 @@
-//! The ids with which a cluster begins.
+//! The settings and ids with which a cluster begins.
 
-use types::{Region, StoreId};
+use types::{ClusterId, ClusterSettings, KeyMode, Region, StoreId, StoreRecord, WallTime};
 
-use super::limits::FIRST_ID;
+use super::limits::{FIRST_ID, REPLACE_AFTER, SESSION_LIFE};
+
+/// Voters of a region of a new cluster.
+const VOTER_COUNT: u32 = 3;
+
+/// The cluster version of a new cluster.
+const CLUSTER_VERSION: u32 = 1;
+
+/// The facts that the agent and the host of a store know without any row.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    pub cluster_id: ClusterId,
+    /// The key mode from `init`.
+    pub key_mode: KeyMode,
+    pub record: StoreRecord,
+    /// Seeds request ids and the scheduler.
+    pub seed: u64,
+}
+
+impl Identity {
+    /// Returns the settings that an agent assumes until a host has answered.
+    pub fn assumed_settings(&self) -> ClusterSettings {
+        ClusterSettings {
+            cluster_id: self.cluster_id,
+            key_mode: self.key_mode,
+            is_balancing: true,
+            replace_after: REPLACE_AFTER,
+            session_life: SESSION_LIFE,
+            ..ClusterSettings::default()
+        }
+    }
+
+    /// Returns the settings that the first host ever writes.
+    pub fn first_settings(&self, created: WallTime) -> ClusterSettings {
+        ClusterSettings {
+            cluster_version: CLUSTER_VERSION,
+            created,
+            voter_count: VOTER_COUNT,
+            ..self.assumed_settings()
+        }
+    }
+}
 
 /// Returns the first id above those of the first store and its regions.
 #[must_use]

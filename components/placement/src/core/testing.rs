@@ -1,9 +1,15 @@
-//! A placement group for the tests of host and agent.
+//! A placement group and the identities of stores, for the tests of host and agent.
 
 use std::{collections::BTreeMap, ops::Bound};
 
 use bytes::Bytes;
-use types::{Condition, PlacementTxn, Term};
+use types::{ClusterId, Condition, KeyMode, PlacementTxn, StoreRecord, Term};
+
+use super::bootstrap::Identity;
+
+pub(crate) fn identity(record: StoreRecord, seed: u64) -> Identity {
+    Identity { cluster_id: ClusterId(9), key_mode: KeyMode::Raw, record, seed }
+}
 
 /// The placement group: its rows, and the term in which it is led.
 #[derive(Default)]

@@ -10,23 +10,23 @@ use std::{
 use actor::Now;
 use bytes::Bytes;
 use types::{
-    ClusterId, Epoch, Instant, KeyMode, KeyRange, LeaderReport, Peer, PeerId, PeerRole, Random, Region,
-    RegionId, RegionSize, StoreId, StoreLoad, StoreRecord, Term, WallTime,
+    Epoch, Instant, KeyRange, LeaderReport, Peer, PeerId, PeerRole, Random, Region, RegionId, RegionSize,
+    StoreId, StoreLoad, StoreRecord, Term, WallTime,
 };
 
 use super::{
-    agent::{self, Agent, AgentConfig, LocalRegion, Locals},
+    agent::{self, Agent, LocalRegion, Locals},
     api::{Error, Responder, Result},
     ask::{
         AllocateIds, AllocateTimestamps, Answer, Call, FindRegion, HostAnswer, HostCall, LocalAnswer,
         LocalCall, RegisterStore, ScanRegions,
     },
     codec,
-    host::{self, Host, HostConfig, Tag},
+    host::{self, Host, Tag},
     limits::CALL_DEADLINE,
     protocol::{Caller, Message, OrphanPeer},
     rows::Row,
-    testing::Group,
+    testing::{Group, identity},
 };
 
 /// The number of histories, each with its own seed.
@@ -118,22 +118,11 @@ impl World {
         let known_stores: Vec<_> = STORES.iter().map(|id| record(*id)).collect();
         let process = |id: u64| Process {
             agent: Agent::new(
-                AgentConfig {
-                    cluster_id: ClusterId(9),
-                    key_mode: KeyMode::Raw,
-                    record: record(id),
-                    known_stores: known_stores.clone(),
-                    seed: seed.wrapping_mul(31).wrapping_add(id),
-                },
+                identity(record(id), seed.wrapping_mul(31).wrapping_add(id)),
+                known_stores.clone(),
                 Box::new(Here(id)),
             ),
-            host: Host::new(HostConfig {
-                memory_limit_bytes: u64::MAX,
-                cluster_id: ClusterId(9),
-                key_mode: KeyMode::Raw,
-                record: record(id),
-                seed,
-            }),
+            host: Host::new(identity(record(id), seed), u64::MAX),
             wall_skew_ms: 60_000 * (id - 999),
         };
         World {

@@ -23,34 +23,19 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
-    ClusterId, ClusterSettings, Goal, Instant, KeyMode, LeaderReport, Peer, Region, RegionId, Split, StoreId,
-    StoreLoad, StoreRecord, Term, WallTime,
+    ClusterSettings, Goal, Instant, LeaderReport, Peer, Region, RegionId, Split, StoreId, StoreLoad,
+    StoreRecord, Term, WallTime,
 };
 
 pub use self::splits::FoundKeys;
 use self::{errands::Errand, finder::Finder, reports::Reports, routes::Routes, splits::Splits};
 use super::{
     api::{ClusterPicture, Error, may_lead},
+    bootstrap::Identity,
     ids::IdBlock,
-    limits::{
-        CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPLACE_AFTER, REPORT_REGIONS_MAX, SESSION_LIFE, USAGE_INTERVAL,
-    },
+    limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX, USAGE_INTERVAL},
     protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
 };
-
-/// The identity of an agent.
-#[derive(Clone, Debug)]
-pub struct AgentConfig {
-    pub cluster_id: ClusterId,
-    /// The key mode from `init`.
-    pub key_mode: KeyMode,
-    /// The agent's store.
-    pub record: StoreRecord,
-    /// The address book as it was persisted.
-    pub known_stores: Vec<StoreRecord>,
-    /// The seed of the first request id.
-    pub seed: u64,
-}
 
 /// This store's own regions, with their applied descriptors.
 pub trait Locals: Send {
@@ -136,8 +121,9 @@ pub struct Agent {
 impl Agent {
     /// Returns an agent that knows only the stores in its address book.
     #[must_use]
-    pub fn new(config: AgentConfig, locals: Box<dyn Locals>) -> Agent {
-        let AgentConfig { cluster_id, key_mode, record, known_stores, seed } = config;
+    pub fn new(identity: Identity, known_stores: Vec<StoreRecord>, locals: Box<dyn Locals>) -> Agent {
+        let settings = identity.assumed_settings();
+        let Identity { record, seed, .. } = identity;
         let mut stores: BTreeMap<_, _> = known_stores.into_iter().map(|record| (record.id, record)).collect();
         stores.insert(record.id, record.clone());
         Agent {
@@ -145,17 +131,7 @@ impl Agent {
             locals,
             finder: Finder::new(record.id),
             heard_at: WallTime(0),
-            settings: ClusterSettings {
-                cluster_id,
-                key_mode,
-                cluster_version: 0,
-                created: WallTime(0),
-                voter_count: 0,
-                is_balancing: true,
-                replace_after: REPLACE_AFTER,
-                session_life: SESSION_LIFE,
-                ..ClusterSettings::default()
-            },
+            settings,
             record,
             stores,
             errands: BTreeMap::new(),

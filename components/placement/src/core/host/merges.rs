@@ -1,7 +1,5 @@
 //! Merges at the host. One operation holds both regions, and the leader of the left one carries it out.
 
-use std::time::Duration;
-
 use types::{Goal, Region, RegionId};
 
 use super::serving::Serving;
@@ -63,7 +61,7 @@ impl Serving {
 
     /// Returns whether a region has had neither clients nor a split for as long as the settings demand for a merge.
     pub(super) fn is_cold(&self, region_id: RegionId) -> bool {
-        let time = self.settings.as_ref().map_or(Duration::ZERO, |settings| settings.merge_after);
+        let time = self.settings.merge_after;
         !time.is_zero() && self.soft.unused_for(self.now, region_id) >= time
     }
 

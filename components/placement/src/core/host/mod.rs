@@ -30,28 +30,15 @@ use std::collections::VecDeque;
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{ClusterId, Instant, KeyMode, PlacementTxn, Region, StoreId, StoreRecord, Term};
+use types::{Instant, PlacementTxn, Region, StoreId, Term};
 
-pub use self::serving::LoadError;
 use self::{serving::Serving, soft::Soft};
 use super::{
     api::Error,
+    bootstrap::Identity,
     limits::{HOST_FAILURES_QUIET, HOST_RELOAD_AFTER, HOST_WAITING_MAX},
     protocol::{Caller, Request, Response},
 };
-
-/// The identity of a host.
-#[derive(Clone, Debug)]
-pub struct HostConfig {
-    pub cluster_id: ClusterId,
-    /// The mode that `init` has fixed.
-    pub key_mode: KeyMode,
-    pub record: StoreRecord,
-    /// Seeds the scheduler.
-    pub seed: u64,
-    /// The memory limit of the store, which has to take each transaction.
-    pub memory_limit_bytes: u64,
-}
 
 /// The name of a request to the store. The host ignores answers to requests of an earlier leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,7 +70,9 @@ pub enum Effect {
 /// The host of one store. Every store has one; it is idle where the placement group is not led.
 #[derive(Debug)]
 pub struct Host {
-    config: HostConfig,
+    identity: Identity,
+    /// The memory limit of the store, which has to take each transaction.
+    memory_limit_bytes: u64,
     phase: Phase,
     /// The soft state, which a serving host has taken over.
     soft: Soft,
@@ -127,9 +116,10 @@ impl Loading {
 impl Host {
     /// Returns an idle host.
     #[must_use]
-    pub fn new(config: HostConfig) -> Host {
+    pub fn new(identity: Identity, memory_limit_bytes: u64) -> Host {
         Host {
-            config,
+            identity,
+            memory_limit_bytes,
             phase: Phase::Idle,
             soft: Soft::default(),
             early: VecDeque::new(),
@@ -163,7 +153,7 @@ impl Host {
                 let error = Error::NotLeader { hint: self.leader };
                 self.effects.push(Effect::Respond(caller, Response::Failed(error)));
             }
-            Phase::Serving(serving) if serving.settings.is_some() => {
+            Phase::Serving(serving) if serving.is_founded => {
                 serving.now = now;
                 serving.on_request(caller, request);
             }
@@ -197,7 +187,14 @@ impl Host {
             Ok(_) => {
                 let rows = std::mem::take(&mut loading.rows);
                 loading.retry_at = now.monotonic + HOST_RELOAD_AFTER;
-                match Serving::load(&self.config, tag.term, now, rows, local_regions) {
+                match Serving::load(
+                    &self.identity,
+                    self.memory_limit_bytes,
+                    tag.term,
+                    now,
+                    rows,
+                    local_regions,
+                ) {
                     Ok(serving) => {
                         let soft = std::mem::take(&mut self.soft);
                         self.phase = Phase::Serving(Box::new(Serving { soft, ..serving }));
@@ -222,7 +219,7 @@ impl Host {
         match outcome {
             Ok(()) => {
                 self.failure_count = 0;
-                let was_founded = serving.settings.is_some();
+                let was_founded = serving.is_founded;
                 serving.now = now;
                 serving.on_committed();
                 if !was_founded {
@@ -232,7 +229,7 @@ impl Host {
             }
             Err(reason) => {
                 self.on_failure(tag.term, "its rows cannot be changed", &reason);
-                self.reload(now, now.monotonic + HOST_RELOAD_AFTER);
+                self.reload(now.monotonic + HOST_RELOAD_AFTER);
             }
         }
     }
@@ -297,7 +294,7 @@ impl Host {
     /// written.
     fn begin_serving(&mut self, now: Now) {
         if let Phase::Serving(serving) = &mut self.phase
-            && serving.settings.is_some()
+            && serving.is_founded
         {
             serving.announce();
         }
@@ -307,12 +304,11 @@ impl Host {
     }
 
     /// Reads the rows again, in the same term.
-    fn reload(&mut self, now: Now, retry_at: Instant) {
+    fn reload(&mut self, retry_at: Instant) {
         let Some(term) = self.term() else { return };
         self.abandon();
         // The new directory lacks the descriptors that did not tile yet.
         self.soft.want_full_reports();
-        let retry_at = retry_at.max(now.monotonic);
         self.phase = Phase::Loading(Loading::new(term, retry_at));
     }
 

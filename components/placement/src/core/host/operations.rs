@@ -293,10 +293,9 @@ impl Serving {
     }
 
     fn picture(&self) -> Picture<'_> {
-        let settings = self.settings.as_ref();
         let locations: Vec<_> = self.registry.records().map(StoreRecord::location).collect();
         let summary = |record: &StoreRecord| StoreSummary {
-            location: Location::of(record, &locations, settings),
+            location: Location::of(record, &locations, &self.settings),
             is_live: self.soft.is_live(self.now, record.id),
             is_full: self.is_full(record.id),
             is_unfit: self.soft.stores.get(&record.id).is_some_and(|store| store.load.is_unfit),
@@ -344,7 +343,7 @@ impl Serving {
             wanted_learners,
             voter_count: self.voter_count(),
             merge_bytes_max: self.merge_bytes_max(),
-            is_balancing: settings.is_some_and(|settings| settings.is_balancing),
+            is_balancing: self.settings.is_balancing,
             budget: OPERATIONS_RUNNING_MAX.saturating_sub(self.operations.running_count()),
             transfers_running: transfers.count(),
             seed: self.seed,

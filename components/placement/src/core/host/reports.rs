@@ -129,7 +129,7 @@ impl Serving {
             placement_term: self.term,
             is_full_wanted,
             stores: self.registry.address_book(),
-            settings: self.settings.clone(),
+            settings: Some(self.settings.clone()),
             ..ReportAnswer::default()
         }
     }

@@ -10,8 +10,7 @@ use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::Error,
     limits::{
-        ADDRESS_RETURNED_AFTER, REPLACE_AFTER, STORE_LIVE_WITHIN, STORE_UNHEARD_KEPT, STORES_UNHEARD_MAX,
-        STUCK_LOGGED_AFTER,
+        ADDRESS_RETURNED_AFTER, STORE_LIVE_WITHIN, STORE_UNHEARD_KEPT, STORES_UNHEARD_MAX, STUCK_LOGGED_AFTER,
     },
     need::{Need, has_live_majority, is_needed},
     registry::is_displaced,
@@ -138,7 +137,7 @@ impl Serving {
 
     /// Returns the number of voters that a region of the client keyspace should have.
     pub(super) fn voter_count(&self) -> usize {
-        self.settings.as_ref().and_then(|settings| usize::try_from(settings.voter_count).ok()).unwrap_or(1)
+        usize::try_from(self.settings.voter_count).unwrap_or(1)
     }
 
     /// Returns whether a store counts as lost, so that its peers are replaced. That is so after the time in the settings, or
@@ -146,7 +145,7 @@ impl Serving {
     /// are left.
     pub(super) fn is_lost(&self, record: &StoreRecord) -> bool {
         let is_replaced = is_displaced(record) && self.has_successor(record);
-        let time = if is_replaced { STORE_LIVE_WITHIN } else { self.replace_after() };
+        let time = if is_replaced { STORE_LIVE_WITHIN } else { self.settings.replace_after };
         record.state != StoreState::Removed && self.soft.is_silent_for(self.now, record.id, time)
     }
 
@@ -191,7 +190,7 @@ impl Serving {
             let time = match record.state {
                 StoreState::Draining => STORE_LIVE_WITHIN,
                 StoreState::Up | StoreState::Removed if is_unheard(record) => STORE_UNHEARD_KEPT,
-                StoreState::Up | StoreState::Removed => self.replace_after(),
+                StoreState::Up | StoreState::Removed => self.settings.replace_after,
             };
             let is_empty = |store: &StoreSummary| store.peer_count == 0 && store.leaving_count == 0;
             (is_displaced(record) || is_unheard(record))
@@ -210,10 +209,6 @@ impl Serving {
             }
         }
         false
-    }
-
-    fn replace_after(&self) -> std::time::Duration {
-        self.settings.as_ref().map_or(REPLACE_AFTER, |settings| settings.replace_after)
     }
 }
 

@@ -8,12 +8,13 @@ use telemetry::names;
 use types::{ClusterSettings, Epoch, Instant, KeyRange, Region, RegionId, StoreId, Term};
 
 use super::{
-    Effect, HostConfig, Tag, awaited::Awaited, retire::StuckStores, scatter::Scatters, soft::Soft,
-    transact::Transaction, writes::Write,
+    Effect, Tag, awaited::Awaited, retire::StuckStores, scatter::Scatters, soft::Soft, transact::Transaction,
+    writes::Write,
 };
 use crate::core::{
     api::{Error, Timestamp},
     ask::HostAnswer,
+    bootstrap::Identity,
     directory::{Directory, NotTiled},
     ids::IdBlock,
     learners::Learners,
@@ -30,7 +31,7 @@ use crate::core::{
 
 /// The reason why rows cannot be those of a placement group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LoadError {
+pub(super) enum LoadError {
     #[error("row {key:?} cannot be read: {reason}")]
     BadRow { key: Bytes, reason: String },
     #[error(transparent)]
@@ -50,8 +51,9 @@ pub(super) struct Serving {
     pub(super) term: Term,
     /// The rows as bytes.
     pub(super) mirror: Mirror,
-    /// `None` until the first leader ever has written them.
-    pub(super) settings: Option<ClusterSettings>,
+    /// False until the first leader ever has committed the first rows. The host takes no request before.
+    pub(super) is_founded: bool,
+    pub(super) settings: ClusterSettings,
     pub(super) registry: Registry,
     pub(super) directory: Directory,
     pub(super) learners: Learners,
@@ -106,7 +108,8 @@ pub(super) struct Timers {
 impl Serving {
     /// Reads the rows. If there are none, this is the first leader ever, and begins with this store's own regions.
     pub(super) fn load(
-        config: &HostConfig,
+        identity: &Identity,
+        memory_limit_bytes: u64,
         term: Term,
         now: Now,
         pairs: Vec<(Bytes, Bytes)>,
@@ -129,10 +132,11 @@ impl Serving {
         let mut serving = Serving {
             now,
             effects: Vec::new(),
-            seed: config.seed,
+            seed: identity.seed,
             term,
             mirror: Mirror::new(pairs),
-            settings: None,
+            is_founded,
+            settings: identity.first_settings(now.wall),
             registry: Registry::default(),
             directory: Directory::new(regions)?,
             learners: Learners::default(),
@@ -140,7 +144,7 @@ impl Serving {
             ids: HostIds::default(),
             timestamps: Timestamps::new(bound_ms.unwrap_or(0)),
             in_flight: None,
-            txn_bytes_max: usize::try_from(config.memory_limit_bytes / TXN_MEMORY_PART)
+            txn_bytes_max: usize::try_from(memory_limit_bytes / TXN_MEMORY_PART)
                 .map_or(TXN_BYTES_MAX, |part| part.min(TXN_BYTES_MAX)),
             queue: VecDeque::new(),
             is_directory_changed: false,
@@ -155,7 +159,7 @@ impl Serving {
         let recovery_count = group.map_or(0, |group| group.epoch.version / Epoch::RECOVERY_STEP);
         serving.ids.next_row = serving.ids.next_row.max(recovery_count * IDS_PER_RECOVERY);
         if !is_founded {
-            serving.found(config, local_regions);
+            serving.found(&identity.record, local_regions);
         }
         Ok(serving)
     }
@@ -166,7 +170,7 @@ impl Serving {
             Row::Address(address, holder) => self.registry.set_address(address, holder),
             Row::NextId(next_id) => self.ids.next_row = next_id,
             Row::Learners(region_id, store_ids) => self.learners.set(region_id, store_ids),
-            Row::Settings(settings) => self.settings = Some(settings),
+            Row::Settings(settings) => self.settings = settings,
             Row::Operation(_, Some(picture)) => self.operations.insert(picture),
             Row::Operation(id, None) => self.operations.forget(id),
             Row::Region(..) => {
@@ -180,7 +184,7 @@ impl Serving {
     /// Ends a round. `tag` names its requests to the store.
     pub(super) fn end_round(&mut self, tag: Tag) {
         self.give_timestamps(tag);
-        if self.settings.is_some() {
+        if self.is_founded {
             self.repeat_goals();
         }
         self.propose(tag);
@@ -189,7 +193,9 @@ impl Serving {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         // Before the first rows are written, no work is due.
-        self.settings.as_ref()?;
+        if !self.is_founded {
+            return None;
+        }
         // The scheduler waits for the transaction under way, whose end is an event.
         let schedule_at = self.in_flight.is_none().then_some(self.timers.schedule_at);
         let awaited_until = self.awaited.iter().map(|awaited| awaited.until);

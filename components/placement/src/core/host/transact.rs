@@ -4,26 +4,20 @@
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{ClusterSettings, Region, RegionId};
+use types::{Region, RegionId, StoreRecord};
 
-use super::{Effect, HostConfig, Tag, serving::Serving};
+use super::{Effect, Tag, serving::Serving};
 use crate::core::{
     api::{Error, OperationKind, OperationPicture, OperationState},
     bootstrap::first_free_id,
     directory::Replacement,
     ids::IdBlock,
-    limits::{ID_LEASE_COUNT, ID_LEASE_LOW, REPLACE_AFTER, SESSION_LIFE},
+    limits::{ID_LEASE_COUNT, ID_LEASE_LOW},
     operation::{Operation, Seen},
     protocol::{Caller, Response},
     registry::Change,
     rows::Row,
 };
-
-/// Voters of a region of a new cluster.
-const VOTER_COUNT: u32 = 3;
-
-/// The cluster version of a new cluster.
-const CLUSTER_VERSION: u32 = 1;
 
 /// Directory rows that one transaction adds at most: enough for any burst, small beside an entry.
 const DIRECTORY_ROWS_MAX: usize = 1_024;
@@ -123,21 +117,10 @@ impl Transaction {
 
 impl Serving {
     /// Drafts the first transaction ever: the settings, this store, its first region, and the first free id.
-    pub(super) fn found(&mut self, config: &HostConfig, local_regions: &[Region]) {
-        let HostConfig { cluster_id, key_mode, record, .. } = config;
+    pub(super) fn found(&mut self, record: &StoreRecord, local_regions: &[Region]) {
         let mut txn =
             Transaction { next_id: first_free_id(record.id, local_regions), ..Transaction::default() };
-        txn.add(Row::Settings(ClusterSettings {
-            cluster_id: *cluster_id,
-            key_mode: *key_mode,
-            cluster_version: CLUSTER_VERSION,
-            created: self.now.wall,
-            voter_count: VOTER_COUNT,
-            is_balancing: true,
-            replace_after: REPLACE_AFTER,
-            session_life: SESSION_LIFE,
-            ..ClusterSettings::default()
-        }));
+        txn.add(Row::Settings(self.settings.clone()));
         txn.add(Row::NextId(txn.next_id));
         txn.add(Row::Store(record.clone()));
         txn.add(Row::Address(record.address.clone(), Some(record.id)));
@@ -149,7 +132,7 @@ impl Serving {
 
     /// Proposes the next transaction, if none is under way and there is something to write.
     pub(super) fn propose(&mut self, tag: Tag) {
-        if self.in_flight.is_none() && self.settings.is_some() {
+        if self.in_flight.is_none() && self.is_founded {
             let txn = self.draft_transaction();
             if txn.writes.is_empty() {
                 self.effects.extend(txn.into_effects());
@@ -175,6 +158,7 @@ impl Serving {
             self.note(&row);
             self.apply(row);
         }
+        self.is_founded = true;
         if txn.own_ids.remaining() > 0 {
             self.ids.own.refill(txn.own_ids);
             self.ids.is_short = false;
@@ -217,7 +201,7 @@ impl Serving {
                 }
                 self.soft.end_operation(self.now, picture);
             }
-            Row::Settings(_) if self.settings.as_ref().is_some_and(|old| old.merge_after.is_zero()) => {
+            Row::Settings(_) if self.is_founded && self.settings.merge_after.is_zero() => {
                 self.soft.usage_since = self.now.monotonic
             }
             Row::Bound(_) => self.timestamps.is_used = false,

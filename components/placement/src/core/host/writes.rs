@@ -62,7 +62,9 @@ impl Serving {
     ) -> Result<Option<HostAnswer>, Error> {
         match write {
             Write::AllocateIds(ask) => Ok(Some(HostAnswer::AllocateIds(txn.lease(ask.count)))),
-            Write::Register(record) => self.draft_registration(record, txn),
+            Write::Register(record) => {
+                Ok(Some(HostAnswer::RegisterStore(self.draft_registration(record, txn)?)))
+            }
             Write::ChangeRegion(request) => self.draft_change(request, txn),
             Write::SetStoreState(SetStoreState { store_id, state }) => {
                 let check_unneeded = || self.check_unneeded(*store_id);
@@ -75,8 +77,7 @@ impl Serving {
                 Ok(Some(HostAnswer::RetireLostStore(())))
             }
             Write::ChangeSettings(ask) => {
-                let Some(old) = &self.settings else { return Ok(None) };
-                txn.add(Row::Settings(settings::changed(old, ask.clone(), self.now.wall)?));
+                txn.add(Row::Settings(settings::changed(&self.settings, ask.clone(), self.now.wall)?));
                 Ok(Some(HostAnswer::ChangeSettings(())))
             }
             Write::CancelOperation(CancelOperation { operation_id: id }) => {
@@ -93,22 +94,16 @@ impl Serving {
         }
     }
 
-    fn draft_registration(
-        &mut self,
-        record: &StoreRecord,
-        txn: &mut Transaction,
-    ) -> Result<Option<HostAnswer>, Error> {
+    fn draft_registration(&self, record: &StoreRecord, txn: &mut Transaction) -> Result<Registered, Error> {
         // No other registration is in this transaction, so no other store gets this id.
         let new_id = self.registry.next_id();
         let keeps_address = |id| self.keeps_address(id, record.id);
         let (store_id, change) = self.registry.register(record, new_id, keeps_address)?;
         self.check_unheard(store_id)?;
-        let Some(settings) = self.settings.clone() else { return Ok(None) };
         let mut registry = self.registry.clone();
         registry.commit(change.clone());
         txn.add_stores(change);
-        let stores = registry.address_book();
-        Ok(Some(HostAnswer::RegisterStore(Registered { store_id, settings, stores })))
+        Ok(Registered { store_id, settings: self.settings.clone(), stores: registry.address_book() })
     }
 }
 

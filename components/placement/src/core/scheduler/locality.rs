@@ -35,12 +35,12 @@ pub(super) struct Crowding {
 impl Location {
     /// Returns the place of a store among all stores.
     #[must_use]
-    pub fn of(store: &StoreRecord, all: &[[&str; 3]], settings: Option<&ClusterSettings>) -> Location {
+    pub fn of(store: &StoreRecord, all: &[[&str; 3]], settings: &ClusterSettings) -> Location {
         let labels = store.location();
         let first_with = |level: usize| all.iter().position(|other| other[..=level] == labels[..=level]);
         Location {
             domains: [0, 1, 2].map(|level| first_with(level).unwrap_or(all.len())),
-            is_preferred: settings.is_some_and(|settings| settings.prefers(store)),
+            is_preferred: settings.prefers(store),
         }
     }
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use types::{Epoch, KeyRange, LeaderReport, PeerId, PeerRole, RegionRoute, RegionSize, WallTime};
+use types::{ClusterId, Epoch, KeyRange, LeaderReport, PeerId, PeerRole, RegionRoute, RegionSize, WallTime};
 
 use super::*;
 use crate::core::{
@@ -27,6 +27,7 @@ use crate::core::{
         REPORT_RESEND_AFTER, SCAN_PAGE_REGIONS,
     },
     protocol::{OrphanPeer, StoreReport},
+    testing::identity,
 };
 
 /// This store's regions. A test and its agent share them.
@@ -120,16 +121,10 @@ impl Bench {
     }
 
     fn fresh() -> Bench {
-        let config = AgentConfig {
-            cluster_id: ClusterId(9),
-            key_mode: KeyMode::Raw,
-            record: record(1),
-            known_stores: vec![record(1), record(2), record(3)],
-            seed: 4,
-        };
+        let known_stores = vec![record(1), record(2), record(3)];
         let regions = Regions::new();
         Bench {
-            agent: Agent::new(config, Box::new(regions.clone())),
+            agent: Agent::new(identity(record(1), 4), known_stores, Box::new(regions.clone())),
             now: Now { monotonic: Instant::from_millis(1), wall: WallTime(1) },
             regions,
             call_count: 0,

@@ -13,8 +13,8 @@ mod timestamps;
 use std::{collections::BTreeMap, time::Duration};
 
 use types::{
-    Epoch, Incarnation, KeyRange, LeaderReport, Peer, PeerId, PeerRole, RegionId, RegionRoute, RegionSize,
-    StoreLoad, WallTime,
+    ClusterId, Epoch, Incarnation, KeyRange, LeaderReport, Peer, PeerId, PeerRole, RegionId, RegionRoute,
+    RegionSize, StoreLoad, StoreRecord, WallTime,
 };
 
 use super::*;
@@ -27,7 +27,7 @@ use crate::core::{
     limits::{GOAL_REPEAT_INTERVAL, STORE_LIVE_WITHIN},
     protocol::{RegionGoal, ReportAnswer, StoreReport},
     rows::RowKey,
-    testing::Group,
+    testing::{Group, identity},
 };
 
 /// One host with its clock, and the answers and messages that it has sent.
@@ -43,15 +43,8 @@ pub(super) struct Bench {
 
 impl Bench {
     pub(super) fn new(store_id: u64) -> Bench {
-        let config = HostConfig {
-            cluster_id: ClusterId(9),
-            key_mode: KeyMode::Raw,
-            record: record(store_id),
-            seed: 3,
-            memory_limit_bytes: u64::MAX,
-        };
         Bench {
-            host: Host::new(config),
+            host: Host::new(identity(record(store_id), 3), u64::MAX),
             now: Now { monotonic: Instant::from_millis(1), wall: WallTime(1_000_000) },
             store_id: StoreId(store_id),
             request_id: 0,

@@ -12,7 +12,7 @@
 //! - `scatter 7 8 | 9`: a request scatters regions 7 and 8, whose group also holds region 9.
 //! - `voters 3`, `budget 64`, and `off`, which stops levelling.
 
-use types::{Epoch, KeyRange, Peer, PeerId, PeerRole, StoreRecord};
+use types::{ClusterSettings, Epoch, KeyRange, Peer, PeerId, PeerRole, StoreRecord};
 
 use super::*;
 
@@ -101,8 +101,10 @@ fn locate(text: &str, stores: &mut BTreeMap<StoreId, StoreSummary>) {
     let records: Vec<_> = records.collect();
     let all: Vec<_> = records.iter().map(StoreRecord::location).collect();
     for (record, [zone, ..]) in records.iter().zip(&all) {
-        stores.get_mut(&record.id).unwrap().location =
-            Location { is_preferred: *zone == leading, ..Location::of(record, &all, None) };
+        stores.get_mut(&record.id).unwrap().location = Location {
+            is_preferred: *zone == leading,
+            ..Location::of(record, &all, &ClusterSettings::default())
+        };
     }
 }
 
