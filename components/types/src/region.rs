@@ -35,6 +35,12 @@ impl Epoch {
     pub fn covers(self, other: Epoch) -> bool {
         self.conf_version >= other.conf_version && self.version >= other.version
     }
+
+    /// Returns whether `self` is newer than `other` in one part, and older in none.
+    #[must_use]
+    pub fn is_after(self, other: Epoch) -> bool {
+        self.covers(other) && self != other
+    }
 }
 
 /// The role of a peer in its Raft group.

@@ -178,6 +178,14 @@ pub(super) fn may_lead(peer: Peer) -> bool {
     peer.role != PeerRole::Learner
 }
 
+/// Refuses a request for none of the things that `plural` names, or for too many.
+pub(super) fn check_count(count: u64, count_max: u64, plural: &str) -> Result<()> {
+    if (1..=count_max).contains(&count) {
+        return Ok(());
+    }
+    Err(Error::Invalid(format!("{count} {plural} cannot be allocated at once: ask for 1 to {count_max}")))
+}
+
 /// Refuses keys at which no region can begin.
 pub(super) fn check_boundaries(keys: &[Bytes], key_mode: KeyMode) -> Result<()> {
     let is_boundary = |key: &&Bytes| match key_mode {

@@ -208,6 +208,12 @@ pub struct GetAllStores {
     pub is_without_removed: bool,
 }
 
+impl GetAllStores {
+    pub(super) fn includes(self, record: &StoreRecord) -> bool {
+        !self.is_without_removed || record.state != StoreState::Removed
+    }
+}
+
 /// Asks for a store id for a process that has none, which its record shows by the id zero. Repeated with the same nonce it
 /// returns the same id.
 #[derive(Clone, Debug, PartialEq, Eq)]

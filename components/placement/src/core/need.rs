@@ -4,37 +4,7 @@
 //! fewer live copies than wanted would remain. A store that is silent may come back with its disk, so its id is not retired
 //! before no region needs it.
 
-use types::{PeerRole, Region, RegionId, StoreId};
-
-/// The number of regions that a refusal names: enough to look at one, few enough for a line.
-const NAMED_MAX: usize = 3;
-
-/// The regions that need a store.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Need {
-    pub region_count: usize,
-    /// The bytes of these regions, as far as their leaders have reported them.
-    pub size_bytes: u64,
-    /// The first few of them.
-    pub region_ids: Vec<RegionId>,
-}
-
-impl Need {
-    /// Counts a region.
-    pub fn add(&mut self, region_id: RegionId, size_bytes: u64) {
-        self.region_count += 1;
-        self.size_bytes = self.size_bytes.saturating_add(size_bytes);
-        if self.region_ids.len() < NAMED_MAX {
-            self.region_ids.push(region_id);
-        }
-    }
-
-    /// Returns whether no region needs the store.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.region_count == 0
-    }
-}
+use types::{PeerRole, Region, StoreId};
 
 /// Returns whether a majority of a region's voters is on live stores: in both halves of a joint configuration.
 pub fn has_live_majority(region: &Region, is_live: impl Fn(StoreId) -> bool) -> bool {
@@ -67,7 +37,7 @@ pub fn is_needed(
 
 #[cfg(test)]
 mod tests {
-    use types::{Epoch, KeyRange, Peer, PeerId, PeerRole::*};
+    use types::{Epoch, KeyRange, Peer, PeerId, PeerRole::*, RegionId};
 
     use super::*;
 
@@ -114,14 +84,5 @@ mod tests {
         let region = region(&[(1, Voter), (2, Voter), (3, Voter), (4, Learner)]);
         assert!(!is_needed(&region, StoreId(4), 3, live(&[1, 2, 3])));
         assert!(is_needed(&region, StoreId(4), 3, live(&[1])), "it may have what the voters have lost");
-    }
-
-    #[test]
-    fn regions_that_need_a_store_are_counted_and_some_are_named() {
-        let mut need = Need::default();
-        assert!(need.is_empty());
-        (10..20).for_each(|id| need.add(RegionId(id), 7));
-        assert_eq!((need.region_count, need.size_bytes), (10, 70));
-        assert_eq!(need.region_ids, [RegionId(10), RegionId(11), RegionId(12)]);
     }
 }

@@ -85,6 +85,14 @@ pub struct RegionGoal {
     pub goal: Goal,
 }
 
+impl RegionGoal {
+    /// Returns the goal that stops a change of peers: the region stays as it is.
+    pub(super) fn stop(region: &Region, operation_id: u64) -> RegionGoal {
+        let goal = Goal::with_peers(region.peers.clone());
+        RegionGoal { region_id: region.id, epoch: region.epoch, operation_id, goal }
+    }
+}
+
 /// The answer to a report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReportAnswer {

@@ -6,11 +6,11 @@
 
 use actor::Now;
 use telemetry::names;
-use types::{RegionId, StoreId, StorePicture, StoreRecord, StoreState};
+use types::{RegionId, StoreId, StorePicture, StoreRecord};
 
 use super::{Agent, routes, scan::ScanJob, splits::SplitJob, timing::Timing};
 use crate::core::{
-    api::{Error, Responder, Result},
+    api::{Error, Responder, Result, check_count},
     ask::{
         AllocateIds, Answer, Ask, Call, FindRegion, GetAllStores, GetCluster, GetStore, HostAnswer, HostCall,
         LocalAnswer, LocalCall, LookUp, ScanPage, ScanRegions,
@@ -74,10 +74,8 @@ impl Agent {
                 SplitJob::new(request, self.settings.key_mode).map(Job::Split)
             }
             Call::Host(HostCall::AllocateIds(AllocateIds { count })) => {
-                if !(1..=IDS_PER_CALL_MAX).contains(&count) {
-                    let text =
-                        format!("{count} ids cannot be allocated at once: ask for 1 to {IDS_PER_CALL_MAX}");
-                    return responder.reply(Err(Error::Invalid(text)));
+                if let Err(error) = check_count(count, IDS_PER_CALL_MAX, "ids") {
+                    return responder.reply(Err(error));
                 }
                 if let Some(first_id) = self.take_or_lease(count) {
                     return responder.reply(Ok(AllocateIds::wrap(first_id)));
@@ -262,10 +260,9 @@ impl Agent {
             Job::Pass(HostCall::GetStore(GetStore { store_id })) => {
                 self.stores.get(store_id).map(|record| GetStore::wrap(Some(picture(record))))
             }
-            Job::Pass(HostCall::GetAllStores(GetAllStores { is_without_removed })) => {
-                let is_wanted =
-                    |record: &&StoreRecord| !is_without_removed || record.state != StoreState::Removed;
-                Some(GetAllStores::wrap(self.stores.values().filter(is_wanted).map(picture).collect()))
+            Job::Pass(HostCall::GetAllStores(ask)) => {
+                let records = self.stores.values().filter(|record| ask.includes(record));
+                Some(GetAllStores::wrap(records.map(picture).collect()))
             }
             Job::Pass(_) | Job::Split(_) => None,
         }

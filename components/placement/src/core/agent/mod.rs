@@ -23,8 +23,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
-    ClusterSettings, Goal, Instant, LeaderReport, Peer, Region, RegionId, Split, StoreId, StoreLoad,
-    StoreRecord, Term, WallTime,
+    ClusterSettings, Instant, LeaderReport, Peer, Region, RegionId, Split, StoreId, StoreLoad, StoreRecord,
+    Term, WallTime,
 };
 
 pub use self::splits::FoundKeys;
@@ -329,14 +329,7 @@ impl Agent {
             if let Some(earlier) = earlier.filter(|earlier| *earlier != operation_id)
                 && let Some(local) = self.locals.find_by_id(region_id)
             {
-                let stay = Goal::with_peers(local.region.peers.clone());
-                let epoch = local.region.epoch;
-                self.effects.push(Effect::Goal(RegionGoal {
-                    region_id,
-                    epoch,
-                    operation_id: earlier,
-                    goal: stay,
-                }));
+                self.effects.push(Effect::Goal(RegionGoal::stop(&local.region, earlier)));
             }
         }
         self.effects.push(Effect::Goal(goal));

@@ -45,9 +45,9 @@ impl Routes {
         let Found { route, next } = found;
         route.iter().chain(&next).for_each(|route| self.remember(route.clone()));
         match find {
-            FindRegion::ByKey(key) => route.map(|route| lay_over(route, locals.find(key))),
+            FindRegion::ByKey(key) => lay_over(Some(route?), locals.find(key)),
             FindRegion::ById(id) | FindRegion::Awaited { region_id: id, .. } => {
-                lay_over_id(route, locals.find_by_id(*id))
+                lay_over(route, locals.find_by_id(*id))
             }
             FindRegion::BeforeKey(key) => {
                 let laid = lay_over_all(route.iter().cloned().chain(next).collect(), locals);
@@ -149,25 +149,16 @@ fn recall(route: Option<RegionRoute>, local: Option<LocalRegion>) -> Option<Regi
     let region_id = route.as_ref().map(|route| route.region.id);
     let of_same = local.as_ref().filter(|local| Some(local.region.id) == region_id);
     let led_by = of_same.and_then(|local| local.leader);
-    let mut route = lay_over_id(route, local)?;
+    let mut route = lay_over(route, local)?;
     route.leader = led_by.and_then(|leader| route.region.find_peer(leader.id)).or(route.leader);
     Some(route)
 }
 
-/// Returns a route to a key, or this store's own descriptor for that key if it is newer.
-fn lay_over(route: RegionRoute, local: Option<LocalRegion>) -> RegionRoute {
-    match local {
-        Some(local) if is_newer(&local.region, &route.region) => over(&local, Some(&route)),
-        Some(_) | None => route,
-    }
-}
-
-/// Returns a route to a region, or this store's own descriptor of it if that is newer or the only one.
-fn lay_over_id(route: Option<RegionRoute>, local: Option<LocalRegion>) -> Option<RegionRoute> {
-    match route {
-        Some(route) => Some(lay_over(route, local)),
-        None => local.map(|local| over(&local, None)),
-    }
+/// Returns a route, or this store's own descriptor for the same key or id if that is newer or the only one.
+fn lay_over(route: Option<RegionRoute>, local: Option<LocalRegion>) -> Option<RegionRoute> {
+    let newer =
+        local.filter(|local| route.as_ref().is_none_or(|route| is_newer(&local.region, &route.region)));
+    newer.map(|local| over(&local, route.as_ref())).or(route)
 }
 
 /// Replaces routes without a gap by this store's own newer descriptors, where those cover the same keys together. The result

@@ -250,11 +250,7 @@ impl Directory {
 /// Returns whether `new` may take the place of `old` if both hold the same keys.
 #[must_use]
 pub fn is_newer(new: &Region, old: &Region) -> bool {
-    if new.id == old.id {
-        new.epoch.covers(old.epoch) && new.epoch != old.epoch
-    } else {
-        new.epoch.version > old.epoch.version
-    }
+    if new.id == old.id { new.epoch.is_after(old.epoch) } else { new.epoch.version > old.epoch.version }
 }
 
 /// Returns the bytes of a region's bounds: most of its descriptor, if keys are long.

@@ -177,9 +177,8 @@ impl Division {
             }
         };
         let newer: Vec<(RegionId, Epoch)> = failures.iter().map(epoch_of).collect::<Option<_>>()?;
-        let is_news = |(id, epoch): &(RegionId, Epoch)| {
-            self.awaited.get(id).is_none_or(|known| epoch.covers(*known) && epoch != known)
-        };
+        let is_news =
+            |(id, epoch): &(RegionId, Epoch)| self.awaited.get(id).is_none_or(|known| epoch.is_after(*known));
         let are_all_news = newer.iter().all(is_news);
         self.awaited.extend(newer.iter().copied());
         are_all_news.then_some(newer)

@@ -1,7 +1,7 @@
 //! Callers that wait for a region. A client that knows of a split before the directory does asks too early for a new region:
 //! the report that brings the region answers it.
 
-use types::{Epoch, Instant, RegionId, RegionRoute};
+use types::{Epoch, Instant, RegionId};
 
 use super::{Effect, serving::Serving};
 use crate::core::{
@@ -45,11 +45,9 @@ impl Serving {
 
     /// Answers the callers whose region is known by now, and those that have waited long enough.
     pub(super) fn answer_awaited(&mut self) {
-        let mut awaited = std::mem::take(&mut self.awaited);
-        awaited.retain(|Awaited { caller, region_id, epoch, until }| {
-            let region = self.directory.find_by_id(*region_id);
-            let route = region.map(|region| self.soft.route(self.now, region));
-            let is_here = route.as_ref().is_some_and(|route: &RegionRoute| route.is_as_awaited(*epoch));
+        self.awaited.retain(|Awaited { caller, region_id, epoch, until }| {
+            let route = self.directory.find_by_id(*region_id).map(|region| self.soft.route(self.now, region));
+            let is_here = route.as_ref().is_some_and(|route| route.is_as_awaited(*epoch));
             let is_over = is_here || *until <= self.now.monotonic;
             if is_over {
                 let answer = Response::Answer(HostAnswer::LookUp(Box::new(Found { route, next: None })));
@@ -57,7 +55,6 @@ impl Serving {
             }
             !is_over
         });
-        self.awaited = awaited;
     }
 }
 
@@ -65,7 +62,7 @@ impl Serving {
 mod tests {
     use std::time::Duration;
 
-    use types::{Region, StoreId};
+    use types::{Region, RegionRoute, StoreId};
 
     use super::{
         super::tests::{begun, first, record, voter, with},

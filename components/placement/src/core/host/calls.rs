@@ -1,7 +1,7 @@
 //! Requests of agents. The host answers a question from its rows at once. A write waits for a transaction, a timestamp for
 //! proof of leadership.
 
-use types::{KeyRange, Region, RegionRoute, StoreId, StorePicture, StoreRecord, StoreState};
+use types::{KeyRange, Region, RegionRoute, StoreId, StorePicture, StoreRecord};
 
 use super::{
     Effect,
@@ -9,10 +9,10 @@ use super::{
     writes::{Write, check_room},
 };
 use crate::core::{
-    api::Error,
+    api::{Error, check_count},
     ask::{
-        AllocateTimestamps, FindRegion, Found, GetAllStores, GetStore, HostAnswer, HostCall, ListOperations,
-        LookUp, RegisterStore, ScanPage,
+        AllocateTimestamps, FindRegion, Found, GetStore, HostAnswer, HostCall, ListOperations, LookUp,
+        RegisterStore, ScanPage,
     },
     directory::key_bytes,
     limits::{IDS_PER_CALL_MAX, MESSAGE_KEY_BYTES_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
@@ -52,10 +52,8 @@ impl Serving {
                 let picture = self.registry.find(store_id).map(|record| self.store_picture(record));
                 return Ok(Some(HostAnswer::GetStore(picture)));
             }
-            HostCall::GetAllStores(GetAllStores { is_without_removed }) => {
-                let is_wanted =
-                    |record: &&StoreRecord| !is_without_removed || record.state != StoreState::Removed;
-                let records = self.registry.records().filter(is_wanted);
+            HostCall::GetAllStores(ask) => {
+                let records = self.registry.records().filter(|record| ask.includes(record));
                 let pictures = records.map(|record| self.store_picture(record)).collect();
                 return Ok(Some(HostAnswer::GetAllStores(pictures)));
             }
@@ -137,11 +135,4 @@ impl Serving {
     fn store_picture(&self, record: &StoreRecord) -> StorePicture {
         self.soft.store_picture(self.now, record, self.stuck_stores.text(record.id))
     }
-}
-
-fn check_count(count: u64, count_max: u64, what: &str) -> Result<(), Error> {
-    if (1..=count_max).contains(&count) {
-        return Ok(());
-    }
-    Err(Error::Invalid(format!("{count} {what} cannot be given at once: ask for 1 to {count_max}")))
 }

@@ -144,10 +144,7 @@ impl Serving {
     }
 
     fn check_live(&self, id: StoreId) -> Result<(), Error> {
-        let record = self.registry.find(id).ok_or(Error::StoreNotFound(id))?;
-        if record.state == StoreState::Removed {
-            return Err(Error::StoreRemoved(id));
-        }
+        self.registry.member(id)?;
         if self.soft.may_be_live(self.now, id) {
             return Ok(());
         }

@@ -57,11 +57,7 @@ impl Serving {
     pub(super) fn end_operations(&mut self, txn: &mut Transaction) {
         metrics::gauge!(names::PLACEMENT_OPERATIONS_RUNNING).set(self.operations.running_count() as f64);
         for operation in self.operations.running() {
-            let region = match operation.region_id {
-                RegionId::PLACEMENT => self.soft.placement_group.clone(),
-                id => self.directory.find_by_id(id).cloned(),
-            };
-            let ended = match region {
+            let ended = match self.find_region(operation.region_id).cloned() {
                 _ if operation.goal.absorbs.is_some() => self.merge_outcome(operation),
                 Some(region) => {
                     let ended = how_ended(self.now, operation, &region, &mut self.soft);
@@ -139,9 +135,7 @@ impl Serving {
         }
         let Some(operation) = self.operations.find_by_region(region_id) else {
             let operation_id = self.soft.stopped_change(self.now, region_id)?;
-            let stay = Goal::with_peers(region.peers.clone());
-            let goal = RegionGoal { region_id, epoch: region.epoch, operation_id, goal: stay };
-            return Some((store_id, goal));
+            return Some((store_id, RegionGoal::stop(region, operation_id)));
         };
         let is_possible = operation.region_id == region_id
             && !operation.is_done(region, self.soft.seen(region))

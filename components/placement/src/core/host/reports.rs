@@ -2,7 +2,7 @@
 
 use actor::Now;
 use telemetry::names;
-use types::{Epoch, Region, RegionId, StoreId, StoreRecord, StoreState};
+use types::{Epoch, Region, RegionId, StoreId, StoreRecord};
 
 use super::{
     serving::Serving,
@@ -40,10 +40,7 @@ impl Serving {
         match sequence {
             Sequence::Next => {}
             // Later reports have brought its changes. Of the answer only the address book is new.
-            Sequence::Late => {
-                let is_full_wanted = self.soft.stores.get(&from).is_some_and(|store| store.is_full_wanted);
-                return Ok(ReportAnswer { number: report.number, ..self.news(is_full_wanted) });
-            }
+            Sequence::Late => return Ok(self.acknowledgement(from, report.number)),
             Sequence::Gap => return Ok(ReportAnswer { number: report.number, ..self.news(true) }),
         }
         metrics::counter!(names::PLACEMENT_REPORTS).increment(report.leads.len() as u64);
@@ -90,8 +87,12 @@ impl Serving {
             bytes <= MESSAGE_KEY_BYTES_MAX
         });
         let destroys = report.orphan_peers.iter().filter_map(|orphan| self.find_removal(orphan)).collect();
-        let is_full_wanted = self.soft.stores.get(&from).is_some_and(|store| store.is_full_wanted);
-        Ok(ReportAnswer { number: report.number, goals, destroys, wanted, ..self.news(is_full_wanted) })
+        Ok(ReportAnswer { goals, destroys, wanted, ..self.acknowledgement(from, report.number) })
+    }
+
+    fn acknowledgement(&self, to: StoreId, number: u64) -> ReportAnswer {
+        let is_full_wanted = self.soft.stores.get(&to).is_some_and(|store| store.is_full_wanted);
+        ReportAnswer { number, ..self.news(is_full_wanted) }
     }
 
     /// Returns the descriptor that proves the removal of a peer: it is newer than the peer's own and does not name the peer.
@@ -138,10 +139,7 @@ impl Serving {
         if record.id != from {
             return Err(Error::Invalid(format!("store {from} reports as store {}", record.id)));
         }
-        let Some(row) = self.registry.find(from) else { return Err(Error::StoreNotFound(from)) };
-        if row.state == StoreState::Removed {
-            return Err(Error::StoreRemoved(from));
-        }
+        let row = self.registry.member(from)?;
         let Some(heard) = self.soft.stores.get(&from).map(|store| store.run) else { return Ok(()) };
         // A later start replaces the process before it. Any other process counts only once that one is silent: then it has
         // ended, or its higher incarnation was never true.

@@ -1,7 +1,7 @@
 //! Retirement of store ids: the one check before each, the ids that placement retires by itself, and the reasons why a store
 //! cannot be emptied.
 
-use std::{collections::BTreeMap, fmt::Write};
+use std::collections::BTreeMap;
 
 use actor::Now;
 use types::{Incarnation, Instant, Region, StoreId, StoreRecord, StoreState};
@@ -12,11 +12,14 @@ use crate::core::{
     limits::{
         ADDRESS_RETURNED_AFTER, STORE_LIVE_WITHIN, STORE_UNHEARD_KEPT, STORES_UNHEARD_MAX, STUCK_LOGGED_AFTER,
     },
-    need::{Need, has_live_majority, is_needed},
+    need::{has_live_majority, is_needed},
     registry::is_displaced,
     rows::Row,
     scheduler::{Plan, StoreSummary, Stuck, placement_voter_count},
 };
+
+/// The number of regions that a refusal names: enough to look at one, few enough for a line.
+const NAMED_MAX: usize = 3;
 
 /// Stores that should become empty and keep peers.
 #[derive(Debug, Default)]
@@ -76,15 +79,32 @@ impl Serving {
                 "store {id} is alive and has peers: run `sheaf store drain {id}` first, and wait until it has none"
             )));
         }
-        let mut need = Need::default();
-        let mut stranded_count = 0;
-        for region in regions().filter(|region| self.needs(region, id)) {
-            need.add(region.id, self.soft.size(region.id).map_or(0, |size| size.size_bytes));
-            stranded_count += usize::from(!has_live_majority(region, |other| {
-                other != id && self.soft.is_live(self.now, other)
-            }));
-        }
-        if need.is_empty() { Ok(()) } else { Err(Error::Invalid(refusal(id, &need, stranded_count))) }
+        let needing: Vec<&Region> = regions().filter(|region| self.needs(region, id)).collect();
+        if needing.is_empty() { Ok(()) } else { Err(self.refusal(id, &needing)) }
+    }
+
+    /// Returns the refusal to retire a store that these regions need, with advice for the operator.
+    fn refusal(&self, id: StoreId, regions: &[&Region]) -> Error {
+        let is_live_without = |other| other != id && self.soft.is_live(self.now, other);
+        let advice = match regions.iter().filter(|region| !has_live_majority(region, is_live_without)).count()
+        {
+            0 => format!(
+                "their copies are not replaced yet. Start it again, or run `sheaf store drain {id}` and wait until it has no peers"
+            ),
+            count => format!(
+                "{count} of them have no majority without it. Start it again with its disk; if the disk is lost, run `sheaf recover plan`"
+            ),
+        };
+        let sizes = regions.iter().filter_map(|region| self.soft.size(region.id));
+        let size_bytes = sizes.map(|size| size.size_bytes).fold(0, u64::saturating_add);
+        let named: Vec<String> = regions.iter().take(NAMED_MAX).map(|region| region.id.to_string()).collect();
+        Error::Invalid(format!(
+            "store {id} is needed by {} regions with {} MiB (regions {}{}): {advice}",
+            regions.len(),
+            size_bytes.div_ceil(1 << 20),
+            named.join(", "),
+            if named.len() < regions.len() { ", ..." } else { "" }
+        ))
     }
 
     /// Retires the id of a store that a recovery has fenced. Its copies are lost already, so only majorities count.
@@ -215,27 +235,4 @@ impl Serving {
 /// Returns whether a store has registered and never reported: its first start raises the incarnation.
 fn is_unheard(record: &StoreRecord) -> bool {
     record.state != StoreState::Removed && record.incarnation == Incarnation(0)
-}
-
-fn refusal(id: StoreId, need: &Need, stranded_count: usize) -> String {
-    let Need { region_count, size_bytes, region_ids } = need;
-    let named: Vec<String> = region_ids.iter().map(ToString::to_string).collect();
-    let mut text = format!(
-        "store {id} is needed by {region_count} regions with {} MiB (regions {}{}): ",
-        size_bytes.div_ceil(1 << 20),
-        named.join(", "),
-        if named.len() < *region_count { ", ..." } else { "" }
-    );
-    let advice = match stranded_count {
-        0 => write!(
-            text,
-            "their copies are not replaced yet. Start it again, or run `sheaf store drain {id}` and wait until it has no peers"
-        ),
-        count => write!(
-            text,
-            "{count} of them have no majority without it. Start it again with its disk; if the disk is lost, run `sheaf recover plan`"
-        ),
-    };
-    debug_assert!(advice.is_ok(), "a string takes everything");
-    text
 }

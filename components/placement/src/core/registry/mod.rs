@@ -32,6 +32,12 @@ impl Registry {
         self.stores.get(&id)
     }
 
+    /// Returns the row of a store that belongs to the cluster: it has registered, and was not removed.
+    pub fn member(&self, id: StoreId) -> Result<&StoreRecord, Error> {
+        let row = self.find(id).ok_or(Error::StoreNotFound(id))?;
+        if row.state == StoreState::Removed { Err(Error::StoreRemoved(id)) } else { Ok(row) }
+    }
+
     /// Returns every store that is not removed, in order of id.
     #[must_use]
     pub fn address_book(&self) -> Vec<StoreRecord> {
@@ -96,13 +102,10 @@ impl Registry {
         state: StoreState,
         check_unneeded: impl FnOnce() -> Result<(), Error>,
     ) -> Result<Change, Error> {
-        let row = self.stores.get(&id).ok_or(Error::StoreNotFound(id))?;
-        if row.state == state {
+        if self.find(id).is_some_and(|row| row.state == state) {
             return Ok(Change::default());
         }
-        if row.state == StoreState::Removed {
-            return Err(Error::StoreRemoved(id));
-        }
+        let row = self.member(id)?;
         let mut change = Change { records: vec![StoreRecord { state, ..row.clone() }], ..Change::default() };
         if state == StoreState::Removed {
             check_unneeded()?;
@@ -144,10 +147,7 @@ impl Registry {
         record: &StoreRecord,
         is_live: impl Fn(StoreId) -> bool,
     ) -> Result<(StoreId, Change), Error> {
-        let Some(row) = self.stores.get(&record.id) else { return Err(Error::StoreNotFound(record.id)) };
-        if row.state == StoreState::Removed {
-            return Err(Error::StoreRemoved(record.id));
-        }
+        let row = self.member(record.id)?;
         let new = row.refreshed(record);
         if new == *row {
             return Ok((record.id, Change::default()));

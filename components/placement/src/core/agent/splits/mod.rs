@@ -165,7 +165,7 @@ impl Agent {
             // agent tries again at once; a leader that is behind the host needs a moment.
             Error::EpochNotMatch { current, .. } if !*is_epoch_asked && !*is_uncertain => {
                 timing.pause(now, Some(error));
-                if request.epoch.is_none_or(|found| current.covers(found) && current != found) {
+                if request.epoch.is_none_or(|found| current.is_after(found)) {
                     (request.epoch, *hint) = (Some(current), Some(from));
                     timing.retry(now);
                 }

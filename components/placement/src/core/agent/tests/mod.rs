@@ -13,7 +13,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use types::{ClusterId, Epoch, KeyRange, LeaderReport, PeerId, PeerRole, RegionRoute, RegionSize, WallTime};
+use types::{
+    ClusterId, Epoch, Goal, KeyRange, LeaderReport, PeerId, PeerRole, RegionRoute, RegionSize, WallTime,
+};
 
 use super::*;
 use crate::core::{

@@ -165,6 +165,11 @@ fn stores_that_regions_need_are_not_forgotten() {
             text.contains("needed by") && text.contains("4 of them have no majority without it"),
             "{text}"
         );
+        let named = text.split(['(', ')']).nth(1).unwrap();
+        assert!(
+            named.ends_with(", ...") && named.matches(',').count() == 3,
+            "three regions are named: {text}"
+        );
     }
     cluster.silence(&[d]);
     cluster.work(11);
