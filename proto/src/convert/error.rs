@@ -1,5 +1,7 @@
 //! The errors of conversions.
 
+use std::convert::Infallible;
+
 use types::ConfigurationError;
 
 pub type Result<T> = std::result::Result<T, Error>;
@@ -38,6 +40,12 @@ pub enum Error {
     /// The answer is of another kind than the response needs. This is a defect of the caller.
     #[error("the answer does not fit {response}")]
     OtherAnswer { response: &'static str },
+}
+
+impl From<Infallible> for Error {
+    fn from(never: Infallible) -> Error {
+        match never {}
+    }
 }
 
 /// Returns the message in the field, or the error that it is not there.

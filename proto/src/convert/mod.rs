@@ -20,6 +20,9 @@ macro_rules! same_fields {
     )*};
 }
 
+#[macro_use]
+mod field;
+
 mod command;
 mod context;
 mod error;
@@ -35,6 +38,7 @@ mod vocabulary;
 pub use command::{decode_command, encode_command};
 pub use context::{ApiVersion, RequestContext};
 pub use error::{Error, Result, non_zero, required};
+pub use field::{Field, all, is_set};
 pub use raft::PeerMessage;
 pub use region_command::{decode_region_command, encode_region_command};
-pub use store::{key_mode_of, store_state_of};
+pub use store::{has_id, key_mode_of, store_state_of};

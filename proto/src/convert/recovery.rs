@@ -5,18 +5,20 @@ use types::{
     StrandedRegion, Term, WallTime,
 };
 
-use super::{Error, Result, required};
+use super::{Error, Field, Result, all, required};
 use crate::admin::{
     self as wire,
     recovery_order::{Force, Ids, Order, Regions},
 };
 
-fn each<A, B>(items: Vec<A>, convert: impl Fn(A) -> B) -> Vec<B> {
-    items.into_iter().map(convert).collect()
+messages! {
+    RecoveryPlan => wire::RecoveryPlan { cluster_id, lost_stores as lost_store_ids, regions, lost_ranges }
 }
 
-fn all<A, B: TryFrom<A, Error = Error>>(items: Vec<A>) -> Result<Vec<B>> {
-    items.into_iter().map(B::try_from).collect()
+message_fields! { StrandedRegion => wire::StrandedRegion }
+
+fn each<A, B>(items: Vec<A>, convert: impl Fn(A) -> B) -> Vec<B> {
+    items.into_iter().map(convert).collect()
 }
 
 impl From<StoreSurvey> for wire::StoreSurvey {
@@ -25,8 +27,8 @@ impl From<StoreSurvey> for wire::StoreSurvey {
             cluster_id: survey.cluster_id.0,
             store_id: survey.store_id.0,
             addresses: survey.addresses.into_iter().map(|(id, address)| (id.0, address)).collect(),
-            lost_store_ids: each(survey.lost_stores, |id| id.0),
-            heard_store_ids: each(survey.heard_stores, |id| id.0),
+            lost_store_ids: survey.lost_stores.into_wire(),
+            heard_store_ids: survey.heard_stores.into_wire(),
             peers: each(survey.peers, Into::into),
         }
     }
@@ -81,30 +83,6 @@ impl TryFrom<wire::PeerSurvey> for PeerSurvey {
     }
 }
 
-impl From<RecoveryPlan> for wire::RecoveryPlan {
-    fn from(plan: RecoveryPlan) -> wire::RecoveryPlan {
-        wire::RecoveryPlan {
-            cluster_id: plan.cluster_id.0,
-            lost_store_ids: each(plan.lost_stores, |id| id.0),
-            regions: each(plan.regions, Into::into),
-            lost_ranges: each(plan.lost_ranges, Into::into),
-        }
-    }
-}
-
-impl TryFrom<wire::RecoveryPlan> for RecoveryPlan {
-    type Error = Error;
-
-    fn try_from(plan: wire::RecoveryPlan) -> Result<RecoveryPlan> {
-        Ok(RecoveryPlan {
-            cluster_id: ClusterId(plan.cluster_id),
-            lost_stores: each(plan.lost_store_ids, StoreId),
-            regions: all(plan.regions)?,
-            lost_ranges: each(plan.lost_ranges, Into::into),
-        })
-    }
-}
-
 impl From<StrandedRegion> for wire::StrandedRegion {
     fn from(region: StrandedRegion) -> wire::StrandedRegion {
         let (Term(last_term), Index(last_index)) = region.last;
@@ -136,13 +114,12 @@ impl TryFrom<wire::StrandedRegion> for StrandedRegion {
 impl From<RecoveryOrder> for Order {
     fn from(order: RecoveryOrder) -> Order {
         match order {
-            RecoveryOrder::Fence(stores) => Order::Fence(Ids { ids: each(stores, |id| id.0) }),
+            RecoveryOrder::Fence(stores) => Order::Fence(Ids { ids: stores.into_wire() }),
             RecoveryOrder::Force(regions) => {
-                let regions =
-                    regions.into_iter().map(|(id, peers)| (id.0, Ids { ids: each(peers, |id| id.0) }));
+                let regions = regions.into_iter().map(|(id, peers)| (id.0, Ids { ids: peers.into_wire() }));
                 Order::Force(Force { absent_peers: regions.collect() })
             }
-            RecoveryOrder::Discard(regions) => Order::Discard(Ids { ids: each(regions, |id| id.0) }),
+            RecoveryOrder::Discard(regions) => Order::Discard(Ids { ids: regions.into_wire() }),
             RecoveryOrder::Found(regions) => Order::Found(Regions { regions: each(regions, Into::into) }),
         }
     }

@@ -1,9 +1,11 @@
-//! Routes to regions, as placement answers stores and operators.
+//! Routes to regions, as placement answers stores and operators, and the reports of leaders from which it makes them.
 
-use types::{PeerId, Region, RegionRoute, RegionSize};
+use types::{LeaderReport, PeerId, Region, RegionRoute, RegionSize, Term};
 
 use super::{Error, Result, required};
 use crate::placement as wire;
+
+message_fields! { RegionRoute => wire::RegionView, LeaderReport => wire::LeaderReport }
 
 impl From<RegionRoute> for wire::RegionView {
     fn from(route: RegionRoute) -> wire::RegionView {
@@ -32,6 +34,41 @@ impl TryFrom<wire::RegionView> for RegionRoute {
             down_peers: view.down_peers.into_iter().map(Into::into).collect(),
             pending_peers: view.pending_peers.into_iter().map(PeerId).collect(),
             size: RegionSize { size_bytes: view.size_bytes, key_count: view.key_count },
+        })
+    }
+}
+
+impl From<LeaderReport> for wire::LeaderReport {
+    fn from(lead: LeaderReport) -> wire::LeaderReport {
+        wire::LeaderReport {
+            region: Some(lead.region.into()),
+            leader_peer_id: lead.leader.id.0,
+            term: lead.term.0,
+            down_peers: lead.down_peers.into_iter().map(Into::into).collect(),
+            pending_peers: lead.pending_peers.into_iter().map(|id| id.0).collect(),
+            size_bytes: lead.size.size_bytes,
+            key_count: lead.size.key_count,
+            ..Default::default()
+        }
+    }
+}
+
+impl TryFrom<wire::LeaderReport> for LeaderReport {
+    type Error = Error;
+
+    fn try_from(lead: wire::LeaderReport) -> Result<LeaderReport> {
+        let region = Region::try_from(required(lead.region, "LeaderReport", "region")?)?;
+        let leader = region.find_peer(PeerId(lead.leader_peer_id)).ok_or(Error::Inconsistent {
+            message: "LeaderReport",
+            reason: "the leader is no peer of its region",
+        })?;
+        Ok(LeaderReport {
+            region,
+            leader,
+            term: Term(lead.term),
+            down_peers: lead.down_peers.into_iter().map(Into::into).collect(),
+            pending_peers: lead.pending_peers.into_iter().map(PeerId).collect(),
+            size: RegionSize { size_bytes: lead.size_bytes, key_count: lead.key_count },
         })
     }
 }

@@ -3,17 +3,41 @@
 use std::time::Duration;
 
 use types::{
-    AccessRole, ClusterId, ClusterSettings, Incarnation, KeyMode, Rights, StoreId, StoreLoad, StorePicture,
-    StoreRecord, StoreState, WallTime,
+    AccessRole, ClusterId, ClusterSettings, KeyMode, Rights, StoreId, StoreLoad, StorePicture, StoreRecord,
+    StoreState, WallTime,
 };
 
-use super::{Error, Result, non_zero, required};
+use super::{Error, Field, Result, non_zero};
 use crate::placement as wire;
 
 /// The time after which a silent store is replaced, in settings that name none.
 const REPLACE_AFTER_DEFAULT: Duration = Duration::from_secs(30 * 60);
 /// The life of sessions in clusters whose settings are older than the setting.
 const SESSION_LIFE_DEFAULT: Duration = Duration::from_secs(10 * 60);
+
+messages! {
+    StoreRecord => wire::StoreRow {
+        id, address, status_address, labels, version as binary_version, incarnation, state,
+        started as started_at_millis, registration_nonce, replaces as replaces_store_id, certificate_name,
+    }
+    StorePicture => wire::StoreView {
+        record as store if has_id, load as stats, last_heard as last_report_at_millis, is_live as is_alive, obstacle,
+    }
+}
+
+message_fields! { ClusterSettings => wire::SettingsRow, StoreLoad => wire::StoreStats, (String, Rights) => wire::Grant }
+
+fields! {
+    StoreState => i32: |state| wire::StoreState::from(state).into(), store_state_of;
+    (String, String) => wire::StoreLabel: |(key, value)| wire::StoreLabel { key, value }, |label| Ok((label.key, label.value));
+    Vec<String> => wire::Zones: |names| wire::Zones { names }, |zones| Ok(zones.names);
+}
+
+/// Returns whether a store has an id. Only a process that registers has none.
+#[must_use]
+pub fn has_id(record: &StoreRecord) -> bool {
+    record.id != StoreId(0)
+}
 
 impl From<KeyMode> for wire::KeysMode {
     fn from(key_mode: KeyMode) -> wire::KeysMode {
@@ -57,45 +81,6 @@ pub fn store_state_of(number: i32) -> Result<StoreState> {
     }
 }
 
-impl From<StoreRecord> for wire::StoreRow {
-    fn from(record: StoreRecord) -> wire::StoreRow {
-        wire::StoreRow {
-            id: record.id.0,
-            address: record.address,
-            status_address: record.status_address,
-            labels: record.labels.into_iter().map(|(key, value)| wire::StoreLabel { key, value }).collect(),
-            binary_version: record.version,
-            incarnation: record.incarnation.0,
-            state: wire::StoreState::from(record.state).into(),
-            started_at_millis: record.started.0,
-            registration_nonce: record.registration_nonce,
-            replaces_store_id: record.replaces.0,
-            certificate_name: record.certificate_name,
-            ..wire::StoreRow::default()
-        }
-    }
-}
-
-impl TryFrom<wire::StoreRow> for StoreRecord {
-    type Error = Error;
-
-    fn try_from(row: wire::StoreRow) -> Result<StoreRecord> {
-        Ok(StoreRecord {
-            state: store_state_of(row.state)?,
-            id: StoreId(row.id),
-            address: row.address,
-            status_address: row.status_address,
-            version: row.binary_version,
-            labels: row.labels.into_iter().map(|label| (label.key, label.value)).collect(),
-            incarnation: Incarnation(row.incarnation),
-            started: WallTime(row.started_at_millis),
-            registration_nonce: row.registration_nonce,
-            replaces: StoreId(row.replaces_store_id),
-            certificate_name: row.certificate_name,
-        })
-    }
-}
-
 impl From<(String, Rights)> for wire::Grant {
     fn from((name, rights): (String, Rights)) -> wire::Grant {
         wire::Grant {
@@ -121,8 +106,8 @@ impl From<ClusterSettings> for wire::SettingsRow {
             created_at_millis: settings.created.0,
             voter_count: settings.voter_count,
             is_balance_stopped: !settings.is_balancing,
-            replace_after_millis: u64::try_from(settings.replace_after.as_millis()).unwrap_or(u64::MAX),
-            session_life_millis: u64::try_from(settings.session_life.as_millis()).unwrap_or(u64::MAX),
+            replace_after_millis: settings.replace_after.into_wire(),
+            session_life_millis: settings.session_life.into_wire(),
             leader_zones: settings.leader_zones,
             grants: settings.grants.into_iter().map(Into::into).collect(),
             revision: settings.revision,
@@ -131,7 +116,7 @@ impl From<ClusterSettings> for wire::SettingsRow {
                 .into_iter()
                 .map(|(setting, (author, at))| wire::SettingChange { setting, author, at_millis: at.0 })
                 .collect(),
-            merge_after_millis: u64::try_from(settings.merge_after.as_millis()).unwrap_or(u64::MAX),
+            merge_after_millis: settings.merge_after.into_wire(),
             ..wire::SettingsRow::default()
         }
     }
@@ -169,34 +154,6 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
     }
 }
 
-impl From<StorePicture> for wire::StoreView {
-    fn from(picture: StorePicture) -> wire::StoreView {
-        wire::StoreView {
-            store: Some(picture.record.into()),
-            stats: picture.load.map(Into::into),
-            last_report_at_millis: picture.last_heard.0,
-            is_alive: picture.is_live,
-            obstacle: picture.obstacle,
-        }
-    }
-}
-
-impl TryFrom<wire::StoreView> for StorePicture {
-    type Error = Error;
-
-    fn try_from(view: wire::StoreView) -> Result<StorePicture> {
-        let row = required(view.store, "StoreView", "store")?;
-        non_zero(row.id, "StoreRow", "id")?;
-        Ok(StorePicture {
-            record: row.try_into()?,
-            load: view.stats.map(Into::into),
-            last_heard: WallTime(view.last_report_at_millis),
-            is_live: view.is_alive,
-            obstacle: view.obstacle,
-        })
-    }
-}
-
 impl From<StoreLoad> for wire::StoreStats {
     fn from(load: StoreLoad) -> wire::StoreStats {
         wire::StoreStats {
@@ -228,6 +185,8 @@ impl From<wire::StoreStats> for StoreLoad {
 
 #[cfg(test)]
 mod tests {
+    use types::Incarnation;
+
     use super::*;
 
     #[test]

@@ -17,6 +17,8 @@ same_fields! {
     Epoch { conf_version, version }
 }
 
+message_fields! { Epoch => wire::Epoch, KeyRange => wire::KeyRange, Region => wire::Region, Peer => wire::Peer }
+
 impl From<Peer> for wire::Peer {
     fn from(peer: Peer) -> wire::Peer {
         wire::Peer { id: peer.id.0, store_id: peer.store_id.0, role: role_to_number(peer.role) }

@@ -20,7 +20,9 @@ pub(super) async fn checked(
     caller: &Caller,
     change: wire::ChangeSettings,
 ) -> Result<ChangeSettings, Status> {
-    let mut change = ChangeSettings { author: caller.name().to_owned(), ..change.into() };
+    let change = wire::ChangeSettings { author: caller.name().to_owned(), ..change };
+    let mut change =
+        ChangeSettings::try_from(change).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let Some((name, rights)) = change.grant.clone() else { return Ok(change) };
     if name.is_empty()
         || rights.prefixes.iter().any(|prefix| prefix.is_empty() || rights.role != Some(AccessRole::Client))

@@ -1,45 +1,10 @@
-//! The bytes of requests to change settings, and to change and split regions.
-
-use std::time::Duration;
+//! The bytes of requests to change and split regions.
 
 use proto::{convert, placement as wire};
 use types::{Epoch, RegionId, StoreId};
 
-use super::{Error, Result, rows::millis, unknown};
-use crate::core::{
-    api::{ChangeRequest, RegionChange, SplitAt, SplitRequest},
-    ask::ChangeSettings,
-};
-
-impl From<ChangeSettings> for wire::ChangeSettings {
-    fn from(ask: ChangeSettings) -> wire::ChangeSettings {
-        wire::ChangeSettings {
-            is_balancing: ask.is_balancing,
-            replace_after_millis: ask.replace_after.map(millis),
-            session_life_millis: ask.session_life.map(millis),
-            merge_after_millis: ask.merge_after.map(millis),
-            leader_zones: ask.leader_zones.map(|names| wire::Zones { names }),
-            grant: ask.grant.map(Into::into),
-            expected_revision: ask.expected_revision,
-            author: ask.author,
-        }
-    }
-}
-
-impl From<wire::ChangeSettings> for ChangeSettings {
-    fn from(ask: wire::ChangeSettings) -> ChangeSettings {
-        ChangeSettings {
-            is_balancing: ask.is_balancing,
-            replace_after: ask.replace_after_millis.map(Duration::from_millis),
-            session_life: ask.session_life_millis.map(Duration::from_millis),
-            merge_after: ask.merge_after_millis.map(Duration::from_millis),
-            leader_zones: ask.leader_zones.map(|zones| zones.names),
-            grant: ask.grant.map(Into::into),
-            expected_revision: ask.expected_revision,
-            author: ask.author,
-        }
-    }
-}
+use super::{Error, Field, Result, unknown};
+use crate::core::api::{ChangeRequest, RegionChange, SplitAt, SplitRequest};
 
 pub(super) fn change_to(request: ChangeRequest) -> wire::StartOperation {
     use wire::ChangeKind as Kind;
@@ -53,15 +18,14 @@ pub(super) fn change_to(request: ChangeRequest) -> wire::StartOperation {
         RegionChange::PromoteLearner(store_id) => (Kind::PromoteLearner, vec![store_id]),
         RegionChange::TransferLeader(store_id) => (Kind::TransferLeader, vec![store_id]),
     };
-    let deadline = |deadline: Duration| u64::try_from(deadline.as_millis()).unwrap_or(u64::MAX).max(1);
     wire::StartOperation {
         region_id: request.region_id.0,
         kind: kind.into(),
         neighbour_id,
-        store_ids: store_ids.into_iter().map(|id| id.0).collect(),
+        store_ids: store_ids.into_wire(),
         epoch: request.epoch.map(Into::into),
         change_id: request.change_id,
-        deadline_millis: request.deadline.map_or(0, deadline),
+        deadline_millis: request.deadline.into_wire(),
         author: request.author,
     }
 }
@@ -89,23 +53,23 @@ pub(super) fn change_from(start: wire::StartOperation) -> Result<ChangeRequest> 
         epoch: start.epoch.map(Epoch::from),
         change_id: start.change_id,
         author: start.author,
-        deadline: (start.deadline_millis != 0).then(|| Duration::from_millis(start.deadline_millis)),
+        deadline: Field::from_wire(start.deadline_millis, "StartOperation", "deadline_millis")?,
     })
 }
 
 pub(super) fn split_to(request: SplitRequest) -> wire::SplitRegion {
-    let (keys, is_at_middle, part_count) = match request.at {
-        SplitAt::Keys(keys) => (keys, false, 0),
-        SplitAt::Parts(count) => (Vec::new(), false, count),
+    let (keys, part_count) = match request.at {
+        SplitAt::Keys(keys) => (keys, 0),
+        SplitAt::Parts(count) => (Vec::new(), count),
     };
     wire::SplitRegion {
         region_id: request.region_id.0,
         keys,
-        is_at_middle,
+        is_at_middle: false,
         part_count,
         epoch: request.epoch.map(Into::into),
         change_id: request.change_id,
-        first_leader_store_id: request.first_leader.map_or(0, |id| id.0),
+        first_leader_store_id: request.first_leader.into_wire(),
     }
 }
 

@@ -1,17 +1,18 @@
 //! The values of placement's rows, and their parts that messages carry too.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use proto::{Message, convert, placement as wire};
-use types::{Epoch, Goal, Peer, Region, RegionId, StoreId, StoreRecord, WallTime};
+use types::{Epoch, Goal, Region, RegionId, StoreId, StoreRecord, WallTime};
 
-use super::{Error, Result, all, unknown};
+use super::{Error, Field, Result, all, unknown};
 use crate::core::{
     api::{OperationKind, OperationPicture, OperationState},
     operation::Operation,
+    protocol::RegionGoal,
     rows::{Row, RowKey, decode_number, decode_stores, encode_number, encode_stores},
 };
+
+proto::message_fields! { OperationPicture => wire::OperationRow, RegionGoal => wire::Goal }
 
 impl Row {
     /// Returns the row's key and value in bytes.
@@ -52,7 +53,9 @@ impl Row {
                 Row::Learners(id, decode_stores(value).ok_or("its value is no list of stores")?)
             }
             RowKey::Settings => Row::Settings(decode(value, |row: wire::SettingsRow| row.try_into())?),
-            RowKey::Operation(id) => Row::Operation(id, Some(decode(value, operation_from)?)),
+            RowKey::Operation(id) => {
+                Row::Operation(id, Some(decode(value, |row: wire::OperationRow| row.try_into())?))
+            }
             RowKey::Region(id) => Row::Region(
                 id,
                 Some(decode(value, |row: wire::RegionRow| {
@@ -83,10 +86,6 @@ pub(super) fn store_from(row: wire::StoreRow) -> Result<StoreRecord> {
     row.try_into()
 }
 
-pub(super) fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
 impl From<OperationPicture> for wire::OperationRow {
     fn from(picture: OperationPicture) -> wire::OperationRow {
         let state = match picture.state {
@@ -101,20 +100,19 @@ impl From<OperationPicture> for wire::OperationRow {
             OperationKind::Scatter => wire::OperationKind::Scatter,
             OperationKind::Merge => wire::OperationKind::Merge,
         };
-        let eta = picture.eta.map_or(0, |eta| u64::try_from(eta.as_millis()).unwrap_or(u64::MAX).max(1));
         let Operation { id, region_id, goal, epoch, created, deadline, author } = picture.operation;
         wire::OperationRow {
             id,
             kind: kind.into(),
             state: state.into(),
             region_id: region_id.0,
-            goal_leader_store_id: goal.leader.map_or(0, |id| id.0),
-            goal_peers: goal.peers.into_iter().map(Into::into).collect(),
+            goal_leader_store_id: goal.leader.into_wire(),
+            goal_peers: goal.peers.into_wire(),
             goal_absorbs: goal.absorbs.map(source_to),
             created_at_millis: created.0,
             deadline_at_millis: deadline.0,
             progress_percent: picture.progress_percent,
-            eta_millis: eta,
+            eta_millis: picture.eta.into_wire(),
             author,
             reason: picture.reason,
             epoch: Some(epoch.into()),
@@ -123,7 +121,33 @@ impl From<OperationPicture> for wire::OperationRow {
     }
 }
 
-pub(super) fn source_to((id, epoch): (RegionId, Epoch)) -> wire::MergeSource {
+impl From<RegionGoal> for wire::Goal {
+    fn from(RegionGoal { region_id, epoch, operation_id, goal }: RegionGoal) -> wire::Goal {
+        wire::Goal {
+            region_id: region_id.0,
+            expected_epoch: Some(epoch.into()),
+            peers: goal.peers.into_wire(),
+            leader_store_id: goal.leader.into_wire(),
+            absorbs: goal.absorbs.map(source_to),
+            operation_id,
+        }
+    }
+}
+
+impl TryFrom<wire::Goal> for RegionGoal {
+    type Error = Error;
+
+    fn try_from(goal: wire::Goal) -> Result<RegionGoal> {
+        Ok(RegionGoal {
+            region_id: RegionId(convert::non_zero(goal.region_id, "Goal", "region_id")?),
+            epoch: convert::required(goal.expected_epoch, "Goal", "expected_epoch")?.into(),
+            operation_id: convert::non_zero(goal.operation_id, "Goal", "operation_id")?,
+            goal: goal_from(goal.peers, goal.leader_store_id, goal.absorbs)?,
+        })
+    }
+}
+
+fn source_to((id, epoch): (RegionId, Epoch)) -> wire::MergeSource {
     wire::MergeSource { region_id: id.0, epoch: Some(epoch.into()) }
 }
 
@@ -132,13 +156,13 @@ fn source_from(source: wire::MergeSource) -> Result<(RegionId, Epoch)> {
 }
 
 /// Returns a goal, which names peers, a leader, both, or a neighbour.
-pub(super) fn goal_from(
+fn goal_from(
     peers: Vec<proto::vocabulary::Peer>,
     leader_store_id: u64,
     absorbs: Option<wire::MergeSource>,
 ) -> Result<Goal> {
     let goal = Goal {
-        peers: all(peers, Peer::try_from)?,
+        peers: all(peers)?,
         leader: (leader_store_id != 0).then_some(StoreId(leader_store_id)),
         absorbs: absorbs.map(source_from).transpose()?,
     };
@@ -149,30 +173,34 @@ pub(super) fn goal_from(
     Ok(goal)
 }
 
-pub(super) fn operation_from(row: wire::OperationRow) -> Result<OperationPicture> {
-    let state = match wire::OperationState::try_from(row.state) {
-        Ok(wire::OperationState::Running) => OperationState::Running,
-        Ok(wire::OperationState::Done) => OperationState::Done,
-        Ok(wire::OperationState::Cancelled) => OperationState::Cancelled,
-        Ok(wire::OperationState::Failed) => OperationState::Failed,
-        Ok(wire::OperationState::Unspecified) | Err(_) => {
-            return Err(unknown("OperationRow", "state", row.state));
-        }
-    };
-    let operation = Operation {
-        author: row.author,
-        id: convert::non_zero(row.id, "OperationRow", "id")?,
-        region_id: RegionId(convert::non_zero(row.region_id, "OperationRow", "region_id")?),
-        goal: goal_from(row.goal_peers, row.goal_leader_store_id, row.goal_absorbs)?,
-        epoch: row.epoch.map(Epoch::from).unwrap_or_default(),
-        created: WallTime(row.created_at_millis),
-        deadline: WallTime(row.deadline_at_millis),
-    };
-    Ok(OperationPicture {
-        operation,
-        state,
-        progress_percent: row.progress_percent,
-        eta: (row.eta_millis != 0).then(|| Duration::from_millis(row.eta_millis)),
-        reason: row.reason,
-    })
+impl TryFrom<wire::OperationRow> for OperationPicture {
+    type Error = Error;
+
+    fn try_from(row: wire::OperationRow) -> Result<OperationPicture> {
+        let state = match wire::OperationState::try_from(row.state) {
+            Ok(wire::OperationState::Running) => OperationState::Running,
+            Ok(wire::OperationState::Done) => OperationState::Done,
+            Ok(wire::OperationState::Cancelled) => OperationState::Cancelled,
+            Ok(wire::OperationState::Failed) => OperationState::Failed,
+            Ok(wire::OperationState::Unspecified) | Err(_) => {
+                return Err(unknown("OperationRow", "state", row.state));
+            }
+        };
+        let operation = Operation {
+            author: row.author,
+            id: convert::non_zero(row.id, "OperationRow", "id")?,
+            region_id: RegionId(convert::non_zero(row.region_id, "OperationRow", "region_id")?),
+            goal: goal_from(row.goal_peers, row.goal_leader_store_id, row.goal_absorbs)?,
+            epoch: row.epoch.map(Epoch::from).unwrap_or_default(),
+            created: WallTime(row.created_at_millis),
+            deadline: WallTime(row.deadline_at_millis),
+        };
+        Ok(OperationPicture {
+            operation,
+            state,
+            progress_percent: row.progress_percent,
+            eta: Field::from_wire(row.eta_millis, "OperationRow", "eta_millis")?,
+            reason: row.reason,
+        })
+    }
 }

@@ -1,8 +1,8 @@
 use std::time::Duration;
 
 use types::{
-    ClusterId, ClusterSettings, Epoch, Goal, Incarnation, KeyMode, LeaderReport, Peer, PeerRole, RegionSize,
-    StoreRecord, StoreState, WallTime,
+    ClusterId, ClusterSettings, Epoch, Goal, Incarnation, KeyMode, LeaderReport, Peer, PeerId, PeerRole,
+    Region, RegionRoute, RegionSize, StoreLoad, StoreRecord, StoreState, Term, WallTime,
 };
 
 use super::*;
@@ -315,14 +315,26 @@ fn errors_come_back() {
 }
 
 #[test]
+fn a_message_without_a_required_field_is_refused_by_name() {
+    let missing = |message, field| Some(Error::Missing { message, field });
+    let orphan = wire::OrphanPeer { region_id: 1, peer_id: 2, epoch: Some(Epoch::FIRST.into()) };
+    let refusal = |orphan: wire::OrphanPeer| OrphanPeer::try_from(orphan).err();
+    assert_eq!(refusal(orphan), None);
+    assert_eq!(refusal(wire::OrphanPeer { peer_id: 0, ..orphan }), missing("OrphanPeer", "peer_id"));
+    assert_eq!(refusal(wire::OrphanPeer { epoch: None, ..orphan }), missing("OrphanPeer", "epoch"));
+    let answer = wire::StoreReportResponse { stores: vec![record(0).into()], ..Default::default() };
+    assert_eq!(ReportAnswer::try_from(answer).err(), missing("StoreReportResponse", "stores"));
+}
+
+#[test]
 fn what_is_malformed_is_refused() {
     assert!(decode_request(Bytes::from_static(b"\xff\xff")).is_err());
     assert!(decode_request(Bytes::new()).is_err(), "an empty request");
     assert!(decode_response(Bytes::new()).is_err());
     let row = wire::StoreRow { id: 1, state: 99, ..wire::StoreRow::default() };
-    assert!(store_from(row).is_err());
+    assert!(rows::store_from(row).is_err());
     let row = wire::StoreRow::default();
-    assert!(store_from(row).is_err(), "a store row without an id");
+    assert!(rows::store_from(row).is_err(), "a store row without an id");
     let row = wire::SettingsRow { cluster_id: 1, ..wire::SettingsRow::default() };
     assert!(ClusterSettings::try_from(row).is_err(), "settings without a key mode");
     let stranger = wire::LeaderReport {
@@ -330,7 +342,7 @@ fn what_is_malformed_is_refused() {
         leader_peer_id: 99,
         ..wire::LeaderReport::default()
     };
-    assert!(lead_from(stranger).is_err());
+    assert!(LeaderReport::try_from(stranger).is_err());
     let unnamed = Message::Split(SplitRequest::new(RegionId(3), vec!["a".into()]));
     assert!(decode_request(encode_request(unnamed)).is_err(), "a forwarded split without a change id");
     let both = wire::SplitRegion {
@@ -344,7 +356,7 @@ fn what_is_malformed_is_refused() {
         goal_leader_store_id: 99,
         ..wire::OperationRow::from(scatter().picture(WallTime(20), None, Seen::default()))
     };
-    assert!(operation_from(leaderless).is_err(), "a leader that is no peer of the region");
+    assert!(OperationPicture::try_from(leaderless).is_err(), "a leader that is no peer of the region");
     // A real message with a byte cut or changed is an error or another message, never a panic.
     let body = encode_response(Response::Answer(HostAnswer::ScanPage(vec![route(2)])));
     for at in 0..body.len() {
