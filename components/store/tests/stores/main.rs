@@ -161,7 +161,7 @@ fn a_cancelled_change_stops() {
     };
     assert!(is_learner(&cluster), "it waits for the third store");
     let others = AdminAction::SetPeers { peers: first.clone(), change_id: 2 };
-    let refused = cluster.try_admin(FIRST, others.clone());
+    let refused = cluster.admin(FIRST, others.clone());
     assert!(matches!(refused, Err(Error::Changing { change_id: 1, .. })), "{refused:?}");
     // The same change again has no effect.
     assert_eq!(cluster.admin(FIRST, action), Ok(()));
@@ -194,7 +194,7 @@ fn a_peer_whose_removal_is_under_way_is_not_added_again() {
     assert_eq!(cluster.admin(FIRST, change), Ok(()));
     cluster.advance(Duration::from_millis(100));
     let as_it_was = AdminAction::SetPeers { peers: with_third, change_id: 2 };
-    let refused = cluster.try_admin(FIRST, as_it_was);
+    let refused = cluster.admin(FIRST, as_it_was);
     assert!(matches!(refused, Err(Error::EpochNotMatch { .. })), "{refused:?}");
     cluster.resume(FIRST, "apply-0");
     cluster.advance(Duration::from_secs(1));
@@ -333,7 +333,7 @@ fn a_second_change_waits_for_the_first() {
     assert_eq!(cluster.admin(FIRST, first.clone()), Ok(()));
     assert_eq!(cluster.admin(FIRST, first), Ok(()), "the same change again is the same");
     let other = AdminAction::SetPeers { peers: goal, change_id: 8 };
-    let refused = cluster.try_admin(FIRST, other);
+    let refused = cluster.admin(FIRST, other);
     assert!(matches!(refused, Err(Error::Changing { change_id: 7, .. })), "{refused:?}");
 }
 
@@ -548,16 +548,16 @@ fn a_peer_is_destroyed_by_order_only_where_the_order_is_newer_and_lacks_it() {
         change(&mut region);
         AdminAction::DestroyPeer(region)
     };
-    let named = cluster.try_admin(third, order(&|region| region.epoch.conf_version += 1));
+    let named = cluster.admin(third, order(&|region| region.epoch.conf_version += 1));
     assert!(matches!(named, Err(Error::Refused(_))), "{named:?}");
-    let old = cluster.try_admin(third, order(&|region| region.peers.retain(|peer| peer.store_id != third)));
+    let old = cluster.admin(third, order(&|region| region.peers.retain(|peer| peer.store_id != third)));
     assert!(matches!(old, Err(Error::EpochNotMatch { .. })), "{old:?}");
     assert!(cluster.has_remains(third));
     let newer = order(&|region| {
         region.epoch.conf_version += 1;
         region.peers.retain(|peer| peer.store_id != third);
     });
-    assert_eq!(cluster.try_admin(third, newer), Ok(()));
+    assert_eq!(cluster.admin(third, newer), Ok(()));
     cluster.advance(Duration::from_secs(1));
     assert!(!cluster.has_remains(third));
 }
@@ -587,7 +587,7 @@ fn a_removed_peer_that_waits_for_its_last_split_or_snapshot_does_nothing_meanwhi
         let mut region = (*cluster.region(FIRST)).clone();
         region.epoch.conf_version += 1;
         region.peers.retain(|peer| peer.store_id != third);
-        assert_eq!(cluster.try_admin(third, AdminAction::DestroyPeer(region)), Ok(()));
+        assert_eq!(cluster.admin(third, AdminAction::DestroyPeer(region)), Ok(()));
         cluster.advance(Duration::from_secs(10));
         assert!(cluster.has_remains(third), "it waits; for a split: {has_split}");
         let wanted = cluster.deadline(third, "raft-0");

@@ -102,7 +102,7 @@ fn regions_that_sleep_wake_for_their_merge() {
 fn a_merge_for_other_epochs_or_regions_is_refused() {
     let mut cluster = two_regions(FIRST);
     let Some(AdminAction::Merge(merge)) = merge_of(&cluster, 8) else { panic!("it is a merge") };
-    let mut try_merge = |merge| cluster.try_admin(FIRST, AdminAction::Merge(merge));
+    let mut try_merge = |merge| cluster.admin(FIRST, AdminAction::Merge(merge));
     let mut stale = merge;
     stale.epoch.version -= 1;
     assert!(matches!(try_merge(stale), Err(Error::EpochNotMatch { .. })));

@@ -123,7 +123,7 @@ fn a_child_serves_at_once_and_everywhere() {
     assert_eq!((conf_version, version), (before.epoch.conf_version, before.epoch.version + 1));
     let AdminAction::Split(mut stale) = cluster.split_at(FIRST, "c", 8) else { panic!("it is a split") };
     stale.epoch = before.epoch;
-    let refused = cluster.try_admin(FIRST, AdminAction::Split(stale));
+    let refused = cluster.admin(FIRST, AdminAction::Split(stale));
     assert_eq!(refused, Err(Error::EpochNotMatch { current: vec![(*cluster.region(FIRST)).clone()] }));
     // A write to the parent for a key that has moved to the child is refused, and the error names the child.
     let misplaced = cluster.put(FIRST, "z", "3");
@@ -151,15 +151,15 @@ fn splits_at_impossible_keys_are_refused() {
         let AdminAction::Split(mut split) = split else { panic!("it is a split") };
         split.children[0].start_key = Bytes::from(key);
         if key == "m" {
-            assert_eq!(cluster.try_admin(FIRST, AdminAction::Split(split)), Ok(()));
+            assert_eq!(cluster.admin(FIRST, AdminAction::Split(split)), Ok(()));
         } else {
             split.change_id = 2;
-            let refused = cluster.try_admin(FIRST, AdminAction::Split(split));
+            let refused = cluster.admin(FIRST, AdminAction::Split(split));
             assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
         }
     }
     let at_start = cluster.split_at(FIRST, "", 3);
-    assert!(matches!(cluster.try_admin(FIRST, at_start), Err(Error::Invalid(_))));
+    assert!(matches!(cluster.admin(FIRST, at_start), Err(Error::Invalid(_))));
 }
 
 #[test]
