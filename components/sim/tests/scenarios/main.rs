@@ -3,6 +3,9 @@
 
 mod merges;
 mod recovery;
+mod repair;
+mod session_reads;
+mod sessions;
 mod zones;
 
 use std::time::Duration;
@@ -33,14 +36,38 @@ fn machines(seed: u64, count: usize, config: store::Config) -> World {
 fn begin_in(mut world: World, seed: u64, region_count: usize) -> Result<Scene, Violation> {
     world.network().set_rates(Rates::GOOD);
     let workload = Workload { client_count: 6, key_count: 12, think_time_max: Duration::from_millis(40) };
-    let clients = Clients::new(seed, workload);
-    let operator = Operator::new(seed, workload.key_count, region_count);
-    let mut scene = Scene::new(world, clients, operator, Plan::new(seed, workload.client_count));
+    let mut scene = scene_of(world, seed, workload, region_count);
     scene.operator.begin(&mut scene.world);
     scene.clients.begin(&mut scene.world);
     pass(&mut scene, Duration::from_secs(5))?;
     scene.operator.end_divisions();
     Ok(scene)
+}
+
+/// Returns the machines with clients, an operator and a plan of faults, none of which has begun.
+fn scene_of(world: World, seed: u64, workload: Workload, region_count: usize) -> Scene {
+    let operator = Operator::new(seed, workload.key_count, region_count);
+    Scene::new(world, Clients::new(seed, workload), operator, Plan::new(seed, workload.client_count))
+}
+
+/// Returns a configuration in which a few writes cause flushes, truncations and snapshots.
+fn short_logs() -> store::Config {
+    store::Config {
+        flush_bytes: 2 << 10,
+        log_kept_entries: 16,
+        log_lag_entries_max: 64,
+        ..store::Config::default()
+    }
+}
+
+/// Runs twenty seconds under random faults, and then without faults until the cluster has recovered.
+fn play_faults(scene: &mut Scene) -> Result<(), Violation> {
+    scene.operator.begin(&mut scene.world);
+    scene.clients.begin(&mut scene.world);
+    scene.readers.begin(&mut scene.world);
+    scene.plan.begin(&mut scene.world);
+    pass(scene, Duration::from_secs(20))?;
+    recover(scene)
 }
 
 fn pass(scene: &mut Scene, time: Duration) -> Result<(), Violation> {

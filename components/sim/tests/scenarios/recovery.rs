@@ -95,8 +95,7 @@ fn apply(world: &mut World, rng: &mut Rng, plan: &RecoveryPlan, asked: HostId, s
 fn grow(mut world: World, lost: &[HostId], seed: u64) -> Result<(), Violation> {
     lost.iter().for_each(|host| world.alarm(world.now(), Alarm::Operator(host.0 as u64)));
     let workload = Workload { client_count: 1, key_count: 1, think_time_max: Duration::ZERO };
-    let mut scene =
-        Scene::new(world, Clients::new(seed, workload), Operator::new(seed, 1, 1), Plan::new(seed, 1));
+    let mut scene = scene_of(world, seed, workload, 1);
     let end = scene.world.now() + Duration::from_secs(90);
     scene.advance(end, |scene| checks::unsettled(&scene.world).is_none())?;
     Checks::new().at_end(&scene.world)

@@ -2,17 +2,9 @@
 //! an operator. Then any other store may be lost, and every acknowledged write survives.
 #![allow(clippy::print_stdout, reason = "what a run has seen is worth a line")]
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
-use sim::{
-    checks,
-    clients::{Clients, Workload},
-    operator::Operator,
-    plan::Plan,
-    scene::Scene,
-    world::{Alarm, HostId, Trace, World},
-};
-use types::RegionId;
+use super::*;
 
 /// The number of regions with keys.
 const REGIONS_COUNT: usize = 10;
@@ -35,69 +27,58 @@ const PAIRS: [(HostId, HostId); 6] = [
 ];
 
 #[test]
-fn a_store_that_lost_its_disk_is_filled_again_and_any_other_may_go() {
+fn a_store_that_lost_its_disk_is_filled_again_and_any_other_may_go() -> Result<(), Violation> {
     for (seed, (lost, gone)) in (21..).zip(PAIRS) {
         let mut scene = start(seed);
-        found(&mut scene);
+        found(&mut scene)?;
         let old_id = scene.world.store(lost).expect("it runs").ident().store_id;
         lose_disk(&mut scene, lost);
         let wiped_at = scene.world.now();
-        reach(&mut scene, Duration::from_secs(60), "three live voters of every region", |scene| {
-            scene.world.store(lost).is_some() && has_three_live_voters(scene)
-        });
+        reach(&mut scene, 60, |scene| scene.world.store(lost).is_some() && has_three_live_voters(scene))?;
         let took = scene.world.now().since(wiped_at);
         let new_id = scene.world.store(lost).expect("it runs").ident().store_id;
         assert_ne!(new_id, old_id, "its id is retired");
         scene.world.crash(gone, FOR_GOOD);
         let succeeded_count = scene.clients.succeeded_count();
         // Clients have read every key many times, from the new store and one of the old ones.
-        serve(&mut scene, 400);
-        end(&mut scene);
+        serve(&mut scene, 400)?;
+        end(&mut scene)?;
         println!("seed {seed}: whole again after {took:?}, {succeeded_count} operations by then");
     }
+    Ok(())
 }
 
 /// If another store is lost too early, each region loses its quorum, because the other two voters need the new one.
 #[test]
-fn before_it_is_filled_no_other_may_go() {
+fn before_it_is_filled_no_other_may_go() -> Result<(), Violation> {
     let (lost, gone) = PAIRS[0];
     let mut scene = start(31);
-    found(&mut scene);
+    found(&mut scene)?;
     lose_disk(&mut scene, lost);
     scene.world.crash(gone, FOR_GOOD);
     let before = scene.clients.succeeded_count();
-    let end = scene.world.now() + Duration::from_secs(30);
-    scene.advance(end, |_| false).expect("nothing is violated");
+    pass(&mut scene, Duration::from_secs(30))?;
     // Operations that were in flight may have ended.
     assert!(scene.clients.succeeded_count() - before <= WORKLOAD.client_count as u64);
+    Ok(())
 }
 
 /// Returns three stores and their clients. Only the test itself causes faults.
 fn start(seed: u64) -> Scene {
-    let config = store::Config {
-        flush_bytes: 2 << 10,
-        log_kept_entries: 16,
-        log_lag_entries_max: 64,
-        reserve_bytes: 1,
-        sleep_after: Duration::from_millis(500),
-        region_split_bytes: 0,
-        ..store::Config::default()
-    };
-    let world = World::new(seed, 3, config, Trace::new(false));
-    let operator = Operator::new(seed, WORKLOAD.key_count, REGIONS_COUNT);
-    let plan = Plan::new(seed, WORKLOAD.client_count);
-    Scene::new(world, Clients::new(seed, WORKLOAD), operator, plan)
+    let config =
+        store::Config { sleep_after: Duration::from_millis(500), region_split_bytes: 0, ..short_logs() };
+    scene_of(machines(seed, HOST_COUNT, config), seed, WORKLOAD, REGIONS_COUNT)
 }
 
 /// Waits until every region has its three voters, and every client has written.
-fn found(scene: &mut Scene) {
+fn found(scene: &mut Scene) -> Result<(), Violation> {
     scene.operator.begin(&mut scene.world);
     scene.clients.begin(&mut scene.world);
-    reach(scene, Duration::from_secs(60), "three voters of every region", |scene| {
+    reach(scene, 60, |scene| {
         scene.world.client_regions().len() >= REGIONS_COUNT && has_three_live_voters(scene)
-    });
+    })?;
     scene.operator.end_divisions();
-    serve(scene, 200);
+    serve(scene, 200)
 }
 
 fn lose_disk(scene: &mut Scene, host: HostId) {
@@ -126,31 +107,21 @@ fn has_three_live_voters(scene: &Scene) -> bool {
 }
 
 /// Waits until `count` more operations have succeeded, including some of every client.
-fn serve(scene: &mut Scene, count: u64) {
+fn serve(scene: &mut Scene, count: u64) -> Result<(), Violation> {
     let (done, each) = (scene.clients.succeeded_count() + count, scene.clients.served_counts());
-    reach(scene, Duration::from_secs(60), "operations", |scene| {
+    reach(scene, 60, |scene| {
         let served = scene.clients.served_counts();
         scene.clients.succeeded_count() >= done && served.iter().zip(&each).all(|(now, then)| now > then)
-    });
-}
-
-fn reach(scene: &mut Scene, longest: Duration, what: &str, is_reached: impl Fn(&Scene) -> bool) {
-    let end = scene.world.now() + longest;
-    match scene.advance(end, is_reached) {
-        Ok(true) => {}
-        Ok(false) => panic!("{what}: not within {longest:?}\n{}", checks::show(&scene.world)),
-        Err(violation) => panic!("{violation}"),
-    }
+    })
 }
 
 /// Checks that the clients' answers can be explained, and that every invariant holds.
-fn end(scene: &mut Scene) {
+fn end(scene: &mut Scene) -> Result<(), Violation> {
     scene.clients.stop();
-    reach(scene, Duration::from_secs(20), "the last answers", |scene| scene.clients.are_idle());
-    if let Err(violation) = scene.checks.look(&scene.world) {
-        panic!("{violation}");
-    }
+    reach(scene, 20, |scene| scene.clients.are_idle())?;
+    scene.checks.look(&scene.world)?;
     if let Err(violation) = scene.clients.history().check() {
         panic!("{violation}");
     }
+    Ok(())
 }

@@ -1,35 +1,18 @@
 //! Sessions read from any peer while leaders change, regions split and stores crash. No read is older than the state that its
 //! session has seen.
 
-use std::time::Duration;
+use sim::readers::Readers;
 
-use sim::{
-    checks::Violation,
-    clients::{Clients, Workload},
-    operator::Operator,
-    plan::Plan,
-    readers::Readers,
-    run::recover,
-    scene::Scene,
-    world::{Moment, Trace, World},
-};
+use super::*;
 
 /// Runs a cluster with random faults, and with more sessions than other clients.
 fn play(seed: u64, is_forgetful: bool) -> Result<Scene, Violation> {
-    let config = store::Config { reserve_bytes: 1, ..store::Config::default() };
-    let world = World::new(seed, 3, config, Trace::new(false));
+    let world = machines(seed, HOST_COUNT, store::Config::default());
     let workload = Workload { client_count: 2, key_count: 6, think_time_max: Duration::from_millis(40) };
-    let clients = Clients::new(seed, workload);
-    let operator = Operator::new(seed, workload.key_count, 1);
-    let mut scene = Scene::new(world, clients, operator, Plan::new(seed, workload.client_count));
+    let mut scene = scene_of(world, seed, workload, 1);
     scene.readers = Readers::new(seed, 8, workload.key_count);
     scene.readers.is_forgetful = is_forgetful;
-    scene.operator.begin(&mut scene.world);
-    scene.clients.begin(&mut scene.world);
-    scene.readers.begin(&mut scene.world);
-    scene.plan.begin(&mut scene.world);
-    scene.advance(Moment::ZERO + Duration::from_secs(20), |_| false)?;
-    recover(&mut scene)?;
+    play_faults(&mut scene)?;
     Ok(scene)
 }
 
