@@ -12,7 +12,7 @@ const CLUSTER_VERSION: u32 = 1;
 
 /// The facts that the agent and the host of a store know without any row.
 #[derive(Clone, Debug)]
-pub struct Identity {
+pub(crate) struct Identity {
     pub cluster_id: ClusterId,
     /// The key mode from `init`.
     pub key_mode: KeyMode,
@@ -23,7 +23,7 @@ pub struct Identity {
 
 impl Identity {
     /// Returns the settings that an agent assumes until a host has answered.
-    pub fn assumed_settings(&self) -> ClusterSettings {
+    pub(crate) fn assumed_settings(&self) -> ClusterSettings {
         ClusterSettings {
             cluster_id: self.cluster_id,
             key_mode: self.key_mode,
@@ -35,7 +35,7 @@ impl Identity {
     }
 
     /// Returns the settings that the first host ever writes.
-    pub fn first_settings(&self, created: WallTime) -> ClusterSettings {
+    pub(crate) fn first_settings(&self, created: WallTime) -> ClusterSettings {
         ClusterSettings {
             cluster_version: CLUSTER_VERSION,
             created,
@@ -47,7 +47,7 @@ impl Identity {
 
 /// Returns the first id above those of the first store and its regions.
 #[must_use]
-pub fn first_free_id(store_id: StoreId, regions: &[Region]) -> u64 {
+pub(crate) fn first_free_id(store_id: StoreId, regions: &[Region]) -> u64 {
     let used = regions.iter().flat_map(|region| {
         region.peers.iter().flat_map(|peer| [peer.id.0, peer.store_id.0]).chain([region.id.0])
     });

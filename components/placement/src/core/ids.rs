@@ -2,7 +2,7 @@
 
 /// Leased ids that the holder gives out one after the other. When it stops, the rest is lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct IdBlock {
+pub(crate) struct IdBlock {
     next_id: u64,
     end_id: u64,
 }
@@ -10,18 +10,18 @@ pub struct IdBlock {
 impl IdBlock {
     /// Returns the block `[first_id, first_id + count)`.
     #[must_use]
-    pub fn new(first_id: u64, count: u64) -> IdBlock {
+    pub(crate) fn new(first_id: u64, count: u64) -> IdBlock {
         IdBlock { next_id: first_id, end_id: first_id + count }
     }
 
     /// Returns the number of ids that are left.
     #[must_use]
-    pub fn remaining(&self) -> u64 {
+    pub(crate) fn remaining(&self) -> u64 {
         self.end_id - self.next_id
     }
 
     /// Takes `count` consecutive ids and returns the first; `None` if fewer are left.
-    pub fn take(&mut self, count: u64) -> Option<u64> {
+    pub(crate) fn take(&mut self, count: u64) -> Option<u64> {
         if count > self.remaining() {
             return None;
         }
@@ -31,7 +31,7 @@ impl IdBlock {
     }
 
     /// Adds a newly leased block. A block that does not follow this one replaces it, if it holds more.
-    pub fn refill(&mut self, block: IdBlock) {
+    pub(crate) fn refill(&mut self, block: IdBlock) {
         if block.next_id == self.end_id {
             self.end_id = block.end_id;
         } else if block.remaining() > self.remaining() {

@@ -9,17 +9,17 @@ use super::directory::Replacement;
 
 /// The stores with a wanted learner, by region. A region without an entry wants none.
 #[derive(Clone, Debug, Default)]
-pub struct Learners(BTreeMap<RegionId, Vec<StoreId>>);
+pub(crate) struct Learners(BTreeMap<RegionId, Vec<StoreId>>);
 
 impl Learners {
     /// Returns the stores on which operators want a learner of this region, ascending.
     #[must_use]
-    pub fn of(&self, region_id: RegionId) -> &[StoreId] {
+    pub(crate) fn of(&self, region_id: RegionId) -> &[StoreId] {
         self.0.get(&region_id).map_or(&[], Vec::as_slice)
     }
 
     /// Takes what a region's row says now; no store: it has no row any more.
-    pub fn set(&mut self, region_id: RegionId, store_ids: Vec<StoreId>) {
+    pub(crate) fn set(&mut self, region_id: RegionId, store_ids: Vec<StoreId>) {
         if store_ids.is_empty() {
             self.0.remove(&region_id);
         } else {
@@ -29,7 +29,7 @@ impl Learners {
 
     /// Returns the rows that change when the directory does. A new region takes over the learners of the regions whose keys
     /// it takes, so a split loses none; a region that is gone has no row. `wanted` returns the learners of an old region.
-    pub fn inherited<'a>(
+    pub(crate) fn inherited<'a>(
         &self,
         replacement: &Replacement,
         wanted: impl Fn(RegionId) -> Vec<StoreId> + 'a,

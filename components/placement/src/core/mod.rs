@@ -11,30 +11,29 @@
 //! - `agent`: what happens on every store.
 //! - `protocol`, `codec`: the messages between stores, and the bytes of messages and rows.
 
-pub mod agent;
+pub(crate) mod agent;
 pub mod api;
 pub mod ask;
-pub mod bootstrap;
-pub mod codec;
+pub(crate) mod bootstrap;
+pub(crate) mod codec;
 pub mod contact;
-pub mod directory;
+mod directory;
 pub mod division;
 pub mod founding;
 pub mod health;
-pub mod host;
-pub mod ids;
-pub mod learners;
+pub(crate) mod host;
+mod ids;
+mod learners;
 pub mod limits;
 pub mod need;
 pub mod operation;
-pub mod protocol;
-
+pub(crate) mod protocol;
 pub mod recovery;
-pub mod registry;
-pub mod rows;
+mod registry;
+pub(crate) mod rows;
 pub mod scattering;
-pub mod scheduler;
-pub mod tso;
+mod scheduler;
+mod tso;
 
 #[cfg(test)]
 mod testing;

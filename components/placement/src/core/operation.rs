@@ -142,7 +142,7 @@ impl Operation {
 
     /// Returns what the region's leader has to do next: first change the peers, then hand over leadership.
     #[must_use]
-    pub fn next_goal(&self, region: &Region) -> RegionGoal {
+    pub(crate) fn next_goal(&self, region: &Region) -> RegionGoal {
         let Goal { peers, leader, absorbs } = &self.goal;
         let goal = match leader {
             None if absorbs.is_some() => self.goal.clone(),

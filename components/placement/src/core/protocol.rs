@@ -12,7 +12,7 @@ use super::{
 
 /// A request of one store's placement to another's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Message {
+pub(crate) enum Message {
     ToHost(Request),
     /// Asks the agent of the store that leads a region to split it.
     Split(SplitRequest),
@@ -20,7 +20,7 @@ pub enum Message {
 
 /// A request to the host.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Request {
+pub(crate) enum Request {
     /// A call of a process on the sending store, or of its agent.
     Call(HostCall),
     /// Soft state of the sending store.
@@ -29,7 +29,7 @@ pub enum Request {
 
 /// The response to a [`Message`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Response {
+pub(crate) enum Response {
     Answer(HostAnswer),
     Split(SplitRegions),
     /// The response to a report. The host also sends it without a request when it has goals for a store.
@@ -39,7 +39,7 @@ pub enum Response {
 
 /// A store's report: the changes since the last report that this host acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StoreReport {
+pub(crate) struct StoreReport {
     /// The store itself. The host updates the store's row if it differs.
     pub record: StoreRecord,
     /// Counts the reports of this incarnation, so that the host can tell a late one.
@@ -66,7 +66,7 @@ pub struct StoreReport {
 
 /// A peer that knows no leader. Its region may have removed it while it was away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OrphanPeer {
+pub(crate) struct OrphanPeer {
     pub region_id: RegionId,
     pub peer_id: PeerId,
     /// The epoch that it has applied; zero stands for none.
@@ -75,7 +75,7 @@ pub struct OrphanPeer {
 
 /// The next goal of an operation, for the leader of its region.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RegionGoal {
+pub(crate) struct RegionGoal {
     pub region_id: RegionId,
     /// The leader refuses the goal if the region has another epoch.
     pub epoch: Epoch,
@@ -95,7 +95,7 @@ impl RegionGoal {
 
 /// The answer to a report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReportAnswer {
+pub(crate) struct ReportAnswer {
     /// The term in which the host leads.
     pub placement_term: Term,
     /// The report that the host acknowledges; zero: none.
@@ -118,7 +118,7 @@ pub struct ReportAnswer {
 
 /// The sender of a request, which receives the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Caller {
+pub(crate) struct Caller {
     /// The sending store, which may be the host's own.
     pub store_id: StoreId,
     /// The id that the sender gave the request.

@@ -33,7 +33,7 @@ const BOUND: u8 = b't';
 
 /// The key of a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RowKey {
+pub(crate) enum RowKey {
     /// The live store with this address.
     Address(String),
     /// The first id that was not given out yet.
@@ -53,7 +53,7 @@ pub enum RowKey {
 impl RowKey {
     /// Returns the key in bytes.
     #[must_use]
-    pub fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         match self {
             RowKey::Address(address) => join(ADDRESS, address.as_bytes()),
             RowKey::NextId => join(NEXT_ID, &[]),
@@ -68,7 +68,7 @@ impl RowKey {
 
     /// Reads a key; `None`: no row has it.
     #[must_use]
-    pub fn decode(key: &Bytes) -> Option<RowKey> {
+    pub(crate) fn decode(key: &Bytes) -> Option<RowKey> {
         let (kind, body) = key.split_first()?;
         match *kind {
             ADDRESS => Some(RowKey::Address(std::str::from_utf8(body).ok()?.to_owned())),
@@ -86,7 +86,7 @@ impl RowKey {
 
 /// A row with its value. Where that is `None`, or an empty list, the row does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Row {
+pub(crate) enum Row {
     Address(String, Option<StoreId>),
     NextId(u64),
     Learners(RegionId, Vec<StoreId>),
@@ -99,26 +99,26 @@ pub enum Row {
 
 /// The rows as last read and committed, byte for byte. They make the conditions of a transaction.
 #[derive(Clone, Debug, Default)]
-pub struct Mirror {
+pub(crate) struct Mirror {
     rows: BTreeMap<Bytes, Bytes>,
 }
 
 impl Mirror {
     /// Returns a mirror of these rows.
     #[must_use]
-    pub fn new(rows: Vec<(Bytes, Bytes)>) -> Mirror {
+    pub(crate) fn new(rows: Vec<(Bytes, Bytes)>) -> Mirror {
         Mirror { rows: rows.into_iter().collect() }
     }
 
     /// Returns the transaction that makes `writes`, if every row is as mirrored.
     #[must_use]
-    pub fn transaction(&self, term: Term, writes: &[(Bytes, Option<Bytes>)]) -> PlacementTxn {
+    pub(crate) fn transaction(&self, term: Term, writes: &[(Bytes, Option<Bytes>)]) -> PlacementTxn {
         let conditions = writes.iter().map(|(key, value)| self.condition(key, value.as_ref())).collect();
         PlacementTxn { term, conditions, writes: writes.to_vec() }
     }
 
     /// Takes the writes of a committed transaction.
-    pub fn commit(&mut self, writes: Vec<(Bytes, Option<Bytes>)>) {
+    pub(crate) fn commit(&mut self, writes: Vec<(Bytes, Option<Bytes>)>) {
         for (key, value) in writes {
             match value {
                 Some(value) => self.rows.insert(key, value),
@@ -139,25 +139,25 @@ impl Mirror {
 
 /// Returns the value of a row that holds a number.
 #[must_use]
-pub fn encode_number(number: u64) -> Bytes {
+pub(crate) fn encode_number(number: u64) -> Bytes {
     Bytes::copy_from_slice(&number.to_be_bytes())
 }
 
 /// Returns the number that a row holds.
 #[must_use]
-pub fn decode_number(value: &[u8]) -> Option<u64> {
+pub(crate) fn decode_number(value: &[u8]) -> Option<u64> {
     value.try_into().ok().map(u64::from_be_bytes)
 }
 
 /// Returns the value of a row that lists stores.
 #[must_use]
-pub fn encode_stores(store_ids: &[StoreId]) -> Bytes {
+pub(crate) fn encode_stores(store_ids: &[StoreId]) -> Bytes {
     store_ids.iter().flat_map(|id| id.0.to_be_bytes()).collect()
 }
 
 /// Returns the stores that a row lists.
 #[must_use]
-pub fn decode_stores(value: &[u8]) -> Option<Vec<StoreId>> {
+pub(crate) fn decode_stores(value: &[u8]) -> Option<Vec<StoreId>> {
     value.chunks(8).map(|id| decode_number(id).map(StoreId)).collect()
 }
 

@@ -21,7 +21,7 @@ const LOGICAL_MAX: u32 = (1 << Timestamp::LOGICAL_BITS) - 1;
 
 /// The timestamps of one leadership.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tso {
+pub(crate) struct Tso {
     /// The committed bound: physical parts below it may be given.
     bound_ms: u64,
     /// The last timestamp that was given, or counts as given.
@@ -34,7 +34,7 @@ pub struct Tso {
 
 /// The reason why no timestamps are given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotNow {
+pub(crate) enum NotNow {
     Bound,
     /// Callers ask for timestamps faster than time passes.
     TooFast,
@@ -43,7 +43,7 @@ pub enum NotNow {
 impl Tso {
     /// Begins a leadership that found this bound committed; zero: none yet. Everything below it counts as given.
     #[must_use]
-    pub fn new(bound_ms: u64) -> Tso {
+    pub(crate) fn new(bound_ms: u64) -> Tso {
         let last = match bound_ms.checked_sub(1) {
             Some(physical_ms) => Timestamp { physical_ms, logical: LOGICAL_MAX },
             None => Timestamp::default(),
@@ -53,7 +53,7 @@ impl Tso {
 
     /// Takes `count` timestamps, from 1 to [`TSO_BATCH_MAX`], and returns the last. The others precede it with the same
     /// physical part.
-    pub fn take(&mut self, now: Now, count: u32) -> Result<Timestamp, NotNow> {
+    pub(crate) fn take(&mut self, now: Now, count: u32) -> Result<Timestamp, NotNow> {
         assert!(count >= 1, "an empty batch has no last timestamp");
         assert!(count <= TSO_BATCH_MAX, "a batch lies within one millisecond");
         let next = self.next(now.wall, count);
@@ -81,7 +81,7 @@ impl Tso {
 
     /// Returns the bound to commit now, if the present one is nearly used up.
     #[must_use]
-    pub fn wanted_bound(&self, wall: WallTime) -> Option<u64> {
+    pub(crate) fn wanted_bound(&self, wall: WallTime) -> Option<u64> {
         let base_ms = self.next(wall, TSO_BATCH_MAX).physical_ms;
         (self.bound_ms < base_ms.saturating_add(TSO_WINDOW_LOW_MS))
             .then(|| base_ms.max(wall_ms(wall)).saturating_add(TSO_WINDOW_MS).min(PHYSICAL_MAX))
@@ -89,7 +89,7 @@ impl Tso {
     }
 
     /// Takes a committed bound.
-    pub fn set_bound(&mut self, bound_ms: u64) {
+    pub(crate) fn set_bound(&mut self, bound_ms: u64) {
         assert!(bound_ms >= self.bound_ms, "apply refuses a lower bound");
         self.bound_ms = bound_ms;
     }

@@ -57,7 +57,7 @@ pub(super) enum Asker {
 
 impl Agent {
     /// Answers a call of this process, at once or later.
-    pub fn on_call(&mut self, now: Now, call: Call, responder: Responder<Answer>) {
+    pub(crate) fn on_call(&mut self, now: Now, call: Call, responder: Responder<Answer>) {
         self.now = now.monotonic;
         let job = match call {
             Call::Local(LocalCall::GetCluster(GetCluster)) => {

@@ -27,7 +27,7 @@ use types::{
     Term, WallTime,
 };
 
-pub use self::splits::FoundKeys;
+pub(crate) use self::splits::FoundKeys;
 use self::{errands::Errand, finder::Finder, reports::Reports, routes::Routes, splits::Splits};
 use super::{
     api::{ClusterPicture, Error, may_lead},
@@ -38,7 +38,7 @@ use super::{
 };
 
 /// This store's own regions, with their applied descriptors.
-pub trait Locals: Send {
+pub(crate) trait Locals: Send {
     /// Returns the region that holds a key, but never the placement group.
     fn find(&self, key: &[u8]) -> Option<LocalRegion>;
 
@@ -57,7 +57,7 @@ pub trait Locals: Send {
 
 /// A region with a peer on this store.
 #[derive(Clone, Debug)]
-pub struct LocalRegion {
+pub(crate) struct LocalRegion {
     pub region: Arc<Region>,
     /// The leader, if this peer knows it.
     pub leader: Option<Peer>,
@@ -65,7 +65,7 @@ pub struct LocalRegion {
 
 /// An action that the shell carries out for the agent.
 #[derive(Debug)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Send a request to a store, which may be this one. The response carries the same id.
     Send { to: StoreId, request_id: u64, message: Message },
     /// Answer the agent of a store, which may be this one.
@@ -87,7 +87,7 @@ pub enum Effect {
 }
 
 /// The agent of one store.
-pub struct Agent {
+pub(crate) struct Agent {
     /// The time of the present event.
     now: Instant,
     locals: Box<dyn Locals>,
@@ -121,7 +121,7 @@ pub struct Agent {
 impl Agent {
     /// Returns an agent that knows only the stores in its address book.
     #[must_use]
-    pub fn new(identity: Identity, known_stores: Vec<StoreRecord>, locals: Box<dyn Locals>) -> Agent {
+    pub(crate) fn new(identity: Identity, known_stores: Vec<StoreRecord>, locals: Box<dyn Locals>) -> Agent {
         let settings = identity.assumed_settings();
         let Identity { record, seed, .. } = identity;
         let mut stores: BTreeMap<_, _> = known_stores.into_iter().map(|record| (record.id, record)).collect();
@@ -152,14 +152,14 @@ impl Agent {
     }
 
     /// Takes the changes to the regions that this store leads.
-    pub fn on_leads(&mut self, leads: Vec<LeaderReport>, leads_no_longer: Vec<RegionId>) {
+    pub(crate) fn on_leads(&mut self, leads: Vec<LeaderReport>, leads_no_longer: Vec<RegionId>) {
         leads.into_iter().for_each(|report| self.reports.add(report, &*self.locals));
         leads_no_longer.into_iter().for_each(|id| self.reports.remove(id));
     }
 
     /// Takes the placement group's leader, as this store's own peer of the group knows it. `led_here` is the term in which this
     /// store leads the group.
-    pub fn on_leader(&mut self, now: Now, leader: Option<StoreId>, led_here: Option<Term>) {
+    pub(crate) fn on_leader(&mut self, now: Now, leader: Option<StoreId>, led_here: Option<Term>) {
         self.now = now.monotonic;
         if self.finder.on_local(self.now, leader, led_here) && leader.is_some() {
             self.retry_host_errands();
@@ -168,7 +168,7 @@ impl Agent {
     }
 
     /// Takes a response, or with `request_id` 0 a message that the host sends unasked.
-    pub fn on_response(&mut self, now: Now, from: StoreId, request_id: u64, response: Response) {
+    pub(crate) fn on_response(&mut self, now: Now, from: StoreId, request_id: u64, response: Response) {
         self.now = now.monotonic;
         let is_source = match request_id {
             0 => self.can_host(from),
@@ -206,7 +206,7 @@ impl Agent {
     }
 
     /// Ends a round: ends the errands that are late and sends those that are due. Returns the actions for the shell.
-    pub fn end_round(&mut self, now: Now, load: impl FnOnce() -> StoreLoad) -> Vec<Effect> {
+    pub(crate) fn end_round(&mut self, now: Now, load: impl FnOnce() -> StoreLoad) -> Vec<Effect> {
         self.now = now.monotonic;
         self.end_late_errands();
         if self.host_errands().any(|errand| errand.timing.is_late(self.now)) || self.reports.is_late(self.now)
@@ -223,7 +223,7 @@ impl Agent {
 
     /// Returns the time at which the agent needs a round even without an event.
     #[must_use]
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let errands_at = self.errands.values().map(|errand| errand.timing.wake_at());
         let silent_at =
             self.finder.silent_at().filter(|_| self.host_errands().any(|errand| !errand.is_recalled));

@@ -55,7 +55,7 @@ proto::messages! {
 
 /// Returns the body of a message.
 #[must_use]
-pub fn encode_request(message: Message) -> Bytes {
+pub(crate) fn encode_request(message: Message) -> Bytes {
     use wire::request::Request as Wire;
     let request = match message {
         Message::ToHost(Request::Call(call)) => call_to(call),
@@ -66,7 +66,7 @@ pub fn encode_request(message: Message) -> Bytes {
 }
 
 /// Reads the body of a message.
-pub fn decode_request(body: Bytes) -> Result<Message> {
+pub(crate) fn decode_request(body: Bytes) -> Result<Message> {
     use wire::request::Request as Wire;
     let call = match convert::required(wire::Request::decode(body)?.request, "Request", "request")? {
         Wire::StoreReport(report) => {
@@ -103,7 +103,7 @@ pub fn decode_request(body: Bytes) -> Result<Message> {
 
 /// Returns the body of a response.
 #[must_use]
-pub fn encode_response(response: Response) -> Bytes {
+pub(crate) fn encode_response(response: Response) -> Bytes {
     use wire::response::Response as Wire;
     let response = match response {
         Response::Failed(error) => Wire::Error(error_to(error)),
@@ -115,7 +115,7 @@ pub fn encode_response(response: Response) -> Bytes {
 }
 
 /// Reads the body of a response.
-pub fn decode_response(body: Bytes) -> Result<Response> {
+pub(crate) fn decode_response(body: Bytes) -> Result<Response> {
     use wire::response::Response as Wire;
     let answer = match convert::required(wire::Response::decode(body)?.response, "Response", "response")? {
         Wire::Error(error) => return Ok(Response::Failed(error_from(error)?)),

@@ -17,7 +17,7 @@ proto::message_fields! { OperationPicture => wire::OperationRow, RegionGoal => w
 impl Row {
     /// Returns the row's key and value in bytes.
     #[must_use]
-    pub fn encode(&self) -> (Bytes, Option<Bytes>) {
+    pub(crate) fn encode(&self) -> (Bytes, Option<Bytes>) {
         let (key, value) = match self {
             Row::Address(address, id) => (RowKey::Address(address.clone()), id.map(|id| encode_number(id.0))),
             Row::NextId(id) => (RowKey::NextId, Some(encode_number(*id))),
@@ -44,7 +44,7 @@ impl Row {
     }
 
     /// Reads a row. The error says what is wrong with it.
-    pub fn decode(key: &Bytes, value: &Bytes) -> std::result::Result<Row, String> {
+    pub(crate) fn decode(key: &Bytes, value: &Bytes) -> std::result::Result<Row, String> {
         let number = || decode_number(value).ok_or("its value is no number");
         Ok(match RowKey::decode(key).ok_or("this version knows no such row")? {
             RowKey::Address(address) => Row::Address(address, Some(StoreId(number()?))),

@@ -19,7 +19,7 @@ use super::limits::{PENDING_DESCRIPTORS_MAX, REGION_ROW_BYTES};
 
 /// The rows, and the descriptors that wait to become rows.
 #[derive(Clone, Debug)]
-pub struct Directory {
+pub(crate) struct Directory {
     /// The rows tile the keyspace.
     rows: RangeMap<Region>,
     /// The newest descriptor of each region that is newer than the rows that it overlaps.
@@ -28,14 +28,14 @@ pub struct Directory {
 
 /// A set of rows, and the set that takes its place. Both are ascending and have the same union.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Replacement {
+pub(crate) struct Replacement {
     pub removed: Vec<Region>,
     pub added: Vec<Region>,
 }
 
 /// The result of offering a descriptor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Offer {
+pub(crate) enum Offer {
     /// The rows include it, or newer ones.
     Known,
     /// The descriptor waits for the next plan.
@@ -48,14 +48,14 @@ pub enum Offer {
 /// Rows that do not tile the keyspace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the directory has a gap or an overlap at {at:?}")]
-pub struct NotTiled {
+pub(crate) struct NotTiled {
     /// The key at which the gap or overlap begins.
     pub at: Bytes,
 }
 
 impl Directory {
     /// Returns the directory with these rows, in any order.
-    pub fn new(regions: Vec<Region>) -> Result<Directory, NotTiled> {
+    pub(crate) fn new(regions: Vec<Region>) -> Result<Directory, NotTiled> {
         let mut directory = Directory { rows: RangeMap::default(), pending: BTreeMap::new() };
         for region in regions {
             let start_key = region.range.start_key.clone();
@@ -69,13 +69,13 @@ impl Directory {
 
     /// Returns the row that holds `key`.
     #[must_use]
-    pub fn find(&self, key: &[u8]) -> &Region {
+    pub(crate) fn find(&self, key: &[u8]) -> &Region {
         self.rows.find(key).expect("the rows tile the keyspace")
     }
 
     /// Returns the row before the one that holds `key`; `None` before the first.
     #[must_use]
-    pub fn find_previous(&self, key: &[u8]) -> Option<&Region> {
+    pub(crate) fn find_previous(&self, key: &[u8]) -> Option<&Region> {
         let start_key = &self.find(key).range.start_key;
         let is_first = start_key.is_empty();
         if is_first { None } else { self.rows.find_before(EndKey(start_key)).map(|row| &**row) }
@@ -83,22 +83,22 @@ impl Directory {
 
     /// Returns the row of a region.
     #[must_use]
-    pub fn find_by_id(&self, id: RegionId) -> Option<&Region> {
+    pub(crate) fn find_by_id(&self, id: RegionId) -> Option<&Region> {
         self.rows.find_by_id(id).map(|row| &**row)
     }
 
     /// Returns the rows that hold keys of `range`, ascending.
-    pub fn scan<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a Region> + use<'a> {
+    pub(crate) fn scan<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a Region> + use<'a> {
         self.rows.overlapping(range).map(|row| &**row)
     }
 
     /// Returns every row, ascending.
-    pub fn regions(&self) -> impl ExactSizeIterator<Item = &Region> {
+    pub(crate) fn regions(&self) -> impl ExactSizeIterator<Item = &Region> {
         self.rows.iter().map(|row| &**row)
     }
 
     /// Takes a descriptor that a peer has applied.
-    pub fn offer(&mut self, region: Region) -> Offer {
+    pub(crate) fn offer(&mut self, region: Region) -> Offer {
         if !self.is_newer_than_rows(&region) {
             return Offer::Known;
         }
@@ -117,7 +117,7 @@ impl Directory {
     /// Returns the disjoint replacements that the waiting descriptors make possible now, until they add `rows_max` rows.
     /// The rows of each have about `bytes_max` bytes at most. Nothing changes before [`Directory::commit`].
     #[must_use]
-    pub fn plan(&self, rows_max: usize, bytes_max: usize) -> Vec<Replacement> {
+    pub(crate) fn plan(&self, rows_max: usize, bytes_max: usize) -> Vec<Replacement> {
         let waiting = Waiting::new(self.pending.values());
         let mut holes = Holes::default();
         let mut planned: Vec<Replacement> = Vec::new();
@@ -141,7 +141,7 @@ impl Directory {
     /// Returns the keys of rows that cannot give way yet, because descriptors are missing, to waiting descriptors for which
     /// `is_asked` holds. Each key is named once.
     #[must_use]
-    pub fn untiled(&self, is_asked: impl Fn(&Region) -> bool) -> Vec<KeyRange> {
+    pub(crate) fn untiled(&self, is_asked: impl Fn(&Region) -> bool) -> Vec<KeyRange> {
         if self.pending.is_empty() {
             return Vec::new();
         }
@@ -163,7 +163,7 @@ impl Directory {
     }
 
     /// Takes committed replacements of one plan.
-    pub fn commit(&mut self, replacements: &[Replacement]) {
+    pub(crate) fn commit(&mut self, replacements: &[Replacement]) {
         for replacement in replacements {
             for region in &replacement.removed {
                 let row = self.rows.remove(region.id);
@@ -179,7 +179,7 @@ impl Directory {
     }
 
     /// Checks that the rows tile the keyspace.
-    pub fn check_tiling(&self) -> Result<(), NotTiled> {
+    pub(crate) fn check_tiling(&self) -> Result<(), NotTiled> {
         let mut at = Some(Bytes::new());
         for region in self.rows.iter() {
             if at.as_ref() != Some(&region.range.start_key) || region.range.is_empty() {
@@ -249,7 +249,7 @@ impl Directory {
 
 /// Returns whether `new` may take the place of `old` if both hold the same keys.
 #[must_use]
-pub fn is_newer(new: &Region, old: &Region) -> bool {
+pub(crate) fn is_newer(new: &Region, old: &Region) -> bool {
     if new.id == old.id { new.epoch.is_after(old.epoch) } else { new.epoch.version > old.epoch.version }
 }
 

@@ -51,7 +51,7 @@ pub struct Tag {
 
 /// An action that the host asks of its shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// Read the next page of the placement group's rows, linearizably and in the tag's term. [`Host::on_rows`] takes the
     /// answer.
     ReadRows {
@@ -69,7 +69,7 @@ pub enum Effect {
 
 /// The host of one store. Every store has one; it is idle where the placement group is not led.
 #[derive(Debug)]
-pub struct Host {
+pub(crate) struct Host {
     identity: Identity,
     /// The memory limit of the store, which has to take each transaction.
     memory_limit_bytes: u64,
@@ -116,7 +116,7 @@ impl Loading {
 impl Host {
     /// Returns an idle host.
     #[must_use]
-    pub fn new(identity: Identity, memory_limit_bytes: u64) -> Host {
+    pub(crate) fn new(identity: Identity, memory_limit_bytes: u64) -> Host {
         Host {
             identity,
             memory_limit_bytes,
@@ -132,7 +132,7 @@ impl Host {
 
     /// Takes a change of the placement group's leader. `led_here` is the term in which this store leads, once it has applied
     /// all entries of earlier terms.
-    pub fn on_leader(&mut self, now: Now, leader: Option<StoreId>, led_here: Option<Term>) {
+    pub(crate) fn on_leader(&mut self, now: Now, leader: Option<StoreId>, led_here: Option<Term>) {
         self.leader = leader;
         if led_here == self.term() {
             return;
@@ -147,7 +147,7 @@ impl Host {
     }
 
     /// Takes a request of an agent, on this store or another.
-    pub fn on_request(&mut self, now: Now, caller: Caller, request: Request) {
+    pub(crate) fn on_request(&mut self, now: Now, caller: Caller, request: Request) {
         match &mut self.phase {
             Phase::Idle => {
                 let error = Error::NotLeader { hint: self.leader };
@@ -168,7 +168,7 @@ impl Host {
     /// Takes the next page of rows, or the reason why it could not be read. An empty page is the last. `local_regions` are
     /// this store's descriptors of the placement group and of the first region, of which the first leader ever makes its
     /// rows.
-    pub fn on_rows(
+    pub(crate) fn on_rows(
         &mut self,
         now: Now,
         tag: Tag,
@@ -211,7 +211,7 @@ impl Host {
     }
 
     /// Notes that a transaction is committed, or takes the reason why that is not certain.
-    pub fn on_proposed(&mut self, now: Now, tag: Tag, outcome: Result<(), String>) {
+    pub(crate) fn on_proposed(&mut self, now: Now, tag: Tag, outcome: Result<(), String>) {
         let Phase::Serving(serving) = &mut self.phase else { return };
         if !serving.is_awaiting(tag) {
             return;
@@ -235,14 +235,14 @@ impl Host {
     }
 
     /// Takes the proof of leadership that timestamps wait for, or its absence.
-    pub fn on_confirmed(&mut self, tag: Tag, is_confirmed: bool) {
+    pub(crate) fn on_confirmed(&mut self, tag: Tag, is_confirmed: bool) {
         if let Phase::Serving(serving) = &mut self.phase {
             serving.on_confirmed(tag, is_confirmed);
         }
     }
 
     /// Ends a round: starts the next reads and writes, and returns all effects of the round.
-    pub fn end_round(&mut self, now: Now) -> Vec<Effect> {
+    pub(crate) fn end_round(&mut self, now: Now) -> Vec<Effect> {
         self.number += 1;
         let tag = Tag { term: self.term().unwrap_or_default(), number: self.number };
         match &mut self.phase {
@@ -265,7 +265,7 @@ impl Host {
 
     /// Returns the time at which the host needs a round even without an event.
     #[must_use]
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.phase {
             Phase::Idle => None,
             Phase::Loading(loading) => loading.reading.is_none().then_some(loading.retry_at),
@@ -275,7 +275,7 @@ impl Host {
 
     /// Returns the term in which this store leads placement.
     #[must_use]
-    pub fn term(&self) -> Option<Term> {
+    pub(crate) fn term(&self) -> Option<Term> {
         match &self.phase {
             Phase::Idle => None,
             Phase::Loading(loading) => Some(loading.term),
@@ -284,7 +284,7 @@ impl Host {
     }
 
     /// Checks the invariants of a round's end; for debug builds and the simulator.
-    pub fn check_invariants(&self) {
+    pub(crate) fn check_invariants(&self) {
         if let Phase::Serving(serving) = &self.phase {
             serving.check_invariants();
         }

@@ -11,7 +11,7 @@ use super::{
 
 /// The store rows and the address index.
 #[derive(Clone, Debug, Default)]
-pub struct Registry {
+pub(crate) struct Registry {
     stores: BTreeMap<StoreId, StoreRecord>,
     /// The live store with each address.
     by_address: BTreeMap<String, StoreId>,
@@ -19,7 +19,7 @@ pub struct Registry {
 
 /// New rows of stores and addresses. There are none if the rows are right already.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Change {
+pub(crate) struct Change {
     pub records: Vec<StoreRecord>,
     /// Addresses, each with its store from now on.
     pub addresses: Vec<(String, Option<StoreId>)>,
@@ -28,30 +28,30 @@ pub struct Change {
 impl Registry {
     /// Returns a store's row.
     #[must_use]
-    pub fn find(&self, id: StoreId) -> Option<&StoreRecord> {
+    pub(crate) fn find(&self, id: StoreId) -> Option<&StoreRecord> {
         self.stores.get(&id)
     }
 
     /// Returns the row of a store that belongs to the cluster: it has registered, and was not removed.
-    pub fn member(&self, id: StoreId) -> Result<&StoreRecord, Error> {
+    pub(crate) fn member(&self, id: StoreId) -> Result<&StoreRecord, Error> {
         let row = self.find(id).ok_or(Error::StoreNotFound(id))?;
         if row.state == StoreState::Removed { Err(Error::StoreRemoved(id)) } else { Ok(row) }
     }
 
     /// Returns every store that is not removed, in order of id.
     #[must_use]
-    pub fn address_book(&self) -> Vec<StoreRecord> {
+    pub(crate) fn address_book(&self) -> Vec<StoreRecord> {
         self.records().filter(|record| record.state != StoreState::Removed).cloned().collect()
     }
 
     /// Returns an id that no store has had: rows of removed stores stay. It is small, because operators type it.
     #[must_use]
-    pub fn next_id(&self) -> StoreId {
+    pub(crate) fn next_id(&self) -> StoreId {
         StoreId(self.stores.last_key_value().map_or(0, |(id, _)| id.0) + 1)
     }
 
     /// Returns every row, in order of id.
-    pub fn records(&self) -> impl Iterator<Item = &StoreRecord> {
+    pub(crate) fn records(&self) -> impl Iterator<Item = &StoreRecord> {
         self.stores.values()
     }
 
@@ -59,7 +59,7 @@ impl Registry {
     /// not retired. That store's disk may only be mounted late; then the data directory of this one lies hidden below the
     /// mount, and its process is gone. A store whose own address another one has is provisional as well.
     #[must_use]
-    pub fn is_provisional(&self, id: StoreId) -> bool {
+    pub(crate) fn is_provisional(&self, id: StoreId) -> bool {
         let mut next = self.stores.get(&id);
         while let Some(record) = next {
             if is_displaced(record) {
@@ -73,7 +73,7 @@ impl Registry {
 
     /// Returns the id of a store that registers, and the rows that change. Stores for which `is_live` holds keep their
     /// addresses. `new_id` is for a process without an id. No registration retires an id.
-    pub fn register(
+    pub(crate) fn register(
         &self,
         record: &StoreRecord,
         new_id: StoreId,
@@ -96,7 +96,7 @@ impl Registry {
     }
 
     /// Returns the rows that change with a store's state. `check_unneeded` runs before an id is retired, and may refuse.
-    pub fn set_state(
+    pub(crate) fn set_state(
         &self,
         id: StoreId,
         state: StoreState,
@@ -118,18 +118,18 @@ impl Registry {
     }
 
     /// Takes a change that is committed.
-    pub fn commit(&mut self, change: Change) {
+    pub(crate) fn commit(&mut self, change: Change) {
         change.records.into_iter().for_each(|record| self.insert(record));
         change.addresses.into_iter().for_each(|(address, holder)| self.set_address(address, holder));
     }
 
     /// Takes the row of a store.
-    pub fn insert(&mut self, record: StoreRecord) {
+    pub(crate) fn insert(&mut self, record: StoreRecord) {
         self.stores.insert(record.id, record);
     }
 
     /// Takes the row of an address.
-    pub fn set_address(&mut self, address: String, holder: Option<StoreId>) {
+    pub(crate) fn set_address(&mut self, address: String, holder: Option<StoreId>) {
         match holder {
             Some(id) => self.by_address.insert(address, id),
             None => self.by_address.remove(&address),
@@ -206,7 +206,7 @@ impl Registry {
 
 /// Returns whether another store was given the address of this one, which has not come back since.
 #[must_use]
-pub fn is_displaced(record: &StoreRecord) -> bool {
+pub(crate) fn is_displaced(record: &StoreRecord) -> bool {
     record.state != StoreState::Removed && record.address.is_empty()
 }
 

@@ -17,7 +17,7 @@ use super::{
 
 /// The place of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Location {
+pub(crate) struct Location {
     /// Numbers for its zone, rack and host. Racks in different zones have different numbers, whatever their names.
     pub domains: [usize; 3],
     /// True if its zone should lead.
@@ -35,7 +35,7 @@ pub(super) struct Crowding {
 impl Location {
     /// Returns the place of a store among all stores.
     #[must_use]
-    pub fn of(store: &StoreRecord, all: &[[&str; 3]], settings: &ClusterSettings) -> Location {
+    pub(crate) fn of(store: &StoreRecord, all: &[[&str; 3]], settings: &ClusterSettings) -> Location {
         let labels = store.location();
         let first_with = |level: usize| all.iter().position(|other| other[..=level] == labels[..=level]);
         Location {

@@ -22,16 +22,16 @@ use std::{
 use types::{Goal, PeerId, Region, RegionId, StoreId, StoreState};
 
 use self::movable::Movable;
-pub use self::{
+pub(crate) use self::{
     locality::Location,
-    repair::{Obstacle, Stuck, placement_voter_count, provisional_voters_max, voters_of},
+    repair::{Stuck, placement_voter_count, provisional_voters_max, voters_of},
     scatter::{Scatter, Scattered, Tally},
 };
 use super::limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_TARGET_MAX};
 
 /// The cluster as a scheduler sees it.
 #[derive(Clone, Debug)]
-pub struct Picture<'a> {
+pub(crate) struct Picture<'a> {
     pub stores: BTreeMap<StoreId, StoreSummary>,
     /// `None`: no leader has reported it yet.
     pub placement_group: Option<&'a Region>,
@@ -57,7 +57,7 @@ pub struct Picture<'a> {
 
 /// A region as a scheduler sees it.
 #[derive(Clone, Copy, Debug)]
-pub struct RegionSummary<'a> {
+pub(crate) struct RegionSummary<'a> {
     pub region: &'a Region,
     /// The store that leads it, if it is known.
     pub leader: Option<StoreId>,
@@ -71,7 +71,7 @@ pub struct RegionSummary<'a> {
 
 /// A store as a scheduler sees it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct StoreSummary {
+pub(crate) struct StoreSummary {
     /// True if the store has reported lately.
     pub is_live: bool,
     /// True if the store has no room for a peer.
@@ -99,11 +99,11 @@ pub struct StoreSummary {
 }
 
 /// Regions that should change now, each with its goal.
-pub type Goals = Vec<(RegionId, Goal)>;
+pub(crate) type Goals = Vec<(RegionId, Goal)>;
 
 /// The result of a look at the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub(crate) struct Plan {
     /// The changes to begin now, the most important first.
     pub goals: Goals,
     /// The decisions about the regions to scatter. Regions that it does not name cannot move now.
@@ -116,7 +116,7 @@ pub struct Plan {
 
 /// Looks at the cluster, and returns the changes to begin and the ones that cannot begin.
 #[must_use]
-pub fn plan(mut picture: Picture<'_>, scatters: Vec<Scatter>) -> Plan {
+pub(crate) fn plan(mut picture: Picture<'_>, scatters: Vec<Scatter>) -> Plan {
     let mut plan = Plan::default();
     plan.goals = repair::repair(&mut picture, &mut plan.stuck);
     if picture.is_group_first() {

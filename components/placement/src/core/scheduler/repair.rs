@@ -28,7 +28,7 @@ const PLACEMENT_VOTERS_MAX: usize = 5;
 
 /// The reason why a voter stays on a store that should have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Obstacle {
+pub(crate) enum Obstacle {
     /// The region cannot change: most of its voters are on silent stores.
     NoMajority,
     /// A voter that stays is on this store, which is silent.
@@ -43,7 +43,7 @@ pub enum Obstacle {
 
 /// The regions that keep a voter on a store that should have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stuck {
+pub(crate) struct Stuck {
     pub region_count: usize,
     /// The first of the regions.
     pub region_id: RegionId,
@@ -70,13 +70,13 @@ pub(super) fn repair(picture: &mut Picture<'_>, stuck: &mut BTreeMap<StoreId, St
 
 /// Returns the number of voters that the placement group should have in a cluster of this many stores.
 #[must_use]
-pub fn placement_voter_count(store_count: usize) -> usize {
+pub(crate) fn placement_voter_count(store_count: usize) -> usize {
     if store_count >= PLACEMENT_VOTERS_MAX { PLACEMENT_VOTERS_MAX } else { PLACEMENT_VOTERS_MIN }
 }
 
 /// Returns the largest number of a region's voters that may be on provisional stores.
 #[must_use]
-pub fn provisional_voters_max(voter_count: usize) -> usize {
+pub(crate) fn provisional_voters_max(voter_count: usize) -> usize {
     voter_count.saturating_sub(1) / 2
 }
 
@@ -148,7 +148,7 @@ fn goal_for(region: &Region, picture: &mut Picture<'_>) -> Result<Option<Goal>, 
 
 /// Returns the stores of a region's voters, without those that a joint configuration adds or demotes.
 #[must_use]
-pub fn voters_of(region: &Region) -> Vec<StoreId> {
+pub(crate) fn voters_of(region: &Region) -> Vec<StoreId> {
     region.peers.iter().filter(|peer| peer.role == PeerRole::Voter).map(|peer| peer.store_id).collect()
 }
 

@@ -15,7 +15,7 @@ use crate::core::limits::{OPERATIONS_PER_SOURCE_MAX, TRANSFERS_RUNNING_MAX};
 
 /// Regions of one group that are scattered together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Scatter {
+pub(crate) struct Scatter {
     /// The regions that may move.
     pub region_ids: BTreeSet<RegionId>,
     /// The share of each store in the group's other regions.
@@ -24,14 +24,14 @@ pub struct Scatter {
 
 /// The share of a store in a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub(crate) struct Tally {
     pub peer_count: usize,
     pub leader_count: usize,
 }
 
 /// The decision about a region to scatter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Scattered {
+pub(crate) enum Scattered {
     /// The region is where it should be.
     Settled,
     /// Its change begins now.

@@ -13,7 +13,7 @@ use crate::core::{
 
 /// The keys that a store has found to divide a region into equal parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FoundKeys {
+pub(crate) struct FoundKeys {
     /// The region's epoch when the store read it.
     pub epoch: Epoch,
     /// Keys at which the region can be divided, in their stored form.
@@ -26,7 +26,7 @@ pub struct FoundKeys {
 
 impl Agent {
     /// Takes the keys that the store has found for a split, or the reason why it found none.
-    pub fn on_keys_found(&mut self, now: Now, change_id: u64, found: Result<FoundKeys>) {
+    pub(crate) fn on_keys_found(&mut self, now: Now, change_id: u64, found: Result<FoundKeys>) {
         self.now = now.monotonic;
         let Some(running) = self.splits.running.get(&change_id) else { return };
         if !matches!(running.stage, Stage::Finding) {

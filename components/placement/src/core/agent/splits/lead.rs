@@ -70,13 +70,13 @@ impl Running {
 
 impl Agent {
     /// Takes the request of an agent, which believes that this store leads the region.
-    pub fn on_split_request(&mut self, now: Now, caller: Caller, request: SplitRequest) {
+    pub(crate) fn on_split_request(&mut self, now: Now, caller: Caller, request: SplitRequest) {
         self.now = now.monotonic;
         self.begin_split(request, Some(caller));
     }
 
     /// Splits a region that this store leads and finds too large. If that fails, the store repeats the request.
-    pub fn on_split_wanted(&mut self, now: Now, request: SplitRequest) {
+    pub(crate) fn on_split_wanted(&mut self, now: Now, request: SplitRequest) {
         self.now = now.monotonic;
         let is_same = |running: &Running| running.request.region_id == request.region_id;
         if self.splits.running.values().any(is_same) {
@@ -93,7 +93,7 @@ impl Agent {
     }
 
     /// Takes the result of a split from the store.
-    pub fn on_split_ended(&mut self, now: Now, change_id: u64, result: Result<()>) {
+    pub(crate) fn on_split_ended(&mut self, now: Now, change_id: u64, result: Result<()>) {
         self.now = now.monotonic;
         self.end_split(change_id, result);
     }

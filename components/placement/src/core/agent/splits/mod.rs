@@ -14,7 +14,7 @@ mod lead;
 
 use types::{KeyMode, RegionId, RegionRoute, StoreId};
 
-pub use self::keys::FoundKeys;
+pub(crate) use self::keys::FoundKeys;
 pub(super) use self::lead::Splits;
 use super::{
     Agent,
