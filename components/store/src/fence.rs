@@ -2,7 +2,7 @@
 //!
 //! Invariants, on which the recovery of a lost quorum rests:
 //!
-//! - A store that is lost is lost for good. The fence is durable before anybody relies on it, and no call opens it.
+//! - A store that is lost is lost for good. The fence is durable before a recovery relies on it, and no call opens it.
 //! - Nothing that a lost store sends is carried out here. But it is heard: it shows that the store lives.
 //! - This store declares another one lost, and forces a leader, only while every lost store is silent.
 

@@ -147,7 +147,7 @@ impl Placement {
         regions.collect()
     }
 
-    /// Returns timestamps of the cluster, which nobody else gets.
+    /// Returns timestamps of the cluster, which no other caller gets.
     pub(super) async fn timestamps(&self, count: u32) -> Result<Range<u64>, String> {
         let request = pdpb::TsoRequest { header: self.header(), count, dc_location: String::new() };
         let response = self

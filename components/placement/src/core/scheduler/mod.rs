@@ -216,7 +216,7 @@ impl StoreSummary {
     }
 }
 
-/// Ranks choices that are equally good: the same for the same arguments, and different for each region (splitmix64).
+/// Ranks choices that are equally good: the same for the same arguments, and different for each region.
 fn tie_break(seed: u64, region_id: RegionId, store_id: StoreId) -> u64 {
     let mut mixed = seed ^ region_id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ store_id.0.rotate_left(32);
     for multiplier in [0xbf58_476d_1ce4_e5b9_u64, 0x94d0_49bb_1331_11eb] {

@@ -168,7 +168,7 @@ impl Cluster {
     }
 }
 
-/// Random numbers by splitmix64, like the scheduler's.
+/// Random numbers from the scheduler's own hash.
 struct Draw(u64);
 
 impl Draw {
