@@ -45,5 +45,5 @@ pub use recovery::{PeerSurvey, RecoveryOrder, RecoveryPlan, StoreSurvey, Strande
 pub use region::{Epoch, PastEnd, Peer, PeerRole, Region, RegionSize, Split, SplitChild, SplitTrace};
 pub use report::LeaderReport;
 pub use route::RegionRoute;
-pub use store::{ClusterSettings, KeyMode, StoreLoad, StorePicture, StoreRecord, StoreState};
+pub use store::{ClusterSettings, Drain, KeyMode, StoreLoad, StorePicture, StoreRecord, StoreState};
 pub use token::{ReplicaRead, Token};

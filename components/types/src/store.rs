@@ -85,6 +85,21 @@ pub struct StoreRecord {
     pub replaces: StoreId,
     /// The name in its certificate: only that certificate speaks for this id. Empty without TLS.
     pub certificate_name: String,
+    /// Its last drain. Placement ignores what a store says of itself here.
+    pub drain: Option<Box<Drain>>,
+}
+
+/// The drain of a store, which operators see as one operation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Drain {
+    pub operation_id: u64,
+    /// The operator who asked for it.
+    pub author: String,
+    pub began: WallTime,
+    /// The store's peers at that time.
+    pub peer_count: u64,
+    /// The peers that were still there when an operator undid the drain.
+    pub kept_count: u64,
 }
 
 impl ClusterSettings {
@@ -112,6 +127,7 @@ impl StoreRecord {
             state: self.state,
             registration_nonce: self.registration_nonce,
             replaces: self.replaces,
+            drain: self.drain.clone(),
             ..said.clone()
         }
     }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use types::{
-    AccessRole, ClusterId, ClusterSettings, KeyMode, Rights, StoreId, StoreLoad, StorePicture, StoreRecord,
-    StoreState, WallTime,
+    AccessRole, ClusterId, ClusterSettings, Drain, KeyMode, Rights, StoreId, StoreLoad, StorePicture,
+    StoreRecord, StoreState, WallTime,
 };
 
 use super::{Error, Field, Result, non_zero};
@@ -18,8 +18,9 @@ const SESSION_LIFE_DEFAULT: Duration = Duration::from_secs(10 * 60);
 messages! {
     StoreRecord => wire::StoreRow {
         id, address, status_address, labels, version as binary_version, incarnation, state,
-        started as started_at_millis, registration_nonce, replaces as replaces_store_id, certificate_name,
+        started as started_at_millis, registration_nonce, replaces as replaces_store_id, certificate_name, drain,
     }
+    Drain => wire::Drain { operation_id, author, began as began_at_millis, peer_count, kept_count }
     StorePicture => wire::StoreView {
         record as store if has_id, load as stats, last_heard as last_report_at_millis, is_live as is_alive, obstacle,
     }
@@ -28,6 +29,7 @@ messages! {
 message_fields! { ClusterSettings => wire::SettingsRow, StoreLoad => wire::StoreStats, (String, Rights) => wire::Grant }
 
 fields! {
+    Box<Drain> => wire::Drain: |drain| (*drain).into(), |drain| drain.try_into().map(Box::new);
     StoreState => i32: |state| wire::StoreState::from(state).into(), store_state_of;
     (String, String) => wire::StoreLabel: |(key, value)| wire::StoreLabel { key, value }, |label| Ok((label.key, label.value));
     Vec<String> => wire::Zones: |names| wire::Zones { names }, |zones| Ok(zones.names);
@@ -204,6 +206,13 @@ mod tests {
                 registration_nonce: 5,
                 replaces: StoreId(6),
                 certificate_name: "n1".to_owned(),
+                drain: Some(Box::new(Drain {
+                    operation_id: 8,
+                    author: "ada".to_owned(),
+                    began: WallTime(9),
+                    peer_count: 11,
+                    kept_count: 10,
+                })),
             };
             assert_eq!(StoreRecord::try_from(wire::StoreRow::from(record.clone())), Ok(record));
         }

@@ -387,9 +387,14 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::DrainRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
-        let (request, _) = audited(request, drain_target);
+        let (request, caller) = audited(request, drain_target);
         let state = if request.is_undone { StoreState::Up } else { StoreState::Draining };
-        self.ask(SetStoreState { store_id: StoreId(request.store_id), state }).await?;
+        self.ask(SetStoreState {
+            store_id: StoreId(request.store_id),
+            state,
+            author: caller.name().to_owned(),
+        })
+        .await?;
         // Draining is a state of the store. The operations that follow from it are those of its regions.
         Ok(Response::new(admin::OperationStarted { operation_id: 0 }))
     }
@@ -413,9 +418,10 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::ForgetStoreRequest>,
     ) -> Result<Response<admin::ForgetStoreResponse>, Status> {
-        let (request, _) = audited(request, |ask| format!("store {}", ask.store_id));
+        let (request, caller) = audited(request, |ask| format!("store {}", ask.store_id));
         let store_id = StoreId(request.store_id);
-        self.ask(SetStoreState { store_id, state: StoreState::Removed }).await?;
+        self.ask(SetStoreState { store_id, state: StoreState::Removed, author: caller.name().to_owned() })
+            .await?;
         Ok(Response::new(admin::ForgetStoreResponse {}))
     }
 

@@ -241,10 +241,11 @@ pub struct Scattered {
 
 /// Drains a store, takes it back into use, or retires its id for good. Placement refuses to retire a store that a region
 /// still needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetStoreState {
     pub store_id: StoreId,
     pub state: StoreState,
+    pub author: String,
 }
 
 /// Retires the id of a store that a recovery has fenced, although regions have too few copies without it. Placement waits

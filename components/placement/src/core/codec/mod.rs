@@ -35,7 +35,7 @@ proto::messages! {
     ScatterRequest => wire::ScatterRegions { region_ids, group }
     Scattered => wire::ScatterRegionsResponse { begun, missing }
     SplitRegions => wire::SplitRegionResponse { change_id if is_set, regions }
-    SetStoreState => wire::SetStoreState { store_id, state }
+    SetStoreState => wire::SetStoreState { store_id, state, author }
     RetireLostStore => wire::RetireLostStore { store_id }
     CancelOperation => wire::CancelOperation { operation_id }
     ListOperations => wire::ListOperations { region_id }

@@ -40,6 +40,7 @@ fn record(id: u64) -> StoreRecord {
         registration_nonce: 6,
         replaces: StoreId(7),
         certificate_name: "n1".to_owned(),
+        drain: None,
     }
 }
 
@@ -186,7 +187,7 @@ fn requests_come_back() {
         change(RegionChange::AddLearner(StoreId(1))),
         change(RegionChange::PromoteLearner(StoreId(1))),
         ChangeRequest::new(RegionId(3), RegionChange::TransferLeader(StoreId(1))).into(),
-        SetStoreState { store_id: StoreId(4), state: StoreState::Draining }.into(),
+        SetStoreState { store_id: StoreId(4), state: StoreState::Draining, author: "ada".into() }.into(),
         ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() }.into(),
         ChangeSettings {
             leader_zones: Some(Vec::new()),

@@ -1,6 +1,6 @@
 //! The writes that wait in the host's queue. Each drafts its rows and its answer when a transaction takes it.
 
-use types::{StoreId, StoreRecord};
+use types::{Drain, StoreId, StoreRecord, StoreState};
 
 use super::{serving::Serving, settings, transact::Transaction};
 use crate::core::{
@@ -66,9 +66,10 @@ impl Serving {
                 Ok(Some(HostAnswer::RegisterStore(self.draft_registration(record, txn)?)))
             }
             Write::ChangeRegion(request) => self.draft_change(request, txn),
-            Write::SetStoreState(SetStoreState { store_id, state }) => {
+            Write::SetStoreState(SetStoreState { store_id, state, author }) => {
                 let check_unneeded = || self.check_unneeded(*store_id);
-                let change = self.registry.set_state(*store_id, *state, check_unneeded)?;
+                let mut change = self.registry.set_state(*store_id, *state, check_unneeded)?;
+                change.records.iter_mut().for_each(|record| self.note_drain(record, author, txn));
                 txn.add_stores(change);
                 Ok(Some(HostAnswer::SetStoreState(())))
             }
@@ -91,6 +92,21 @@ impl Serving {
                 self.draft_end(operation, OperationState::Cancelled, reason, txn);
                 Ok(Some(HostAnswer::CancelOperation(())))
             }
+        }
+    }
+
+    /// Notes the beginning or the end of a drain in the record of a store whose state changes.
+    fn note_drain(&self, record: &mut StoreRecord, author: &str, txn: &mut Transaction) {
+        let regions = self.directory.regions().chain(self.soft.placement_group.as_ref());
+        let peer_count = regions.filter(|region| region.find_peer_on(record.id).is_some()).count() as u64;
+        match record.state {
+            StoreState::Draining => {
+                let (operation_id, author, began) = (txn.lease(1), author.to_owned(), self.now.wall);
+                record.drain =
+                    Some(Box::new(Drain { operation_id, author, began, peer_count, kept_count: 0 }));
+            }
+            StoreState::Up => record.drain.iter_mut().for_each(|drain| drain.kept_count = peer_count),
+            StoreState::Removed => {}
         }
     }
 

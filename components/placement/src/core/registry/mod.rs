@@ -176,7 +176,13 @@ impl Registry {
         if let Some((_, holder)) = change.addresses.last_mut() {
             *holder = Some(new_id);
         }
-        change.records.push(StoreRecord { id: new_id, state: StoreState::Up, replaces, ..record.clone() });
+        change.records.push(StoreRecord {
+            id: new_id,
+            state: StoreState::Up,
+            replaces,
+            drain: None,
+            ..record.clone()
+        });
         Ok((new_id, change))
     }
 

@@ -303,7 +303,7 @@ fn a_wanted_learner_stays() {
     assert_eq!((learners(&cluster), cluster.voters(2)), (vec![], vec![a, c, d, e]));
     // A learner leaves a store that drains.
     done(&mut cluster, RegionChange::AddLearner(b));
-    let drain = SetStoreState { store_id: b, state: StoreState::Draining };
+    let drain = SetStoreState { store_id: b, state: StoreState::Draining, author: "ada".into() };
     assert_eq!(cluster.call(drain), Ok(()));
     cluster.carry_out_all();
     assert_eq!(learners(&cluster), []);
@@ -387,12 +387,12 @@ fn invalid_changes_are_refused() {
     );
     cluster.load.available_bytes = 500;
     cluster.report();
-    let drain = SetStoreState { store_id: d, state: StoreState::Draining };
+    let drain = SetStoreState { store_id: d, state: StoreState::Draining, author: "ada".into() };
     assert_eq!(cluster.call(drain), Ok(()));
     assert!(
         matches!(cluster.change(2, RegionChange::AddPeer(d)), Err(Error::Invalid(text)) if text.contains("drain"))
     );
-    let up = SetStoreState { store_id: d, state: StoreState::Up };
+    let up = SetStoreState { store_id: d, state: StoreState::Up, author: "ada".into() };
     assert_eq!(cluster.call(up), Ok(()));
     cluster.silent = vec![d];
     cluster.pass_reporting(11);
@@ -576,7 +576,7 @@ fn ended_operations_are_forgotten_one_by_one() {
 fn a_store_that_drains_is_emptied_and_may_go() {
     let mut cluster = Cluster::new();
     let [a, b] = [0, 1].map(|at| cluster.store(at));
-    let set = |store_id: StoreId, state: StoreState| SetStoreState { store_id, state };
+    let set = |store_id: StoreId, state: StoreState| SetStoreState { store_id, state, author: "ada".into() };
     assert!(
         matches!(cluster.call(set(b, StoreState::Removed)), Err(Error::Invalid(_))),
         "the store has peers"

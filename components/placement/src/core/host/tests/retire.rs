@@ -11,7 +11,7 @@ use crate::core::{
 };
 
 fn set(store_id: StoreId, state: StoreState) -> SetStoreState {
-    SetStoreState { store_id, state }
+    SetStoreState { store_id, state, author: "ada".into() }
 }
 
 fn refusal(result: Result<(), Error>) -> String {
