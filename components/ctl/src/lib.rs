@@ -75,7 +75,7 @@ pub enum Verb {
     /// List, show, split, merge and move regions.
     #[command(subcommand)]
     Region(region::Verb),
-    /// List, watch and cancel operations: the changes of regions that go on.
+    /// List, watch and cancel operations: changes of regions, and drains.
     #[command(subcommand)]
     Op(op::Verb),
     /// Show and change the settings of the cluster.

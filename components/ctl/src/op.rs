@@ -1,6 +1,6 @@
-//! `sheaf op`: changes of regions that placement carries out.
+//! `sheaf op`: changes of regions and drains of stores, which placement carries out.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use proto::{
     admin::CancelOperationRequest,
@@ -23,6 +23,9 @@ use crate::{
     wait::{Progress, Waited, Waiting},
 };
 
+/// The time without progress after which a wait says so, and says it again.
+const STUCK_SECONDS: u64 = 30;
+
 /// The verbs of an operation.
 #[derive(clap::Subcommand)]
 pub enum Verb {
@@ -35,7 +38,7 @@ pub enum Verb {
         /// Only operations on this region.
         #[arg(long, value_name = "ID")]
         region: Option<u64>,
-        /// Only operations whose region is to be on this store.
+        /// Only operations that drain this store, or whose region is to be on it.
         #[arg(long, value_name = "ID")]
         store: Option<u64>,
         #[command(flatten)]
@@ -59,7 +62,7 @@ pub enum Verb {
         #[command(flatten)]
         endpoints: Endpoints,
     },
-    /// Cancel an operation that runs. The region keeps the copies that it has by then.
+    /// Cancel an operation that runs. Its region or store keeps the copies that it has by then.
     #[command(after_help = "Example: sheaf op cancel 42 --yes")]
     Cancel {
         #[command(flatten)]
@@ -83,7 +86,10 @@ pub(crate) struct Line {
     id: u64,
     what: String,
     by: String,
-    region: u64,
+    /// Absent: it drains a store.
+    region: Option<u64>,
+    /// Absent: it changes a region.
+    store: Option<u64>,
     state: &'static str,
     done_percent: u32,
     /// Absent: not known.
@@ -110,17 +116,13 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 
 /// Waits for the end of an operation, and prints it. Ctrl-C and the deadline end only the wait.
 pub(crate) async fn wait(context: &Context, waiting: &Waiting, operation_id: u64) -> Result<Code> {
+    let mut advanced = (0, Instant::now());
     let look = async || {
         let row = find(context, operation_id).await?;
-        let left = (row.eta_millis > 0)
-            .then(|| format!("  {} left", units::about(Duration::from_millis(row.eta_millis))));
-        let text = format!(
-            "{} %{}  {}: {}",
-            row.progress_percent,
-            left.unwrap_or_default(),
-            description(&row),
-            row.reason
-        );
+        if row.progress_percent != advanced.0 {
+            advanced = (row.progress_percent, Instant::now());
+        }
+        let text = progress_text(&row, advanced.1.elapsed());
         Ok(if row.state() == OperationState::Running {
             Progress::Running(text)
         } else {
@@ -128,6 +130,13 @@ pub(crate) async fn wait(context: &Context, waiting: &Waiting, operation_id: u64
         })
     };
     match waiting.watch(look).await? {
+        Waited::Ended(row, time)
+            if (row.state(), row.kind()) == (OperationState::Done, OperationKind::Drain) =>
+        {
+            print_line(&format!("store {} is empty after {}", row.store_id, units::about(time)));
+            print_line(&format!("To take it away, stop it, then: sheaf store forget {}", row.store_id));
+            Ok(Code::Done)
+        }
         Waited::Ended(row, time) if row.state() == OperationState::Done => {
             print_line(&format!(
                 "operation {operation_id} is done after {}: {}",
@@ -148,6 +157,19 @@ pub(crate) async fn wait(context: &Context, waiting: &Waiting, operation_id: u64
     }
 }
 
+/// Returns the progress of an operation that has not advanced for the time `still`.
+fn progress_text(row: &OperationRow, still: Duration) -> String {
+    let (percent, what) = (row.progress_percent, format!("{}: {}", description(row), row.reason));
+    match (still.as_secs() / STUCK_SECONDS * STUCK_SECONDS, row.eta_millis) {
+        (0, 0) => format!("{percent} %  {what}"),
+        (0, left) => format!("{percent} %  {} left  {what}", units::about(Duration::from_millis(left))),
+        (seconds, _) => {
+            let time = units::about(Duration::from_secs(seconds));
+            format!("{percent} %  stuck for {time}  {what}\nTo end it: sheaf op cancel {}", row.id)
+        }
+    }
+}
+
 async fn find(context: &Context, operation_id: u64) -> Result<OperationRow> {
     let rows = context.operations(true).await?;
     rows.into_iter().find(|row| row.id == operation_id).ok_or_else(|| {
@@ -161,7 +183,8 @@ async fn list(context: &Context, has_ended: bool, region: Option<u64>, store: Op
     rows.retain(|row| region.is_none_or(|region| row.region_id == region));
     rows.retain(|row| {
         store.is_none_or(|id| {
-            row.goal_leader_store_id == id || row.goal_peers.iter().any(|peer| peer.store_id == id)
+            [row.store_id, row.goal_leader_store_id].contains(&id)
+                || row.goal_peers.iter().any(|peer| peer.store_id == id)
         })
     });
     let lines: Vec<Line> = rows.iter().map(Line::new).collect();
@@ -187,7 +210,7 @@ async fn cancel(changing: &Changing, operation_id: u64) -> Result<Code> {
     let is_running = row.state() == OperationState::Running;
     let consequences = match is_running {
         true => format!(
-            "operation {operation_id} stops at {} %: {}. The region keeps the copies that it has by then",
+            "operation {operation_id} stops at {} %: {}. Copies stay where they are by then",
             row.progress_percent,
             description(&row)
         ),
@@ -238,7 +261,8 @@ impl Line {
             id: row.id,
             what: description(row),
             by: if row.author.is_empty() { "placement" } else { &row.author }.to_owned(),
-            region: row.region_id,
+            region: (row.region_id != 0).then_some(row.region_id),
+            store: (row.store_id != 0).then_some(row.store_id),
             state: state_of(row),
             done_percent: if row.state() == OperationState::Done { 100 } else { row.progress_percent },
             left_seconds: (row.eta_millis > 0).then_some(row.eta_millis / 1_000),
@@ -284,6 +308,17 @@ mod tests {
     use proto::vocabulary::Peer;
 
     use super::*;
+
+    #[test]
+    fn a_stuck_operation_promises_no_end_and_names_the_way_out() {
+        let row = OperationRow { id: 42, progress_percent: 70, eta_millis: 5_000, ..OperationRow::default() };
+        assert!(progress_text(&row, Duration::from_secs(29)).starts_with("70 %  5 s left"));
+        let stuck = progress_text(&row, Duration::from_secs(31));
+        assert!(
+            stuck.starts_with("70 %  stuck for 30 s") && stuck.ends_with("sheaf op cancel 42"),
+            "{stuck}"
+        );
+    }
 
     #[test]
     fn an_operation_says_what_it_aims_at() {

@@ -1,21 +1,21 @@
 //! `sheaf store`: the processes of a cluster.
 
-use std::time::{Duration, Instant};
-
 use client::KeyRange;
 use proto::{
     admin::{ClusterStatusResponse, DrainRequest, ForgetStoreRequest, ListStoresRequest, VitalsRequest},
     placement::{RegionView, StoreState},
 };
 use serde_json::json;
+use types::RegionId;
 
 use crate::{
     Code, Context, Result,
     change::Changing,
     check,
     cluster::{leader_store, memory_remark, no_store, region_of, store_lines, store_table},
+    op,
     output::{Answer, Reading},
-    print_error, print_line, units,
+    print_line, units,
     wait::{Progress, Waited, Waiting},
 };
 
@@ -160,31 +160,8 @@ async fn drain(changing: &Changing, waiting: &Waiting, store_id: u64) -> Result<
     }
     let request = DrainRequest { store_id, is_undone: false };
     let action = format!("drain store {store_id}");
-    context.ask(&action, async |mut admin| admin.drain(request).await).await?;
-
-    let (total, began) = (regions.len(), Instant::now());
-    let look = async || {
-        let (line, status) = context.store(store_id).await?;
-        let left = regions_on(&context, &status, store_id).await?.len();
-        Ok(match left {
-            0 => Progress::Ended(()),
-            left => Progress::Running(drain_progress(total, left, began.elapsed(), line.obstacle.as_deref())),
-        })
-    };
-    match waiting.watch(look).await? {
-        Waited::Ended((), time) => {
-            print_line(&format!("store {store_id} is empty after {}", units::about(time)));
-            print_line(&format!("To take it away, stop it, then: sheaf store forget {store_id}"));
-            Ok(Code::Done)
-        }
-        Waited::Left(code) => {
-            print_error(&format!(
-                "store {store_id} goes on draining. To watch it: sheaf store drain {store_id}"
-            ));
-            print_error(&format!("To end the drain: sheaf store drain {store_id} --undo"));
-            Ok(code)
-        }
-    }
+    let started = context.ask(&action, async |mut admin| admin.drain(request).await).await?;
+    op::wait(&context, waiting, started.operation_id).await
 }
 
 /// Returns the regions with a copy on a store, the placement group among them.
@@ -205,14 +182,16 @@ fn drain_consequences(status: &ClusterStatusResponse, store_id: u64, regions: &[
     if regions.is_empty() {
         return format!("store {store_id} has no regions, and gets none any more");
     }
+    let has_group = regions.iter().any(|view| region_of(view).id == RegionId::PLACEMENT.0);
     let size = regions.iter().map(|view| view.size_bytes).sum();
     let others =
         store_lines(status).into_iter().filter(|store| store.id != store_id && store.takes_regions());
     let others: Vec<u64> = others.map(|store| store.id).collect();
     let wanted = status.settings.as_ref().map_or(0, |settings| settings.voter_count as usize);
     let mut text = format!(
-        "store {store_id}: {} ({}) must move to other stores. Those that take regions: {}",
-        units::counted(regions.len() as u64, "region"),
+        "store {store_id}: {}{} ({}) must move to other stores. Those that take regions: {}",
+        units::counted((regions.len() - usize::from(has_group)) as u64, "region"),
+        if has_group { " and the placement group" } else { "" },
         units::size(size),
         units::listed(&others)
     );
@@ -224,22 +203,10 @@ fn drain_consequences(status: &ClusterStatusResponse, store_id: u64, regions: &[
     text
 }
 
-fn drain_progress(total: usize, left: usize, elapsed: Duration, obstacle: Option<&str>) -> String {
-    let done = total.saturating_sub(left);
-    let mut text =
-        format!("{} %  {done} of {}", done * 100 / total.max(1), units::counted(total as u64, "region"));
-    if let Some(obstacle) = obstacle {
-        text.push_str(&format!("  it waits: {obstacle}"));
-    } else if done > 0 {
-        text.push_str(&format!("  {} left", units::about(elapsed.mul_f64(left as f64 / done as f64))));
-    }
-    text
-}
-
 async fn fill(changing: &Changing, store_id: u64) -> Result<Code> {
     let context = changing.endpoints.context()?;
     let (line, _) = context.store(store_id).await?;
-    if changing.is_agreed(&format!("store {store_id} takes regions again"))? {
+    if changing.is_agreed(&format!("the drain of store {store_id} ends, and it keeps its copies"))? {
         let request = DrainRequest { store_id, is_undone: true };
         let action = format!("end the drain of store {store_id}");
         context.ask(&action, async |mut admin| admin.drain(request).await).await?;

@@ -21,6 +21,7 @@ use types::{
 
 use super::{
     admin_convert::{add_loads, add_vitals, region_problems, status_response},
+    drains,
     inspect::all_vitals,
     limits::FORWARD_TIMEOUT,
     patience::responder,
@@ -31,6 +32,7 @@ use super::{
 };
 use crate::{
     access::{Caller, audited},
+    clock::wall_now,
     operator::{Stores, cluster_status, problems_of},
     state::{Running, State},
 };
@@ -389,14 +391,9 @@ impl admin_server::Admin for Admin {
     ) -> Result<Response<admin::OperationStarted>, Status> {
         let (request, caller) = audited(request, drain_target);
         let state = if request.is_undone { StoreState::Up } else { StoreState::Draining };
-        self.ask(SetStoreState {
-            store_id: StoreId(request.store_id),
-            state,
-            author: caller.name().to_owned(),
-        })
-        .await?;
-        // Draining is a state of the store. The operations that follow from it are those of its regions.
-        Ok(Response::new(admin::OperationStarted { operation_id: 0 }))
+        let operation_id =
+            drains::set_state(self.running()?, &caller, StoreId(request.store_id), state).await?;
+        Ok(Response::new(admin::OperationStarted { operation_id }))
     }
 
     async fn resign(
@@ -455,12 +452,17 @@ impl admin_server::Admin for Admin {
     ) -> Result<Response<admin::ListOperationsResponse>, Status> {
         let request = request.into_inner();
         let operations = self.ask(ListOperations::default()).await?;
+        let running = self.running()?;
+        let group = async { Ok(self.placement_group(running).await?.0) };
+        let drains = drains::list(running, group, wall_now()).await?;
         let is_wanted = |row: &wire::OperationRow| {
             (request.operation_id == 0 || row.id == request.operation_id)
                 && (request.region_id == 0 || row.region_id == request.region_id)
                 && (request.has_ended || row.state == i32::from(wire::OperationState::Running))
         };
-        let operations = operations.into_iter().map(Into::into).filter(is_wanted).collect();
+        let mut operations: Vec<_> =
+            operations.into_iter().map(Into::into).chain(drains).filter(is_wanted).collect();
+        operations.sort_unstable_by_key(|row| row.id);
         Ok(Response::new(admin::ListOperationsResponse { operations }))
     }
 
@@ -468,9 +470,12 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::CancelOperationRequest>,
     ) -> Result<Response<admin::CancelOperationResponse>, Status> {
-        let (request, _) = audited(request, |ask| format!("operation {}", ask.operation_id));
-        let operation_id = request.operation_id;
-        self.ask(CancelOperation { operation_id }).await?;
+        let (request, caller) = audited(request, |ask| format!("operation {}", ask.operation_id));
+        let (running, operation_id) = (self.running()?, request.operation_id);
+        match drains::find_store(running, operation_id).await? {
+            Some(store_id) => drop(drains::set_state(running, &caller, store_id, StoreState::Up).await?),
+            None => self.ask(CancelOperation { operation_id }).await?,
+        }
         Ok(Response::new(admin::CancelOperationResponse {}))
     }
 

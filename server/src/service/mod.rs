@@ -4,6 +4,7 @@ mod admin;
 mod admin_convert;
 mod batch;
 mod calls;
+mod drains;
 mod gate;
 mod health;
 mod inspect;

@@ -8,6 +8,7 @@
 
 mod answers;
 mod documents;
+mod drains;
 mod examples;
 mod help;
 

@@ -1,0 +1,94 @@
+//! Drains as operations. To placement a drain is a state of a store, from which operations on regions follow. Its progress
+//! is the number of peers that the directory still shows there, so no second record can disagree with the regions.
+
+use std::collections::BTreeMap;
+
+use placement::{GetAllStores, GetStore, SetStoreState};
+use proto::placement::{OperationKind, OperationRow, OperationState};
+use tonic::Status;
+use types::{Region, StoreId, StorePicture, StoreState, WallTime};
+
+use super::pd::status_of;
+use crate::{access::Caller, operator::visit_regions, state::Running};
+
+/// Begins or ends the drain of a store. Returns the id of its last drain, or zero if it has had none.
+pub(super) async fn set_state(
+    running: &Running,
+    caller: &Caller,
+    store_id: StoreId,
+    state: StoreState,
+) -> Result<u64, Status> {
+    running
+        .ask(SetStoreState { store_id, state, author: caller.name().to_owned() })
+        .await
+        .map_err(status_of)?;
+    // If placement has just failed, the answer comes from memory and may name an earlier drain.
+    let store = running.ask(GetStore { store_id }).await.map_err(status_of)?;
+    let store = store.filter(|store| store.record.state == state);
+    let store =
+        store.ok_or_else(|| Status::unavailable("the change is made, but its id is not known: ask again"))?;
+    Ok(store.record.drain.map_or(0, |drain| drain.operation_id))
+}
+
+/// Returns the store that an operation drains, if it is such an operation.
+pub(super) async fn find_store(running: &Running, operation_id: u64) -> Result<Option<StoreId>, Status> {
+    let mut records = all_stores(running).await?.into_iter().filter(is_draining).map(|store| store.record);
+    let found =
+        records.find(|record| record.drain.as_ref().is_some_and(|drain| drain.operation_id == operation_id));
+    Ok(found.map(|record| record.id))
+}
+
+/// Returns the last drain of each store. It reads the regions only while a store drains.
+pub(super) async fn list(
+    running: &Running,
+    placement_group: impl Future<Output = Result<Region, Status>>,
+    now: WallTime,
+) -> Result<Vec<OperationRow>, Status> {
+    let (stores, mut counts) = (all_stores(running).await?, BTreeMap::<StoreId, u64>::new());
+    if stores.iter().any(is_draining) {
+        let mut count = |region: &Region| {
+            region.peers.iter().for_each(|peer| *counts.entry(peer.store_id).or_default() += 1)
+        };
+        count(&placement_group.await?);
+        visit_regions(running, |route| count(&route.region)).await.map_err(status_of)?;
+    }
+    let row = |store: &StorePicture| row_of(store, counts.get(&store.record.id).copied().unwrap_or(0), now);
+    Ok(stores.iter().filter_map(row).collect())
+}
+
+async fn all_stores(running: &Running) -> Result<Vec<StorePicture>, Status> {
+    running.ask(GetAllStores { is_without_removed: false }).await.map_err(status_of)
+}
+
+fn is_draining(store: &StorePicture) -> bool {
+    store.record.state == StoreState::Draining
+}
+
+fn row_of(store: &StorePicture, peer_count: u64, now: WallTime) -> Option<OperationRow> {
+    let drain = store.record.drain.as_ref()?;
+    let left = if is_draining(store) { peer_count } else { drain.kept_count };
+    // Splits add peers to a store that drains.
+    let total = drain.peer_count.max(left);
+    let (moved, elapsed_millis) = (total - left, now.0.saturating_sub(drain.began.0));
+    let progress = format!("{moved} of {total} copies have moved");
+    let (state, reason, eta_millis) = match (left, is_draining(store), store.obstacle.as_str()) {
+        (0, _, _) => (OperationState::Done, String::new(), None),
+        (_, false, _) => (OperationState::Cancelled, "an operator cancelled it".to_owned(), None),
+        (_, true, "") => {
+            (OperationState::Running, progress, elapsed_millis.saturating_mul(left).checked_div(moved))
+        }
+        (_, true, obstacle) => (OperationState::Running, obstacle.to_owned(), None),
+    };
+    Some(OperationRow {
+        id: drain.operation_id,
+        kind: OperationKind::Drain.into(),
+        state: state.into(),
+        store_id: store.record.id.0,
+        created_at_millis: drain.began.0,
+        progress_percent: (100 * moved).checked_div(total).and_then(|it| it.try_into().ok()).unwrap_or(100),
+        eta_millis: eta_millis.unwrap_or(0),
+        reason,
+        author: drain.author.clone(),
+        ..OperationRow::default()
+    })
+}
