@@ -1,6 +1,6 @@
 //! The regions of the cluster, and their problems.
 
-use placement::{ScanRegions, has_live_majority, limits::SCAN_REGIONS_MAX, live_copy_count};
+use placement::{Health, ScanRegions, limits::SCAN_REGIONS_MAX};
 use types::{KeyRange, RegionRoute, StoreId};
 
 use crate::state::Running;
@@ -24,11 +24,13 @@ pub(crate) fn problems_of(
     wanted_count: usize,
     is_live: impl Fn(StoreId) -> bool + Copy,
 ) -> Vec<Problem> {
-    let is_led = route.leader.is_some_and(|leader| is_live(leader.store_id));
+    // `status` counts by the same rules, so its numbers and the lists of regions agree.
+    let mut health = Health::default();
+    health.add(route, wanted_count, is_live);
     let problems = [
-        (Problem::NoMajority, !has_live_majority(&route.region, is_live)),
-        (Problem::NoLeader, !is_led),
-        (Problem::FewCopies, live_copy_count(&route.region, is_live) < wanted_count),
+        (Problem::NoMajority, health.without_majority_count > 0),
+        (Problem::NoLeader, health.without_leader_count > 0),
+        (Problem::FewCopies, health.few_copies_count > 0),
         (Problem::Behind, !route.pending_peers.is_empty()),
     ];
     problems.into_iter().filter_map(|(problem, is_there)| is_there.then_some(problem)).collect()
