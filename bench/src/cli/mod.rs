@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ValueEnum;
 use client::{Client, Credentials, Options as ClientOptions, ReadFrom, SessionOptions, core::RetryPolicy};
-use ctl::Code;
+use ctl::{Code, Failure};
 use futures::{StreamExt, stream};
 use tokio::time::{Instant, timeout};
 
@@ -280,7 +280,7 @@ fn run_load(mix: Mix, options: &Options) -> Result<Code> {
         bail!("the results of a debug build are meaningless: build with --release, or pass --allow-debug");
     }
     let workload = options.workload(mix);
-    workload.check().map_err(|reason| anyhow!(reason))?;
+    workload.check().map_err(|reason| Failure::new(Code::Usage, reason))?;
     // The generator has one thread. It takes CPU from the stores on the same machine, and a second thread would cost
     // more in kernel wake-ups than it brings.
     let runtime =
@@ -464,7 +464,9 @@ impl Options {
                 .ok()
                 .map(|list| list.split(',').map(str::to_owned).collect());
             let seeds = Some(self.endpoints.clone()).filter(|given| !given.is_empty()).or(named);
-            let seeds = seeds.context("no cluster is named: use --addr, or start one with --spawn 3")?;
+            let seeds = seeds.ok_or_else(|| {
+                Failure::new(Code::Usage, "no cluster is named: use --addr, or start one with --spawn 3")
+            })?;
             let credentials = Credentials::load(self.certs.as_deref(), self.insecure)?;
             let client = self.connect(&seeds, &credentials, deadline).await?;
             let addresses = client.endpoints().to_vec();
@@ -512,7 +514,9 @@ impl Options {
                 connecting.await
             }
         };
-        connected.map_err(|reason| anyhow!("connect to {}: {reason}", addresses.join(", ")))
+        connected.map_err(|reason| {
+            Failure::new(Code::Unreachable, format!("connect to {}: {reason}", addresses.join(", "))).into()
+        })
     }
 
     fn meta(&self, workload: &Workload, cluster: &Cluster, host: Host, is_one_machine: bool) -> Meta {

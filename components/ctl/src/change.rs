@@ -18,6 +18,11 @@ pub struct Changing {
 }
 
 impl Changing {
+    /// Ends a dry run with the refusal that the cluster would give. In a real run the cluster decides, and audits the attempt.
+    pub(crate) fn foresee(&self, reason: String, hint: String) -> Result<()> {
+        if self.dry_run { Err(Failure::new(Code::Refused, reason).hint(hint)) } else { Ok(()) }
+    }
+
     /// Shows the consequences of a change. Returns true if the operator agrees, and false if this is a dry run.
     pub(crate) fn is_agreed(&self, consequences: &str) -> Result<bool> {
         if self.dry_run {

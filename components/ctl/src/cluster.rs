@@ -211,13 +211,18 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
         (StoreState::Up | StoreState::Unspecified, true) => "up",
     };
     let used_bytes = view.stats.map(|_| status.used_bytes.get(&row.id).copied().unwrap_or_default());
+    // Stores count the placement group among their regions, and no other number of an answer does.
+    let is_in_group =
+        status.placement_group.iter().flat_map(|group| &group.peers).any(|peer| peer.store_id == row.id);
+    let leads_group = status.placement_leader_store_id == row.id;
+    let leads = |count: u64| if view.is_alive { count.saturating_sub(leads_group.into()) } else { 0 };
     StoreLine {
         id: row.id,
         address: row.address,
         state,
         silent_seconds: is_silent.then(|| now_millis.saturating_sub(view.last_report_at_millis) / 1_000),
-        regions: view.stats.map(|stats| stats.peer_count),
-        leads: view.stats.map(|stats| stats.leader_count),
+        regions: view.stats.map(|stats| stats.peer_count.saturating_sub(is_in_group.into())),
+        leads: view.stats.map(|stats| leads(stats.leader_count)),
         used_bytes,
         free_bytes: view.stats.map(|stats| stats.available_bytes),
         capacity_bytes: view.stats.map(|stats| stats.capacity_bytes),

@@ -172,13 +172,18 @@ impl Context {
 fn failure_of(action: &str, address: &str, status: &Status) -> Failure {
     if let Some(cause) = innermost(status) {
         let hint = format!("name stores that run with --addr, or in {ENDPOINTS_VARIABLE}");
-        let text = format!("no store answers at {address}");
         if cause
             .downcast_ref::<std::io::Error>()
             .is_some_and(|error| error.kind() == std::io::ErrorKind::InvalidData)
         {
             return Failure::new(Code::Unreachable, format!("TLS with {address} has failed")).because(cause);
         }
+        // Any other protocol looks like this to HTTP/2, whose error type tonic does not export.
+        let is_foreign = cause.to_string().contains("frame with invalid size");
+        let text = match is_foreign {
+            true => format!("a program answers at {address}, but it is not Sheaf"),
+            false => format!("no store answers at {address}"),
+        };
         return Failure::new(Code::Unreachable, text).because(cause).hint(hint);
     }
     let code = CODES.iter().find(|(said, _)| *said == status.code()).map_or(Code::Failed, |(_, code)| *code);

@@ -110,8 +110,14 @@ impl fmt::Display for Failure {
     }
 }
 
+impl Error for Failure {}
+
 impl From<anyhow::Error> for Failure {
     fn from(error: anyhow::Error) -> Failure {
+        let error = match error.downcast() {
+            Ok(failure) => return failure,
+            Err(other) => other,
+        };
         let mut causes = error.chain().map(ToString::to_string);
         let message = causes.next().unwrap_or_default();
         Failure { message, causes: causes.collect(), hint: None, code: Code::Failed }

@@ -124,7 +124,7 @@ async fn write(changing: &Changing, key: &str, value: Option<&str>, format: KeyF
     );
     let becomes = new.as_ref().map_or_else(
         || "is deleted".to_owned(),
-        |new| format!("gets one of {}", units::size(new.len() as u64)),
+        |new| format!("gets a value of {}", units::size(new.len() as u64)),
     );
     if !changing.is_agreed(&format!("key \"{key}\" {old}, and {becomes}"))? {
         return Ok(Code::Done);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::{signal::ctrl_c, time::sleep};
 
 use crate::{
-    Code, Context, Endpoints, Result,
+    Code, Context, Endpoints, Failure, Result,
     moment::Moment,
     print_error,
     table::{Shape, Table},
@@ -74,6 +74,10 @@ impl Reading {
 
 impl Output {
     pub(crate) async fn show(&self, ask: impl AsyncFn() -> Result<Answer>) -> Result<Code> {
+        if self.is_json() && self.shape.has_choice() {
+            let failure = Failure::new(Code::Usage, "--columns and --sort shape tables, not JSON");
+            return Err(failure.hint("leave them out, or take the bare rows with --no-header"));
+        }
         let showing = async {
             let mut shown = String::new();
             loop {

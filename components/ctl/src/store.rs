@@ -2,7 +2,10 @@
 
 use client::KeyRange;
 use proto::{
-    admin::{ClusterStatusResponse, DrainRequest, ForgetStoreRequest, ListStoresRequest, VitalsRequest},
+    admin::{
+        ClusterStatusResponse, DrainRequest, ForgetStoreRequest, ListStoresRequest, RegionProblem,
+        VitalsRequest,
+    },
     placement::{RegionView, StoreState},
 };
 use serde_json::json;
@@ -232,7 +235,16 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
         }
         Some(StoreState::Up | StoreState::Draining | StoreState::Unspecified) => {}
     }
-    let consequences = match context.regions(KeyRange::ALL, Some(store_id)).await?.as_slice() {
+    let regions = context.regions(KeyRange::ALL, Some(store_id)).await?;
+    let lacks_copies = regions.iter().any(|found| found.problems.contains(&RegionProblem::FewCopies));
+    if lacks_copies || (!regions.is_empty() && context.store(store_id).await?.0.state != "down") {
+        let count = units::counted(regions.len() as u64, "region");
+        changing.foresee(
+            format!("store {store_id} is still needed: it has copies of {count}"),
+            format!("empty it first: sheaf store drain {store_id}"),
+        )?;
+    }
+    let consequences = match regions.as_slice() {
         [] => format!("store {store_id} has no copy of any region. Its id is retired and never comes back"),
         regions => format!(
             "{} still have a copy on store {store_id} (first: region {}). The cluster refuses to forget it while it needs one",

@@ -42,6 +42,12 @@ pub(crate) struct Shape {
     pub(crate) no_header: bool,
 }
 
+impl Shape {
+    pub(crate) fn has_choice(&self) -> bool {
+        self.sort.is_some() || !self.columns.is_empty()
+    }
+}
+
 impl Table {
     pub(crate) fn new<const N: usize>(
         columns: [Column; N],

@@ -158,12 +158,12 @@ impl Settings {
     }
 }
 
-/// Warns of environment variables that look like settings but are not.
-pub(crate) fn warn_of_unknown_variables() {
+/// Returns a warning for each environment variable that looks like a setting but is not.
+pub(crate) fn variable_warnings() -> impl Iterator<Item = String> {
     let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for (variable, nearest) in unknown_variables(names) {
-        tracing::warn!(variable, nearest, "ignoring an environment variable that is not a setting");
-    }
+    unknown_variables(names).into_iter().map(|(variable, nearest)| {
+        format!("{variable} is not a setting, and is ignored: did you mean {nearest}?")
+    })
 }
 
 /// Returns the variables that only look like settings, each with the most similar setting.

@@ -26,7 +26,7 @@ use transport::Credentials;
 use crate::{
     access,
     cli::print_error,
-    config::{Settings, warn_of_unknown_variables},
+    config::{Settings, variable_warnings},
     data_dir::DataDir,
     exit,
     failure::{Code, Failure, Result},
@@ -42,7 +42,7 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) fn start(settings: Settings, ends_with_parent: bool) -> Result<()> {
     let journal = telemetry::start_logging(settings.log_format, &settings.log_filter)
         .map_err(|error| Failure::new(Code::Usage, "start logging").because(&error))?;
-    warn_of_unknown_variables();
+    variable_warnings().for_each(|text| tracing::warn!("{text}"));
     let exporter = Exporter::install().map_err(|error| Failure::new(Code::Failed, error.to_string()))?;
     abort_on_panic();
     let (runtime, handshakes) =
@@ -57,6 +57,7 @@ pub(crate) fn start(settings: Settings, ends_with_parent: bool) -> Result<()> {
 /// Checks what a start would check before it opens the engines. The store may be running: this takes neither its port nor its
 /// directory.
 pub(crate) fn check(settings: &Settings) -> Result<()> {
+    variable_warnings().for_each(|text| ctl::print_error(&format!("warning: {text}")));
     DataDir::check(data_path(settings)?)?;
     open_files::check(&settings.engines)?;
     let credentials = access::load_credentials(settings)?;

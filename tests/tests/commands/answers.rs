@@ -113,3 +113,19 @@ async fn a_store_leads_nothing_until_the_drain_of_its_leaders_is_undone() -> Res
     cluster.sheaf(&format!("store drain {leader} --undo --yes"), 0).await?;
     eventually("its end", END_TIMEOUT, async || cluster.sheaf("check --only stores", 0).await.map(drop)).await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn counts_and_dry_runs_agree_with_the_regions() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    cluster.sheaf("region split 2 --at m --yes", 0).await?;
+    eventually("the store's report", END_TIMEOUT, async || {
+        let status = cluster.json("status", 0).await?;
+        let store = &status["stores"][0];
+        ensure!(status["regions"]["count"] == 2 && store["regions"] == 2 && store["leads"] == 2, "{status}");
+        Ok(())
+    })
+    .await?;
+    cluster.sheaf("region split 2 --at z --dry-run", 5).await?;
+    assert!(cluster.sheaf("region lead 2 --on 1 --dry-run", 0).await?.output.contains("Balancing may"));
+    Ok(())
+}

@@ -101,6 +101,9 @@ async fn exit_codes_tell_failures_apart() -> Result<()> {
         (format!("sheaf status --addr {nobody}"), 3),
         ("sheaf store list --sort colour".to_owned(), 2),
         ("sheaf setting set balancing on --expect off --yes".to_owned(), 5),
+        ("sheaf store list --sort store -o json".to_owned(), 2),
+        ("sheaf bench put --keys 1M --key-len 1".to_owned(), 2),
+        ("sheaf store forget 1 --dry-run".to_owned(), 5),
         ("sheaf store show 99".to_owned(), 4),
         ("sheaf region show 99".to_owned(), 4),
         ("sheaf op show 99".to_owned(), 4),
@@ -121,6 +124,7 @@ async fn exit_codes_tell_failures_apart() -> Result<()> {
         ensure!(status.code == Some(10) && status.output.starts_with("UNAVAILABLE"), "{status:?}");
         let regions = run(&cluster, folder.path(), "sheaf region list --problem no-majority").await?;
         ensure!(regions.code == DONE && regions.output.starts_with("1 region,"), "{regions:?}");
+        ensure!(cluster.json("status", 10).await?["problems"][0]["regions"] == 1);
         Ok(())
     })
     .await

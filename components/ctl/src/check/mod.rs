@@ -68,6 +68,8 @@ pub(crate) struct Finding {
     topic: Topic,
     severity: Severity,
     what: String,
+    /// The number of regions with this problem. Absent: it is not one of their copies or leaders.
+    regions: Option<u64>,
     stores: Vec<u64>,
     since: Option<Moment>,
     next: Vec<String>,
@@ -137,17 +139,19 @@ pub(crate) fn differing_settings(status: &ClusterStatusResponse, store_id: u64) 
 fn of_regions(status: &ClusterStatusResponse, stores: &[StoreLine]) -> Option<Finding> {
     let (verdict, summary, next) = verdict_of(status);
     let has_no_majority = status.regions_without_majority_count > 0 || status.is_from_memory;
-    let (code, severity) = match verdict {
+    let (code, severity, count) = match verdict {
         Verdict::Healthy => return None,
-        Verdict::Degraded => ("few-copies", Severity::Wrong),
-        Verdict::Unavailable => {
-            (if has_no_majority { "no-majority" } else { "no-leader" }, Severity::Unavailable)
+        Verdict::Degraded => ("few-copies", Severity::Wrong, status.regions_with_few_copies_count),
+        Verdict::Unavailable if has_no_majority => {
+            ("no-majority", Severity::Unavailable, status.regions_without_majority_count)
         }
+        Verdict::Unavailable => ("no-leader", Severity::Unavailable, status.regions_without_leader_count),
     };
     let (_, what) = summary.lines().next()?.split_once(' ')?;
     let down = || stores.iter().filter(|store| store.state == "down");
     let finding = Finding::new((code, Topic::Regions, severity), what.to_owned(), &next.concat());
     Some(Finding {
+        regions: Some(count),
         stores: down().map(|store| store.id).collect(),
         since: down().filter_map(silent_since).max(),
         ..finding
@@ -257,7 +261,16 @@ fn silent_since(store: &StoreLine) -> Option<Moment> {
 
 impl Finding {
     fn new((code, topic, severity): Kind, what: String, next: &str) -> Finding {
-        Finding { code, topic, severity, what, stores: Vec::new(), since: None, next: vec![next.to_owned()] }
+        Finding {
+            code,
+            topic,
+            severity,
+            what,
+            regions: None,
+            stores: Vec::new(),
+            since: None,
+            next: vec![next.to_owned()],
+        }
     }
 
     fn since(self, since: Option<Moment>) -> Finding {

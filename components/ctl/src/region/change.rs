@@ -36,6 +36,13 @@ pub(super) async fn split(args: &Split) -> Result<Code> {
     keys.sort_unstable();
     let context = changing.endpoints.context()?;
     let view = context.region(region_id).await?.view;
+    let range = KeyRange::from(region_of(&view).range.unwrap_or_default());
+    if let Some(key) = keys.iter().find(|key| !range.contains_key(key)).map(|key| args.key_format.show(key)) {
+        changing.foresee(
+            format!("region {region_id} does not hold \"{key}\""),
+            "`sheaf region find KEY` names the region that does".to_owned(),
+        )?;
+    }
     let place = match (args.parts, args.at.as_slice()) {
         (Some(parts), _) => format!("into {parts} parts of about equal size"),
         (None, []) => "at the middle of its bytes".to_owned(),
@@ -125,14 +132,18 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
     let place = place.ok_or_else(|| no_copy(region_id, *from, &stores))?;
     if stores.contains(to) {
         let text = format!("store {to} has a copy of region {region_id} already");
-        return Err(Failure::new(Code::Refused, text));
+        let hint = format!(
+            "name a store without one, or move only the leader: sheaf region lead {region_id} --on {to}"
+        );
+        return Err(Failure::new(Code::Refused, text).hint(hint));
     }
     let (target, _) = context.store(*to).await?;
     if !target.takes_regions() {
         let text = format!("store {to} takes no regions: it is {}", target.described_state());
         return Err(Failure::new(Code::Refused, text));
     }
-    if !changing.is_agreed(&format!("{}: its copy on store {from} moves to store {to}", described(&view)))? {
+    let consequences = format!("{}: its copy on store {from} moves to store {to}", described(&view));
+    if !changing.is_agreed(&(consequences + balance_remark(&context).await?))? {
         return Ok(Code::Done);
     }
     stores[place] = *to;
@@ -156,7 +167,7 @@ pub(super) async fn lead(changing: &Changing, waiting: &Waiting, region_id: u64,
         Some(store) => format!("store {on} leads region {region_id} instead of store {store}"),
         None => format!("store {on} leads region {region_id}, which has no leader now"),
     };
-    if !changing.is_agreed(&consequences)? {
+    if !changing.is_agreed(&(consequences + balance_remark(&context).await?))? {
         return Ok(Code::Done);
     }
     let request = TransferLeaderRequest { region_id, to_store_id: on };
@@ -193,6 +204,14 @@ pub(super) async fn compact(changing: &Changing, region_id: u64) -> Result<Code>
         }
     }
     Ok(code)
+}
+
+/// Returns a further line if placement may undo a move, which it can do within a second.
+async fn balance_remark(context: &Context) -> Result<&'static str> {
+    Ok(match context.settings().await?.is_balance_stopped {
+        true => "",
+        false => "\nBalancing may move it again. To prevent that: sheaf setting set balancing off",
+    })
 }
 
 /// Names a change, so that it happens once, however often it is asked for.
