@@ -1,6 +1,9 @@
 //! `sheaf events`: the story of the cluster in the words of its log, and the audit trail.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use proto::admin::{Event, ListEventsRequest, ListEventsResponse};
 use serde::Serialize;
@@ -96,7 +99,7 @@ fn request(since: Duration) -> ListEventsRequest {
 /// Returns each event once, although several stores have seen it.
 pub(crate) fn story(events: Vec<Event>) -> Vec<Line> {
     let mut told: BTreeMap<String, (u64, u64)> = BTreeMap::new();
-    let mut lines = Vec::new();
+    let (mut lines, mut versions) = (Vec::new(), BTreeSet::new());
     for mut line in events.into_iter().map(Line::new) {
         if line.is_warning {
             line.text.extend(line.fields.iter().map(|(name, value)| format!(" {name}={value}")));
@@ -104,8 +107,14 @@ pub(crate) fn story(events: Vec<Event>) -> Vec<Line> {
         if !line.text.starts_with("store ") && !line.text.starts_with("region ") {
             line.text = format!("store {}: {}", line.recorded_by, line.text);
         }
-        if told.get(&line.text).is_none_or(|(at, by)| *by == line.recorded_by || line.at.0 > at + ECHO_MILLIS)
-        {
+        let is_new = match line.fields.get("version") {
+            // A store that was down applies a split long after the others.
+            Some(version) => versions.insert((line.text.clone(), version.clone())),
+            None => told
+                .get(&line.text)
+                .is_none_or(|(at, by)| *by == line.recorded_by || line.at.0 > at + ECHO_MILLIS),
+        };
+        if is_new {
             told.insert(line.text.clone(), (line.at.0, line.recorded_by));
             lines.push(line);
         }

@@ -41,7 +41,7 @@ impl ApplyWorker {
             return;
         }
         let count = births.len() + 1;
-        tracing::info!(name: telemetry::EVENT, region = parent.0, "region {parent} is split into {count} regions");
+        tracing::info!(name: telemetry::EVENT, region = parent.0, version = region.epoch.version, "region {parent} is split into {count} regions");
         let regions = parts(region, children);
         let sizes = applier.divide_size(&regions, *position);
         let waiting = applier.resume(region.clone(), *position, *change_id);
