@@ -1,18 +1,26 @@
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
+    clippy::print_stdout,
     reason = "I/O shell: real processes, real time"
 )]
-//! The demo leaves no files or processes behind, however it ends.
+//! The commands that the demo offers work, and it leaves no files or processes behind, however it ends.
 
-use std::{fs, path::Path, process::Stdio, time::Duration};
+use std::{
+    fs,
+    path::Path,
+    process::Stdio,
+    time::{Duration, Instant},
+};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
 use tempfile::TempDir;
 use tests::eventually;
 use tokio::{
-    io::{AsyncBufReadExt, BufReader},
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    net::TcpStream,
     process::{Child, Command},
     time::timeout,
 };
@@ -138,4 +146,55 @@ async fn what_a_killed_demo_leaves_the_next_one_removes() -> Result<()> {
     kill_process(Pid::from_raw(pid).context("a process id")?, Signal::TERM)?;
     ends_well(&mut living).await?;
     assert_nothing_is_left(folder.path())
+}
+
+/// Waits until the data of the console pass a check.
+async fn shows(address: &str, what: &str, is_so: impl Fn(&Value) -> bool) -> Result<()> {
+    let began = Instant::now();
+    eventually(what, PATIENCE, async || {
+        let (mut stream, mut text) = (TcpStream::connect(address).await?, String::new());
+        stream.write_all(b"GET /console/overview HTTP/1.0\r\n\r\n").await?;
+        stream.read_to_string(&mut text).await?;
+        ensure!(is_so(&serde_json::from_str(text.split_once("\r\n\r\n").context("a body")?.1)?), "{text}");
+        Ok(())
+    })
+    .await?;
+    println!("the console shows {what} after {:?}", began.elapsed());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_guide_leads_through_a_write_a_kill_a_split_a_heal_and_a_move() -> Result<()> {
+    let (folder, began) = (TempDir::new()?, Instant::now());
+    let mut demo = demo(folder.path(), &["--load-seconds", "0"])?;
+    let text = read_to(&mut demo, "sheaf start").await?;
+    let (console, _) =
+        text.split_once("http://").and_then(|(_, rest)| rest.split_once('/')).context("a link")?;
+    let lines: Vec<_> = text.lines().filter_map(|line| line.strip_prefix("  ")).collect();
+    let [export, put, kill, split, status, start] = lines[..] else { anyhow::bail!("{text}") };
+    let shell = |line: &str| {
+        let mut command = Command::new("sh");
+        command.args(["-c", &format!("{export}; {line}")]).env("TMPDIR", folder.path()).kill_on_drop(true);
+        command
+    };
+    let enter = async |line| {
+        let ended = shell(line).output().await?;
+        ensure!(ended.status.success(), "{line}: {ended:?}");
+        Ok(())
+    };
+
+    shows(console, "three stores", |page| page["status"]["stores_that_may_fail"] == 1).await?;
+    enter(put).await?;
+    shows(console, "writes", |page| page["hottest"][0]["writes_per_second"].as_u64() > Some(0)).await?;
+    enter(kill).await?;
+    shows(console, "the kill", |page| page["status"]["verdict"] == "degraded").await?;
+    enter(split).await?;
+    shows(console, "the split", |page| page["regions"][1]["start_key"] == "fruit").await?;
+    enter(status).await?;
+    shows(console, "the heal", |page| page["status"]["verdict"] == "healthy").await?;
+    let _fourth = shell(&format!("exec {start}")).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+    shows(console, "a move", |page| (0..2).any(|at| page["regions"][at]["copies"][2]["store"] == 4)).await?;
+    shows(console, "one split", |page| page["events"].to_string().matches("is split").count() == 1).await?;
+    println!("the walk took {:?}", began.elapsed());
+    Ok(())
 }

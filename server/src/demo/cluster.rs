@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     net::TcpListener,
+    os::unix::process::ExitStatusExt,
     path::PathBuf,
     process::Stdio,
     time::Duration,
@@ -95,6 +96,22 @@ impl DemoCluster {
             .context("the demo has not started that store")?)
     }
 
+    /// Returns the process id of the last store. The guide names the console of the first one.
+    pub(super) fn last_pid(&self) -> Option<u32> {
+        self.children.last()?.id()
+    }
+
+    /// Returns the address of a store that the user has stopped or killed, and an error if a store has failed.
+    pub(super) fn find_killed(&mut self) -> Result<Option<String>> {
+        let Err(failure) = self.check() else { return Ok(None) };
+        let is_killed = |child: &mut Child| {
+            let status = child.try_wait().ok().flatten();
+            status.is_some_and(|status| status.success() || status.signal() == Some(Signal::KILL.as_raw()))
+        };
+        let at = self.children.iter_mut().position(is_killed).ok_or(failure)?;
+        Ok(Some(self.addresses[at].clone()))
+    }
+
     /// Returns an error if a store has exited.
     pub(super) fn check(&mut self) -> Result<()> {
         for at in 0..self.children.len() {
@@ -103,7 +120,11 @@ impl DemoCluster {
                 let lines: Vec<&str> = log.lines().collect();
                 let last = lines[lines.len().saturating_sub(LOG_LINES_SHOWN)..].join("\n");
                 let cause = std::io::Error::other(last);
-                return Err(Failure::new(Code::Failed, format!("store {at} ended: {status}")).because(&cause));
+                return Err(Failure::new(
+                    Code::Failed,
+                    format!("the store at {} ended: {status}", self.addresses[at]),
+                )
+                .because(&cause));
             }
         }
         Ok(())

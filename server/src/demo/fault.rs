@@ -1,4 +1,4 @@
-//! The faults that the demo causes on purpose.
+//! The faults that the demo or its user causes on purpose.
 
 use std::time::Duration;
 
@@ -12,6 +12,9 @@ use crate::{cli::print_line, failure::Result};
 /// The time before a fault, in which the load shows its usual speed.
 const CALM: Duration = Duration::from_secs(3);
 const FAULT_LENGTH: Duration = Duration::from_secs(5);
+
+/// The interval at which the demo looks for stores that have ended.
+const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A fault of the store with this id.
 #[derive(Clone, Copy)]
@@ -40,4 +43,20 @@ pub(super) async fn cause(faults: &[Fault], cluster: &mut DemoCluster) -> Result
         print_line(&format!("store {id} runs again, and catches up"));
     }
     Ok(())
+}
+
+/// Starts each store again that the user kills. Returns only if a store fails by itself.
+pub(super) async fn mend(cluster: &mut DemoCluster) -> Result<()> {
+    loop {
+        if let Some(address) = cluster.find_killed()? {
+            print_line(&format!(
+                "the store at {address} has ended, and starts again in {} s",
+                FAULT_LENGTH.as_secs()
+            ));
+            sleep(FAULT_LENGTH).await;
+            cluster.restart(&address).await?;
+            print_line(&format!("the store at {address} runs again, and catches up"));
+        }
+        sleep(WATCH_INTERVAL).await;
+    }
 }

@@ -88,19 +88,26 @@ async fn show(cluster: &mut DemoCluster, options: &Options, began: Instant) -> R
         write_first(cluster, &client).await?;
         print_line(&format!("first write on three copies after {:.2} s", began.elapsed().as_secs_f64()));
     }
-    print_guide(cluster.addresses());
-    let load = async { if options.load.is_zero() { Ok(()) } else { load::run(&client, options.load).await } };
-    tokio::try_join!(load, fault::cause(&options.faults, cluster))?;
-    if options.exit_after.is_none() {
-        print_line("Ctrl-C stops the cluster and removes its data");
-    }
-    loop {
-        cluster.check()?;
-        sleep(POLL_INTERVAL * 10).await;
-    }
+    // The demo's own faults would make the process id stale.
+    let victim = cluster.last_pid().filter(|_| options.store_count >= 3 && options.faults.is_empty());
+    print_guide(cluster.addresses(), victim);
+    let load = async {
+        if !options.load.is_zero() {
+            load::run(&client, options.load).await?;
+        }
+        if options.exit_after.is_none() {
+            print_line("Ctrl-C stops the cluster and removes its data");
+        }
+        Ok(())
+    };
+    let faults = async {
+        fault::cause(&options.faults, cluster).await?;
+        fault::mend(cluster).await
+    };
+    tokio::try_join!(load, faults).map(drop)
 }
 
-fn print_guide(addresses: &[String]) {
+fn print_guide(addresses: &[String], victim: Option<u32>) {
     print_line(&format!("\nthe cluster answers at {}", addresses.join(", ")));
     print_line("any TiKV client takes these addresses as its PD endpoints, in RAW mode");
     print_line(&format!("the console is at http://{}/\n\ntry, in another terminal:", addresses[0]));
@@ -110,9 +117,16 @@ fn print_guide(addresses: &[String]) {
         folder.display(),
         addresses.join(",")
     ));
-    for command in ["status", "key put fruit apple", "region split 2 --at fruit", "region list", "events\n"] {
-        print_line(&format!("  sheaf {command}"));
-    }
+    print_line("  sheaf key put fruit apple --yes");
+    print_line(&victim.map_or_else(
+        || "  sheaf events".to_owned(),
+        |pid| format!("  kill -9 {pid}  # a store dies, and the demo brings it back"),
+    ));
+    print_line("  sheaf region split 2 --at fruit --yes");
+    print_line("  sheaf status");
+    print_line(
+        "  sheaf start --data-dir $(mktemp -d) --addr 127.0.0.1:0 --join $SHEAF_CLUSTER  # copies move here\n",
+    );
 }
 
 async fn init(cluster: &mut DemoCluster) -> Result<(u64, bool)> {
