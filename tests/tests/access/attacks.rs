@@ -1,5 +1,4 @@
-//! Callers that pretend to be others, and callers that come in crowds. `roles.rs` shows that only a store opens a lane, which
-//! every forged message between stores needs.
+//! Callers that pretend to be others, and callers that come in crowds.
 
 use std::sync::Arc;
 

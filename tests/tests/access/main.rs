@@ -8,7 +8,10 @@
 
 mod attacks;
 mod certificates;
+mod forgeries;
+mod intruders;
 mod roles;
+mod squatters;
 
 use std::time::Duration;
 

@@ -54,6 +54,11 @@ async fn a_web_page_writes_nothing() -> Result<()> {
         assert!((400..=505).contains(&status), "{status} to {head}");
         assert_eq!(client.get("key").await?.context("it is there")?, "before", "{head}");
     }
+    // GET passes the checks of version and content type, so its body must not reach a service.
+    for method in ["GET", "HEAD"] {
+        status(address, &format!("{method} /tikvpb.Tikv/RawPut HTTP/1.1"), &body).await?;
+        assert_eq!(client.get("key").await?.context("it is there")?, "before", "{method}");
+    }
     assert_eq!(status(address, "GET /livez HTTP/1.1", b"").await?, 200);
     assert_eq!(status(address, "GET /livez HTTP/1.1\r\nOrigin: null", b"").await?, 403);
     // The same bytes, sent as by a client.
