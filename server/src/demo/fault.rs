@@ -25,14 +25,16 @@ pub(crate) enum Fault {
 
 /// Causes the faults one after the other, and mends each.
 pub(super) async fn cause(faults: &[Fault], cluster: &mut DemoCluster) -> Result<()> {
-    let context = Context::new(cluster.addresses(), &client::Credentials::Loopback)?;
+    let mut asked = cluster.addresses().to_vec();
     for fault in faults {
         sleep(CALM).await;
         let (id, signal, state) = match *fault {
             Fault::Kill(id) => (id, Signal::KILL, "killed"),
             Fault::Pause(id) => (id, Signal::STOP, "frozen"),
         };
-        let address = context.address_of(id).await?;
+        let address = Context::new(&asked, &client::Credentials::Loopback)?.address_of(id).await?;
+        // A store that is still starting knows no other, so the next question goes to this one last.
+        asked.sort_by_key(|other| *other == address);
         cluster.signal(&address, signal)?;
         print_line(&format!("store {id} is {state}"));
         sleep(FAULT_LENGTH).await;
