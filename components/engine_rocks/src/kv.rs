@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine, KvOp, KvSnapshot, Operation, Result, StagedFile};
 use parking_lot::Mutex;
-use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties};
+use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
 
 use crate::{
     Options,
@@ -129,11 +129,8 @@ impl KvEngine for RocksKv {
 
     fn unflushed_bytes(&self) -> u64 {
         let flushed_bytes = self.flushed_bytes.load(Ordering::Relaxed);
-        let unflushed_bytes = self.written_bytes.load(Ordering::Relaxed).saturating_sub(flushed_bytes);
-        // RocksDB may have flushed on its own since. Then its memtables hold less than was written.
-        let in_memtables =
-            self.database.db.property_int_value(properties::CUR_SIZE_ALL_MEM_TABLES).ok().flatten();
-        in_memtables.map_or(unflushed_bytes, |bytes| bytes.min(unflushed_bytes))
+        // RocksDB's own flushes do not count: the store does not hear of them, and so truncates no log.
+        self.written_bytes.load(Ordering::Relaxed).saturating_sub(flushed_bytes)
     }
 
     fn stage_create(&self, name: &str) -> Result<()> {

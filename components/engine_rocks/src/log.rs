@@ -20,7 +20,7 @@ use crate::{
 
 /// The least number of entries for which one range deletion removes a prefix or a whole log. Fewer entries are deleted
 /// one by one: a range deletion slows every reader until it reaches the last level.
-const RANGE_DELETE_MIN_ENTRIES: u64 = 4_096;
+const RANGE_DELETE_MIN_ENTRIES: u64 = 64;
 
 /// The least number of bytes for which a range deletion is used, however few entries they belong to.
 const RANGE_DELETE_MIN_BYTES: u64 = 1 << 20;
@@ -51,7 +51,18 @@ pub struct RocksLog {
 #[derive(Default)]
 struct Writer {
     memtable_bytes: usize,
+    /// The bytes of the entries that these writes have truncated.
+    truncated_bytes: u64,
     has_unsynced: bool,
+}
+
+impl Writer {
+    /// Returns whether the memtable should go to a table file now. The best moment is right after a truncation, because RocksDB
+    /// leaves the truncated entries out of the file.
+    fn is_change_due(&self, max_bytes: usize) -> bool {
+        let is_mostly_truncated = self.truncated_bytes >= self.memtable_bytes as u64 / 3 * 2;
+        self.memtable_bytes >= if is_mostly_truncated { max_bytes / 4 } else { max_bytes }
+    }
 }
 
 impl RocksLog {
@@ -208,7 +219,8 @@ impl LogEngine for RocksLog {
         self.health.keep(Operation::Write, self.db.write_opt(rows, options))?;
         writer.has_unsynced = !is_synced;
         writer.memtable_bytes += bytes;
-        if writer.memtable_bytes >= self.memtable_max_bytes {
+        writer.truncated_bytes += batch.writes.iter().map(|write| write.truncated_bytes).sum::<u64>();
+        if writer.is_change_due(self.memtable_max_bytes) {
             self.change_memtable(&mut writer)?;
         }
         Ok(())

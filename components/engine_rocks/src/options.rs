@@ -38,8 +38,8 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             block_cache: BlockCache::new(256 << 20),
-            log_memtable_bytes: 64 << 20,
-            log_memtable_count: 4,
+            log_memtable_bytes: 128 << 20,
+            log_memtable_count: 2,
             kv_memtable_bytes: 64 << 20,
             kv_memtable_count: 4,
             // With this number, three stores of a demo in one process stay below the usual limit of 1,024.

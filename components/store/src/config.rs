@@ -51,7 +51,7 @@ impl Default for Config {
             heartbeat_interval: Duration::from_millis(100),
             has_lease_reads: true,
             sleep_after: Duration::from_secs(3),
-            flush_bytes: 128 << 20,
+            flush_bytes: 48 << 20,
             log_kept_entries: 1_024,
             log_lag_entries_max: 100_000,
             region_split_bytes: 96 << 20,

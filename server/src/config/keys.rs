@@ -172,7 +172,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "flush_size",
-        default: "128MiB",
+        default: "48MiB",
         range: "1MiB to 64GiB",
         doc: "Applied bytes after which the data is flushed. A restart after a crash applies at most this much again.",
         set: |settings, text| size(text, 1 << 20, 64 << 30).map(|bytes| settings.store.flush_bytes = bytes),
@@ -238,9 +238,9 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "log_memtable_size",
-        default: "64MiB",
+        default: "128MiB",
         range: "1MiB to 4GiB",
-        doc: "Size of one memtable of the log; there are up to four.",
+        doc: "Size of one memtable of the log; there are up to two. At twice `flush_size` or more, most entries are truncated in memory.",
         set: |settings, text| {
             memory(text, 1 << 20, 4 << 30).map(|bytes| settings.engines.log_memtable_bytes = bytes)
         },

@@ -78,7 +78,7 @@ impl Default for Settings {
             store: store::Config::default(),
             engines: EngineSettings {
                 block_cache_bytes: 256 << 20,
-                log_memtable_bytes: 64 << 20,
+                log_memtable_bytes: 128 << 20,
                 kv_memtable_bytes: 64 << 20,
                 open_files_max: 100,
             },
