@@ -38,8 +38,6 @@ mod log;
 mod log_files;
 mod options;
 mod records;
-mod snapshot;
-mod staged;
 
 pub use kv::RocksKv;
 pub use log::RocksLog;

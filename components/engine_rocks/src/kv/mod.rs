@@ -1,5 +1,8 @@
 //! The KV: a database without a write-ahead log (decision 0018).
 
+mod snapshot;
+mod staged;
+
 use std::{
     path::{Path, PathBuf},
     sync::{
@@ -13,13 +16,15 @@ use engine::{KvBatch, KvEngine, KvOp, KvSnapshot, Operation, Result, StagedFile}
 use parking_lot::Mutex;
 use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
 
+use self::{
+    snapshot::{NoSnapshot, OwnedSnapshot},
+    staged::{Staging, folder_in, synced_paths},
+};
 use crate::{
     Options,
     error::{self, Health},
     folder::{self, FolderLock},
     log_files,
-    snapshot::{NoSnapshot, OwnedSnapshot},
-    staged::{Staging, folder_in, synced_paths},
 };
 
 /// The KV engine of a store.
