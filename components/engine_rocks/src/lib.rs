@@ -7,7 +7,7 @@
 //!
 //! ```text
 //!  LogBatch ─▶ RocksLog ─▶ one write batch, one sync ─▶ write-ahead log ─▶ memtable ─▶ (remaining rows) files
-//!  KvBatch  ─▶ RocksKv  ─▶ no write-ahead log ───────────────────────────▶ memtable ─▶ flush ──────────▶ files
+//!  KvBatch  ─▶ RocksKv  ─▶ buffer ─▶ sorted, without a write-ahead log ──▶ memtable ─▶ flush ──────────▶ files
 //! ```
 //!
 //! # The log's rows

@@ -1,5 +1,7 @@
 //! The KV: a database without a write-ahead log (decision 0018).
 
+mod buffer;
+mod intake;
 mod snapshot;
 mod staged;
 
@@ -12,12 +14,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use engine::{KvBatch, KvEngine, KvOp, KvSnapshot, Operation, Result, StagedFile};
+use engine::{KvBatch, KvEngine, KvSnapshot, Operation, Result, StagedFile};
 use parking_lot::Mutex;
 use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
 
 use self::{
-    snapshot::{NoSnapshot, OwnedSnapshot},
+    intake::Intake,
+    snapshot::NoSnapshot,
     staged::{Staging, folder_in, synced_paths},
 };
 use crate::{
@@ -26,6 +29,9 @@ use crate::{
     folder::{self, FolderLock},
     log_files,
 };
+
+/// The number of buffers that fill a memtable. With fewer, sorted keys lie closer together, and the buffers take more memory.
+const BUFFERS_PER_MEMTABLE: usize = 32;
 
 /// The KV engine of a store.
 ///
@@ -36,7 +42,7 @@ pub struct RocksKv {
     path: PathBuf,
     health: Arc<Health>,
     staging: Mutex<Staging>,
-    write_options: WriteOptions,
+    intake: Intake,
     /// Bytes of keys and values written so far, and at the start of the last finished flush.
     written_bytes: AtomicU64,
     flushed_bytes: AtomicU64,
@@ -46,6 +52,14 @@ pub struct RocksKv {
 pub(crate) struct Database {
     pub(crate) db: DB,
     _lock: FolderLock,
+}
+
+impl Database {
+    fn write(&self, rows: WriteBatch) -> std::result::Result<(), rocksdb::Error> {
+        let mut options = WriteOptions::default();
+        options.disable_wal(true);
+        self.db.write_opt(rows, &options)
+    }
 }
 
 impl RocksKv {
@@ -59,16 +73,18 @@ impl RocksKv {
             DB::open(&rocks_options, path).map_err(|failure| error::of(Operation::Open, failure))
         };
         let db = open().map_err(error::while_opening)?;
-        let mut write_options = WriteOptions::default();
-        write_options.disable_wal(true);
+        let database = Arc::new(Database { db, _lock: lock });
         let health = Arc::new(Health::default());
         let staging = Staging::open(path, options.staged()?, Arc::clone(&health))?;
+        let buffer_bytes = options.kv_memtable_bytes / BUFFERS_PER_MEMTABLE;
+        let intake = Intake::start(Arc::clone(&database), Arc::clone(&health), buffer_bytes)
+            .map_err(|failure| error::of(Operation::Open, failure))?;
         Ok(RocksKv {
-            database: Arc::new(Database { db, _lock: lock }),
+            database,
             path: path.to_owned(),
             health,
             staging: Mutex::new(staging),
-            write_options,
+            intake,
             written_bytes: AtomicU64::new(0),
             flushed_bytes: AtomicU64::new(0),
         })
@@ -94,22 +110,14 @@ impl RocksKv {
 
 impl KvEngine for RocksKv {
     fn write(&self, batch: &KvBatch) -> Result<()> {
-        self.health.check()?;
-        let mut rows = WriteBatch::with_capacity_bytes(batch.size_bytes() + 12 * batch.len() + 12);
-        for op in batch.ops() {
-            match op {
-                KvOp::Put { key, value } => rows.put(key, value),
-                KvOp::Delete { key } => rows.delete(key),
-                KvOp::DeleteRange { start_key, end_key } => rows.delete_range(start_key, end_key),
-            }
-        }
-        self.health.keep(Operation::Write, self.database.db.write_opt(rows, &self.write_options))?;
+        self.intake.write(batch)?;
         self.written_bytes.fetch_add(batch.size_bytes() as u64, Ordering::Relaxed);
         Ok(())
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.get_in(key, ReadTier::All)
+        self.health.check()?;
+        self.intake.find(key).map_or_else(|| self.get_in(key, ReadTier::All), Ok)
     }
 
     fn get_flushed(&self, key: &[u8]) -> Result<Option<Bytes>> {
@@ -119,14 +127,14 @@ impl KvEngine for RocksKv {
 
     fn snapshot(&self) -> Box<dyn KvSnapshot> {
         match self.health.check() {
-            Ok(()) => Box::new(OwnedSnapshot::take(&self.database)),
+            Ok(()) => self.intake.snapshot(),
             Err(_) => Box::new(NoSnapshot),
         }
     }
 
     fn flush(&self) -> Result<()> {
-        self.health.check()?;
         let written_bytes = self.written_bytes.load(Ordering::Relaxed);
+        self.intake.drain()?;
         self.health.keep(Operation::Flush, self.database.db.flush())?;
         self.flushed_bytes.fetch_max(written_bytes, Ordering::Relaxed);
         Ok(())
@@ -159,7 +167,8 @@ impl KvEngine for RocksKv {
     }
 
     fn ingest(&self, names: &[String]) -> Result<()> {
-        self.health.check()?;
+        // An earlier write in a buffer would hide the pairs of the files.
+        self.intake.drain()?;
         let paths = synced_paths(&folder_in(&self.path), names)?;
         if paths.is_empty() {
             return Ok(());

@@ -1,0 +1,140 @@
+//! A buffer of recent puts and deletes, which can be read as it was after any of its batches.
+
+use std::{
+    hash::{BuildHasher, RandomState},
+    ops::Bound,
+};
+
+use bytes::Bytes;
+use engine::{KvBatch, KvOp};
+use hashbrown::{HashTable, hash_table::Entry};
+use rocksdb::WriteBatch;
+
+/// The bytes that a write takes beside its key and value.
+const WRITE_OVERHEAD_BYTES: usize = 64;
+
+/// The most new keys that a scan inserts into the order one by one. For more, sorting is faster.
+const INSERTED_KEYS_MAX: usize = 32;
+
+/// The effect of a write on its key: a value, or `None` for a deletion.
+pub(super) type Written = Option<Bytes>;
+
+/// Puts and deletes in the order of their arrival. A buffer only grows, so its length names a moment.
+#[derive(Default)]
+pub(super) struct Buffer {
+    writes: KvBatch,
+    /// For each write, the place of the previous write of its key.
+    previous: Vec<Option<usize>>,
+    /// The place of each key's last write.
+    last: HashTable<usize>,
+    hasher: RandomState,
+    /// The place of each key's first write. Only scans need them in order, so only scans move them to `sorted`.
+    unsorted: Vec<usize>,
+    sorted: Vec<usize>,
+}
+
+impl Buffer {
+    pub(super) fn len(&self) -> usize {
+        self.writes.len()
+    }
+
+    pub(super) fn size_bytes(&self) -> usize {
+        self.writes.size_bytes() + self.len() * WRITE_OVERHEAD_BYTES
+    }
+
+    /// Adds a batch that deletes no range.
+    pub(super) fn append(&mut self, batch: &KvBatch) {
+        let Buffer { writes, previous, last, hasher, unsorted, .. } = self;
+        for (key, value) in (0..batch.len()).map(|place| pair_at(batch, place)) {
+            let place = writes.len();
+            match value {
+                Some(value) => writes.put(&[key], &[value]),
+                None => writes.delete(&[key]),
+            }
+            let key_at = |place: &usize| pair_at(writes, *place).0;
+            match last.entry(
+                hasher.hash_one(key),
+                |other| key_at(other) == key,
+                |other| hasher.hash_one(key_at(other)),
+            ) {
+                Entry::Occupied(known) => previous.push(Some(std::mem::replace(known.into_mut(), place))),
+                Entry::Vacant(free) => {
+                    free.insert(place);
+                    previous.push(None);
+                    unsorted.push(place);
+                }
+            }
+        }
+    }
+
+    /// Returns the last write of a key among the first `len` writes.
+    pub(super) fn find(&self, key: &[u8], len: usize) -> Option<Written> {
+        let mut place = *self.last.find(self.hasher.hash_one(key), |place| self.key_at(*place) == key)?;
+        while place >= len {
+            place = self.previous[place]?;
+        }
+        Some(pair_at(&self.writes, place).1.map(Bytes::copy_from_slice))
+    }
+
+    /// Returns the nearest key from a bound on, upwards or downwards, among the first `len` writes. The caller must have sorted
+    /// these.
+    pub(super) fn find_next(
+        &self,
+        from: Bound<&[u8]>,
+        is_reverse: bool,
+        len: usize,
+    ) -> Option<(Bytes, Written)> {
+        let is_below = |place: &usize| match (from, is_reverse) {
+            (Bound::Included(key), false) | (Bound::Excluded(key), true) => self.key_at(*place) < key,
+            (Bound::Excluded(key), false) | (Bound::Included(key), true) => self.key_at(*place) <= key,
+            (Bound::Unbounded, _) => is_reverse,
+        };
+        let (below, above) = self.sorted.split_at(self.sorted.partition_point(is_below));
+        let is_visible = |place: &&usize| **place < len;
+        let place = if is_reverse { below.iter().rfind(is_visible) } else { above.iter().find(is_visible) };
+        let key = self.key_at(*place?);
+        Some((Bytes::copy_from_slice(key), self.find(key, len)?))
+    }
+
+    pub(super) fn is_sorted(&self, len: usize) -> bool {
+        self.unsorted.first().is_none_or(|place| *place >= len)
+    }
+
+    pub(super) fn sort(&mut self) {
+        let key_at = |place: &usize| pair_at(&self.writes, *place).0;
+        if self.unsorted.len() > INSERTED_KEYS_MAX {
+            self.sorted.append(&mut self.unsorted);
+            self.sorted.sort_by_key(key_at);
+        }
+        for place in self.unsorted.drain(..) {
+            let at = self.sorted.partition_point(|other| key_at(other) < key_at(&place));
+            self.sorted.insert(at, place);
+        }
+    }
+
+    /// Returns the last write of each key, in the order of the keys.
+    pub(super) fn to_rows(&self) -> WriteBatch {
+        let mut pairs: Vec<_> = self.last.iter().map(|place| pair_at(&self.writes, *place)).collect();
+        pairs.sort_unstable_by_key(|(key, _)| *key);
+        let mut rows = WriteBatch::with_capacity_bytes(self.size_bytes());
+        for (key, value) in pairs {
+            match value {
+                Some(value) => rows.put(key, value),
+                None => rows.delete(key),
+            }
+        }
+        rows
+    }
+
+    fn key_at(&self, place: usize) -> &[u8] {
+        pair_at(&self.writes, place).0
+    }
+}
+
+fn pair_at(writes: &KvBatch, place: usize) -> (&[u8], Option<&[u8]>) {
+    match writes.op(place).expect("a buffer only grows") {
+        KvOp::Put { key, value } => (key, Some(value)),
+        KvOp::Delete { key } => (key, None),
+        KvOp::DeleteRange { .. } => unreachable!("deletions of ranges bypass the buffers"),
+    }
+}

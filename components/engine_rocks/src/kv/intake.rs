@@ -1,0 +1,176 @@
+//! The way of writes into the memtable (decision 0037).
+//!
+//! ```text
+//!  KvBatch ─▶ open buffer ─(full)─▶ sealed buffer ─▶ inserter: each key's last write, sorted, as one batch ─▶ memtable
+//! ```
+//!
+//! Two invariants hold:
+//! - The database has a prefix of the batches, because it gets whole buffers, atomically and in order. So RocksDB may flush at
+//!   any time.
+//! - The database has no write that is newer than the buffers' writes of the same key. So a read takes the first answer of
+//!   open buffer, sealed buffer and database.
+
+use std::{
+    io,
+    sync::{Arc, Weak},
+    thread::{self, JoinHandle},
+};
+
+use crossbeam_channel::{Receiver, Sender};
+use engine::{KvBatch, KvOp, KvSnapshot, Operation, Result};
+use parking_lot::{Mutex, RwLock};
+use rocksdb::WriteBatch;
+
+use super::{
+    Database,
+    buffer::{Buffer, Written},
+    snapshot::{Overlay, OwnedSnapshot},
+};
+use crate::error::Health;
+
+/// The most old buffers that snapshots may keep in memory. Beyond it, writes bypass the buffers until a snapshot ends.
+const KEPT_BUFFERS_MAX: usize = 16;
+
+/// The buffers in front of a database.
+pub(super) struct Intake {
+    database: Arc<Database>,
+    health: Arc<Health>,
+    buffer_bytes: usize,
+    /// Locked for a whole write, which may wait for the disk. Readers never take this lock.
+    writer: Mutex<Writer>,
+    buffers: Mutex<Buffers>,
+}
+
+#[derive(Clone, Default)]
+struct Buffers {
+    open: Arc<RwLock<Buffer>>,
+    sealed: Arc<RwLock<Buffer>>,
+}
+
+struct Writer {
+    inserter: Inserter,
+    /// The buffers that take no more writes, and may still be in memory.
+    closed: Vec<Weak<RwLock<Buffer>>>,
+}
+
+/// The thread that inserts a sealed buffer into the memtable, so that no write waits for these milliseconds.
+struct Inserter {
+    /// `None` ends the thread.
+    tasks: Sender<Option<Arc<RwLock<Buffer>>>>,
+    results: Receiver<std::result::Result<(), rocksdb::Error>>,
+    is_pending: bool,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Intake {
+    pub(super) fn start(
+        database: Arc<Database>,
+        health: Arc<Health>,
+        buffer_bytes: usize,
+    ) -> io::Result<Intake> {
+        let writer = Writer { inserter: Inserter::start(Arc::clone(&database))?, closed: Vec::new() };
+        Ok(Intake { database, health, buffer_bytes, writer: Mutex::new(writer), buffers: Mutex::default() })
+    }
+
+    pub(super) fn write(&self, batch: &KvBatch) -> Result<()> {
+        let mut writer = self.writer.lock();
+        self.health.check()?;
+        writer.closed.retain(|buffer| buffer.strong_count() > 0);
+        let deletes_range = batch.ops().any(|op| matches!(op, KvOp::DeleteRange { .. }));
+        if deletes_range || batch.size_bytes() >= self.buffer_bytes || writer.closed.len() >= KEPT_BUFFERS_MAX
+        {
+            self.empty_buffers(&mut writer)?;
+            return self.health.keep(Operation::Write, self.database.write(rows_of(batch)));
+        }
+
+        let open = Arc::clone(&self.buffers.lock().open);
+        open.write().append(batch);
+        if open.read().size_bytes() >= self.buffer_bytes {
+            self.health.keep(Operation::Write, writer.inserter.wait())?;
+            *self.buffers.lock() = Buffers { open: Arc::default(), sealed: Arc::clone(&open) };
+            writer.closed.push(Arc::downgrade(&open));
+            writer.inserter.begin(open);
+        }
+        Ok(())
+    }
+
+    /// Moves all writes so far into the database.
+    pub(super) fn drain(&self) -> Result<()> {
+        let mut writer = self.writer.lock();
+        // Under the lock, so that no buffer follows one whose insertion has failed.
+        self.health.check()?;
+        self.empty_buffers(&mut writer)
+    }
+
+    fn empty_buffers(&self, writer: &mut Writer) -> Result<()> {
+        self.health.keep(Operation::Write, writer.inserter.wait())?;
+        let open = Arc::clone(&self.buffers.lock().open);
+        let rows = open.read().to_rows();
+        if !rows.is_empty() {
+            self.health.keep(Operation::Write, self.database.write(rows))?;
+            writer.closed.push(Arc::downgrade(&open));
+        }
+        *self.buffers.lock() = Buffers::default();
+        Ok(())
+    }
+
+    /// Returns the last write of a key, if a buffer has it.
+    pub(super) fn find(&self, key: &[u8]) -> Option<Written> {
+        let Buffers { open, sealed } = self.buffers.lock().clone();
+        [open, sealed].iter().find_map(|buffer| buffer.read().find(key, usize::MAX))
+    }
+
+    pub(super) fn snapshot(&self) -> Box<dyn KvSnapshot> {
+        let buffers = self.buffers.lock();
+        // The database comes first. The open buffer may grow and be drained meanwhile, and must not show less than it.
+        let database = Box::new(OwnedSnapshot::take(&self.database));
+        Overlay::cover(Overlay::cover(database, &buffers.sealed), &buffers.open)
+    }
+}
+
+impl Inserter {
+    fn start(database: Arc<Database>) -> io::Result<Inserter> {
+        let (tasks, buffers) = crossbeam_channel::unbounded::<Option<Arc<RwLock<Buffer>>>>();
+        let (report, results) = crossbeam_channel::unbounded();
+        let thread = thread::Builder::new().name("inserter".to_owned()).spawn(move || {
+            while let Ok(Some(buffer)) = buffers.recv() {
+                let rows = buffer.read().to_rows();
+                drop(report.send(database.write(rows)));
+            }
+        })?;
+        Ok(Inserter { tasks, results, is_pending: false, thread: Some(thread) })
+    }
+
+    fn begin(&mut self, buffer: Arc<RwLock<Buffer>>) {
+        assert!(!std::mem::replace(&mut self.is_pending, true), "one buffer is sealed at a time");
+        self.tasks.send(Some(buffer)).expect("the thread runs until the inserter is dropped");
+    }
+
+    /// Waits until the database has the sealed buffer.
+    fn wait(&mut self) -> std::result::Result<(), rocksdb::Error> {
+        if !std::mem::take(&mut self.is_pending) {
+            return Ok(());
+        }
+        self.results.recv().expect("the thread reports on every buffer")
+    }
+}
+
+impl Drop for Inserter {
+    /// Waits for the thread, which keeps the database's folder locked.
+    fn drop(&mut self) {
+        drop(self.tasks.send(None));
+        drop(self.thread.take().map(JoinHandle::join));
+    }
+}
+
+fn rows_of(batch: &KvBatch) -> WriteBatch {
+    let mut rows = WriteBatch::with_capacity_bytes(batch.size_bytes() + 12 * batch.len() + 12);
+    for op in batch.ops() {
+        match op {
+            KvOp::Put { key, value } => rows.put(key, value),
+            KvOp::Delete { key } => rows.delete(key),
+            KvOp::DeleteRange { start_key, end_key } => rows.delete_range(start_key, end_key),
+        }
+    }
+    rows
+}
