@@ -11,8 +11,10 @@ PREFIX   ?= /usr/local
 
 .PHONY: demo build setup install release test lint unit mixed processes deny model mutants fuzz bench bench-raft clients
 
-demo: build                   ## three stores under load, until Ctrl-C (ARGS="--exit-after 10s" ends by itself)
-	$(TARGET)/release/sheaf demo $(ARGS)
+demo: setup                   ## three stores under load, until Ctrl-C (ARGS="--exit-after 10s" ends by itself)
+	cargo build --profile demo -p server
+	@echo "this binary is quick to compile and slow to run: \`make build\` makes the one to measure and to install"
+	$(TARGET)/demo/sheaf demo $(ARGS)
 
 build: setup                  ## target/release/sheaf
 	cargo build --release -p server

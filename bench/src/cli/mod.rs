@@ -277,7 +277,7 @@ pub fn run(args: Args) -> ctl::Result<Code> {
 
 fn run_load(mix: Mix, options: &Options) -> Result<Code> {
     if cfg!(debug_assertions) && !options.allow_debug {
-        bail!("the results of a debug build are meaningless: build with --release, or pass --allow-debug");
+        bail!("the results of a debug build are meaningless: run `make build`, or pass --allow-debug");
     }
     let workload = options.workload(mix);
     workload.check().map_err(|reason| Failure::new(Code::Usage, reason))?;
