@@ -113,9 +113,9 @@ fn flushes_that_rocksdb_begins_by_itself_hold_a_prefix_of_the_batches() {
 }
 
 #[test]
-fn flushes_that_rocksdb_begins_by_itself_do_not_hide_bytes_from_the_store() {
+fn flushes_that_rocksdb_begins_by_itself_leave_that_of_the_store_due() {
     let folder = tempfile::tempdir().unwrap();
     let kv = open(&folder);
     write_counted(&kv, 20_000);
-    assert!(kv.unflushed_bytes() >= 20_000 * 100);
+    assert!(kv.unflushed_bytes() >= 256 << 10);
 }

@@ -174,7 +174,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "flush_size",
         default: "48MiB",
         range: "1MiB to 64GiB",
-        doc: "Applied bytes after which the data is flushed. A restart after a crash applies at most this much again.",
+        doc: "Applied bytes after which the data is flushed; best below `kv_memtable_size`. A restart after a crash applies at most this much again.",
         set: |settings, text| size(text, 1 << 20, 64 << 30).map(|bytes| settings.store.flush_bytes = bytes),
     },
     Key {

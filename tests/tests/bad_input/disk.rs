@@ -30,7 +30,8 @@ async fn on_small_device() -> Result<Cluster> {
     let options = Options {
         stores: 1,
         configuration: format!(
-            "reserve_space = \"{RESERVE_MIB}MiB\"\nlog_memtable_size = \"16MiB\"\nflush_size = \"12MiB\"\n"
+            "reserve_space = \"{RESERVE_MIB}MiB\"\nlog_memtable_size = \"16MiB\"\nkv_memtable_size = \"16MiB\"\n\
+             flush_size = \"128MiB\"\n"
         ),
         launcher: launcher.map(str::to_owned).to_vec(),
         ..Options::default()

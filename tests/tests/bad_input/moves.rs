@@ -182,7 +182,8 @@ async fn a_full_store_gets_no_peers() -> Result<()> {
     );
     let own_users = if rustix::process::getuid().is_root() { "--mount" } else { "--map-root-user" };
     let launcher = ["unshare", "--mount", own_users, "--propagation", "private", "sh", "-c", &mount, "sh"];
-    let sizes = ["reserve_space = \"8MiB\"", "log_memtable_size = \"16MiB\"", "flush_size = \"12MiB\"", ""];
+    let sizes =
+        ["reserve_space = \"8MiB\"", "log_memtable_size = \"16MiB\"", "kv_memtable_size = \"16MiB\"", ""];
     let mut cluster = Cluster::start(Options {
         stores: 3,
         configuration: sizes.join("\n"),

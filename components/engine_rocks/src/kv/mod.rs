@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine, KvSnapshot, Operation, Result, StagedFile};
 use parking_lot::Mutex;
-use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
+use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties};
 
 use self::{
     intake::Intake,
@@ -43,6 +43,7 @@ pub struct RocksKv {
     health: Arc<Health>,
     staging: Mutex<Staging>,
     intake: Intake,
+    memtable_bytes: u64,
     /// Bytes of keys and values written so far, and at the start of the last finished flush.
     written_bytes: AtomicU64,
     flushed_bytes: AtomicU64,
@@ -85,6 +86,7 @@ impl RocksKv {
             health,
             staging: Mutex::new(staging),
             intake,
+            memtable_bytes: options.kv_memtable_bytes as u64,
             written_bytes: AtomicU64::new(0),
             flushed_bytes: AtomicU64::new(0),
         })
@@ -142,8 +144,12 @@ impl KvEngine for RocksKv {
 
     fn unflushed_bytes(&self) -> u64 {
         let flushed_bytes = self.flushed_bytes.load(Ordering::Relaxed);
-        // RocksDB's own flushes do not count: the store does not hear of them, and so truncates no log.
-        self.written_bytes.load(Ordering::Relaxed).saturating_sub(flushed_bytes)
+        let unflushed_bytes = self.written_bytes.load(Ordering::Relaxed).saturating_sub(flushed_bytes);
+        // RocksDB may have flushed on its own since, and those bytes need no more room on the disk. One memtable of them still
+        // counts, so that the store's own flush becomes due: only that one truncates logs.
+        let in_memtables =
+            self.database.db.property_int_value(properties::CUR_SIZE_ALL_MEM_TABLES).ok().flatten();
+        in_memtables.map_or(unflushed_bytes, |bytes| bytes.max(self.memtable_bytes).min(unflushed_bytes))
     }
 
     fn stage_create(&self, name: &str) -> Result<()> {
