@@ -158,12 +158,9 @@ impl Settings {
     }
 }
 
-/// Returns a warning for each environment variable that looks like a setting but is not.
-pub(crate) fn variable_warnings() -> impl Iterator<Item = String> {
-    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    unknown_variables(names).into_iter().map(|(variable, nearest)| {
-        format!("{variable} is not a setting, and is ignored: did you mean {nearest}?")
-    })
+/// Returns the [`unknown_variables`] of this process.
+pub(crate) fn misspelt_variables() -> Vec<(String, String)> {
+    unknown_variables(env::vars_os().filter_map(|(name, _)| name.into_string().ok()))
 }
 
 /// Returns the variables that only look like settings, each with the most similar setting.

@@ -26,7 +26,7 @@ use transport::Credentials;
 use crate::{
     access,
     cli::print_error,
-    config::{Settings, variable_warnings},
+    config::{Settings, misspelt_variables},
     data_dir::DataDir,
     exit,
     failure::{Code, Failure, Result},
@@ -42,7 +42,9 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) fn start(settings: Settings, ends_with_parent: bool) -> Result<()> {
     let journal = telemetry::start_logging(settings.log_format, &settings.log_filter)
         .map_err(|error| Failure::new(Code::Usage, "start logging").because(&error))?;
-    variable_warnings().for_each(|text| tracing::warn!("{text}"));
+    for (variable, nearest) in misspelt_variables() {
+        tracing::warn!(variable, nearest, "ignoring an environment variable that is not a setting");
+    }
     let exporter = Exporter::install().map_err(|error| Failure::new(Code::Failed, error.to_string()))?;
     abort_on_panic();
     let (runtime, handshakes) =
@@ -57,7 +59,11 @@ pub(crate) fn start(settings: Settings, ends_with_parent: bool) -> Result<()> {
 /// Checks what a start would check before it opens the engines. The store may be running: this takes neither its port nor its
 /// directory.
 pub(crate) fn check(settings: &Settings) -> Result<()> {
-    variable_warnings().for_each(|text| ctl::print_error(&format!("warning: {text}")));
+    for (variable, nearest) in misspelt_variables() {
+        ctl::print_error(&format!(
+            "warning: {variable} is not a setting, and is ignored: did you mean {nearest}?"
+        ));
+    }
     DataDir::check(data_path(settings)?)?;
     open_files::check(&settings.engines)?;
     let credentials = access::load_credentials(settings)?;
