@@ -128,6 +128,10 @@ pub(crate) fn sum_loads<'a>(loads: impl Iterator<Item = &'a RegionLoad>) -> BTre
 impl Sampler {
     /// Ends a period with this reading. `present` has the figures that are no differences.
     fn push(&mut self, reading: Reading, present: Period) {
+        if self.readings.is_empty() {
+            // Counters begin at zero. Without this reading, the requests before the first one would be in no period.
+            self.readings.push_back(Reading { latencies: Default::default(), loads: Vec::new(), ..reading });
+        }
         let waited_before = self.readings.back().map(|last| last.thread_times[1]).unwrap_or_default();
         self.waited += reading.thread_times[1].saturating_sub(waited_before);
         push_within(&mut self.readings, reading, PERIOD_READINGS + 1);
@@ -192,4 +196,23 @@ fn push_within<T>(items: &mut VecDeque<T>, item: T, count_max: usize) {
         items.pop_front();
     }
     items.push_back(item);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_before_the_first_reading_counts() {
+        let loads = vec![RegionLoad { region_id: 2, writes: 1, ..RegionLoad::default() }];
+        let reading = Reading {
+            at: Instant::now(),
+            latencies: Default::default(),
+            thread_times: Default::default(),
+            loads: loads.clone(),
+        };
+        let mut sampler = Sampler::default();
+        sampler.push(reading, Period::default());
+        assert_eq!(sampler.busiest(1), loads);
+    }
 }
