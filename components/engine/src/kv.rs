@@ -81,6 +81,12 @@ pub trait KvEngine: Send + Sync {
     /// Returns the bytes written since the last flush.
     fn unflushed_bytes(&self) -> u64;
 
+    /// Returns the room on the disk that the next flush needs. It is less than the unflushed bytes if the engine has flushed
+    /// some of them on its own.
+    fn flush_room_bytes(&self) -> u64 {
+        self.unflushed_bytes()
+    }
+
     /// Creates an empty staged file, in place of any earlier one of the same name.
     fn stage_create(&self, name: &str) -> Result<()>;
 

@@ -144,7 +144,7 @@ impl Upkeep {
         let reserve = self.shared.config.reserve_bytes;
         let free = self.shared.kv.free_bytes();
         // Data that is not flushed needs room as well: the reserve comes on top of it.
-        let needed = reserve.saturating_add(self.shared.kv.unflushed_bytes());
+        let needed = reserve.saturating_add(self.shared.kv.flush_room_bytes());
         let before = self.space;
         self.space = Space::judge(before, free, needed, reserve);
         if self.space != before {

@@ -240,7 +240,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "log_memtable_size",
         default: "128MiB",
         range: "1MiB to 4GiB",
-        doc: "Size of one memtable of the log; there are up to two. At twice `flush_size` or more, most entries are truncated in memory.",
+        doc: "Size of one memtable of the log; there are up to two. At twice `flush_size` or more, the entries of busy regions are truncated in memory.",
         set: |settings, text| {
             memory(text, 1 << 20, 4 << 30).map(|bytes| settings.engines.log_memtable_bytes = bytes)
         },

@@ -24,7 +24,7 @@ use rocksdb::WriteBatch;
 use super::{
     Database,
     buffer::{Buffer, Written},
-    snapshot::{Overlay, OwnedSnapshot},
+    snapshot::{BufferedSnapshot, OwnedSnapshot},
 };
 use crate::error::Health;
 
@@ -120,11 +120,16 @@ impl Intake {
         [open, sealed].iter().find_map(|buffer| buffer.read().find(key, usize::MAX))
     }
 
+    pub(super) fn size_bytes(&self) -> usize {
+        let Buffers { open, sealed } = self.buffers.lock().clone();
+        [open, sealed].iter().map(|buffer| buffer.read().size_bytes()).sum()
+    }
+
     pub(super) fn snapshot(&self) -> Box<dyn KvSnapshot> {
         let buffers = self.buffers.lock();
         // The database comes first. The open buffer may grow and be drained meanwhile, and must not show less than it.
         let database = Box::new(OwnedSnapshot::take(&self.database));
-        Overlay::cover(Overlay::cover(database, &buffers.sealed), &buffers.open)
+        BufferedSnapshot::cover(BufferedSnapshot::cover(database, &buffers.sealed), &buffers.open)
     }
 }
 

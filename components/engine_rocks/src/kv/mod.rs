@@ -43,7 +43,6 @@ pub struct RocksKv {
     health: Arc<Health>,
     staging: Mutex<Staging>,
     intake: Intake,
-    memtable_bytes: u64,
     /// Bytes of keys and values written so far, and at the start of the last finished flush.
     written_bytes: AtomicU64,
     flushed_bytes: AtomicU64,
@@ -86,14 +85,12 @@ impl RocksKv {
             health,
             staging: Mutex::new(staging),
             intake,
-            memtable_bytes: options.kv_memtable_bytes as u64,
             written_bytes: AtomicU64::new(0),
             flushed_bytes: AtomicU64::new(0),
         })
     }
 
     fn get_in(&self, key: &[u8], tier: ReadTier) -> Result<Option<Bytes>> {
-        self.health.check()?;
         let mut options = ReadOptions::default();
         options.set_read_tier(tier);
         let value = self
@@ -123,6 +120,7 @@ impl KvEngine for RocksKv {
     }
 
     fn get_flushed(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.health.check()?;
         // Writes have no write-ahead log, so for RocksDB the persisted data is that in the table files.
         self.get_in(key, ReadTier::Persisted)
     }
@@ -144,12 +142,15 @@ impl KvEngine for RocksKv {
 
     fn unflushed_bytes(&self) -> u64 {
         let flushed_bytes = self.flushed_bytes.load(Ordering::Relaxed);
-        let unflushed_bytes = self.written_bytes.load(Ordering::Relaxed).saturating_sub(flushed_bytes);
-        // RocksDB may have flushed on its own since, and those bytes need no more room on the disk. One memtable of them still
-        // counts, so that the store's own flush becomes due: only that one truncates logs.
+        self.written_bytes.load(Ordering::Relaxed).saturating_sub(flushed_bytes)
+    }
+
+    fn flush_room_bytes(&self) -> u64 {
         let in_memtables =
             self.database.db.property_int_value(properties::CUR_SIZE_ALL_MEM_TABLES).ok().flatten();
-        in_memtables.map_or(unflushed_bytes, |bytes| bytes.max(self.memtable_bytes).min(unflushed_bytes))
+        in_memtables
+            .map_or(u64::MAX, |bytes| bytes + self.intake.size_bytes() as u64)
+            .min(self.unflushed_bytes())
     }
 
     fn stage_create(&self, name: &str) -> Result<()> {

@@ -66,21 +66,21 @@ impl KvSnapshot for OwnedSnapshot {
 }
 
 /// A snapshot with the first `len` writes of a buffer on top.
-pub(super) struct Overlay {
+pub(super) struct BufferedSnapshot {
     below: Box<dyn KvSnapshot>,
     buffer: Arc<RwLock<Buffer>>,
     len: usize,
 }
 
-impl Overlay {
+impl BufferedSnapshot {
     /// Returns `below` with the writes that the buffer has now.
     pub(super) fn cover(below: Box<dyn KvSnapshot>, buffer: &Arc<RwLock<Buffer>>) -> Box<dyn KvSnapshot> {
         let len = buffer.read().len();
-        if len == 0 { below } else { Box::new(Overlay { below, buffer: Arc::clone(buffer), len }) }
+        if len == 0 { below } else { Box::new(BufferedSnapshot { below, buffer: Arc::clone(buffer), len }) }
     }
 }
 
-impl KvSnapshot for Overlay {
+impl KvSnapshot for BufferedSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let written = self.buffer.read().find(key, self.len);
         written.map_or_else(|| self.below.get(key), Ok)
