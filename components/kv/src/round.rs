@@ -138,7 +138,7 @@ impl Overlay {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{Random, engine_with};
+    use crate::testing::{byte_below, engine_with};
 
     #[test]
     fn a_round_sees_its_own_writes() {
@@ -170,13 +170,13 @@ mod tests {
     #[test]
     fn a_round_answers_as_its_batch_will() {
         for seed in 0..300 {
-            let mut random = Random::new(seed);
+            let mut random = types::Random::new(seed);
             let old_keys: Vec<_> = (0..16_u8).filter(|_| random.below(2) == 0).map(|key| [key]).collect();
             let old_engine = || engine_with(old_keys.iter().map(|key| (&key[..], &b"old"[..])));
             let engine = old_engine();
             let mut round = Round::new();
             for step in 0..40_u8 {
-                let (left, right) = (random.byte_below(16), random.byte_below(18));
+                let (left, right) = (byte_below(&mut random, 16), byte_below(&mut random, 18));
                 match random.below(4) {
                     0 => round.batch_mut().put(&[&[left]], &[&[step]]),
                     1 => round.batch_mut().delete(&[&[left]]),

@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use engine::KvEngine;
 use types::{
-    Command, CompareAndSwap, KeyRange, Outcome, Pair, RegionId, SessionRefusal, SessionStamp, Term, WallTime,
+    Command, CompareAndSwap, KeyRange, Outcome, Pair, Random, RegionId, SessionRefusal, SessionStamp, Term,
+    WallTime,
 };
 
 use super::Sessions;
@@ -14,7 +15,7 @@ use crate::{
     command::{self, Scope},
     keys,
     limits::SESSIONS_MAX,
-    testing::{Random, engine_with},
+    testing::{byte_below, engine_with},
 };
 
 const REGION_ID: RegionId = RegionId(2);
@@ -31,7 +32,7 @@ fn scope(clock: u64) -> Scope<'static> {
 }
 
 fn any_command(random: &mut Random, value: u64) -> Command {
-    let key = Bytes::from(vec![random.byte_below(3)]);
+    let key = Bytes::from(vec![byte_below(random, 3)]);
     // Some values are too large to be kept.
     let value = format!("{value}-{}", "x".repeat(usize::try_from(random.below(3)).unwrap() * 700));
     let value = Bytes::from(value);

@@ -78,12 +78,11 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::testing::Random;
 
     #[test]
     fn a_window_is_a_set() {
         for seed in 0..20 {
-            let mut random = Random::new(seed);
+            let mut random = types::Random::new(seed);
             let (mut window, mut set, mut low) = (Window::default(), BTreeSet::new(), 0);
             for _ in 0..200 {
                 let number = low + random.below(SessionStamp::WINDOW);

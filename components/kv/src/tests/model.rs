@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use types::{
-    Answer, Command, CompareAndSwap, KeyRange, Outcome, Pair, Query, RegionId, Scan, Term, WallTime,
+    Answer, Command, CompareAndSwap, KeyRange, Outcome, Pair, Query, Random, RegionId, Scan, Term, WallTime,
 };
 
 use crate::{
     Error, Round,
     command::{self, Scope},
     read::{self, ReadScope},
-    testing::{Random, engine_with},
+    testing::{byte_below, engine_with},
 };
 
 const REGION_ID: RegionId = RegionId(2);
@@ -220,9 +220,9 @@ fn any_pair(random: &mut Random) -> Pair {
 
 /// Returns one of 20 keys, some of which are prefixes of others.
 fn any_key(random: &mut Random) -> Bytes {
-    let mut key = vec![random.byte_below(5)];
+    let mut key = vec![byte_below(random, 5)];
     if random.below(2) == 0 {
-        key.push(random.byte_below(3));
+        key.push(byte_below(random, 3));
     }
     Bytes::from(key)
 }
