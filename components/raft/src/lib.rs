@@ -62,5 +62,5 @@ use options::OwnOptions;
 pub use options::{Behaviour, InitialState, Options};
 pub use ready::{ReadState, Ready, RoleChange};
 pub use status::{
-    CampaignReason, Lease, PeerStatus, Replication, Role, SleepContract, SnapshotOutcome, Status,
+    Lease, PeerStatus, Replication, Role, SleepContract, SnapshotOutcome, Status,
 };

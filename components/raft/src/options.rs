@@ -66,10 +66,7 @@ impl Options {
         Options { id, seed, priority: 0, behaviour: Arc::default() }
     }
 
-    /// Returns the behaviour, to change it for this group alone.
-    pub fn behaviour_mut(&mut self) -> &mut Behaviour {
-        Arc::make_mut(&mut self.behaviour)
-    }
+    
 }
 
 impl Default for Behaviour {

@@ -14,20 +14,7 @@ pub enum Role {
     Leader,
 }
 
-/// The reason for a campaign.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum CampaignReason {
-    /// The peer has not heard a leader for an election timeout.
-    Silence,
-    /// The caller asked for it.
-    Requested,
-    /// The caller knows that the leader is gone. The election begins as soon as the promise to that leader ends.
-    LeaderGone,
-    /// The leader transfers the leadership to this peer.
-    Transfer,
-    /// The group has lost its quorum for good, and this peer was chosen among the survivors.
-    Force,
-}
+
 
 /// The state that all peers must share before their group sleeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -9,8 +9,8 @@ use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use raft::{
-    CampaignReason, InitialState, LogReader, Message, MessageBody, NotInMemory, Options, RaftGroup,
-    SnapshotMeta, SnapshotOutcome, Stamp,
+    InitialState, LogReader, Message, MessageBody, NotInMemory, Options, RaftGroup, SnapshotMeta,
+    SnapshotOutcome, Stamp,
 };
 use types::{
     Chain, ConfigurationChange, Entry, EntryKind, HardState, Index, Instant, LogPosition, Peer, PeerId,
@@ -303,7 +303,7 @@ impl Host {
             }
             7 | 8 => self.take_ready(bits),
             9 | 10 => self.persist(),
-            11 => self.group.campaign(self.now, CampaignReason::Requested),
+            11 => self.group.campaign(self.now),
             12 => {
                 self.settle();
                 // The group refuses the proposal unless it leads, which is fine, too.

@@ -11,25 +11,12 @@ use super::{
     state::{Ballot, ElectionClock, Follower, Leader, LeaderReads, RoleState},
 };
 use crate::{
-    CampaignReason, Message, MessageBody, Role, limits::SUSPICION_DELAY_MAX, progress::Progress,
+    Message, MessageBody, Role, limits::SUSPICION_DELAY_MAX, progress::Progress,
     quorum::VoteResult,
 };
 
 impl RaftGroup {
-    /// Campaigns at once, or as soon as the promise to a leader ends. It begins with a pre-vote whatever the reason,
-    /// and voters that still hear a leader refuse it.
-    pub fn campaign(&mut self, now: Instant, reason: CampaignReason) {
-        self.rouse(now);
-        if let RoleState::Follower(follower) = &mut self.role
-            && reason == CampaignReason::LeaderGone
-        {
-            follower.is_suspicious = true;
-        }
-        match self.role() {
-            Role::Follower | Role::PreCandidate => self.pre_campaign(now, reason),
-            Role::Candidate | Role::Leader => {}
-        }
-    }
+    
 
     /// Shortens the wait for the next election, because there is evidence that the leader's store is down. This peer
     /// asks for votes after a short random wait, but not before its promise to the leader ends. If it hears the leader
@@ -82,8 +69,10 @@ impl RaftGroup {
             && self.configurations.may_campaign(self.options.id, self.hard_state.commit)
     }
 
-    /// Begins a campaign, because the election timeout has passed or the caller asked for it.
-    pub(super) fn pre_campaign(&mut self, now: Instant, reason: CampaignReason) {
+    /// Begins a pre-vote, at once or when the promise to a leader ends. The election timeout calls it. A leader does nothing.
+pub fn campaign(&mut self, now: Instant) {
+self.rouse(now);
+if self.role() == Role::Leader { return; }
         let is_forced = self.should_force(now);
         if !is_forced && !self.may_campaign() {
             self.election.rearm(&self.options, now);
@@ -96,16 +85,12 @@ impl RaftGroup {
             self.election.deadline = promised_until + self.election.random.delay(SUSPICION_DELAY_MAX);
             return;
         }
-        if is_forced {
-            self.start_election(now, CampaignReason::Force);
-            return;
-        }
-        if self.configurations.is_only_voter(self.options.id) {
-            self.start_election(now, reason);
+        if is_forced || self.configurations.is_only_voter(self.options.id) {
+            self.start_election(now, false);
             return;
         }
         self.leave_role(now);
-        self.role = RoleState::PreCandidate(Ballot::of(self.options.id, reason));
+        self.role = RoleState::PreCandidate(Ballot::of(self.options.id));
         self.election.rearm_retry(&self.options, now);
         let term = self.hard_state.term.next();
         for request in self.vote_requests(term, true, false) {
@@ -116,15 +101,15 @@ impl RaftGroup {
 
     /// Begins the election itself: enters a new term, votes for this peer, and asks the others for their votes once the
     /// own vote is durable.
-    pub(super) fn start_election(&mut self, now: Instant, reason: CampaignReason) {
+    pub(super) fn start_election(&mut self, now: Instant, is_transfer: bool) {
         let term = self.hard_state.term.next();
         self.leave_role(now);
         self.enter_term(term);
         self.give_vote(self.options.id);
-        self.role = RoleState::Candidate(Ballot::of(self.options.id, reason));
+        self.role = RoleState::Candidate(Ballot::of(self.options.id));
         self.election.await_votes(&self.options, now);
         // Only the leader can release its voters from their promise, and it does so in a transfer.
-        let requests = self.vote_requests(term, false, reason == CampaignReason::Transfer);
+        let requests = self.vote_requests(term, false, is_transfer);
         self.outbox.queues().messages_after_persist.extend(requests);
     }
 
@@ -221,7 +206,7 @@ impl RaftGroup {
             | RoleState::Leader(_) => return Err("only the leader of this peer may ask it for an election"),
         }
         if self.may_campaign() {
-            self.start_election(now, CampaignReason::Transfer);
+            self.start_election(now, true);
         }
         Ok(())
     }
@@ -295,15 +280,15 @@ impl RaftGroup {
             Some(forced) => ballot.result_without(configuration, &forced.lost),
             None => ballot.result(configuration),
         };
-        let (result, is_pre_vote, reason) = match &self.role {
-            RoleState::PreCandidate(ballot) => (result_of(ballot), true, ballot.reason),
+        let (result, is_pre_vote) = match &self.role {
+            RoleState::PreCandidate(ballot) => (result_of(ballot), true),
             // The own vote counts only when it is durable. An answer may arrive before that.
             RoleState::Candidate(_) if self.persistence.durable_term != self.hard_state.term => return,
-            RoleState::Candidate(ballot) => (result_of(ballot), false, ballot.reason),
+            RoleState::Candidate(ballot) => (result_of(ballot), false),
             RoleState::Follower(_) | RoleState::Leader(_) => return,
         };
         match (result, is_pre_vote) {
-            (VoteResult::Won, true) => self.start_election(now, reason),
+            (VoteResult::Won, true) => self.start_election(now, false),
             (VoteResult::Won, false) => self.become_leader(now),
             (VoteResult::Lost, true | false) => {
                 self.become_follower(now, self.hard_state.term, None);

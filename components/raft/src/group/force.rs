@@ -20,7 +20,7 @@ use super::{
     RaftGroup,
     state::{Forced, RoleState},
 };
-use crate::{CampaignReason, Error, Result, limits::FORCE_TIMEOUTS, quorum};
+use crate::{Error, Result, limits::FORCE_TIMEOUTS, quorum};
 
 impl RaftGroup {
     /// Makes this peer campaign for the votes of all peers that are not in `lost`. If it gets them, it leads a
@@ -45,7 +45,7 @@ impl RaftGroup {
         }
         let until = now + self.options.behaviour.election_timeout * FORCE_TIMEOUTS;
         self.forced = Some(Box::new(Forced { lost: lost.to_vec(), change_id, until }));
-        self.start_election(now, CampaignReason::Force);
+        self.start_election(now, false);
         Ok(())
     }
 

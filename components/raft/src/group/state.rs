@@ -5,7 +5,7 @@ use std::{collections::VecDeque, num::NonZeroU64, time::Duration};
 use types::{Configuration, HardState, Index, Instant, PeerId, Random, Term};
 
 use crate::{
-    CampaignReason, Message, OwnOptions, PROMISE, ReadState, Role, SleepContract, SnapshotMeta, Stamp,
+    Message, OwnOptions, PROMISE, ReadState, Role, SleepContract, SnapshotMeta, Stamp,
     limits::SUSPICION_DELAY_MAX, progress::Progress, quorum,
 };
 
@@ -55,7 +55,6 @@ pub(super) struct Ballot {
     /// Each voter that has answered, and whether it granted its vote.
     answers: Vec<(PeerId, bool)>,
     /// The reason for the campaign.
-    pub(super) reason: CampaignReason,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -311,8 +310,8 @@ impl Follower {
 
 impl Ballot {
     /// Returns a ballot with the peer's own vote.
-    pub(super) fn of(own: PeerId, reason: CampaignReason) -> Ballot {
-        Ballot { answers: vec![(own, true)], reason }
+    pub(super) fn of(own: PeerId) -> Ballot {
+        Ballot { answers: vec![(own, true)] }
     }
 
     /// Records an answer. Only the first answer of a peer counts.

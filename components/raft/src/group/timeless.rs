@@ -7,7 +7,7 @@
 use types::{Index, Instant, LogPosition, Random};
 
 use super::{RaftGroup, state::RoleState};
-use crate::{CampaignReason, InitialState, Options, progress::Progress};
+use crate::{InitialState, Options, progress::Progress};
 
 /// The time of every event.
 pub(crate) const MOMENT: Instant = Instant::from_millis(10_000);
@@ -47,7 +47,7 @@ impl RaftGroup {
     /// Starts an election without a pre-vote, which could only delay it.
     pub(crate) fn elect_without_asking(&mut self) {
         if self.may_campaign() {
-            self.start_election(MOMENT, CampaignReason::Silence);
+            self.start_election(MOMENT, false);
         }
     }
 

@@ -6,7 +6,6 @@ use super::{
     RaftGroup,
     state::{Leader, Retry, RoleState},
 };
-use crate::CampaignReason;
 
 impl RaftGroup {
     /// Does all work that is due at `now`. The caller may call it at any time.
@@ -22,7 +21,7 @@ impl RaftGroup {
             RoleState::Leader(_) => self.tick_leader(now),
             RoleState::Follower(_) | RoleState::PreCandidate(_) | RoleState::Candidate(_) => {
                 if self.election.deadline <= now {
-                    self.pre_campaign(now, CampaignReason::Silence);
+                    self.campaign(now);
                 }
             }
         }

@@ -7,8 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use raft::{
-    CampaignReason, Message, MessageBody, Options, RaftGroup, Ready, Role, SnapshotMeta, SnapshotOutcome,
-    confchange::Changer,
+    Message, MessageBody, Options, RaftGroup, Ready, Role, SnapshotMeta, SnapshotOutcome, confchange::Changer,
 };
 use types::{
     Chain, ClusterId, ConfigurationChange, Index, Instant, LogPosition, Peer, PeerId, PeerRole, Random,
@@ -274,7 +273,7 @@ impl Cluster {
 
     /// Makes a peer campaign, and runs until it leads and has committed an entry of its term.
     pub(crate) fn elect(&mut self, id: u64) {
-        self.with(id, |group, now| group.campaign(now, CampaignReason::Requested));
+        self.with(id, |group, now| group.campaign(now));
         self.run_until(1_000, |cluster| cluster.group(id).has_committed_in_term());
     }
 

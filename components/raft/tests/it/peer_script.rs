@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
-use raft::{CampaignReason, Message, MessageBody, SnapshotMeta, Stamp, confchange::Changer};
+use raft::{Message, MessageBody, SnapshotMeta, Stamp, confchange::Changer};
 use types::{ConfigurationChange, HardState, Index, Instant, LogPosition, PeerId, Term};
 
 use crate::{
@@ -78,7 +78,7 @@ impl PeerScript {
                 let payload = bytes::Bytes::copy_from_slice(words[1].as_bytes());
                 result = group.propose(now, payload).map(|_| ());
             }
-            "campaign" => group.campaign(now, CampaignReason::Requested),
+            "campaign" => group.campaign(now),
             "suspect" => group.suspect_leader(now),
             "transfer" => result = group.transfer_leader(now, PeerId(number(words[1]))),
             "read" => group.read_index(now, number(words[1])),
@@ -106,7 +106,7 @@ impl PeerScript {
 
     /// Makes the peer win an election with the votes of the named peers.
     fn elect(&mut self, words: &[&str]) {
-        self.solo.group.campaign(self.solo.now, CampaignReason::Requested);
+        self.solo.group.campaign(self.solo.now);
         self.solo.settle();
         let term = self.solo.group.term().next();
         for is_pre_vote in [true, false] {

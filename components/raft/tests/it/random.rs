@@ -175,7 +175,7 @@ impl Run {
                 self.cluster.restart(id);
             }
             self.cluster.with(id, |group, now| group.suspect_leader(now));
-            self.cluster.with(id, |group, now| group.campaign(now, raft::CampaignReason::Requested));
+            self.cluster.with(id, |group, now| group.campaign(now));
         }
         self.cluster.run(300);
     }

@@ -1,6 +1,6 @@
 //! Named scenarios of whole clusters.
 
-use raft::{CampaignReason, Message, MessageBody, Options, Role};
+use raft::{Message, MessageBody, Options, Role};
 use types::{ConfigurationChange, Entry, EntryKind, HardState, Index, PeerId, PeerRole, Term};
 
 use crate::{
@@ -194,7 +194,7 @@ fn simultaneous_campaigns_are_decided_soon() {
     for seed in 0..100 {
         let mut cluster = Cluster::new(seed, 5, &[1, 2, 3, 4, 5], &[], &Options::new(PeerId(1), 0));
         for id in 1..=5 {
-            cluster.with(id, |group, now| group.campaign(now, raft::CampaignReason::Requested));
+            cluster.with(id, |group, now| group.campaign(now));
         }
         let started_at = cluster.now;
         cluster.run_until(5_000, |cluster| cluster.leader().is_some());
@@ -343,7 +343,7 @@ fn a_learner_never_campaigns() {
         assert!(message.from != PeerId(4) || !kind(&message.body).contains('?'), "{message:?}");
         false
     });
-    cluster.with(4, |group, now| group.campaign(now, raft::CampaignReason::Requested));
+    cluster.with(4, |group, now| group.campaign(now));
     cluster.run(5_000);
     assert_eq!(cluster.group(4).role(), Role::Follower);
 }
@@ -444,7 +444,8 @@ fn a_late_heartbeat_of_an_earlier_term_confirms_no_read() {
     assert_eq!(answers.len(), 1);
     cluster.partition(&[&[1], &[2, 3]]);
     cluster.with(2, |group, now| group.suspect_leader(now));
-    cluster.with(3, |group, now| group.campaign(now, CampaignReason::LeaderGone));
+    cluster.with(3, |group, now| group.suspect_leader(now));
+    cluster.with(3, |group, now| group.campaign(now));
     cluster.run_until(100, |cluster| {
         cluster.leader().is_some_and(|id| id != 1 && cluster.group(id).has_committed_in_term())
     });

@@ -1,7 +1,7 @@
 //! Scripts: a file of `testdata` holds commands, a line of dashes, and their output. `REWRITE=1` writes the present
 //! output into the file.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, sync::Arc};
 
 use raft::Options;
 use types::{EntryKind, HardState, Index, PeerId, Term};
@@ -49,7 +49,7 @@ fn run_line(slot: &mut Option<World>, line: &str, output: &mut String) {
     if words[0] == "cluster" {
         let peer_count = list(&words, "peers")[0];
         let mut options = Options::new(PeerId(1), 0);
-        options.behaviour_mut().append_bytes_max = 4_096;
+        Arc::make_mut(&mut options.behaviour).append_bytes_max = 4_096;
         let (voters, learners) = (list(&words, "voters"), list(&words, "learners"));
         *slot = Some(World::Cluster(Box::new(Cluster::new(3, peer_count, &voters, &learners, &options))));
         return;
@@ -110,9 +110,7 @@ fn run_plain_line(cluster: &mut Cluster, words: &[&str], line: &str, output: &mu
 
 fn run_peer_line(cluster: &mut Cluster, words: &[&str], id: u64, output: &mut String) {
     let result = match words[0] {
-        "campaign" => cluster
-            .with(id, |group, now| group.campaign(now, raft::CampaignReason::Requested))
-            .map(|()| String::new()),
+        "campaign" => cluster.with(id, |group, now| group.campaign(now)).map(|()| String::new()),
         "suspect" => cluster.with(id, |group, now| group.suspect_leader(now)).map(|()| String::new()),
         "stepdown" => cluster.with(id, |group, now| group.quorum_lost(now)).map(|()| String::new()),
         "propose" => {

@@ -1,6 +1,6 @@
 //! One peer of the model: the production group, its disk, and the writes in progress.
 
-use std::collections::VecDeque;
+use std::{sync::Arc, collections::VecDeque};
 
 use bytes::Bytes;
 use types::{ConfigurationChange, Entry, EntryKind, HardState, Index, Instant, LogPosition, PeerId, Term};
@@ -122,7 +122,7 @@ impl Disk {
         };
         let mut options = Options::new(id, 0);
         if nature.is_piecemeal {
-            options.behaviour_mut().append_bytes_max = 1;
+            Arc::make_mut(&mut options.behaviour).append_bytes_max = 1;
         }
         RaftGroup::timeless(options, state)
     }

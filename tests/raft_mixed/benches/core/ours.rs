@@ -92,7 +92,7 @@ impl Trio {
     pub(crate) fn new() -> Trio {
         let hosts = [1, 2, 3].map(|id| Host { group: group(id), disk: Vec::new(), applied_bytes: 0 });
         let mut trio = Trio { hosts, payload: vec![7; PAYLOAD_BYTES].into() };
-        trio.hosts[0].group.campaign(NOW, raft::CampaignReason::Requested);
+        trio.hosts[0].group.campaign(NOW);
         trio.deliver();
         assert_eq!(trio.hosts[0].group.role(), Role::Leader);
         trio

@@ -1,6 +1,6 @@
 //! Calls by the owner of a group besides messages and time: sleep, campaigns, a hanging disk.
 
-use raft::{CampaignReason, MessageBody, Role, SleepContract, Stamp};
+use raft::{MessageBody, Role, SleepContract, Stamp};
 use types::{Index, Instant, PeerId, Term};
 
 use super::{ELECTION, Solo, disk, granted, heartbeat, vote_request};
@@ -194,10 +194,12 @@ fn a_campaign_for_a_leader_that_is_gone() {
     let last = solo.group.last();
     solo.wait(510);
     assert_eq!(granted(&solo.step(3, 2, vote_request(true, false, last))), Some(false));
-    solo.group.campaign(solo.now, CampaignReason::LeaderGone);
+    solo.group.suspect_leader(solo.now);
+    solo.group.campaign(solo.now);
     assert_eq!(solo.group.role(), Role::PreCandidate);
     let mut solo = idle_follower();
-    solo.group.campaign(solo.now, CampaignReason::LeaderGone);
+    solo.group.suspect_leader(solo.now);
+    solo.group.campaign(solo.now);
     assert_eq!(solo.group.role(), Role::Follower, "it has promised");
     solo.wait(501);
     assert_eq!(granted(&solo.step(3, 2, vote_request(true, false, last))), Some(true));

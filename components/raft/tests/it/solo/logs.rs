@@ -1,5 +1,7 @@
 //! The log: appends, acknowledgements, commits, and the entries kept in memory.
 
+use std::sync::Arc;
+
 use raft::{LogReader, Message, MessageBody, NotInMemory, SnapshotMeta, SnapshotOutcome};
 use types::{Chain, Entry, Index, LogPosition, PeerId, Term};
 
@@ -373,7 +375,7 @@ fn a_restarted_peer_reads_its_tail_back_when_asked_about_it() {
 #[test]
 fn committed_entries_come_in_pages_that_need_not_be_applied_first() {
     let mut options = super::options(1);
-    options.behaviour_mut().committed_bytes_max = 150;
+    Arc::make_mut(&mut options.behaviour).committed_bytes_max = 150;
     let mut solo = Solo::start(options, disk(&[1, 2, 3], &[1; 8], 1), types::Instant::ZERO);
     solo.step_only(
         2,
@@ -467,8 +469,8 @@ fn heartbeats_are_sent_only_to_who_was_sent_nothing() {
 #[test]
 fn a_window_of_bytes_bounds_what_is_under_way() {
     let mut options = super::options(1);
-    options.behaviour_mut().append_bytes_max = 200;
-    options.behaviour_mut().inflight_bytes_max = 600;
+    Arc::make_mut(&mut options.behaviour).append_bytes_max = 200;
+    Arc::make_mut(&mut options.behaviour).inflight_bytes_max = 600;
     let mut solo = Solo::start(options, disk(&[1, 2, 3], &[1], 1), types::Instant::ZERO);
     solo.elect(&[1, 2, 3]);
     let stamp = solo.last_stamp();
@@ -502,7 +504,7 @@ fn a_window_of_bytes_bounds_what_is_under_way() {
 #[test]
 fn uncommitted_bytes_are_bounded() {
     let mut options = super::options(1);
-    options.behaviour_mut().uncommitted_bytes_max = 200;
+    Arc::make_mut(&mut options.behaviour).uncommitted_bytes_max = 200;
     let mut solo = Solo::start(options, disk(&[1, 2, 3], &[1], 1), types::Instant::ZERO);
     solo.elect(&[1, 2, 3]);
     let stamp = solo.last_stamp();

@@ -85,7 +85,7 @@ impl Solo {
     }
 
     pub(crate) fn elect(&mut self, voters: &[u64]) {
-        self.group.campaign(self.now, raft::CampaignReason::Requested);
+        self.group.campaign(self.now);
         self.settle();
         let term = self.group.term().next();
         for voter in &voters[1..] {

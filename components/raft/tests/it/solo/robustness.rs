@@ -114,7 +114,7 @@ fn nonsense_is_refused() {
             match dice.roll(8) {
                 0 => solo.wait(dice.roll(700)),
                 1 => {
-                    solo.group.campaign(solo.now, raft::CampaignReason::Requested);
+                    solo.group.campaign(solo.now);
                 }
                 // The group refuses the proposal unless it leads, which is fine, too.
                 2 => drop(solo.group.propose(solo.now, Bytes::from_static(b"p"))),
