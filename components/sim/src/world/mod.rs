@@ -59,6 +59,8 @@ pub struct HostId(pub usize);
 
 /// The probability, in thousandths, that a frame of an earlier connection reaches a new process.
 const GHOST_PERMILLE: u64 = 100;
+/// The share of rounds before which the KV engine flushes on its own, as RocksDB does when a memtable is full.
+const OWN_FLUSH_PERMILLE: u64 = 1;
 
 /// The election timeouts that the stores of one cluster may have, from the length of a promise to several seconds.
 const ELECTION_TIMEOUTS: [Duration; 4] =
@@ -359,6 +361,9 @@ impl World {
 
     fn round(&mut self, id: HostId, generation: u64, ticket: Ticket) {
         let host = &mut self.hosts[id.0];
+        if self.rng.happens(OWN_FLUSH_PERMILLE) {
+            host.disk.background_flush(&mut |bound| self.rng.below(bound));
+        }
         let before = host.disk.counters();
         let Some(process) = host.process_of(generation) else { return };
         self.trace.line(self.now, format_args!("host {} {}", id.0, process.pool.name(ticket.actor)));
