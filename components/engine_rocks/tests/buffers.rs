@@ -117,6 +117,6 @@ fn flushes_that_rocksdb_begins_by_itself_leave_that_of_the_store_due() {
     let folder = tempfile::tempdir().unwrap();
     let kv = open(&folder);
     write_counted(&kv, 20_000);
-    assert!(kv.unflushed_bytes() >= 20_000 * 8);
-    assert!(kv.flush_room_bytes() <= kv.unflushed_bytes());
+    assert!(kv.unflushed_bytes() >= 20_000 * 100);
+    assert!(kv.flush_room_bytes() < kv.unflushed_bytes());
 }

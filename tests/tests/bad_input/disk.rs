@@ -29,9 +29,10 @@ async fn on_small_device() -> Result<Cluster> {
     let launcher = ["unshare", "--mount", own_users, "--propagation", "private", "sh", "-c", &mount, "sh"];
     let options = Options {
         stores: 1,
+        // A flush would truncate the log, and these values compress so well that the device would never fill.
         configuration: format!(
             "reserve_space = \"{RESERVE_MIB}MiB\"\nlog_memtable_size = \"16MiB\"\nkv_memtable_size = \"16MiB\"\n\
-             flush_size = \"128MiB\"\n"
+             flush_size = \"1GiB\"\n"
         ),
         launcher: launcher.map(str::to_owned).to_vec(),
         ..Options::default()
