@@ -61,6 +61,4 @@ pub use message::{Message, MessageBody, SnapshotMeta, Stamp};
 use options::OwnOptions;
 pub use options::{Behaviour, InitialState, Options};
 pub use ready::{ReadState, Ready, RoleChange};
-pub use status::{
-    Lease, PeerStatus, Replication, Role, SleepContract, SnapshotOutcome, Status,
-};
+pub use status::{Lease, PeerStatus, Replication, Role, SleepContract, SnapshotOutcome, Status};

@@ -65,8 +65,6 @@ impl Options {
     pub fn new(id: PeerId, seed: u64) -> Options {
         Options { id, seed, priority: 0, behaviour: Arc::default() }
     }
-
-    
 }
 
 impl Default for Behaviour {

@@ -14,8 +14,6 @@ pub enum Role {
     Leader,
 }
 
-
-
 /// The state that all peers must share before their group sleeps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SleepContract {

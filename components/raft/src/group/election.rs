@@ -11,13 +11,10 @@ use super::{
     state::{Ballot, ElectionClock, Follower, Leader, LeaderReads, RoleState},
 };
 use crate::{
-    Message, MessageBody, Role, limits::SUSPICION_DELAY_MAX, progress::Progress,
-    quorum::VoteResult,
+    Message, MessageBody, Role, limits::SUSPICION_DELAY_MAX, progress::Progress, quorum::VoteResult,
 };
 
 impl RaftGroup {
-    
-
     /// Shortens the wait for the next election, because there is evidence that the leader's store is down. This peer
     /// asks for votes after a short random wait, but not before its promise to the leader ends. If it hears the leader
     /// in the meantime, nothing happens.
@@ -70,9 +67,11 @@ impl RaftGroup {
     }
 
     /// Begins a pre-vote, at once or when the promise to a leader ends. The election timeout calls it. A leader does nothing.
-pub fn campaign(&mut self, now: Instant) {
-self.rouse(now);
-if self.role() == Role::Leader { return; }
+    pub fn campaign(&mut self, now: Instant) {
+        self.rouse(now);
+        if self.role() == Role::Leader {
+            return;
+        }
         let is_forced = self.should_force(now);
         if !is_forced && !self.may_campaign() {
             self.election.rearm(&self.options, now);

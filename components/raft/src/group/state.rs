@@ -54,7 +54,6 @@ pub(super) struct ForwardedRead {
 pub(super) struct Ballot {
     /// Each voter that has answered, and whether it granted its vote.
     answers: Vec<(PeerId, bool)>,
-    /// The reason for the campaign.
 }
 
 #[derive(Clone, Debug, Hash)]

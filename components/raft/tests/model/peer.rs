@@ -1,6 +1,6 @@
 //! One peer of the model: the production group, its disk, and the writes in progress.
 
-use std::{sync::Arc, collections::VecDeque};
+use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
 use types::{ConfigurationChange, Entry, EntryKind, HardState, Index, Instant, LogPosition, PeerId, Term};
