@@ -11,8 +11,7 @@ use store::{
     PlacementMessage, SplitKeys, Store, StoreMessage, Transport,
 };
 use types::{
-    ClusterSettings, Epoch, Goal, Instant, KeyMode, Merge, Region, RegionId, StoreId, StoreLoad, StoreRecord,
-    Term,
+    ClusterSettings, Epoch, Goal, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term,
 };
 
 use crate::{
@@ -194,7 +193,7 @@ impl PlacementWorker {
                 Effect::Respond(caller, response) => self.respond(now, caller, response),
                 Effect::Split { region_id, split } => {
                     let (mailbox, change_id) = (Arc::clone(&self.mailbox), split.change_id);
-                    self.administer(region_id, Some(split.epoch), AdminAction::Split(split), move |result| {
+                    self.administer(region_id, AdminAction::Split(split), move |result| {
                         mailbox.send(PlacementMail::SplitEnded(change_id, result));
                     });
                 }
@@ -208,7 +207,7 @@ impl PlacementWorker {
                 Effect::Goal(goal) => self.carry_out(goal),
                 Effect::Destroy(region) => {
                     let region_id = region.id;
-                    self.administer(region_id, None, AdminAction::DestroyPeer(region), move |result| {
+                    self.administer(region_id, AdminAction::DestroyPeer(region), move |result| {
                         if let Err(error) = result {
                             // If the peer still knows no leader, the agent lists it again in a minute.
                             tracing::info!(region = %region_id, %error, "a removed peer cannot be destroyed yet");
@@ -249,17 +248,9 @@ impl PlacementWorker {
     /// Gives the region's leader, which is here, its goal. If the leader refuses, the host repeats the goal with the epoch that
     /// the leader reports, as long as the goal holds.
     fn carry_out(&self, goal: RegionGoal) {
-        let RegionGoal { region_id, epoch, operation_id, goal: Goal { peers, leader, absorbs } } = goal;
-        let peer_on = |id| self.store.region(region_id)?.region?.find_peer_on(id);
-        let action = match (absorbs, leader.map(peer_on)) {
-            (Some((source_id, source_epoch)), _) => {
-                AdminAction::Merge(Merge { change_id: operation_id, epoch, source_id, source_epoch })
-            }
-            (None, None) => AdminAction::SetPeers { peers, change_id: operation_id },
-            (None, Some(Some(leader))) => AdminAction::TransferLeader(leader.id),
-            (None, Some(None)) => return,
-        };
-        self.administer(region_id, Some(epoch), action, move |result| {
+        let RegionGoal { region_id, epoch, operation_id, goal } = goal;
+        let action = AdminAction::Goal { goal, epoch: Some(epoch), change_id: operation_id };
+        self.administer(region_id, action, move |result| {
             if let Err(error) = result {
                 tracing::debug!(region = %region_id, operation_id, %error, "the leader refuses a goal");
             }
@@ -269,12 +260,12 @@ impl PlacementWorker {
     fn administer(
         &self,
         region_id: RegionId,
-        epoch: Option<Epoch>,
+
         action: AdminAction,
         on_result: impl FnOnce(store::Result<()>) + Send + 'static,
     ) {
         let responder = store::Responder::new(on_result);
-        self.store.admin(AdminRequest { region_id, epoch, action, responder });
+        self.store.admin(AdminRequest { region_id, action, responder });
     }
 }
 

@@ -353,7 +353,7 @@ impl Asker {
         let split = &mut self.splits[at];
         let Some((leader, _)) = self.world.leader_of(split.parent) else { return };
         split.is_asked = true;
-        let body = CallBody::Admin(split.parent, None, AdminAction::Split(split.split.clone()));
+        let body = CallBody::Admin(split.parent, AdminAction::Split(split.split.clone()));
         let call = self.world.call(ASKER, leader, body);
         self.open.insert(call, Question::Split(at));
     }

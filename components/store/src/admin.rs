@@ -1,15 +1,13 @@
 //! Requests of operators and of placement about one region.
 
 use bytes::Bytes;
-use types::{Epoch, Merge, Peer, PeerId, Region, RegionId, RegionSize, Split, SplitTrace};
+use types::{Epoch, Goal, Peer, PeerId, Region, RegionId, RegionSize, Split, SplitTrace};
 
 use crate::Responder;
 
 /// A request about one region.
 pub struct AdminRequest {
     pub region_id: RegionId,
-    /// The epoch for which the request was made; the peer refuses another one, and answers with the current one.
-    pub epoch: Option<Epoch>,
     pub action: AdminAction,
     /// Answered once the action is under way (a change of peers) or done (all others).
     pub responder: Responder<()>,
@@ -18,21 +16,16 @@ pub struct AdminRequest {
 /// The action that an [`AdminRequest`] asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminAction {
-    /// Makes this peer the leader.
-    TransferLeader(PeerId),
-    /// Gives the region these peers: voters and learners, without joint roles. The leader drives the change, one safe
-    /// step at a time, and leaves a joint configuration by itself.
-    SetPeers {
-        /// The goal, in order of peer id.
-        peers: Vec<Peer>,
-        /// Names the change.
+    /// Lets the leader absorb the goal's neighbour, else hand over to the goal's leader, else change to the goal's peers.
+    Goal {
+        goal: Goal,
+        /// The epoch for which the goal was made. The leader refuses another one, and answers with the present one.
+        epoch: Option<Epoch>,
+        /// Names the change. A request that is repeated under the same id joins the first one.
         change_id: u64,
     },
     /// Divides the region. A request that is repeated under the same id joins the first one.
     Split(Split),
-    /// Lets the region absorb its right neighbour, which ends. A request that is repeated under the same id joins the
-    /// first one.
-    Merge(Merge),
     /// Ends the peer on this store, which need not lead: it was removed, as this newer descriptor shows. Refused if the
     /// descriptor is not newer than the peer's own, or names the peer.
     DestroyPeer(Region),

@@ -20,7 +20,7 @@ use crate::{
     liveness::{LivenessMail, Unreachable},
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
     meta::Meta,
-    operation::{OperationMail, snapshot::SnapshotMail},
+    operation::{DestroyStage, OperationMail, snapshot::SnapshotMail},
     ports::PlacementClient,
     read::ReadMail,
     request::{Admitted, Proposal, ReadRequest, Responder},
@@ -180,7 +180,10 @@ impl Store {
                     router.snapshot.send(SnapshotMail::Ack(from, ack));
                 }
                 StoreMessage::Membership(message) => {
-                    router.send_operation(message.region_id(), OperationMail::Membership(from, message));
+                    router.send_operation(
+                        message.region_id(),
+                        OperationMail::Destroy(DestroyStage::Heard(from, message)),
+                    );
                 }
                 StoreMessage::Sleep(message) => router.send_sleep(from, message),
                 StoreMessage::Placement(message) => self.inner.placement.receive(from, message),

@@ -46,7 +46,7 @@ pub(crate) enum RaftMail {
     /// A read that the lease did not cover.
     ReadIndex(PendingRead),
     /// A step of an operation.
-    Operation(OperationMail),
+    Operation(RegionId, OperationMail),
     /// Another store has become live, suspected, fit or unfit.
     StoreHealth(StoreId, StoreHealth),
     /// This store has become fit or unfit to lead.
@@ -190,7 +190,7 @@ impl RaftWorker {
             RaftMail::Recorded(sequences) => self.on_recorded(&sequences),
             RaftMail::Applied(notices) => notices.into_iter().for_each(|notice| self.on_applied(now, notice)),
             RaftMail::ReadIndex(read) => self.on_read(now.monotonic, read),
-            RaftMail::Operation(mail) => self.on_operation(now, mail),
+            RaftMail::Operation(region_id, mail) => self.on_operation(now, region_id, mail),
             RaftMail::StoreHealth(store, health) => self.on_store_health(now.monotonic, store, health),
             RaftMail::OwnFitness(unfitness) => self.on_own_fitness(now.monotonic, unfitness),
             RaftMail::Preference(preference) => {
@@ -444,7 +444,7 @@ impl RaftWorker {
                 self.timers.insert((deadline, *region_id));
             }
         }
-        ended.into_iter().for_each(|region_id| self.begin_end(region_id));
+        ended.into_iter().for_each(|region_id| self.end_peer(now.monotonic, region_id));
         for region_id in std::mem::take(&mut self.out.unfinished) {
             self.touch(region_id);
         }
@@ -481,10 +481,7 @@ impl RaftWorker {
         for (mailbox, batch) in router.apply.iter().zip(batches) {
             mailbox.send_all(batch);
         }
-        router.snapshot.send_all(self.out.snapshots.drain(..));
-        for (region_id, mail) in self.out.operations.drain(..) {
-            router.send_operation(region_id, mail);
-        }
+        self.out.operations.send(router);
     }
 
     fn report(&mut self) {

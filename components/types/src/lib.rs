@@ -37,7 +37,7 @@ pub use entry::{Entry, EntryKind, HardState, LogPosition};
 pub use goal::Goal;
 pub use id::{ClusterId, Incarnation, Index, PeerId, RegionId, StoreId, Term};
 pub use instant::{Instant, WallTime};
-pub use merge::{Merge, MergeCommand, MergeStep, RegionCommand};
+pub use merge::{MergeCommand, MergeStep, RegionCommand};
 pub use random::Random;
 pub use range::{EndKey, KeyRange};
 pub use range_map::{RangeMap, Ranged};

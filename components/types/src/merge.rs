@@ -11,18 +11,6 @@ pub enum RegionCommand {
     Merge(MergeCommand),
 }
 
-/// A request for a merge, for the leader of the target.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Merge {
-    /// Names the merge.
-    pub change_id: u64,
-    /// The target's epoch. If it has changed by then, nothing happens.
-    pub epoch: Epoch,
-    pub source_id: RegionId,
-    /// The source's epoch. If it has changed by then, nothing happens.
-    pub source_epoch: Epoch,
-}
-
 /// A step of a merge, for the log of one of the two regions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MergeCommand {

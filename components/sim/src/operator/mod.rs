@@ -12,7 +12,7 @@ use placement::{
     limits::MERGE_AFTER_MIN,
 };
 use store::AdminAction;
-use types::{Peer, PeerRole, RegionId};
+use types::{Goal, Peer, PeerRole, RegionId};
 
 pub(crate) use self::splits::REGIONS_MAX;
 use self::{
@@ -216,8 +216,9 @@ impl Operator {
         if others.is_empty() {
             return;
         }
-        let action = AdminAction::TransferLeader(self.rng.pick(&others));
-        let call = world.call(Site::Operator, leader, CallBody::Admin(region_id, None, action));
+        let Some(heir) = region.find_peer(self.rng.pick(&others)) else { return };
+        let action = AdminAction::Goal { goal: Goal::led_on(heir.store_id), epoch: None, change_id: 0 };
+        let call = world.call(Site::Operator, leader, CallBody::Admin(region_id, action));
         self.transfers.insert(call, region_id);
     }
 

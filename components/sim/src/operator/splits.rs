@@ -161,8 +161,7 @@ impl Splits {
     fn send(&mut self, world: &mut World, to: HostId, at: usize) {
         let asked = &mut self.asked[at];
         asked.call_count += 1;
-        let epoch = self.rng.happens(500).then_some(asked.split.epoch);
-        let body = CallBody::Admin(asked.region_id, epoch, AdminAction::Split(asked.split.clone()));
+        let body = CallBody::Admin(asked.region_id, AdminAction::Split(asked.split.clone()));
         let call = world.call(Site::Operator, to, body);
         self.calls.insert(call, at);
     }

@@ -27,7 +27,7 @@ pub enum CallBody {
     /// A call to placement.
     Placement(placement::Call),
     /// A request of an operator.
-    Admin(RegionId, Option<Epoch>, AdminAction),
+    Admin(RegionId, AdminAction),
     Compact(RegionId),
     Recover(RecoveryOrder),
 }

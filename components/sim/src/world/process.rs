@@ -141,9 +141,9 @@ impl Process {
                 self.answers.responder(id, AnswerBody::Admin).reply(self.store.recover(order))
             }
             CallBody::Placement(call) => self.placement.call(call, self.answers.placement_responder(id)),
-            CallBody::Admin(region_id, epoch, action) => {
+            CallBody::Admin(region_id, action) => {
                 let responder = self.answers.responder(id, AnswerBody::Admin);
-                self.store.admin(AdminRequest { region_id, epoch, action, responder });
+                self.store.admin(AdminRequest { region_id, action, responder });
             }
         }
     }

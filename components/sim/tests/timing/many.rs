@@ -8,7 +8,7 @@ use bytes::Bytes;
 use placement::{AllocateIds, Answer, ChangeSettings, HostAnswer};
 use sim::world::{AnswerBody, CallBody, HostId};
 use store::{AdminAction, RegionPicture};
-use types::{PeerId, RegionId, Split, SplitChild};
+use types::{Goal, PeerId, RegionId, Split, SplitChild};
 
 use super::{Cluster, LOOK_INTERVAL, is_founded};
 
@@ -66,15 +66,13 @@ impl Many {
     }
 
     fn lead_from_first_host(&mut self, region_id: RegionId) {
-        let (leader, picture) = self.cluster.world.leader_of(region_id).expect("the region has a leader");
+        let (leader, _) = self.cluster.world.leader_of(region_id).expect("the region has a leader");
         if leader == HostId(0) {
             return;
         }
         let store = self.cluster.world.store(HostId(0)).expect("it runs").ident().store_id;
-        let target =
-            picture.region.and_then(|region| region.find_peer_on(store)).expect("a peer lives there");
-        let action = AdminAction::TransferLeader(target.id);
-        self.cluster.ask(leader, CallBody::Admin(region_id, None, action));
+        let action = AdminAction::Goal { goal: Goal::led_on(store), epoch: None, change_id: 0 };
+        self.cluster.ask(leader, CallBody::Admin(region_id, action));
         self.cluster.advance(Duration::from_secs(2), |world| {
             world.leader_of(region_id).is_some_and(|(leader, _)| leader == HostId(0))
         });
@@ -112,7 +110,7 @@ impl Many {
             let leader_stores = vec![picture.peer.store_id];
             let split = Split { change_id, epoch: region.epoch, leader_stores, children };
             let next = split.children.last().expect("there are some").region_id;
-            let body = self.cluster.ask(HostId(0), CallBody::Admin(parent, None, AdminAction::Split(split)));
+            let body = self.cluster.ask(HostId(0), CallBody::Admin(parent, AdminAction::Split(split)));
             assert_eq!(body, AnswerBody::Admin(Ok(())));
             parent = next;
         }

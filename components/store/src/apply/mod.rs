@@ -235,9 +235,7 @@ impl ApplyWorker {
         }
         for (region_id, position, command) in self.effects.reached.drain(..) {
             let command = Box::new(command);
-            self.shared
-                .router
-                .send_operation(region_id, OperationMail::Reached { region_id, position, command });
+            self.shared.router.send_operation(region_id, OperationMail::Reached { position, command });
         }
         let mut reads: BTreeMap<RegionId, Vec<_>> = BTreeMap::new();
         for (region_id, read) in self.effects.reads.drain(..) {

@@ -7,7 +7,7 @@ use types::{Index, Instant, LogPosition, Region, RegionId, RegionSize};
 use super::{ApplyWorker, applier::Applier};
 use crate::{
     Config,
-    limits::{COUNT_RETRY_INTERVAL, SPLIT_PARTS_MAX},
+    limits::COUNT_RETRY_INTERVAL,
     operation::OperationMail,
     shared::Shared,
     size::{
@@ -129,7 +129,7 @@ impl Applier {
         size.removed_count = size.removed_count.saturating_sub(known.removed_count);
         size.measured = counted.size;
         size.is_rough = false;
-        let part_count = policy::part_count(counted.size, config).min(SPLIT_PARTS_MAX);
+        let part_count = policy::part_count(counted.size, config);
         let cuts = counted.divide(part_count);
         (sizing.cuts, sizing.total) = (cuts.clone(), counted.size);
         tracing::debug!(region = self.region.id.0, size = ?counted.size, parts = cuts.len() + 1, "region is counted");
@@ -176,6 +176,6 @@ impl ApplyWorker {
         self.effects.dirty.insert(region_id);
         let Some(cuts) = cuts else { return };
         let (keys, version) = (cuts.into_iter().map(|cut| cut.key).collect(), applier.region.epoch.version);
-        self.shared.router.send_operation(region_id, OperationMail::Oversized { region_id, version, keys });
+        self.shared.router.send_operation(region_id, OperationMail::oversized(version, keys));
     }
 }

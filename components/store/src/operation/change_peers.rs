@@ -11,7 +11,9 @@
 
 use engine::KvEngine;
 use raft::confchange::Changer;
-use types::{ConfigurationChange, Entry, Epoch, Index, Instant, Peer as PeerIdentity, PeerId, PeerRole};
+use types::{
+    ConfigurationChange, Entry, Epoch, Index, Instant, Peer as PeerIdentity, PeerId, PeerRole, StoreId,
+};
 
 use crate::{
     Error, Result,
@@ -136,6 +138,12 @@ impl Peer {
         self.operations.change = Some(Box::new(PeersChange { goal, change_id, has_begun: false }));
         self.drive_change(now);
         Ok(())
+    }
+
+    pub(super) fn transfer_leader_to_store(&mut self, now: Instant, to: StoreId) -> Result<()> {
+        let heir = self.region().and_then(|region| region.find_peer_on(to));
+        let heir = heir.ok_or_else(|| Error::Refused(format!("the region has no peer on store {to}")))?;
+        self.transfer_leader(now, heir.id).map_err(|error| Error::Refused(error.to_string()))
     }
 
     /// Returns whether the last configuration in the log, applied or not, lacks one of these peers that the applied one

@@ -16,7 +16,7 @@ use engine::{EndedPeer, KvBatch};
 use kv::keys;
 use types::{Index, Instant, Region, RegionId};
 
-use super::{OperationMail, ReachedCommand, replay::delete_rows};
+use super::{MergeStage, OperationMail, ReachedCommand, SnapshotStage, replay::delete_rows};
 use crate::{
     Error,
     apply::{ApplyMail, ApplyWorker},
@@ -39,7 +39,7 @@ pub(crate) struct Closing {
 impl RaftWorker {
     /// Asks the worker of a region to close its peer.
     pub(super) fn request_close(&mut self, region_id: RegionId, closing: Closing) {
-        let mail = OperationMail::Close(region_id, Box::new(closing));
+        let mail = OperationMail::Close(Box::new(closing));
         self.shared.router.send_operation(region_id, mail);
     }
 
@@ -84,12 +84,12 @@ impl RaftWorker {
     }
 
     /// Goes on with the change for which a peer was closed.
-    pub(super) fn on_closed(&mut self, region_id: RegionId, closed: RegionId) {
+    pub(super) fn on_closed(&mut self, now: Instant, region_id: RegionId, closed: RegionId) {
         let Some(peer) = self.peers.get_mut(&region_id) else { return };
         if matches!(peer.operations.reached.as_deref(), Some(ReachedCommand::Absorb(_))) {
-            return self.record_merge(region_id);
+            return self.advance_merge(now, region_id, MergeStage::SourceClosed);
         }
-        self.with_peer(region_id, |peer, out| peer.on_closed(closed, out));
+        self.advance_snapshot(now, region_id, SnapshotStage::Closed(closed));
     }
 }
 
@@ -129,9 +129,7 @@ impl ApplyWorker {
                 read.request.responder.reply(Err(Error::ReadIndexNotReady(region_id)));
             }
         }
-        self.shared
-            .router
-            .send_operation(closed_by, OperationMail::Closed { region_id: closed_by, closed: region_id });
+        self.shared.router.send_operation(closed_by, OperationMail::Closed { closed: region_id });
     }
 }
 

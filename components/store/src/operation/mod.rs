@@ -21,7 +21,7 @@
 //!       ◀──── Recorded ─────┘
 //!       └─────────────────── Effect ────────▶ 4 effect: one KV batch, with the mark of the record
 //!                                               └── RecordApplied ───▶ 5 flush; then the record goes, and
-//!       ◀──────────────────────── Ended ─────────────────────────────  the log of a peer that ended
+//!       ◀─────────────────────── Flushed ────────────────────────────  the log of a peer that ended
 //! ```
 //!
 //! The end of a peer and a snapshot need no command, and begin at stage 3. A store that starts repeats stage 4 for
@@ -29,6 +29,10 @@
 //!
 //! A command without a record, such as the first steps of a merge, takes effect in stage 2. A peer whose region was
 //! absorbed ends with the record of its neighbour ([`close`]).
+//!
+//! Each room has one function with all of its stages from top to bottom: [`RaftWorker::advance_split`],
+//! [`RaftWorker::advance_merge`], [`RaftWorker::advance_snapshot`], [`RaftWorker::advance_destroy`], and `SafeStep::towards`
+//! in [`change_peers`].
 //!
 //! A further operation is a room and a variant of [`RegionCommand`], [`ReachedCommand`], [`Effect`] and
 //! `LifecycleChange`. The compiler then names every `match` that needs an arm.
@@ -54,18 +58,18 @@ use actor::Now;
 use bytes::Bytes;
 use engine::{LifecycleChange, LifecycleRecord, LogBatch, LogWrite};
 use types::{
-    Entry, Index, LogPosition, MergeCommand, MergeStep, PeerId, Region, RegionCommand, RegionId, StoreId,
-    WallTime,
+    Entry, Goal, Index, LogPosition, MergeCommand, MergeStep, PeerId, Region, RegionCommand, RegionId,
+    StoreId, WallTime,
 };
 
 use self::{
     close::Closing,
-    merge::{AbsorbDraft, FreezeRequest},
-    snapshot::{ReceivedSnapshot, SnapshotInstall, SnapshotMail},
-    split::{Birth, Claim, SplitDraft},
+    merge::{AbsorbDraft, Merge, MergeStage},
+    snapshot::{SnapshotInstall, SnapshotMail, SnapshotStage},
+    split::{Birth, SplitDraft, SplitStage},
 };
 pub(crate) use self::{
-    destroy::{Contact, ending_peers},
+    destroy::{Contact, DestroyStage, ending_peers},
     merge::MergePart,
     peer::Operations,
     replay::{last_sequence, replay},
@@ -76,7 +80,6 @@ use crate::{
     admin::{AdminAction, AdminRequest},
     apply::{ApplyMail, ApplyWorker},
     codec::{self, RegionRow},
-    message::MembershipMessage,
     peer::Peer,
     round::{RaftMail, RaftWorker},
     router::Router,
@@ -117,71 +120,32 @@ pub(crate) enum Effect {
     },
 }
 
-/// Mail of a raft worker about operations.
+/// Mail of a raft worker about an operation on one of its regions.
 pub(crate) enum OperationMail {
     /// A request of an operator or of placement.
     Admin(AdminRequest),
     /// An applier has reached a command of its region at this position, and has stopped there.
     Reached {
-        region_id: RegionId,
         position: LogPosition,
         command: Box<ReachedCommand>,
     },
-    /// A region that this store leads was counted, and is too large.
-    Oversized {
-        region_id: RegionId,
-        /// The version of the region's epoch when it was counted: with another one it has another range.
-        version: u64,
-        /// Keys at which it can be divided.
-        keys: Vec<Bytes>,
-    },
-    /// A split, whose parent has another worker, asks for the place of a child's peer.
-    Claim {
-        parent: RegionId,
-        child: RegionId,
-        peer_id: PeerId,
-    },
-    /// The answer to a claim.
-    Claimed {
-        parent: RegionId,
-        child: RegionId,
-        claim: Claim,
-    },
-    /// The data of a split's child is there: its peer begins.
-    Born(Box<Birth>),
-    /// A neighbour wants to absorb this region.
-    FreezeWanted(RegionId, FreezeRequest),
-    /// The other region of a merge has taken a step.
-    MergeMoved(RegionId),
+    Split(SplitStage),
+    Merge(MergeStage),
+    Snapshot(SnapshotStage),
+    Destroy(DestroyStage),
     /// The region's peer here ends, and its neighbour's record says so.
-    Close(RegionId, Box<Closing>),
+    Close(Box<Closing>),
     /// A peer that a change of this region ends has left its actors.
     Closed {
-        region_id: RegionId,
         closed: RegionId,
     },
-    /// A snapshot has arrived as a whole.
-    SnapshotReceived(Box<ReceivedSnapshot>),
-    SnapshotSent {
-        region_id: RegionId,
-        to: PeerId,
-        outcome: raft::SnapshotOutcome,
-    },
-    /// From another store, about a peer's membership in its region.
-    Membership(StoreId, MembershipMessage),
     /// The peer of a region leads without a quorum.
     Force {
-        region_id: RegionId,
         /// Peers that count as lost although their stores live.
         absent: Vec<PeerId>,
     },
     /// A region begins empty, with its only voter here.
     Found(Box<Region>),
-    /// The end of a peer is durable and its log is gone: the region may have another peer here.
-    Ended {
-        region_id: RegionId,
-        peer_id: PeerId,
-    },
 }
 
 /// The beginnings and ends of the peers of one raft worker.
@@ -219,36 +183,54 @@ fn check(command: &RegionCommand, region: &Region, part: Option<&MergePart>) -> 
 
 // Stage 1: a request becomes a command, or configurations, in the region's log.
 
-impl Peer {
-    pub(crate) fn on_admin(
-        &mut self,
-        now: types::Instant,
-        store_id: StoreId,
-        request: AdminRequest,
-        neighbour: Option<Arc<Region>>,
-    ) {
-        self.sleep.note_request(now);
-        let AdminRequest { epoch, action, responder, .. } = request;
-        let result = match action {
-            // The command names its epoch itself: a repeated one belongs to an earlier epoch, and is answered all the
-            // same.
-            AdminAction::Split(split) => match self.check_leads(store_id, None) {
-                Ok(()) => return self.propose_command(now, RegionCommand::Split(split), responder),
-                Err(error) => Err(error),
-            },
-            AdminAction::Merge(merge) => match self.check_leads(store_id, None) {
-                Ok(()) => return self.start_merge(now, &merge, neighbour, responder),
-                Err(error) => Err(error),
-            },
-            AdminAction::SetPeers { peers, change_id } => self
-                .check_leads(store_id, epoch)
-                .and_then(|()| self.start_change(now, epoch, peers, change_id)),
-            AdminAction::TransferLeader(to) => self.check_leads(store_id, epoch).and_then(|()| {
-                self.transfer_leader(now, to).map_err(|error| Error::Refused(error.to_string()))
-            }),
-            AdminAction::DestroyPeer(region) => self.on_destroy_order(&region),
+impl RaftWorker {
+    fn on_admin(&mut self, now: Now, AdminRequest { region_id, action, responder }: AdminRequest) {
+        let store_id = self.shared.ident.store_id;
+        self.touch(region_id);
+        let Some(peer) = self.peers.get_mut(&region_id) else {
+            return responder.reply(Err(Error::RegionNotFound(region_id)));
         };
-        responder.reply(result);
+        peer.sleep.note_request(now.monotonic);
+        // Splits and merges check the epoch themselves: a repeated one belongs to an earlier epoch, and is answered all the same.
+        match (action, peer.check_leads(store_id, None)) {
+            (AdminAction::DestroyPeer(region), _) => {
+                self.advance_destroy(
+                    now.monotonic,
+                    region_id,
+                    DestroyStage::Ordered(Box::new(region), responder),
+                );
+            }
+            (_, Err(error)) => responder.reply(Err(error)),
+            (AdminAction::Split(split), Ok(())) => {
+                self.advance_split(now, region_id, SplitStage::Requested(Box::new(split), responder));
+            }
+            (
+                AdminAction::Goal {
+                    goal: Goal { absorbs: Some((source_id, source_epoch)), .. },
+                    epoch,
+                    change_id,
+                },
+                Ok(()),
+            ) => {
+                let merge = Merge {
+                    change_id,
+                    epoch: epoch.unwrap_or_else(|| peer.epoch()),
+                    source_id,
+                    source_epoch,
+                };
+                self.advance_merge(
+                    now.monotonic,
+                    region_id,
+                    MergeStage::Requested(Box::new(merge), responder),
+                );
+            }
+            (AdminAction::Goal { goal, epoch, change_id }, Ok(())) => {
+                responder.reply(peer.check_leads(store_id, epoch).and_then(|()| match goal.leader {
+                    Some(to) => peer.transfer_leader_to_store(now.monotonic, to),
+                    None => peer.start_change(now.monotonic, epoch, goal.peers, change_id),
+                }));
+            }
+        }
     }
 }
 
@@ -295,58 +277,34 @@ pub(crate) fn successors(row: RegionRow) -> Vec<Region> {
 // Stage 3: the raft worker records the change, and waits until the record is durable.
 
 impl RaftWorker {
-    pub(crate) fn on_operation(&mut self, now: Now, mail: OperationMail) {
+    pub(crate) fn on_operation(&mut self, now: Now, region_id: RegionId, mail: OperationMail) {
         match mail {
-            OperationMail::Admin(request) => {
-                let (region_id, store_id) = (request.region_id, self.shared.ident.store_id);
-                // The leader of the region that grows has to know the other one.
-                let neighbour = match &request.action {
-                    AdminAction::Merge(merge) => self.shared.views.find(merge.source_id),
-                    AdminAction::Split(_)
-                    | AdminAction::SetPeers { .. }
-                    | AdminAction::TransferLeader(_)
-                    | AdminAction::DestroyPeer(_) => None,
-                };
-                let neighbour = neighbour.and_then(|view| view.region());
-                match self.peers.get_mut(&region_id) {
-                    Some(peer) => peer.on_admin(now.monotonic, store_id, request, neighbour),
-                    None => return request.responder.reply(Err(Error::RegionNotFound(region_id))),
-                }
-                self.touch(region_id);
+            OperationMail::Admin(request) => self.on_admin(now, request),
+            OperationMail::Reached { position, command } => {
+                self.on_reached(now, region_id, position, command);
             }
-            OperationMail::Reached { region_id, position, command } => {
-                self.on_reached(region_id, position, command);
-            }
-            OperationMail::Oversized { region_id, version, keys } => {
-                self.with_peer(region_id, |peer, _| peer.on_oversized(now.monotonic, version, keys));
-            }
-            OperationMail::Claim { parent, child, peer_id } => self.on_claim(parent, child, peer_id),
-            OperationMail::Claimed { parent, child, claim } => self.on_claimed(parent, child, claim),
-            OperationMail::Born(birth) => self.on_born(now, *birth),
-            OperationMail::FreezeWanted(region_id, request) => {
-                self.with_peer(region_id, |peer, _| peer.on_freeze_wanted(now.monotonic, request));
-            }
-            OperationMail::MergeMoved(region_id) => {
-                self.with_peer(region_id, |peer, _| peer.operations.hasten_merge(now.monotonic));
-            }
-            OperationMail::Close(region_id, closing) => self.on_close(region_id, closing),
-            OperationMail::Closed { region_id, closed } => self.on_closed(region_id, closed),
-            OperationMail::SnapshotReceived(received) => self.on_snapshot_received(now.monotonic, received),
-            OperationMail::SnapshotSent { region_id, to, outcome } => {
-                self.with_peer(region_id, |peer, _| peer.group.report_snapshot(now.monotonic, to, outcome));
-            }
-            OperationMail::Membership(from, message) => self.on_membership(now.monotonic, from, message),
-            OperationMail::Force { region_id, absent } => self.on_force(now, region_id, &absent),
+            OperationMail::Split(stage) => self.advance_split(now, region_id, stage),
+            OperationMail::Merge(stage) => self.advance_merge(now.monotonic, region_id, stage),
+            OperationMail::Snapshot(stage) => self.advance_snapshot(now.monotonic, region_id, stage),
+            OperationMail::Destroy(stage) => self.advance_destroy(now.monotonic, region_id, stage),
+            OperationMail::Close(closing) => self.on_close(region_id, closing),
+            OperationMail::Closed { closed } => self.on_closed(now.monotonic, region_id, closed),
+            OperationMail::Force { absent } => self.on_force(now, region_id, &absent),
             OperationMail::Found(region) => self.on_found(*region),
-            OperationMail::Ended { region_id, peer_id } => self.on_ended(region_id, peer_id),
         }
     }
 
-    fn on_reached(&mut self, region_id: RegionId, position: LogPosition, command: Box<ReachedCommand>) {
+    fn on_reached(
+        &mut self,
+        now: Now,
+        region_id: RegionId,
+        position: LogPosition,
+        command: Box<ReachedCommand>,
+    ) {
         let Some(peer) = self.peers.get_mut(&region_id) else { return };
         if peer.has_undecided_snapshot() {
             // Raft decides in this round whether the snapshot replaces the log that holds the command.
-            let mail = OperationMail::Reached { region_id, position, command };
+            let mail = OperationMail::Reached { position, command };
             return self.shared.router.send_operation(region_id, mail);
         }
         // Behind a snapshot that was accepted meanwhile the applier begins anew.
@@ -355,14 +313,23 @@ impl RaftWorker {
         }
         if !self.shared.meta.begin_change(region_id) {
             // The snapshot of a neighbour is about to end this peer, unless Raft refuses it in this round.
-            let mail = OperationMail::Reached { region_id, position, command };
+            let mail = OperationMail::Reached { position, command };
             return self.shared.router.send_operation(region_id, mail);
         }
         match *command {
-            ReachedCommand::Split(draft) => self.claim_children(draft),
-            ReachedCommand::Absorb(draft) => self.close_source(draft),
+            ReachedCommand::Split(draft) => {
+                self.advance_split(now, region_id, SplitStage::Reached(Box::new(draft)))
+            }
+            ReachedCommand::Absorb(draft) => {
+                self.advance_merge(now.monotonic, region_id, MergeStage::Reached(Box::new(draft)))
+            }
             ReachedCommand::Recorded => {}
         }
+    }
+
+    /// Ends a peer that has nothing under way any more.
+    pub(crate) fn end_peer(&mut self, now: types::Instant, region_id: RegionId) {
+        self.advance_destroy(now, region_id, DestroyStage::Idle);
     }
 
     /// Adds a record to the round's log batch. Its effect follows once the record is durable.
@@ -422,7 +389,7 @@ pub(crate) fn remove_record(record: &LifecycleRecord, batch: &mut LogBatch) {
 /// Tells the actors that waited for the flush of a record's effect.
 pub(crate) fn finish_record(record: LifecycleRecord, router: &Router) {
     let end = |region_id, peer_id| {
-        router.send_operation(region_id, OperationMail::Ended { region_id, peer_id });
+        router.send_operation(region_id, OperationMail::Destroy(DestroyStage::Flushed(peer_id)));
     };
     match record.change {
         LifecycleChange::Snapshot { files, ended, .. } => {
@@ -440,8 +407,32 @@ fn clearing(region_id: RegionId) -> LogWrite {
     LogWrite { region_id, is_cleared: true, ..LogWrite::default() }
 }
 
+/// The mail that operations send at the end of a raft worker's round.
+#[derive(Default)]
+pub(crate) struct OperationOutbox {
+    snapshots: Vec<SnapshotMail>,
+    /// Mail about other regions of this store.
+    regions: Vec<(RegionId, OperationMail)>,
+}
+
+impl OperationOutbox {
+    pub(crate) fn send(&mut self, router: &Router) {
+        router.snapshot.send_all(self.snapshots.drain(..));
+        for (region_id, mail) in self.regions.drain(..) {
+            router.send_operation(region_id, mail);
+        }
+    }
+}
+
+impl OperationMail {
+    /// Returns the mail about a region that a count at this version has found too large.
+    pub(crate) fn oversized(version: u64, keys: Vec<Bytes>) -> OperationMail {
+        OperationMail::Split(SplitStage::Oversized { version, keys })
+    }
+}
+
 impl Router {
     pub(crate) fn send_operation(&self, region_id: RegionId, mail: OperationMail) {
-        self.send_raft(region_id, RaftMail::Operation(mail));
+        self.send_raft(region_id, RaftMail::Operation(region_id, mail));
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     ledger::Account,
     limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX},
     message::RaftEnvelope,
-    operation::{OperationMail, snapshot::SnapshotMail},
+    operation::OperationOutbox,
     outbox::Outbox,
     shared::Shared,
     view::LeaseView,
@@ -33,10 +33,7 @@ pub(crate) struct RoundOutput {
     pub(crate) messages_after_persist: Outbox,
     /// Mail to the apply workers, in order.
     pub(crate) applies: Vec<(RegionId, ApplyMail)>,
-    /// Mail to the snapshot worker.
-    pub(crate) snapshots: Vec<SnapshotMail>,
-    /// Mail to the raft workers of other regions of this store.
-    pub(crate) operations: Vec<(RegionId, OperationMail)>,
+    pub(crate) operations: OperationOutbox,
     /// Regions with more Readies than one round takes.
     pub(crate) unfinished: Vec<RegionId>,
 }

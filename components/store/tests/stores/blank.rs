@@ -5,7 +5,10 @@ use std::time::Duration;
 use store::{AdminAction, MembershipMessage, RaftEnvelope, StoreMessage};
 use types::{Epoch, KeyRange, Peer, PeerId, PeerRole, Region, RegionId, StoreId, Term};
 
-use crate::{FIRST, cluster::Cluster};
+use crate::{
+    FIRST,
+    cluster::{Cluster, led_on},
+};
 
 const SECOND: StoreId = StoreId(1_001);
 
@@ -58,8 +61,7 @@ fn a_blank_peer_that_no_leader_knows_ends() {
     cluster.grow_to_three_voters();
     let fourth = StoreId(1_003);
     let learner = Peer { id: PeerId(2_003), store_id: fourth, role: PeerRole::Learner };
-    let heir = cluster.region(FIRST).find_peer_on(SECOND).expect("a peer lives there").id;
-    assert_eq!(cluster.admin(FIRST, AdminAction::TransferLeader(heir)), Ok(()));
+    assert_eq!(cluster.admin(FIRST, led_on(SECOND)), Ok(()));
     cluster.advance(Duration::from_millis(300));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(SECOND));
     cluster.receive(fourth, FIRST, heartbeat(RegionId::FIRST, learner, 2));

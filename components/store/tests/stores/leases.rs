@@ -6,7 +6,11 @@ use std::time::Duration;
 use store::AdminAction;
 use types::{Outcome, RegionId, StoreId};
 
-use crate::{CHILD, FIRST, cluster::Cluster, get, value};
+use crate::{
+    CHILD, FIRST,
+    cluster::{Cluster, led_on, to_peers},
+    get, value,
+};
 
 const OTHERS: [StoreId; 2] = [StoreId(1_001), StoreId(1_002)];
 
@@ -122,8 +126,7 @@ fn a_lease_ends_in_time_where_stores_have_other_election_timeouts() {
 fn lead_on(cluster: &mut Cluster, store: StoreId) {
     let leader = cluster.leader(RegionId::FIRST).expect("a store leads");
     if leader != store {
-        let target = cluster.region(leader).find_peer_on(store).expect("a peer lives there").id;
-        assert_eq!(cluster.admin(leader, AdminAction::TransferLeader(target)), Ok(()));
+        assert_eq!(cluster.admin(leader, led_on(store)), Ok(()));
         cluster.advance(Duration::from_millis(300));
     }
     assert_eq!(cluster.leader(RegionId::FIRST), Some(store));
@@ -135,12 +138,11 @@ fn lead_on(cluster: &mut Cluster, store: StoreId) {
 fn read_workers_know_a_commit_index_before_it_leaves_the_store() {
     let mut cluster = three_voters_with("a", "1");
     let compared = cluster.compared_commits();
-    let target = cluster.region(FIRST).find_peer_on(OTHERS[0]).expect("a peer on the second store");
-    assert_eq!(cluster.admin(FIRST, AdminAction::TransferLeader(target.id)), Ok(()));
+    assert_eq!(cluster.admin(FIRST, led_on(OTHERS[0])), Ok(()));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.put(OTHERS[0], "a", "2"), Ok(Outcome::Done));
     let peers = cluster.region(OTHERS[0]).peers[1..].to_vec();
-    let action = AdminAction::SetPeers { peers, change_id: 2 };
+    let action = to_peers(peers, 2);
     assert_eq!(cluster.admin(OTHERS[0], action), Ok(()));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.region(OTHERS[0]).peers.len(), 2);

@@ -37,7 +37,7 @@ use store::{AdminAction, Error, Lane, StoreMessage};
 use types::{Answer, Outcome, Peer, PeerId, PeerRole, Query, RegionId, StoreId};
 
 use self::{
-    cluster::{CHILD, Cluster},
+    cluster::{CHILD, Cluster, led_on, to_peers},
     snapshots::{header_of, snapshot_of},
 };
 
@@ -76,8 +76,7 @@ fn a_message_with_an_absurd_term_changes_nothing() {
     cluster.receive(second, FIRST, message);
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(FIRST));
-    let target = cluster.region(FIRST).find_peer_on(second).expect("a peer lives there").id;
-    assert_eq!(cluster.admin(FIRST, AdminAction::TransferLeader(target)), Ok(()));
+    assert_eq!(cluster.admin(FIRST, led_on(second)), Ok(()));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(second));
 }
@@ -109,7 +108,7 @@ fn a_peer_that_has_no_data_yet_does_not_become_a_voter() {
     let peer = |id: u64, store: u64| Peer { id: PeerId(id), store_id: StoreId(store), role: PeerRole::Voter };
     let first = cluster.region(FIRST).peers[0];
     let peers = vec![first, peer(2_001, 1_001), peer(2_002, 1_002)];
-    let action = AdminAction::SetPeers { peers: peers.clone(), change_id: 1 };
+    let action = to_peers(peers.clone(), 1);
     assert_eq!(cluster.admin(FIRST, action), Ok(()));
     cluster.advance(Duration::from_secs(3));
     let role = |cluster: &Cluster| cluster.region(FIRST).find_peer_on(third).map(|peer| peer.role);
@@ -127,7 +126,7 @@ fn a_peer_that_was_never_heard_does_not_become_a_voter() {
     let mut cluster = Cluster::with_stores(3);
     cluster.cut(StoreId(1_002));
     let peers = [cluster.region(FIRST).peers.clone(), voters(&[2_002])].concat();
-    let action = AdminAction::SetPeers { peers: peers.clone(), change_id: 1 };
+    let action = to_peers(peers.clone(), 1);
     assert_eq!(cluster.admin(FIRST, action), Ok(()));
     for _ in 0..20 {
         let put = cluster.start_put(FIRST, "a", "1");
@@ -153,19 +152,19 @@ fn a_cancelled_change_stops() {
     let third = StoreId(1_002);
     cluster.cut(third);
     let peers = [first.clone(), voters(&[2_001, 2_002])].concat();
-    let action = AdminAction::SetPeers { peers, change_id: 1 };
+    let action = to_peers(peers, 1);
     assert_eq!(cluster.admin(FIRST, action.clone()), Ok(()));
     cluster.advance(Duration::from_secs(1));
     let is_learner = |cluster: &Cluster| {
         cluster.region(FIRST).find_peer_on(third).is_some_and(|peer| peer.role == PeerRole::Learner)
     };
     assert!(is_learner(&cluster), "it waits for the third store");
-    let others = AdminAction::SetPeers { peers: first.clone(), change_id: 2 };
+    let others = to_peers(first.clone(), 2);
     let refused = cluster.admin(FIRST, others.clone());
     assert!(matches!(refused, Err(Error::Changing { change_id: 1, .. })), "{refused:?}");
     // The same change again has no effect.
     assert_eq!(cluster.admin(FIRST, action), Ok(()));
-    let as_it_is = AdminAction::SetPeers { peers: cluster.region(FIRST).peers.clone(), change_id: 1 };
+    let as_it_is = to_peers(cluster.region(FIRST).peers.clone(), 1);
     assert_eq!(cluster.admin(FIRST, as_it_is), Ok(()));
     cluster.heal(third);
     cluster.advance(Duration::from_secs(1));
@@ -182,18 +181,15 @@ fn a_peer_whose_removal_is_under_way_is_not_added_again() {
     let first = cluster.region(FIRST).peers.clone();
     let third = Peer { role: PeerRole::Learner, ..voters(&[2_002])[0] };
     let with_third = [first.clone(), voters(&[2_001]), vec![third]].concat();
-    assert_eq!(
-        cluster.admin(FIRST, AdminAction::SetPeers { peers: with_third.clone(), change_id: 1 }),
-        Ok(())
-    );
+    assert_eq!(cluster.admin(FIRST, to_peers(with_third.clone(), 1)), Ok(()));
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.region(FIRST).peers, with_third);
     cluster.hang(FIRST, "apply-0");
     let without_third = [first, voters(&[2_001])].concat();
-    let change = AdminAction::SetPeers { peers: without_third.clone(), change_id: 2 };
+    let change = to_peers(without_third.clone(), 2);
     assert_eq!(cluster.admin(FIRST, change), Ok(()));
     cluster.advance(Duration::from_millis(100));
-    let as_it_was = AdminAction::SetPeers { peers: with_third, change_id: 2 };
+    let as_it_was = to_peers(with_third, 2);
     let refused = cluster.admin(FIRST, as_it_was);
     assert!(matches!(refused, Err(Error::EpochNotMatch { .. })), "{refused:?}");
     cluster.resume(FIRST, "apply-0");
@@ -236,8 +232,7 @@ fn an_entry_commits_while_the_leaders_fsync_hangs() {
 fn leadership_moves_on_request_and_requests_are_sent_on() {
     let mut cluster = Cluster::with_stores(3);
     cluster.grow_to_three_voters();
-    let target = cluster.region(FIRST).find_peer_on(StoreId(1_001)).expect("a peer on the second store");
-    assert_eq!(cluster.admin(FIRST, AdminAction::TransferLeader(target.id)), Ok(()));
+    assert_eq!(cluster.admin(FIRST, led_on(StoreId(1_001))), Ok(()));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(
         cluster.put(FIRST, "a", "1"),
@@ -252,7 +247,7 @@ fn a_write_waits_while_the_leadership_is_handed_over() {
     cluster.grow_to_three_voters();
     // The successor is cut off, so the transfer times out, and the old leader carries out the write.
     cluster.cut(StoreId(1_001));
-    cluster.admin(FIRST, AdminAction::TransferLeader(PeerId(2_001))).expect("it is begun");
+    cluster.admin(FIRST, led_on(StoreId(1_001))).expect("it is begun");
     let last = cluster.last_index(FIRST);
     let put = cluster.start_put(FIRST, "a", "1");
     assert_eq!(cluster.last_index(FIRST), last, "it waits");
@@ -262,7 +257,7 @@ fn a_write_waits_while_the_leadership_is_handed_over() {
     cluster.heal(StoreId(1_001));
     cluster.advance(Duration::from_secs(1));
     cluster.hang(StoreId(1_002), "raft");
-    cluster.admin(FIRST, AdminAction::TransferLeader(PeerId(2_002))).expect("it is begun");
+    cluster.admin(FIRST, led_on(StoreId(1_002))).expect("it is begun");
     let put = cluster.start_put(FIRST, "b", "2");
     cluster.resume(StoreId(1_002), "raft");
     let sent_on = cluster.finish(put);
@@ -329,10 +324,10 @@ fn a_second_change_waits_for_the_first() {
     goal.push(Peer { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
     // The new peer never catches up, so the change does not end.
     cluster.cut(StoreId(1_001));
-    let first = AdminAction::SetPeers { peers: goal.clone(), change_id: 7 };
+    let first = to_peers(goal.clone(), 7);
     assert_eq!(cluster.admin(FIRST, first.clone()), Ok(()));
     assert_eq!(cluster.admin(FIRST, first), Ok(()), "the same change again is the same");
-    let other = AdminAction::SetPeers { peers: goal, change_id: 8 };
+    let other = to_peers(goal, 8);
     let refused = cluster.admin(FIRST, other);
     assert!(matches!(refused, Err(Error::Changing { change_id: 7, .. })), "{refused:?}");
 }
@@ -413,7 +408,7 @@ fn a_peer_whose_addition_was_lost_may_be_added_again() {
     cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(_)));
     let mut peers = cluster.region(FIRST).peers.clone();
     peers.push(Peer { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
-    let addition = AdminAction::SetPeers { peers, change_id: 1 };
+    let addition = to_peers(peers, 1);
     drop(cluster.start_admin(FIRST, addition.clone()));
     cluster.advance(Duration::from_millis(5));
     cluster.lose_power(&[FIRST], &[FIRST]);
@@ -437,7 +432,7 @@ fn a_peer_without_data_gets_no_vote_however_short_the_log_is() {
     cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(_)));
     let mut peers = cluster.region(FIRST).peers.clone();
     peers.push(Peer { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
-    assert_eq!(cluster.admin(FIRST, AdminAction::SetPeers { peers, change_id: 1 }), Ok(()));
+    assert_eq!(cluster.admin(FIRST, to_peers(peers, 1)), Ok(()));
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done), "the new peer is not needed for that");
     cluster.lose_nothing();
@@ -462,7 +457,7 @@ fn an_empty_peer_that_has_ended_comes_into_being_again() {
     let own = cluster.region(FIRST).find_peer_on(FIRST).expect("it has a peer there").id;
     let mut peers = cluster.region(FIRST).peers.clone();
     peers.push(Peer { id: PeerId(2_003), store_id: fourth, role: PeerRole::Voter });
-    let addition = AdminAction::SetPeers { peers, change_id: 2 };
+    let addition = to_peers(peers, 2);
     drop(cluster.start_admin(FIRST, addition.clone()));
     cluster.advance(Duration::from_secs(3));
     assert!(cluster.picture(fourth, RegionId::FIRST).is_some(), "it has begun, empty");
@@ -473,7 +468,7 @@ fn an_empty_peer_that_has_ended_comes_into_being_again() {
     cluster.advance(Duration::from_secs(1));
     let leader = cluster.leader(RegionId::FIRST).expect("somebody leads");
     assert_ne!(leader, FIRST);
-    assert_eq!(cluster.admin(leader, AdminAction::TransferLeader(own)), Ok(()));
+    assert_eq!(cluster.admin(leader, led_on(FIRST)), Ok(()));
     // The peer has time to ask.
     cluster.advance(Duration::from_secs(11));
     assert!(cluster.picture(fourth, RegionId::FIRST).is_none(), "nobody has added it");

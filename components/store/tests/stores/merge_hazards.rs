@@ -8,7 +8,7 @@ use types::{Index, KeyRange, Outcome, Peer, PeerId, PeerRole, RecoveryOrder, Reg
 
 use crate::{
     CHILD, FIRST,
-    cluster::{Cluster, Pending},
+    cluster::{Cluster, Pending, led_on, to_peers},
     get,
     merges::{merge_of, merged_without_the_third, two_regions},
     value,
@@ -54,7 +54,7 @@ fn merge(cluster: &mut Cluster, change_id: u64) {
 }
 
 fn hand_to_the_third(cluster: &mut Cluster, from: StoreId, region_id: RegionId) {
-    let action = AdminAction::TransferLeader(peer(cluster, THIRD, region_id).peer.id);
+    let action = led_on(THIRD);
     assert_eq!(cluster.admin_of(from, region_id, action), Ok(()));
     cluster.advance(Duration::from_millis(100));
     assert_eq!(cluster.leader(region_id), Some(THIRD));
@@ -224,7 +224,7 @@ fn an_early_change_of_peers_does_not_block_a_merge() {
     let leader = peer(&cluster, THIRD, SOURCE);
     assert!(leader.applied.index < freeze);
     let peers = leader.region.expect("it has data").peers.clone();
-    drop(cluster.admin_of(THIRD, SOURCE, AdminAction::SetPeers { peers, change_id: 9 }));
+    drop(cluster.admin_of(THIRD, SOURCE, to_peers(peers, 9)));
     cluster.lose_nothing();
     cluster.resume(THIRD, "apply-0");
     cluster.advance(Duration::from_secs(7));
@@ -269,11 +269,7 @@ fn a_peer_that_missed_a_move_and_a_merge_ends() {
         // The leader moves too, and the next one needs the goal again.
         for _ in 0..3 {
             let leader = cluster.leader(region_id).expect("it is led");
-            drop(cluster.admin_of(
-                leader,
-                region_id,
-                AdminAction::SetPeers { peers: (0..3).map(voter).collect(), change_id },
-            ));
+            drop(cluster.admin_of(leader, region_id, to_peers((0..3).map(voter).collect(), change_id)));
             cluster.advance(Duration::from_secs(2));
         }
     };

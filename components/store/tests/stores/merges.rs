@@ -9,11 +9,11 @@ use std::{
 };
 
 use store::{AdminAction, Error, StoreMessage};
-use types::{KeyRange, Merge, Outcome, RegionId, StoreId};
+use types::{Epoch, Goal, KeyRange, Outcome, RegionId, StoreId};
 
 use crate::{
     CHILD, FIRST,
-    cluster::{Cluster, STORES},
+    cluster::{Cluster, STORES, led_on},
     get, value,
 };
 
@@ -36,9 +36,9 @@ pub(crate) fn two_regions(leader: StoreId) -> Cluster {
 
 /// Returns the merge of the two regions as they are.
 pub(crate) fn merge_of(cluster: &Cluster, change_id: u64) -> Option<AdminAction> {
-    let epoch_of = |id| Some(cluster.picture(cluster.leader(id)?, id)?.region?.epoch);
-    let (epoch, source_epoch) = (epoch_of(RegionId::FIRST)?, epoch_of(CHILD)?);
-    Some(AdminAction::Merge(Merge { change_id, epoch, source_id: CHILD, source_epoch }))
+    let region = |id| cluster.picture(cluster.leader(id)?, id)?.region;
+    let (target, source) = (region(RegionId::FIRST)?, region(CHILD)?);
+    Some(AdminAction::Goal { goal: Goal::absorbing(&source), epoch: Some(target.epoch), change_id })
 }
 
 fn merge(cluster: &mut Cluster, change_id: u64) -> store::Result<()> {
@@ -101,19 +101,18 @@ fn regions_that_sleep_wake_for_their_merge() {
 #[test]
 fn a_merge_for_other_epochs_or_regions_is_refused() {
     let mut cluster = two_regions(FIRST);
-    let Some(AdminAction::Merge(merge)) = merge_of(&cluster, 8) else { panic!("it is a merge") };
-    let mut try_merge = |merge| cluster.admin(FIRST, AdminAction::Merge(merge));
-    let mut stale = merge;
-    stale.epoch.version -= 1;
-    assert!(matches!(try_merge(stale), Err(Error::EpochNotMatch { .. })));
-    let mut stale = merge;
-    stale.source_epoch.version -= 1;
-    assert!(matches!(try_merge(stale), Err(Error::EpochNotMatch { .. })));
-    let unknown = Merge { source_id: RegionId(99), ..merge };
-    assert!(matches!(try_merge(unknown), Err(Error::Refused(_))));
-    let with_itself = Merge { source_id: RegionId::FIRST, source_epoch: merge.epoch, ..merge };
-    assert!(matches!(try_merge(with_itself), Err(Error::Invalid(_))));
-    assert_eq!(try_merge(merge), Ok(()));
+    // A split gives both parts the same epoch.
+    let epoch = cluster.region(FIRST).epoch;
+    let stale = Epoch { version: epoch.version - 1, ..epoch };
+    let mut try_merge = |epoch, source| {
+        let goal = Goal { absorbs: Some(source), ..Goal::default() };
+        cluster.admin(FIRST, AdminAction::Goal { goal, epoch: Some(epoch), change_id: 8 })
+    };
+    assert!(matches!(try_merge(stale, (CHILD, epoch)), Err(Error::EpochNotMatch { .. })));
+    assert!(matches!(try_merge(epoch, (CHILD, stale)), Err(Error::EpochNotMatch { .. })));
+    assert!(matches!(try_merge(epoch, (RegionId(99), epoch)), Err(Error::Refused(_))));
+    assert!(matches!(try_merge(epoch, (RegionId::FIRST, epoch)), Err(Error::Invalid(_))));
+    assert_eq!(try_merge(epoch, (CHILD, epoch)), Ok(()));
 }
 
 /// The region that would end does without the merge, and says so after a while. Nobody waits meanwhile.
@@ -183,9 +182,7 @@ fn a_region_that_is_frozen_in_vain_is_thawed_soon() {
 fn the_last_leader_of_the_source_answers_no_stale_read() {
     let mut cluster = two_regions(SECOND);
     // A leader whose own store does not hear of the merge would not freeze the region, so it moves.
-    let target = cluster.picture(SECOND, CHILD).and_then(|child| child.region).expect("it leads");
-    let third = target.find_peer_on(THIRD).expect("it has a peer there").id;
-    assert_eq!(cluster.admin_of(SECOND, CHILD, AdminAction::TransferLeader(third)), Ok(()));
+    assert_eq!(cluster.admin_of(SECOND, CHILD, led_on(THIRD)), Ok(()));
     cluster.advance(Duration::from_millis(500));
     let is_lost = lose_messages_of(&mut cluster, RegionId::FIRST, SECOND);
     assert_eq!(merge(&mut cluster, 8), Ok(()));
@@ -284,11 +281,7 @@ fn leaders_that_change_during_a_merge_agree_on_its_end() {
         let pending = cluster.start_admin(FIRST, request.clone());
         cluster.advance(Duration::from_millis(delay));
         for (from, region_id) in [(FIRST, RegionId::FIRST), (SECOND, CHILD)] {
-            let region = cluster.picture(from, region_id).and_then(|picture| picture.region);
-            let third = region.and_then(|region| region.find_peer_on(THIRD));
-            if let Some(third) = third {
-                drop(cluster.admin_of(from, region_id, AdminAction::TransferLeader(third.id)));
-            }
+            drop(cluster.admin_of(from, region_id, led_on(THIRD)));
         }
         let result = cluster.finish(pending);
         cluster.advance(Duration::from_secs(3));

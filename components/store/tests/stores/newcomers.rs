@@ -8,7 +8,7 @@ use types::{Outcome, Peer, PeerId, PeerRole, RegionId, StoreId};
 
 use crate::{
     FIRST,
-    cluster::{Cluster, STORES},
+    cluster::{Cluster, STORES, led_on, to_peers},
     snapshots::{header_of, snapshot_of},
     splits::halves,
 };
@@ -39,8 +39,7 @@ fn three_of_four_with_patient_second() -> Cluster {
 }
 
 fn hand_leadership_to_second(cluster: &mut Cluster) {
-    let heir = cluster.region(FIRST).find_peer_on(SECOND).expect("a peer lives there").id;
-    assert_eq!(cluster.admin(FIRST, AdminAction::TransferLeader(heir)), Ok(()));
+    assert_eq!(cluster.admin(FIRST, led_on(SECOND)), Ok(()));
     cluster.advance(Duration::from_millis(300));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(SECOND));
 }
@@ -53,7 +52,7 @@ fn add_newcomer_behind_a_split(cluster: &mut Cluster, role: PeerRole) {
     cluster.advance(Duration::from_millis(50));
     hand_leadership_to_second(cluster);
     let peers = [before.peers.clone(), vec![Peer { role, ..NEWCOMER }]].concat();
-    assert_eq!(cluster.admin(SECOND, AdminAction::SetPeers { peers, change_id: 9 }), Ok(()));
+    assert_eq!(cluster.admin(SECOND, to_peers(peers, 9)), Ok(()));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.region(SECOND).epoch, before.epoch, "the split is not applied anywhere");
 }
@@ -73,7 +72,7 @@ fn a_peer_that_is_added_while_a_split_waits_to_be_applied_votes_and_leads() {
     let mut cluster = with_newcomer_behind_a_split(PeerRole::Voter);
     assert_eq!(cluster.region(SECOND).find_peer_on(FOURTH), Some(NEWCOMER));
     assert_eq!(cluster.ranges(FOURTH), halves()[..1]);
-    assert_eq!(cluster.admin(SECOND, AdminAction::TransferLeader(NEWCOMER.id)), Ok(()));
+    assert_eq!(cluster.admin(SECOND, led_on(FOURTH)), Ok(()));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(FOURTH));
     assert_eq!(cluster.put(FOURTH, "a", "2"), Ok(Outcome::Done));
@@ -107,7 +106,7 @@ fn a_peer_that_is_added_behind_a_split_can_be_removed_again_under_any_leader() {
     cluster.hang(FOURTH, "snapshot");
     let voters = cluster.region(FIRST).peers.clone();
     let peers = [voters.clone(), vec![NEWCOMER]].concat();
-    assert_eq!(cluster.admin(FIRST, AdminAction::SetPeers { peers: peers.clone(), change_id: 9 }), Ok(()));
+    assert_eq!(cluster.admin(FIRST, to_peers(peers.clone(), 9)), Ok(()));
     cluster.advance(Duration::from_millis(300));
     hand_leadership_to_second(&mut cluster);
     drop(cluster.kill(FIRST));
@@ -116,11 +115,11 @@ fn a_peer_that_is_added_behind_a_split_can_be_removed_again_under_any_leader() {
     cluster.resume(SECOND, "apply-0");
     cluster.advance(Duration::from_secs(1));
     // Placement repeats its goal.
-    assert_eq!(cluster.admin(SECOND, AdminAction::SetPeers { peers, change_id: 9 }), Ok(()));
+    assert_eq!(cluster.admin(SECOND, to_peers(peers, 9)), Ok(()));
     cluster.pass(Duration::from_secs(20));
     assert_eq!(cluster.ranges(FOURTH), halves()[..1]);
     let leader = cluster.leader(RegionId::FIRST).expect("two of three voters are up");
-    assert_eq!(cluster.admin(leader, AdminAction::SetPeers { peers: voters, change_id: 10 }), Ok(()));
+    assert_eq!(cluster.admin(leader, to_peers(voters, 10)), Ok(()));
     cluster.pass(Duration::from_secs(10));
     assert!(!cluster.has_remains(FOURTH));
 }
@@ -137,7 +136,7 @@ fn a_peer_that_began_before_its_addition_gets_past_a_split() {
     hand_leadership_to_second(&mut cluster);
     let peers =
         [cluster.region(SECOND).peers.clone(), vec![Peer { role: PeerRole::Learner, ..NEWCOMER }]].concat();
-    assert_eq!(cluster.admin(SECOND, AdminAction::SetPeers { peers, change_id: 9 }), Ok(()));
+    assert_eq!(cluster.admin(SECOND, to_peers(peers, 9)), Ok(()));
     cluster.advance(Duration::from_millis(100));
     let term = cluster.picture(SECOND, RegionId::FIRST).expect("it leads").term;
     let header = SnapshotHeader { term, ..old };

@@ -5,7 +5,10 @@ use std::time::Duration;
 use store::{AdminAction, MembershipMessage, StoreMessage};
 use types::{Epoch, Outcome, Region, RegionId, StoreId};
 
-use crate::{FIRST, cluster::Cluster};
+use crate::{
+    FIRST,
+    cluster::{Cluster, to_peers},
+};
 
 const SECOND: StoreId = StoreId(1_001);
 const THIRD: StoreId = StoreId(1_002);
@@ -73,7 +76,7 @@ fn a_removed_peer_hears_of_it_within_two_heartbeats() {
     cluster.advance(Duration::from_millis(300));
     let remaining: Vec<_> =
         cluster.region(FIRST).peers.iter().filter(|peer| peer.store_id != THIRD).copied().collect();
-    let action = AdminAction::SetPeers { peers: remaining.clone(), change_id: 2 };
+    let action = to_peers(remaining.clone(), 2);
     assert_eq!(cluster.admin(FIRST, action), Ok(()));
     while cluster.region(FIRST).peers != remaining {
         cluster.advance(Duration::from_millis(1));

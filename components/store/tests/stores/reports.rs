@@ -5,7 +5,10 @@ use std::time::Duration;
 use store::{AdminAction, LeadChanges};
 use types::{PeerId, RegionId, StoreId};
 
-use super::{FIRST, cluster::Cluster};
+use super::{
+    FIRST,
+    cluster::{Cluster, led_on, to_peers},
+};
 
 /// A report about region 2: its leader's store, its number of peers and the peers that are down, or the end of the
 /// leadership.
@@ -47,7 +50,7 @@ fn a_leader_says_what_changes_and_nothing_twice() {
     cluster.advance(Duration::from_secs(20));
     assert_eq!(said(&cluster).last(), Some(&Ok((FIRST, 3, Vec::new()))));
     // Both the old and the new leader report a transfer.
-    cluster.admin(FIRST, AdminAction::TransferLeader(PeerId(2_001))).expect("it is begun");
+    cluster.admin(FIRST, led_on(StoreId(1_001))).expect("it is begun");
     cluster.advance(Duration::from_secs(3));
     let mut moved = said(&cluster);
     moved.sort_by_key(Result::is_ok);
@@ -61,7 +64,7 @@ fn a_leader_that_is_removed_leads_no_longer() {
     cluster.grow_to_three_voters();
     let peers = cluster.region(FIRST).peers.iter().filter(|peer| peer.store_id != FIRST).copied().collect();
     said(&cluster);
-    cluster.admin(FIRST, AdminAction::SetPeers { peers, change_id: 2 }).expect("the leader takes it on");
+    cluster.admin(FIRST, to_peers(peers, 2)).expect("the leader takes it on");
     cluster.advance(Duration::from_secs(5));
     let said = said(&cluster);
     assert_eq!(said.iter().filter(|said| said.is_err()).count(), 1, "{said:?}");

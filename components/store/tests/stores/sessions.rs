@@ -8,7 +8,10 @@ use types::{
     Answer, Command, CompareAndSwap, Outcome, Pair, Query, RegionId, SessionRefusal, SessionStamp, StoreId,
 };
 
-use crate::{CHILD, FIRST, cluster::Cluster};
+use crate::{
+    CHILD, FIRST,
+    cluster::{Cluster, led_on},
+};
 
 const SECOND: StoreId = StoreId(1_001);
 const THIRD: StoreId = StoreId(1_002);
@@ -75,8 +78,7 @@ fn check_after(mut cluster: Cluster, region_id: RegionId, happen: impl FnOnce(&m
 fn lead_on(cluster: &mut Cluster, store: StoreId) {
     let leader = cluster.leader(RegionId::FIRST).expect("somebody leads");
     if leader != store {
-        let peer = cluster.region(leader).find_peer_on(store).expect("a peer lives there");
-        assert_eq!(cluster.admin(leader, AdminAction::TransferLeader(peer.id)), Ok(()));
+        assert_eq!(cluster.admin(leader, led_on(store)), Ok(()));
         cluster.advance(Duration::from_secs(1));
     }
     assert_eq!(cluster.leader(RegionId::FIRST), Some(store));

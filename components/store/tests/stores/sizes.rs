@@ -8,7 +8,7 @@ use types::{Command, KeyRange, Outcome, Peer, PeerId, PeerRole, RegionId, Region
 
 use crate::{
     FIRST,
-    cluster::{CHILD, Cluster},
+    cluster::{CHILD, Cluster, to_peers},
 };
 
 /// Returns the size of pairs with these values. Each has a kind byte, a key of one byte and a flags byte.
@@ -191,7 +191,7 @@ fn nothing_is_wanted_while_the_peers_change() {
     goal.push(Peer { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
     // The new peer never catches up, so the change does not end.
     cluster.cut(StoreId(1_001));
-    assert_eq!(cluster.admin(FIRST, AdminAction::SetPeers { peers: goal, change_id: 7 }), Ok(()));
+    assert_eq!(cluster.admin(FIRST, to_peers(goal, 7)), Ok(()));
     put_numbers(&mut cluster, 100..101);
     cluster.advance(Duration::from_secs(5));
     assert_eq!(cluster.take_oversized(), []);

@@ -10,7 +10,7 @@ use store::{AdminAction, SleepMessage, StoreMessage};
 use types::{Outcome, Peer, PeerId, PeerRole, RegionId, StoreId};
 
 use super::{FIRST, get, value};
-use crate::cluster::{Cluster, STORES};
+use crate::cluster::{Cluster, STORES, led_on, to_peers};
 
 const SECOND: StoreId = STORES[1];
 const THIRD: StoreId = STORES[2];
@@ -36,7 +36,7 @@ fn with_learner() -> Cluster {
     for (store, role) in [(SECOND, PeerRole::Voter), (THIRD, PeerRole::Learner)] {
         peers.push(Peer { id: PeerId(store.0 + 1_000), store_id: store, role });
     }
-    assert_eq!(cluster.admin(FIRST, AdminAction::SetPeers { peers, change_id: 1 }), Ok(()));
+    assert_eq!(cluster.admin(FIRST, to_peers(peers, 1)), Ok(()));
     cluster
 }
 
@@ -372,7 +372,7 @@ fn nobody_sleeps_by_the_word_of_a_leader_that_is_gone_behind_a_healthy_beat() {
     // The leader's peer steps down without a message to its followers, as a defect could cause, while its store goes on
     // to beat. Only the stores' comparison of their sleeping regions can reveal it.
     cluster.lose(|from, _, message| from == FIRST && matches!(message, StoreMessage::Raft(_)));
-    cluster.admin(FIRST, AdminAction::TransferLeader(PeerId(2_001))).expect("it is begun");
+    cluster.admin(FIRST, led_on(StoreId(1_001))).expect("it is begun");
     cluster.advance(Duration::from_secs(1));
     cluster.lose_nothing();
     cluster.advance(Duration::from_secs(12));

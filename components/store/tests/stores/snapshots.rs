@@ -16,7 +16,7 @@ use types::{ConfigurationChange, KeyRange, Outcome, Peer, RegionId, StoreId, Wal
 
 use crate::{
     CHILD, FIRST,
-    cluster::{Cluster, LEDGER_BYTES},
+    cluster::{Cluster, LEDGER_BYTES, led_on},
 };
 
 const SECOND: StoreId = StoreId(1_001);
@@ -84,8 +84,7 @@ fn a_snapshot_waits_until_the_one_before_is_in_place() {
     [FIRST, SECOND].into_iter().for_each(|store| cluster.hang(store, "snapshot"));
     cluster.heal(THIRD);
     cluster.advance(Duration::from_millis(300));
-    let target = cluster.region(FIRST).find_peer_on(SECOND).expect("a peer lives there");
-    assert_eq!(cluster.admin(FIRST, AdminAction::TransferLeader(target.id)), Ok(()));
+    assert_eq!(cluster.admin(FIRST, led_on(SECOND)), Ok(()));
     cluster.advance(Duration::from_millis(300));
     cluster.hang(THIRD, "log-writer");
     cluster.resume(FIRST, "snapshot");
@@ -131,8 +130,7 @@ fn the_split() -> Option<LastSplit> {
 /// Lets the third store's peer lead, and repeats the request for the split, which this peer knows only from a snapshot.
 fn ask_the_third_again(cluster: &mut Cluster, split: AdminAction) -> store::Result<()> {
     let leader = cluster.leader(RegionId::FIRST).expect("somebody leads");
-    let target = cluster.region(leader).find_peer_on(THIRD).expect("a peer lives there");
-    assert_eq!(cluster.admin(leader, AdminAction::TransferLeader(target.id)), Ok(()));
+    assert_eq!(cluster.admin(leader, led_on(THIRD)), Ok(()));
     cluster.advance(Duration::from_millis(500));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(THIRD));
     cluster.admin(THIRD, split)
@@ -221,8 +219,7 @@ fn a_snapshot_whose_log_cannot_be_read_yet_keeps_its_data() {
     cluster.is_forgetful = true;
     cluster.sent.clear();
     cluster.grow_to_three_voters();
-    let target = cluster.region(FIRST).find_peer_on(THIRD).expect("a peer lives there");
-    assert_eq!(cluster.admin(FIRST, AdminAction::TransferLeader(target.id)), Ok(()));
+    assert_eq!(cluster.admin(FIRST, led_on(THIRD)), Ok(()));
     cluster.advance(Duration::from_millis(300));
     // The third store's log gets entries that are never committed, and that reach beyond the snapshot.
     cluster.cut(THIRD);

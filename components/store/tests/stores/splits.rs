@@ -15,7 +15,7 @@ use types::{Outcome, PeerId, PeerRole, RegionId, Split, SplitChild, StoreId, Ter
 
 use crate::{
     CHILD, FIRST,
-    cluster::{Cluster, STORES},
+    cluster::{Cluster, STORES, to_peers},
 };
 
 fn of_child() -> store::RequestContext {
@@ -39,7 +39,7 @@ fn a_split_is_remembered_over_a_change_of_peers() {
     assert_eq!(cluster.admin(FIRST, split.clone()), Ok(()));
     let mut peers = cluster.region(FIRST).peers.clone();
     peers.pop();
-    let action = AdminAction::SetPeers { peers: peers.clone(), change_id: 8 };
+    let action = to_peers(peers.clone(), 8);
     assert_eq!(cluster.admin(FIRST, action), Ok(()));
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.region(FIRST).peers, peers);
@@ -275,7 +275,7 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
     cluster.hang(fourth, "snapshot");
     let mut peers = cluster.region(FIRST).peers.clone();
     peers.push(types::Peer { id: PeerId(2_003), store_id: fourth, role: PeerRole::Learner });
-    assert_eq!(cluster.admin(FIRST, AdminAction::SetPeers { peers, change_id: 2 }), Ok(()));
+    assert_eq!(cluster.admin(FIRST, to_peers(peers, 2)), Ok(()));
     cluster.advance(Duration::from_millis(300));
     let split = cluster.split_at(FIRST, "m", 7);
     assert_eq!(cluster.admin(FIRST, split), Ok(()));

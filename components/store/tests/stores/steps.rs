@@ -10,7 +10,7 @@ use types::{KeyRange, Outcome, PeerId, PeerRole, RegionId, StoreId};
 
 use crate::{
     CHILD, FIRST,
-    cluster::Cluster,
+    cluster::{Cluster, led_on, to_peers},
     merges::{merge_of, merged_without_the_third, two_regions},
     splits::halves,
 };
@@ -247,9 +247,8 @@ fn what_a_snapshot_says_of_a_split_survives_the_death_of_its_receiver_at_each_st
             assert_eq!(cluster.stored(THIRD, "c").as_deref(), Some(b"later".as_slice()), "{text}");
             let leader = cluster.leader(RegionId::FIRST).expect("it is led");
             let again = cluster.split_at(FIRST, "m", 7);
-            let target = cluster.region(leader).find_peer_on(THIRD).expect("a peer lives there").id;
             if leader != THIRD {
-                assert_eq!(cluster.admin(leader, AdminAction::TransferLeader(target)), Ok(()), "{text}");
+                assert_eq!(cluster.admin(leader, led_on(THIRD)), Ok(()), "{text}");
                 cluster.advance(Duration::from_millis(500));
             }
             assert_eq!(cluster.leader(RegionId::FIRST), Some(THIRD), "{text}");
@@ -276,7 +275,7 @@ fn ask_for(cluster: &mut Cluster, change_id: u64, others: &[(u64, StoreId)]) {
         role: PeerRole::Voter,
     });
     let peers = std::iter::once(own).chain(others).collect();
-    drop(cluster.start_admin(leader, AdminAction::SetPeers { peers, change_id }));
+    drop(cluster.start_admin(leader, to_peers(peers, change_id)));
 }
 
 #[test]

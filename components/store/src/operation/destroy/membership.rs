@@ -371,7 +371,7 @@ impl Peer {
         }
     }
 
-    fn epoch(&self) -> Epoch {
+    pub(in crate::operation) fn epoch(&self) -> Epoch {
         self.region.as_ref().map_or_else(Epoch::default, |region| region.epoch)
     }
 }

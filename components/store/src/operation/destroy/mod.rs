@@ -1,10 +1,7 @@
 //! The end of a peer that was removed from its region.
 //!
-//! 1. [`membership`]: the peer learns that it was removed: from its own log, from the other peers, or from placement.
-//! 2. [`RaftWorker::begin_end`]: once nothing else is under way, the peer leaves its worker, its requests are answered,
-//!    and its end is recorded.
-//! 3. [`ApplyWorker::destroy`]: the data goes, and a tombstone stays, so that no old message brings the peer back.
-//! 4. After a flush the log goes, and [`RaftWorker::on_ended`] lets the region have another peer here.
+//! The peer learns of its removal from its own log, from the other peers, or from placement ([`membership`]). Its data goes, and
+//! a tombstone stays, so that no old message brings it back. [`RaftWorker::advance_destroy`] shows the stages.
 //!
 //! Until the last stage the worker drops messages for the region, for a new peer's data could fall to the deletion of
 //! the old one's. Raft repeats the messages that matter.
@@ -18,18 +15,47 @@ use std::collections::BTreeMap;
 
 use engine::{KvBatch, LifecycleChange, LifecycleRecord};
 use kv::keys;
-use types::{KeyRange, PeerId, RegionId};
+use types::{Instant, KeyRange, PeerId, Region, RegionId, StoreId};
 
 pub(crate) use self::membership::Contact;
 use super::{
     Effect, clearing,
     replay::{delete_data, delete_rows, write_record},
 };
-use crate::{Error, apply::ApplyWorker, round::RaftWorker, upkeep::UpkeepMail};
+use crate::{
+    Error, apply::ApplyWorker, message::MembershipMessage, request::Responder, round::RaftWorker,
+    upkeep::UpkeepMail,
+};
+
+/// The events that take the end of a peer on, in their order.
+pub(crate) enum DestroyStage {
+    /// Another store asks or tells whether a peer still belongs to the region.
+    Heard(StoreId, MembershipMessage),
+    /// Placement shows a descriptor without the peer.
+    Ordered(Box<Region>, Responder<()>),
+    /// The removed peer has nothing under way.
+    Idle,
+    /// The end of this peer is durable, and its log is gone.
+    Flushed(PeerId),
+}
 
 impl RaftWorker {
+    /// Takes the end of a peer from one stage to the next. Each comment names the work of others up to the next arm.
+    pub(super) fn advance_destroy(&mut self, now: Instant, region_id: RegionId, stage: DestroyStage) {
+        match stage {
+            DestroyStage::Heard(from, message) => self.on_membership(now, from, message),
+            DestroyStage::Ordered(region, responder) => {
+                self.with_peer(region_id, |peer, _| responder.reply(peer.on_destroy_order(&region)));
+            }
+            // Either of them marks the peer as removed, and so does its own log. The applier finishes a snapshot or a command.
+            DestroyStage::Idle => self.begin_end(region_id),
+            // The log writer syncs the record, `ApplyWorker::destroy` deletes the data, and upkeep flushes.
+            DestroyStage::Flushed(peer_id) => self.on_ended(region_id, peer_id),
+        }
+    }
+
     /// Ends a peer that was removed and has nothing under way.
-    pub(crate) fn begin_end(&mut self, region_id: RegionId) {
+    fn begin_end(&mut self, region_id: RegionId) {
         let Some(mut peer) = self.peers.remove(&region_id) else { return };
         if let Some(closing) = peer.operations.closing.take() {
             return self.close(peer, &closing);
@@ -74,7 +100,7 @@ impl RaftWorker {
     }
 
     /// Lets the region have another peer here: nothing is left of this one but its tombstone.
-    pub(super) fn on_ended(&mut self, region_id: RegionId, peer_id: PeerId) {
+    fn on_ended(&mut self, region_id: RegionId, peer_id: PeerId) {
         if self.lifecycle.endings.get(&region_id) == Some(&peer_id) {
             tracing::info!(
                 region = region_id.0,

@@ -52,7 +52,7 @@ impl AbsorbDraft {
 
 impl RaftWorker {
     /// Closes the source's peer on this store. The record follows when it is closed.
-    pub(in crate::operation) fn close_source(&mut self, draft: AbsorbDraft) {
+    pub(super) fn close_source(&mut self, draft: AbsorbDraft) {
         let (target_id, source_id) = (draft.region.id, draft.source.id);
         let Some(peer) = self.peers.get_mut(&target_id) else { return };
         let closing = Closing {
@@ -65,7 +65,7 @@ impl RaftWorker {
     }
 
     /// Writes the record of a merge whose source is closed.
-    pub(in crate::operation) fn record_merge(&mut self, target_id: RegionId) {
+    pub(super) fn record_merge(&mut self, target_id: RegionId) {
         let Some(peer) = self.peers.get_mut(&target_id) else { return };
         let Some(reached) = peer.operations.reached.as_deref_mut() else { return };
         let ReachedCommand::Absorb(draft) = std::mem::replace(reached, ReachedCommand::Recorded) else {

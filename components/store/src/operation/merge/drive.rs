@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use raft::{PeerStatus, Replication};
-use types::{Epoch, Index, Instant, Merge, MergeCommand, MergeStep, Region, RegionCommand, RegionId};
+use types::{Epoch, Index, Instant, MergeCommand, MergeStep, Region, RegionCommand, RegionId};
 
-use super::MergePart;
+use super::{Merge, MergePart, MergeStage};
 use crate::{
     Error,
     apply::AppliedNotice,
@@ -119,7 +119,7 @@ impl Peer {
         // The target's peer on this store waits for the source's next step.
         let known = before.as_ref().map(|drive| &drive.part).or(part.as_ref());
         if let Some(MergePart::Source { target_id, .. }) = known.map(|part| &**part) {
-            out.operations.push((*target_id, OperationMail::MergeMoved(*target_id)));
+            out.operations.regions.push((*target_id, OperationMail::Merge(MergeStage::SourceMoved)));
         }
         let Some(part) = part else { return before };
         // A new leader may take a change of peers before it has applied the merge's first step. Each would wait for the other.
@@ -205,7 +205,7 @@ impl Peer {
                 epoch,
                 is_late: now.since(drive.since) >= MERGE_WAIT_MAX,
             };
-            out.operations.push((source.id, OperationMail::FreezeWanted(source.id, request)));
+            out.operations.regions.push((source.id, OperationMail::Merge(MergeStage::FreezeWanted(request))));
         }
         None
     }

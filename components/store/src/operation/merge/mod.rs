@@ -53,9 +53,56 @@ mod drive;
 mod part;
 mod step;
 
+use types::{Epoch, Instant, RegionId};
+
+use self::drive::FreezeRequest;
 pub(crate) use self::part::MergePart;
 pub(super) use self::{
     absorb::{AbsorbDraft, write_effect},
-    drive::{FreezeRequest, MergeDrive},
+    drive::MergeDrive,
     step::{changing, check},
 };
+use crate::{request::Responder, round::RaftWorker};
+
+/// A request for a merge, for the leader of the target. If either region has another epoch by then, nothing happens.
+pub(crate) struct Merge {
+    pub(super) change_id: u64,
+    pub(super) epoch: Epoch,
+    pub(super) source_id: RegionId,
+    pub(super) source_epoch: Epoch,
+}
+
+/// The events that take a merge on, in their order. Only `FreezeWanted` goes to the source.
+pub(crate) enum MergeStage {
+    Requested(Box<Merge>, Responder<()>),
+    FreezeWanted(FreezeRequest),
+    /// The source's peer on this store has applied a step.
+    SourceMoved,
+    /// The applier has stopped at `Absorb`.
+    Reached(Box<AbsorbDraft>),
+    /// The source's peer on this store has left its actors.
+    SourceClosed,
+}
+
+impl RaftWorker {
+    /// Takes a merge from one stage to the next. Each comment names the work of others up to the next arm.
+    pub(super) fn advance_merge(&mut self, now: Instant, region_id: RegionId, stage: MergeStage) {
+        match stage {
+            MergeStage::Requested(merge, responder) => {
+                let source = self.shared.views.find(merge.source_id).and_then(|view| view.region());
+                self.with_peer(region_id, |peer, _| peer.start_merge(now, &merge, source, responder));
+            }
+            // The target applies `Hold`.
+            MergeStage::FreezeWanted(request) => {
+                self.with_peer(region_id, |peer, _| peer.on_freeze_wanted(now, request));
+            }
+            // The source applies `Freeze`, and then decides by `Seal` or `Thaw`.
+            MergeStage::SourceMoved => self.with_peer(region_id, |peer, _| peer.operations.hasten_merge(now)),
+            // The target's leader proposes `Absorb`. Or it proposes `Release`, and the merge ends there.
+            MergeStage::Reached(draft) => self.close_source(*draft),
+            // The source's peer applies its log up to the `Freeze`.
+            MergeStage::SourceClosed => self.record_merge(region_id),
+            // The log writer syncs the record, and `ApplyWorker::absorb` extends the target.
+        }
+    }
+}

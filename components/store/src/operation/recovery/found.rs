@@ -8,7 +8,11 @@ use types::Region;
 
 use crate::{
     apply::{ApplyMail, ApplyWorker},
-    operation::{Effect, OperationMail, replay::write_record, split::Birth},
+    operation::{
+        Effect, OperationMail,
+        replay::write_record,
+        split::{Birth, SplitStage},
+    },
     round::RaftWorker,
     upkeep::UpkeepMail,
     view::{RegionView, ViewState},
@@ -53,7 +57,7 @@ impl ApplyWorker {
         self.shared.meta.set(&region);
         self.shared.meta.release(region.id);
         self.shared.router.send_apply(region.id, ApplyMail::Open(region.id));
-        self.shared.router.send_operation(region.id, OperationMail::Born(Box::new(birth)));
+        self.shared.router.send_operation(region.id, OperationMail::Split(SplitStage::Born(Box::new(birth))));
         self.shared.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
     }
 }

@@ -19,7 +19,7 @@ impl Store {
             RecoveryOrder::Fence(stores) => self.fence(&stores)?,
             RecoveryOrder::Force(regions) => {
                 for (region_id, absent) in regions {
-                    router.send_operation(region_id, OperationMail::Force { region_id, absent });
+                    router.send_operation(region_id, OperationMail::Force { absent });
                 }
             }
             RecoveryOrder::Discard(regions) => regions.into_iter().for_each(|id| self.discard(id)),
@@ -45,7 +45,6 @@ impl Store {
         let without = Region { peers, epoch: region.epoch.after_recovery(), ..Region::clone(&region) };
         self.admin(AdminRequest {
             region_id,
-            epoch: None,
             action: AdminAction::DestroyPeer(without),
             responder: Responder::new(drop),
         });

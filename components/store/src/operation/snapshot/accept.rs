@@ -42,7 +42,7 @@ impl RaftWorker {
         let can_take = peer.is_some_and(|peer| peer.can_take_snapshot());
         let reserved = if can_take { self.shared.meta.reserve(&received.header.region) } else { None };
         let Some(absorbed) = reserved else {
-            return self.out.snapshots.push(SnapshotMail::Finished { files: received.files });
+            return self.out.operations.snapshots.push(SnapshotMail::Finished { files: received.files });
         };
         let end = |region: Arc<Region>| {
             let peer_id = self.shared.views.find(region.id)?.read(|view| view.peer.id);
@@ -58,7 +58,7 @@ impl Peer {
     pub(crate) fn send_snapshot(&self, to: PeerId, out: &mut RoundOutput) {
         if let Some(to) = self.find_identity(to) {
             let (from, term) = (self.me, self.group.term());
-            out.snapshots.push(SnapshotMail::Send { region_id: self.region_id, from, to, term });
+            out.operations.snapshots.push(SnapshotMail::Send { region_id: self.region_id, from, to, term });
         }
     }
 
@@ -144,7 +144,7 @@ impl Peer {
             let ended: Vec<_> = ended.iter().map(|ended| ended.region_id).collect();
             for region_id in &ended {
                 let closing = Closing { closed_by: self.region_id, behind: None, successor: None };
-                out.operations.push((*region_id, OperationMail::Close(*region_id, Box::new(closing))));
+                out.operations.regions.push((*region_id, OperationMail::Close(Box::new(closing))));
             }
             *stage = InstallStage::Closing(ended, install);
             self.install_if_closed(out);
@@ -176,7 +176,7 @@ impl Peer {
             shared.meta.release(self.region_id);
             received.ended.iter().for_each(|ended| shared.meta.end_change(ended.region_id));
             tracing::debug!(index = received.header.position.index.0, "a received snapshot is not needed");
-            out.snapshots.push(SnapshotMail::Finished { files: received.files });
+            out.operations.snapshots.push(SnapshotMail::Finished { files: received.files });
         }
     }
 }

@@ -28,7 +28,7 @@ use std::{
 
 use actor::{Now, Worker};
 use engine::EndedPeer;
-use types::{Instant, Peer, RegionId, RegionSize, StoreId, Term};
+use types::{Instant, Peer, PeerId, RegionId, RegionSize, StoreId, Term};
 
 pub(crate) use self::install::delete_stray_files;
 pub(super) use self::{
@@ -42,8 +42,36 @@ use crate::{
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, StoreMessage},
     outbox::Outbox,
     ports::Lane,
+    round::RaftWorker,
     shared::Shared,
 };
+
+/// The events that take a snapshot on, in their order.
+pub(crate) enum SnapshotStage {
+    /// At the leader: the transfer to this peer has ended.
+    Sent(PeerId, raft::SnapshotOutcome),
+    /// At the receiver: all data is staged.
+    Received(Box<ReceivedSnapshot>),
+    /// At the receiver: the peer of this absorbed region has left its actors.
+    Closed(RegionId),
+}
+
+impl RaftWorker {
+    /// Takes a snapshot from one stage to the next. Each comment names the work of others up to the next arm.
+    pub(super) fn advance_snapshot(&mut self, now: Instant, region_id: RegionId, stage: SnapshotStage) {
+        match stage {
+            // Raft asks for the snapshot (`Peer::send_snapshot`), and the two snapshot workers transfer the data.
+            SnapshotStage::Sent(to, outcome) => {
+                self.with_peer(region_id, |peer, _| peer.group.report_snapshot(now, to, outcome));
+            }
+            SnapshotStage::Received(received) => self.on_snapshot_received(now, received),
+            // Raft accepts it (`Peer::accept_snapshot`), and the log writer syncs the record (`Peer::install_recorded`).
+            SnapshotStage::Closed(closed) => {
+                self.with_peer(region_id, |peer, out| peer.on_closed(closed, out))
+            } // Once no absorbed peer is left, `ApplyWorker::install_snapshot` replaces the data.
+        }
+    }
+}
 
 /// Mail of the snapshot worker.
 pub(crate) enum SnapshotMail {

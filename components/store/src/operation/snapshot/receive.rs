@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kv::keys::{self, EngineRange};
 use types::{Instant, RegionId, RegionSize, StoreId};
 
-use super::SnapshotWorker;
+use super::{SnapshotStage, SnapshotWorker};
 use crate::{
     limits::{SNAPSHOT_STALL_MAX, SNAPSHOTS_MAX, SNAPSHOTS_REMEMBERED_MAX},
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
@@ -182,7 +182,7 @@ impl SnapshotWorker {
         let region_id = receiving.header.region.id;
         let Receiving { header, file, size, .. } = receiving;
         let received = ReceivedSnapshot { header, files: vec![file], size, ended: Vec::new() };
-        let mail = OperationMail::SnapshotReceived(Box::new(received));
+        let mail = OperationMail::Snapshot(SnapshotStage::Received(Box::new(received)));
         self.shared.router.send_operation(region_id, mail);
         self.ack(key.0, key.1, SnapshotStatus::Done);
     }

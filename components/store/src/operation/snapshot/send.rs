@@ -9,7 +9,7 @@ use kv::export::{self, Extent};
 use raft::SnapshotOutcome;
 use types::{ConfigurationChange, Index, Instant, Peer, RegionId, StoreId, Term};
 
-use super::SnapshotWorker;
+use super::{SnapshotStage, SnapshotWorker};
 use crate::{
     codec::{ApplyState, RegionRow},
     ledger::{Account, Reservation},
@@ -268,7 +268,7 @@ impl SnapshotWorker {
     }
 
     fn report(&self, region_id: RegionId, to: Peer, outcome: SnapshotOutcome) {
-        let mail = OperationMail::SnapshotSent { region_id, to: to.id, outcome };
+        let mail = OperationMail::Snapshot(SnapshotStage::Sent(to.id, outcome));
         self.shared.router.send_operation(region_id, mail);
     }
 

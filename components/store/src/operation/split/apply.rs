@@ -6,7 +6,7 @@ use engine::{BornRegion, KvBatch, KvEngine, LifecycleChange, LifecycleRecord};
 use kv::keys;
 use types::{PastEnd, Region, SplitTrace, WallTime};
 
-use super::{Birth, birth::first_position, sessions::copy_sessions};
+use super::{Birth, SplitStage, birth::first_position, sessions::copy_sessions};
 use crate::{
     apply::{ApplyMail, ApplyWorker},
     codec::{self, ApplyState, RegionRow},
@@ -73,7 +73,7 @@ impl ApplyWorker {
         for birth in births {
             let child = birth.region().id;
             self.shared.router.send_apply(child, ApplyMail::Open(child));
-            self.shared.router.send_operation(child, OperationMail::Born(Box::new(birth)));
+            self.shared.router.send_operation(child, OperationMail::Split(SplitStage::Born(Box::new(birth))));
         }
         self.shared.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));
         for committed in waiting {

@@ -31,10 +31,59 @@ mod plan;
 mod record;
 mod sessions;
 
+use actor::Now;
+use bytes::Bytes;
+use types::{PeerId, RegionCommand, RegionId, Split};
+
+use self::record::Claim;
 pub(super) use self::{
     apply::write_effect,
     birth::Birth,
     oversized::Oversized,
     plan::{SplitDraft, check},
-    record::Claim,
 };
+use crate::{request::Responder, round::RaftWorker};
+
+/// The events that take a split on, in their order.
+pub(crate) enum SplitStage {
+    /// A count at this version of the region has found it too large, and keys that divide it.
+    Oversized {
+        version: u64,
+        keys: Vec<Bytes>,
+    },
+    Requested(Box<Split>, Responder<()>),
+    /// The applier has stopped at the command.
+    Reached(Box<SplitDraft>),
+    /// The parent's worker asks for the place of this child's peer.
+    Claim {
+        parent: RegionId,
+        peer_id: PeerId,
+    },
+    Claimed {
+        child: RegionId,
+        claim: Claim,
+    },
+    /// The rows of this child are written.
+    Born(Box<Birth>),
+}
+
+impl RaftWorker {
+    /// Takes a split from one stage to the next. Each comment names the work of other actors up to the next arm.
+    pub(super) fn advance_split(&mut self, now: Now, region_id: RegionId, stage: SplitStage) {
+        match stage {
+            SplitStage::Oversized { version, keys } => {
+                self.with_peer(region_id, |peer, _| peer.on_oversized(now.monotonic, version, keys));
+            }
+            // Placement names the new regions and their peers.
+            SplitStage::Requested(split, responder) => self.with_peer(region_id, |peer, _| {
+                peer.propose_command(now.monotonic, RegionCommand::Split(*split), responder);
+            }),
+            // Raft commits the command, and the applier of each peer drafts the new descriptors.
+            SplitStage::Reached(draft) => self.claim_children(*draft),
+            SplitStage::Claim { parent, peer_id } => self.on_claim(parent, region_id, peer_id),
+            SplitStage::Claimed { child, claim } => self.on_claimed(region_id, child, claim),
+            // After the last claim the log writer syncs the record, and `ApplyWorker::split` writes the descriptors.
+            SplitStage::Born(birth) => self.on_born(now, *birth),
+        }
+    }
+}

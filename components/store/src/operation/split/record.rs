@@ -3,7 +3,7 @@
 use engine::{BornRegion, LifecycleChange, LogWrite};
 use types::{HardState, Instant, PeerId, RegionId};
 
-use super::{Birth, SplitDraft, plan::ChildDraft};
+use super::{Birth, SplitDraft, SplitStage, plan::ChildDraft};
 use crate::{
     operation::{Effect, OperationMail, ReachedCommand},
     round::RaftWorker,
@@ -21,7 +21,7 @@ pub(crate) enum Claim {
 
 impl RaftWorker {
     /// Claims the places of the children's peers. The record follows with the last answer.
-    pub(in crate::operation) fn claim_children(&mut self, mut draft: SplitDraft) {
+    pub(super) fn claim_children(&mut self, mut draft: SplitDraft) {
         let (parent, store_id) = (draft.region.id, self.shared.ident.store_id);
         let mut claims = Vec::new();
         for ChildDraft { region, claim, .. } in &mut draft.children {
@@ -41,14 +41,14 @@ impl RaftWorker {
             if self.shared.router.raft_at(child) == self.at {
                 self.on_claim(parent, child, peer_id);
             } else {
-                let mail = OperationMail::Claim { parent, child, peer_id };
+                let mail = OperationMail::Split(SplitStage::Claim { parent, peer_id });
                 self.shared.router.send_operation(child, mail);
             }
         }
     }
 
     /// Answers a split that wants a peer to begin here, once no other peer of the region is ending.
-    pub(in crate::operation) fn on_claim(&mut self, parent: RegionId, child: RegionId, peer_id: PeerId) {
+    pub(super) fn on_claim(&mut self, parent: RegionId, child: RegionId, peer_id: PeerId) {
         if self.lifecycle.endings.contains_key(&child) {
             self.lifecycle.waiting_claims.push((parent, child, peer_id));
             return;
@@ -57,7 +57,9 @@ impl RaftWorker {
         if self.shared.router.raft_at(parent) == self.at {
             self.on_claimed(parent, child, claim);
         } else {
-            self.shared.router.send_operation(parent, OperationMail::Claimed { parent, child, claim });
+            self.shared
+                .router
+                .send_operation(parent, OperationMail::Split(SplitStage::Claimed { child, claim }));
         }
     }
 
@@ -90,7 +92,7 @@ impl RaftWorker {
     }
 
     /// Takes the answer to a claim. The last one is followed by the record.
-    pub(in crate::operation) fn on_claimed(&mut self, parent: RegionId, child: RegionId, claim: Claim) {
+    pub(super) fn on_claimed(&mut self, parent: RegionId, child: RegionId, claim: Claim) {
         let reached = self.peers.get_mut(&parent).and_then(|peer| peer.operations.reached.as_deref_mut());
         let Some(ReachedCommand::Split(draft)) = reached else { return };
         if let Some(child) = draft.children.iter_mut().find(|other| other.region.id == child) {

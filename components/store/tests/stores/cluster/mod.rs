@@ -23,7 +23,10 @@ use self::{
     network::{Alters, Frame, Loses, Wire},
     observe::Placement,
 };
-pub(crate) use self::{operations::CHILD, requests::Pending};
+pub(crate) use self::{
+    operations::{CHILD, led_on, to_peers},
+    requests::Pending,
+};
 use crate::{
     clocks::{MachineClock, TrueTime},
     memory::held_bytes,

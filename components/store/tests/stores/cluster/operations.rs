@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use store::{AdminAction, AdminRequest, Result, SplitKeys};
-use types::{Peer, PeerId, PeerRole, RegionId, Split, SplitChild, StoreId};
+use types::{Goal, Peer, PeerId, PeerRole, RegionId, Split, SplitChild, StoreId};
 
 use super::{
     Cluster, FIRST_STORE,
@@ -13,6 +13,14 @@ use super::{
 
 /// The region that [`Cluster::split_at`] makes.
 pub(crate) const CHILD: RegionId = RegionId(10);
+
+pub(crate) fn to_peers(peers: Vec<Peer>, change_id: u64) -> AdminAction {
+    AdminAction::Goal { goal: Goal::with_peers(peers), epoch: None, change_id }
+}
+
+pub(crate) fn led_on(store: StoreId) -> AdminAction {
+    AdminAction::Goal { goal: Goal::led_on(store), epoch: None, change_id: 0 }
+}
 
 impl Cluster {
     pub(crate) fn admin(&mut self, to: StoreId, action: AdminAction) -> Result<()> {
@@ -23,7 +31,7 @@ impl Cluster {
 
     pub(crate) fn start_admin(&mut self, to: StoreId, action: AdminAction) -> Pending<()> {
         let (pending, responder) = pending();
-        let request = AdminRequest { region_id: RegionId::FIRST, epoch: None, action, responder };
+        let request = AdminRequest { region_id: RegionId::FIRST, action, responder };
         self.stores[&to].store.admin(request);
         pending
     }
@@ -31,7 +39,7 @@ impl Cluster {
     /// Sends a request of an operator to a store's peer of a region.
     pub(crate) fn admin_of(&mut self, to: StoreId, region_id: RegionId, action: AdminAction) -> Result<()> {
         let (pending, responder) = pending();
-        self.stores[&to].store.admin(AdminRequest { region_id, epoch: None, action, responder });
+        self.stores[&to].store.admin(AdminRequest { region_id, action, responder });
         self.finish(pending)
     }
 
@@ -43,7 +51,7 @@ impl Cluster {
             store_id: StoreId(store),
             role: PeerRole::Voter,
         }));
-        let action = AdminAction::SetPeers { peers: peers.clone(), change_id: 1 };
+        let action = to_peers(peers.clone(), 1);
         self.admin(FIRST_STORE, action).expect("the leader takes the change on");
         self.advance(Duration::from_secs(2));
         assert_eq!(self.region(FIRST_STORE).peers, peers);
@@ -52,7 +60,7 @@ impl Cluster {
     /// Changes the peers of region 2 to these, and waits for the end of the change.
     pub(crate) fn set_peers(&mut self, leader: StoreId, change_id: u64, peers: &[(u64, StoreId)]) {
         let peers = voters(peers);
-        let action = AdminAction::SetPeers { peers: peers.clone(), change_id };
+        let action = to_peers(peers.clone(), change_id);
         self.admin(leader, action).expect("the leader takes the change on");
         self.advance(Duration::from_secs(2));
         assert_eq!(self.region(leader).peers, peers);
@@ -62,7 +70,7 @@ impl Cluster {
     pub(crate) fn move_region(&mut self, region_id: RegionId, change_id: u64, peers: &[(u64, StoreId)]) {
         let peers = voters(peers);
         let leader = self.leader(region_id).expect("the region has a leader");
-        let action = AdminAction::SetPeers { peers: peers.clone(), change_id };
+        let action = to_peers(peers.clone(), change_id);
         assert_eq!(self.admin_of(leader, region_id, action), Ok(()));
         self.advance(Duration::from_secs(2));
         let leader = self.leader(region_id).expect("the region has a leader");
