@@ -23,7 +23,7 @@ use crate::{
     codec::{self, ApplyState, RegionRow},
     limits::TOKEN_WAIT_MAX,
     meta::Meta,
-    operation::{self, MergePart, Reach, ReachedCommand},
+    operation::{self, AppliedOperations, ReachedCommand},
     read::{ConfirmedRead, ReadProof},
     request::Responder,
     size::SizeEstimate,
@@ -34,8 +34,7 @@ use crate::{
 /// A region's state machine on this store. Most regions sleep, so parts that few of them need are in boxes.
 pub(crate) struct Applier {
     pub(crate) region: Arc<Region>,
-    /// The name of the last region command that was applied.
-    last_command: Option<NonZeroU64>,
+    pub(crate) operations: AppliedOperations,
     pub(crate) state: ApplyState,
     /// `None` until the region is counted for the first time.
     pub(crate) sizing: Option<Box<Sizing>>,
@@ -43,9 +42,7 @@ pub(crate) struct Applier {
     pub(super) sessions: Option<Box<OpenSessions>>,
     pub(crate) view: Arc<RegionView>,
     /// True if the descriptor has changed since it was published.
-    is_region_changed: bool,
-    /// The part of the region in a merge.
-    merge_part: Option<Arc<MergePart>>,
+    pub(crate) is_region_changed: bool,
     waiting: Option<Box<Waiting>>,
 }
 
@@ -98,19 +95,18 @@ impl Applier {
     ) -> std::result::Result<Applier, ApplyError> {
         let missing = |row: &str| ApplyError::Corrupt(format!("the {row} row is missing"));
         let row = RegionRow::read(region_id, |key| engine.get(key))?;
-        let RegionRow { region, last_split } = row.ok_or_else(|| missing("region"))?;
+        let row = row.ok_or_else(|| missing("region"))?;
         let state = ApplyState::read(region_id, |key| engine.get(key))?;
         // Peer, view and directory share one copy of the descriptor.
-        let known = view.region().filter(|known| **known == region);
+        let known = view.region().filter(|known| **known == row.region);
         Ok(Applier {
-            region: known.unwrap_or_else(|| Arc::new(region)),
-            last_command: last_split.and_then(|split| NonZeroU64::new(split.change_id)),
+            operations: AppliedOperations::load(&row, engine)?,
+            region: known.unwrap_or_else(|| Arc::new(row.region)),
             sizing: None,
             sessions: None,
             state: state.ok_or_else(|| missing("apply state"))?,
             view,
             is_region_changed: true,
-            merge_part: MergePart::read(region_id, |key| engine.get(key))?.map(Arc::new),
             waiting: None,
         })
     }
@@ -147,27 +143,21 @@ impl Applier {
             if linked != entry.chain {
                 return Err(ApplyError::Corrupt(format!("the chain breaks at index {}", entry.index)));
             }
-            let reach = if entry.kind == EntryKind::Region { self.reach(&entry)? } else { Reach::Void };
-            match reach {
-                Reach::Void => {}
-                Reach::Step(step) => self.take_merge_step(step, entry.position(), engine, round)?,
-                Reach::Stop(command) => {
-                    effects.dirty.insert(region_id);
-                    effects.reached.push((region_id, entry.position(), command));
-                    let rest = CommittedEntries {
-                        region_id,
-                        entries: entries.collect(),
-                        proposals: proposals.collect(),
-                    };
-                    self.waiting.get_or_insert_default().paused = Some(vec![rest]);
-                    return Ok(());
-                }
+            if let Some(command) = self.reach(&entry, engine, round)? {
+                effects.dirty.insert(region_id);
+                effects.reached.push((region_id, entry.position(), command));
+                let rest = CommittedEntries {
+                    region_id,
+                    entries: entries.collect(),
+                    proposals: proposals.collect(),
+                };
+                self.waiting.get_or_insert_default().paused = Some(vec![rest]);
+                return Ok(());
             }
             self.state.position = entry.position();
             match entry.kind {
-                EntryKind::Empty | EntryKind::Region => {}
-                EntryKind::Command if self.is_frozen() => self.refuse(proposal, effects),
-                EntryKind::Configuration => self.apply_configuration(&entry, engine, round)?,
+                EntryKind::Empty | EntryKind::Region | EntryKind::Configuration => {}
+                EntryKind::Command if self.operations.refuses_writes() => self.refuse(proposal, effects),
                 EntryKind::Command => self.apply_command(entry, proposal, engine, round, effects)?,
             }
         }
@@ -270,45 +260,7 @@ impl Applier {
         row.ok_or_else(|| ApplyError::Corrupt("the region row is missing".to_owned()))
     }
 
-    fn reach(&self, entry: &Entry) -> std::result::Result<Reach, ApplyError> {
-        operation::reach(entry, &self.region, self.merge_part(), self.state.region_clock)
-            .map_err(|error| ApplyError::Corrupt(format!("entry {}: {error}", entry.index)))
-    }
-
-    /// Writes a new descriptor, and keeps what the row says of the last split.
-    pub(crate) fn change_region(
-        &mut self,
-        region: Region,
-        engine: &dyn KvEngine,
-        round: &mut kv::Round,
-    ) -> std::result::Result<(), ApplyError> {
-        let RegionRow { last_split, .. } = self.read_row(engine, round)?;
-        let row = codec::encode_region(&region, last_split.as_ref());
-        round.batch_mut().put(&[&keys::region_state_key(region.id)], &[&row]);
-        self.set_region(region);
-        Ok(())
-    }
-
-    pub(crate) fn merge_part(&self) -> Option<&MergePart> {
-        self.merge_part.as_deref()
-    }
-
-    /// Writes the part of the region in a merge.
-    pub(crate) fn set_merge_part(&mut self, part: Option<Arc<MergePart>>, round: &mut kv::Round) {
-        let key = keys::merge_key(self.region_id());
-        match &part {
-            Some(part) => round.batch_mut().put(&[&key], &[&codec::encode_merge_part(part)]),
-            None => round.batch_mut().delete(&[&key]),
-        }
-        self.merge_part = part;
-        self.is_region_changed = true;
-    }
-
-    fn is_frozen(&self) -> bool {
-        self.merge_part().is_some_and(MergePart::is_frozen)
-    }
-
-    fn set_region(&mut self, region: Region) {
+    pub(crate) fn set_region(&mut self, region: Region) {
         self.region = Arc::new(region);
         self.is_region_changed = true;
     }
@@ -321,7 +273,7 @@ impl Applier {
         change_id: u64,
     ) -> Vec<CommittedEntries> {
         self.set_region(region);
-        self.last_command = NonZeroU64::new(change_id);
+        self.operations.last_command = NonZeroU64::new(change_id);
         self.state.position = position;
         self.take_paused()
     }
@@ -334,7 +286,7 @@ impl Applier {
     }
 
     pub(crate) fn last_command(&self) -> Option<u64> {
-        self.last_command.map(NonZeroU64::get)
+        self.operations.last_command.map(NonZeroU64::get)
     }
 
     /// Takes the size that was counted while a snapshot came.
@@ -362,7 +314,7 @@ impl Applier {
             view.size = self.state.size.estimate();
             if let Some(region) = &region {
                 view.region = Some(Arc::clone(region));
-                view.merge_part.clone_from(&self.merge_part);
+                self.operations.publish(view);
             }
         });
         region

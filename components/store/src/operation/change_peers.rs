@@ -228,7 +228,7 @@ impl Peer {
 
 impl Applier {
     /// Writes the configuration of an entry into the region's descriptor.
-    pub(crate) fn apply_configuration(
+    pub(super) fn apply_configuration(
         &mut self,
         entry: &Entry,
         engine: &dyn KvEngine,

@@ -37,6 +37,7 @@
 //! A further operation is a room and a variant of [`RegionCommand`], [`ReachedCommand`], [`Effect`] and
 //! `LifecycleChange`. The compiler then names every `match` that needs an arm.
 
+mod applier;
 mod change_peers;
 mod close;
 mod create;
@@ -56,44 +57,35 @@ use std::{
 
 use actor::Now;
 use bytes::Bytes;
-use engine::{LifecycleChange, LifecycleRecord, LogBatch, LogWrite};
+use engine::{KvEngine, LifecycleChange, LifecycleRecord, LogBatch, LogWrite};
 use types::{
-    Entry, Goal, Index, LogPosition, MergeCommand, MergeStep, PeerId, Region, RegionCommand, RegionId,
-    StoreId, WallTime,
+    Entry, EntryKind, Goal, Index, LogPosition, MergeCommand, MergeStep, PeerId, Region, RegionCommand,
+    RegionId, StoreId, WallTime,
 };
 
-use self::{
-    close::Closing,
-    merge::{AbsorbDraft, Merge, MergeStage},
-    snapshot::{SnapshotInstall, SnapshotMail, SnapshotStage},
-    split::{Birth, SplitDraft, SplitStage},
-};
 pub(crate) use self::{
+    applier::AppliedOperations,
     destroy::{Contact, DestroyStage, ending_peers},
     merge::MergePart,
     peer::Operations,
     replay::{last_sequence, replay},
     snapshot::delete_stray_files,
 };
+use self::{
+    close::Closing,
+    merge::{AbsorbDraft, Merge, MergeStage},
+    snapshot::{SnapshotInstall, SnapshotMail, SnapshotStage},
+    split::{Birth, SplitDraft, SplitStage},
+};
 use crate::{
     Error, Result,
     admin::{AdminAction, AdminRequest},
-    apply::{ApplyMail, ApplyWorker},
+    apply::{Applier, ApplyError, ApplyMail, ApplyWorker},
     codec::{self, RegionRow},
     peer::Peer,
     round::{RaftMail, RaftWorker},
     router::Router,
 };
-
-/// The effect of a region command on the applier that finds it in the log.
-pub(crate) enum Reach {
-    /// Every peer refuses the command.
-    Void,
-    /// The applier takes the step at once.
-    Step(MergeCommand),
-    /// The applier stops, for the command needs a record.
-    Stop(ReachedCommand),
-}
 
 /// A command that an applier has reached. Its region applies nothing until the command has taken effect.
 pub(crate) enum ReachedCommand {
@@ -236,33 +228,43 @@ impl RaftWorker {
 
 // Stage 2: the applier reaches the command.
 
-/// Returns the effect of the command that `entry` brings.
-pub(crate) fn reach(
-    entry: &Entry,
-    region: &Region,
-    part: Option<&MergePart>,
-    region_clock: WallTime,
-) -> std::result::Result<Reach, codec::Malformed> {
-    // A copy: the keys in the command stay, and must not keep the entry in memory.
-    let command = codec::decode_region_command(Bytes::copy_from_slice(&entry.payload))?;
-    if let Err(error) = check(&command, region, part) {
-        tracing::info!(region = region.id.0, %error, "a command of the region is void: the region has changed");
-        return Ok(Reach::Void);
+impl Applier {
+    /// Applies an entry if it changes the region itself. Returns a command that needs a record first: the applier stops there.
+    pub(crate) fn reach(
+        &mut self,
+        entry: &Entry,
+        engine: &dyn KvEngine,
+        round: &mut kv::Round,
+    ) -> std::result::Result<Option<ReachedCommand>, ApplyError> {
+        let command = match entry.kind {
+            EntryKind::Empty | EntryKind::Command => return Ok(None),
+            EntryKind::Configuration => return self.apply_configuration(entry, engine, round).map(|()| None),
+            // A copy: the keys in the command stay, and must not keep the entry in memory.
+            EntryKind::Region => codec::decode_region_command(Bytes::copy_from_slice(&entry.payload))
+                .map_err(|error| ApplyError::Corrupt(format!("entry {}: {error}", entry.index)))?,
+        };
+        let (region, position) = (&self.region, entry.position());
+        if let Err(error) = check(&command, region, self.merge_part()) {
+            tracing::info!(region = region.id.0, %error, "a command of the region is void: the region has changed");
+            return Ok(None);
+        }
+        match (command, self.merge_part()) {
+            (RegionCommand::Split(split), _) => {
+                let draft = SplitDraft::new(&split, region, position, self.state.region_clock);
+                Ok(Some(ReachedCommand::Split(draft)))
+            }
+            (
+                RegionCommand::Merge(MergeCommand { change_id, step: MergeStep::Absorb { frozen } }),
+                Some(MergePart::Target { source, .. }),
+            ) => {
+                let draft = AbsorbDraft::new(region, source.clone(), position, change_id, frozen);
+                Ok(Some(ReachedCommand::Absorb(draft)))
+            }
+            (RegionCommand::Merge(step), _) => {
+                self.take_merge_step(step, position, engine, round).map(|()| None)
+            }
+        }
     }
-    let position = entry.position();
-    Ok(match (command, part) {
-        (RegionCommand::Split(split), _) => {
-            Reach::Stop(ReachedCommand::Split(SplitDraft::new(&split, region, position, region_clock)))
-        }
-        (
-            RegionCommand::Merge(MergeCommand { change_id, step: MergeStep::Absorb { frozen } }),
-            Some(MergePart::Target { source, .. }),
-        ) => {
-            let draft = AbsorbDraft::new(region, source.clone(), position, change_id, frozen);
-            Reach::Stop(ReachedCommand::Absorb(draft))
-        }
-        (RegionCommand::Merge(step), _) => Reach::Step(step),
-    })
 }
 
 /// Returns the regions that have the keys of a region from before its last command. A client that knows the region as it

@@ -74,7 +74,7 @@ fn check_neighbours(target: &Region, source: &Region) -> Result<()> {
 
 impl Applier {
     /// Takes a step that [`check`] has accepted.
-    pub(crate) fn take_merge_step(
+    pub(in crate::operation) fn take_merge_step(
         &mut self,
         command: MergeCommand,
         position: LogPosition,
