@@ -258,6 +258,9 @@ pub(crate) const MERGE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// a blank peer ends. Elections take far less, so a healthy cluster never asks.
 pub(crate) const MEMBERSHIP_ASK_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The time without a leader after which a peer believes stores that its log does not name. An ordinary election ends sooner.
+pub(crate) const STRANGER_WAIT: Duration = Duration::from_secs(3);
+
 /// Peers that a peer remembers although its log does not name them, one for each store: far more than a region ever
 /// has.
 pub(crate) const CONTACTS_MAX: usize = 64;

@@ -55,7 +55,7 @@ metrics! {
     RAFT_ROUND_REGIONS = "sheaf_raft_round_regions_total", Counter, [], "Regions with work in a round of a raft worker, counted once per round.";
     RAFT_MESSAGES_SENT = "sheaf_raft_messages_sent_total", Counter, [], "Raft messages that the raft workers sent.";
     RAFT_MESSAGES_RECEIVED = "sheaf_raft_messages_received_total", Counter, [], "Raft messages that the raft workers received.";
-    RAFT_MESSAGES_REFUSED = "sheaf_raft_messages_refused_total", Counter, ["reason"], "Raft messages that this store refused: it has no such peer, its memory limit leaves no room, the content is invalid, or the sender was declared lost.";
+    RAFT_MESSAGES_REFUSED = "sheaf_raft_messages_refused_total", Counter, ["reason"], "Raft messages that this store refused: it has no such peer, its memory limit leaves no room, the content is invalid, or the sender is no member of the region or was declared lost.";
     RAFT_LOGS_DIVERGED = "sheaf_raft_logs_diverged_total", Counter, [], "Regions whose log on this store differs from the leader's at the same index and term, which means that a disk or memory is faulty.";
     RAFT_ELECTIONS = "sheaf_raft_elections_total", Counter, [], "Elections that peers of this store started.";
     RAFT_ELECTIONS_WON = "sheaf_raft_elections_won_total", Counter, [], "Elections that peers of this store won.";

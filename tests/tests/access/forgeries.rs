@@ -40,8 +40,7 @@ pub(crate) enum Forgery {
 }
 
 impl Forgery {
-    /// The forgeries that no store believes from any sender.
-    pub(crate) const ABSURD: [Forgery; 7] = [
+    pub(crate) const ALL: [Forgery; 10] = [
         Self::Term,
         Self::Removed,
         Self::PoisonEntry,
@@ -49,9 +48,10 @@ impl Forgery {
         Self::SnapshotOrder,
         Self::EmptyPeers,
         Self::StrangeSenders,
+        Self::StepDown,
+        Self::SnapshotFill,
+        Self::SnapshotReplace,
     ];
-    /// The forgeries that a new leader could send, too. Only the sender's certificate stops them.
-    pub(crate) const PLAUSIBLE: [Forgery; 3] = [Self::StepDown, Self::SnapshotFill, Self::SnapshotReplace];
 
     pub(crate) fn messages(self, region: &Region, from: Peer, to: Peer) -> Vec<Message> {
         let raft = |term, body| RaftMessage {

@@ -127,7 +127,7 @@ async fn no_forgery_in_the_name_of_a_member_is_believed() -> Result<()> {
             let beat = vec![Message::Beat(Beat { incarnation: u64::MAX, number: 1, ..Beat::default() })];
             assert_eq!(refusal(target.send(name, member, at, beat).await)?.code(), code, "{name}");
         }
-        for forgery in Forgery::ABSURD.into_iter().chain(Forgery::PLAUSIBLE) {
+        for forgery in Forgery::ALL {
             let messages = forgery.messages(&target.region, member, target.peer(at));
             named_count += messages
                 .iter()
@@ -148,38 +148,27 @@ async fn no_forgery_in_the_name_of_a_member_is_believed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_absurd_message_of_a_store_in_its_own_name_is_believed() -> Result<()> {
+async fn no_forgery_of_another_store_in_its_own_name_is_believed() -> Result<()> {
     let target = Target::start().await?;
-    for forgery in Forgery::ABSURD {
+    for forgery in Forgery::ALL {
         for at in 0..3 {
             let messages = forgery.messages(&target.region, INTRUDER, target.peer(at));
             target.send("intruder", INTRUDER, at, messages).await?;
         }
         target.check_unharmed().await.with_context(|| format!("{forgery:?}"))?;
     }
+    assert!(target.cluster.get(0, "/metrics").await?.contains("reason=\"stranger\""));
     target.finish().await
 }
 
-/// A peer that lags must believe a leader that it has never heard of. SECURITY.md names this limit. The test also shows
-/// that the forgeries are good enough to do harm.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_can_pose_as_a_new_leader_until_it_is_revoked() -> Result<()> {
+async fn a_revoked_store_opens_no_lane() -> Result<()> {
     let target = Target::start().await?;
-    let replace = async |at| {
-        let messages = Forgery::SnapshotReplace.messages(&target.region, INTRUDER, target.peer(at));
-        target.send("intruder", INTRUDER, at, messages).await
-    };
-    for at in 0..3 {
-        replace(at).await?;
-    }
-    eventually("the forged value", PATIENCE, async || {
-        ensure!(target.cluster.client().await?.get("a").await?.context("a value")? == "forged");
-        Ok(())
-    })
-    .await?;
+    let open = async || target.send("intruder", INTRUDER, 0, Vec::new()).await;
+    open().await?;
     target.cluster.sheaf("role revoke intruder --yes", 0).await?;
     eventually("the refusal", PATIENCE, async || {
-        ensure!(refusal(replace(0).await)?.message().contains("is revoked"));
+        ensure!(refusal(open().await)?.message().contains("is revoked"));
         Ok(())
     })
     .await

@@ -10,6 +10,7 @@ mod reads;
 mod ready;
 mod report;
 mod start;
+mod strangers;
 mod write_queue;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -196,7 +197,8 @@ impl Peer {
                 return metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "sender").increment(1);
             }
             Some(_) => {}
-            None => self.note_sender(envelope.from),
+            None if self.believes(now, envelope.from.store_id) => self.note_sender(envelope.from),
+            None => return self.refuse_stranger(now, &envelope),
         }
         if !self.has_answered(envelope.from.id) && shows_log(&envelope.message.body) {
             if self.answered.len() >= CONTACTS_MAX {

@@ -20,7 +20,7 @@ const SECOND: StoreId = StoreId(1_001);
 const THIRD: StoreId = StoreId(1_002);
 const FOURTH: StoreId = StoreId(1_003);
 
-fn three_voters() -> Cluster {
+pub(crate) fn three_voters() -> Cluster {
     let mut cluster = Cluster::with_stores(4);
     cluster.grow_to_three_voters();
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
@@ -28,7 +28,7 @@ fn three_voters() -> Cluster {
     cluster
 }
 
-fn term(cluster: &Cluster, store: StoreId) -> Term {
+pub(crate) fn term(cluster: &Cluster, store: StoreId) -> Term {
     cluster.picture(store, RegionId::FIRST).expect("a peer lives there").term
 }
 
@@ -137,8 +137,8 @@ fn a_peer_remembers_few_unknown_senders() {
         let body = MessageBody::AppendAccepted { match_index: Index(1), stamp: Stamp::default() };
         let StoreMessage::Raft(mut forged) = cluster.message(FIRST, THIRD, body) else { panic!("it is one") };
         for id in (100_000..100_000 + sender_count).map(PeerId) {
-            (forged.from, forged.message.from) = (Peer { id, store_id: FOURTH, ..forged.from }, id);
-            cluster.receive(THIRD, FOURTH, StoreMessage::Raft(forged.clone()));
+            (forged.from, forged.message.from) = (Peer { id, store_id: SECOND, ..forged.from }, id);
+            cluster.receive(THIRD, SECOND, StoreMessage::Raft(forged.clone()));
         }
         cluster.end(THIRD)
     };

@@ -26,6 +26,7 @@ mod slow_kv;
 mod snapshots;
 mod splits;
 mod steps;
+mod strangers;
 mod tokens;
 mod waiting;
 

@@ -17,7 +17,7 @@
 //! peers only a majority, and at least two stores. A *blank* peer (without data, log or vote) has nothing to lose: it
 //! believes any store, and ends by itself when it hears no leader. A leader that still wants it creates it again.
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, time::Duration};
 
 use kv::keys;
 use raft::{Message, MessageBody};
@@ -40,13 +40,15 @@ use crate::{
 pub(crate) struct Contact {
     /// The time at which a leader was heard, or the other peers were asked.
     at: Instant,
+    /// The last time at which a leader was heard, or none was expected.
+    led_at: Instant,
     /// True after the peer had to ask: no leader has been heard since.
     is_leaderless: bool,
 }
 
 impl Contact {
     pub(crate) fn new(now: Instant) -> Contact {
-        Contact { at: now, is_leaderless: false }
+        Contact { at: now, led_at: now, is_leaderless: false }
     }
 
     /// Returns whether the peer has heard no leader for long.
@@ -84,6 +86,8 @@ impl RaftWorker {
                     self.out.messages.push(from, Lane::Liveness, StoreMessage::Membership(answer));
                 }
             }
+            MembershipMessage::Removed { .. } | MembershipMessage::Absorbed { .. }
+                if !peer.believes(now, from) => {}
             MembershipMessage::Removed { peer_id, region } => peer.on_removed(now, from, peer_id, &region),
             MembershipMessage::Absorbed { peer_id, successor, version, .. } => {
                 // The successor's peer here may still need the data of this one.
@@ -181,6 +185,14 @@ impl Peer {
         self.is_leader() && !self.operations.merge_part().is_some_and(MergePart::is_sealed)
     }
 
+    pub(crate) fn time_without_leader(&self, now: Instant) -> Duration {
+        if self.leads_on() || self.sleep.is_asleep() {
+            Duration::ZERO
+        } else {
+            now.since(self.contact.led_at)
+        }
+    }
+
     /// Returns the time at which this peer asks whether the region still has it. A peer that knows of its removal has
     /// no question; mail tells it when it can end.
     pub(crate) fn question_due(&self) -> Instant {
@@ -202,7 +214,7 @@ impl Peer {
             return;
         }
         let is_repeated = self.contact.is_leaderless;
-        self.contact = Contact { at: now, is_leaderless: true };
+        self.contact = Contact { at: now, is_leaderless: true, ..self.contact };
         if self.is_blank() {
             // It ends in this round or stays: a leader may give it data in the next. Nothing bars the region behind it,
             // so the completion of a write that is under way would reach the region's next peer here.

@@ -106,6 +106,12 @@ impl SnapshotWorker {
             if mine != header.to.id {
                 return Err(format!("peer {mine} of the region lives here"));
             }
+            if !view.read(|state| state.believes(header.from.store_id)) {
+                return Err(format!(
+                    "the peer here does not know store {} as a member yet",
+                    header.from.store_id
+                ));
+            }
         }
         if region_id != RegionId::PLACEMENT
             && let Some(other) = self.shared.meta.find_obstacle(&header.region)
