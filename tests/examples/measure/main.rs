@@ -12,6 +12,7 @@
 
 mod background;
 mod change;
+mod costs;
 mod crowd;
 mod figures;
 mod idle;
@@ -31,6 +32,8 @@ use clap::Parser;
 enum Verb {
     /// Puts and gets of Sheaf and, if it is installed, of etcd: throughput, latency, and their cost.
     Table(table::Options),
+    /// Loads with and without sessions or TLS, in many short turns: ratio of their throughputs.
+    Costs(costs::Options),
     /// Split an empty keyspace: time until it is split, until the leaders are spread, and until every region accepts a
     /// write.
     Presplit(presplit::Options),
@@ -55,6 +58,7 @@ enum Verb {
 async fn main() -> Result<()> {
     match Verb::parse() {
         Verb::Table(options) => table::measure(&options).await,
+        Verb::Costs(options) => costs::measure(&options).await,
         Verb::Presplit(options) => presplit::measure(&options).await,
         Verb::Idle(options) => idle::measure(&options).await,
         Verb::Restart(options) => restart::measure(&options).await,

@@ -32,7 +32,7 @@ pub(crate) struct Options {
 }
 
 #[derive(Clone)]
-enum Target {
+pub(crate) enum Target {
     Sheaf(client::Client),
     Etcd(Channel),
 }
@@ -65,16 +65,12 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         let cluster = Cluster::start(tests::Options::default()).await?;
         let (client, pids) =
             (cluster.client().await?, (0..3).map(|at| cluster.pid(at)).collect::<Result<_>>()?);
-        let mut bench =
-            Bench { name: "sheaf", target: Target::Sheaf(client.clone()), pids, length, rows: &mut rows };
+        let mut bench = Bench { name: "sheaf", target: Target::Sheaf(client), pids, length, rows: &mut rows };
         if regions == 1 {
             bench.run_all().await?;
             continue;
         }
-        client
-            .split((1..regions).map(|part| Bytes::from(key(part * KEY_COUNT / regions))).collect::<Vec<_>>())
-            .await?;
-        cluster.whole(3).await?;
+        divide(&cluster, regions).await?;
         bench.run(&format!("put, {regions} regions"), 512, true).await?;
         if regions == 1_000 {
             bench.rest().await?;
@@ -126,6 +122,13 @@ async fn etcd(length: Duration, rows: &mut Vec<Value>) -> Result<()> {
     .await
 }
 
+/// Divides the keys of the loads evenly among regions.
+pub(crate) async fn divide(cluster: &Cluster, regions: u64) -> Result<()> {
+    let keys: Vec<_> = (1..regions).map(|part| Bytes::from(key(part * KEY_COUNT / regions))).collect();
+    cluster.client().await?.split(keys).await?;
+    cluster.whole(3).await.map(drop)
+}
+
 fn key(number: u64) -> Vec<u8> {
     format!("{number:016}").into()
 }
@@ -142,6 +145,18 @@ impl Target {
             }
         }
         Ok(())
+    }
+
+    /// Keeps `in_flight` calls under way for a time, and returns their latencies.
+    pub(crate) async fn drive(
+        &self,
+        in_flight: usize,
+        is_put: bool,
+        length: Duration,
+    ) -> Result<Vec<Duration>> {
+        let end = Instant::now() + length;
+        let workers = (0..in_flight).map(|_| tokio::spawn(self.clone().work(is_put, end)));
+        Ok(try_join_all(workers).await?.into_iter().collect::<Result<Vec<_>>>()?.concat())
     }
 
     /// Calls until `end`, and returns the latencies.
@@ -168,14 +183,9 @@ impl Bench<'_> {
     }
 
     async fn run(&mut self, load: &str, in_flight: usize, is_put: bool) -> Result<()> {
-        let drive = async |length| {
-            let end = Instant::now() + length;
-            let workers = (0..in_flight).map(|_| tokio::spawn(self.target.clone().work(is_put, end)));
-            try_join_all(workers).await?.into_iter().collect::<Result<Vec<_>>>()
-        };
-        drive(Duration::from_secs(1)).await?;
+        self.target.drive(in_flight, is_put, Duration::from_secs(1)).await?;
         let (before, began) = (self.used()?, Instant::now());
-        let mut latencies = drive(self.length).await?.concat();
+        let mut latencies = self.target.drive(in_flight, is_put, self.length).await?;
         let (after, count) = (self.used()?, latencies.len() as f64);
         let rate = count / began.elapsed().as_secs_f64();
         latencies.sort_unstable();
