@@ -50,17 +50,14 @@ mod replay;
 pub(crate) mod snapshot;
 mod split;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use actor::Now;
 use bytes::Bytes;
 use engine::{KvEngine, LifecycleChange, LifecycleRecord, LogBatch, LogWrite};
 use types::{
     Entry, EntryKind, Goal, Index, LogPosition, MergeCommand, MergeStep, PeerId, Region, RegionCommand,
-    RegionId, StoreId, WallTime,
+    RegionId,
 };
 
 pub(crate) use self::{
@@ -82,7 +79,6 @@ use crate::{
     admin::{AdminAction, AdminRequest},
     apply::{Applier, ApplyError, ApplyMail, ApplyWorker},
     codec::{self, RegionRow},
-    peer::Peer,
     round::{RaftMail, RaftWorker},
     router::Router,
 };
