@@ -11,7 +11,7 @@ use store::{
     PlacementMessage, SplitKeys, Store, StoreMessage, Transport,
 };
 use types::{
-    ClusterSettings, Epoch, Goal, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term,
+    ClusterSettings, Epoch, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term,
 };
 
 use crate::{

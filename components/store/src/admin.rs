@@ -1,7 +1,7 @@
 //! Requests of operators and of placement about one region.
 
 use bytes::Bytes;
-use types::{Epoch, Goal, Peer, PeerId, Region, RegionId, RegionSize, Split, SplitTrace};
+use types::{Epoch, Goal, Region, RegionId, RegionSize, Split, SplitTrace};
 
 use crate::Responder;
 

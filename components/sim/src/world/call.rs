@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use store::{AdminAction, RequestContext};
-use types::{Answer, Epoch, Outcome, Query, RecoveryOrder, RegionId, Request, Token};
+use types::{Answer, Outcome, Query, RecoveryOrder, RegionId, Request, Token};
 
 use super::{HostId, network::Site};
 

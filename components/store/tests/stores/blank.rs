@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use store::{AdminAction, MembershipMessage, RaftEnvelope, StoreMessage};
+use store::{MembershipMessage, RaftEnvelope, StoreMessage};
 use types::{Epoch, KeyRange, Peer, PeerId, PeerRole, Region, RegionId, StoreId, Term};
 
 use crate::{

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use store::AdminAction;
 use types::{Outcome, RegionId, StoreId};
 
 use crate::{

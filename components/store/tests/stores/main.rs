@@ -237,7 +237,10 @@ fn leadership_moves_on_request_and_requests_are_sent_on() {
     cluster.advance(Duration::from_secs(1));
     assert_eq!(
         cluster.put(FIRST, "a", "1"),
-        Err(Error::NotLeader { region_id: RegionId::FIRST, leader: Some(target) })
+        Err(Error::NotLeader {
+            region_id: RegionId::FIRST,
+            leader: cluster.region(FIRST).find_peer_on(StoreId(1_001))
+        })
     );
     assert_eq!(cluster.put(StoreId(1_001), "a", "1"), Ok(Outcome::Done));
 }
@@ -455,7 +458,6 @@ fn an_empty_peer_that_has_ended_comes_into_being_again() {
         cluster.cut_link(other, FIRST);
     }
     cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(_)));
-    let own = cluster.region(FIRST).find_peer_on(FIRST).expect("it has a peer there").id;
     let mut peers = cluster.region(FIRST).peers.clone();
     peers.push(Peer { id: PeerId(2_003), store_id: fourth, role: PeerRole::Voter });
     let addition = to_peers(peers, 2);

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use store::{AdminAction, SnapshotHeader, StoreMessage};
+use store::{SnapshotHeader, StoreMessage};
 use types::{Outcome, Peer, PeerId, PeerRole, RegionId, StoreId};
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use store::{AdminAction, LeadChanges};
+use store::LeadChanges;
 use types::{PeerId, RegionId, StoreId};
 
 use super::{

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use store::{AdminAction, Error, Result, Store};
+use store::{Error, Result, Store};
 use types::{
     Answer, Command, CompareAndSwap, Outcome, Pair, Query, RegionId, SessionRefusal, SessionStamp, StoreId,
 };

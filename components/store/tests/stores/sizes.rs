@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use store::{AdminAction, Error, LastSplit, OversizedRegion};
+use store::{Error, LastSplit, OversizedRegion};
 use types::{Command, KeyRange, Outcome, Peer, PeerId, PeerRole, RegionId, RegionSize, StoreId};
 
 use crate::{

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use store::{AdminAction, SleepMessage, StoreMessage};
+use store::{SleepMessage, StoreMessage};
 use types::{Outcome, Peer, PeerId, PeerRole, RegionId, StoreId};
 
 use super::{FIRST, get, value};

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use store::AdminAction;
 use types::{KeyRange, Outcome, PeerId, PeerRole, RegionId, StoreId};
 
 use crate::{
