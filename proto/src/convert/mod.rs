@@ -26,6 +26,7 @@ mod field;
 mod command;
 mod context;
 mod error;
+mod goal;
 mod kvrpcpb;
 mod metapb;
 mod raft;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proto::{Message, convert, placement as wire};
 use types::{Epoch, Goal, Region, RegionId, StoreId, StoreRecord, WallTime};
 
-use super::{Error, Field, Result, all, unknown};
+use super::{Error, Field, Result, unknown};
 use crate::core::{
     api::{OperationKind, OperationPicture, OperationState},
     operation::Operation,
@@ -101,14 +101,15 @@ impl From<OperationPicture> for wire::OperationRow {
             OperationKind::Merge => wire::OperationKind::Merge,
         };
         let Operation { id, region_id, goal, epoch, created, deadline, author } = picture.operation;
+        let goal = wire::Goal::from(goal);
         wire::OperationRow {
             id,
             kind: kind.into(),
             state: state.into(),
             region_id: region_id.0,
-            goal_leader_store_id: goal.leader.into_wire(),
-            goal_peers: goal.peers.into_wire(),
-            goal_absorbs: goal.absorbs.map(source_to),
+            goal_leader_store_id: goal.leader_store_id,
+            goal_peers: goal.peers,
+            goal_absorbs: goal.absorbs,
             created_at_millis: created.0,
             deadline_at_millis: deadline.0,
             progress_percent: picture.progress_percent,
@@ -123,14 +124,7 @@ impl From<OperationPicture> for wire::OperationRow {
 
 impl From<RegionGoal> for wire::Goal {
     fn from(RegionGoal { region_id, epoch, operation_id, goal }: RegionGoal) -> wire::Goal {
-        wire::Goal {
-            region_id: region_id.0,
-            expected_epoch: Some(epoch.into()),
-            peers: goal.peers.into_wire(),
-            leader_store_id: goal.leader.into_wire(),
-            absorbs: goal.absorbs.map(source_to),
-            operation_id,
-        }
+        wire::Goal { region_id: region_id.0, expected_epoch: Some(epoch.into()), operation_id, ..goal.into() }
     }
 }
 
@@ -142,35 +136,9 @@ impl TryFrom<wire::Goal> for RegionGoal {
             region_id: RegionId(convert::non_zero(goal.region_id, "Goal", "region_id")?),
             epoch: convert::required(goal.expected_epoch, "Goal", "expected_epoch")?.into(),
             operation_id: convert::non_zero(goal.operation_id, "Goal", "operation_id")?,
-            goal: goal_from(goal.peers, goal.leader_store_id, goal.absorbs)?,
+            goal: goal.try_into()?,
         })
     }
-}
-
-fn source_to((id, epoch): (RegionId, Epoch)) -> wire::MergeSource {
-    wire::MergeSource { region_id: id.0, epoch: Some(epoch.into()) }
-}
-
-fn source_from(source: wire::MergeSource) -> Result<(RegionId, Epoch)> {
-    Ok((RegionId(source.region_id), convert::required(source.epoch, "MergeSource", "epoch")?.into()))
-}
-
-/// Returns a goal, which names peers, a leader, both, or a neighbour.
-fn goal_from(
-    peers: Vec<proto::vocabulary::Peer>,
-    leader_store_id: u64,
-    absorbs: Option<wire::MergeSource>,
-) -> Result<Goal> {
-    let goal = Goal {
-        peers: all(peers)?,
-        leader: (leader_store_id != 0).then_some(StoreId(leader_store_id)),
-        absorbs: absorbs.map(source_from).transpose()?,
-    };
-    let is_led_by_peer = |id| goal.peers.is_empty() || goal.peers.iter().any(|peer| peer.store_id == id);
-    if goal.leader.is_some_and(|id| !is_led_by_peer(id)) {
-        return Err(Error::Inconsistent { message: "Goal", reason: "its leader is none of its peers" });
-    }
-    Ok(goal)
 }
 
 impl TryFrom<wire::OperationRow> for OperationPicture {
@@ -190,7 +158,12 @@ impl TryFrom<wire::OperationRow> for OperationPicture {
             author: row.author,
             id: convert::non_zero(row.id, "OperationRow", "id")?,
             region_id: RegionId(convert::non_zero(row.region_id, "OperationRow", "region_id")?),
-            goal: goal_from(row.goal_peers, row.goal_leader_store_id, row.goal_absorbs)?,
+            goal: Goal::try_from(wire::Goal {
+                peers: row.goal_peers,
+                leader_store_id: row.goal_leader_store_id,
+                absorbs: row.goal_absorbs,
+                ..Default::default()
+            })?,
             epoch: row.epoch.map(Epoch::from).unwrap_or_default(),
             created: WallTime(row.created_at_millis),
             deadline: WallTime(row.deadline_at_millis),
