@@ -42,8 +42,18 @@ impl Block<'_> {
 ///
 /// If a script holds another output.
 pub fn check_all<S>(crate_folder: &str, begin: impl Fn() -> S, run: impl Fn(&mut S, &Block<'_>) -> String) {
-    let files = fs::read_dir(Path::new(crate_folder).join("testdata")).expect("the crate has scripts");
+    check_folder(&Path::new(crate_folder).join("testdata"), begin, run);
+}
+
+/// Runs the scripts of one folder, like [`check_all`]. It skips subfolders, whose scripts have other commands.
+///
+/// # Panics
+///
+/// If a script holds another output.
+pub fn check_folder<S>(folder: &Path, begin: impl Fn() -> S, run: impl Fn(&mut S, &Block<'_>) -> String) {
+    let files = fs::read_dir(folder).expect("the crate has scripts");
     let mut paths: Vec<_> = files.map(|file| file.expect("the folder is readable").path()).collect();
+    paths.retain(|path| path.is_file());
     paths.sort();
     assert!(!paths.is_empty(), "the crate has scripts");
     for path in paths {
