@@ -1,13 +1,13 @@
 //! A host with a placement group that is one map. The group carries out the host's effects at once, or fails on purpose.
 
-mod changes;
+mod cluster;
 mod directory;
 mod leadership;
 mod reports;
-mod retire;
-mod scatter;
+mod requests;
 mod scheduling;
-mod silence;
+mod scripts;
+mod show;
 mod timestamps;
 
 use std::{collections::BTreeMap, time::Duration};
@@ -19,12 +19,12 @@ use types::{
 
 use super::*;
 use crate::core::{
-    api::{ChangeRequest, OperationState, RegionChange, Timestamp},
+    api::Timestamp,
     ask::{
         AllocateIds, AllocateTimestamps, Answer, Ask, FindRegion, GetAllStores, GetStore, HostAnswer,
-        HostCall, ListOperations, LookUp, RegisterStore, ScanPage,
+        HostCall, LookUp, RegisterStore, ScanPage,
     },
-    limits::{GOAL_REPEAT_INTERVAL, STORE_LIVE_WITHIN},
+    limits::STORE_LIVE_WITHIN,
     protocol::{RegionGoal, ReportAnswer, StoreReport},
     rows::RowKey,
     testing::{Group, identity},
@@ -173,13 +173,6 @@ impl Bench {
         self.answers.remove(&request_id)
     }
 
-    /// Returns the store of the stand-in that a route names for a region without a leader.
-    fn stand_in(&mut self, group: &mut Group, key: &'static str) -> Option<StoreId> {
-        let route = self.look_up(group, key);
-        assert_eq!(route.leader, None);
-        route.stand_in.map(|peer| peer.store_id)
-    }
-
     pub(super) fn report_answer(&mut self, id: u64) -> ReportAnswer {
         match self.answers.remove(&id) {
             Some(Response::Report(answer)) => *answer,
@@ -234,10 +227,6 @@ pub(super) fn record(id: u64) -> StoreRecord {
     }
 }
 
-pub(super) fn change(region_id: u64, change: RegionChange) -> ChangeRequest {
-    ChangeRequest::new(RegionId(region_id), change)
-}
-
 pub(super) fn voter(id: u64, store_id: u64) -> Peer {
     Peer { id: PeerId(id), store_id: StoreId(store_id), role: PeerRole::Voter }
 }
@@ -262,28 +251,4 @@ pub(super) fn begun() -> (Bench, Group) {
     let (mut bench, mut group) = (Bench::new(1_000), Group::default());
     bench.lead(&mut group);
     (bench, group)
-}
-
-/// Returns the host of store 1000, with two more stores that have registered.
-pub(super) fn registered() -> (Bench, Group, [StoreRecord; 3]) {
-    let (mut bench, mut group) = begun();
-    let ids = [bench.register(&mut group, "b:1", 7).unwrap(), bench.register(&mut group, "c:1", 8).unwrap()];
-    let stores = [
-        record(1_000),
-        StoreRecord { id: ids[0], address: "b:1".to_owned(), ..record(0) },
-        StoreRecord { id: ids[1], address: "c:1".to_owned(), ..record(0) },
-    ];
-    (bench, group, stores)
-}
-
-/// Returns the host of store 1000, with two more stores that have reported.
-pub(super) fn three_stores() -> (Bench, Group, [StoreRecord; 3]) {
-    let (mut bench, mut group, stores) = registered();
-    // The placement group is complete, so that the scheduler turns to region 2.
-    let peers = vec![voter(5, stores[1].id.0), voter(6, stores[2].id.0), voter(1_001, 1_000)];
-    let complete = Region { peers, ..first(1) };
-    bench.report(&mut group, &stores[0], 1, &[complete, first(2)]).unwrap();
-    bench.report(&mut group, &stores[1], 1, &[]).unwrap();
-    bench.report(&mut group, &stores[2], 1, &[]).unwrap();
-    (bench, group, stores)
 }
