@@ -96,11 +96,12 @@ impl Serving {
     }
 
     /// Returns the descriptor that proves the removal of a peer: it is newer than the peer's own and does not name the peer.
-    /// A peer without data may be one that a running operation has just added, because the row follows later; then there is
-    /// no proof.
+    /// There is no proof against a peer that a running operation adds, because the row follows later.
     fn find_removal(&self, orphan: &OrphanPeer) -> Option<Region> {
         let region = self.find_region(orphan.region_id)?;
-        if orphan.epoch == Epoch::default() && self.operations.find_by_region(region.id).is_some() {
+        let mut wanted =
+            self.operations.find_by_region(region.id).into_iter().flat_map(|operation| &operation.goal.peers);
+        if orphan.epoch == Epoch::default() && wanted.any(|peer| peer.id == orphan.peer_id) {
             return None;
         }
         let is_newer = region.epoch.conf_version > orphan.epoch.conf_version;
