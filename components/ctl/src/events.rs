@@ -98,7 +98,7 @@ fn request(since: Duration) -> ListEventsRequest {
 
 /// Returns each event once, although several stores have seen it.
 pub(crate) fn story(events: Vec<Event>) -> Vec<Line> {
-    let mut told: BTreeMap<String, (u64, u64)> = BTreeMap::new();
+    let mut reported: BTreeMap<String, (u64, u64)> = BTreeMap::new();
     let (mut lines, mut versions) = (Vec::new(), BTreeSet::new());
     for mut line in events.into_iter().map(Line::new) {
         if line.is_warning {
@@ -110,12 +110,12 @@ pub(crate) fn story(events: Vec<Event>) -> Vec<Line> {
         let is_new = match line.fields.get("version") {
             // A store that was down applies a split long after the others.
             Some(version) => versions.insert((line.text.clone(), version.clone())),
-            None => told
+            None => reported
                 .get(&line.text)
                 .is_none_or(|(at, by)| *by == line.recorded_by || line.at.0 > at + ECHO_MILLIS),
         };
         if is_new {
-            told.insert(line.text.clone(), (line.at.0, line.recorded_by));
+            reported.insert(line.text.clone(), (line.at.0, line.recorded_by));
             lines.push(line);
         }
     }

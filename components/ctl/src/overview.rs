@@ -24,13 +24,13 @@ const EVENTS_MAX: usize = 200;
 pub fn overview(address: String, credentials: &Credentials) -> Result<String> {
     crate::block_on(async {
         let context = Context::new(&[address], credentials)?;
-        let (status, found, told) = tokio::join!(
+        let (status, found, reported) = tokio::join!(
             context.status_with(Some(VitalsRequest { has_history: true, ..VitalsRequest::default() })),
             context.regions(KeyRange::ALL, None),
             events::ask(&context, Duration::from_hours(1), false),
         );
         // A store without a cluster has a status and nothing else.
-        let (status, found, told) = (status?, found.unwrap_or_default(), told.unwrap_or_default());
+        let (status, found, reported) = (status?, found.unwrap_or_default(), reported.unwrap_or_default());
         let mut regions = show::lines(&found, &status, KeyFormat::Text);
         if regions.len() > MAP_ROWS_MAX {
             regions.sort_by_key(|region| std::cmp::Reverse(region.problems.len()));
@@ -42,7 +42,7 @@ pub fn overview(address: String, credentials: &Credentials) -> Result<String> {
             "regions": regions,
             "hottest": top::busiest(&found, top::Measure::Bytes, HOTTEST_COUNT, KeyFormat::Text),
             "vitals": vitals(&status),
-            "events": events::story(told.events).iter().rev().take(EVENTS_MAX).collect::<Vec<_>>(),
+            "events": events::story(reported.events).iter().rev().take(EVENTS_MAX).collect::<Vec<_>>(),
         });
         Ok(overview.to_string())
     })
