@@ -62,7 +62,7 @@ struct StartArgs {
     /// All stores that found the cluster together, or some stores of an existing cluster.
     #[arg(long, value_name = "HOST:PORT,…", conflicts_with = "single")]
     join: Option<String>,
-    /// Found a cluster of this store alone.
+    /// Wait for no other store: `sheaf init` then founds a cluster of this store alone.
     #[arg(long)]
     single: bool,
     /// The place of this store: zone, rack and host. Copies of a region are kept apart by them.

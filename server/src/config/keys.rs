@@ -76,7 +76,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "single",
         default: "false",
         range: "true or false",
-        doc: "The store founds a cluster alone; others may join it later.",
+        doc: "`sheaf init` founds a cluster of this store alone; others may join it later.",
         set: |settings, text| boolean(text).map(|single| settings.is_single = single),
     },
     Key {

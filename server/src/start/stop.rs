@@ -120,7 +120,7 @@ async fn drain(state: &State) {
             progress_at = Instant::now();
         }
         if began.elapsed() > state.settings.drain_timeout || progress_at.elapsed() > DRAIN_STALL_MAX {
-            tracing::warn!(leader_count, "stopping with leaderships that nobody took over");
+            tracing::warn!(leader_count, "the store stops while it still leads regions");
             return;
         }
         sleep(DRAIN_POLL_INTERVAL).await;
