@@ -26,6 +26,9 @@ pub const BACKOFF_MIN: Duration = Duration::from_millis(2);
 pub const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The longest wait for the answer to a call.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+/// The factor by which the wait for a checksum is longer. The store reads a whole region for it, behind the other regions of
+/// the same operation, and a retry would begin that work again.
+pub const CHECKSUM_TIMEOUT_FACTOR: u32 = 10;
 /// The time after which an operation is not retried any more.
 pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
 

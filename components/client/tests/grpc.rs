@@ -286,3 +286,12 @@ async fn requests_that_come_up_together_leave_together() {
     assert_eq!(sizes.iter().sum::<usize>(), 300);
     assert!(sizes.len() <= 10, "{sizes:?}");
 }
+
+#[tokio::test]
+async fn a_checksum_may_take_longer_than_other_calls() {
+    let cluster = Cluster::start(1, &[""]).await;
+    let call_timeout = Duration::from_millis(500);
+    cluster.state().checksum_delay = 2 * call_timeout;
+    let client = connect(&cluster, RetryPolicy { call_timeout, ..RetryPolicy::default() }).await;
+    client.checksum(KeyRange::ALL).await.expect("a slow store is not a silent one");
+}

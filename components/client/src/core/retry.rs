@@ -18,7 +18,7 @@ pub struct RetryPolicy {
     pub backoff_min: Duration,
     /// The longest delay.
     pub backoff_max: Duration,
-    /// The longest wait for the answer to a call.
+    /// The longest wait for the answer to a call. A checksum gets ten times as long.
     pub call_timeout: Duration,
     /// The time after which an operation is not retried any more.
     pub operation_timeout: Duration,

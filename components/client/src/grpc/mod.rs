@@ -228,8 +228,13 @@ impl Driver {
         let link = self.link(attempt.map_or(call.peer, |attempt| attempt.peer).store_id);
         let is_replica_read = attempt.is_some_and(|attempt| attempt.replica_read.is_some());
         let call_timeout = self.options.retry.call_timeout;
-        let call_timeout =
-            if is_replica_read { call_timeout.min(limits::REPLICA_TIMEOUT) } else { call_timeout };
+        let call_timeout = if is_replica_read {
+            call_timeout.min(limits::REPLICA_TIMEOUT)
+        } else if matches!(call.work, Work::Checksum { .. }) {
+            call_timeout.saturating_mul(limits::CHECKSUM_TIMEOUT_FACTOR)
+        } else {
+            call_timeout
+        };
         let size_bytes = message::size_bytes(&call.work);
         match message::encode(call, attempt, self.placement.cluster_id(), call_timeout) {
             Outgoing::Batched(cmd) => {

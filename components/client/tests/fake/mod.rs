@@ -63,6 +63,7 @@ pub struct State {
     pub faults: VecDeque<Fault>,
     /// Stores that have not applied the last writes, and so cannot answer a session.
     pub behind: BTreeSet<StoreId>,
+    pub checksum_delay: std::time::Duration,
     pub write_count: u64,
     /// The number of successful reads of single keys, by store.
     pub read_counts: BTreeMap<StoreId, usize>,

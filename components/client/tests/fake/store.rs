@@ -98,6 +98,8 @@ impl Tikv for Store {
         &self,
         request: Request<wire::RawChecksumRequest>,
     ) -> Result<Response<wire::RawChecksumResponse>, Status> {
+        let delay = self.cluster.state().checksum_delay;
+        tokio::time::sleep(delay).await;
         let mut request = request.into_inner();
         let context = RequestContext::try_from(request.context.take()).unwrap();
         let state = self.cluster.state();

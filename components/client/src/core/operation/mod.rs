@@ -5,7 +5,7 @@
 //!
 //! | action | event |
 //! | --- | --- |
-//! | `Send` | `Answer`, at the latest after the policy's `call_timeout` |
+//! | `Send` | `Answer`, at the latest after the time that the policy's `call_timeout` allows |
 //! | `LookUp` | `LookedUp`, after placement's answer is in the cache |
 //! | `BeginSession` | `LookedUp`, after new ids are in the cache's sessions |
 //! | `Wait` | `Wake` |
