@@ -89,6 +89,7 @@ pub(crate) struct Running {
 /// A request of `sheaf init`.
 pub(crate) struct InitRequest {
     pub(crate) key_mode: KeyMode,
+    pub(crate) is_dry_run: bool,
     /// Takes the cluster and whether it was there before, or the reason why there is none.
     pub(crate) answer: oneshot::Sender<Result<(ClusterId, bool), String>>,
 }
@@ -182,9 +183,13 @@ impl State {
     }
 
     /// Asks the founding task for a cluster. Returns its id, and whether it existed before. Fails if it has keys of another form.
-    pub(crate) async fn init(&self, key_mode: KeyMode) -> Result<(ClusterId, bool), String> {
+    pub(crate) async fn init(
+        &self,
+        key_mode: KeyMode,
+        is_dry_run: bool,
+    ) -> Result<(ClusterId, bool), String> {
         let (answer, answered) = oneshot::channel();
-        let is_sent = self.init.send(InitRequest { key_mode, answer }).await.is_ok();
+        let is_sent = self.init.send(InitRequest { key_mode, is_dry_run, answer }).await.is_ok();
         let answer = if is_sent { answered.await.ok().transpose()? } else { None };
         if let Some((cluster_id, false)) = answer {
             return Ok((cluster_id, false));

@@ -239,6 +239,9 @@ struct Options {
     /// Run even if this is a debug build.
     #[arg(long)]
     allow_debug: bool,
+    /// Show what would happen, and do nothing.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -276,7 +279,7 @@ pub fn run(args: Args) -> ctl::Result<Code> {
 }
 
 fn run_load(mix: Mix, options: &Options) -> Result<Code> {
-    if cfg!(debug_assertions) && !options.allow_debug {
+    if cfg!(debug_assertions) && !options.allow_debug && !options.dry_run {
         bail!("the results of a debug build are meaningless: run `make build`, or pass --allow-debug");
     }
     let workload = options.workload(mix);
@@ -285,6 +288,10 @@ fn run_load(mix: Mix, options: &Options) -> Result<Code> {
     // more in kernel wake-ups than it brings.
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("start the runtime")?;
+    if options.dry_run {
+        ctl::print_dry_run(&runtime.block_on(options.consequences(&workload))?);
+        return Ok(Code::Done);
+    }
     let report = runtime.block_on(measure(options, workload))?;
     let json = serde_json::to_string_pretty(&report).context("encode the report as JSON")?;
     if let Some(path) = &options.report {
@@ -402,6 +409,21 @@ impl Options {
             region_count: self.regions,
             active_count: self.active.unwrap_or(self.regions),
         }
+    }
+
+    /// Returns the answer of a dry run. It connects to a given cluster, and starts none.
+    async fn consequences(&self, workload: &Workload) -> Result<String> {
+        let mut lines = match self.spawn {
+            Some(count) => {
+                vec![format!("this run starts stores of its own ({count}), and removes them with their data")]
+            }
+            None => vec![
+                format!("this run puts load on the stores at {}", self.cluster().await?.addresses.join(", ")),
+                self.remains(workload).unwrap_or_else(|| "this run only reads keys".to_owned()),
+            ],
+        };
+        lines.extend(self.report.iter().map(|path| format!("its report goes to {}", path.display())));
+        Ok(lines.join("\n"))
     }
 
     /// Returns a notice of the keys and regions that the run leaves behind in a cluster that it did not start.

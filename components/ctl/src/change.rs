@@ -1,10 +1,10 @@
-//! The consent that every change needs.
+//! The consent that a change needs.
 
 use std::io::{IsTerminal, stdin};
 
 use crate::{Code, Endpoints, Failure, Result, print_error, print_line};
 
-/// Flags of every command that changes something.
+/// Flags of every command that changes what exists. A command that only creates has `--dry-run` alone.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Changing {
     #[command(flatten)]
@@ -26,8 +26,7 @@ impl Changing {
     /// Shows the consequences of a change. Returns true if the operator agrees, and false if this is a dry run.
     pub(crate) fn is_agreed(&self, consequences: &str) -> Result<bool> {
         if self.dry_run {
-            print_line(consequences);
-            print_line("Nothing was done: this is a dry run.");
+            print_dry_run(consequences);
             return Ok(false);
         }
         print_error(consequences);
@@ -48,4 +47,10 @@ impl Changing {
             Err(refused("the answer was no"))
         }
     }
+}
+
+/// Prints the answer of a dry run.
+pub fn print_dry_run(consequences: &str) {
+    print_line(consequences);
+    print_line("Nothing was done: this is a dry run.");
 }

@@ -1,11 +1,15 @@
 //! `sheaf init`.
 
 use clap::ValueEnum;
-use proto::{admin::InitRequest, placement::KeysMode};
+use proto::{
+    admin::{InitRequest, InitResponse},
+    placement::KeysMode,
+};
 
 use crate::{
-    Code, Context, Endpoints, Result, print_line,
+    Code, Context, Endpoints, Result, print_dry_run, print_line,
     status::{Verdict, stores_that_may_fail, verdict_of},
+    units,
     wait::{Progress, Waited, Waiting},
 };
 
@@ -21,6 +25,9 @@ pub struct Args {
     /// Wait until N stores are up, and every region has its copies.
     #[arg(long, value_name = "N")]
     wait_for: Option<usize>,
+    /// Show what would happen, and do nothing.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     waiting: Waiting,
 }
@@ -36,6 +43,10 @@ pub enum Keys {
 
 pub(crate) async fn run(args: Args) -> Result<Code> {
     let context = args.endpoints.context()?;
+    if args.dry_run {
+        print_dry_run(&consequences(&ask(&context, args.keys, true).await?, args.keys));
+        return Ok(Code::Done);
+    }
     let (cluster_id, was_initialized) = init(&context, args.keys).await?;
     print_line(&if was_initialized {
         format!("cluster {cluster_id} was initialized before")
@@ -67,11 +78,27 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
 
 /// Makes the stores a cluster. Returns its id, and true if it was one before.
 pub async fn init(context: &Context, keys: Keys) -> Result<(u64, bool)> {
+    let answer = ask(context, keys, false).await?;
+    Ok((answer.cluster_id, answer.was_initialized))
+}
+
+async fn ask(context: &Context, keys: Keys, is_dry_run: bool) -> Result<InitResponse> {
     let mode = match keys {
         Keys::Raw => KeysMode::Raw,
         Keys::Keyspaces => KeysMode::Keyspaces,
     };
-    let request = InitRequest { keys: mode.into() };
-    let answer = context.ask("initialize the cluster", async |mut admin| admin.init(request).await).await?;
-    Ok((answer.cluster_id, answer.was_initialized))
+    let request = InitRequest { keys: mode.into(), is_dry_run };
+    context.ask("initialize the cluster", async |mut admin| admin.init(request).await).await
+}
+
+fn consequences(answer: &InitResponse, keys: Keys) -> String {
+    if answer.was_initialized {
+        return format!("cluster {} was initialized before, and stays as it is", answer.cluster_id);
+    }
+    format!(
+        "A new cluster begins on {}: {}. It has --keys {}, which never changes",
+        units::counted(answer.addresses.len() as u64, "store"),
+        answer.addresses.join(", "),
+        format!("{keys:?}").to_lowercase()
+    )
 }

@@ -1,7 +1,7 @@
 //! The operators' service. Every store takes their requests. Placement decides about them, and the regions' leaders carry them
 //! out.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use placement::{
@@ -203,7 +203,8 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::InitRequest>,
     ) -> Result<Response<admin::InitResponse>, Status> {
-        let (request, _) = audited(request, |_| "the cluster".to_owned());
+        let (request, _) =
+            audited(request, |ask| format!("the cluster{}", if ask.is_dry_run { " (dry run)" } else { "" }));
         let key_mode = match request.keys {
             // Unspecified.
             0 => Some(KeyMode::Raw),
@@ -213,8 +214,10 @@ impl admin_server::Admin for Admin {
             .filter(|mode| *mode != KeyMode::Txn)
             .ok_or_else(|| Status::invalid_argument("keys are raw or keyspaces in this version"))?;
         let (cluster_id, was_initialized) =
-            self.state.init(key_mode).await.map_err(Status::failed_precondition)?;
-        Ok(Response::new(admin::InitResponse { cluster_id: cluster_id.0, was_initialized }))
+            self.state.init(key_mode, request.is_dry_run).await.map_err(Status::failed_precondition)?;
+        let addresses = BTreeSet::from_iter(self.state.settings.join.iter().chain([&self.state.address]));
+        let addresses = addresses.into_iter().cloned().collect();
+        Ok(Response::new(admin::InitResponse { cluster_id: cluster_id.0, was_initialized, addresses }))
     }
 
     async fn cluster_status(

@@ -126,6 +126,7 @@ impl Newcomer {
     async fn look(&self, pending: &mut Option<Pending>) -> Result<bool> {
         let greetings = self.greet_all().await;
         let key_mode = pending.as_ref().map(|pending| pending.request.key_mode);
+        let is_dry_run = pending.as_ref().is_some_and(|pending| pending.request.is_dry_run);
         let mut event = match key_mode {
             Some(key_mode) => Event::InitRequested(key_mode, greetings),
             None => Event::Looked(greetings),
@@ -141,13 +142,17 @@ impl Newcomer {
                     self.join(registration).await?;
                     return Ok(true);
                 }
+                Action::Found(_) if is_dry_run => {
+                    answer(pending, Ok((ClusterId(0), false)));
+                    return Ok(false);
+                }
                 Action::Found(key_mode) => {
                     let cluster_id = self.found(key_mode).await?;
                     answer(pending, Ok((cluster_id, false)));
                     return Ok(true);
                 }
                 Action::Forward(founder) => {
-                    let answered = self.forward(&founder, key_mode.unwrap_or_default()).await;
+                    let answered = self.forward(&founder, key_mode.unwrap_or_default(), is_dry_run).await;
                     answer(pending, answered);
                     return Ok(false);
                 }
@@ -211,6 +216,7 @@ impl Newcomer {
         &self,
         founder: &str,
         key_mode: KeyMode,
+        is_dry_run: bool,
     ) -> std::result::Result<(ClusterId, bool), String> {
         let failed = |cause: &str| {
             format!(
@@ -219,7 +225,7 @@ impl Newcomer {
         };
         let (channel, _) =
             self.state.dial(StoreId(0), founder).await.map_err(|status| failed(status.message()))?;
-        let request = Request::new(admin::InitRequest { keys: KeysMode::from(key_mode).into() });
+        let request = Request::new(admin::InitRequest { keys: KeysMode::from(key_mode).into(), is_dry_run });
         let answer = timeout(CALL_TIMEOUT, AdminClient::new(channel).init(request))
             .await
             .map_err(|_| failed("it has not answered in time"))?

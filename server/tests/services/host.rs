@@ -81,7 +81,7 @@ impl Host {
     /// Founds the cluster. The store may still be opening its engines.
     pub(crate) async fn init(&self, keys: KeysMode) -> u64 {
         let mut client = AdminClient::new(self.channel.clone());
-        let request = admin::InitRequest { keys: keys.into() };
+        let request = admin::InitRequest { keys: keys.into(), is_dry_run: false };
         client.init(request).await.expect("the store founds its cluster").into_inner().cluster_id
     }
 

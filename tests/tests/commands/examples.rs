@@ -1,4 +1,4 @@
-//! The walk through all commands. It knows none by name: what holds for one holds for all.
+//! The walk through all commands. Their flags say which rules hold for them.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -60,13 +60,27 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
     documents::run_all(&cluster).await
 }
 
+/// Returns true for the changes that need no `--yes`, so that a first day stays easy: they create a cluster, certificates, or
+/// the keys of a load. They replace something else only if a flag, such as `--renew`, says so.
+fn only_creates(command: &Leaf) -> bool {
+    match command.path[0].as_str() {
+        "init" => true,
+        "cert" => !command.has_flag("--output"),
+        "bench" => command.has_flag("--spawn"),
+        _ => false,
+    }
+}
+
 /// Runs an example. Before that, one that changes something is tried without consent, and as a dry run.
 async fn check(cluster: &Cluster, folder: &Path, command: &Leaf, line: &str) -> Result<()> {
-    if command.has_flag("--dry-run") {
-        let (before, _) =
-            line.split_once(" --yes").context("a change needs --yes where there is no terminal")?;
-        let refused = run(cluster, folder, before).await?;
-        ensure!(refused.code == REFUSED && refused.error.contains("--yes"), "without --yes: {refused:?}");
+    let has_dry_run = command.has_flag("--dry-run");
+    ensure!(has_dry_run == (command.has_flag("--yes") || only_creates(command)), "the flags of a change");
+    if has_dry_run {
+        let before = line.split_once(" --yes").map_or(line, |(before, _)| before);
+        if !only_creates(command) {
+            let refused = run(cluster, folder, before).await?;
+            ensure!(refused.code == REFUSED && refused.error.contains("--yes"), "without --yes: {refused:?}");
+        }
         let shown = run(cluster, folder, &format!("{before} --dry-run")).await?;
         ensure!(shown.code == DONE && shown.output.contains("Nothing was done"), "as a dry run: {shown:?}");
     }

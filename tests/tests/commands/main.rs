@@ -9,6 +9,7 @@
 mod answers;
 mod documents;
 mod drains;
+mod dry_runs;
 mod examples;
 mod help;
 

@@ -1,4 +1,4 @@
-//! The work of a CA. Each function returns its report for the operator.
+//! The work of a CA. It prepares all files before it writes one, so a dry run makes every check of a real run.
 
 use std::{
     fs::{self, File},
@@ -16,8 +16,8 @@ use rcgen::{
 };
 use time::OffsetDateTime;
 
-use super::{Holder, read};
-use crate::{Code, Failure, Result, role::described, units};
+use super::{Holder, Writing, read};
+use crate::{Code, Failure, Result, print_dry_run, print_line, role::described, units};
 
 const CA_KEY_FILE: &str = "ca.key";
 const CA_LIFE: Duration = Duration::from_hours(10 * 365 * 24);
@@ -25,7 +25,31 @@ const CA_LIFE: Duration = Duration::from_hours(10 * 365 * 24);
 const BACKDATING: Duration = Duration::from_hours(1);
 const PEM_END: &str = "-----END CERTIFICATE-----\n";
 
-pub(super) fn create(folder: &Path, is_rotation: bool) -> Result<String> {
+/// The files of a verb, before they are written.
+pub(super) struct Prepared {
+    files: Vec<(PathBuf, String)>,
+    consequence: String,
+    /// The text for the operator after the files are written.
+    report: String,
+}
+
+impl Prepared {
+    /// Writes the files in their order, or names them in a dry run.
+    pub(super) fn finish(mut self, writing: &Writing) -> Result<Code> {
+        if writing.dry_run {
+            self.consequence.extend(self.files.iter().map(|(path, _)| {
+                format!("\n  {} {}", if path.exists() { "replaces" } else { "creates" }, path.display())
+            }));
+            print_dry_run(&self.consequence);
+        } else {
+            self.files.iter().try_for_each(|(path, text)| write(path, text))?;
+            print_line(&self.report);
+        }
+        Ok(Code::Done)
+    }
+}
+
+pub(super) fn create(folder: &Path, is_rotation: bool) -> Result<Prepared> {
     let (key_path, shown) = (folder.join(CA_KEY_FILE), folder.display());
     if !is_rotation && (key_path.exists() || folder.join(CA_FILE).exists()) {
         return Err(Failure::new(Code::Refused, format!("{shown} has a CA already"))
@@ -37,16 +61,18 @@ pub(super) fn create(folder: &Path, is_rotation: bool) -> Result<String> {
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
     let key = KeyPair::generate().context("make a key")?;
-    write(&key_path, &key.serialize_pem())?;
-    distribute(folder, &(params.self_signed(&key).context("sign the CA")?.pem() + &earlier))?;
+    let mut files = vec![(key_path.clone(), key.serialize_pem())];
+    files.extend(ca_files(folder, &(params.self_signed(&key).context("sign the CA")?.pem() + &earlier)));
     let next = match is_rotation {
         true => "Copy ca.crt to every store and client first. Then: sheaf cert ROLE NAME --renew",
         false => "Next: sheaf cert store NAME --hosts HOST",
     };
-    Ok(format!("{shown} has a new CA. Keep {} secret: no store needs it.\n{next}", key_path.display()))
+    let report =
+        format!("{shown} has a new CA. Keep {} secret: no store needs it.\n{next}", key_path.display());
+    Ok(Prepared { files, consequence: format!("{shown} gets a new CA"), report })
 }
 
-pub(super) fn retire(folder: &Path) -> Result<String> {
+pub(super) fn retire(folder: &Path) -> Result<Prepared> {
     let newest = read(&folder.join(CA_FILE))?.swap_remove(0);
     for holder in holders(folder) {
         let own = read(&holder.join(CERTIFICATE_FILE))?.swap_remove(0);
@@ -58,12 +84,16 @@ pub(super) fn retire(folder: &Path) -> Result<String> {
             .hint(format!("renew it with --renew, or delete {}", holder.display())));
         }
     }
-    distribute(folder, trusted(folder)?.split_inclusive(PEM_END).next().unwrap_or_default())?;
-    Ok("Only the newest CA is trusted. Copy ca.crt to every store and client.".to_owned())
+    Ok(Prepared {
+        files: ca_files(folder, trusted(folder)?.split_inclusive(PEM_END).next().unwrap_or_default()),
+        consequence: format!("Only {} stays trusted", newest.name),
+        report: "Only the newest CA is trusted. Copy ca.crt to every store and client.".to_owned(),
+    })
 }
 
-pub(super) fn issue(holder: &Holder, mut wanted: Certificate) -> Result<String> {
-    let (cas, own) = (trusted(&holder.folder.dir)?, holder.folder.dir.join(&holder.name));
+pub(super) fn issue(holder: &Holder, mut wanted: Certificate) -> Result<Prepared> {
+    let (folder, name) = (&holder.writing.folder.dir, &holder.name);
+    let (cas, own) = (trusted(folder)?, folder.join(name));
     if holder.renew {
         let old = read(&own.join(CERTIFICATE_FILE))?.swap_remove(0);
         wanted.store_id = wanted.store_id.or(old.store_id);
@@ -80,7 +110,7 @@ pub(super) fn issue(holder: &Holder, mut wanted: Certificate) -> Result<String> 
     if let Some(host) = wanted.hosts.iter().find(|host| host.matches(':').count() == 1) {
         return Err(Failure::new(Code::Usage, format!("{host} is no host")).hint("leave out the port"));
     }
-    let mut params = params(&holder.name, wanted.hosts.clone(), holder.valid_for)?;
+    let mut params = params(name, wanted.hosts.clone(), holder.valid_for)?;
     for claim in Certificate::claims(&wanted.rights, wanted.store_id) {
         params.subject_alt_names.push(SanType::URI(claim.try_into().context("name the role")?));
     }
@@ -91,22 +121,18 @@ pub(super) fn issue(holder: &Holder, mut wanted: Certificate) -> Result<String> 
         .extend((!wanted.hosts.is_empty()).then_some(ExtendedKeyUsagePurpose::ServerAuth));
     params.use_authority_key_identifier_extension = true;
 
-    let ca_key = net::read_key(&holder.folder.dir.join(CA_KEY_FILE)).context("read the key of the CA")?;
+    let ca_key = net::read_key(&folder.join(CA_KEY_FILE)).context("read the key of the CA")?;
     let ca_key = KeyPair::from_pem(&String::from_utf8_lossy(&ca_key)).ok().context("ca.key holds no key")?;
     let issuer = Issuer::from_ca_cert_pem(&cas, ca_key).context("read the CA")?;
     let key = KeyPair::generate().context("make a key")?;
     let certificate = params.signed_by(&key, &issuer).context("sign the certificate")?;
-    for (name, text) in
-        [(CA_FILE, cas), (KEY_FILE, key.serialize_pem()), (CERTIFICATE_FILE, certificate.pem())]
-    {
-        write(&own.join(name), &text)?;
-    }
-    Ok(format!(
-        "{} has the role {}\nTo use it: --certs {}",
-        holder.name,
-        described(&wanted.rights),
-        own.display()
-    ))
+    let files = [(CA_FILE, cas), (KEY_FILE, key.serialize_pem()), (CERTIFICATE_FILE, certificate.pem())];
+    let role = described(&wanted.rights);
+    Ok(Prepared {
+        files: files.map(|(file, text)| (own.join(file), text)).into(),
+        consequence: format!("{name} gets a certificate with the role {role}"),
+        report: format!("{name} has the role {role}\nTo use it: --certs {}", own.display()),
+    })
 }
 
 /// Returns the directories with a certificate: `folder` itself, and those in it.
@@ -131,11 +157,12 @@ fn trusted(folder: &Path) -> Result<String> {
     Ok(fs::read_to_string(folder.join(CA_FILE)).context("read the CAs")?)
 }
 
-fn distribute(folder: &Path, cas: &str) -> Result<()> {
+fn ca_files(folder: &Path, cas: &str) -> Vec<(PathBuf, String)> {
     [folder.to_owned()]
         .into_iter()
         .chain(holders(folder))
-        .try_for_each(|folder| write(&folder.join(CA_FILE), cas))
+        .map(|folder| (folder.join(CA_FILE), cas.to_owned()))
+        .collect()
 }
 
 /// Replaces a file at once, so that a running store never reads half of it.

@@ -22,7 +22,6 @@ use crate::{
     Code, Failure, Result,
     moment::Moment,
     output::{Answer, Output},
-    print_line,
     role::{Prefixes, described},
     table::{
         Column::{Left, Wide},
@@ -46,7 +45,7 @@ pub enum Verb {
         #[arg(long, conflicts_with = "rotate")]
         retire: bool,
         #[command(flatten)]
-        folder: Folder,
+        writing: Writing,
     },
     /// Make the certificate of a store. Each store needs a name of its own.
     #[command(after_help = "Example: sheaf cert store north --hosts north.example.com,10.0.0.1")]
@@ -99,6 +98,16 @@ pub struct Folder {
     dir: PathBuf,
 }
 
+/// The flags of every verb that writes files.
+#[derive(clap::Args)]
+pub struct Writing {
+    #[command(flatten)]
+    folder: Folder,
+    /// Show what would happen, and do nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
 /// The flags of every new certificate.
 #[derive(clap::Args)]
 pub struct Holder {
@@ -112,7 +121,7 @@ pub struct Holder {
     #[arg(long)]
     renew: bool,
     #[command(flatten)]
-    folder: Folder,
+    writing: Writing,
 }
 
 #[derive(Serialize)]
@@ -131,21 +140,19 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         prefixes.rights(Some(role)).map(|rights| Certificate { rights, ..Certificate::default() })
     };
     let of = |role| with(role, Prefixes::default());
-    let done = match verb {
-        Verb::Ca { retire: true, folder, .. } => authority::retire(&folder.dir),
-        Verb::Ca { rotate, folder, .. } => authority::create(&folder.dir, rotate),
-        Verb::Store { holder, hosts, id } => authority::issue(
-            &holder,
-            Certificate { hosts, store_id: id.map(StoreId), ..of(AccessRole::Store)? },
-        ),
-        Verb::Client { holder, prefixes } => authority::issue(&holder, with(AccessRole::Client, prefixes)?),
-        Verb::Operator(holder) => authority::issue(&holder, of(AccessRole::Operator)?),
-        Verb::Reader(holder) => authority::issue(&holder, of(AccessRole::Reader)?),
-        Verb::List { folder, output } => return output.show(async || list(&folder.dir, false)).await,
-        Verb::Check { folder, output } => return output.show(async || list(&folder.dir, true)).await,
-    };
-    print_line(&done?);
-    Ok(Code::Done)
+    let issue = |holder: Holder, wanted| authority::issue(&holder, wanted)?.finish(&holder.writing);
+    match verb {
+        Verb::Ca { retire: true, writing, .. } => authority::retire(&writing.folder.dir)?.finish(&writing),
+        Verb::Ca { rotate, writing, .. } => authority::create(&writing.folder.dir, rotate)?.finish(&writing),
+        Verb::Store { holder, hosts, id } => {
+            issue(holder, Certificate { hosts, store_id: id.map(StoreId), ..of(AccessRole::Store)? })
+        }
+        Verb::Client { holder, prefixes } => issue(holder, with(AccessRole::Client, prefixes)?),
+        Verb::Operator(holder) => issue(holder, of(AccessRole::Operator)?),
+        Verb::Reader(holder) => issue(holder, of(AccessRole::Reader)?),
+        Verb::List { folder, output } => output.show(async || list(&folder.dir, false)).await,
+        Verb::Check { folder, output } => output.show(async || list(&folder.dir, true)).await,
+    }
 }
 
 fn list(folder: &Path, is_check: bool) -> Result<Answer> {
