@@ -29,6 +29,7 @@ use crate::{
     data_dir::DataDir,
     listener::LedgerSlot,
     operator::Sampler,
+    service::LocalOperations,
 };
 
 /// The longest time for which `init` waits until the store is open.
@@ -64,6 +65,7 @@ pub(crate) struct State {
     pub(crate) exporter: Exporter,
     pub(crate) journal: Journal,
     pub(crate) sampler: Mutex<Sampler>,
+    pub(crate) operations: Mutex<LocalOperations>,
     phase: watch::Sender<Phase>,
     ident: OnceLock<StoreIdent>,
     /// The nonce under which this process asks for an id.
@@ -117,6 +119,7 @@ impl State {
             exporter,
             journal,
             sampler: Mutex::default(),
+            operations: Mutex::default(),
             phase: watch::Sender::new(Phase::Opening),
             ident: OnceLock::new(),
             registration_nonce: OnceLock::new(),

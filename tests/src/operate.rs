@@ -224,7 +224,15 @@ impl Cluster {
     /// Returns the running operations, and the last ones that have ended.
     pub async fn operations(&self) -> Result<Vec<OperationRow>> {
         let request = ListOperationsRequest { has_ended: true, ..ListOperationsRequest::default() };
-        Ok(self.operate(async |mut admin| admin.list_operations(request).await).await?.operations)
+        let ask = async |mut admin: AdminClient<Channel>| {
+            let answer = admin.list_operations(request).await?;
+            if answer.get_ref().is_from_memory {
+                Err(Status::unavailable("placement is silent"))
+            } else {
+                Ok(answer)
+            }
+        };
+        Ok(self.operate(ask).await?.operations)
     }
 
     /// Waits until an operation has ended, and returns it.

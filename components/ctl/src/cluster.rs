@@ -5,10 +5,10 @@ use std::time::Duration;
 use client::KeyRange;
 use proto::{
     admin::{
-        ClusterStatusRequest, ClusterStatusResponse, ListOperationsRequest, ListRegionsRequest,
-        ListRegionsResponse, Period, RegionProblem, Vitals, VitalsRequest,
+        ClusterStatusRequest, ClusterStatusResponse, ListRegionsRequest, ListRegionsResponse, Period,
+        RegionProblem, Vitals, VitalsRequest,
     },
-    placement::{OperationRow, RegionView, SettingsRow, StoreState, StoreView},
+    placement::{RegionView, SettingsRow, StoreState, StoreView},
     vocabulary::{Peer, PeerRole, Region},
 };
 use serde::Serialize;
@@ -120,12 +120,13 @@ impl Context {
         Ok(self.store(store_id).await?.0.address)
     }
 
-    /// Returns the settings of the cluster.
-    pub(crate) async fn settings(&self) -> Result<SettingsRow> {
+    /// Returns the settings of the cluster, and the status that has their age.
+    pub(crate) async fn settings(&self) -> Result<(SettingsRow, ClusterStatusResponse)> {
         let no_cluster = || {
             Failure::new(Code::Unavailable, "the store belongs to no cluster yet").hint("run `sheaf init`")
         };
-        self.status().await?.settings.ok_or_else(no_cluster)
+        let status = self.status().await?;
+        Ok((status.settings.clone().ok_or_else(no_cluster)?, status))
     }
 
     /// Returns the regions of a range with their problems and load, in the order of their keys; of one store, if it is named.
@@ -158,14 +159,6 @@ impl Context {
             Failure::new(Code::NotFound, format!("there is no region {region_id}"))
                 .hint("`sheaf region list` shows them")
         })
-    }
-
-    /// Returns the operations that run and, if wanted, those that have ended.
-    pub(crate) async fn operations(&self, has_ended: bool) -> Result<Vec<OperationRow>> {
-        let request = ListOperationsRequest { has_ended, ..ListOperationsRequest::default() };
-        let answer =
-            self.ask("ask for the operations", async |mut admin| admin.list_operations(request).await);
-        Ok(answer.await?.operations)
     }
 
     /// Returns a new id for a change: under it the change happens once, however often it is asked for.

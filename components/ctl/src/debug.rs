@@ -57,7 +57,7 @@ pub(crate) async fn run(Verb::Bundle { out, since, changing }: Verb) -> Result<C
     {
         return Ok(Code::Done);
     }
-    let operations = context.operations(true).await.unwrap_or_default();
+    let operations = context.operations(true).await.unwrap_or_default().rows;
     let bundle = json!({
         "schema": "sheaf.debug.bundle/v1",
         "status": status::answer(&context, &status).await.into_json(),

@@ -195,5 +195,9 @@ fn bytes_of(text: &str, format: KeyFormat) -> Result<Vec<u8>> {
 
 fn failure(action: &str, error: &Error) -> Failure {
     let failure = Failure::new(Code::Failed, action).because(error);
-    if error.is_undetermined() { failure.hint("look with `sheaf key get`") } else { failure }
+    failure.hint(if error.is_undetermined() {
+        "look with `sheaf key get`"
+    } else {
+        "`sheaf status` says whether every region serves"
+    })
 }

@@ -5,12 +5,14 @@ use std::{
     time::Duration,
 };
 
+use proto::admin::ClusterStatusResponse;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::{signal::ctrl_c, time::sleep};
 
 use crate::{
     Code, Context, Endpoints, Failure, Result,
+    cluster::memory_remark,
     moment::Moment,
     print_error,
     table::{Shape, Table},
@@ -147,6 +149,17 @@ impl Answer {
 
     pub(crate) fn foot(mut self, lines: impl IntoIterator<Item: Into<String>>) -> Answer {
         self.foot.extend(lines.into_iter().map(Into::into));
+        self
+    }
+
+    /// Adds the age of the answer, if it comes from the memory of a store.
+    pub(crate) fn dated(mut self, status: &ClusterStatusResponse) -> Answer {
+        self.data["is_partial"] = status.is_from_memory.into();
+        if let Some(remark) = memory_remark(status) {
+            let at = status.placement_heard_at_millis;
+            self.data["placement_heard_at"] = json!((at > 0).then_some(Moment(at)));
+            self.foot.insert(0, remark);
+        }
         self
     }
 

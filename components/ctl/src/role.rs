@@ -63,8 +63,8 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 }
 
 async fn list(context: &Context) -> Result<Answer> {
-    let grants: Vec<(String, Rights)> =
-        context.settings().await?.grants.into_iter().map(Grant::into).collect();
+    let (settings, status) = context.settings().await?;
+    let grants: Vec<(String, Rights)> = settings.grants.into_iter().map(Grant::into).collect();
     let line = |(name, rights): &(String, Rights)| {
         let prefixes: Vec<_> = rights.prefixes.iter().map(|prefix| KeyFormat::Text.show(prefix)).collect();
         json!({ "name": name, "role": rights.role.map(AccessRole::name), "prefixes": prefixes })
@@ -83,6 +83,7 @@ async fn list(context: &Context) -> Result<Answer> {
         head,
     )
     .table("grants", table)
+    .dated(&status)
     .foot(["To add one: sheaf role grant NAME ROLE"]))
 }
 

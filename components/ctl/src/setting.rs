@@ -96,7 +96,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 }
 
 pub(crate) async fn list(context: &Context) -> Result<Answer> {
-    let settings = context.settings().await?;
+    let (settings, status) = context.settings().await?;
     let lines = Name::ALL.map(|name| name.line(&settings));
     let row = |line: &Line| {
         [
@@ -117,18 +117,20 @@ pub(crate) async fn list(context: &Context) -> Result<Answer> {
         units::counted(lines.len() as u64, "setting"),
     )
     .table("settings", table)
+    .dated(&status)
     .foot(["To change one: sheaf setting set NAME VALUE"]))
 }
 
 async fn get(context: &Context, name: Name) -> Result<Answer> {
-    let line = name.line(&context.settings().await?);
-    Ok(Answer::new("sheaf.setting/v1", &line, &line.value))
+    let (settings, status) = context.settings().await?;
+    let line = name.line(&settings);
+    Ok(Answer::new("sheaf.setting/v1", &line, &line.value).dated(&status))
 }
 
 async fn change(changing: &Changing, name: Name, value: &str, expected: Option<String>) -> Result<Code> {
     let parse = |value: &str| name.request(value).map_err(|reason| Failure::new(Code::Usage, reason));
     let (mut request, context) = (parse(value)?, changing.endpoints.context()?);
-    let settings = context.settings().await?;
+    let (settings, _) = context.settings().await?;
     let old = name.line(&settings).value;
     if let Some(expected) = expected {
         if parse(&expected)? != parse(&old)? {

@@ -54,7 +54,9 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
     let settings = status.settings.clone().unwrap_or_default();
     let is_known = status.settings.is_some() && !status.is_from_memory;
     let operations = if is_known { context.operations(false).await.ok() } else { None };
-    let operations: Option<Vec<_>> = operations.map(|rows| rows.iter().map(op::Line::new).collect());
+    let operations: Option<Vec<_>> = operations
+        .filter(|known| !known.is_from_memory)
+        .map(|known| known.rows.iter().map(op::Line::new).collect());
     let problems = check::findings(status);
     if next.is_empty() && !problems.is_empty() {
         next.push("sheaf check");
@@ -67,7 +69,6 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         "verdict": verdict,
         "summary": summary,
         "stores_that_may_fail": if verdict == Verdict::Healthy { stores_that_may_fail(status) } else { 0 },
-        "is_partial": status.is_from_memory,
         "remark": memory_remark(status),
         "is_insecure": status.is_insecure,
         "answered_by": status.answered_by_store_id,
@@ -100,7 +101,7 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
     let remarks = status.warnings.iter().map(|warning| format!("warning: {warning}")).chain([totals]);
     Answer::new("sheaf.status/v1", data, summary)
         .table("stores", store_table(&stores))
-        .foot(memory_remark(status))
+        .dated(status)
         .foot(remarks.filter(|_| status.settings.is_some()))
         .foot(next.iter().map(|next| format!("  {next}")))
         .code_if(verdict == Verdict::Unavailable, Code::Unavailable)

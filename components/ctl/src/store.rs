@@ -15,11 +15,11 @@ use crate::{
     Code, Context, Result,
     change::Changing,
     check,
-    cluster::{leader_store, memory_remark, no_store, region_of, store_lines, store_table},
+    cluster::{no_store, region_of, store_lines, store_table},
     op,
     output::{Answer, Reading},
     print_line, units,
-    wait::{Progress, Waited, Waiting},
+    wait::Waiting,
 };
 
 /// The verbs of a store.
@@ -99,10 +99,10 @@ async fn list(context: &Context, state: Option<&str>) -> Result<Answer> {
     let status = context.status_with(Some(VitalsRequest::default())).await?;
     let mut stores = store_lines(&status);
     stores.retain(|store| state.is_none_or(|state| store.state == state));
-    let data = json!({ "is_partial": status.is_from_memory, "stores": stores });
+    let data = json!({ "stores": stores });
     Ok(Answer::new("sheaf.store.list/v1", data, units::counted(stores.len() as u64, "store"))
         .table("stores", store_table(&stores))
-        .foot(memory_remark(&status))
+        .dated(&status)
         .code_if(status.is_from_memory, Code::Partial))
 }
 
@@ -113,6 +113,7 @@ async fn show(context: &Context, store_id: u64) -> Result<Answer> {
     let disk = line.free_bytes.zip(line.capacity_bytes);
     Ok(Answer::new("sheaf.store/v1", data, format!("store {store_id} is {}", line.described_state()))
         .table("", store_table(std::slice::from_ref(&line)))
+        .dated(&status)
         .foot([format!("version {}, started {}", line.version, line.started)])
         .foot(disk.map(|(free, all)| format!("disk: {} of {} free", units::size(free), units::size(all))))
         .foot(line.pace.map(|pace| format!("clock: {:+} s from the majority's", pace.clock_offset_seconds)))
@@ -129,29 +130,15 @@ async fn resign(changing: &Changing, waiting: &Waiting, store_id: u64) -> Result
     if !changing.is_agreed(&format!("store {store_id}: other stores lead its {count}. Its copies stay"))? {
         return Ok(Code::Done);
     }
-    let request = DrainRequest { store_id, is_undone: false };
-    context
-        .at(&line.address)?
-        .ask("drain the leaders", async |mut admin| admin.resign(request).await)
-        .await?;
-    let look = async || {
-        let regions = context.regions(KeyRange::ALL, Some(store_id)).await?;
-        Ok(match regions.iter().filter(|found| leader_store(&found.view) == Some(store_id)).count() {
-            0 => Progress::Ended(()),
-            left => Progress::Running(format!(
-                "no other copy has taken {} yet",
-                units::counted(left as u64, "region")
-            )),
-        })
-    };
-    let (state, code) = match waiting.watch(look).await? {
-        Waited::Ended(..) => ("leads no region", Code::Done),
-        Waited::Left(code) => ("goes on handing over", code),
-    };
-    print_line(&format!(
-        "store {store_id} {state}\nTo let it lead again: sheaf store drain {store_id} --undo"
-    ));
-    Ok(code)
+    op::wait(&context, waiting, set_resigned(&context, store_id, true).await?).await
+}
+
+/// Begins or ends the drain of a store's leaders. Returns the id of the operation that it begins.
+pub(crate) async fn set_resigned(context: &Context, store_id: u64, is_resigned: bool) -> Result<u64> {
+    let request = DrainRequest { store_id, is_undone: !is_resigned };
+    let action = if is_resigned { "drain the leaders" } else { "let the store lead again" };
+    let there = context.at(&context.address_of(store_id).await?)?;
+    Ok(there.ask(action, async |mut admin| admin.resign(request).await).await?.operation_id)
 }
 
 async fn drain(changing: &Changing, waiting: &Waiting, store_id: u64) -> Result<Code> {
@@ -214,7 +201,7 @@ async fn fill(changing: &Changing, store_id: u64) -> Result<Code> {
         let action = format!("end the drain of store {store_id}");
         context.ask(&action, async |mut admin| admin.drain(request).await).await?;
         if line.state != "down" {
-            context.at(&line.address)?.ask(&action, async |mut admin| admin.resign(request).await).await?;
+            set_resigned(&context, store_id, false).await?;
         }
         print_line(&format!("store {store_id} takes regions again"));
     }

@@ -49,7 +49,8 @@ pub(crate) async fn run(mut args: Args) -> Result<Code> {
 }
 
 async fn answer(context: &Context, order: Order) -> Result<Answer> {
-    let stores = store_lines(&context.status_with(Some(VitalsRequest::default())).await?);
+    let status = context.status_with(Some(VitalsRequest::default())).await?;
+    let stores = store_lines(&status);
     let mut paces: Vec<_> = stores.iter().filter_map(|store| Some((store.id, store.pace?))).collect();
     paces.sort_by_key(|(_, pace)| {
         Reverse(match order {
@@ -66,6 +67,7 @@ async fn answer(context: &Context, order: Order) -> Result<Answer> {
     let head = format!("{writes} and {reads} a second, on {} of {} stores", paces.len(), stores.len());
     Ok(Answer::new("sheaf.top/v1", json!({ "stores": stores, "regions": regions }), head)
         .table("stores", pace_table(&paces))
+        .dated(&status)
         .foot([top::table(&regions).to_string()])
         .code_if(paces.len() < stores.len(), Code::Partial))
 }

@@ -19,6 +19,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The time for which a wait goes on while no store answers.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
+/// The time without progress after which a wait says so, and says it again.
+const STUCK_SECONDS: u64 = 30;
+
 /// Flags of every command that waits for its end.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Waiting {
@@ -88,6 +91,33 @@ impl Waiting {
     }
 }
 
+/// The last advance of something that goes on.
+pub(crate) struct Meter {
+    percent: u64,
+    advanced_at: Instant,
+}
+
+impl Meter {
+    pub(crate) fn new() -> Meter {
+        Meter { percent: 0, advanced_at: Instant::now() }
+    }
+
+    /// Returns the progress in words. The time that is `left` is zero if it is not known.
+    pub(crate) fn text(&mut self, percent: u64, left: Duration, what: &str, way_out: &str) -> String {
+        if percent != self.percent {
+            *self = Meter { percent, advanced_at: Instant::now() };
+        }
+        match self.advanced_at.elapsed().as_secs() / STUCK_SECONDS * STUCK_SECONDS {
+            0 if left.is_zero() => format!("{percent} %  {what}"),
+            0 => format!("{percent} %  {} left  {what}", units::about(left)),
+            seconds => {
+                let time = units::about(Duration::from_secs(seconds));
+                format!("{percent} %  stuck for {time}  {what}\n{way_out}")
+            }
+        }
+    }
+}
+
 /// The progress that the operator has seen.
 struct Shown {
     text: String,
@@ -114,5 +144,18 @@ impl Shown {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stuck_operation_promises_no_end_and_names_the_way_out() {
+        let mut meter = Meter { percent: 70, advanced_at: Instant::now() - Duration::from_secs(31) };
+        let mut text = |percent| meter.text(percent, Duration::from_secs(5), "it copies", "cancel it");
+        assert_eq!(text(70), "70 %  stuck for 30 s  it copies\ncancel it");
+        assert_eq!(text(71), "71 %  5 s left  it copies");
     }
 }

@@ -41,7 +41,7 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     // A store passes an operator's call on to the founder.
     (ADMIN, &["Init"], Rule::Change(&[Operator, Store])),
     (ADMIN, &["RegisterStore"], Rule::Change(&[Store])),
-    (INSPECT, &["GetVitals", "ListEvents"], LOOK),
+    (INSPECT, &["GetVitals", "ListEvents", "ListLocalOperations"], LOOK),
     (INSPECT, &["ListAudit"], Rule::For(&[Operator, Store])),
     (RECOVERY, &["Plan", "Verify"], Rule::For(&[Operator])),
     (RECOVERY, &["Advance"], OPERATE),

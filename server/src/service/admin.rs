@@ -24,6 +24,7 @@ use super::{
     drains,
     inspect::all_vitals,
     limits::FORWARD_TIMEOUT,
+    local_operations,
     patience::responder,
     pd::status_of,
     pd_convert::first_page,
@@ -331,7 +332,7 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::SplitRegionRequest>,
     ) -> Result<Response<admin::SplitRegionResponse>, Status> {
-        let (request, _) = audited(request, |ask| format!("region {}", ask.region_id));
+        let (request, caller) = audited(request, |ask| format!("region {}", ask.region_id));
         let at = match (request.split_keys, request.is_at_middle, request.part_count) {
             (keys, false, None) => SplitAt::Keys(keys),
             (keys, true, None) if keys.is_empty() => SplitAt::Parts(2),
@@ -347,7 +348,7 @@ impl admin_server::Admin for Admin {
             change_id: request.change_id,
             ..SplitRequest::new(RegionId(request.region_id), Vec::new())
         };
-        let split = self.ask(request).await?;
+        let split = local_operations::split(Arc::clone(&self.state), &caller, request).await?;
         let regions = split.regions.into_iter().map(Into::into).collect();
         Ok(Response::new(admin::SplitRegionResponse { change_id: split.change_id, regions }))
     }
@@ -402,16 +403,27 @@ impl admin_server::Admin for Admin {
     async fn resign(
         &self,
         request: Request<admin::DrainRequest>,
-    ) -> Result<Response<admin::ResignResponse>, Status> {
-        let ((request, _), Running { ident, store, .. }) = (audited(request, drain_target), self.running()?);
+    ) -> Result<Response<admin::OperationStarted>, Status> {
+        let ((request, caller), running @ Running { ident, .. }) =
+            (audited(request, drain_target), self.running()?);
         if request.store_id != ident.store_id.0 {
             return Err(Status::failed_precondition(format!(
                 "this is store {}: ask the store itself",
                 ident.store_id
             )));
         }
-        store.set_resigned(!request.is_undone);
-        Ok(Response::new(admin::ResignResponse {}))
+        let noted = if request.is_undone {
+            self.state.operations.lock().cancel_drain(running);
+            Ok(0)
+        } else {
+            let id = self.ask(AllocateIds { count: 1 }).await;
+            id.map(|id| self.state.operations.lock().begin_drain(running, &caller, id))
+        };
+        // A store must be able to shed its leaders while placement is down.
+        running.store.set_resigned(!request.is_undone);
+        let operation_id =
+            noted.map_err(|_| Status::unavailable("the drain has begun, but placement gives it no id"))?;
+        Ok(Response::new(admin::OperationStarted { operation_id }))
     }
 
     async fn forget_store(
@@ -454,10 +466,15 @@ impl admin_server::Admin for Admin {
         request: Request<admin::ListOperationsRequest>,
     ) -> Result<Response<admin::ListOperationsResponse>, Status> {
         let request = request.into_inner();
-        let operations = self.ask(ListOperations::default()).await?;
         let running = self.running()?;
+        let (operations, is_from_memory) = match self.ask(ListOperations::default()).await {
+            Err(status) if status.code() == tonic::Code::Unavailable => (Vec::new(), true),
+            answer => (answer?, false),
+        };
         let group = async { Ok(self.placement_group(running).await?.0) };
-        let drains = drains::list(running, group, wall_now()).await?;
+        let drains = drains::list(running, group, wall_now()).await;
+        // A store without a peer of the placement group cannot count the copies that are left.
+        let drains = if is_from_memory { drains.unwrap_or_default() } else { drains? };
         let is_wanted = |row: &wire::OperationRow| {
             (request.operation_id == 0 || row.id == request.operation_id)
                 && (request.region_id == 0 || row.region_id == request.region_id)
@@ -466,7 +483,7 @@ impl admin_server::Admin for Admin {
         let mut operations: Vec<_> =
             operations.into_iter().map(Into::into).chain(drains).filter(is_wanted).collect();
         operations.sort_unstable_by_key(|row| row.id);
-        Ok(Response::new(admin::ListOperationsResponse { operations }))
+        Ok(Response::new(admin::ListOperationsResponse { operations, is_from_memory }))
     }
 
     async fn cancel_operation(

@@ -1,11 +1,15 @@
-//! Vitals, events and the audit trail. Each store has its own, and the one that is asked gathers those of the others.
+//! Vitals, events, local operations and the audit trail. Each store has its own, and the one that is asked gathers
+//! those of the others.
 
-use std::{sync::Arc, time::UNIX_EPOCH};
+use std::{cmp::Reverse, sync::Arc, time::UNIX_EPOCH};
 
 use futures::future::join_all;
-use proto::admin::{
-    Event, ListEventsRequest, ListEventsResponse, Vitals, VitalsRequest, inspect_client::InspectClient,
-    inspect_server,
+use proto::{
+    admin::{
+        Event, ListEventsRequest, ListEventsResponse, ListLocalOperationsRequest,
+        ListLocalOperationsResponse, Vitals, VitalsRequest, inspect_client::InspectClient, inspect_server,
+    },
+    placement::OperationState,
 };
 use telemetry::Line;
 use tokio::{task::spawn_blocking, time::timeout};
@@ -54,6 +58,30 @@ impl inspect_server::Inspect for Inspect {
             .map_err(|error| Status::unavailable(error.to_string()))?;
         let local = ListEventsRequest { is_local: true, ..request };
         self.join(request, own, |mut other| async move { other.list_audit(local).await }).await
+    }
+
+    async fn list_local_operations(
+        &self,
+        request: Request<ListLocalOperationsRequest>,
+    ) -> Result<Response<ListLocalOperationsResponse>, Status> {
+        let running = self.0.running().ok_or_else(not_started)?;
+        let (mut operations, mut silent_store_ids) = (self.0.operations.lock().list(running), Vec::new());
+        if !request.into_inner().is_local {
+            let local = ListLocalOperationsRequest { is_local: true };
+            let question =
+                |mut other: InspectClient<Channel>| async move { other.list_local_operations(local).await };
+            for (id, answer) in gather(&self.0, running, question).await {
+                match answer {
+                    Some(answer) => operations.extend(answer.operations),
+                    None => silent_store_ids.push(id.0),
+                }
+            }
+        }
+        // A caller may have tried one split at several stores. The attempt that may have come furthest counts.
+        let ranks = [OperationState::Unspecified, OperationState::Running, OperationState::Done];
+        operations.sort_by_key(|row| (row.id, Reverse(ranks.iter().position(|state| *state == row.state()))));
+        operations.dedup_by_key(|row| row.id);
+        Ok(Response::new(ListLocalOperationsResponse { operations, silent_store_ids }))
     }
 }
 

@@ -11,6 +11,7 @@ mod inspect;
 mod keyspace;
 mod keyspace_codec;
 mod limits;
+mod local_operations;
 mod meta_storage;
 mod patience;
 mod pd;
@@ -30,6 +31,7 @@ use axum::Router;
 use tonic::service::Routes;
 use transport::{REQUEST_BYTES_MAX, Service as TransportService};
 
+pub(crate) use self::local_operations::LocalOperations;
 use crate::{http, state::State};
 
 /// Every service of the process.

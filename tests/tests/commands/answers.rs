@@ -107,7 +107,11 @@ async fn a_store_leads_nothing_until_the_drain_of_its_leaders_is_undone() -> Res
     cluster.settle(3).await?;
     let leader = cluster.json("region show 2", 0).await?["leader"].clone();
     cluster.sheaf(&format!("store drain {leader} --leaders-only --yes"), 0).await?;
-    assert_ne!(cluster.json("region show 2", 0).await?["leader"], leader);
+    eventually("the report of the new leader", END_TIMEOUT, async || {
+        ensure!(cluster.json("region show 2", 0).await?["leader"] != leader);
+        Ok(())
+    })
+    .await?;
     eventually("the finding", END_TIMEOUT, async || cluster.sheaf("check --only stores", 11).await.map(drop))
         .await?;
     cluster.sheaf(&format!("store drain {leader} --undo --yes"), 0).await?;

@@ -8,10 +8,11 @@
 
 mod answers;
 mod documents;
-mod drains;
 mod dry_runs;
 mod examples;
 mod help;
+mod minority;
+mod operations;
 
 use std::{path::Path, process::Stdio, time::Duration};
 

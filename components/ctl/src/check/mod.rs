@@ -103,6 +103,7 @@ fn answer(status: &ClusterStatusResponse, topics: &[Topic]) -> Answer {
     );
     Answer::new("sheaf.check/v1", json!({ "problems": found }), head)
         .table("problems", table)
+        .dated(status)
         .foot(found.first().map(|worst| format!("For more: sheaf explain {}", worst.code)))
         .code_if(!found.is_empty(), Code::Attention)
         .code_if(found.iter().any(|finding| finding.severity == Severity::Unavailable), Code::Unavailable)

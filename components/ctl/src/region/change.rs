@@ -11,6 +11,7 @@ use proto::{
     placement::RegionView,
     vocabulary::Region,
 };
+use tokio::time::timeout;
 
 use super::{Merge, Move, Split, show::quoted};
 use crate::{
@@ -22,11 +23,14 @@ use crate::{
     op, print_error, print_line,
     table::{Cell, Column::Left, Table},
     units,
-    wait::{Progress, Waited, Waiting},
+    wait::{Meter, Progress, Waited, Waiting},
 };
 
 /// The time for which a store may look for the keys at which it splits a region, with some reserve.
 const SPLIT_TIMEOUT: Duration = Duration::from_secs(70);
+
+/// The time for which a split waits for its answer, and then for its progress, in turns.
+const SPLIT_LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn split(args: &Split) -> Result<Code> {
     let (region_id, changing) = (args.region.region_id, &args.changing);
@@ -60,10 +64,27 @@ pub(super) async fn split(args: &Split) -> Result<Code> {
         change_id: context.change_id().await?,
         epoch: None,
     };
+    await_split(&context, args, &request).await
+}
+
+/// Asks for a split, and shows its operation while the answer, which has the new regions, is pending.
+async fn await_split(context: &Context, args: &Split, request: &SplitRegionRequest) -> Result<Code> {
+    let (region_id, id) = (request.region_id, request.change_id);
     let action = format!("split region {region_id}");
-    let look = async || {
-        let question = async |mut admin: Admin| admin.split_region(request.clone()).await;
-        Ok(Progress::Ended(context.ask_within(SPLIT_TIMEOUT, &action, question).await?.regions))
+    let question = async |mut admin: Admin| admin.split_region(request.clone()).await;
+    let ask = || Box::pin(context.ask_within(SPLIT_TIMEOUT, &action, &question));
+    let (mut pending, mut meter) = (ask(), Meter::new());
+    let look = async || loop {
+        if let Ok(answer) = timeout(SPLIT_LOOK_INTERVAL, &mut pending).await {
+            // The wait looks again after a failure that may pass.
+            pending = ask();
+            return Ok(Progress::Ended(answer?.regions));
+        }
+        if let Ok(Ok(known)) = timeout(SPLIT_LOOK_INTERVAL, context.local_operations()).await
+            && let Ok(row) = known.find(id)
+        {
+            return Ok(Progress::Running(op::progress_text(&mut meter, &row)));
+        }
     };
     match args.waiting.watch(look).await? {
         Waited::Ended(regions, _) => {
@@ -73,7 +94,7 @@ pub(super) async fn split(args: &Split) -> Result<Code> {
             Ok(Code::Done)
         }
         Waited::Left(code) => {
-            print_error("the split may still happen: sheaf region list");
+            print_line(&format!("operation {id} goes on: sheaf op wait {id}"));
             Ok(code)
         }
     }
@@ -208,7 +229,7 @@ pub(super) async fn compact(changing: &Changing, region_id: u64) -> Result<Code>
 
 /// Returns a further line if placement may undo a move, which it can do within a second.
 async fn balance_remark(context: &Context) -> Result<&'static str> {
-    Ok(match context.settings().await?.is_balance_stopped {
+    Ok(match context.settings().await?.0.is_balance_stopped {
         true => "",
         false => "\nBalancing may move it again. To prevent that: sheaf setting set balancing off",
     })

@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{List, Problem};
 use crate::{
     Code, Context, Failure, Result,
-    cluster::{Found, StoreLine, leader_store, memory_remark, region_of, store_lines, vitals_of},
+    cluster::{Found, StoreLine, leader_store, region_of, store_lines, vitals_of},
     keys::KeyFormat,
     output::Answer,
     table::{
@@ -68,14 +68,10 @@ pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
     let size = units::size(regions.iter().map(|region| region.size_bytes).sum());
     let head = format!("{}, {size}", units::counted(regions.len() as u64, "region"));
     let troubled = regions.iter().find(|region| !region.problems.is_empty());
-    Ok(Answer::new(
-        "sheaf.region.list/v1",
-        json!({ "regions": regions, "is_partial": status.is_from_memory }),
-        head,
-    )
-    .table("regions", table(&regions))
-    .foot(memory_remark(&status))
-    .foot(troubled.map(|region| format!("To see the copies of one: sheaf region show {}", region.id))))
+    Ok(Answer::new("sheaf.region.list/v1", json!({ "regions": regions }), head)
+        .table("regions", table(&regions))
+        .dated(&status)
+        .foot(troubled.map(|region| format!("To see the copies of one: sheaf region show {}", region.id))))
 }
 
 pub(super) async fn find(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
@@ -112,10 +108,7 @@ pub(super) async fn show(context: &Context, found: &Found, format: KeyFormat) ->
         .problems
         .first()
         .map(|worst| format!("problem: {}\n  sheaf explain {}", line.explanation, word_of(*worst)));
-    Ok(Answer::new("sheaf.region/v1", &line, head)
-        .table("copies", table)
-        .foot(memory_remark(&status))
-        .foot(problem))
+    Ok(Answer::new("sheaf.region/v1", &line, head).table("copies", table).dated(&status).foot(problem))
 }
 
 pub(crate) fn lines(found: &[Found], status: &ClusterStatusResponse, format: KeyFormat) -> Vec<Line> {

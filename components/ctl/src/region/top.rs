@@ -50,6 +50,7 @@ pub(super) async fn answer(
     limit: usize,
     format: KeyFormat,
 ) -> Result<Answer> {
+    let status = context.status().await?;
     let lines = busiest(&context.regions(KeyRange::ALL, None).await?, measure, limit, format);
     let amount = match measure {
         Measure::Writes => "writes",
@@ -65,6 +66,7 @@ pub(super) async fn answer(
     let next = first.map(|line| format!("To divide it: sheaf region split {} --parts 4", line.id));
     Ok(Answer::new("sheaf.region.top/v1", json!({ "regions": lines }), head)
         .table("regions", table(&lines))
+        .dated(&status)
         .foot(next))
 }
 

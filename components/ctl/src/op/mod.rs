@@ -1,6 +1,8 @@
-//! `sheaf op`: changes of regions and drains of stores, which placement carries out.
+//! `sheaf op`: changes of regions and drains of stores.
 
-use std::time::{Duration, Instant};
+mod known;
+
+use std::time::Duration;
 
 use proto::{
     admin::CancelOperationRequest,
@@ -13,18 +15,15 @@ use crate::{
     Code, Context, Endpoints, Failure, Result,
     change::Changing,
     output::{Answer, Reading},
-    print_line,
+    print_line, store,
     table::{
         Cell,
         Column::{Left, Right, Wide},
         Table,
     },
     units,
-    wait::{Progress, Waited, Waiting},
+    wait::{Meter, Progress, Waited, Waiting},
 };
-
-/// The time without progress after which a wait says so, and says it again.
-const STUCK_SECONDS: u64 = 30;
 
 /// The verbs of an operation.
 #[derive(clap::Subcommand)]
@@ -116,13 +115,10 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 
 /// Waits for the end of an operation, and prints it. Ctrl-C and the deadline end only the wait.
 pub(crate) async fn wait(context: &Context, waiting: &Waiting, operation_id: u64) -> Result<Code> {
-    let mut advanced = (0, Instant::now());
+    let mut meter = Meter::new();
     let look = async || {
-        let row = find(context, operation_id).await?;
-        if row.progress_percent != advanced.0 {
-            advanced = (row.progress_percent, Instant::now());
-        }
-        let text = progress_text(&row, advanced.1.elapsed());
+        let row = context.operation(operation_id).await?;
+        let text = progress_text(&mut meter, &row);
         Ok(if row.state() == OperationState::Running {
             Progress::Running(text)
         } else {
@@ -135,6 +131,13 @@ pub(crate) async fn wait(context: &Context, waiting: &Waiting, operation_id: u64
         {
             print_line(&format!("store {} is empty after {}", row.store_id, units::about(time)));
             print_line(&format!("To take it away, stop it, then: sheaf store forget {}", row.store_id));
+            Ok(Code::Done)
+        }
+        Waited::Ended(row, _)
+            if (row.state(), row.kind()) == (OperationState::Done, OperationKind::DrainLeaders) =>
+        {
+            print_line(&format!("store {} leads no region", row.store_id));
+            print_line(&format!("To let it lead again: sheaf store drain {} --undo", row.store_id));
             Ok(Code::Done)
         }
         Waited::Ended(row, time) if row.state() == OperationState::Done => {
@@ -157,29 +160,18 @@ pub(crate) async fn wait(context: &Context, waiting: &Waiting, operation_id: u64
     }
 }
 
-/// Returns the progress of an operation that has not advanced for the time `still`.
-fn progress_text(row: &OperationRow, still: Duration) -> String {
-    let (percent, what) = (row.progress_percent, format!("{}: {}", description(row), row.reason));
-    match (still.as_secs() / STUCK_SECONDS * STUCK_SECONDS, row.eta_millis) {
-        (0, 0) => format!("{percent} %  {what}"),
-        (0, left) => format!("{percent} %  {} left  {what}", units::about(Duration::from_millis(left))),
-        (seconds, _) => {
-            let time = units::about(Duration::from_secs(seconds));
-            format!("{percent} %  stuck for {time}  {what}\nTo end it: sheaf op cancel {}", row.id)
-        }
-    }
-}
-
-async fn find(context: &Context, operation_id: u64) -> Result<OperationRow> {
-    let rows = context.operations(true).await?;
-    rows.into_iter().find(|row| row.id == operation_id).ok_or_else(|| {
-        Failure::new(Code::NotFound, format!("there is no operation {operation_id}"))
-            .hint("`sheaf op list --ended` shows them; the oldest ones are forgotten")
-    })
+pub(crate) fn progress_text(meter: &mut Meter, row: &OperationRow) -> String {
+    let way_out = match row.kind() == OperationKind::Split {
+        true => format!("To see its copies: sheaf region show {}", row.region_id),
+        false => format!("To end it: sheaf op cancel {}", row.id),
+    };
+    let what = format!("{}: {}", description(row), row.reason);
+    meter.text(row.progress_percent.into(), Duration::from_millis(row.eta_millis), &what, &way_out)
 }
 
 async fn list(context: &Context, has_ended: bool, region: Option<u64>, store: Option<u64>) -> Result<Answer> {
-    let mut rows = context.operations(has_ended).await?;
+    let mut known = context.operations(has_ended).await?;
+    let rows = &mut known.rows;
     rows.retain(|row| region.is_none_or(|region| row.region_id == region));
     rows.retain(|row| {
         store.is_none_or(|id| {
@@ -189,25 +181,41 @@ async fn list(context: &Context, has_ended: bool, region: Option<u64>, store: Op
     });
     let lines: Vec<Line> = rows.iter().map(Line::new).collect();
     let head = match rows.iter().filter(|row| row.state() == OperationState::Running).count() {
+        0 if known.is_from_memory => "No running operation is known.".to_owned(),
         0 => "No operation is running.".to_owned(),
         count => format!("{} running.", units::counted(count as u64, "operation")),
     };
-    Ok(Answer::new("sheaf.op.list/v1", json!({ "operations": lines }), head)
+    let answer = Answer::new("sheaf.op.list/v1", json!({ "operations": lines }), head);
+    Ok(known
+        .qualify(context, answer)
+        .await?
         .table("operations", table(&lines))
         .foot(lines.iter().find_map(Line::next_command)))
 }
 
 async fn show(context: &Context, operation_id: u64) -> Result<Answer> {
-    let line = Line::new(&find(context, operation_id).await?);
-    Ok(Answer::new("sheaf.op/v1", &line, format!("operation {operation_id} is {}", line.state))
-        .foot(line.next_command())
-        .table("", table(&[line])))
+    let known = context.operations(true).await?;
+    let line = match known.find(operation_id) {
+        Err(failure) if failure.may_pass() => {
+            let data = json!({ "id": operation_id, "state": "unknown" });
+            let answer =
+                Answer::new("sheaf.op/v1", data, format!("operation {operation_id} is not known now"));
+            return known.qualify(context, answer.code_if(true, Code::Partial)).await;
+        }
+        found => Line::new(&found?),
+    };
+    let answer = Answer::new("sheaf.op/v1", &line, format!("operation {operation_id} is {}", line.state));
+    Ok(known.qualify(context, answer).await?.foot(line.next_command()).table("", table(&[line])))
 }
 
 async fn cancel(changing: &Changing, operation_id: u64) -> Result<Code> {
     let context = changing.endpoints.context()?;
-    let row = find(&context, operation_id).await?;
+    let row = context.operation(operation_id).await?;
     let is_running = row.state() == OperationState::Running;
+    if is_running && row.kind() == OperationKind::Split {
+        return Err(Failure::new(Code::Refused, "a split cannot be cancelled")
+            .hint(format!("to undo it after its end: sheaf region merge {}", row.region_id)));
+    }
     let consequences = match is_running {
         true => format!(
             "operation {operation_id} stops at {} %: {}. Copies stay where they are by then",
@@ -217,9 +225,13 @@ async fn cancel(changing: &Changing, operation_id: u64) -> Result<Code> {
         false => format!("operation {operation_id} has ended before: it is {}", state_of(&row)),
     };
     if changing.is_agreed(&consequences)? && is_running {
-        let request = CancelOperationRequest { operation_id };
-        let action = format!("cancel operation {operation_id}");
-        context.ask(&action, async |mut admin| admin.cancel_operation(request).await).await?;
+        if row.kind() == OperationKind::DrainLeaders {
+            store::set_resigned(&context, row.store_id, false).await?;
+        } else {
+            let request = CancelOperationRequest { operation_id };
+            let action = format!("cancel operation {operation_id}");
+            context.ask(&action, async |mut admin| admin.cancel_operation(request).await).await?;
+        }
         print_line(&format!("operation {operation_id} is cancelled"));
     }
     Ok(Code::Done)
@@ -299,6 +311,7 @@ fn description(row: &OperationRow) -> String {
         }
         OperationKind::Split => format!("region {region} is to be split"),
         OperationKind::Drain => format!("store {} is to be emptied", row.store_id),
+        OperationKind::DrainLeaders => format!("store {} is to lead no region", row.store_id),
         OperationKind::Unspecified => format!("region {region} changes"),
     }
 }
@@ -308,17 +321,6 @@ mod tests {
     use proto::vocabulary::Peer;
 
     use super::*;
-
-    #[test]
-    fn a_stuck_operation_promises_no_end_and_names_the_way_out() {
-        let row = OperationRow { id: 42, progress_percent: 70, eta_millis: 5_000, ..OperationRow::default() };
-        assert!(progress_text(&row, Duration::from_secs(29)).starts_with("70 %  5 s left"));
-        let stuck = progress_text(&row, Duration::from_secs(31));
-        assert!(
-            stuck.starts_with("70 %  stuck for 30 s") && stuck.ends_with("sheaf op cancel 42"),
-            "{stuck}"
-        );
-    }
 
     #[test]
     fn an_operation_says_what_it_aims_at() {

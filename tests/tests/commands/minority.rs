@@ -1,0 +1,73 @@
+//! The commands at the last of three stores.
+
+use std::path::Path;
+
+use anyhow::{Result, ensure};
+use futures::future::try_join_all;
+use tests::{Cluster, Options, Verb, eventually};
+
+use crate::{DONE, END_TIMEOUT, help::commands, operations::begin, run};
+
+/// Kills two stores, and waits until the first one would plan a recovery.
+async fn lose_majority(cluster: &mut Cluster, folder: &Path) -> Result<()> {
+    cluster.kill(1)?;
+    cluster.kill(2)?;
+    eventually("ten seconds of silence", END_TIMEOUT, async || {
+        let planned = run(cluster, folder, "sheaf recover plan --out plan.json").await?;
+        ensure!(planned.code == DONE, "{planned:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Returns true if a reading command has said all that it can without a majority.
+fn has_answered(noun: &str, ended: &Verb) -> bool {
+    let has_answer = matches!(ended.code, Some(0 | 6 | 10)) && !ended.output.is_empty();
+    match noun {
+        "key" => ended.code == Some(1) && ended.error.contains("sheaf status"),
+        "events" => has_answer && ended.output.contains("are missing"),
+        // They read files, or ask the live stores themselves, so their answers have no age.
+        "cert" | "recover" | "explain" => has_answer,
+        _ => has_answer && ended.output.contains("last heard placement at"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_reading_command_answers_without_a_majority_and_names_the_age() -> Result<()> {
+    let (mut cluster, folder) = (Cluster::start(Options::default()).await?, tempfile::tempdir()?);
+    cluster.whole(3).await?;
+    run(&cluster, folder.path(), "sheaf cert ca").await?;
+    let drain = begin(&cluster, "store drain 3").await?;
+    cluster.sheaf("setting set replace_after 2h --yes", 0).await?;
+    eventually("the first store to hear both changes", END_TIMEOUT, async || {
+        ensure!(cluster.json("setting get replace_after", 0).await?["value"] == "2h");
+        Ok(())
+    })
+    .await?;
+    lose_majority(&mut cluster, folder.path()).await?;
+
+    let mut reading = commands().await?;
+    reading.retain(|command| command.has_flag("--watch"));
+    ensure!(reading.len() > 20, "the help is not read any more");
+    // The verbs of one noun go in order, because one may read the file of another.
+    let nouns = reading.chunk_by(|one, other| one.path[0] == other.path[0]).map(async |verbs| {
+        for example in verbs.iter().flat_map(|verb| verb.examples()) {
+            let line = example.replace("127.0.0.1:20160", &cluster.addresses()[0]);
+            let ended = run(&cluster, folder.path(), &line).await?;
+            ensure!(has_answered(&verbs[0].path[0], &ended), "{line}: {ended:?}");
+        }
+        Ok(())
+    });
+    try_join_all(nouns).await?;
+    let listed = cluster.json("op list", 6).await?;
+    assert!(listed["operations"][0]["id"] == drain && listed["placement_heard_at"].is_string(), "{listed}");
+
+    cluster.kill(0)?;
+    cluster.spawn(0)?;
+    eventually("an answer from the disk", END_TIMEOUT, async || {
+        let output = cluster.sheaf("setting get replace_after", 0).await?.output;
+        ensure!(output.starts_with("2h") && output.contains("from its disk"), "{output}");
+        Ok(())
+    })
+    .await
+}

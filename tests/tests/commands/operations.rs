@@ -1,0 +1,86 @@
+//! Drains and splits as operations.
+
+use anyhow::{Context, Result, ensure};
+use tests::{Cluster, Options, eventually};
+
+use crate::END_TIMEOUT;
+
+/// Begins a change, and returns the id that the command prints.
+pub(crate) async fn begin(cluster: &Cluster, line: &str) -> Result<u64> {
+    let output = cluster.sheaf(&format!("{line} --yes --detach"), 0).await?.output;
+    Ok(output.split_once("sheaf op wait ").context("the next command")?.1.trim().parse()?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drain_is_listed_cancelled_and_awaited_by_its_id() -> Result<()> {
+    let mut cluster = Cluster::start(Options { has_tls: true, ..Options::default() }).await?;
+    cluster.whole(3).await?;
+    let stuck = begin(&cluster, "store drain 3").await?;
+    assert_eq!(begin(&cluster, "store drain 3").await?, stuck);
+    (0..3).try_for_each(|at| cluster.kill(at))?;
+    (0..3).try_for_each(|at| cluster.spawn(at))?;
+    eventually("the drain to outlast a restart, and to name its obstacle", END_TIMEOUT, async || {
+        let listed = &cluster.json("op list --store 3", 0).await?["operations"][0];
+        ensure!(listed["id"] == stuck && listed["by"] == "operator", "{listed}");
+        ensure!(listed["reason"].to_string().contains("add a store"), "{listed}");
+        Ok(())
+    })
+    .await?;
+    cluster.sheaf(&format!("op wait {stuck} --timeout 1s"), 7).await?;
+    cluster.sheaf(&format!("op cancel {stuck} --yes"), 0).await?;
+    assert!(cluster.sheaf(&format!("op wait {stuck}"), 1).await?.error.contains("is cancelled"));
+    assert_ne!(cluster.json("store show 3", 0).await?["state"], "draining");
+
+    let second = begin(&cluster, "store drain 3").await?;
+    assert_ne!(second, stuck);
+    cluster.add_store()?;
+    assert!(cluster.sheaf(&format!("op wait {second}"), 0).await?.output.starts_with("store 3 is empty"));
+    assert!(cluster.sheaf("region list --store 3", 0).await?.output.starts_with("0 regions"));
+    cluster.whole(3).await?;
+    cluster.sheaf("store drain 3 --undo --yes", 0).await?;
+    assert_eq!(cluster.json(&format!("op show {second}"), 0).await?["state"], "done");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drain_of_leaders_is_listed_cancelled_and_awaited_by_its_id() -> Result<()> {
+    let mut cluster = Cluster::start(Options { stores: 1, has_tls: true, ..Options::default() }).await?;
+    cluster.whole(1).await?;
+    let drain = "store drain 1 --leaders-only";
+    let stuck = begin(&cluster, drain).await?;
+    assert_eq!(begin(&cluster, drain).await?, stuck);
+    let listed = &cluster.json("op list --store 1", 0).await?["operations"][0];
+    assert!(listed["id"] == stuck && listed["reason"].to_string().contains("add a store"), "{listed}");
+    cluster.sheaf(&format!("op cancel {stuck} --yes"), 0).await?;
+    assert!(cluster.sheaf(&format!("op wait {stuck}"), 1).await?.error.contains("is cancelled"));
+
+    let second = begin(&cluster, drain).await?;
+    cluster.add_store()?;
+    let other = cluster.add_store()?;
+    assert!(
+        cluster.sheaf(&format!("op wait {second}"), 0).await?.output.starts_with("store 1 leads no region")
+    );
+    let elsewhere = format!("op show {second} --addr {}", cluster.addresses()[other]);
+    cluster.store_id(other).await?;
+    eventually("another store to show it", END_TIMEOUT, async || {
+        ensure!(cluster.json(&elsewhere, 0).await?["state"] == "done");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_split_has_an_id_and_outlasts_its_command() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    cluster.sheaf("region split 2 --at m --yes", 0).await?;
+    let listed = cluster.sheaf("op list --ended --region 2", 0).await?.output;
+    assert!(listed.lines().any(|line| line.contains("to be split") && line.contains("done")), "{listed}");
+
+    cluster.kill(1)?;
+    cluster.kill(2)?;
+    let stuck = begin(&cluster, "region split 2 --at g").await?;
+    let error = cluster.sheaf(&format!("op wait {stuck}"), 1).await?.error;
+    assert!(error.contains("is unknown") && error.contains("leader"), "{error}");
+    Ok(())
+}
