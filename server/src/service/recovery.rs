@@ -77,8 +77,8 @@ impl Recovery {
     }
 
     /// Takes the next step of a plan, and returns its description; `None` if the recovery is done.
-    async fn take_step(&self, plan: &RecoveryPlan) -> Result<Option<String>, Status> {
-        let (running, survivors) = (self.running()?, self.survey_all().await?);
+    async fn take_step(&self, plan: &RecoveryPlan, survivors: &Survivors) -> Result<Option<String>, Status> {
+        let running = self.running()?;
         let (stage, orders) = match recovery::next_step(plan, &survivors.surveys).map_err(refused)? {
             Step::Order { stage, orders } => (stage, orders),
             Step::Found(regions) => {
@@ -100,7 +100,9 @@ impl Recovery {
                 store_id: store_id.0,
                 order: Some(order.into()),
             };
-            async move { timeout(FORWARD_TIMEOUT, client.order(order)).await.map_err(unavailable)? }
+            let late =
+                move |_| unavailable(format!("store {store_id} does not finish its step: check its disk"));
+            async move { timeout(FORWARD_TIMEOUT, client.order(order)).await.map_err(late)? }
         });
         try_join_all(calls).await?;
         Ok(Some(stage))
@@ -125,7 +127,13 @@ impl recovery_server::Recovery for Recovery {
     ) -> Result<Response<admin::AdvanceResponse>, Status> {
         let (request, _) = audited(request, |plan| format!("lost stores {:?}", plan.lost_store_ids));
         let plan = RecoveryPlan::try_from(request).map_err(refused)?;
-        Ok(Response::new(admin::AdvanceResponse { stage: self.take_step(&plan).await? }))
+        let survivors = self.survey_all().await?;
+        let coverage = recovery::coverage(&survivors.surveys);
+        let left_count = (coverage.unserved.len() + coverage.lost_ranges.len()) as u64;
+        Ok(Response::new(admin::AdvanceResponse {
+            stage: self.take_step(&plan, &survivors).await?,
+            left_count,
+        }))
     }
 
     async fn verify(

@@ -1,10 +1,13 @@
 //! The commands at the last of three stores.
 
-use std::path::Path;
+use std::{fs, path::Path};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use futures::future::try_join_all;
-use tests::{Cluster, Options, Verb, eventually};
+use proto::admin::{PlanRequest, recovery_client::RecoveryClient};
+use rustix::process::{Pid, Signal, kill_process};
+use tests::{Cluster, Fsync, Options, Verb, eventually};
+use tokio::process::Command;
 
 use crate::{DONE, END_TIMEOUT, help::commands, operations::begin, run};
 
@@ -70,4 +73,40 @@ async fn every_reading_command_answers_without_a_majority_and_names_the_age() ->
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_recovery_shows_its_stage_and_resumes_after_ctrl_c() -> Result<()> {
+    let mut cluster = Cluster::start(Options { has_power_supply: true, ..Options::default() }).await?;
+    cluster.whole(3).await?;
+    let folder = tempfile::tempdir()?;
+    lose_majority(&mut cluster, folder.path()).await?;
+    // After the first step, which is the fence, a hanging disk holds up the elections.
+    let mut recovery = RecoveryClient::new(cluster.channel(0).await?);
+    let plan = recovery.plan(PlanRequest::default()).await?.into_inner();
+    assert_eq!(recovery.advance(plan).await?.into_inner().left_count, 2);
+    cluster.set_fsync(0, Fsync::Hangs).await?;
+
+    let (mut command, errors) = (Command::new(tests::binary()?), folder.path().join("errors"));
+    command.args(["recover", "apply", "plan.json", "--yes", "--addr", &cluster.addresses()[0]]);
+    let mut child =
+        command.current_dir(&folder).stderr(fs::File::create(&errors)?).kill_on_drop(true).spawn()?;
+    eventually("its progress", END_TIMEOUT, async || {
+        let text = fs::read_to_string(&errors)?;
+        ensure!(text.contains("0 %  the placement group has no leader yet"), "{text}");
+        Ok(())
+    })
+    .await?;
+    kill_process(
+        Pid::from_raw(child.id().context("it runs")?.try_into()?).context("a process id")?,
+        Signal::INT,
+    )?;
+    assert_eq!(child.wait().await?.code(), Some(130));
+
+    cluster.set_fsync(0, Fsync::GoesOn).await?;
+    let text = fs::read_to_string(&errors)?;
+    let (_, next) = text.trim().split_once("To resume it: ").context("the next command")?;
+    let resumed = run(&cluster, folder.path(), &format!("{next} --yes")).await?;
+    ensure!(resumed.code == DONE, "{resumed:?}");
+    Ok(())
 }

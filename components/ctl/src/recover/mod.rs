@@ -19,7 +19,7 @@ use crate::{
     cluster::{SETTLE_INTERVAL, SETTLE_MAX},
     output::{Answer, Reading},
     print_error, print_line, units,
-    wait::{Progress, Waited, Waiting},
+    wait::{Meter, Progress, Waited, Waiting},
 };
 
 /// The time for an answer: the store waits for each silent store, and then for placement.
@@ -113,10 +113,15 @@ async fn apply(changing: &Changing, waiting: &Waiting, path: &Path) -> Result<Co
         return Ok(Code::Done);
     }
     let context = changing.endpoints.context()?;
+    let (planned, began) = ((message.regions.len() + message.lost_ranges.len()) as u64, Instant::now());
+    let (mut meter, mut first_left) = (Meter::new(), None);
     let step = async || {
         let question = async |channel| client(channel).advance(message.clone()).await;
         let answer = context.call(SURVEY_TIMEOUT, "carry out the plan", question).await?;
-        Ok(answer.stage.map_or(Progress::Ended(()), Progress::Running))
+        let Some(stage) = answer.stage else { return Ok(Progress::Ended(())) };
+        let left = answer.left_count;
+        let (percent, time) = estimate(planned, *first_left.get_or_insert(left), left, began.elapsed());
+        Ok(Progress::Running(meter.text(percent, time, &stage, "To see what is left: sheaf recover verify")))
     };
     match waiting.watch(step).await? {
         Waited::Ended((), time) => {
@@ -135,6 +140,17 @@ async fn apply(changing: &Changing, waiting: &Waiting, path: &Path) -> Result<Co
             Ok(code)
         }
     }
+}
+
+/// Returns the percentage of the planned regions that serve, and the time for the rest. The pace is that of this run, which
+/// began with `first_left` regions to go. The time is zero until a tenth of them serve: the placement group goes first and
+/// alone, and its pace says nothing about the others.
+fn estimate(planned: u64, first_left: u64, left: u64, elapsed: Duration) -> (u64, Duration) {
+    let time = match first_left.saturating_sub(left) {
+        done if done <= first_left / 10 => Duration::ZERO,
+        done => elapsed.mul_f64(left as f64 / done as f64),
+    };
+    (100 * planned.saturating_sub(left) / planned.max(1), time)
 }
 
 async fn verify(context: &Context) -> Result<Answer> {
@@ -176,4 +192,17 @@ impl Verified {
 /// Returns a client that takes a plan of any size.
 fn client(channel: Channel) -> RecoveryClient<Channel> {
     RecoveryClient::new(channel).max_decoding_message_size(usize::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_resumed_recovery_counts_earlier_work_as_progress_but_not_as_pace() {
+        let elapsed = Duration::from_secs(2);
+        assert_eq!(estimate(100, 50, 49, elapsed), (51, Duration::ZERO));
+        assert_eq!(estimate(100, 50, 40, elapsed), (60, Duration::from_secs(8)));
+        assert_eq!(estimate(100, 100, 120, elapsed), (0, Duration::ZERO), "logs may hold splits");
+    }
 }
