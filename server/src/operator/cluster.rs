@@ -29,7 +29,12 @@ pub(crate) struct ClusterStatus {
 
 /// Returns the state of the cluster.
 pub(crate) async fn cluster_status(state: &State, running: &Running) -> Result<ClusterStatus> {
-    let cluster = running.ask(GetCluster).await?;
+    let mut cluster = running.ask(GetCluster).await?;
+    let kept = state.access.settings.borrow().clone();
+    // Until placement answers for the first time, its agent assumes the defaults.
+    if cluster.heard_at.0 == 0 && kept.cluster_id == running.ident.cluster_id {
+        cluster.settings = kept;
+    }
     let stores = Stores::ask(state, running).await?;
     let (live, wanted_count) = (stores.live(), stores.wanted_copy_count(cluster.settings.voter_count));
     let (mut health, mut used_bytes) = (Health::default(), BTreeMap::new());

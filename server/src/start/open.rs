@@ -1,6 +1,6 @@
 //! The start of a store's engines, of the store, of placement, and of their threads.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use actor::{
     Actor, ActorId, Clock, Mailbox, Scheduler,
@@ -13,6 +13,7 @@ use placement::{Client, PlacementSetup, PlacementWorker};
 use store::{Ports, Store, Transport};
 use tokio::{runtime::Handle, task::spawn_blocking};
 use transport::{GrpcTransport, Identity, Membership};
+use types::ClusterSettings;
 
 use super::{events::Events, fatal, open_files};
 use crate::{
@@ -77,7 +78,7 @@ pub(super) async fn store(
     state.set_ident(threads.ident);
     services.transport.attach(transport.clone());
     runtime.spawn(keep_book(Arc::clone(state), running.store.clone(), transport, Arc::clone(&engines.log)));
-    runtime.spawn(keep_grants(Arc::clone(state), Arc::clone(&engines.log)));
+    runtime.spawn(keep_settings(Arc::clone(state), Arc::clone(&engines.log)));
     state.set_running(running);
     Ok(threads)
 }
@@ -176,19 +177,19 @@ async fn keep_book(state: Arc<State>, store: Store, transport: GrpcTransport, lo
     }
 }
 
-/// Writes each change of the table of roles.
-async fn keep_grants(state: Arc<State>, log: Arc<dyn LogEngine>) {
-    let (mut changes, mut written) = (state.access.settings.subscribe(), BTreeMap::new());
+/// Writes each change of the settings: a store that restarts needs them before placement answers.
+async fn keep_settings(state: Arc<State>, log: Arc<dyn LogEngine>) {
+    let (mut changes, mut written) = (state.access.settings.subscribe(), ClusterSettings::default());
     loop {
         let Ok(settings) =
-            changes.wait_for(|settings| settings.grants != written).await.map(|settings| settings.clone())
+            changes.wait_for(|settings| *settings != written).await.map(|settings| settings.clone())
         else {
             return;
         };
-        written.clone_from(&settings.grants);
+        written.clone_from(&settings);
         let log = Arc::clone(&log);
         if let Ok(Err(error)) = spawn_blocking(move || LocalRows::write_settings(&*log, settings)).await {
-            tracing::warn!(%error, "the table of roles was not written");
+            tracing::warn!(%error, "the settings of the cluster were not written");
         }
     }
 }
