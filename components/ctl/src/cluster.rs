@@ -131,6 +131,16 @@ impl Context {
 
     /// Returns the regions of a range with their problems and load, in the order of their keys; of one store, if it is named.
     pub(crate) async fn regions(&self, range: KeyRange, store_id: Option<u64>) -> Result<Vec<Found>> {
+        self.known_regions(&ClusterStatusResponse::default(), range, store_id).await
+    }
+
+    /// Returns regions like [`Context::regions`], but only the store's own if `status` has no others.
+    pub(crate) async fn known_regions(
+        &self,
+        status: &ClusterStatusResponse,
+        range: KeyRange,
+        store_id: Option<u64>,
+    ) -> Result<Vec<Found>> {
         let mut regions = Vec::new();
         let mut next_key = Some(range.start_key);
         while let Some(start_key) = next_key {
@@ -140,6 +150,7 @@ impl Context {
                 store_id: store_id.unwrap_or_default(),
                 has_problems: true,
                 has_load: true,
+                has_only_own: status.has_only_own_regions,
                 ..ListRegionsRequest::default()
             };
             let question = async |mut admin: Admin| admin.list_regions(request.clone()).await;
@@ -282,9 +293,14 @@ pub(crate) fn vitals_of(status: &ClusterStatusResponse, store_id: u64) -> Option
 pub(crate) fn memory_remark(status: &ClusterStatusResponse) -> Option<String> {
     status.is_from_memory.then(|| {
         let store = status.answered_by_store_id;
-        match status.placement_heard_at_millis {
+        let age = match status.placement_heard_at_millis {
             0 => format!("Store {store} answers from its disk: it has not heard placement since its start."),
             at => format!("Store {store} answers from memory: it last heard placement at {}.", Moment(at)),
+        };
+        if status.has_only_own_regions {
+            age + " It counts only the regions of which it has a copy."
+        } else {
+            age
         }
     })
 }

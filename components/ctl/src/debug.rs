@@ -37,7 +37,8 @@ pub(crate) async fn run(Verb::Bundle { out, since, changing }: Verb) -> Result<C
         .await?;
     let mut log = events::ask(&context, since, true).await?.events;
     log.iter_mut().for_each(|line| line.fields.retain(|name, _| !QUOTING_FIELDS.contains(&name.as_str())));
-    let mut regions = show::lines(&context.regions(KeyRange::ALL, None).await?, &status, KeyFormat::Hex);
+    let mut regions =
+        show::lines(&context.known_regions(&status, KeyRange::ALL, None).await?, &status, KeyFormat::Hex);
     // The bounds of regions are keys of clients.
     regions.iter_mut().for_each(|region| (region.start_key, region.end_key) = Default::default());
     let mut stores = overview::vitals(&status);

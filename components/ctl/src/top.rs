@@ -60,8 +60,12 @@ async fn answer(context: &Context, order: Order) -> Result<Answer> {
         })
     });
     let measure = if order == Order::Reads { Measure::Reads } else { Measure::Writes };
-    let regions =
-        top::busiest(&context.regions(KeyRange::ALL, None).await?, measure, REGION_COUNT, KeyFormat::Text);
+    let regions = top::busiest(
+        &context.known_regions(&status, KeyRange::ALL, None).await?,
+        measure,
+        REGION_COUNT,
+        KeyFormat::Text,
+    );
     let writes = units::counted(paces.iter().map(|(_, pace)| pace.writes_per_second).sum(), "write");
     let reads = units::counted(paces.iter().map(|(_, pace)| pace.reads_per_second).sum(), "read");
     let head = format!("{writes} and {reads} a second, on {} of {} stores", paces.len(), stores.len());

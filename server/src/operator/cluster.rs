@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::join_all;
 use placement::{ClusterPicture, GetAllStores, GetCluster, Health, Result};
-use types::{RegionRoute, StoreId, StorePicture};
+use types::{KeyRange, RegionRoute, StoreId, StorePicture};
 
-use super::visit_regions;
+use super::{own_routes, visit_regions};
 use crate::state::{Running, State};
 
 /// The stores of a cluster.
@@ -21,6 +21,8 @@ pub(crate) struct ClusterStatus {
     pub(crate) cluster: ClusterPicture,
     pub(crate) stores: Stores,
     pub(crate) health: Health,
+    /// True if this store does not remember all regions, and has counted those of which it has a copy.
+    pub(crate) has_only_own_regions: bool,
     /// Bytes of the regions that have a copy on a store.
     pub(crate) used_bytes: BTreeMap<StoreId, u64>,
     /// Problems for the operator, one sentence each.
@@ -44,9 +46,18 @@ pub(crate) async fn cluster_status(state: &State, running: &Running) -> Result<C
             *used_bytes.entry(peer.store_id).or_default() += route.size.size_bytes;
         }
     };
-    visit_regions(running, count).await?;
+    let has_only_own_regions = match visit_regions(running, count).await {
+        Err(_) if stores.is_from_memory => true,
+        visited => visited.map(|()| false)?,
+    };
+    if has_only_own_regions {
+        health = Health::default();
+        for route in own_routes(running, &KeyRange::ALL) {
+            health.add(&route, wanted_count, |id| live.contains(&id));
+        }
+    }
     let warnings = stores.warnings();
-    Ok(ClusterStatus { cluster, stores, health, used_bytes, warnings })
+    Ok(ClusterStatus { cluster, stores, health, has_only_own_regions, used_bytes, warnings })
 }
 
 impl Stores {

@@ -13,7 +13,7 @@ pub(crate) use self::{
     cluster::{ClusterStatus, Stores, cluster_status},
     metrics::metrics_text,
     readiness::readiness,
-    regions::{Problem, problems_of, visit_regions},
+    regions::{Problem, own_routes, problems_of, route_of, visit_regions},
     requests::Method,
     vitals::{Sampler, sample, sum_loads, vitals},
 };

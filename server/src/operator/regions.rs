@@ -1,7 +1,7 @@
 //! The regions of the cluster, and their problems.
 
 use placement::{Health, ScanRegions, limits::SCAN_REGIONS_MAX};
-use types::{KeyRange, RegionRoute, StoreId};
+use types::{KeyRange, Peer, Region, RegionId, RegionRoute, RegionSize, StoreId};
 
 use crate::state::Running;
 
@@ -51,5 +51,27 @@ pub(crate) async fn visit_regions(
             }
             Some(_) | None => return Ok(()),
         }
+    }
+}
+
+/// Returns the regions of a range that have a copy on this store, in the order of their keys.
+pub(crate) fn own_routes(running: &Running, range: &KeyRange) -> Vec<RegionRoute> {
+    let own = running.store.regions().into_iter().filter(|here| here.id != RegionId::PLACEMENT);
+    let mut routes: Vec<_> =
+        own.filter_map(|here| Some(route_of(here.region.as_deref()?.clone(), here.leader))).collect();
+    routes.retain(|route| route.region.range.overlaps(range));
+    routes.sort_unstable_by_key(|route| route.region.range.start_key.clone());
+    routes
+}
+
+/// Returns the route of a region for which the directory has no report.
+pub(crate) fn route_of(region: Region, leader: Option<Peer>) -> RegionRoute {
+    RegionRoute {
+        region,
+        leader,
+        stand_in: None,
+        down_peers: Vec::new(),
+        pending_peers: Vec::new(),
+        size: RegionSize::default(),
     }
 }

@@ -15,9 +15,7 @@ use proto::{
 };
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Channel};
-use types::{
-    Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, RegionSize, StoreId, StoreRecord, StoreState,
-};
+use types::{Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, StoreId, StoreRecord, StoreState};
 
 use super::{
     admin_convert::{add_loads, add_vitals, region_problems, status_response},
@@ -34,7 +32,7 @@ use super::{
 use crate::{
     access::{Caller, audited},
     clock::wall_now,
-    operator::{Stores, cluster_status, problems_of},
+    operator::{Stores, cluster_status, own_routes, problems_of, route_of},
     state::{Running, State},
 };
 
@@ -86,14 +84,7 @@ impl Admin {
         if region_id == RegionId::PLACEMENT {
             let (region, leader) = self.placement_group(running).await?;
             let leader = leader.and_then(|store_id| region.find_peer_on(store_id));
-            return Ok(RegionRoute {
-                region,
-                leader,
-                stand_in: None,
-                down_peers: Vec::new(),
-                pending_peers: Vec::new(),
-                size: RegionSize::default(),
-            });
+            return Ok(route_of(region, leader));
         }
         let route = self.ask(FindRegion::ById(region_id)).await?;
         route.ok_or_else(|| Status::not_found(format!("there is no region {region_id}")))
@@ -105,7 +96,11 @@ impl Admin {
         request: &admin::ListRegionsRequest,
     ) -> Result<(Vec<RegionRoute>, Option<Bytes>), Status> {
         let range = request.range.clone().map(KeyRange::from).unwrap_or_default();
-        let routes = self.ask(ScanRegions { ranges: vec![range.clone()], limit: request.limit }).await?;
+        let routes = if request.has_only_own {
+            own_routes(self.running()?, &range)
+        } else {
+            self.ask(ScanRegions { ranges: vec![range.clone()], limit: request.limit }).await?
+        };
         let mut routes = first_page(routes);
         // The next page begins where the last region of this one ends, unless that region holds the end of the range.
         let last = routes.last().map(|route| &route.region.range);

@@ -11,7 +11,7 @@ pub(super) fn status_response(
     placement_group: Option<Region>,
     own: StoreId,
 ) -> admin::ClusterStatusResponse {
-    let ClusterStatus { cluster, stores, health, used_bytes, warnings } = status;
+    let ClusterStatus { cluster, stores, health, has_only_own_regions, used_bytes, warnings } = status;
     admin::ClusterStatusResponse {
         settings: Some(cluster.settings.into()),
         placement_group: placement_group.map(Into::into),
@@ -23,6 +23,7 @@ pub(super) fn status_response(
         is_from_memory: stores.is_from_memory,
         stores: stores.pictures.into_iter().map(Into::into).collect(),
         warnings,
+        has_only_own_regions,
         answered_by_store_id: own.0,
         placement_heard_at_millis: cluster.heard_at.0,
         used_bytes: used_bytes.into_iter().map(|(id, bytes)| (id.0, bytes)).collect(),

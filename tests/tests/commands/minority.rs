@@ -110,3 +110,24 @@ async fn a_stalled_recovery_shows_its_stage_and_resumes_after_ctrl_c() -> Result
     ensure!(resumed.code == DONE, "{resumed:?}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_that_does_not_know_all_regions_shows_its_own() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    cluster.split_at(&["m".to_owned()]).await?;
+    let last = cluster.add_store()?;
+    let id = cluster.store_id(last).await?;
+    cluster.ended(cluster.move_peers(2, &[1, 2, id]).await?).await?;
+    // The restart empties its memory of the other region.
+    (0..=last).try_for_each(|at| cluster.kill(at))?;
+    cluster.spawn(last)?;
+    eventually("its answer", END_TIMEOUT, async || {
+        let output = cluster.sheaf("status", 10).await?.output;
+        ensure!(output.contains("only the regions of which it has a copy"), "{output}");
+        Ok(())
+    })
+    .await?;
+    assert!(cluster.sheaf("region list", 6).await?.output.starts_with("1 region,"));
+    cluster.sheaf("op list", 6).await.map(drop)
+}

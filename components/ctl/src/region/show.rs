@@ -61,7 +61,8 @@ struct Copy {
 pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
     let range = args.range.range(args.key_format).map_err(|reason| Failure::new(Code::Usage, reason))?;
     let status = context.status().await?;
-    let mut regions = lines(&context.regions(range, args.store).await?, &status, args.key_format);
+    let mut regions =
+        lines(&context.known_regions(&status, range, args.store).await?, &status, args.key_format);
     regions.retain(|line| {
         args.problem.is_empty() || args.problem.iter().any(|wanted| line.problems.contains(wanted))
     });
@@ -71,6 +72,7 @@ pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
     Ok(Answer::new("sheaf.region.list/v1", json!({ "regions": regions }), head)
         .table("regions", table(&regions))
         .dated(&status)
+        .code_if(status.has_only_own_regions, Code::Partial)
         .foot(troubled.map(|region| format!("To see the copies of one: sheaf region show {}", region.id))))
 }
 

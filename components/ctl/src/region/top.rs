@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::show::quoted;
 use crate::{
-    Context, Result,
+    Code, Context, Result,
     cluster::{Found, leader_store, region_of},
     keys::KeyFormat,
     output::Answer,
@@ -51,7 +51,7 @@ pub(super) async fn answer(
     format: KeyFormat,
 ) -> Result<Answer> {
     let status = context.status().await?;
-    let lines = busiest(&context.regions(KeyRange::ALL, None).await?, measure, limit, format);
+    let lines = busiest(&context.known_regions(&status, KeyRange::ALL, None).await?, measure, limit, format);
     let amount = match measure {
         Measure::Writes => "writes",
         Measure::Reads => "reads",
@@ -67,6 +67,7 @@ pub(super) async fn answer(
     Ok(Answer::new("sheaf.region.top/v1", json!({ "regions": lines }), head)
         .table("regions", table(&lines))
         .dated(&status)
+        .code_if(status.has_only_own_regions, Code::Partial)
         .foot(next))
 }
 
