@@ -42,7 +42,9 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
     }
     let folder = tempfile::tempdir()?;
     let operation_id = prepare(&cluster, folder.path()).await?;
-    let mut addresses = BTreeMap::from([("127.0.0.1:20160".to_owned(), cluster.addresses()[0].clone())]);
+    // The store at the first address may have any id, also the one that an example retires.
+    let first = cluster.addresses().swap_remove(cluster.find_store(1).await?);
+    let mut addresses = BTreeMap::from([("127.0.0.1:20160".to_owned(), first)]);
     let commands = commands().await?;
     ensure!(commands.len() > 30, "the help is not read any more: {commands:?}");
     for command in &commands {
