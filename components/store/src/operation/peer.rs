@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, num::NonZeroU64};
 
+use raft::Ready;
 use types::{Index, Instant};
 
 use super::{
@@ -116,6 +117,20 @@ impl Peer {
             self.operations.next_step = Instant::MAX;
             self.drive_change(now);
         }
+    }
+
+    /// Takes the steps that a Ready asks for.
+    pub(crate) fn on_operations_ready(&mut self, shared: &Shared, ready: &Ready, out: &mut RoundOutput) {
+        ready.snapshot_wanted.iter().for_each(|to| self.send_snapshot(*to, out));
+        if let Some(meta) = &ready.snapshot {
+            self.accept_snapshot(shared, meta, ready.number, out);
+        }
+        self.note_region_entries(&ready.entries);
+    }
+
+    /// Takes the steps that wait for the Readies up to this number to be durable.
+    pub(crate) fn on_operations_persisted(&mut self, number: u64, out: &mut RoundOutput) {
+        self.install_recorded(number, out);
     }
 
     /// Takes the steps that follow the Readies of a round.

@@ -81,7 +81,7 @@ impl Peer {
 
     /// Notes the entries that change the region itself: once one of them is committed, no read is served under the
     /// lease until it is applied.
-    pub(crate) fn note_region_entries(&mut self, entries: &[Entry]) {
+    pub(super) fn note_region_entries(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         let known = &mut self.operations.region_entries;
         // The entries replace whatever the log held from there on.

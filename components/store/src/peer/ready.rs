@@ -109,14 +109,14 @@ impl Peer {
         self.advance_operations(now.monotonic, shared, out);
     }
 
-    fn on_ready(&mut self, now: Instant, shared: &Shared, ready: Ready, out: &mut RoundOutput) {
+    fn on_ready(&mut self, now: Instant, shared: &Shared, mut ready: Ready, out: &mut RoundOutput) {
         if let Some(change) = ready.role_change {
             self.on_role_change(now, change);
         }
-        for message in &ready.messages {
+        for message in ready.messages.drain(..) {
             self.send(message, &mut out.messages);
         }
-        for message in &ready.messages_after_persist {
+        for message in ready.messages_after_persist.drain(..) {
             self.send(message, &mut out.messages_after_persist);
         }
         for state in &ready.reads {
@@ -126,7 +126,7 @@ impl Peer {
                     .push((self.region_id, ApplyMail::Await { region_id: self.region_id, index, read }));
             }
         }
-        ready.snapshot_wanted.iter().for_each(|to| self.send_snapshot(*to, out));
+        self.on_operations_ready(shared, &ready, out);
         for lost in &ready.memory_lost {
             tracing::error!(
                 region = self.region_id.0,
@@ -145,13 +145,12 @@ impl Peer {
                  this store or of the leader's is faulty; find out which, and remove that store from the cluster"
             );
         }
-        let committed =
-            if ready.must_persist() { self.persist(now, shared, ready, out) } else { ready.committed };
+        let committed = if ready.must_persist() { self.persist(now, ready, out) } else { ready.committed };
         self.hand_over_committed(now, committed, out);
     }
 
     /// Adds the Ready's durable part to the round's batch. Returns the committed entries.
-    fn persist(&mut self, now: Instant, shared: &Shared, ready: Ready, out: &mut RoundOutput) -> Vec<Entry> {
+    fn persist(&mut self, now: Instant, ready: Ready, out: &mut RoundOutput) -> Vec<Entry> {
         let is_changed = ready.hard_state.is_some() || !ready.entries.is_empty() || ready.snapshot.is_some();
         if is_changed {
             let mut write = LogWrite {
@@ -170,9 +169,7 @@ impl Peer {
                 if let Some(requests) = &mut self.requests {
                     requests.proposals.abandon_orphans();
                 }
-                self.accept_snapshot(shared, &meta, ready.number, out);
             }
-            self.note_region_entries(&ready.entries);
             self.log_age.on_written(now, &ready.entries);
             if let Some(last) = ready.entries.last() {
                 self.written_index = last.index;
@@ -202,7 +199,7 @@ impl Peer {
         if let Some(requests) = &mut self.requests {
             requests.proposals.on_durable(now, self.group.persisted_index());
         }
-        self.install_recorded(number, out);
+        self.on_operations_persisted(number, out);
     }
 
     fn hand_over_committed(&mut self, now: Instant, entries: Vec<Entry>, out: &mut RoundOutput) {
@@ -238,19 +235,13 @@ impl Peer {
         self.sleep.stay_awake(now);
     }
 
-    fn send(&self, message: &raft::Message, outbox: &mut Outbox) {
+    fn send(&self, message: raft::Message, outbox: &mut Outbox) {
         let Some(to) = self.find_identity(message.to) else {
             tracing::debug!(to = message.to.0, "drop a message: no address known for the peer's store");
             return;
         };
         let range = (!self.has_answered(message.to)).then(|| self.range());
-        outbox.push_raft(RaftEnvelope {
-            region_id: self.region_id,
-            from: self.me,
-            to,
-            range,
-            message: message.clone(),
-        });
+        outbox.push_raft(RaftEnvelope { region_id: self.region_id, from: self.me, to, range, message });
     }
 
     /// Returns the state that a start needs to load this peer.

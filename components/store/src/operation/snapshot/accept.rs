@@ -55,7 +55,7 @@ impl RaftWorker {
 
 impl Peer {
     /// Asks the snapshot worker to send this region's data to a peer that lacks log entries which are truncated here.
-    pub(crate) fn send_snapshot(&self, to: PeerId, out: &mut RoundOutput) {
+    pub(in crate::operation) fn send_snapshot(&self, to: PeerId, out: &mut RoundOutput) {
         if let Some(to) = self.find_identity(to) {
             let (from, term) = (self.me, self.group.term());
             out.operations.snapshots.push(SnapshotMail::Send { region_id: self.region_id, from, to, term });
@@ -98,7 +98,7 @@ impl Peer {
 
     /// Records the snapshot that Raft has just accepted. Every earlier record of this region is flushed first: the
     /// snapshot empties the log that their replay would need.
-    pub(crate) fn accept_snapshot(
+    pub(in crate::operation) fn accept_snapshot(
         &mut self,
         shared: &Shared,
         meta: &raft::SnapshotMeta,
@@ -135,7 +135,7 @@ impl Peer {
 
     /// Hands a snapshot to the applier once its record is durable. It goes before the entries behind it, which the same
     /// Ready may commit.
-    pub(crate) fn install_recorded(&mut self, ready_number: u64, out: &mut RoundOutput) {
+    pub(in crate::operation) fn install_recorded(&mut self, ready_number: u64, out: &mut RoundOutput) {
         if let Some((_, stage)) = self.operations.installing.as_deref_mut()
             && matches!(stage, InstallStage::Recording(waits_for, _) if *waits_for <= ready_number)
             && let InstallStage::Recording(_, install) = std::mem::replace(stage, InstallStage::Applying)
