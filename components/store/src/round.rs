@@ -21,7 +21,7 @@ use crate::{
     log_writer::LogTask,
     message::{RaftEnvelope, SleepMessage},
     operation::{Lifecycle, OperationMail},
-    peer::{Peer, RoundOutput, no_peer},
+    peer::{Peer, ProposedCounts, RoundOutput, no_peer},
     report::LeadChanges,
     request::{Admitted, PendingRead},
     shared::Shared,
@@ -184,7 +184,7 @@ impl RaftWorker {
             }
             RaftMail::Persisted(persisted) => {
                 for (region_id, number) in persisted {
-                    self.with_peer(region_id, |peer, out| peer.on_persisted(now.monotonic, number, out));
+                    self.complete(region_id, |peer, out| peer.on_persisted(now.monotonic, number, out));
                 }
             }
             RaftMail::Recorded(sequences) => self.on_recorded(&sequences),
@@ -243,26 +243,17 @@ impl RaftWorker {
             metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "disk_full").increment(1);
             return;
         }
-        let Some(peer) = self.peers.get_mut(&region_id) else {
-            if self.create_peer(now, &envelope) {
-                self.deliver(now, envelope);
-            } else {
-                metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "no_peer").increment(1);
-            }
-            return;
+        let mut found = self.peers.get_mut(&region_id);
+        if found.is_none() {
+            found = if self.create_peer(now, &envelope) { self.peers.get_mut(&region_id) } else { None };
+        }
+        let Some(peer) = found else {
+            return metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "no_peer").increment(1);
         };
         if self.sleepers.is_premature(peer, &envelope) {
-            metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "asleep").increment(1);
-            return;
+            return metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "asleep").increment(1);
         }
-        self.deliver(now, envelope);
-    }
-
-    /// Hands a message to its peer, and notes if Raft refuses it.
-    fn deliver(&mut self, now: Instant, envelope: RaftEnvelope) {
-        let (region_id, from, term) = (envelope.region_id, envelope.from, envelope.message.term);
-        let Some(peer) = self.peers.get_mut(&region_id) else { return };
-        let refused_count = peer.group.rejected_count();
+        let (from, term, refused_count) = (envelope.from, envelope.message.term, peer.group.rejected_count());
         peer.on_message(now, envelope);
         peer.touch(&mut self.touched);
         if peer.group.rejected_count() == refused_count {
@@ -287,8 +278,22 @@ impl RaftWorker {
     fn on_applied(&mut self, now: Now, notice: AppliedNotice) {
         if notice.region.is_some() {
             self.on_data(notice.region_id);
+            self.touch(notice.region_id);
         }
-        self.with_peer(notice.region_id, |peer, out| peer.on_applied(now, notice, out));
+        self.complete(notice.region_id, |peer, out| peer.on_applied(now, notice, out));
+    }
+
+    /// Hands a peer a result of the log writer or of its applier. Most results leave the peer nothing to do, and then
+    /// the round does not visit it.
+    fn complete(&mut self, region_id: RegionId, act: impl FnOnce(&mut Peer, &mut RoundOutput)) {
+        let Some(peer) = self.peers.get_mut(&region_id) else { return };
+        let was_held_up = peer.is_held_up();
+        act(peer, &mut self.out);
+        if was_held_up || peer.is_touched || peer.group.has_ready() {
+            return peer.touch(&mut self.touched);
+        }
+        peer.group.release_entries(self.shared.ledger.is_tight());
+        debug_assert!(!peer.is_held_up(), "only a new descriptor begins an operation");
     }
 
     fn on_read(&mut self, now: Instant, read: PendingRead) {
@@ -405,15 +410,17 @@ impl RaftWorker {
         metrics::counter!(names::RAFT_ROUNDS).increment(1);
         metrics::counter!(names::RAFT_ROUND_REGIONS).increment(touched.len() as u64);
         let awake_times = self.awake_times();
+        let mut proposed = ProposedCounts::default();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
-            peer.propose_waiting(now, &self.shared);
+            peer.propose_waiting(now, &self.shared, &mut proposed);
             peer.collect_ready(now, &self.shared, &mut self.out);
             if peer.has_log() && !std::mem::replace(&mut peer.is_log_noted, true) {
                 self.with_log.insert(*region_id);
             }
             self.sleepers.settle(now.monotonic, self.shared.config.heartbeat_interval, awake_times, peer);
         }
+        proposed.publish();
     }
 
     /// Publishes the new state of the touched peers, gathers their reports to placement, and sets their timers. Each

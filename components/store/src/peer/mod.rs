@@ -22,6 +22,7 @@ use types::{Epoch, Index, Instant, KeyRange, Peer as PeerIdentity, PeerId, Regio
 
 use self::{compaction::LogAge, proposals::Proposals, reads::WaitingReads, report::Reported};
 pub(crate) use self::{
+    proposals::ProposedCounts,
     ready::RoundOutput,
     start::{PeerStart, behaviour, options},
 };
@@ -155,6 +156,12 @@ impl Peer {
         if !std::mem::replace(&mut self.is_touched, true) {
             touched.push(self.region_id);
         }
+    }
+
+    /// Returns whether an operation or a queued write may be waiting for the log writer or the applier.
+    pub(crate) fn is_held_up(&self) -> bool {
+        self.operations.has_work()
+            || self.requests.as_ref().is_some_and(|requests| !requests.proposals.waiting.is_empty())
     }
 
     /// Returns the time at which this peer needs a round even without mail; never while it sleeps.

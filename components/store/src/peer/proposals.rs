@@ -56,6 +56,22 @@ struct Joined {
     arrived: Instant,
 }
 
+/// The proposals of a round. The metrics get the sums, because looking a counter up costs more than adding to it.
+#[derive(Default)]
+pub(crate) struct ProposedCounts {
+    request_count: u64,
+    entry_count: u64,
+}
+
+impl ProposedCounts {
+    pub(crate) fn publish(self) {
+        if self.request_count > 0 {
+            metrics::counter!(telemetry::names::PROPOSE_REQUESTS).increment(self.request_count);
+            metrics::counter!(telemetry::names::PROPOSE_ENTRIES).increment(self.entry_count);
+        }
+    }
+}
+
 impl Proposals {
     pub(crate) fn has_any(&self) -> bool {
         !self.waiting.is_empty() || !self.in_flight.is_empty() || !self.orphans.is_empty()
@@ -162,8 +178,7 @@ impl Peer {
     ///
     /// The writes also wait while a merge has frozen the region, and while this peer hands over the leadership. The next
     /// leader takes them, or this one if the transfer fails. The answer "busy" would instead reach the users of the clients.
-    pub(crate) fn propose_waiting(&mut self, now: actor::Now, shared: &Shared) {
-        let is_disk_busy = self.group.persisted_index() < self.group.last().index;
+    pub(crate) fn propose_waiting(&mut self, now: actor::Now, shared: &Shared, counts: &mut ProposedCounts) {
         let Some(Requests { proposals, .. }) = self.requests.as_deref_mut() else { return };
         let queue = &mut proposals.waiting;
         if queue.is_empty() {
@@ -176,6 +191,7 @@ impl Peer {
             let error = why_late(&self.group, self.region_id, now.monotonic);
             queue.expire(now.monotonic, self.region_id, &error);
         }
+        let is_disk_busy = self.group.persisted_index() < self.group.last().index;
         if is_disk_busy {
             return;
         }
@@ -186,9 +202,11 @@ impl Peer {
         let joined_bytes_max = ENTRY_JOINED_BYTES_MAX.min(part);
         while let Some(first) = turn.next() {
             let joined = join(first, &mut turn, joined_bytes_max);
+            counts.request_count += joined.requests.len() as u64;
             self.propose(now, joined, &shared.session_life);
         }
         let last_index = self.group.last().index;
+        counts.entry_count += last_index.since(index_before);
         if let Some(Requests { proposals, .. }) = self.requests.as_deref_mut()
             && last_index > index_before
         {
@@ -214,7 +232,6 @@ impl Peer {
 
     fn propose(&mut self, now: actor::Now, joined: Joined, session_life: &SessionLife) {
         let Joined { requests, responders, mut reservation, arrived } = joined;
-        metrics::counter!(telemetry::names::PROPOSE_REQUESTS).increment(requests.len() as u64);
         let has_session = requests.iter().any(|request| request.session.is_some());
         let session_horizon = if has_session { session_life.horizon(now.wall) } else { WallTime(0) };
         let payload = codec::encode_command(LogCommand { wall: now.wall, session_horizon, requests });
@@ -235,7 +252,6 @@ impl Peer {
         };
         match proposed {
             Ok((index, term)) => {
-                metrics::counter!(telemetry::names::PROPOSE_ENTRIES).increment(1);
                 let times = StageTimes { arrived, proposed: now.monotonic, ..StageTimes::default() };
                 self.track(InFlight { index, term, responders, times });
             }
