@@ -2,7 +2,9 @@
 
 use std::io::{IsTerminal, stdin};
 
-use crate::{Code, Endpoints, Failure, Result, print_error, print_line};
+use proto::placement::{Rehearse, rehearse::Change};
+
+use crate::{Code, Context, Endpoints, Failure, Result, print_error, print_line};
 
 /// Flags of every command that changes what exists. A command that only creates has `--dry-run` alone.
 #[derive(Clone, Debug, clap::Args)]
@@ -21,6 +23,15 @@ impl Changing {
     /// Ends a dry run with the refusal that the cluster would give. In a real run the cluster decides, and audits the attempt.
     pub(crate) fn foresee(&self, reason: String, hint: String) -> Result<()> {
         if self.dry_run { Err(Failure::new(Code::Refused, reason).hint(hint)) } else { Ok(()) }
+    }
+
+    /// Lets the cluster check the change of a dry run. `action` is that of the real run, so both print the same refusal.
+    pub(crate) async fn rehearse(&self, context: &Context, action: &str, change: Change) -> Result<()> {
+        if self.dry_run {
+            let request = Rehearse { change: Some(change) };
+            context.ask(action, async |mut admin| admin.rehearse(request.clone()).await).await?;
+        }
+        Ok(())
     }
 
     /// Shows the consequences of a change. Returns true if the operator agrees, and false if this is a dry run.

@@ -1,6 +1,6 @@
 //! `sheaf role`: the cluster's table of rights, which replace those that certificates name.
 
-use proto::placement::{ChangeSettings, Grant};
+use proto::placement::{ChangeSettings, Grant, rehearse::Change};
 use serde_json::json;
 use types::{AccessRole, Rights};
 
@@ -93,14 +93,13 @@ async fn grant(changing: &Changing, name: &str, rights: Rights) -> Result<Code> 
     let name = serial
         .map_or_else(|| name.to_owned(), |digits| format!("serial:{}", digits.trim_start_matches("00")));
     let (context, role) = (changing.endpoints.context()?, described(&rights));
+    let request = ChangeSettings { grant: Some((name.clone(), rights).into()), ..ChangeSettings::default() };
+    let action = "change the role";
+    changing.rehearse(&context, action, Change::ChangeSettings(request.clone())).await?;
     if changing.is_agreed(&format!(
         "the role of {name} becomes {role}. Its connections with another role are closed"
     ))? {
-        let request =
-            ChangeSettings { grant: Some((name.clone(), rights).into()), ..ChangeSettings::default() };
-        context
-            .ask("change the role", async |mut admin| admin.change_settings(request.clone()).await)
-            .await?;
+        context.ask(action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("the role of {name} is {role}"));
     }
     Ok(Code::Done)

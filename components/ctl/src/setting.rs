@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::placement::{ChangeSettings, SettingsRow, Zones};
+use proto::placement::{ChangeSettings, SettingsRow, Zones, rehearse::Change};
 use serde::Serialize;
 use serde_json::json;
 
@@ -141,8 +141,9 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
         }
         request.expected_revision = Some(settings.revision);
     }
+    let action = format!("change the setting {}", name.text());
+    changing.rehearse(&context, &action, Change::ChangeSettings(request.clone())).await?;
     if changing.is_agreed(&format!("{}: {old} becomes {value}", name.text()))? {
-        let action = format!("change the setting {}", name.text());
         context.ask(&action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("{} is {value}", name.text()));
     }

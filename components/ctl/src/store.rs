@@ -6,13 +6,13 @@ use proto::{
         ClusterStatusResponse, DrainRequest, ForgetStoreRequest, ListStoresRequest, RegionProblem,
         VitalsRequest,
     },
-    placement::{RegionView, StoreState},
+    placement::{RegionView, SetStoreState, StoreState, rehearse::Change},
 };
 use serde_json::json;
 use types::RegionId;
 
 use crate::{
-    Code, Context, Result,
+    Code, Context, Failure, Result,
     change::Changing,
     check,
     cluster::{no_store, region_of, store_lines, store_table},
@@ -222,15 +222,23 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
         }
         Some(StoreState::Up | StoreState::Draining | StoreState::Unspecified) => {}
     }
-    let regions = context.regions(KeyRange::ALL, Some(store_id)).await?;
-    let lacks_copies = regions.iter().any(|found| found.problems.contains(&RegionProblem::FewCopies));
-    if lacks_copies || (!regions.is_empty() && context.store(store_id).await?.0.state != "down") {
-        let count = units::counted(regions.len() as u64, "region");
-        changing.foresee(
-            format!("store {store_id} is still needed: it has copies of {count}"),
-            format!("empty it first: sheaf store drain {store_id}"),
-        )?;
-    }
+    let regions = context.known_regions(&context.status().await?, KeyRange::ALL, Some(store_id)).await?;
+    let lost = regions.iter().filter(|found| found.problems.contains(&RegionProblem::NoMajority)).count();
+    // Placement knows the whole rule, but may have lost its majority too.
+    let advised = |failure: Failure| {
+        if lost == 0 || !failure.may_pass() {
+            return failure;
+        }
+        let count = units::counted(lost as u64, "region");
+        Failure::new(
+            Code::Refused,
+            format!("store {store_id} is still needed: it has copies of {count} without a majority"),
+        )
+        .hint("start the stores that are down. If their disks are lost: sheaf recover plan --out plan.json")
+    };
+    let action = format!("forget store {store_id}");
+    let change = SetStoreState { store_id, state: StoreState::Removed.into(), author: String::new() };
+    changing.rehearse(&context, &action, Change::SetStoreState(change)).await.map_err(advised)?;
     let consequences = match regions.as_slice() {
         [] => format!("store {store_id} has no copy of any region. Its id is retired and never comes back"),
         regions => format!(
@@ -241,8 +249,7 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
     };
     if changing.is_agreed(&consequences)? {
         let request = ForgetStoreRequest { store_id };
-        let action = format!("forget store {store_id}");
-        context.ask(&action, async |mut admin| admin.forget_store(request).await).await?;
+        context.ask(&action, async |mut admin| admin.forget_store(request).await).await.map_err(advised)?;
         print_line(&format!("store {store_id} is removed for good: no region needs it"));
     }
     Ok(Code::Done)

@@ -456,6 +456,15 @@ impl admin_server::Admin for Admin {
         Ok(Response::new(admin::ChangeSettingsResponse {}))
     }
 
+    async fn rehearse(
+        &self,
+        request: Request<wire::Rehearse>,
+    ) -> Result<Response<wire::RehearseResponse>, Status> {
+        let (request, caller) = audited(request, |_| "(dry run)".to_owned());
+        self.ask(settings::rehearsal(&self.state, &caller, request).await?).await?;
+        Ok(Response::new(wire::RehearseResponse {}))
+    }
+
     async fn list_operations(
         &self,
         request: Request<admin::ListOperationsRequest>,

@@ -1,7 +1,7 @@
 //! Changes of the cluster's settings. No change of a role may lock out the last operator, or a store that runs.
 
 use futures::future::join_all;
-use placement::ChangeSettings;
+use placement::{ChangeSettings, Rehearse};
 use proto::placement as wire;
 use tokio::time::timeout;
 use tonic::Status;
@@ -59,6 +59,18 @@ pub(super) async fn checked(
         }
     }
     Ok(change)
+}
+
+/// Returns the request to placement for a dry run. A change of settings first passes the checks of this store.
+pub(super) async fn rehearsal(
+    state: &State,
+    caller: &Caller,
+    ask: wire::Rehearse,
+) -> Result<Rehearse, Status> {
+    if let Some(wire::rehearse::Change::ChangeSettings(change)) = ask.change {
+        return Ok(Rehearse::ChangeSettings(checked(state, caller, change).await?));
+    }
+    Rehearse::try_from(ask).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 
 /// Describes a change for the audit trail.

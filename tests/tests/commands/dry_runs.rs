@@ -1,4 +1,4 @@
-//! The dry runs of the commands that need no `--yes`.
+//! The refusals that dry runs foresee, and the dry runs of the commands that need no `--yes`.
 
 use std::{fs, path::Path, process::Stdio};
 
@@ -72,5 +72,43 @@ async fn dry_runs_leave_certificates_and_keys_alone() -> Result<()> {
     assert!(shown.contains("10 keys") && shown.contains("2 regions"), "{shown}");
     assert_eq!(cluster.json("key count", 0).await?["keys"], 0);
     assert_eq!(cluster.regions().await?.len(), 1);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_gets_the_refusal_of_the_real_run() -> Result<()> {
+    let mut cluster = Cluster::start(Options { has_tls: true, ..Options::default() }).await?;
+    cluster.settle(3).await?;
+    cluster.split_at(&["g".to_owned(), "m".to_owned()]).await?;
+    cluster.whole(3).await?;
+    let far_merge = format!("region merge 2 --with {}", cluster.json("region find z", 0).await?["id"]);
+    for (line, reason) in [
+        ("setting set replace_after 1s", "name 10s to"),
+        ("setting set leader_zones moon", "no store is in zone"),
+        (far_merge.as_str(), "are not neighbours"),
+        ("role revoke operator", "the last operator"),
+        ("store forget 1", "is alive and has peers"),
+    ] {
+        // A new host needs the reports of all stores before it judges them.
+        eventually(line, END_TIMEOUT, async || {
+            let foreseen = cluster.sheaf(&format!("{line} --dry-run"), 5).await?.error;
+            let real = cluster.sheaf(&format!("{line} --yes"), 5).await?.error;
+            ensure!(foreseen.contains(reason) && real.ends_with(&foreseen), "{foreseen}{real}");
+            Ok(())
+        })
+        .await?;
+    }
+
+    let lost = cluster.store_id(1).await?;
+    cluster.kill(1)?;
+    cluster.kill(2)?;
+    for flag in ["--dry-run", "--yes"] {
+        eventually("the advice for a lost majority", END_TIMEOUT, async || {
+            let error = cluster.sheaf(&format!("store forget {lost} {flag}"), 5).await?.error;
+            ensure!(error.contains("sheaf recover plan") && !error.contains("drain"), "{error}");
+            Ok(())
+        })
+        .await?;
+    }
     Ok(())
 }

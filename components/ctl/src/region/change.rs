@@ -8,7 +8,7 @@ use proto::{
         CompactRegionRequest, MergeRegionsRequest, MovePeersRequest, SplitRegionRequest,
         TransferLeaderRequest,
     },
-    placement::RegionView,
+    placement::{ChangeKind, RegionView, StartOperation, rehearse::Change},
     vocabulary::Region,
 };
 use tokio::time::timeout;
@@ -115,6 +115,9 @@ pub(super) async fn merge(args: &Merge) -> Result<Code> {
         Some(id) => context.region(id).await?.view,
         None => right_neighbour(&context, &view).await?,
     };
+    let (action, neighbour_id) = (format!("merge region {region_id}"), region_of(&other).id);
+    let change = StartOperation { neighbour_id, ..operation(region_id, ChangeKind::Merge, &[]) };
+    args.changing.rehearse(&context, &action, Change::StartOperation(change)).await?;
     if !args.changing.is_agreed(&format!(
         "{} and {} become one region",
         described(&view),
@@ -122,13 +125,9 @@ pub(super) async fn merge(args: &Merge) -> Result<Code> {
     ))? {
         return Ok(Code::Done);
     }
-    let request = MergeRegionsRequest {
-        region_id,
-        neighbour_id: region_of(&other).id,
-        terms: Some(terms(&context).await?),
-    };
+    let request = MergeRegionsRequest { region_id, neighbour_id, terms: Some(terms(&context).await?) };
     let question = async |mut admin: Admin| admin.merge_regions(request).await;
-    let operation_id = context.ask(&format!("merge region {region_id}"), question).await?.operation_id;
+    let operation_id = context.ask(&action, question).await?.operation_id;
     op::wait(&context, &args.waiting, operation_id).await
 }
 
@@ -163,13 +162,15 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
         let text = format!("store {to} takes no regions: it is {}", target.described_state());
         return Err(Failure::new(Code::Refused, text));
     }
+    stores[place] = *to;
+    let action = format!("move region {region_id}");
+    let change = operation(region_id, ChangeKind::SetStores, &stores);
+    changing.rehearse(&context, &action, Change::StartOperation(change)).await?;
     let consequences = format!("{}: its copy on store {from} moves to store {to}", described(&view));
     if !changing.is_agreed(&(consequences + balance_remark(&context).await?))? {
         return Ok(Code::Done);
     }
-    stores[place] = *to;
     let request = MovePeersRequest { region_id, store_ids: stores, terms: Some(terms(&context).await?) };
-    let action = format!("move region {region_id}");
     let question = async |mut admin: Admin| admin.move_peers(request.clone()).await;
     let operation_id = context.ask(&action, question).await?.operation_id;
 
@@ -183,6 +184,9 @@ pub(super) async fn lead(changing: &Changing, waiting: &Waiting, region_id: u64,
     if !stores.contains(&on) {
         return Err(no_copy(region_id, on, &stores));
     }
+    let action = format!("let store {on} lead region {region_id}");
+    let change = operation(region_id, ChangeKind::TransferLeader, &[on]);
+    changing.rehearse(&context, &action, Change::StartOperation(change)).await?;
     let consequences = match leader_store(&view) {
         Some(store) if store == on => format!("store {on} leads region {region_id} already"),
         Some(store) => format!("store {on} leads region {region_id} instead of store {store}"),
@@ -192,7 +196,6 @@ pub(super) async fn lead(changing: &Changing, waiting: &Waiting, region_id: u64,
         return Ok(Code::Done);
     }
     let request = TransferLeaderRequest { region_id, to_store_id: on };
-    let action = format!("let store {on} lead region {region_id}");
     let question = async |mut admin: Admin| admin.transfer_leader(request).await;
     let operation_id = context.ask(&action, question).await?.operation_id;
     op::wait(&context, waiting, operation_id).await
@@ -233,6 +236,15 @@ async fn balance_remark(context: &Context) -> Result<&'static str> {
         true => "",
         false => "\nBalancing may move it again. To prevent that: sheaf setting set balancing off",
     })
+}
+
+fn operation(region_id: u64, kind: ChangeKind, store_ids: &[u64]) -> StartOperation {
+    StartOperation {
+        region_id,
+        kind: kind.into(),
+        store_ids: store_ids.to_vec(),
+        ..StartOperation::default()
+    }
 }
 
 /// Names a change, so that it happens once, however often it is asked for.

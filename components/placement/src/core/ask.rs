@@ -110,6 +110,7 @@ calls! {
         SetStoreState(SetStoreState) => (),
         RetireLostStore(RetireLostStore) => (),
         ChangeSettings(ChangeSettings) => (),
+        Rehearse(Rehearse) => (),
         CancelOperation(CancelOperation) => (),
         ListOperations(ListOperations) => Vec<OperationPicture>,
     }
@@ -273,6 +274,14 @@ pub struct ChangeSettings {
     /// Placement refuses the change if the settings have another revision.
     pub expected_revision: Option<u64>,
     pub author: String,
+}
+
+/// Makes the checks of a change, and changes nothing. A dry run thus gets the refusal that the change would get.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Rehearse {
+    ChangeRegion(ChangeRequest),
+    SetStoreState(SetStoreState),
+    ChangeSettings(ChangeSettings),
 }
 
 /// Cancels a running operation. Steps that are done stay.

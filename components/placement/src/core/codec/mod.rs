@@ -5,7 +5,7 @@ mod changes;
 mod rows;
 
 use bytes::Bytes;
-use proto::placement::get_region::By;
+use proto::placement::{get_region::By, rehearse::Change};
 use proto::{
     Message as _,
     convert::{self, Error, Field, Result, all, has_id, is_set},
@@ -17,8 +17,8 @@ use super::{
     api::{self, ScatterRequest, Timestamp},
     ask::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FindRegion, Found, GetAllStores,
-        GetStore, HostAnswer, HostCall, ListOperations, LookUp, RegisterStore, Registered, RetireLostStore,
-        ScanPage, Scattered, SetStoreState, SplitRegions,
+        GetStore, HostAnswer, HostCall, ListOperations, LookUp, RegisterStore, Registered, Rehearse,
+        RetireLostStore, ScanPage, Scattered, SetStoreState, SplitRegions,
     },
     protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport},
 };
@@ -50,6 +50,29 @@ proto::messages! {
     OrphanPeer => wire::OrphanPeer { region_id if is_set, peer_id if is_set, epoch }
     ReportAnswer => wire::StoreReportResponse {
         placement_term, number, is_full_wanted, goals, destroys, wanted, stores if have_ids, settings,
+    }
+}
+
+impl From<Rehearse> for wire::Rehearse {
+    fn from(ask: Rehearse) -> wire::Rehearse {
+        let change = match ask {
+            Rehearse::ChangeRegion(request) => Change::StartOperation(change_to(request)),
+            Rehearse::SetStoreState(ask) => Change::SetStoreState(ask.into()),
+            Rehearse::ChangeSettings(ask) => Change::ChangeSettings(ask.into()),
+        };
+        wire::Rehearse { change: Some(change) }
+    }
+}
+
+impl TryFrom<wire::Rehearse> for Rehearse {
+    type Error = Error;
+
+    fn try_from(ask: wire::Rehearse) -> Result<Rehearse> {
+        Ok(match convert::required(ask.change, "Rehearse", "change")? {
+            Change::StartOperation(start) => Rehearse::ChangeRegion(change_from(start)?),
+            Change::SetStoreState(ask) => Rehearse::SetStoreState(ask.try_into()?),
+            Change::ChangeSettings(ask) => Rehearse::ChangeSettings(ask.try_into()?),
+        })
     }
 }
 
@@ -94,6 +117,7 @@ pub(crate) fn decode_request(body: Bytes) -> Result<Message> {
         Wire::ScatterRegions(ask) => HostCall::ScatterRegions(ask.try_into()?),
         Wire::SetStoreState(ask) => HostCall::SetStoreState(ask.try_into()?),
         Wire::ChangeSettings(ask) => HostCall::ChangeSettings(ask.try_into()?),
+        Wire::Rehearse(ask) => HostCall::Rehearse(ask.try_into()?),
         Wire::RetireLostStore(ask) => HostCall::RetireLostStore(ask.try_into()?),
         Wire::CancelOperation(ask) => HostCall::CancelOperation(ask.try_into()?),
         Wire::ListOperations(ask) => HostCall::ListOperations(ask.try_into()?),
@@ -140,6 +164,7 @@ pub(crate) fn decode_response(body: Bytes) -> Result<Response> {
         Wire::ScatterRegions(scattered) => HostAnswer::ScatterRegions(scattered.try_into()?),
         Wire::SetStoreState(wire::SetStoreStateResponse {}) => HostAnswer::SetStoreState(()),
         Wire::ChangeSettings(wire::ChangeSettingsResponse {}) => HostAnswer::ChangeSettings(()),
+        Wire::Rehearse(wire::RehearseResponse {}) => HostAnswer::Rehearse(()),
         Wire::CancelOperation(wire::CancelOperationResponse {}) => HostAnswer::CancelOperation(()),
         Wire::RetireLostStore(wire::RetireLostStoreResponse {}) => HostAnswer::RetireLostStore(()),
         Wire::ListOperations(list) => HostAnswer::ListOperations(all(list.operations)?),
@@ -175,6 +200,7 @@ fn call_to(call: HostCall) -> wire::request::Request {
         HostCall::ScatterRegions(ask) => Wire::ScatterRegions(ask.into()),
         HostCall::SetStoreState(ask) => Wire::SetStoreState(ask.into()),
         HostCall::ChangeSettings(ask) => Wire::ChangeSettings(ask.into()),
+        HostCall::Rehearse(ask) => Wire::Rehearse(ask.into()),
         HostCall::RetireLostStore(ask) => Wire::RetireLostStore(ask.into()),
         HostCall::CancelOperation(ask) => Wire::CancelOperation(ask.into()),
         HostCall::ListOperations(ask) => {
@@ -209,6 +235,7 @@ fn answer_to(answer: HostAnswer) -> wire::response::Response {
         HostAnswer::ScatterRegions(scattered) => Wire::ScatterRegions(scattered.into()),
         HostAnswer::SetStoreState(()) => Wire::SetStoreState(wire::SetStoreStateResponse {}),
         HostAnswer::ChangeSettings(()) => Wire::ChangeSettings(wire::ChangeSettingsResponse {}),
+        HostAnswer::Rehearse(()) => Wire::Rehearse(wire::RehearseResponse {}),
         HostAnswer::CancelOperation(()) => Wire::CancelOperation(wire::CancelOperationResponse {}),
         HostAnswer::RetireLostStore(()) => Wire::RetireLostStore(wire::RetireLostStoreResponse {}),
         HostAnswer::ListOperations(operations) => {

@@ -189,6 +189,8 @@ fn requests_come_back() {
         ChangeRequest::new(RegionId(3), RegionChange::TransferLeader(StoreId(1))).into(),
         SetStoreState { store_id: StoreId(4), state: StoreState::Draining, author: "ada".into() }.into(),
         ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() }.into(),
+        Rehearse::ChangeSettings(ChangeSettings::default()).into(),
+        Rehearse::ChangeRegion(ChangeRequest::new(RegionId(3), RegionChange::Merge(RegionId(4)))).into(),
         ChangeSettings {
             leader_zones: Some(Vec::new()),
             grant: Some(("app".to_owned(), types::Rights::default())),
@@ -284,6 +286,7 @@ fn responses_come_back() {
         }),
         HostAnswer::SetStoreState(()),
         HostAnswer::ChangeSettings(()),
+        HostAnswer::Rehearse(()),
         HostAnswer::CancelOperation(()),
         HostAnswer::ListOperations(vec![running, ended, scattered]),
     ];

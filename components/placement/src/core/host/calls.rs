@@ -63,6 +63,7 @@ impl Serving {
                     None => self.all_operations(),
                 })));
             }
+            HostCall::Rehearse(ask) => return Ok(Some(HostAnswer::Rehearse(self.rehearse(ask)?))),
             HostCall::AllocateTimestamps(AllocateTimestamps { count }) => {
                 check_count(u64::from(count), u64::from(TSO_BATCH_MAX), "timestamps")?;
                 check_room(self.timestamps.waiting.len())?;

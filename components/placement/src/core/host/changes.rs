@@ -19,10 +19,26 @@ impl Serving {
         request: &ChangeRequest,
         txn: &mut Transaction,
     ) -> Result<Option<HostAnswer>, Error> {
-        let ChangeRequest { region_id, change, epoch, change_id, deadline, author } = request;
+        let ChangeRequest { change_id, deadline, author, .. } = request;
         if *change_id != 0 && self.operations.is_known(*change_id) {
             return Ok(Some(HostAnswer::ChangeRegion(*change_id)));
         }
+        let (region, goal) = self.check_change(request, txn.begun().count())?;
+        let region = region.clone();
+        let Some(operation) = self.draft(&region, goal, *change_id, *deadline) else { return Ok(None) };
+        let operation_id = operation.id;
+        txn.begin(self.now, Operation { author: author.clone(), ..operation });
+        Ok(Some(HostAnswer::ChangeRegion(operation_id)))
+    }
+
+    /// Returns the region that carries out a change, and its goal, if the change can begin beside `begun_count` operations
+    /// that are not committed yet.
+    pub(super) fn check_change(
+        &self,
+        request: &ChangeRequest,
+        begun_count: usize,
+    ) -> Result<(&Region, Goal), Error> {
+        let ChangeRequest { region_id, change, epoch, change_id, .. } = request;
         let region = self.find_region(*region_id).ok_or(Error::RegionNotFound(*region_id))?;
         if *change_id >= self.ids.next_row {
             return Err(Error::Invalid(format!("{change_id} was never given out as an id: ask for one")));
@@ -32,14 +48,10 @@ impl Serving {
         }
         self.check_free(region)?;
         let (region, goal) = self.goal_of(region, change)?;
-        let region = region.clone();
-        if self.operations.running_count() + txn.begun().count() >= OPERATIONS_RUNNING_MAX {
+        if self.operations.running_count() + begun_count >= OPERATIONS_RUNNING_MAX {
             return Err(Error::Busy { reason: format!("{OPERATIONS_RUNNING_MAX} operations are running") });
         }
-        let Some(operation) = self.draft(&region, goal, *change_id, *deadline) else { return Ok(None) };
-        let operation_id = operation.id;
-        txn.begin(self.now, Operation { author: author.clone(), ..operation });
-        Ok(Some(HostAnswer::ChangeRegion(operation_id)))
+        Ok((region, goal))
     }
 
     /// Returns the region that carries out a change, and its goal, if the stores that the change names can take part. Only a

@@ -5,7 +5,7 @@ use types::{Drain, StoreId, StoreRecord, StoreState};
 use super::{serving::Serving, settings, transact::Transaction};
 use crate::core::{
     api::{ChangeRequest, Error, OperationState, RegionChange},
-    ask::{AllocateIds, CancelOperation, ChangeSettings, HostAnswer, Registered, SetStoreState},
+    ask::{AllocateIds, CancelOperation, ChangeSettings, HostAnswer, Registered, Rehearse, SetStoreState},
     limits::HOST_WAITING_MAX,
     protocol::Caller,
     rows::Row,
@@ -91,6 +91,20 @@ impl Serving {
                 let reason = "an operator cancelled it".to_owned();
                 self.draft_end(operation, OperationState::Cancelled, reason, txn);
                 Ok(Some(HostAnswer::CancelOperation(())))
+            }
+        }
+    }
+
+    /// Makes the checks that [`Serving::draft_write`] would make now.
+    pub(super) fn rehearse(&self, ask: Rehearse) -> Result<(), Error> {
+        match ask {
+            Rehearse::ChangeRegion(request) => self.check_change(&request, 0).map(drop),
+            Rehearse::SetStoreState(SetStoreState { store_id, state, .. }) => {
+                self.registry.set_state(store_id, state, || self.check_unneeded(store_id)).map(drop)
+            }
+            Rehearse::ChangeSettings(ask) => {
+                self.check_settings(&ask)?;
+                settings::changed(&self.settings, ask, self.now.wall).map(drop)
             }
         }
     }
