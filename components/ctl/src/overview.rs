@@ -29,8 +29,14 @@ pub fn overview(address: String, credentials: &Credentials) -> Result<String> {
             context.regions(KeyRange::ALL, None),
             events::ask(&context, Duration::from_hours(1), false),
         );
+        let status = status?;
+        // Only the status tells that the store lacks regions. To wait for it each time would delay every other answer.
+        let found = match status.has_only_own_regions {
+            true => context.known_regions(&status, KeyRange::ALL, None).await,
+            false => found,
+        };
         // A store without a cluster has a status and nothing else.
-        let (status, found, reported) = (status?, found.unwrap_or_default(), reported.unwrap_or_default());
+        let (found, reported) = (found.unwrap_or_default(), reported.unwrap_or_default());
         let mut regions = show::lines(&found, &status, KeyFormat::Text);
         if regions.len() > MAP_ROWS_MAX {
             regions.sort_by_key(|region| std::cmp::Reverse(region.problems.len()));
