@@ -81,21 +81,24 @@ impl Table {
         })
     }
 
-    /// Returns the columns with any text.
     fn usual_places(&self, is_wide: bool) -> Vec<usize> {
-        let places =
-            (0..self.columns.len()).filter(|at| is_wide || !matches!(self.columns[*at], Column::Wide(_)));
-        places.filter(|at| self.rows.iter().any(|row| !row[*at].text.is_empty())).collect()
+        (0..self.columns.len())
+            .filter(|at| is_wide || !matches!(self.columns[*at], Column::Wide(_)))
+            .collect()
     }
 
     fn lines(&self, places: &[usize], has_header: bool) -> String {
         let header: Vec<Cell> = self.columns.iter().map(|column| column.name().into()).collect();
         let rows = || (has_header && !self.rows.is_empty()).then_some(&header).into_iter().chain(&self.rows);
-        let widths: Vec<usize> =
-            places.iter().filter_map(|at| rows().map(|row| row[*at].text.chars().count()).max()).collect();
+        let widths: Vec<usize> = places
+            .iter()
+            .filter_map(|at| rows().map(|row| row[*at].text.chars().count().max(1)).max())
+            .collect();
         let line = |row: &Vec<Cell>| {
             let cells = places.iter().zip(&widths).map(|(at, width)| {
-                let Cell { text, .. } = &row[*at];
+                // A script counts the fields of a line, so only the last one may be blank.
+                let is_gap = row[*at].text.is_empty() && places.last() != Some(at);
+                let text = if is_gap { "-" } else { &row[*at].text };
                 let gap = " ".repeat(width - text.chars().count());
                 if matches!(self.columns[*at], Column::Right(_)) {
                     gap + text
@@ -190,8 +193,13 @@ mod tests {
     }
 
     #[test]
-    fn columns_are_as_wide_as_their_widest_cell_and_empty_ones_are_left_out() {
-        assert_eq!(table().to_string(), "STORE     SIZE\n9        900 B\n10     7.5 MiB");
+    fn columns_are_as_wide_as_their_widest_cell_and_empty_ones_keep_their_place() {
+        assert_eq!(table().to_string(), "STORE     SIZE  ZONE\n9        900 B\n10     7.5 MiB");
+        let bare = Shape { no_header: true, ..Shape::default() };
+        assert_eq!(
+            table().shaped(&bare, true).expect("no choice"),
+            "9     900 B  -  0.1\n10  7.5 MiB  -  0.1"
+        );
     }
 
     #[test]
