@@ -141,7 +141,7 @@ async fn write(changing: &Changing, key: &str, value: Option<&str>, format: KeyF
 async fn scan(context: &Context, range: &RangeArgs, limit: u32, format: KeyFormat) -> Result<Answer> {
     let range = range.range(format).map_err(|reason| Failure::new(Code::Usage, reason))?;
     let client = context.client().await?;
-    let found = client.scan(range, limit).await.map_err(|error| failure("scan the keys", &error))?;
+    let found = client.scan(range.clone(), limit).await.map_err(|error| failure("scan the keys", &error))?;
     let has_more = found.len() as u64 == u64::from(limit);
     let shown = found.iter().map(|(key, value)| Pair { key: format.show(key), value: format.show(value) });
     let pairs: Vec<Pair> = shown.collect();
@@ -149,15 +149,19 @@ async fn scan(context: &Context, range: &RangeArgs, limit: u32, format: KeyForma
         [Left("KEY"), Left("VALUE")],
         pairs.iter().map(|pair| [pair.key.clone().into(), pair.value.clone().into()]),
     );
-    let next =
-        found.last().filter(|_| has_more).map(|(last, _)| format.show(&[last.as_ref(), &[0]].concat()));
+    let next = found.last().filter(|_| has_more).map(|(last, _)| [last.as_ref(), &[0]].concat());
+    let rest = next.filter(|key| range.contains_key(key)).map(|key| KeyRange::new(key, range.end_key));
     Ok(Answer::new(
         "sheaf.key.scan/v1",
         json!({ "pairs": pairs, "has_more": has_more }),
         units::counted(pairs.len() as u64, "key"),
     )
     .table("pairs", table)
-    .foot(next.map(|next| format!("There may be more: sheaf key scan --from '{next}' --limit {limit}"))))
+    .foot(
+        rest.map(|rest| {
+            format!("There may be more: sheaf key scan {} --limit {limit}", format.flags_of(&rest))
+        }),
+    ))
 }
 
 async fn count(context: &Context, range: &RangeArgs, format: KeyFormat) -> Result<Answer> {

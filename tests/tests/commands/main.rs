@@ -13,6 +13,7 @@ mod examples;
 mod help;
 mod minority;
 mod operations;
+mod outputs;
 
 use std::{path::Path, process::Stdio, time::Duration};
 
