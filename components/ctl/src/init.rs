@@ -71,7 +71,12 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
         Waited::Ended(up, _) => {
             print_line(&format!("Every region has its copies, on {up} stores. Next: sheaf status"))
         }
-        Waited::Left(code) => return Ok(code),
+        Waited::Left(code) => {
+            print_line(&format!(
+                "The wait has ended before {wanted} stores had their copies. Stores may still join: sheaf status"
+            ));
+            return Ok(code);
+        }
     }
     Ok(Code::Done)
 }

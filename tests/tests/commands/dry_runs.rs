@@ -48,7 +48,9 @@ async fn a_single_store_waits_for_init() -> Result<()> {
     let (folder, address) = (tempfile::tempdir()?, tests::free_address()?);
     let _store = start(folder.path(), &address, "--single")?;
     prints(&format!("init --addr {address} --dry-run"), 0, "begins on 1 store").await?;
-    prints(&format!("init --addr {address}"), 0, "is initialized").await
+    prints(&format!("init --addr {address}"), 0, "is initialized").await?;
+    prints(&format!("init --addr {address} --wait-for 2 --timeout 1s"), 7, "before 2 stores had their copies")
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
