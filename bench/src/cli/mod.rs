@@ -242,6 +242,9 @@ struct Options {
     /// Show what would happen, and do nothing.
     #[arg(long)]
     dry_run: bool,
+    /// Split a given cluster for `--regions` without a question. Needed where standard input is no terminal.
+    #[arg(short, long, conflicts_with = "dry_run")]
+    yes: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -318,14 +321,15 @@ async fn measure(options: &Options, workload: Workload) -> Result<Report> {
     if cluster.spawned.is_none()
         && let Some(remains) = options.remains(&workload)
     {
-        say(&remains);
+        // `bench clean` takes the keys away, but no command takes back all splits.
+        ctl::ask_consent(&remains, options.yes || !options.divides())?;
     }
     let fsync = match &cluster.spawned {
         Some(spawned) => Some(host::probe_fsync(spawned.dir()).context("probe the disk")?),
         None => None,
     };
     let mut phases = Vec::new();
-    if workload.region_count > 1 && !options.no_split {
+    if options.divides() {
         phases.extend(regions::divide(&cluster.client, &workload, cluster.addresses.len()).await?);
     }
     let target = options.target(&cluster.client);
@@ -411,6 +415,10 @@ impl Options {
         }
     }
 
+    fn divides(&self) -> bool {
+        self.regions > 1 && !self.no_split
+    }
+
     /// Returns the answer of a dry run. It connects to a given cluster, and starts none.
     async fn consequences(&self, workload: &Workload) -> Result<String> {
         let mut lines = match self.spawn {
@@ -429,10 +437,9 @@ impl Options {
     /// Returns a notice of the keys and regions that the run leaves behind in a cluster that it did not start.
     fn remains(&self, workload: &Workload) -> Option<String> {
         let is_written = workload.mix.read_fraction < 1.0 || !self.no_preload;
-        let is_divided = workload.region_count > 1 && !self.no_split;
         let keys = format!("up to {} keys below {:?} (see `sheaf bench clean`)", self.keys, workload.prefix);
         let regions = format!("{} regions", workload.region_count);
-        let remains = match (is_written, is_divided) {
+        let remains = match (is_written, self.divides()) {
             (true, true) => format!("{keys}, and {regions}"),
             (true, false) => keys,
             (false, true) => regions,

@@ -40,23 +40,28 @@ impl Changing {
             print_dry_run(consequences);
             return Ok(false);
         }
-        print_error(consequences);
-        if self.yes {
-            return Ok(true);
-        }
-        let refused = |reason: &str| Failure::new(Code::Refused, format!("nothing was done: {reason}"));
-        if !stdin().is_terminal() {
-            let reason = "there is no terminal on which to ask";
-            return Err(refused(reason).hint("say --yes to do it, or --dry-run to look only"));
-        }
-        print_error("Do it? [y/N]");
-        let mut answer = String::new();
-        let is_read = stdin().read_line(&mut answer).is_ok();
-        if is_read && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
-            Ok(true)
-        } else {
-            Err(refused("the answer was no"))
-        }
+        ask_consent(consequences, self.yes).map(|()| true)
+    }
+}
+
+/// Shows the consequences of a change, and fails unless the operator has agreed with `--yes`, or agrees now.
+pub fn ask_consent(consequences: &str, has_agreed: bool) -> Result<()> {
+    print_error(consequences);
+    if has_agreed {
+        return Ok(());
+    }
+    let refused = |reason: &str| Failure::new(Code::Refused, format!("nothing was done: {reason}"));
+    if !stdin().is_terminal() {
+        let reason = "there is no terminal on which to ask";
+        return Err(refused(reason).hint("say --yes to do it, or --dry-run to look only"));
+    }
+    print_error("Do it? [y/N]");
+    let mut answer = String::new();
+    let is_read = stdin().read_line(&mut answer).is_ok();
+    if is_read && ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()) {
+        Ok(())
+    } else {
+        Err(refused("the answer was no"))
     }
 }
 

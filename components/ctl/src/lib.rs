@@ -46,7 +46,7 @@ mod wait;
 use clap::Subcommand;
 
 pub use self::{
-    change::{Changing, print_dry_run},
+    change::{Changing, ask_consent, print_dry_run},
     context::{CERTS_VARIABLE, Context, ENDPOINTS_VARIABLE, Endpoints},
     failure::{Code, Failure, Result},
     generate::{Verb as Generate, generate},

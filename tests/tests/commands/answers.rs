@@ -12,7 +12,7 @@ use crate::END_TIMEOUT;
 /// Starts a load over five regions, which ends when it is dropped.
 fn load(cluster: &Cluster, flags: &str) -> Result<Child> {
     let line = format!(
-        "bench {flags} --regions 5 --keys 5k --key-order ordered --duration 600s --quiet --addr {}",
+        "bench {flags} --regions 5 --keys 5k --key-order ordered --duration 600s --quiet --yes --addr {}",
         cluster.addresses().join(",")
     );
     Ok(Command::new(tests::binary()?)
@@ -88,7 +88,10 @@ async fn check_names_the_limit_in_ten_staged_cases() -> Result<()> {
 async fn the_series_of_a_store_do_not_grow_with_its_regions() -> Result<()> {
     let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
     cluster
-        .sheaf("bench mixed --regions 10k --keys 20k --ops 20k --warmup 0s --errors-max 100% --quiet", 0)
+        .sheaf(
+            "bench mixed --regions 10k --keys 20k --ops 20k --warmup 0s --errors-max 100% --quiet --yes",
+            0,
+        )
         .await?;
     let page = cluster.get(0, "/metrics").await?;
     let count = page.lines().filter(|line| line.starts_with("sheaf_")).count();
