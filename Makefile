@@ -11,6 +11,9 @@ PREFIX   ?= /usr/local
 
 .PHONY: demo build setup install release test lint unit mixed processes deny model mutants fuzz bench bench-raft clients
 
+# `sheaf version` prints it.
+demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
+
 demo: setup                   ## three stores under load, until Ctrl-C (ARGS="--exit-after 10s" ends by itself)
 	cargo build --profile demo -p server
 	@echo "this binary is quick to compile and slow to run: \`make build\` makes the one to measure and to install"
@@ -26,7 +29,6 @@ setup:                        ## installs what is missing, and compiles RocksDB
 install:                      ## what `make build` has built, with manual pages and completions, below PREFIX
 	scripts/install.sh $(TARGET)/release/sheaf $(DESTDIR)$(PREFIX) $(PREFIX)
 
-release: export BUILD_COMMIT = $(shell git describe --always --dirty)
 release: build                ## an archive for this kind of machine, with its checksum, in target/dist
 	scripts/release.sh $(TARGET)
 

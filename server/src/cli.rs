@@ -4,7 +4,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{Args, CommandFactory, Parser, Subcommand};
 pub(crate) use ctl::{print_error, print_line};
-
+use serde_json::json;
 use transport::CLUSTER_VERSION;
 
 use crate::{
@@ -41,7 +41,7 @@ enum Verb {
     Generate(ctl::Generate),
     /// Print the version of the program and of its formats.
     #[command(after_help = "Example: sheaf version")]
-    Version,
+    Version(ctl::Output),
 }
 
 /// The flags of `start`. Each one is a key of the configuration.
@@ -111,9 +111,9 @@ struct DemoArgs {
     pause: Option<u64>,
 }
 
-/// Runs what the command line says.
+/// Runs what the command line says. `commit` is the one from which the program was built.
 #[must_use]
-pub fn run() -> ExitCode {
+pub fn run(commit: Option<&str>) -> ExitCode {
     let result = match Cli::parse().verb {
         Verb::Start(args) => exit::at_once(exit_code(run_start(*args).map(|()| Code::Done))),
         Verb::Operate(verb) => verb.run(),
@@ -126,17 +126,17 @@ pub fn run() -> ExitCode {
         })
         .map(|()| Code::Done),
         Verb::Bench(args) => bench::cli::run(*args),
-        Verb::Version => {
-            print_line(&format!("sheaf {VERSION}"));
-            print_line(&format!(
-                "commit {}",
-                option_env!("BUILD_COMMIT").unwrap_or("unknown: a development build")
-            ));
-            print_line(&format!("data format {FORMAT}, cluster version {CLUSTER_VERSION}"));
-            Ok(Code::Done)
-        }
+        Verb::Version(output) => print_version(&output, commit),
     };
     ExitCode::from(exit_code(result))
+}
+
+fn print_version(output: &ctl::Output, commit: Option<&str>) -> Result<Code> {
+    let data = json!({ "version": VERSION, "commit": commit, "data_format": FORMAT, "cluster_version": CLUSTER_VERSION });
+    let commit = commit.unwrap_or("unknown: `make build` in a git clone records it");
+    let text =
+        format!("sheaf {VERSION}\ncommit {commit}\ndata format {FORMAT}, cluster version {CLUSTER_VERSION}");
+    output.print("sheaf.version/v1", &data, &text)
 }
 
 /// Returns the exit code, and prints the failure if there is one.

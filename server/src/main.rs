@@ -6,5 +6,6 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    server::cli::run()
+    // Only this file reads the variable, so a new commit compiles no library again.
+    server::cli::run(option_env!("BUILD_COMMIT").filter(|commit| !commit.is_empty()))
 }

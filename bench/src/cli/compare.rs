@@ -3,10 +3,9 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use ctl::{Code, print_line};
+use ctl::{Code, Output};
 use serde_json::{Value, json};
 
-use super::Output;
 use crate::report::SCHEMA;
 
 /// The number of standard errors that count as noise. It is more than the usual two, because the seconds of one run depend
@@ -19,13 +18,12 @@ struct Rate {
     variance: f64,
 }
 
-pub(super) fn run(before: &Path, after: &Path, output: Output) -> Result<Code> {
+pub(super) fn run(before: &Path, after: &Path, output: &Output) -> Result<Code> {
     let [before, after] =
         [before, after].map(|path| read(path).with_context(|| format!("read {}", path.display())));
     let ((old, old_p99), (new, new_p99)) = (before?, after?);
     let (verdict, change, noise) = judge(&old, &new);
     let data = json!({
-        "schema": "sheaf.bench.compare/v1",
         "verdict": verdict,
         "change_percent": change,
         "noise_percent": noise,
@@ -33,15 +31,12 @@ pub(super) fn run(before: &Path, after: &Path, output: Output) -> Result<Code> {
         "p99_seconds": [old_p99, new_p99],
     });
     let line = |rate: &Rate, p99: f64| format!("{:>9.0} ops/s  p99 {:.1} ms", rate.mean, p99 * 1e3);
-    print_line(&match output {
-        Output::Json => data.to_string(),
-        Output::Text => format!(
-            "{verdict}: {change:+.1} % ± {noise:.1} %\n\nbefore {}\nafter  {}",
-            line(&old, old_p99),
-            line(&new, new_p99)
-        ),
-    });
-    Ok(Code::Done)
+    let text = format!(
+        "{verdict}: {change:+.1} % ± {noise:.1} %\n\nbefore {}\nafter  {}",
+        line(&old, old_p99),
+        line(&new, new_p99)
+    );
+    Ok(output.print("sheaf.bench.compare/v1", &data, &text)?)
 }
 
 /// Returns the rate of a report's whole seconds, and the mean of their 99th percentiles.

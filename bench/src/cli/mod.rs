@@ -88,9 +88,8 @@ enum Verb {
         before: PathBuf,
         /// The report of the second run.
         after: PathBuf,
-        /// The form of the answer.
-        #[arg(short, long, value_enum, default_value_t = Output::Text)]
-        output: Output,
+        #[command(flatten)]
+        output: ctl::Output,
     },
     /// Delete the keys that runs have left in a cluster.
     #[command(after_help = "Example: sheaf bench clean --yes")]
@@ -276,7 +275,7 @@ pub fn run(args: Args) -> ctl::Result<Code> {
             let dist = options.dist.or_else(|| Some(workload.distribution()));
             run_load(workload.mix(), &Options { dist, no_preload: options.spawn.is_none(), ..options })?
         }
-        Verb::Compare { before, after, output } => compare::run(&before, &after, output)?,
+        Verb::Compare { before, after, output } => compare::run(&before, &after, &output)?,
         Verb::Clean { prefix, changing } => ctl::delete_prefix(&changing, &prefix)?,
     })
 }

@@ -1,8 +1,20 @@
 //! `sheaf explain`: the words of answers, logs and metrics.
 
-use crate::{Code, Failure, Result, print_line};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{
+    Code, Failure, Result,
+    output::{Answer, Output},
+    table::{
+        Column::{Left, Wide},
+        Table,
+    },
+    units,
+};
 
 /// A word with its meaning and what to do.
+#[derive(Serialize)]
 struct Entry {
     word: &'static str,
     meaning: &'static str,
@@ -115,24 +127,34 @@ const ENTRIES: &[Entry] = &[
 
 /// The flags of `explain`.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example: sheaf explain no-majority")]
+#[command(after_help = "Example: sheaf explain no-majority\nExample: sheaf explain")]
 pub struct Args {
     /// A word of an answer, a log line or a metric. Default: list all words.
     word: Option<String>,
+    #[command(flatten)]
+    output: Output,
 }
 
-/// Prints the meaning of a word.
-pub(crate) fn explain(args: &Args) -> Result<Code> {
-    let Some(word) = &args.word else {
-        ENTRIES.iter().for_each(|entry| print_line(entry.word));
-        return Ok(Code::Done);
-    };
+pub(crate) async fn run(args: Args) -> Result<Code> {
+    args.output.show(async || args.word.as_deref().map_or_else(|| Ok(list()), explain)).await
+}
+
+fn list() -> Answer {
+    let rows = ENTRIES.iter().map(|entry| [entry.word.into(), entry.meaning.into()]);
+    Answer::new(
+        "sheaf.explain.list/v1",
+        json!({ "words": ENTRIES }),
+        units::counted(ENTRIES.len() as u64, "word"),
+    )
+    .table("words", Table::new([Left("WORD"), Wide("MEANING")], rows))
+    .foot(["For one of them: sheaf explain WORD"])
+}
+
+pub(crate) fn explain(word: &str) -> Result<Answer> {
     let is_it = |entry: &&Entry| entry.word.replace('_', "-") == word.to_lowercase().replace(['_', ' '], "-");
     let entry = ENTRIES.iter().find(is_it).ok_or_else(|| {
         Failure::new(Code::NotFound, format!("there is no explanation of {word:?}"))
             .hint("`sheaf explain` lists the words")
     })?;
-    print_line(entry.meaning);
-    print_line(entry.remedy);
-    Ok(Code::Done)
+    Ok(Answer::new("sheaf.explain/v1", entry, entry.meaning).foot([entry.remedy]))
 }

@@ -52,6 +52,7 @@ pub use self::{
     generate::{Verb as Generate, generate},
     init::{Keys, init},
     key::delete_prefix,
+    output::Output,
     overview::overview,
     print::{print_error, print_line},
 };
@@ -119,7 +120,7 @@ impl Verb {
                 Verb::Role(verb) => role::run(verb).await,
                 Verb::Recover(verb) => recover::run(verb).await,
                 Verb::Debug(verb) => debug::run(verb).await,
-                Verb::Explain(args) => explain::explain(&args),
+                Verb::Explain(args) => explain::run(args).await,
             }
         })
     }

@@ -75,6 +75,11 @@ impl Reading {
 }
 
 impl Output {
+    /// Prints an answer that needs no cluster: `data` for programs, or `text` for people.
+    pub fn print(&self, schema: &str, data: &Value, text: &str) -> Result<Code> {
+        crate::block_on(self.show(async || Ok(Answer::new(schema, data, text))))
+    }
+
     pub(crate) async fn show(&self, ask: impl AsyncFn() -> Result<Answer>) -> Result<Code> {
         if self.is_json() && self.shape.has_choice() {
             let failure = Failure::new(Code::Usage, "--columns and --sort shape tables, not JSON");

@@ -31,7 +31,7 @@ fn has_answered(noun: &str, ended: &Verb) -> bool {
         "key" => ended.code == Some(1) && ended.error.contains("sheaf status"),
         "events" => has_answer && ended.output.contains("are missing"),
         // They read files, or ask the live stores themselves, so their answers have no age.
-        "cert" | "recover" | "explain" => has_answer,
+        "cert" | "recover" | "explain" | "version" => has_answer,
         _ => has_answer && ended.output.contains("last heard placement at"),
     }
 }
@@ -50,8 +50,9 @@ async fn every_reading_command_answers_without_a_majority_and_names_the_age() ->
     .await?;
     lose_majority(&mut cluster, folder.path()).await?;
 
+    // `bench compare` needs the reports of two runs, and no cluster.
     let mut reading = commands().await?;
-    reading.retain(|command| command.has_flag("--watch"));
+    reading.retain(|command| command.has_flag("--watch") && command.path[0] != "bench");
     ensure!(reading.len() > 20, "the help is not read any more");
     // The verbs of one noun go in order, because one may read the file of another.
     let nouns = reading.chunk_by(|one, other| one.path[0] == other.path[0]).map(async |verbs| {
