@@ -28,6 +28,12 @@ pub(crate) fn thread_times() -> [Duration; 2] {
     times
 }
 
+/// Returns the number of open files, and its limit.
+pub(crate) fn open_files() -> Option<(usize, u64)> {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+    Some((fs::read_dir("/proc/self/fd").ok()?.count(), limit.unwrap_or(u64::MAX)))
+}
+
 pub(crate) fn disk_space(path: &Path) -> DiskSpace {
     match rustix::fs::statvfs(path) {
         Ok(space) => DiskSpace {

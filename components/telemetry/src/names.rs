@@ -103,6 +103,8 @@ metrics! {
     STORE_AVAILABLE_BYTES = "sheaf_store_available_bytes", Gauge, [], "Free bytes on the device of the data directory.";
     STORE_CAPACITY_BYTES = "sheaf_store_capacity_bytes", Gauge, [], "Size of the device of the data directory.";
     STORE_LEADERLESS = "sheaf_store_leaderless_regions", Gauge, [], "Regions whose peer on this store knows no leader.";
+    STORE_WITHOUT_MAJORITY = "sheaf_store_regions_without_majority", Gauge, [], "Regions with a peer on this store that have no majority without the stores that it suspects to be down.";
+    STORE_FEW_COPIES = "sheaf_store_regions_with_few_copies", Gauge, [], "Regions with a peer on this store that have fewer copies than wanted without the stores that it suspects to be down.";
     SIZE_COUNTS = "sheaf_size_counts_total", Counter, [], "Regions that were read to find their exact size.";
     SIZE_COUNTED_BYTES = "sheaf_size_counted_bytes_total", Counter, [], "Bytes read to find the exact size of regions.";
     SIZE_SPLITS_WANTED = "sheaf_size_splits_wanted_total", Counter, [], "Reports to placement that a region is too large.";
@@ -149,6 +151,9 @@ metrics! {
     PROCESS_CPU_SECONDS = "process_cpu_seconds_total", Counter, [], "User and system CPU time of the process, in seconds.";
     PROCESS_CPU_WAIT_SECONDS = "sheaf_process_cpu_wait_seconds_total", Counter, [], "Time for which threads of the process were ready to run and waited for a processor, in seconds.";
     PROCESS_RESIDENT_BYTES = "process_resident_memory_bytes", Gauge, [], "Resident memory of the process.";
+    PROCESS_OPEN_FILES = "process_open_fds", Gauge, [], "Open files and sockets of the process.";
+    PROCESS_OPEN_FILES_MAX = "process_max_fds", Gauge, [], "Limit of the open files and sockets of the process.";
+    BUILD_INFO = "sheaf_build_info", Gauge, ["version"], "Always 1; the label names the version of the program.";
     PROCESS_START_SECONDS = "process_start_time_seconds", Gauge, [], "Start of the process, in seconds since 1970.";
 }
 
