@@ -1,9 +1,9 @@
 //! Drains and splits as operations.
 
 use anyhow::{Context, Result, ensure};
-use tests::{Cluster, Options, eventually};
+use tests::{Cluster, Fsync, Options, eventually};
 
-use crate::END_TIMEOUT;
+use crate::{END_TIMEOUT, Running};
 
 /// Begins a change, and returns the id that the command prints.
 pub(crate) async fn begin(cluster: &Cluster, line: &str) -> Result<u64> {
@@ -82,5 +82,48 @@ async fn a_split_has_an_id_and_outlasts_its_command() -> Result<()> {
     let stuck = begin(&cluster, "region split 2 --at g").await?;
     let error = cluster.sheaf(&format!("op wait {stuck}"), 1).await?.error;
     assert!(error.contains("is unknown") && error.contains("leader"), "{error}");
+    Ok(())
+}
+
+/// Returns whether a line of progress has a share between 0 and 100 %, and the remaining time.
+fn is_under_way(line: &str) -> bool {
+    let percent = line.split_once(" %  ").and_then(|(percent, _)| percent.parse::<u32>().ok());
+    percent.is_some_and(|percent| (1..100).contains(&percent)) && line.contains(" left  ")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_move_and_a_drain_show_their_progress_and_outlast_ctrl_c() -> Result<()> {
+    let mut cluster = Cluster::start(Options { has_power_supply: true, ..Options::default() }).await?;
+    cluster.settle(3).await?;
+    cluster.split_at(&["m".to_owned()]).await?;
+    let fourth = cluster.add_store()?;
+    assert_eq!(cluster.store_id(fourth).await?, 4);
+    // The copy of this region on store 3 can move to store 2. All others can only move to store 4, whose disk hangs.
+    let movable = cluster.json("region find z", 0).await?["id"].as_u64().context("an id")?;
+    cluster.ended(cluster.move_peers(movable, &[1, 3, 4]).await?).await?;
+    cluster.transfer_leader(movable, cluster.find_store(1).await?).await?;
+    cluster.whole(3).await?;
+    cluster.set_fsync(fourth, Fsync::Hangs).await?;
+
+    let mut waits = Vec::new();
+    for line in ["region move 2 --from 3 --to 4 --yes", "store drain 3 --yes"] {
+        let command = Running::start(&cluster, line)?;
+        command.prints(is_under_way).await?;
+        let printed = command.interrupt().await?;
+        println!("{printed}");
+        let (_, id) = printed.trim().split_once("goes on: sheaf op wait ").context("the next command")?;
+        assert_eq!(cluster.json(&format!("op show {id}"), 0).await?["state"], "running");
+        waits.push(format!("op wait {id}"));
+    }
+    eventually("the copy that lags", END_TIMEOUT, async || {
+        ensure!(cluster.json("region list --problem behind", 0).await?["regions"][0]["id"] == 2);
+        Ok(())
+    })
+    .await?;
+
+    cluster.set_fsync(fourth, Fsync::GoesOn).await?;
+    for wait in waits {
+        cluster.sheaf(&wait, 0).await?;
+    }
     Ok(())
 }
