@@ -1,4 +1,4 @@
-//! The walk through all commands. Their flags say which rules hold for them.
+//! The walk through all commands. The class of each says which rules hold for it.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -7,9 +7,12 @@ use serde_json::Value;
 use tests::{Cluster, Options, eventually};
 
 use crate::{
-    DONE, END_TIMEOUT, REFUSED, documents,
-    help::{Leaf, commands},
+    DONE, END_TIMEOUT, REFUSED,
+    classes::{self, Class},
+    documents,
+    help::commands,
     run,
+    state::State,
 };
 
 /// Makes a cluster in which the examples make sense: five stores, of which the fifth is drained, region 2 on the first three,
@@ -46,8 +49,7 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
     let first = cluster.addresses().swap_remove(cluster.find_store(1).await?);
     let mut addresses = BTreeMap::from([("127.0.0.1:20160".to_owned(), first)]);
     let commands = commands().await?;
-    ensure!(commands.len() > 30, "the help is not read any more: {commands:?}");
-    for command in &commands {
+    for (command, class) in classes::classify(&commands)? {
         let examples = command.examples();
         ensure!(!examples.is_empty(), "{:?} has no example: {}", command.path, command.help);
         for example in examples {
@@ -56,51 +58,60 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
             let line = documents::localized(example, &mut addresses)?;
             let line = line.replace(" 42", &format!(" {operation_id}"));
             println!("{line}");
-            check(&cluster, folder.path(), command, &line).await.with_context(|| line.clone())?;
+            check(&cluster, folder.path(), class, &line).await.with_context(|| line.clone())?;
         }
     }
     documents::run_all(&cluster).await
 }
 
-/// Returns true for the changes that need no `--yes`, so that a first day stays easy: they create a cluster, certificates, or
-/// the keys of a load. They replace something else only if a flag, such as `--renew`, says so.
-fn only_creates(command: &Leaf) -> bool {
-    match command.path[0].as_str() {
-        "init" => true,
-        "cert" => !command.has_flag("--output"),
-        "bench" => command.has_flag("--spawn"),
-        _ => false,
-    }
-}
-
-/// Runs an example. Before that, one that changes something is tried without consent, and as a dry run.
-async fn check(cluster: &Cluster, folder: &Path, command: &Leaf, line: &str) -> Result<()> {
-    let has_dry_run = command.has_flag("--dry-run");
-    ensure!(has_dry_run == (command.has_flag("--yes") || only_creates(command)), "the flags of a change");
-    if has_dry_run {
-        let before = line.split_once(" --yes").map_or(line, |(before, _)| before);
-        if !only_creates(command) {
-            let refused = run(cluster, folder, before).await?;
-            ensure!(refused.code == REFUSED && refused.error.contains("--yes"), "without --yes: {refused:?}");
+/// Runs an example by the rules of its class.
+async fn check(cluster: &Cluster, folder: &Path, class: Class, line: &str) -> Result<()> {
+    match class {
+        Class::Changes | Class::Creates | Class::Measures => {
+            check_consent(cluster, folder, class, line).await?
         }
-        let shown = run(cluster, folder, &format!("{before} --dry-run")).await?;
-        ensure!(shown.code == DONE && shown.output.contains("Nothing was done"), "as a dry run: {shown:?}");
+        Class::Reads | Class::Waits | Class::Serves | Class::Generates => {}
     }
     let done = run(cluster, folder, line).await?;
     ensure!(done.code == DONE, "{done:?}");
-    if command.has_flag("--output") {
-        let json = run(cluster, folder, &format!("{line} --output json")).await?;
-        let answer: Value = serde_json::from_str(&json.output).with_context(|| json.output.clone())?;
-        let schema = answer["schema"].as_str().context("JSON has a schema")?;
-        ensure!(schema.starts_with("sheaf."), "{schema}");
+    match class {
+        Class::Reads => {
+            check_json(cluster, folder, line).await?;
+            let rows = run(cluster, folder, &format!("{line} -o jsonl")).await?;
+            ensure!(rows.code == DONE && rows.output.lines().all(has_schema), "{rows:?}");
+            let wide = run(cluster, folder, &format!("{line} -o wide --no-header")).await?;
+            ensure!(wide.code == DONE, "{wide:?}");
+        }
+        Class::Measures => check_json(cluster, folder, line).await?,
+        Class::Generates => ensure!(!done.output.trim().is_empty(), "it prints no file"),
+        Class::Changes | Class::Creates | Class::Waits | Class::Serves => {}
     }
-    if command.has_flag("--watch") {
-        let rows = run(cluster, folder, &format!("{line} -o jsonl")).await?;
-        let has_schema = |row| serde_json::from_str::<Value>(row).is_ok_and(|row| row["schema"].is_string());
-        ensure!(rows.code == DONE && rows.output.lines().all(has_schema), "{rows:?}");
-        let wide = run(cluster, folder, &format!("{line} -o wide --no-header")).await?;
-        ensure!(wide.code == DONE, "{wide:?}");
+    Ok(())
+}
+
+async fn check_json(cluster: &Cluster, folder: &Path, line: &str) -> Result<()> {
+    let json = run(cluster, folder, &format!("{line} --output json")).await?;
+    ensure!(has_schema(&json.output), "{json:?}");
+    Ok(())
+}
+
+fn has_schema(json: &str) -> bool {
+    let answer = serde_json::from_str::<Value>(json).unwrap_or_default();
+    answer["schema"].as_str().is_some_and(|schema| schema.starts_with("sheaf."))
+}
+
+/// Tries a change without consent, and as a dry run. Neither may change anything.
+async fn check_consent(cluster: &Cluster, folder: &Path, class: Class, line: &str) -> Result<()> {
+    let bare = line.split_once(" --yes").map_or(line, |(bare, _)| bare);
+    let before = State::read(cluster, folder).await?;
+    if class == Class::Changes {
+        let refused = run(cluster, folder, bare).await?;
+        ensure!(refused.code == REFUSED && refused.error.contains("--yes"), "without --yes: {refused:?}");
     }
+    let shown = run(cluster, folder, &format!("{bare} --dry-run")).await?;
+    ensure!(shown.code == DONE && shown.output.contains("Nothing was done"), "as a dry run: {shown:?}");
+    let after = State::read(cluster, folder).await?;
+    ensure!(after.is_still(&before), "something has changed:\n{before:?}\n{after:?}");
     Ok(())
 }
 

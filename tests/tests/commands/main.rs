@@ -7,6 +7,7 @@
 //! The command line as its help and the documents describe it: every example runs.
 
 mod answers;
+mod classes;
 mod documents;
 mod dry_runs;
 mod examples;
@@ -14,6 +15,7 @@ mod help;
 mod minority;
 mod operations;
 mod outputs;
+mod state;
 
 use std::{fs, path::Path, process::Stdio, time::Duration};
 

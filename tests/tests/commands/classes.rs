@@ -1,0 +1,84 @@
+//! The class of every command. A new command fails the walk until it is in this table, and has the flags of its class.
+
+use anyhow::{Context, Result, ensure};
+
+use crate::help::Leaf;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Class {
+    /// It answers a question, in every form of output.
+    Reads,
+    /// It changes what exists, and needs consent.
+    Changes,
+    /// It creates a cluster or a certificate. It needs no consent, so that a first day stays easy.
+    Creates,
+    /// It puts load on a cluster, and prints a report. It needs consent only to split a given cluster.
+    Measures,
+    /// It waits for an operation.
+    Waits,
+    /// It runs stores.
+    Serves,
+    /// It prints a file.
+    Generates,
+}
+
+/// Nouns with their verbs. The empty noun has the commands of one word.
+const TABLE: &[(Class, &str, &[&str])] = &[
+    (Class::Reads, "", &["status", "check", "top", "events", "explain", "version"]),
+    (Class::Reads, "store", &["list", "show"]),
+    (Class::Reads, "region", &["list", "top", "show", "find"]),
+    (Class::Reads, "op", &["list", "show"]),
+    (Class::Reads, "setting", &["list", "get"]),
+    (Class::Reads, "key", &["get", "scan", "count"]),
+    (Class::Reads, "cert", &["list", "check"]),
+    (Class::Reads, "role", &["list"]),
+    (Class::Reads, "recover", &["plan", "show", "verify"]),
+    (Class::Reads, "bench", &["compare"]),
+    (Class::Changes, "store", &["drain", "forget"]),
+    (Class::Changes, "region", &["split", "merge", "move", "compact", "lead"]),
+    (Class::Changes, "op", &["cancel"]),
+    (Class::Changes, "setting", &["set", "unset"]),
+    (Class::Changes, "key", &["put", "delete"]),
+    (Class::Changes, "role", &["grant", "revoke"]),
+    (Class::Changes, "recover", &["apply"]),
+    (Class::Changes, "debug", &["bundle"]),
+    (Class::Changes, "bench", &["clean"]),
+    (Class::Creates, "", &["init"]),
+    (Class::Creates, "cert", &["ca", "store", "client", "operator", "reader"]),
+    (Class::Measures, "bench", &["put", "get", "mixed", "load", "run"]),
+    (Class::Waits, "op", &["wait"]),
+    (Class::Serves, "", &["start", "demo"]),
+    (Class::Generates, "generate", &["completion", "man", "systemd", "alerts", "dashboard"]),
+];
+
+/// The flags that belong to classes.
+const FLAGS: [&str; 7] = ["--output", "--watch", "--columns", "--sort", "--no-header", "--dry-run", "--yes"];
+
+impl Class {
+    fn flags(self) -> &'static [&'static str] {
+        match self {
+            Class::Reads => &["--output", "--watch", "--columns", "--sort", "--no-header"],
+            Class::Changes => &["--dry-run", "--yes"],
+            Class::Creates => &["--dry-run"],
+            Class::Measures => &["--output", "--dry-run", "--yes"],
+            Class::Waits | Class::Serves | Class::Generates => &[],
+        }
+    }
+}
+
+/// Returns each command with its class. Fails if the help and the table disagree.
+pub(crate) fn classify(commands: &[Leaf]) -> Result<Vec<(&Leaf, Class)>> {
+    let listed: usize = TABLE.iter().map(|(_, _, verbs)| verbs.len()).sum();
+    let mut classed = Vec::new();
+    for command in commands {
+        let name = command.path.join(" ");
+        let (noun, verb) = name.rsplit_once(' ').unwrap_or(("", &name));
+        let row = TABLE.iter().find(|(_, own, verbs)| *own == noun && verbs.contains(&verb));
+        let (class, _, _) = row.with_context(|| format!("`{name}` has no class"))?;
+        let flags: Vec<_> = FLAGS.into_iter().filter(|flag| command.has_flag(flag)).collect();
+        ensure!(flags == class.flags(), "`{name}` is of the class {class:?}, and has {flags:?}");
+        classed.push((command, *class));
+    }
+    ensure!(classed.len() == listed, "the table has {listed} commands, and the help {}", classed.len());
+    Ok(classed)
+}
