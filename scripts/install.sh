@@ -19,6 +19,9 @@ pages
 "$sheaf" generate completion bash | put share/bash-completion/completions/sheaf
 "$sheaf" generate completion zsh | put share/zsh/site-functions/_sheaf
 "$sheaf" generate completion fish | put share/fish/vendor_completions.d/sheaf.fish
+# These two shells search no folder for completions: their users source the files.
+"$sheaf" generate completion elvish | put share/sheaf/sheaf.elv
+"$sheaf" generate completion powershell | put share/sheaf/sheaf.ps1
 "$sheaf" generate systemd | sed "s,/usr/local,$prefix," | put lib/systemd/system/sheaf.service
 "$sheaf" generate alerts | put share/sheaf/alerts.yml
 "$sheaf" generate dashboard | put share/sheaf/dashboard.json

@@ -15,6 +15,7 @@ mod help;
 mod minority;
 mod operations;
 mod outputs;
+mod packages;
 mod state;
 
 use std::{fs, path::Path, process::Stdio, time::Duration};

@@ -1,0 +1,59 @@
+//! The scripts behind `make install` and `make release`.
+
+use std::{fs, os::unix::fs::symlink, path::Path};
+
+use anyhow::{Context, Result, ensure};
+use tokio::process::Command;
+
+use crate::help::commands;
+
+const COMPLETIONS: [&str; 5] = [
+    "share/bash-completion/completions/sheaf",
+    "share/zsh/site-functions/_sheaf",
+    "share/fish/vendor_completions.d/sheaf.fish",
+    "share/sheaf/sheaf.elv",
+    "share/sheaf/sheaf.ps1",
+];
+
+/// Runs a line of the shell in `folder`, and returns its output.
+async fn shell(folder: &Path, line: &str) -> Result<String> {
+    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts");
+    let ended =
+        Command::new("sh").args(["-c", line]).env("SCRIPTS", scripts).current_dir(folder).output().await?;
+    ensure!(ended.status.success(), "{line}: {ended:?}");
+    Ok(String::from_utf8(ended.stdout)?)
+}
+
+/// Checks the files in `root`, which are for use below `prefix`.
+async fn check_files(root: &Path, prefix: &str) -> Result<()> {
+    let read = |name: &str| fs::read_to_string(root.join(name)).with_context(|| name.to_owned());
+    ensure!(shell(root, "bin/sheaf version").await?.starts_with("sheaf "));
+    for name in COMPLETIONS {
+        ensure!(read(name)?.contains("leaders-only"), "{name} lacks a flag");
+    }
+    for command in commands().await? {
+        let name = format!("sheaf-{}", command.path.join("-"));
+        ensure!(read(&format!("share/man/man1/{name}.1"))?.contains(".SH SYNOPSIS"), "{name}");
+    }
+    let unit = read("lib/systemd/system/sheaf.service")?;
+    ensure!(unit.contains("RequiresMountsFor=/var/lib/sheaf\n"), "{unit}");
+    ensure!(unit.contains(&format!("ExecStart={prefix}/bin/sheaf start")), "{unit}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_installation_and_an_archive_have_the_program_and_its_files() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let folder = folder.path();
+    fs::create_dir(folder.join("release"))?;
+    symlink(tests::binary()?.canonicalize()?, folder.join("release/sheaf"))?;
+    shell(folder, r#""$SCRIPTS/install.sh" release/sheaf staged /opt/sheaf"#).await?;
+    check_files(&folder.join("staged"), "/opt/sheaf").await?;
+
+    let archive = shell(folder, r#""$SCRIPTS/release.sh" ."#).await?;
+    let name = archive.trim().strip_prefix("./dist/").and_then(|name| name.strip_suffix(".tar.gz"));
+    let (name, dist) = (name.with_context(|| archive.clone())?, folder.join("dist"));
+    shell(&dist, &format!("sha256sum --check {name}.tar.gz.sha256 && tar --extract --file {name}.tar.gz"))
+        .await?;
+    check_files(&dist.join(name), "/usr/local").await
+}
