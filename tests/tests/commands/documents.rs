@@ -3,17 +3,26 @@
 use std::{
     collections::BTreeMap,
     fs,
-    path::Path,
+    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
 
 use anyhow::{Result, ensure};
-use tests::{Cluster, eventually};
+use tests::{Cluster, Options, eventually};
 
 use crate::{DONE, END_TIMEOUT, run};
 
-const DOCUMENTS: [&str; 5] =
+/// The documents whose examples need the cluster of the walk through all commands.
+pub(crate) const GUIDES: [&str; 5] =
     ["README.md", "docs/security.md", "docs/troubleshooting.md", "docs/recovery.md", "docs/operations.md"];
+
+/// The documents whose examples need any three stores.
+const OTHERS: [&str; 2] = ["docs/zones.md", "docs/benchmarks.md"];
+
+/// The flags that make a measurement long or large, and the ones that replace them.
+const LONG_FLAGS: [&str; 7] =
+    ["--duration", "--ops", "--warmup", "--keys", "--regions", "--active", "--rate"];
+const SHORT_FLAGS: &str = "--ops 200 --warmup 0s --keys 100";
 
 /// Stores that a document starts. They end with it.
 #[derive(Default)]
@@ -28,17 +37,53 @@ impl Drop for Started {
     }
 }
 
+fn root() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_examples_of_zones_and_benchmarks_run() -> Result<()> {
+    run_all(&Cluster::start(Options::default()).await?, &OTHERS).await
+}
+
+#[test]
+fn no_document_has_an_example_that_no_test_runs() -> Result<()> {
+    let mut folders = vec![PathBuf::new()];
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(root().join(&folder))? {
+            let name = folder.join(entry?.file_name());
+            if root().join(&name).is_dir() && name.starts_with("docs") {
+                folders.push(name);
+            } else if name.extension().is_some_and(|extension| extension == "md") {
+                let text = fs::read_to_string(root().join(&name))?;
+                let is_listed = GUIDES.iter().chain(&OTHERS).any(|listed| name == Path::new(listed));
+                let is_run = |line: &str| is_listed && lines_of(&text).contains(&line);
+                let is_example = |line: &str| line.trim_start_matches([' ', '$']).starts_with("sheaf ");
+                let missed = text.lines().find(|line| is_example(line) && !is_run(line));
+                ensure!(
+                    missed.is_none(),
+                    "{}: {missed:?} is in no `sh` block of a listed document",
+                    name.display()
+                );
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Runs every line of a `sh` block that begins with `sheaf`. The stores of `cluster` are those that a line asks if it names none.
-pub(crate) async fn run_all(cluster: &Cluster) -> Result<()> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    for document in DOCUMENTS {
-        let text = fs::read_to_string(root.join(document))?;
+pub(crate) async fn run_all(cluster: &Cluster, documents: &[&str]) -> Result<()> {
+    for document in documents {
+        let text = fs::read_to_string(root().join(document))?;
         let folder = tempfile::tempdir()?;
         let (mut started, mut addresses, mut join) = (Started::default(), BTreeMap::new(), String::new());
         let lines = lines_of(&text);
         ensure!(lines.iter().any(|line| line.starts_with("sheaf ")), "{document} has no examples any more");
+        if !lines.iter().any(|line| line.starts_with("sheaf start ")) {
+            addresses.extend((20_161..).map(|port| format!("127.0.0.1:{port}")).zip(cluster.addresses()));
+        }
         for line in lines {
-            let line = line.replace("/tmp/", "").replace("$JOIN", &join);
+            let line = shortened(line).replace("/tmp/", "").replace("$JOIN", &join);
             let line = localized(&line, &mut addresses)?;
             if let Some(value) = line.strip_prefix("JOIN=") {
                 value.clone_into(&mut join);
@@ -60,6 +105,25 @@ pub(crate) async fn run_all(cluster: &Cluster) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns a measurement with a small load, and any other line as it is.
+fn shortened(line: &str) -> String {
+    if !["put", "get", "mixed", "load", "run"]
+        .iter()
+        .any(|verb| line.starts_with(&format!("sheaf bench {verb} ")))
+    {
+        return line.to_owned();
+    }
+    let (mut words, mut kept) = (line.split(' ').take_while(|word| *word != "#"), Vec::new());
+    while let Some(word) = words.next() {
+        if LONG_FLAGS.contains(&word) {
+            words.next();
+        } else {
+            kept.push(word);
+        }
+    }
+    format!("{} {SHORT_FLAGS}", kept.join(" "))
 }
 
 fn lines_of(text: &str) -> Vec<&str> {

@@ -61,7 +61,7 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
             check(&cluster, folder.path(), class, &line).await.with_context(|| line.clone())?;
         }
     }
-    documents::run_all(&cluster).await
+    documents::run_all(&cluster, &documents::GUIDES).await
 }
 
 /// Runs an example by the rules of its class.
