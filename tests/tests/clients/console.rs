@@ -106,6 +106,7 @@ async fn the_console_shows_splits_moves_and_kills_also_without_a_majority() -> R
     assert!(cluster.get(0, "/console/page.js").await?.len() < 150 << 10);
     let mut browser = Browser::open(&format!("http://{}/", cluster.addresses()[0])).await?;
     browser.shows(".healthy", "Any one store may fail").await?;
+    browser.shows("#stores", &cluster.addresses()[3]).await?;
     let load = Load::start(cluster.client().await?, 2, 90);
 
     cluster.sheaf("region split 2 --at key-2 --at key-4 --at key-6 --at key-8 --at z<b>z --yes", 0).await?;
@@ -122,6 +123,10 @@ async fn the_console_shows_splits_moves_and_kills_also_without_a_majority() -> R
     browser.shows("header.degraded", "fewer copies").await?;
     browser.take_picture("console.png").await?;
     load.finish().await?;
+    browser.shows("#stores .down", &cluster.addresses()[3]).await?;
+    // Only two other stores are up, so this drain cannot end.
+    cluster.sheaf(&format!("store drain {third} --yes --detach"), 0).await?;
+    browser.shows("#operations", &format!("store {third} is to be emptied")).await?;
 
     (1..3).try_for_each(|at| cluster.kill(at))?;
     browser.shows("header.unavailable", "answers from memory").await?;

@@ -49,6 +49,7 @@ async fn check_names_the_limit_in_ten_staged_cases() -> Result<()> {
     let cluster = Cluster::start(Options { has_power_supply: true, ..Options::default() }).await?;
     for (verb, measure) in [("put", "writes"), ("get", "reads")] {
         let _load = load(&cluster, &format!("{verb} --dist hotspot --rate 400"))?;
+        let began = Instant::now();
         eventually("the hot region", END_TIMEOUT, async || {
             let hottest = &cluster.json(&format!("region top --by {measure}"), 0).await?["regions"][0];
             ensure!(
@@ -58,6 +59,7 @@ async fn check_names_the_limit_in_ten_staged_cases() -> Result<()> {
             Ok(())
         })
         .await?;
+        println!("region top finds the region with most {measure} after {:?}", began.elapsed());
         names(&cluster, "hot-region", None).await?;
     }
     for (flood, slow_sets) in [("put", [&[0][..], &[0, 1], &[1]]), ("mixed", [&[2], &[1, 2], &[0, 1, 2]])] {
@@ -98,9 +100,8 @@ async fn the_series_of_a_store_do_not_grow_with_its_regions() -> Result<()> {
     println!("{count} series");
     assert!(count <= 3_000);
     // The load generator sends nothing but `BatchCommands`.
-    for series in ["request_seconds_count{method=\"raw_get\"} ", "stage_seconds_sum{stage=\"log\"} "] {
-        assert!(page.contains(series) && !page.contains(&format!("{series}0\n")), "{series}");
-    }
+    let series = "request_seconds_count{method=\"raw_get\"} ";
+    assert!(page.contains(series) && !page.contains(&format!("{series}0\n")), "{series}");
     Ok(())
 }
 

@@ -278,3 +278,70 @@ impl Finding {
         Finding { since, ..self }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proto::placement::{SettingsRow, StoreRow, StoreView};
+
+    use super::*;
+    use crate::explain::explain;
+
+    /// Returns the topics and the texts of the findings in three sound stores, after a change of the third one.
+    fn found_after(change: impl FnOnce(&mut Vitals)) -> Vec<(Topic, String)> {
+        let store = |id| StoreView {
+            store: Some(StoreRow { id, ..StoreRow::default() }),
+            is_alive: true,
+            ..StoreView::default()
+        };
+        let vitals = |store_id| Vitals {
+            store_id,
+            recent: Some(Period { free_bytes: 1 << 30, ..Period::default() }),
+            reserve_bytes: 256 << 20,
+            configuration: [
+                ("addr".into(), format!("host-{store_id}")),
+                ("flush_size".into(), "64MiB".into()),
+            ]
+            .into(),
+            ..Vitals::default()
+        };
+        let mut status = ClusterStatusResponse {
+            settings: Some(SettingsRow::default()),
+            stores: [1, 2, 3].map(store).into(),
+            vitals: [1, 2, 3].map(vitals).into(),
+            ..ClusterStatusResponse::default()
+        };
+        change(&mut status.vitals[2]);
+        let found = findings(&status);
+        assert!(
+            found.iter().all(|finding| finding.stores == [3] && explain(finding.code).is_ok()),
+            "{found:?}"
+        );
+        found.into_iter().map(|finding| (finding.topic, finding.what)).collect()
+    }
+
+    #[test]
+    fn a_disk_a_clock_and_a_setting_each_make_one_finding() {
+        let only = |topic, text: &str| vec![(topic, text.to_owned())];
+        assert_eq!(found_after(|_| {}), []);
+        assert_eq!(
+            found_after(|vitals| vitals.recent = Some(Period { free_bytes: 300 << 20, ..Period::default() })),
+            only(Topic::Disk, "store 3 has 300 MiB free; it refuses writes below 256 MiB")
+        );
+        assert_eq!(
+            found_after(|vitals| vitals.unfit_reasons.push("log_stuck".into())),
+            only(Topic::Disk, "store 3 leads nothing: its disk does not finish a write")
+        );
+        let clock_off = |vitals: &mut Vitals| {
+            vitals.unfit_reasons.push("clock_off".into());
+            vitals.recent.get_or_insert_default().clock_offset_millis = -2_500;
+        };
+        assert_eq!(
+            found_after(clock_off),
+            only(Topic::Clock, "store 3 leads nothing: its clock is off by -2.5 s")
+        );
+        assert_eq!(
+            found_after(|vitals| drop(vitals.configuration.insert("flush_size".into(), "1MiB".into()))),
+            only(Topic::Config, "store 3 has flush_size = 1MiB, unlike most stores")
+        );
+    }
+}
