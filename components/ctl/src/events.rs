@@ -77,6 +77,7 @@ async fn answer(context: &Context, args: &Args) -> Result<Answer> {
     let is_partial = !silent_store_ids.is_empty();
     Ok(Answer::new(schema, json!({ "events": lines, "is_partial": is_partial }), head)
         .table("events", table)
+        .foot((!args.audit).then_some("To see what needs attention now: sheaf check"))
         .foot(
             is_partial
                 .then(|| format!("Those of {} are missing: sheaf status", units::stores(&silent_store_ids))),
