@@ -53,6 +53,8 @@ async fn a_drain_of_leaders_is_listed_cancelled_and_awaited_by_its_id() -> Resul
     assert!(listed["id"] == stuck && listed["reason"].to_string().contains("add a store"), "{listed}");
     cluster.sheaf(&format!("op cancel {stuck} --yes"), 0).await?;
     assert!(cluster.sheaf(&format!("op wait {stuck}"), 1).await?.error.contains("is cancelled"));
+    let again = cluster.sheaf(&format!("op cancel {stuck} --yes"), 0).await?.output;
+    assert!(again.contains("nothing is left to cancel"), "{again}");
 
     let second = begin(&cluster, drain).await?;
     cluster.add_store()?;

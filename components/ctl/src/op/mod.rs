@@ -224,7 +224,10 @@ async fn cancel(changing: &Changing, operation_id: u64) -> Result<Code> {
         ),
         false => format!("operation {operation_id} has ended before: it is {}", state_of(&row)),
     };
-    if changing.is_agreed(&consequences)? && is_running {
+    if !changing.is_agreed(&consequences)? {
+        return Ok(Code::Done);
+    }
+    if is_running {
         if row.kind() == OperationKind::DrainLeaders {
             store::set_resigned(&context, row.store_id, false).await?;
         } else {
@@ -233,6 +236,8 @@ async fn cancel(changing: &Changing, operation_id: u64) -> Result<Code> {
             context.ask(&action, async |mut admin| admin.cancel_operation(request).await).await?;
         }
         print_line(&format!("operation {operation_id} is cancelled"));
+    } else {
+        print_line(&format!("operation {operation_id} is {}: nothing is left to cancel", state_of(&row)));
     }
     Ok(Code::Done)
 }
