@@ -48,6 +48,7 @@ impl PlacementWorker {
                 Effect::Confirm(tag) => self.confirm(tag),
                 Effect::Propose(tag, txn) => self.propose(tag, Command::Placement(txn)),
                 Effect::Respond(caller, response) => self.respond(now, caller, response),
+                Effect::Record(change) => self.record_change(*change),
             }
         }
         if cfg!(debug_assertions) {

@@ -42,8 +42,8 @@ pub use crate::core::{
     ask::{
         AllocateIds, AllocateTimestamps, Answer, Ask, Call, CancelOperation, ChangeSettings, FindRegion,
         GetAllStores, GetCluster, GetStore, HostAnswer, HostCall, ListOperations, LocalAnswer, LocalCall,
-        RegisterStore, Registered, Rehearse, RetireLostStore, ScanRegions, Scattered, SetStoreState,
-        SplitRegions,
+        RegisterStore, Registered, Rehearse, RelayedChange, RetireLostStore, ScanRegions, Scattered,
+        SetStoreState, SplitRegions,
     },
     division::Division,
     founding::Founding,

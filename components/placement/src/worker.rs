@@ -18,7 +18,7 @@ use crate::{
     core::{
         agent::{Agent, Effect, FoundKeys, LocalRegion, Locals},
         api::{Error, Responder, SplitRequest},
-        ask::{Answer, Ask, Call},
+        ask::{Answer, Ask, Call, RelayedChange},
         bootstrap::Identity,
         codec,
         host::Host,
@@ -68,6 +68,9 @@ pub trait PlacementEvents: Send + Sync {
 
     /// Called when this store was removed from the cluster. The process must not continue under its id.
     fn on_removed(&self);
+
+    /// Called when another store has asked this one for a change of the cluster.
+    fn on_relayed(&self, change: RelayedChange);
 
     /// Returns the space on this store's device, for its heartbeat.
     fn disk_space(&self) -> DiskSpace;
@@ -225,7 +228,15 @@ impl PlacementWorker {
                     self.events.on_settings(settings);
                 }
                 Effect::Removed => self.events.on_removed(),
+                Effect::Record(change) => self.record_change(*change),
             }
+        }
+    }
+
+    /// Reports a change that another store has asked for. The process has recorded its own ones, with their callers.
+    pub(crate) fn record_change(&self, change: RelayedChange) {
+        if change.store_id != self.record.id {
+            self.events.on_relayed(change);
         }
     }
 

@@ -50,6 +50,13 @@ struct Trail {
     lines: OnceLock<Sender<String>>,
 }
 
+/// The sender of a call, as a line shows it.
+pub(super) struct Origin<'a> {
+    pub(super) name: &'a str,
+    pub(super) role: &'static str,
+    pub(super) address: String,
+}
+
 /// A call that changes the cluster. Dropping it writes its line, so a cancelled call has one too.
 pub(crate) struct Change {
     caller: Arc<Caller>,
@@ -88,7 +95,7 @@ impl Drop for Change {
     fn drop(&mut self) {
         let result = self.result.get().map_or("unknown: the caller left", String::as_str);
         let target = self.target.get().map_or("", String::as_str);
-        self.caller.access.audit.changes.record(&self.caller, &self.method, target, result);
+        self.caller.access.audit.record_change(&self.caller.origin(), &self.method, target, result);
     }
 }
 
@@ -102,12 +109,25 @@ impl Audit {
         }
     }
 
-    pub(super) fn record_refusal(&self, caller: &Caller, method: &str, kind: &'static str, text: &str) {
-        self.refusals.record(caller, method, "", &format!("refused: {text}"));
+    pub(super) fn record_change(&self, origin: &Origin<'_>, method: &str, target: &str, result: &str) {
+        self.changes.record(origin, method, target, result);
+    }
+
+    /// Counts and records a refusal.
+    pub(super) fn record_refusal(
+        &self,
+        origin: &Origin<'_>,
+        method: &str,
+        target: &str,
+        kind: &'static str,
+        text: &str,
+    ) {
+        metrics::counter!(names::ACCESS_REFUSED, "reason" => kind).increment(1);
+        self.refusals.record(origin, method, target, &format!("refused: {text}"));
         let mut warned_at = self.warned_at.lock();
         if warned_at.get(kind).is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             warned_at.insert(kind, Instant::now());
-            tracing::warn!(address = %caller.address, "a caller is refused: {text}");
+            tracing::warn!(address = %origin.address, "a caller is refused: {text}");
         }
     }
 
@@ -118,11 +138,11 @@ impl Audit {
 }
 
 impl Trail {
-    fn record(&self, caller: &Caller, method: &str, target: &str, result: &str) {
-        let [name, method, target, result] = [caller.name(), method, target, result]
+    fn record(&self, origin: &Origin<'_>, method: &str, target: &str, result: &str) {
+        let [name, method, target, result] = [origin.name, method, target, result]
             .map(|text| &text[..text.floor_char_boundary(FIELD_BYTES_MAX)]);
         let line = json!({
-            "at_millis": wall_now().0, "name": name, "role": caller.role_name(), "address": caller.address,
+            "at_millis": wall_now().0, "name": name, "role": origin.role, "address": origin.address,
             "method": method, "target": target, "result": result,
         });
         let lines = self.lines.get_or_init(|| {

@@ -9,16 +9,15 @@ use std::{
 use bytes::Bytes;
 use net::{Certificate, Flaw};
 use proto::convert;
-use telemetry::names;
 use tonic::{Request, Status};
 use transport::SenderCheck;
 use types::{AccessRole, Command, KeyRange, Query, Rights};
 
-use super::{Access, Rule};
+use super::{Access, Rule, audit::Origin};
 
 pub(crate) struct Caller {
     pub(super) access: Arc<Access>,
-    pub(super) address: SocketAddr,
+    address: SocketAddr,
     proof: Proof,
     rights: Rights,
     /// The keys that it may use. Empty: all keys.
@@ -56,8 +55,9 @@ impl Caller {
         self.certificate().map_or("anonymous", |certificate| &certificate.name)
     }
 
-    pub(super) fn role_name(&self) -> &'static str {
-        self.rights.role.map_or("none", AccessRole::name)
+    pub(super) fn origin(&self) -> Origin<'_> {
+        let role = self.rights.role.map_or("none", AccessRole::name);
+        Origin { name: self.name(), role, address: self.address.to_string() }
     }
 
     /// Returns whether the caller may use more than the methods that are open to all.
@@ -159,8 +159,7 @@ impl Caller {
 
     /// Counts and records a refusal, and returns its text.
     pub(crate) fn refuse(&self, method: &str, kind: &'static str, text: String) -> String {
-        metrics::counter!(names::ACCESS_REFUSED, "reason" => kind).increment(1);
-        self.access.audit.record_refusal(self, method, kind, &text);
+        self.access.audit.record_refusal(&self.origin(), method, "", kind, &text);
         text
     }
 }

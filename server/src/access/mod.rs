@@ -9,6 +9,7 @@
 mod audit;
 mod caller;
 mod certificates;
+mod relayed;
 mod rules;
 
 use std::{
@@ -29,6 +30,7 @@ pub(crate) use self::{
     audit::{Change, audited},
     caller::{Caller, Proof},
     certificates::{load_credentials, watch_files},
+    relayed::settings_target,
     rules::Rule,
 };
 use crate::book::AddressBook;

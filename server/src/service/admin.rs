@@ -30,7 +30,7 @@ use super::{
     tikv::not_started,
 };
 use crate::{
-    access::{Caller, audited},
+    access::{Caller, audited, settings_target},
     clock::wall_now,
     operator::{Stores, cluster_status, own_routes, problems_of, route_of},
     state::{Running, State},
@@ -451,7 +451,7 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<wire::ChangeSettings>,
     ) -> Result<Response<admin::ChangeSettingsResponse>, Status> {
-        let (request, caller) = audited(request, settings::target_of);
+        let (request, caller) = audited(request, settings_target);
         self.ask(settings::checked(&self.state, &caller, request).await?).await?;
         Ok(Response::new(admin::ChangeSettingsResponse {}))
     }

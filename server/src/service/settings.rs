@@ -72,22 +72,3 @@ pub(super) async fn rehearsal(
     }
     Rehearse::try_from(ask).map_err(|error| Status::invalid_argument(error.to_string()))
 }
-
-/// Describes a change for the audit trail.
-pub(super) fn target_of(change: &wire::ChangeSettings) -> String {
-    let time = |name: &str, millis: Option<u64>| millis.map(|millis| format!("{name} = {millis}ms"));
-    let grant = change.grant.as_ref().map(|grant| {
-        let prefixes = grant.prefixes.iter().map(|prefix| format!(" \"{}\"", prefix.escape_ascii()));
-        let role = AccessRole::named(&grant.role).map_or("none", AccessRole::name);
-        format!("role of {} = {role}{}", grant.name, prefixes.collect::<String>())
-    });
-    let parts = [
-        change.is_balancing.map(|is_on| format!("balancing = {is_on}")),
-        time("replace_after", change.replace_after_millis),
-        time("session_life", change.session_life_millis),
-        time("merge_after", change.merge_after_millis),
-        change.leader_zones.as_ref().map(|zones| format!("leader_zones = {}", zones.names.join(","))),
-        grant,
-    ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
-}

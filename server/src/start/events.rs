@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 use futures::future::BoxFuture;
 use net::Certificate;
 use parking_lot::Mutex;
-use placement::{DiskSpace, GetStore, PlacementEvents};
+use placement::{DiskSpace, GetStore, PlacementEvents, RelayedChange};
 use tonic::Status;
 use transport::Membership;
 use types::{ClusterSettings, StoreId, StoreRecord, StoreState};
@@ -58,6 +58,10 @@ impl PlacementEvents for Events {
 
     fn on_removed(&self) {
         self.end_as_removed();
+    }
+
+    fn on_relayed(&self, change: RelayedChange) {
+        self.state.access.record_relayed(change);
     }
 
     fn disk_space(&self) -> DiskSpace {

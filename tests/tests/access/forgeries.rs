@@ -2,7 +2,10 @@
 
 use prost::Message as _;
 use proto::{
-    placement::{Response, StoreReportResponse, StoreRow, response},
+    placement::{
+        ChangeSettings, Grant, Request, Response, SetStoreState, SplitRegion, StoreReportResponse, StoreRow,
+        StoreState, request, response,
+    },
     raft::{self, RaftMessage, SnapshotChunk, SnapshotPair, raft_message::Body, store_message::Message},
     vocabulary::{Epoch, IndexedConfiguration, LogPosition, Peer, Region},
 };
@@ -25,6 +28,8 @@ pub(crate) enum Forgery {
     PoisonEntry,
     /// An address book from a made-up placement leader.
     PlacementPush,
+    /// An operator's calls to placement: a role for the intruder, a drain of the receiver, and a split.
+    PlacementCall,
     /// A snapshot whose keys descend, which the engine would take for a broken disk.
     SnapshotOrder,
     /// Heartbeats for regions that do not exist.
@@ -40,11 +45,12 @@ pub(crate) enum Forgery {
 }
 
 impl Forgery {
-    pub(crate) const ALL: [Forgery; 10] = [
+    pub(crate) const ALL: [Forgery; 11] = [
         Self::Term,
         Self::Removed,
         Self::PoisonEntry,
         Self::PlacementPush,
+        Self::PlacementCall,
         Self::SnapshotOrder,
         Self::EmptyPeers,
         Self::StrangeSenders,
@@ -81,6 +87,7 @@ impl Forgery {
             }
             Self::PoisonEntry => vec![Message::Raft(raft(AHEAD, unreadable_append()))],
             Self::PlacementPush => vec![address_book(region)],
+            Self::PlacementCall => vec![grant("intruder", "operator"), drain(to.store_id), split(region)],
             Self::EmptyPeers => {
                 FLOOD.map(|region_id| Message::Raft(RaftMessage { region_id, ..heartbeat(1) })).collect()
             }
@@ -144,6 +151,29 @@ fn address_book(region: &Region) -> Message {
     let answer = StoreReportResponse { placement_term: AHEAD, stores, ..Default::default() };
     let body = Response { response: Some(response::Response::StoreReport(answer)) }.encode_to_vec().into();
     Message::PlacementResponse(raft::PlacementResponse { id: 0, body })
+}
+
+/// Returns the call with which a store passes on `sheaf role grant`, in the name of `ada`.
+pub(crate) fn grant(name: &str, role: &str) -> Message {
+    let grant = Some(Grant { name: name.to_owned(), role: role.to_owned(), prefixes: Vec::new() });
+    let change = ChangeSettings { grant, author: "ada".to_owned(), ..Default::default() };
+    placement_call(request::Request::ChangeSettings(change))
+}
+
+fn drain(store_id: u64) -> Message {
+    let change = SetStoreState { store_id, state: StoreState::Draining.into(), author: "ada".to_owned() };
+    placement_call(request::Request::SetStoreState(change))
+}
+
+fn split(region: &Region) -> Message {
+    let (region_id, keys) = (region.id, vec!["m".into()]);
+    let split = SplitRegion { region_id, keys, epoch: region.epoch, change_id: AHEAD, ..Default::default() };
+    placement_call(request::Request::SplitRegion(split))
+}
+
+fn placement_call(call: request::Request) -> Message {
+    let body = Request { request: Some(call) }.encode_to_vec().into();
+    Message::PlacementRequest(raft::PlacementRequest { id: 1, body })
 }
 
 fn header(region: &Region, from: Peer, to: Peer) -> Message {

@@ -1,5 +1,7 @@
 //! Attacks without a certificate, with a client's, and with that of another store.
 
+use std::fs;
+
 use anyhow::{Context, Result, ensure};
 use proto::{
     admin::{DrainRequest, ForgetStoreRequest, admin_client::AdminClient},
@@ -14,9 +16,9 @@ use tests::{Cluster, eventually, refusal};
 use tonic::Code;
 
 use crate::{
-    PATIENCE, channel,
-    forgeries::{Forgery, NOWHERE},
-    start,
+    PATIENCE, audited, channel,
+    forgeries::{Forgery, NOWHERE, grant},
+    start, words,
 };
 
 /// The attackers' certificates, each with the code of its refusals.
@@ -96,6 +98,7 @@ impl Target {
             client.put("b", "later").await?;
             ensure!(client.get("a").await?.context("the key is lost")? == "true");
             ensure!(self.cluster.region(2).await?.0 == self.region);
+            ensure!(self.cluster.status().await?.settings.context("settings")?.grants.is_empty());
             let stores = self.cluster.stores().await?;
             for (at, hello) in self.hellos.iter().enumerate() {
                 let mut live = stores.iter().filter(|view| view.is_alive).flat_map(|view| &view.store);
@@ -158,7 +161,55 @@ async fn no_forgery_of_another_store_in_its_own_name_is_believed() -> Result<()>
         target.check_unharmed().await.with_context(|| format!("{forgery:?}"))?;
     }
     assert!(target.cluster.get(0, "/metrics").await?.contains("reason=\"stranger\""));
+    let refusals = [
+        "store 77 store Placement/ChangeSettings role of intruder = operator refused: store 77 is no member",
+        "store 77 store Placement/SetStoreState store",
+        "store 77 store Placement/SplitRegion region 2 refused",
+    ];
+    audited(&target.cluster, "operator", &refusals).await?;
     target.finish().await
+}
+
+/// The steps of SECURITY.md after a theft.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_stolen_key_of_a_member_leaves_a_trace_and_a_new_ca_ends_its_power() -> Result<()> {
+    let mut target = Target::start().await?;
+    target.cluster.kill(2)?;
+    let (cluster, stolen) = (&target.cluster, target.peer(2));
+    let revoke = async |name, at| target.send(name, stolen, at, vec![grant("operator", "none")]).await;
+    eventually("the thief to lock out the operator", PATIENCE, async || {
+        revoke("store-3", 0).await?;
+        revoke("store-3", 1).await?;
+        cluster.sheaf("status", 5).await.map(drop)
+    })
+    .await?;
+
+    cluster.cert("ca --rotate")?;
+    for name in ["store-3", "intruder", "operator", "client", "reader"] {
+        fs::rename(cluster.certs(name), cluster.certs(&format!("../old-{name}")))?;
+    }
+    for line in ["store store-1 --renew", "store store-2 --renew", "operator heir", "ca --retire"] {
+        cluster.cert(line)?;
+    }
+    eventually("the stores to refuse the thief", PATIENCE, async || {
+        for at in 0..2 {
+            ensure!(refusal(revoke("../old-store-3", at).await)?.message().contains("of another CA"));
+        }
+        Ok(())
+    })
+    .await?;
+    let line = format!(
+        "store {} store Placement/ChangeSettings role of operator = none begun for \"ada\"",
+        stolen.store_id
+    );
+    audited(cluster, "heir", &[&line]).await?;
+    assert!(words(&cluster.sheaf_as("heir", "role list", 0).await?.output).contains("operator none"));
+    cluster.cert("operator operator")?;
+    eventually("the operator to return", PATIENCE, async || {
+        cluster.sheaf_as("heir", "role grant operator operator --yes", 0).await?;
+        Ok(cluster.client().await?.put("b", "later").await?)
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

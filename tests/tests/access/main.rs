@@ -20,6 +20,8 @@ use tests::{Cluster, Options, eventually};
 use tonic::transport::Channel;
 
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The exit code of an answer that lacks a part.
+const PARTIAL: i32 = 6;
 
 /// Starts a cluster with TLS, and makes certificates with the names `client` and `reader`.
 async fn start(stores: usize) -> Result<Cluster> {
@@ -46,4 +48,24 @@ async fn noted(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
         Ok(())
     })
     .await
+}
+
+/// Waits until the audit trail has these lines: name, role, method, target and the beginning of the result.
+async fn audited(cluster: &Cluster, operator: &str, lines: &[&str]) -> Result<()> {
+    let command = "events --audit --columns name,role,method,target,result,address";
+    // The trail of a store that is down is missing, which the exit code reports.
+    let code = if cluster.answering().count() < cluster.addresses().len() { PARTIAL } else { 0 };
+    eventually("the lines to be written", PATIENCE, async || {
+        let trail = words(&cluster.sheaf_as(operator, command, code).await?.output);
+        for line in lines {
+            ensure!(trail.contains(line), "{line} is not in {trail}");
+        }
+        Ok(())
+    })
+    .await
+}
+
+/// Returns a table with single spaces between its words.
+fn words(table: &str) -> String {
+    table.split_whitespace().collect::<Vec<_>>().join(" ")
 }

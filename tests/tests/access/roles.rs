@@ -7,7 +7,7 @@ use client::KeyRange;
 use tests::{eventually, streamed};
 use tonic::Code;
 
-use crate::{PATIENCE, channel, noted, start};
+use crate::{PATIENCE, audited, channel, noted, start};
 
 /// One caller for each role, one whose role is revoked, and one without a certificate.
 const CALLERS: [&str; 6] = ["store-1", "client", "operator", "reader", "revoked", "nobody"];
@@ -155,22 +155,14 @@ async fn changes_and_refusals_are_audited_and_no_secret_leaks() -> Result<()> {
     cluster.sheaf("setting set balancing off --expect on --yes", 0).await?;
     cluster.sheaf_as("reader", "store drain 2 --yes", 5).await?;
     assert_eq!(cluster.json("setting get balancing", 0).await?["by"], "operator");
-    eventually("the lines to be written", PATIENCE, async || {
-        let trail =
-            cluster.sheaf("events --audit --columns name,role,method,target,result,address", 0).await?.output;
-        let trail = trail.split_whitespace().collect::<Vec<_>>().join(" ");
-        for line in [
-            "operator operator Admin/SplitRegion region 2 accepted 127.0.0.1:",
-            "operator operator Admin/SplitRegion region 2 failed",
-            "operator operator Admin/ChangeSettings balancing = false accepted",
-            "store Admin/RegisterStore the store at",
-            "reader reader Admin/Drain refused:",
-        ] {
-            ensure!(trail.contains(line), "{line} is not in {trail}");
-        }
-        Ok(())
-    })
-    .await?;
+    let lines = [
+        "operator operator Admin/SplitRegion region 2 accepted 127.0.0.1:",
+        "operator operator Admin/SplitRegion region 2 failed",
+        "operator operator Admin/ChangeSettings balancing = false accepted",
+        "store Admin/RegisterStore the store at",
+        "reader reader Admin/Drain refused:",
+    ];
+    audited(&cluster, "operator", &lines).await?;
 
     let bundle = cluster.certs("bundle.json");
     cluster.sheaf(&format!("debug bundle --out {} --yes", bundle.display()), 0).await?;

@@ -45,6 +45,29 @@ pub enum Answer {
     Host(HostAnswer),
 }
 
+/// A change that a store has asked for, for the audit trail. Only that store has seen the certificate of the author.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RelayedChange {
+    pub store_id: StoreId,
+    pub call: Call,
+    /// The reason for refusing the store. `None`: the change is under way.
+    pub refusal: Option<String>,
+}
+
+impl RelayedChange {
+    pub(super) fn begun(store_id: StoreId, call: impl Into<Call>) -> Box<RelayedChange> {
+        Box::new(RelayedChange { store_id, call: call.into(), refusal: None })
+    }
+
+    /// Returns the refusal of a store that is no member, and the error for it. The error allows a retry: the store may be
+    /// so new that the address book lacks it, or repeat the very request that has removed it.
+    pub(super) fn refused(store_id: StoreId, call: Call) -> (Box<RelayedChange>, Error) {
+        let reason = format!("store {store_id} is no member of the cluster: ask another store");
+        let change = RelayedChange { store_id, call, refusal: Some(reason.clone()) };
+        (Box::new(change), Error::Unavailable { reason })
+    }
+}
+
 /// Declares calls: `Variant(Request) => Answer`.
 macro_rules! calls {
     ($place:ident: $calls:ident, $answers:ident { $($call:ident($request:ty) => $answer:ty,)* }) => {
@@ -113,6 +136,29 @@ calls! {
         Rehearse(Rehearse) => (),
         CancelOperation(CancelOperation) => (),
         ListOperations(ListOperations) => Vec<OperationPicture>,
+    }
+}
+
+impl HostCall {
+    /// Returns whether only a member of the cluster may make the call.
+    pub(super) fn is_change(&self) -> bool {
+        match self {
+            HostCall::AllocateTimestamps(_)
+            | HostCall::LookUp(_)
+            | HostCall::ScanPage(_)
+            | HostCall::GetStore(_)
+            | HostCall::GetAllStores(_)
+            | HostCall::Rehearse(_)
+            | HostCall::ListOperations(_) => false,
+            HostCall::AllocateIds(_)
+            | HostCall::RegisterStore(_)
+            | HostCall::ChangeRegion(_)
+            | HostCall::ScatterRegions(_)
+            | HostCall::SetStoreState(_)
+            | HostCall::RetireLostStore(_)
+            | HostCall::ChangeSettings(_)
+            | HostCall::CancelOperation(_) => true,
+        }
     }
 }
 

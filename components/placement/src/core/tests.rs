@@ -159,14 +159,20 @@ impl World {
         self.queue.insert((self.now + delay, self.sent_count), delivery);
     }
 
+    /// Lets the first store write the first rows, and adds those of the other stores. The next host reads them.
+    fn found(&mut self) {
+        self.lead(STORES[0]);
+        self.run(Duration::from_millis(50));
+        for id in &STORES[1..] {
+            let (key, value) = Row::Store(record(*id)).encode();
+            self.group.rows.insert(key, value.unwrap());
+        }
+    }
+
     /// Moves the leadership of the group to another store, or to none.
     fn move_leader(&mut self) {
         let at = self.random.below(4);
         self.leader = STORES.get(usize::try_from(at).unwrap()).copied();
-        // The first leader is the store that `init` ran on.
-        if self.group.rows.is_empty() {
-            self.leader = Some(STORES[0]);
-        }
         if self.leader.is_some() {
             self.group.term = self.group.term.next();
         }
@@ -301,7 +307,8 @@ impl World {
             agent::Effect::Goal(_)
             | agent::Effect::Destroy(_)
             | agent::Effect::Stores(_)
-            | agent::Effect::Settings(_) => {}
+            | agent::Effect::Settings(_)
+            | agent::Effect::Record(_) => {}
             agent::Effect::Removed => panic!("no test removes a store"),
             agent::Effect::Respond(..) | agent::Effect::Split { .. } | agent::Effect::FindKeys { .. } => {
                 panic!("no test asks for a split")
@@ -323,6 +330,7 @@ impl World {
                 let outcome = if self.random.below(20) == 0 { unknown() } else { outcome };
                 self.deliver(delay, Delivery::Proposed { to: id, tag, outcome });
             }
+            host::Effect::Record(_) => {}
             host::Effect::Respond(caller, response) => {
                 let body = codec::encode_response(response);
                 let (to, id_of) = (caller.store_id.0, caller.request_id);
@@ -367,6 +375,7 @@ impl World {
 fn calls_are_answered_once_and_tell_the_truth() {
     for seed in 1..SEEDS {
         let mut world = World::new(seed);
+        world.found();
         world.move_leader();
         let mut healed_at = Instant::MAX;
         for round in 0..60 {
@@ -407,12 +416,7 @@ fn a_new_host_is_complete_within_500_ms() {
     for seed in 1..3 {
         let mut world = World::new(seed);
         world.loss_percent = 0;
-        world.lead(STORES[0]);
-        world.run(Duration::from_millis(50));
-        for id in &STORES[1..] {
-            let (key, value) = Row::Store(record(*id)).encode();
-            world.group.rows.insert(key, value.unwrap());
-        }
+        world.found();
         let regions: Vec<Region> = (0..REGION_COUNT).map(region_at).collect();
         for (at, id) in STORES.into_iter().enumerate() {
             let leads = regions.iter().skip(at).step_by(STORES.len()).map(|region| LeaderReport {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use actor::{Actor, ActorId, Mailbox, Runnable, Scheduler};
 use engine::{KvEngine, LogEngine, StoreIdent, mem::MemDisk};
 use parking_lot::Mutex;
-use placement::{Client, DiskSpace, PlacementEvents, PlacementSetup, PlacementWorker};
+use placement::{Client, DiskSpace, PlacementEvents, PlacementSetup, PlacementWorker, RelayedChange};
 use store::{AdminRequest, Lane, Proposal, ReadRequest, Store, StoreMessage, Transport};
 use types::{ClusterId, ClusterSettings, Incarnation, KeyMode, Query, StoreId, StoreRecord};
 
@@ -197,6 +197,8 @@ impl News {
 
 impl PlacementEvents for News {
     fn on_settings(&self, _: ClusterSettings) {}
+
+    fn on_relayed(&self, _: RelayedChange) {}
 
     fn on_stores(&self, stores: Vec<StoreRecord>) {
         *self.stores.lock() = Some(stores);

@@ -31,6 +31,7 @@ pub(crate) use self::splits::FoundKeys;
 use self::{errands::Errand, finder::Finder, reports::Reports, routes::Routes, splits::Splits};
 use super::{
     api::{ClusterPicture, Error, may_lead},
+    ask::RelayedChange,
     bootstrap::Identity,
     ids::IdBlock,
     limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX, USAGE_INTERVAL},
@@ -84,6 +85,8 @@ pub(crate) enum Effect {
     Settings(ClusterSettings),
     /// Tell the process that this store was removed from the cluster.
     Removed,
+    /// Record which store has asked for a split.
+    Record(Box<RelayedChange>),
 }
 
 /// The agent of one store.

@@ -11,8 +11,8 @@ use super::{
 use crate::core::{
     api::{Error, check_count},
     ask::{
-        AllocateTimestamps, FindRegion, Found, GetStore, HostAnswer, HostCall, ListOperations, LookUp,
-        RegisterStore, ScanPage,
+        AllocateTimestamps, Call, FindRegion, Found, GetStore, HostAnswer, HostCall, ListOperations, LookUp,
+        RegisterStore, RelayedChange, ScanPage,
     },
     directory::key_bytes,
     limits::{IDS_PER_CALL_MAX, MESSAGE_KEY_BYTES_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
@@ -22,6 +22,12 @@ use crate::core::{
 impl Serving {
     pub(super) fn on_request(&mut self, caller: Caller, request: Request) {
         let response = match request {
+            // Any certificate of a store opens a lane, under any id that no member has.
+            Request::Call(call) if call.is_change() && self.registry.member(caller.store_id).is_err() => {
+                let (change, error) = RelayedChange::refused(caller.store_id, Call::Host(call));
+                self.effects.push(Effect::Record(change));
+                Response::Failed(error)
+            }
             Request::Call(call) => match self.on_call(caller, call) {
                 Ok(Some(answer)) => Response::Answer(answer),
                 Ok(None) => return,
@@ -73,7 +79,8 @@ impl Serving {
             }
             HostCall::ScatterRegions(request) => {
                 check_room(self.scatters.waiting_count())?;
-                self.scatters.add(self.now, caller, request)?;
+                self.scatters.add(self.now, caller, request.clone())?;
+                self.effects.push(Effect::Record(RelayedChange::begun(caller.store_id, request)));
                 self.timers.schedule_soon(self.now);
                 return Ok(None);
             }

@@ -35,6 +35,7 @@ use types::{Instant, PlacementTxn, Region, StoreId, Term};
 use self::{serving::Serving, soft::Soft};
 use super::{
     api::Error,
+    ask::RelayedChange,
     bootstrap::Identity,
     limits::{HOST_FAILURES_QUIET, HOST_RELOAD_AFTER, HOST_WAITING_MAX},
     protocol::{Caller, Request, Response},
@@ -65,6 +66,8 @@ pub(crate) enum Effect {
     Propose(Tag, PlacementTxn),
     /// Answer a caller. A message with request id zero answers no request.
     Respond(Caller, Response),
+    /// Record which store has asked for a change.
+    Record(Box<RelayedChange>),
 }
 
 /// The host of one store. Every store has one; it is idle where the placement group is not led.

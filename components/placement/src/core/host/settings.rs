@@ -2,7 +2,7 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use types::{ClusterSettings, WallTime};
+use types::{AccessRole, ClusterSettings, Rights, WallTime};
 
 use super::serving::Serving;
 use crate::core::{
@@ -49,7 +49,7 @@ pub(super) fn changed(
         value.is_some_and(|value| std::mem::replace(setting, value) != *setting)
     }
     let mut new = old.clone();
-    new.grants.extend(ask.grant);
+    new.grants.extend(ask.grant.clone());
     let changes = [
         ("balancing", set(&mut new.is_balancing, ask.is_balancing)),
         ("replace_after", set(&mut new.replace_after, ask.replace_after)),
@@ -65,6 +65,9 @@ pub(super) fn changed(
             "another change of the settings came first: look at them, and retry".to_owned(),
         ));
     }
+    if let Some((name, rights)) = &ask.grant {
+        check_author(old, &ask.author, name, rights)?;
+    }
     let sizes = new.grants.iter().map(|(name, rights)| name.len() + rights.prefixes.concat().len());
     if sizes.sum::<usize>() > GRANTS_BYTES_MAX {
         return Err(Error::Invalid(format!(
@@ -76,6 +79,20 @@ pub(super) fn changed(
         new.changed.insert(name.to_owned(), (ask.author.clone(), now));
     }
     Ok(new)
+}
+
+/// Refuses a grant after which its author would be no operator, so that one operator always remains. The host sees no
+/// certificate: it goes by the name that the asking store reports, and that store checks serial numbers.
+fn check_author(old: &ClusterSettings, author: &str, name: &str, rights: &Rights) -> Result<(), Error> {
+    if author.is_empty() || old.grants.get(author).is_some_and(|own| own.role.is_none()) {
+        return Err(Error::Invalid(format!("{author:?} is no operator, and cannot change roles")));
+    }
+    if name == author && rights.role != Some(AccessRole::Operator) {
+        return Err(Error::Invalid(
+            "you may be the last operator: only another operator can take your role".to_owned(),
+        ));
+    }
+    Ok(())
 }
 
 /// Refuses a time outside its bounds. `refusal` says what cannot happen after that time.
@@ -91,22 +108,32 @@ fn check_time(time: Option<Duration>, bounds: RangeInclusive<Duration>, refusal:
 
 #[cfg(test)]
 mod tests {
-    use types::Rights;
-
     use super::*;
+
+    fn revoke(
+        settings: &ClusterSettings,
+        author: &str,
+        name: &str,
+        expected_revision: Option<u64>,
+    ) -> Result<ClusterSettings, Error> {
+        let (grant, author) = (Some((name.to_owned(), Rights::default())), author.to_owned());
+        let ask = ChangeSettings { grant, expected_revision, author, ..ChangeSettings::default() };
+        changed(settings, ask, WallTime(1))
+    }
 
     #[test]
     fn of_two_operators_who_revoke_each_other_one_stays() {
-        let revoke = |settings: &ClusterSettings, name: &str| {
-            let grant = Some((name.to_owned(), Rights::default()));
-            changed(
-                settings,
-                ChangeSettings { grant, expected_revision: Some(0), ..ChangeSettings::default() },
-                WallTime(1),
-            )
-        };
-        let first = revoke(&ClusterSettings::default(), "ada").expect("it comes first");
-        assert!(revoke(&first, "bob").is_err());
-        assert_eq!(revoke(&first, "ada"), Ok(first), "a retry succeeds, and changes nothing");
+        let first = revoke(&ClusterSettings::default(), "bob", "ada", Some(0)).expect("it comes first");
+        assert!(revoke(&first, "ada", "bob", Some(0)).is_err());
+        assert!(revoke(&first, "carol", "bob", Some(0)).is_err(), "the revision alone refuses it");
+        assert_eq!(revoke(&first, "bob", "ada", Some(0)), Ok(first), "a retry succeeds, and changes nothing");
+    }
+
+    #[test]
+    fn the_last_operator_stays_although_the_asking_store_checks_nothing() {
+        let settings = revoke(&ClusterSettings::default(), "bob", "ada", None).expect("bob stays");
+        for author in ["bob", "ada", ""] {
+            assert!(revoke(&settings, author, "bob", None).is_err(), "{author:?}");
+        }
     }
 }

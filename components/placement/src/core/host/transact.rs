@@ -9,6 +9,7 @@ use types::{Region, RegionId, StoreRecord};
 use super::{Effect, Tag, serving::Serving};
 use crate::core::{
     api::{Error, OperationKind, OperationPicture, OperationState},
+    ask::RelayedChange,
     bootstrap::first_free_id,
     directory::Replacement,
     ids::IdBlock,
@@ -253,7 +254,12 @@ impl Serving {
                     self.queue.push_front((caller, write));
                     return;
                 }
-                (Ok(Some(answer)), Some(caller)) => txn.respond(caller, Response::Answer(answer)),
+                (Ok(Some(answer)), Some(caller)) => {
+                    // Before the commit, which may also happen without this host learning of it.
+                    let change = write.into_audited().map(|call| RelayedChange::begun(caller.store_id, call));
+                    self.effects.extend(change.map(Effect::Record));
+                    txn.respond(caller, Response::Answer(answer));
+                }
                 (Ok(Some(_)), None) => {}
                 (Err(error), Some(caller)) => txn.respond(caller, Response::Failed(error)),
                 (Err(error @ Error::Busy { .. }), None) => {

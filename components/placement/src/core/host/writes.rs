@@ -5,7 +5,10 @@ use types::{Drain, StoreId, StoreRecord, StoreState};
 use super::{serving::Serving, settings, transact::Transaction};
 use crate::core::{
     api::{ChangeRequest, Error, OperationState, RegionChange},
-    ask::{AllocateIds, CancelOperation, ChangeSettings, HostAnswer, Registered, Rehearse, SetStoreState},
+    ask::{
+        AllocateIds, Call, CancelOperation, ChangeSettings, HostAnswer, RegisterStore, Registered, Rehearse,
+        RetireLostStore, SetStoreState,
+    },
     limits::HOST_WAITING_MAX,
     protocol::Caller,
     rows::Row,
@@ -25,6 +28,19 @@ pub(super) enum Write {
 }
 
 impl Write {
+    /// Returns the call that the audit trail shows for the write. Stores lease ids all the time, so those have none.
+    pub(super) fn into_audited(self) -> Option<Call> {
+        match self {
+            Write::AllocateIds(_) => None,
+            Write::Register(record) => Some(RegisterStore { record }.into()),
+            Write::SetStoreState(ask) => Some(ask.into()),
+            Write::RetireLostStore(store_id) => Some(RetireLostStore { store_id }.into()),
+            Write::ChangeSettings(ask) => Some(ask.into()),
+            Write::ChangeRegion(request) => Some(request.into()),
+            Write::CancelOperation(ask) => Some(ask.into()),
+        }
+    }
+
     /// Returns whether the write must not be drafted before this transaction is committed: it depends on rows that the
     /// transaction changes. Operations that end hold up no change of a store, which could otherwise wait for ever.
     pub(super) fn depends_on(&self, txn: &Transaction) -> bool {

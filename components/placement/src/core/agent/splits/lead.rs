@@ -13,7 +13,7 @@ use super::keys::{check_request, settle_keys};
 use crate::core::{
     agent::{Agent, Effect, Locals},
     api::{Error, Result, SplitAt, SplitRequest},
-    ask::SplitRegions,
+    ask::{RelayedChange, SplitRegions},
     limits::{CALL_DEADLINE, SPLIT_FIND_DEADLINE, SPLITS_ENDED_KEPT, SPLITS_RUNNING_MAX},
     protocol::{Caller, Response},
 };
@@ -72,6 +72,11 @@ impl Agent {
     /// Takes the request of an agent, which believes that this store leads the region.
     pub(crate) fn on_split_request(&mut self, now: Now, caller: Caller, request: SplitRequest) {
         self.now = now.monotonic;
+        if !self.stores.contains_key(&caller.store_id) {
+            let (change, error) = RelayedChange::refused(caller.store_id, request.into());
+            self.effects.push(Effect::Record(change));
+            return self.respond([caller], Err(error));
+        }
         self.begin_split(request, Some(caller));
     }
 
@@ -135,6 +140,8 @@ impl Agent {
                 (Stage::Finding, SPLIT_FIND_DEADLINE)
             }
         };
+        let change = caller.map(|caller| RelayedChange::begun(caller.store_id, request.clone()));
+        self.effects.extend(change.map(Effect::Record));
         let callers = caller.into_iter().collect();
         self.splits.running.insert(change_id, Running { request, callers, stage, deadline: self.now + time });
         self.propose_split(change_id);

@@ -107,6 +107,19 @@ fn a_region_that_is_led_here_is_split_with_ids_of_the_leased_block() {
 }
 
 #[test]
+fn only_a_member_has_a_region_split() {
+    let mut bench = bench();
+    for (store_id, split_count) in [(StoreId(77), 0), (StoreId(3), 1)] {
+        let request = SplitRequest { change_id: 77, ..split_at(&["g"]) };
+        bench.agent.on_split_request(bench.now, Caller { store_id, request_id: 9 }, request);
+        bench.round();
+        assert_eq!(bench.splits.len(), split_count);
+        let record = bench.records.pop().unwrap();
+        assert_eq!((record.store_id, record.refusal.is_some()), (store_id, split_count == 0));
+    }
+}
+
+#[test]
 fn a_repeated_request_joins_the_running_split() {
     let mut bench = bench();
     let named = SplitRequest { change_id: 77, ..split_at(&["g"]) };

@@ -108,6 +108,7 @@ pub(super) struct Bench {
     stores: Vec<Vec<StoreRecord>>,
     session_lives: Vec<Duration>,
     removed_count: usize,
+    pub(super) records: Vec<RelayedChange>,
 }
 
 impl Bench {
@@ -140,6 +141,7 @@ impl Bench {
             stores: Vec::new(),
             session_lives: Vec::new(),
             removed_count: 0,
+            records: Vec::new(),
         }
     }
 
@@ -173,6 +175,7 @@ impl Bench {
                 Effect::Stores(stores) => self.stores.push(stores),
                 Effect::Settings(settings) => self.session_lives.push(settings.session_life),
                 Effect::Removed => self.removed_count += 1,
+                Effect::Record(change) => self.records.push(*change),
             }
         }
         is_unsettled

@@ -30,6 +30,9 @@ use crate::core::{
     testing::{Group, identity},
 };
 
+/// The store that begins each cluster, and makes the calls.
+const FOUNDER: u64 = 1_000;
+
 /// One host with its clock, and the answers and messages that it has sent.
 pub(super) struct Bench {
     pub(super) host: Host,
@@ -39,6 +42,7 @@ pub(super) struct Bench {
     answers: BTreeMap<u64, Response>,
     pub(super) goals: Vec<(StoreId, RegionGoal)>,
     pub(super) pushes: Vec<(StoreId, ReportAnswer)>,
+    records: Vec<RelayedChange>,
 }
 
 impl Bench {
@@ -51,6 +55,7 @@ impl Bench {
             answers: BTreeMap::new(),
             goals: Vec::new(),
             pushes: Vec::new(),
+            records: Vec::new(),
         }
     }
 
@@ -94,6 +99,7 @@ impl Bench {
                 let outcome = group.apply(&txn);
                 self.host.on_proposed(self.now, tag, outcome);
             }
+            Effect::Record(change) => self.records.push(*change),
             Effect::Respond(Caller { store_id, request_id }, response) => {
                 self.take_goals(store_id, &response);
                 if request_id != 0 {
@@ -124,7 +130,7 @@ impl Bench {
         group: &mut Group,
         call: C,
     ) -> Result<C::Answer, Error> {
-        let id = self.send(7, Request::Call(call.into()));
+        let id = self.send(FOUNDER, Request::Call(call.into()));
         self.settle(group);
         match self.answers.remove(&id).expect("the call has no answer") {
             Response::Answer(answer) => C::unwrap(Answer::Host(answer)),

@@ -5,6 +5,7 @@ use types::StoreState;
 use super::{cluster::Cluster, *};
 use crate::core::{
     api::{ChangeRequest, RegionChange, ScatterRequest},
+    ask::{Call, CancelOperation, ChangeSettings, RetireLostStore, SetStoreState},
     limits::{
         OPERATIONS_ENDED_KEPT, SCATTER_GROUP_BYTES_MAX, SCATTER_REGIONS_MAX, STORE_UNHEARD_KEPT,
         STORES_UNHEARD_MAX,
@@ -82,9 +83,9 @@ fn invalid_requests_to_scatter_are_refused() {
 fn callers_are_answered_after_their_operations_are_committed() {
     let mut cluster = after("cluster; split 2 into 4; report");
     let bench = &mut cluster.bench;
-    let id = bench.send(7, Request::Call(scatter(2..=5, "g").into()));
+    let id = bench.send(FOUNDER, Request::Call(scatter(2..=5, "g").into()));
     // A repeated request takes the place of the first one.
-    let caller = Caller { store_id: StoreId(7), request_id: id };
+    let caller = Caller { store_id: StoreId(FOUNDER), request_id: id };
     bench.host.on_request(bench.now, caller, Request::Call(scatter(2..=5, "g").into()));
     let answered = |effects: &[Effect]| {
         let is_answer = |effect: &&Effect| matches!(effect, Effect::Respond(to, _) if *to == caller);
@@ -94,7 +95,7 @@ fn callers_are_answered_after_their_operations_are_committed() {
     assert_eq!(answered(&effects), 0);
     let tag = effects.iter().find_map(|effect| match effect {
         Effect::Propose(tag, _) => Some(*tag),
-        Effect::ReadRows { .. } | Effect::Confirm(_) | Effect::Respond(..) => None,
+        Effect::ReadRows { .. } | Effect::Confirm(_) | Effect::Respond(..) | Effect::Record(_) => None,
     });
     let tag = tag.expect("the operations are proposed");
     bench.host.on_proposed(bench.now, tag, Err("the answer was lost".to_owned()));
@@ -120,4 +121,38 @@ fn stores_that_never_report_are_few_and_forgotten() {
     cluster.run(&format!("pass {}s", STORE_UNHEARD_KEPT.as_secs() + 60)).unwrap();
     assert!(ids.iter().all(|id| cluster.picture(*id).record.state == StoreState::Removed));
     assert!(register(&mut cluster, count + 1).is_ok());
+}
+
+#[test]
+fn only_members_change_the_cluster_and_the_host_records_which_one_asks() {
+    let mut cluster = after("cluster; split 2 into 2; report");
+    let (member, removed) = (cluster.store_id("b"), StoreId(98));
+    cluster.call(RetireLostStore { store_id: removed }).unwrap();
+    let operation_id = cluster.bench.ids(&mut cluster.group, 1);
+    let record = StoreRecord { address: "new:1".to_owned(), registration_nonce: 9, ..StoreRecord::default() };
+    let changes: [HostCall; 7] = [
+        ChangeRequest { change_id: operation_id, ..moving(&cluster) }.into(),
+        CancelOperation { operation_id }.into(),
+        scatter([3], "g").into(),
+        ChangeSettings { is_balancing: Some(true), ..ChangeSettings::default() }.into(),
+        SetStoreState { store_id: member, state: StoreState::Draining, author: "ada".to_owned() }.into(),
+        RetireLostStore { store_id: StoreId(99) }.into(),
+        RegisterStore { record }.into(),
+    ];
+    let Cluster { bench, group, .. } = &mut cluster;
+    for call in changes {
+        for store_id in [StoreId(77), removed, member] {
+            bench.records.clear();
+            let rows = group.rows.clone();
+            let id = bench.send(store_id.0, Request::Call(call.clone()));
+            bench.settle(group);
+            let [record] = &bench.records[..] else { panic!("{call:?}: {:?}", bench.records) };
+            assert_eq!((record.store_id, &record.call), (store_id, &Call::Host(call.clone())));
+            assert_eq!(record.refusal.is_none(), store_id == member, "{record:?}");
+            if store_id != member {
+                assert!(matches!(bench.take(id), Some(Response::Failed(Error::Unavailable { .. }))));
+                assert_eq!(group.rows, rows, "{call:?}");
+            }
+        }
+    }
 }

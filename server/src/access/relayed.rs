@@ -1,0 +1,91 @@
+//! Lines of the audit trail for changes that other stores pass on.
+//!
+//! A store that takes an operator's call records it, and asks placement. A hostile store asks without a call and records
+//! nothing. So the store that carries out the change records it too, with the store that has asked.
+
+use placement::{Call, HostCall, LocalCall, RelayedChange};
+use proto::placement as wire;
+use types::AccessRole;
+
+use super::{Access, audit::Origin};
+
+impl Access {
+    /// Records a change that another store has asked for, or its refusal.
+    pub(crate) fn record_relayed(&self, change: RelayedChange) {
+        let RelayedChange { store_id, call, refusal } = change;
+        let (name, address) =
+            (format!("store {store_id}"), self.book.address_of(store_id).unwrap_or_default());
+        let origin = Origin { name: &name, role: AccessRole::Store.name(), address };
+        let (method, target, author) = describe(call);
+        let method = format!("Placement/{method}");
+        match refusal {
+            Some(text) => self.audit.record_refusal(&origin, &method, &target, "no_member", &text),
+            None if author.is_empty() => self.audit.record_change(&origin, &method, &target, "begun"),
+            None => self.audit.record_change(&origin, &method, &target, &format!("begun for {author:?}")),
+        }
+    }
+}
+
+/// Returns the method of a call, its target without any key, and the author that it names, if any.
+fn describe(call: Call) -> (&'static str, String, String) {
+    let unsigned = |method, target| (method, target, String::new());
+    match call {
+        Call::Host(HostCall::ChangeSettings(ask)) => {
+            let change = wire::ChangeSettings::from(ask);
+            ("ChangeSettings", settings_target(&change), change.author)
+        }
+        Call::Host(HostCall::SetStoreState(ask)) => {
+            ("SetStoreState", format!("store {} = {:?}", ask.store_id, ask.state), ask.author)
+        }
+        Call::Host(HostCall::ChangeRegion(ask)) => {
+            ("ChangeRegion", format!("region {}: {:?}", ask.region_id, ask.change), ask.author)
+        }
+        Call::Host(HostCall::RegisterStore(ask)) => {
+            let target = format!("the store at {} as {:?}", ask.record.address, ask.record.certificate_name);
+            unsigned("RegisterStore", target)
+        }
+        Call::Host(HostCall::RetireLostStore(ask)) => {
+            unsigned("RetireLostStore", format!("store {}", ask.store_id))
+        }
+        Call::Host(HostCall::CancelOperation(ask)) => {
+            unsigned("CancelOperation", format!("operation {}", ask.operation_id))
+        }
+        Call::Host(HostCall::ScatterRegions(ask)) => {
+            let ids: Vec<_> = ask.region_ids.iter().map(ToString::to_string).collect();
+            unsigned("ScatterRegions", format!("regions {}", ids.join(", ")))
+        }
+        Call::Host(HostCall::AllocateIds(ask)) => unsigned("AllocateIds", format!("{} ids", ask.count)),
+        Call::Local(LocalCall::SplitRegion(ask)) => {
+            unsigned("SplitRegion", format!("region {}", ask.region_id))
+        }
+        Call::Local(LocalCall::GetCluster(_) | LocalCall::FindRegion(_) | LocalCall::ScanRegions(_))
+        | Call::Host(
+            HostCall::AllocateTimestamps(_)
+            | HostCall::LookUp(_)
+            | HostCall::ScanPage(_)
+            | HostCall::GetStore(_)
+            | HostCall::GetAllStores(_)
+            | HostCall::Rehearse(_)
+            | HostCall::ListOperations(_),
+        ) => unsigned("Question", String::new()),
+    }
+}
+
+/// Describes a change of the settings for the audit trail.
+pub(crate) fn settings_target(change: &wire::ChangeSettings) -> String {
+    let time = |name: &str, millis: Option<u64>| millis.map(|millis| format!("{name} = {millis}ms"));
+    let grant = change.grant.as_ref().map(|grant| {
+        let prefixes = grant.prefixes.iter().map(|prefix| format!(" \"{}\"", prefix.escape_ascii()));
+        let role = AccessRole::named(&grant.role).map_or("none", AccessRole::name);
+        format!("role of {} = {role}{}", grant.name, prefixes.collect::<String>())
+    });
+    let parts = [
+        change.is_balancing.map(|is_on| format!("balancing = {is_on}")),
+        time("replace_after", change.replace_after_millis),
+        time("session_life", change.session_life_millis),
+        time("merge_after", change.merge_after_millis),
+        change.leader_zones.as_ref().map(|zones| format!("leader_zones = {}", zones.names.join(","))),
+        grant,
+    ];
+    parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
