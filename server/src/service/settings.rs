@@ -42,7 +42,7 @@ pub(super) async fn checked(
     }
     change.expected_revision = Some(settings.revision);
     let mut stores = state.book.records();
-    // A hostile store must not prevent its revocation by staying up, so one that is being drained has no protection.
+    // A store that an operator cannot stop must be revocable, so one that is being drained has no protection.
     stores.retain(|store| store.state == StoreState::Up && !store.certificate_name.is_empty());
     let dialed = join_all(
         stores.iter().map(|store| timeout(GATHER_TIMEOUT / 4, state.dial(store.id, &store.address))),

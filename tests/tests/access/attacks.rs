@@ -71,14 +71,14 @@ async fn a_store_cannot_speak_for_another() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_store_cannot_prevent_its_revocation() -> Result<()> {
+async fn the_certificate_of_a_running_store_can_be_revoked_once_it_drains() -> Result<()> {
     let cluster = start(3).await?;
     cluster.whole(3).await?;
-    let hostile = cluster.store_id(2).await?;
-    cluster.sheaf(&format!("store drain {hostile} --detach --yes"), 0).await?;
+    let drained = cluster.store_id(2).await?;
+    cluster.sheaf(&format!("store drain {drained} --detach --yes"), 0).await?;
     cluster.sheaf("role revoke store-3 --yes", 0).await?;
     eventually("the others to go on without it", PATIENCE, async || {
-        ensure!(cluster.json(&format!("store show {hostile}"), 0).await?["state"] == "down");
+        ensure!(cluster.json(&format!("store show {drained}"), 0).await?["state"] == "down");
         Ok(cluster.client().await?.put("a", "1").await?)
     })
     .await

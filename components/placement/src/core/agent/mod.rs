@@ -261,10 +261,12 @@ impl Agent {
         self.effects.push(Effect::Send { to, request_id, message });
     }
 
-    /// Returns whether a store can lead the placement group. It has a voter, as far as this store knows the group; else it is in
-    /// the address book. If this knowledge is old, the agent believes the host once it has asked it.
+    /// Returns whether a store can be the host: it is the leader that this store's peer of the group follows. If the peer
+    /// knows none, any voter can; without a peer, any store of the address book. If this knowledge is old, the agent
+    /// believes the host once it has asked it.
     fn can_host(&self, store_id: StoreId) -> bool {
         match self.locals.find_by_id(RegionId::PLACEMENT) {
+            Some(LocalRegion { leader: Some(leader), .. }) => leader.store_id == store_id,
             Some(group) => group.region.find_peer_on(store_id).is_some_and(may_lead),
             None => self.stores.contains_key(&store_id),
         }
@@ -313,7 +315,12 @@ impl Agent {
         answer.wanted.iter().for_each(|range| self.reports.add_siblings(range, &*self.locals));
         answer.goals.into_iter().for_each(|goal| self.pass_on(goal));
         self.effects.extend(answer.destroys.into_iter().map(Effect::Destroy));
-        if let Some(settings) = answer.settings.filter(|settings| *settings != self.settings) {
+        // An unasked message must not undo a revocation. An answer may lower the revision: a recovery can lose changes,
+        // and a revision that was never true must not shut out the host for ever.
+        let is_news = |settings: &ClusterSettings| {
+            *settings != self.settings && (request_id != 0 || settings.revision >= self.settings.revision)
+        };
+        if let Some(settings) = answer.settings.filter(is_news) {
             self.effects.push(Effect::Settings(settings.clone()));
             self.settings = settings;
         }

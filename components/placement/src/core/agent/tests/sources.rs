@@ -44,6 +44,35 @@ fn a_store_that_cannot_be_the_host_does_not_pose_as_one() {
     assert_eq!(bench.stores, [vec![record(1), record(9)]]);
 }
 
+/// Returns a message of the host with settings of this revision.
+fn with_revision(revision: u64, number: u64) -> Response {
+    let settings = Some(ClusterSettings { revision, ..ClusterSettings::default() });
+    let answer = ReportAnswer { placement_term: Term(5), number, settings, ..ReportAnswer::default() };
+    Response::Report(Box::new(answer))
+}
+
+#[test]
+fn a_voter_that_does_not_lead_placement_sends_no_settings() {
+    let mut bench = Bench::new();
+    let peers = [1, 2, 3].map(|id| Peer { id: PeerId(10 + id), store_id: StoreId(id), ..peer(1) });
+    bench.regions.set(Region { peers: peers.into(), ..region(1, "", "", 1) }, Some(peers[1]));
+    bench.respond(3, 0, with_revision(7, 0));
+    assert_eq!((bench.agent.settings.revision, bench.agent.finder.leader()), (0, Some(StoreId(2))));
+    bench.respond(2, 0, with_revision(7, 0));
+    assert_eq!(bench.agent.settings.revision, 7);
+}
+
+#[test]
+fn only_the_answer_to_a_report_brings_older_settings() {
+    let mut bench = Bench::new();
+    bench.respond(2, 0, with_revision(u64::MAX, 0));
+    bench.respond(2, 0, with_revision(6, 0));
+    assert_eq!(bench.agent.settings.revision, u64::MAX);
+    let (id, report) = reports_of(bench.pass(HEARTBEAT_INTERVAL)).pop().unwrap();
+    bench.respond(2, id, with_revision(6, report.number));
+    assert_eq!(bench.agent.settings.revision, 6);
+}
+
 /// The agent forgets a forged term after a while without a message from its host.
 #[test]
 fn a_host_is_found_again_after_a_forged_term() {
