@@ -41,6 +41,8 @@ const VERIFY_INTERVAL: Duration = Duration::from_secs(60);
 /// The certificates of a process.
 pub struct Tls {
     folder: PathBuf,
+    /// The address at which others reach this process, if it is a store.
+    store_address: Option<String>,
     loaded: watch::Sender<Arc<Loaded>>,
     /// The content of the files from which `loaded` was made.
     files: Mutex<[Vec<u8>; 3]>,
@@ -72,7 +74,13 @@ impl Tls {
     pub fn load(folder: &Path) -> Result<Tls, Flaw> {
         let files = read_files(folder)?;
         let loaded = watch::Sender::new(Arc::new(Loaded::new(folder, &files)?));
-        Ok(Tls { folder: folder.to_owned(), loaded, files: Mutex::new(files) })
+        Ok(Tls { folder: folder.to_owned(), store_address: None, loaded, files: Mutex::new(files) })
+    }
+
+    /// Reads the files of the store at `address`, if others would accept them. Each reload checks the same.
+    pub fn load_for_store(folder: &Path, address: &str) -> Result<Tls, Flaw> {
+        let tls = Tls { store_address: Some(address.to_owned()), ..Tls::load(folder)? };
+        tls.check().map(|()| tls)
     }
 
     /// Reads the files again. After an error the earlier ones stay in use, so the files may be replaced one by one.
@@ -83,7 +91,7 @@ impl Tls {
             return Ok(());
         }
         let loaded = Loaded::new(&self.folder, &files)?;
-        let (old, new) = (self.certificate(), loaded.verify(&loaded.chain)?);
+        let (old, new) = (self.certificate(), loaded.check(self.store_address.as_deref())?);
         if new.name != old.name && new.store_id.is_none() {
             let cause =
                 format!("it names {:?}, and the cluster knows this process as {:?}", new.name, old.name);
@@ -106,17 +114,9 @@ impl Tls {
         self.loaded().ca_expires
     }
 
-    /// Checks that a process with the same CAs would accept this one as a caller, and as the store at `address`.
-    pub fn check(&self, address: Option<&str>) -> Result<(), Flaw> {
-        let loaded = self.loaded();
-        loaded.verify(&loaded.chain)?;
-        let (Some(address), Chain(chain)) = (address, &loaded.chain) else { return Ok(()) };
-        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::clone(&loaded.roots), ring())
-            .build()
-            .map_err(Flaw::malformed)?;
-        let verified =
-            verifier.verify_server_cert(&chain[0], &chain[1..], &server_name(address)?, &[], UnixTime::now());
-        verified.map(drop).map_err(|error| Flaw::of_tls("the certificate", &error))
+    /// Checks that a process with the same CAs would accept this one.
+    pub fn check(&self) -> Result<(), Flaw> {
+        self.loaded().check(self.store_address.as_deref()).map(drop)
     }
 
     /// Carries out the handshake with a caller. It succeeds with any certificate or none: a store tells a caller in an
@@ -215,6 +215,22 @@ impl Loaded {
             acceptor: Arc::new(server).into(),
             connector: Arc::new(client).into(),
         })
+    }
+
+    /// Returns the own certificate, if it is good for a caller, and for the store at `store_address`.
+    fn check(&self, store_address: Option<&str>) -> Result<Certificate, Flaw> {
+        let own = self.verify(&self.chain)?;
+        let (Some(address), Chain(chain)) = (store_address, &self.chain) else { return Ok(own) };
+        if own.rights.role != Some(AccessRole::Store) {
+            let text = "the certificate does not name the role store: make one with `sheaf cert store`";
+            return Err(Flaw::new("role", text));
+        }
+        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::clone(&self.roots), ring())
+            .build()
+            .map_err(Flaw::malformed)?;
+        let verified =
+            verifier.verify_server_cert(&chain[0], &chain[1..], &server_name(address)?, &[], UnixTime::now());
+        verified.map(|_| own).map_err(|error| Flaw::of_tls("the certificate", &error))
     }
 
     fn verify(&self, chain: &Chain) -> Result<Certificate, Flaw> {

@@ -5,7 +5,6 @@ use std::{sync::Arc, time::Duration};
 use metrics::{counter, gauge};
 use net::{Credentials, Flaw, Tls};
 use telemetry::names;
-use types::AccessRole;
 
 use crate::{
     config::Settings,
@@ -20,15 +19,8 @@ pub(crate) fn load_credentials(settings: &Settings) -> Result<Credentials> {
     let refused = |flaw: Flaw| {
         Failure::new(Code::Usage, format!("the store cannot serve TLS at {address}")).because(&flaw)
     };
-    let credentials = Credentials::load(settings.certs.as_deref(), settings.is_insecure).map_err(refused)?;
-    if let Some(tls) = credentials.tls() {
-        if tls.certificate().rights.role != Some(AccessRole::Store) {
-            return Err(refused(Flaw::new("role", "its certificate does not name the role store"))
-                .hint("make one with `sheaf cert store`"));
-        }
-        tls.check(Some(address)).map_err(refused)?;
-    }
-    Ok(credentials)
+    let Some(folder) = &settings.certs else { return Ok(Credentials::plaintext(settings.is_insecure)) };
+    Ok(Credentials::Tls(Arc::new(Tls::load_for_store(folder, address).map_err(refused)?)))
 }
 
 /// Reads the files again and again, and reports each change once.

@@ -84,15 +84,24 @@ async fn unusable_files_start_no_store_and_stop_no_running_one() -> Result<()> {
     fails_with(&start("store-1"), 2, "chmod 600").await?;
     fs::copy(cluster.certs("client/tls.key"), &key)?;
     fails_with(&start("store-1"), 2, "does not fit").await?;
-    eventually("the running store to refuse the key", PATIENCE, async || {
-        ensure!(cluster.sheaf("events", 0).await?.output.contains("does not fit"));
-        ensure!(cluster.get(0, "/metrics").await?.contains("sheaf_tls_reloads_total{result=\"refused\"}"));
-        Ok(())
-    })
-    .await?;
+    let is_kept = async |words: &str| {
+        eventually("the running store to refuse the files", PATIENCE, async || {
+            ensure!(cluster.sheaf("events", 0).await?.output.contains(words), "no event says {words:?}");
+            ensure!(
+                cluster.get(0, "/metrics").await?.contains("sheaf_tls_reloads_total{result=\"refused\"}")
+            );
+            Ok(())
+        })
+        .await
+    };
+    is_kept("does not fit").await?;
+    cluster.cert("client store-1 --renew")?;
+    is_kept("does not name the role store").await?;
+    cluster.cert("store store-1 --renew --hosts elsewhere.example.com")?;
+    is_kept("is for another host").await?;
 
     cluster.sheaf("check --only security", 0).await?;
-    cluster.cert("store store-1 --renew --valid-for 29d")?;
+    cluster.cert("store store-1 --renew --hosts 127.0.0.1 --valid-for 29d")?;
     fails_with(&format!("cert check --dir {}", cluster.certs("").display()), 11, "expires soon").await?;
     eventually("the warning", PATIENCE, async || cluster.sheaf("check --only security", 11).await.map(drop))
         .await

@@ -161,7 +161,7 @@ fn list(folder: &Path, is_check: bool) -> Result<Answer> {
         .map(|ca| Line { role: "ca".to_owned(), ..Line::new(ca, None) })
         .collect();
     for holder in holders(folder) {
-        let flaw = Tls::load(&holder).and_then(|tls| tls.check(None)).err();
+        let flaw = Tls::load(&holder).and_then(|tls| tls.check()).err();
         lines.push(Line::new(
             read(&holder.join(CERTIFICATE_FILE))?.swap_remove(0),
             flaw.map(|flaw| flaw.text),
