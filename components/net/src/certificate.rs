@@ -4,7 +4,11 @@ use std::{net::IpAddr, path::Path};
 
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use types::{AccessRole, Rights, StoreId, WallTime};
-use x509_parser::{extensions::GeneralName, x509::X509Name};
+use x509_parser::{
+    certificate::X509Certificate,
+    extensions::{GeneralName, ParsedExtension},
+    x509::X509Name,
+};
 
 use crate::Flaw;
 
@@ -58,7 +62,7 @@ impl Certificate {
             serial: hex(&x509.serial.to_bytes_be()),
             issuer: common_name(x509.issuer()).unwrap_or_default().to_owned(),
             hosts,
-            expires: WallTime(x509.validity().not_after.timestamp().max(0).cast_unsigned() * 1_000),
+            expires: expiry_of(&x509),
             ..Certificate::default()
         };
         // A claim may be a limit, so ignoring one that is not understood could grant too much.
@@ -92,6 +96,38 @@ pub(crate) fn decode_all(path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<
     all.ok()
         .filter(|all| !all.is_empty())
         .ok_or_else(|| Flaw::of_file(path, "it holds no certificate in PEM form"))
+}
+
+/// Returns the time at which the first of the CAs above a certificate expires. `chain` begins with that certificate.
+/// Other CAs do not count: during a rotation, ca.crt has one that expires sooner or later than the issuer.
+pub(crate) fn issuers_expire(chain: &[CertificateDer<'_>], trusted: &[CertificateDer<'_>]) -> WallTime {
+    let parsed = chain.iter().chain(trusted).flat_map(|der| x509_parser::parse_x509_certificate(der));
+    let mut parsed = parsed.map(|(_, x509)| x509);
+    let (mut next, mut expires) = (parsed.next(), WallTime(u64::MAX));
+    let mut cas: Vec<_> = parsed.collect();
+    while let Some(issued) = next {
+        // A CA that was renewed with its key may be there twice.
+        next = cas.extract_if(.., |ca| has_issued(ca, &issued)).max_by_key(expiry_of);
+        expires = next.iter().map(expiry_of).fold(expires, WallTime::min);
+    }
+    expires
+}
+
+/// Returns whether a certificate names a CA as its issuer. The ids of keys tell CAs with one name apart.
+fn has_issued(ca: &X509Certificate<'_>, issued: &X509Certificate<'_>) -> bool {
+    let own_key = ca.iter_extensions().find_map(|extension| {
+        let ParsedExtension::SubjectKeyIdentifier(id) = extension.parsed_extension() else { return None };
+        Some(id.0)
+    });
+    let named_key = issued.iter_extensions().find_map(|extension| {
+        let ParsedExtension::AuthorityKeyIdentifier(id) = extension.parsed_extension() else { return None };
+        id.key_identifier.as_ref().map(|id| id.0)
+    });
+    ca.subject() == issued.issuer() && own_key.zip(named_key).is_none_or(|(own, named)| own == named)
+}
+
+fn expiry_of(x509: &X509Certificate<'_>) -> WallTime {
+    WallTime(x509.validity().not_after.timestamp().max(0).cast_unsigned() * 1_000)
 }
 
 fn common_name<'a>(name: &'a X509Name<'_>) -> Option<&'a str> {

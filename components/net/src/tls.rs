@@ -27,7 +27,10 @@ use tokio::{net::TcpStream, sync::watch, time::timeout};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use types::{AccessRole, WallTime};
 
-use crate::{Certificate, Flaw, Stream, certificate::decode_all};
+use crate::{
+    Certificate, Flaw, Stream,
+    certificate::{decode_all, issuers_expire},
+};
 
 /// The CAs that the process trusts.
 pub const CA_FILE: &str = "ca.crt";
@@ -108,7 +111,7 @@ impl Tls {
         self.loaded().certificate.clone()
     }
 
-    /// Returns the time at which the last of the trusted CAs expires.
+    /// Returns the time at which the first of the CAs above the certificate of this process expires.
     #[must_use]
     pub fn ca_expires(&self) -> WallTime {
         self.loaded().ca_expires
@@ -179,12 +182,13 @@ impl fmt::Debug for Tls {
 
 impl Loaded {
     fn new(folder: &Path, [cas, chain, key]: &[Vec<u8>; 3]) -> Result<Loaded, Flaw> {
-        let (mut roots, mut ca_expires) = (RootCertStore::empty(), WallTime(0));
-        for ca in decode_all(&folder.join(CA_FILE), cas)? {
-            ca_expires = ca_expires.max(Certificate::parse(&ca).map_or(WallTime(u64::MAX), |ca| ca.expires));
+        let cas = decode_all(&folder.join(CA_FILE), cas)?;
+        let chain = decode_all(&folder.join(CERTIFICATE_FILE), chain)?;
+        let (mut roots, ca_expires) = (RootCertStore::empty(), issuers_expire(&chain, &cas));
+        for ca in cas {
             roots.add(ca).map_err(|error| Flaw::of_file(&folder.join(CA_FILE), error))?;
         }
-        let (roots, chain) = (Arc::new(roots), decode_all(&folder.join(CERTIFICATE_FILE), chain)?);
+        let roots = Arc::new(roots);
         // The parser's error may quote the key.
         let of_key = |cause| Flaw::of_file(&folder.join(KEY_FILE), cause);
         let key = PrivateKeyDer::from_pem_slice(key)

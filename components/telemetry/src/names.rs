@@ -140,7 +140,7 @@ metrics! {
     ACCESS_REFUSED = "sheaf_access_refused_total", Counter, ["reason"], "Connections and requests that this store refused because of their certificate or role.";
     TLS_HANDSHAKES = "sheaf_tls_handshakes_total", Counter, ["kind"], "Completed handshakes with callers: full or resumed.";
     TLS_RELOADS = "sheaf_tls_reloads_total", Counter, ["result"], "Changes of the certificate files, which this store accepted or refused.";
-    TLS_EXPIRY_SECONDS = "sheaf_tls_expiry_timestamp_seconds", Gauge, ["certificate"], "End of the validity of this store's certificate (store) and of its newest CA (ca), in seconds since 1970.";
+    TLS_EXPIRY_SECONDS = "sheaf_tls_expiry_timestamp_seconds", Gauge, ["certificate"], "End of the validity of this store's certificate (store) and of the first CA of its chain to expire (ca), in seconds since 1970.";
     AUDIT_LOST = "sheaf_audit_lost_lines_total", Counter, [], "Lines of the audit trail that could not be written.";
     SERVER_STREAMS = "sheaf_server_streams", Gauge, [], "Open BatchCommands streams.";
     SERVER_BATCHES_RECEIVED = "sheaf_server_batches_received_total", Counter, [], "Batches of commands received.";

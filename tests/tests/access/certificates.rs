@@ -108,6 +108,42 @@ async fn unusable_files_start_no_store_and_stop_no_running_one() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_earliest_expiry_of_a_companys_chain_is_reported() -> Result<()> {
+    for (root_days, intermediate_days, code) in [(900, 900, 0), (900, 20, 11), (20, 900, 11)] {
+        let mut cluster = start(1).await?;
+        let by = |ca: &str| format!("-CA ../{ca}/tls.crt -CAkey ../{ca}/tls.key");
+        openssl(&cluster, "root", "/CN=root", &format!("-days {root_days}"))?;
+        // Neither CA has issued anything here, and one has the name of the root.
+        openssl(&cluster, "next", "/CN=root", "-days 5000")?;
+        openssl(&cluster, "earlier", "/CN=earlier", "-days 1")?;
+        openssl(&cluster, "team", "/CN=team", &format!("{} -days {intermediate_days}", by("root")))?;
+        let claims = "-days 365 -addext basicConstraints=CA:false -addext subjectAltName=IP:127.0.0.1";
+        openssl(&cluster, "issued", "/CN=store-1/OU=sheaf:store", &format!("{} {claims}", by("team")))?;
+        openssl(&cluster, "ada", "/CN=ada/OU=sheaf:operator", &format!("{} {claims}", by("team")))?;
+
+        cluster.kill(0)?;
+        let joined = |names: &[&str]| -> Result<String> {
+            names.iter().map(|name| Ok(fs::read_to_string(cluster.certs(name).join("tls.crt"))?)).collect()
+        };
+        fs::copy(cluster.certs("issued/tls.key"), cluster.certs("store-1/tls.key"))?;
+        for (holder, own) in [("store-1", "issued"), ("ada", "ada")] {
+            fs::write(cluster.certs(holder).join("tls.crt"), joined(&[own, "team"])?)?;
+            fs::write(cluster.certs(holder).join("ca.crt"), joined(&["next", "root", "earlier"])?)?;
+        }
+        cluster.spawn(0)?;
+        eventually("the store to serve", PATIENCE, async || {
+            cluster.sheaf_as("ada", "key put a 1 --yes", 0).await?;
+            cluster.sheaf_as("ada", "check --only security", code).await.map(drop)
+        })
+        .await?;
+        let folder = cluster.certs("store-1").display().to_string();
+        let checked = Verb::run(&["cert", "check", "--dir", &folder]).await?;
+        assert_eq!(checked.output.contains("a CA of its chain expires soon"), code == 11, "{checked:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_operation_fails_while_the_ca_and_all_certificates_are_replaced() -> Result<()> {
     let cluster = start(3).await?;
     let load = Load::start(cluster.client_as("client").await?, 4, 64);

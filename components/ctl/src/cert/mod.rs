@@ -161,11 +161,15 @@ fn list(folder: &Path, is_check: bool) -> Result<Answer> {
         .map(|ca| Line { role: "ca".to_owned(), ..Line::new(ca, None) })
         .collect();
     for holder in holders(folder) {
-        let flaw = Tls::load(&holder).and_then(|tls| tls.check()).err();
-        lines.push(Line::new(
-            read(&holder.join(CERTIFICATE_FILE))?.swap_remove(0),
-            flaw.map(|flaw| flaw.text),
-        ));
+        let own = read(&holder.join(CERTIFICATE_FILE))?.swap_remove(0);
+        let problem = match Tls::load(&holder).and_then(|tls| tls.check().map(|()| tls.ca_expires())) {
+            Ok(expires) if expires < own.expires && Moment(expires.0).left() < EXPIRY_WARNING => {
+                Some(format!("a CA of its chain expires soon: {}", Moment(expires.0)))
+            }
+            Ok(_) => None,
+            Err(flaw) => Some(flaw.text),
+        };
+        lines.push(Line::new(own, problem));
     }
     let flawed_count = lines.iter().filter(|line| line.problem.is_some()).count();
     let head =
