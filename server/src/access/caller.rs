@@ -103,11 +103,26 @@ impl Caller {
         Err(Status::permission_denied(self.refuse(path, kind, text)))
     }
 
+    /// Refuses a call of a method that has no rule. Stock clients and browsers try such methods as a matter of course, so
+    /// only the attempts of callers without a role are recorded.
+    pub(crate) fn refuse_unknown(&self, path: &str) -> Status {
+        let text = "there is no such method or page".to_owned();
+        Status::unimplemented(if self.is_welcome() {
+            text
+        } else {
+            self.refuse(path, "unknown_method", text)
+        })
+    }
+
     /// Returns the check of the store ids that the caller claims.
     pub(crate) fn sender_check(self: Arc<Self>, path: String) -> SenderCheck {
         Arc::new(move |id| {
             let checked = self.certificate().map_or(Ok(()), |own| self.access.check_store(own, id));
-            checked.map_err(|text| Status::permission_denied(self.refuse(&path, "other_store", text)))
+            checked.map_err(|text| {
+                let target = format!("store {id}");
+                self.access.audit.record_refusal(&self.origin(), &path, &target, "other_store", &text);
+                Status::permission_denied(text)
+            })
         })
     }
 

@@ -73,7 +73,7 @@ impl Guard {
         }
         let permitted = match rule {
             Some(rule) => self.caller.check_call(request.uri().path(), rule),
-            None => Err(Status::unimplemented("there is no such method or page")),
+            None => Err(self.caller.refuse_unknown(request.uri().path())),
         };
         if let Err(status) = permitted {
             let code = if rule.is_some() { StatusCode::FORBIDDEN } else { StatusCode::NOT_FOUND };

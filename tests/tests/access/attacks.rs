@@ -27,7 +27,7 @@ use tokio_rustls::{
 };
 use tonic::Code;
 
-use crate::{PATIENCE, channel, noted, start};
+use crate::{PATIENCE, audited, channel, noted, start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_cannot_speak_for_another() -> Result<()> {
@@ -67,6 +67,8 @@ async fn a_store_cannot_speak_for_another() -> Result<()> {
         assert!(AdminClient::new(channel).register_store(RegisterStore { store }).await.is_err());
     }
     noted(&cluster, "other_store", &format!("is not that of store {victim}")).await?;
+    audited(&cluster, "operator", &[&format!("pinned store StoreTransport/Lane store {victim} refused")])
+        .await?;
     cluster.whole(3).await
 }
 

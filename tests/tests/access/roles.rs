@@ -154,6 +154,8 @@ async fn changes_and_refusals_are_audited_and_no_secret_leaks() -> Result<()> {
     cluster.sheaf("region split 2 --at planted-zone --yes", 5).await?;
     cluster.sheaf("setting set balancing off --expect on --yes", 0).await?;
     cluster.sheaf_as("reader", "store drain 2 --yes", 5).await?;
+    assert!(cluster.get_as("nobody", 0, "/debug/pprof").await?.starts_with("HTTP/1.1 404"));
+    noted(&cluster, "unknown_method", "no such method").await?;
     assert_eq!(cluster.json("setting get balancing", 0).await?["by"], "operator");
     let lines = [
         "operator operator Admin/SplitRegion region 2 accepted 127.0.0.1:",
@@ -161,6 +163,7 @@ async fn changes_and_refusals_are_audited_and_no_secret_leaks() -> Result<()> {
         "operator operator Admin/ChangeSettings balancing = false accepted",
         "store Admin/RegisterStore the store at",
         "reader reader Admin/Drain refused:",
+        "anonymous none /debug/pprof refused: there is no such method",
     ];
     audited(&cluster, "operator", &lines).await?;
 
