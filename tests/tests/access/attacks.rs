@@ -17,6 +17,7 @@ use tokio::{
 };
 use tokio_rustls::{
     TlsConnector,
+    client::TlsStream,
     rustls::{
         ClientConfig, RootCertStore, SupportedProtocolVersion,
         crypto::ring,
@@ -96,14 +97,13 @@ async fn a_stranger_gets_no_memory_for_a_large_health_check() -> Result<()> {
     Ok(())
 }
 
-/// Gets a page over TLS, with the operator's certificate and the key of `key_owner`, or with neither.
+/// Connects over TLS, with the operator's certificate and the key of `key_owner`, or with neither.
 #[expect(deprecated, reason = "the stores use the same provider")]
-async fn get(
+pub(crate) async fn connect(
     cluster: &Cluster,
     version: &'static SupportedProtocolVersion,
     key_owner: Option<&str>,
-    path: &str,
-) -> Result<String> {
+) -> Result<TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(cluster.certs("ca.crt"))?)?;
     let config = ClientConfig::builder_with_provider(ring::default_provider().into())
@@ -123,8 +123,17 @@ async fn get(
         }
     };
     let socket = TcpStream::connect(&cluster.addresses()[0]).await?;
-    let (mut stream, mut text) =
-        (TlsConnector::from(Arc::new(config)).connect("127.0.0.1".try_into()?, socket).await?, String::new());
+    Ok(TlsConnector::from(Arc::new(config)).connect("127.0.0.1".try_into()?, socket).await?)
+}
+
+/// Gets a page over such a connection.
+pub(crate) async fn get(
+    cluster: &Cluster,
+    version: &'static SupportedProtocolVersion,
+    key_owner: Option<&str>,
+    path: &str,
+) -> Result<String> {
+    let (mut stream, mut text) = (connect(cluster, version, key_owner).await?, String::new());
     stream
         .write_all(format!("GET {path} HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").as_bytes())
         .await?;

@@ -73,6 +73,24 @@ async fn both_sides_name_the_flaw_of_a_connection() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn plaintext_leaves_loopback_only_with_insecure_and_status_says_so() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let start = format!("start --single --data-dir {} --addr 0.0.0.0:0", folder.path().display());
+    fails_with(&format!("{start} --advertise-addr 127.0.0.1:9"), 5, "is not a loopback address").await?;
+    // With the flag, the store passes that check. It ends at the next one, so it never serves on an open address.
+    fails_with(&format!("{start} --insecure"), 2, "name one with --advertise-addr").await?;
+
+    for is_insecure in [false, true] {
+        let configuration = format!("insecure = {is_insecure}");
+        let cluster = Cluster::start(Options { stores: 1, configuration, ..Options::default() }).await?;
+        let status = cluster.sheaf("status", 0).await?.output;
+        assert_eq!(status.lines().take(2).any(|line| line.starts_with("INSECURE")), is_insecure, "{status}");
+        cluster.sheaf("check --only security", if is_insecure { 11 } else { 0 }).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unusable_files_start_no_store_and_stop_no_running_one() -> Result<()> {
     let cluster = start(1).await?;
     let start =

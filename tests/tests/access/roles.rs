@@ -4,10 +4,16 @@ use std::{fs, path::Path, time::Instant};
 
 use anyhow::{Context, Result, ensure};
 use client::KeyRange;
-use tests::{eventually, streamed};
-use tonic::Code;
+use proto::{
+    kvrpcpb::{self, RawPutRequest},
+    tikvpb::tikv_client::TikvClient,
+};
+use tests::{Verb, eventually, streamed};
+use tokio::{io::copy_bidirectional, net::TcpListener, task::JoinSet};
+use tokio_rustls::rustls::version::TLS13;
+use tonic::{Code, transport::Endpoint};
 
-use crate::{PATIENCE, audited, channel, noted, start};
+use crate::{PATIENCE, attacks, audited, channel, noted, start, words};
 
 /// One caller for each role, one whose role is revoked, and one without a certificate.
 const CALLERS: [&str; 6] = ["store-1", "client", "operator", "reader", "revoked", "nobody"];
@@ -84,6 +90,53 @@ async fn every_method_and_page_answers_its_roles_and_no_others() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tls_without_a_certificate_reaches_only_the_health_checks() -> Result<()> {
+    let cluster = start(1).await?;
+    // gRPC's client speaks plaintext to this listener, which passes its bytes on over TLS.
+    let relay = TcpListener::bind("127.0.0.1:0").await?;
+    let endpoint = Endpoint::new(format!("http://{}", relay.local_addr()?))?;
+    for path in methods()? {
+        let (channel, accepted) = tokio::join!(endpoint.connect(), relay.accept());
+        let (channel, mut inner) = (channel?, accepted?.0);
+        let mut outer = attacks::connect(&cluster, &TLS13, None).await?;
+        let mut copying = JoinSet::new();
+        copying.spawn(async move { copy_bidirectional(&mut inner, &mut outer).await });
+        let status = streamed(&channel, path, futures::stream::iter([Default::default()])).await.err();
+        let is_refused = status.as_ref().is_some_and(|status| {
+            status.code() == Code::Unauthenticated && status.message().contains("shows no certificate")
+        });
+        ensure!(is_refused != allowed(path).contains(&"nobody"), "{path}: {status:?}");
+    }
+    for path in PAGES {
+        let response = attacks::get(&cluster, &TLS13, None, path).await?;
+        let code = if allowed(path).contains(&"nobody") { "HTTP/1.1 200" } else { "HTTP/1.1 403" };
+        ensure!(response.starts_with(code), "{path}: {response}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_limited_client_cannot_use_a_session() -> Result<()> {
+    let cluster = start(1).await?;
+    cluster.cert("client shop --prefix shop/")?;
+    let epoch = cluster.first_region().await?.region.context("a region")?.region_epoch;
+    for (name, sheaf_client_id, is_refused) in [("shop", 7, true), ("shop", 0, false), ("client", 7, false)] {
+        let context = Some(kvrpcpb::Context {
+            region_id: 2,
+            region_epoch: epoch,
+            sheaf_client_id,
+            sheaf_sequence: 1,
+            ..Default::default()
+        });
+        let put = RawPutRequest { context, key: "shop/a".into(), value: "1".into(), ..Default::default() };
+        let answer = TikvClient::new(channel(&cluster, name, 0)?).raw_put(put).await?.into_inner();
+        assert_eq!(answer.error.contains("has no sessions"), is_refused, "{name}: {answer:?}");
+        assert_eq!(cluster.client().await?.get("shop/a").await?.is_none(), is_refused, "{name}: {answer:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_limited_client_learns_nothing_of_other_keys() -> Result<()> {
     let cluster = start(1).await?;
     cluster.cert("client shop --prefix shop/")?;
@@ -131,8 +184,8 @@ async fn a_revocation_ends_open_streams_on_all_stores_and_outlasts_placement() -
     }
     println!("all streams have ended {:?} after the command began", began.elapsed());
 
-    for (name, words) in [("operator", "last operator"), ("store-2", "uses this certificate")] {
-        assert!(cluster.sheaf(&format!("role revoke {name} --yes"), 5).await?.error.contains(words));
+    for (name, reason) in [("operator", "last operator"), ("store-2", "uses this certificate")] {
+        assert!(cluster.sheaf(&format!("role revoke {name} --yes"), 5).await?.error.contains(reason));
     }
     cluster.signal(0, rustix::process::Signal::TERM)?;
     cluster.wait(0)?;
@@ -144,6 +197,51 @@ async fn a_revocation_ends_open_streams_on_all_stores_and_outlasts_placement() -
     .await?;
     assert!(cluster.sheaf_as("client", "key get a", 5).await?.error.contains("is revoked"));
     noted(&cluster, "revoked", "is revoked").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revoked_serial_number_ends_one_certificate_of_a_name_on_all_stores() -> Result<()> {
+    let cluster = start(3).await?;
+    cluster.whole(3).await?;
+    cluster.cert("client shop --prefix shop/")?;
+    let folder = cluster.certs("").display().to_string();
+    let listed = words(&Verb::run(&["cert", "list", "--dir", &folder]).await?.output);
+    for part in ["8 certificates, 0 with a problem", "store-2 store 127.0.0.1", "shop client \"shop/…\""] {
+        assert!(listed.contains(part), "{part} is not in {listed}");
+    }
+    let shop = cluster.certs("shop").display().to_string();
+    let listed = Verb::run(&["cert", "list", "--dir", &shop, "-o", "json"]).await?.output;
+    let listed: serde_json::Value = serde_json::from_str(&listed)?;
+    let serial = listed["certificates"][1]["serial"].as_str().context("a serial number")?;
+    fs::rename(shop, cluster.certs("stolen"))?;
+    cluster.cert("client shop --prefix shop/")?;
+    let answer_everywhere = async |name, code: &str| {
+        for at in 0..3 {
+            ensure!(
+                cluster.get_as(name, at, "/pd/api/v1/regions").await?.starts_with(code),
+                "{name} at {at}"
+            );
+        }
+        Ok(())
+    };
+    answer_everywhere("stolen", "HTTP/1.1 200").await?;
+
+    let began = Instant::now();
+    cluster.sheaf(&format!("role revoke serial:{} --yes", serial.to_uppercase()), 0).await?;
+    eventually("the revocation", PATIENCE, async || answer_everywhere("stolen", "HTTP/1.1 403").await)
+        .await?;
+    println!("all stores refuse the certificate {:?} after the command began", began.elapsed());
+    answer_everywhere("shop", "HTTP/1.1 200").await?;
+
+    // A grant to the name does not bring the certificate back.
+    cluster.sheaf("role grant shop client --prefix bill/ --yes", 0).await?;
+    eventually("the table", PATIENCE, async || {
+        let table = words(&cluster.sheaf("role list", 0).await?.output);
+        ensure!(table.contains(&format!("NAME ROLE serial:{serial} none shop client \"bill/…\"")), "{table}");
+        Ok(())
+    })
+    .await?;
+    answer_everywhere("stolen", "HTTP/1.1 403").await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
