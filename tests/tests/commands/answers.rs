@@ -5,7 +5,10 @@ use std::{process::Stdio, time::Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tests::{Cluster, Fsync, Options, eventually};
-use tokio::process::{Child, Command};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::{Child, Command},
+};
 
 use crate::END_TIMEOUT;
 
@@ -20,6 +23,18 @@ fn load(cluster: &Cluster, flags: &str) -> Result<Child> {
         .stdout(Stdio::null())
         .kill_on_drop(true)
         .spawn()?)
+}
+
+#[tokio::test]
+async fn bench_says_that_no_store_answers_while_it_still_retries() -> Result<()> {
+    let nobody = tests::free_address()?;
+    let mut command = Command::new(tests::binary()?);
+    command.args(["bench", "put", "--addr", &nobody]).stderr(Stdio::piped()).kill_on_drop(true);
+    let mut bench = command.spawn()?;
+    let first = BufReader::new(bench.stderr.take().context("it is piped")?).lines().next_line().await?;
+    let expected = format!("no store answers at {nobody} yet; retrying");
+    ensure!(first.as_ref().is_some_and(|line| line.starts_with(&expected)), "{first:?}");
+    Ok(())
 }
 
 /// Waits until `check` names a limit, on these stores if any are given. Other tests may add a want of processors to it, but
