@@ -5,10 +5,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use tests::{Cluster, Options, eventually};
 
 const PATIENCE: Duration = Duration::from_secs(120);
+
+/// The longest time for the recovery of 1,000 regions. It usually takes a second.
+const RECOVERY_MAX: Duration = Duration::from_secs(30);
+
+/// The number of writes by which the log of one region is longer than the others.
+const EXTRA_WRITES: u64 = 50;
 
 const REFUSED: i32 = 5;
 const TIMED_OUT: i32 = 7;
@@ -24,15 +30,20 @@ async fn one_store_recovers_a_thousand_regions() -> Result<()> {
     let file = folder.path().join("plan.json").display().to_string();
     let (plan, apply) = (format!("recover plan --out {file}"), format!("recover apply {file} --yes"));
     refused(&cluster, &format!("{plan} --lost 1,2"), "is alive").await?;
+    let survivor = cluster.store_id(2).await?;
     cluster.kill(0)?;
     refused(&cluster, &plan, "still has a majority").await?;
     // Both remaining stores have to take these writes.
-    cluster.client().await?.batch_put(keys.iter().map(|key| (key.clone(), "before"))).await?;
+    let client = cluster.client().await?;
+    client.batch_put(keys.iter().map(|key| (key.clone(), "before"))).await?;
+    for _ in 0..EXTRA_WRITES {
+        client.put("key-0500", "before").await?;
+    }
     cluster.kill(1)?;
     cluster.sheaf("recover verify", UNAVAILABLE).await?;
     eventually("ten seconds of silence", PATIENCE, async || cluster.sheaf(&plan, 0).await.map(drop)).await?;
     let shown = cluster.sheaf(&format!("recover show {file}"), 0).await?;
-    ensure!(shown.output.contains("1,001 regions"), "{shown:?}");
+    check_shown(&shown.output, survivor)?;
 
     let written = fs::read_to_string(&file)?;
     fs::write(&file, written.replace("key-0500", "key-0501"))?;
@@ -47,6 +58,7 @@ async fn one_store_recovers_a_thousand_regions() -> Result<()> {
     cluster.sheaf(&apply, 0).await?;
     cluster.sheaf("recover verify", 0).await?;
     println!("1,000 regions are recovered after {:.1?}", began.elapsed());
+    ensure!(began.elapsed() < RECOVERY_MAX, "the recovery took {:.1?}", began.elapsed());
     let client = cluster.client().await?;
     for key in &keys {
         ensure!(client.get(key.clone()).await?.is_some_and(|value| value == "before"), "{key} is lost");
@@ -63,6 +75,25 @@ async fn one_store_recovers_a_thousand_regions() -> Result<()> {
         .await?;
     }
     cluster.sheaf("recover verify", 0).await.map(drop)
+}
+
+/// Checks that `recover show` names the survivor of a region, the end of its log, and the writes that may be lost.
+fn check_shown(text: &str, survivor: u64) -> Result<()> {
+    ensure!(text.contains("1,001 regions") && text.contains("even if they were acknowledged"), "{text}");
+    let last_index = |keys: &str| -> Result<u64> {
+        let (_, row) = text.lines().find_map(|line| line.split_once(keys)).context("the region has a row")?;
+        let words: Vec<_> = row.split_whitespace().collect();
+        let ["store", store, term, index, "writes", "of", "the", "last", _, ..] = words[..] else {
+            bail!("the row of {keys} ends with {row}")
+        };
+        ensure!(store.parse() == Ok(survivor) && term.parse::<u64>()? > 0, "{row}");
+        Ok(index.parse()?)
+    };
+    let (long, short) =
+        (last_index(r#""key-0500" to "key-0501""#)?, last_index(r#""key-0501" to "key-0502""#)?);
+    // Each election adds an entry, too.
+    ensure!(long > EXTRA_WRITES && long > short + EXTRA_WRITES / 2, "the logs end at {long} and {short}");
+    Ok(())
 }
 
 /// Waits until a command is refused for this reason. Another one may come first, for ten seconds after a store's death.
