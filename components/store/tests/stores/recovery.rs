@@ -112,6 +112,41 @@ fn the_fence_outlives_a_restart_and_a_living_store_holds_everything_up() {
     assert_eq!(cluster.leader(RegionId::FIRST), Some(FIRST));
 }
 
+/// Orders a store to discard its peer of region 2, and returns whether it still has the region's data.
+fn keeps_data_after_discard(cluster: &mut Cluster, store: StoreId) -> bool {
+    cluster.store(store).recover(RecoveryOrder::Discard(vec![RegionId::FIRST])).expect("the order is taken");
+    cluster.advance(Duration::from_secs(3));
+    let has_peer = cluster.picture(store, RegionId::FIRST).is_some();
+    assert_eq!(cluster.stored(store, "a").is_some(), has_peer, "the data ends with the peer");
+    has_peer
+}
+
+#[test]
+fn a_peer_without_a_leader_is_discarded_only_behind_the_fence() {
+    let mut cluster = survivor();
+    cluster.pass(Duration::from_secs(11));
+    assert!(keeps_data_after_discard(&mut cluster, FIRST), "the other stores may return");
+    cluster.store(FIRST).recover(RecoveryOrder::Fence(vec![SECOND, THIRD])).expect("both are silent");
+    assert!(!keeps_data_after_discard(&mut cluster, FIRST));
+    cluster.lose_power(&[FIRST], &[FIRST]);
+    cluster.advance(Duration::from_secs(3));
+    assert!(cluster.picture(FIRST, RegionId::FIRST).is_none() && !cluster.has_remains(FIRST));
+}
+
+#[test]
+fn a_peer_with_a_leader_is_not_discarded() {
+    let mut cluster = Cluster::with_stores(3);
+    cluster.grow_to_three_voters();
+    assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
+    cluster.lose_power(&[THIRD], &[]);
+    cluster.pass(Duration::from_secs(11));
+    for store in [SECOND, FIRST] {
+        cluster.store(store).recover(RecoveryOrder::Fence(vec![THIRD])).expect("it is silent");
+        assert!(keeps_data_after_discard(&mut cluster, store), "store {store}");
+    }
+    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+}
+
 #[test]
 fn a_region_begins_anew_where_its_keys_are_free() {
     let mut cluster = Cluster::with_stores(2);
