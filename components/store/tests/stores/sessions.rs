@@ -11,6 +11,7 @@ use types::{
 use crate::{
     CHILD, FIRST,
     cluster::{Cluster, led_on},
+    merges::{merge_of, two_regions},
 };
 
 const SECOND: StoreId = StoreId(1_001);
@@ -143,6 +144,31 @@ fn a_child_of_a_split_gives_the_answers_of_its_parent() {
         let repeated = cluster.submit_as(RegionId::FIRST, stamp(1), swap(None, "1"));
         assert!(matches!(repeated, Err(Error::KeyNotInRegion { .. })), "{repeated:?}");
     });
+}
+
+/// The session has written to both regions, and only the source has the answers for its own key.
+#[test]
+fn a_merged_region_gives_the_answers_of_target_and_source() {
+    let mut cluster = two_regions(SECOND);
+    let of_target = Command::Put(Pair { key: "a".into(), value: "first".into(), ttl_seconds: 0 });
+    assert_eq!(cluster.submit_as(CHILD, stamp(8), Command::Delete { key: "z".into() }), Ok(Outcome::Done));
+    assert_eq!(cluster.submit_as(RegionId::FIRST, stamp(9), of_target.clone()), Ok(Outcome::Done));
+    send_all(&mut cluster, CHILD);
+    assert_eq!(cluster.put_to(RegionId::FIRST, "a", "other"), Ok(Outcome::Done));
+    assert_eq!(cluster.put_to(CHILD, "z", "other"), Ok(Outcome::Done));
+    let merge = merge_of(&cluster, 8).expect("both are led");
+    assert_eq!(cluster.admin(FIRST, merge), Ok(()));
+    let stores = cluster.stores();
+    for _ in 0..2 {
+        send_all(&mut cluster, RegionId::FIRST);
+        assert_eq!(cluster.submit_as(RegionId::FIRST, stamp(9), of_target.clone()), Ok(Outcome::Done));
+        cluster.advance(Duration::from_secs(1));
+        for (store, key) in stores.iter().flat_map(|store| [(*store, "a"), (*store, "z")]) {
+            assert_eq!(cluster.stored(store, key).as_deref(), Some(&b"other"[..]), "{key} on {store}");
+        }
+        cluster.lose_power(&stores, &stores);
+        cluster.advance(Duration::from_secs(5));
+    }
 }
 
 /// The split's record is durable, and its effect is not flushed: the replay copies the sessions.

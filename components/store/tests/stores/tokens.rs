@@ -13,7 +13,9 @@ use types::{Answer, Command, Index, Outcome, Pair, RegionId, ReplicaRead, Reques
 use crate::{
     CHILD, FIRST,
     cluster::{Cluster, Pending},
-    get, value,
+    get,
+    merges::{merge_of, two_regions},
+    value,
 };
 
 const SECOND: StoreId = StoreId(1_001);
@@ -180,6 +182,33 @@ fn a_child_has_what_its_parent_had_and_the_parent_lacks_what_the_child_got() {
     let refused = read(&mut cluster, THIRD, RegionId::FIRST, "z", of_child);
     assert_eq!(refused, Err(Error::DataNotReady(RegionId::FIRST)), "it still takes the key for its own");
     assert_eq!(read(&mut cluster, THIRD, RegionId::FIRST, "z", of_parent), value("1"), "that much it has");
+}
+
+#[test]
+fn a_merged_region_has_what_its_source_had_and_the_source_lacks_what_came_later() {
+    let mut cluster = two_regions(SECOND);
+    for _ in 0..20 {
+        put(&mut cluster, CHILD, "y", "earlier");
+    }
+    let of_source = put(&mut cluster, CHILD, "z", "2");
+    // The third store takes part in the source's end, but its target learns nothing of it.
+    cluster.lose(|_, to, message| {
+        to == THIRD && matches!(message, StoreMessage::Raft(sent) if sent.region_id == RegionId::FIRST)
+    });
+    let merge = merge_of(&cluster, 8).expect("both are led");
+    assert_eq!(cluster.admin(FIRST, merge), Ok(()));
+    cluster.advance(Duration::from_millis(200));
+    let merged = cluster.picture(SECOND, RegionId::FIRST).expect("it goes on");
+    assert!(merged.applied.index < of_source.index, "its log is shorter than the source's");
+    assert_eq!(read(&mut cluster, SECOND, RegionId::FIRST, "z", of_source), value("2"));
+
+    let of_merged = put(&mut cluster, RegionId::FIRST, "z", "3");
+    assert_eq!(read(&mut cluster, SECOND, RegionId::FIRST, "z", of_merged), value("3"));
+    assert_eq!(cluster.find_region(THIRD, "z"), Some(CHILD));
+    assert_eq!(read(&mut cluster, THIRD, CHILD, "z", of_merged), Err(Error::DataNotReady(CHILD)));
+    cluster.lose_nothing();
+    cluster.advance(Duration::from_secs(3));
+    assert_eq!(read(&mut cluster, THIRD, RegionId::FIRST, "z", of_merged), value("3"));
 }
 
 /// A client of another cluster, or a liar, costs a read that waits for a moment.
