@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use raft::MessageBody;
 use store::{AdminAction, Error, RegionPicture, StoreMessage};
-use types::{Index, KeyRange, Outcome, Peer, PeerId, PeerRole, RecoveryOrder, RegionId, StoreId};
+use types::{Goal, Index, KeyRange, Outcome, Peer, PeerId, PeerRole, RecoveryOrder, RegionId, StoreId};
 
 use crate::{
     CHILD, FIRST,
@@ -186,6 +186,64 @@ fn a_source_stays_sealed_over_a_restart() {
     cluster.lose_nothing();
     assert!(cluster.finish(write).is_err());
     check_merged(&mut cluster, "1");
+}
+
+/// After the start no entry of the failed merge is in a log, so only the rows say that both regions are free.
+#[test]
+fn a_source_stays_thawed_over_a_restart() {
+    let mut cluster = two_regions(SECOND);
+    let first = merge_in_part(&mut cluster, THIRD, &[(SOURCE, 0)]);
+    assert!(matches!(cluster.finish(first), Err(Error::Refused(_))));
+    cluster.lose_nothing();
+    cluster.advance(Duration::from_secs(1));
+    let stores = cluster.stores();
+    for region_id in [TARGET, SOURCE] {
+        let end = peer(&cluster, FIRST, region_id).last.index;
+        for _ in 0..200 {
+            assert_eq!(
+                cluster.put_to(region_id, if region_id == SOURCE { "y" } else { "b" }, "later"),
+                Ok(Outcome::Done)
+            );
+        }
+        cluster.advance(Duration::from_secs(1));
+        assert!(stores.iter().all(|store| cluster.truncated(*store, region_id) >= end), "region {region_id}");
+    }
+    cluster.lose_power(&stores, &stores);
+    cluster.advance(Duration::from_secs(4));
+    for store in stores {
+        let survey = cluster.store(store).survey(Vec::new()).expect("memory does not fail");
+        assert!(!survey.peers.iter().any(|peer| peer.is_merging), "store {store}");
+    }
+    assert_eq!(cluster.put_to(SOURCE, "z", "thawed"), Ok(Outcome::Done));
+    merge(&mut cluster, 9);
+    check_merged(&mut cluster, "thawed");
+}
+
+/// The target of one merge is the source of the next one, before the third store has carried out the first.
+#[test]
+fn a_region_absorbs_one_neighbour_and_ends_in_the_other() {
+    let middle = RegionId(11);
+    for loses_power in [false, true] {
+        let mut cluster = two_regions(SECOND);
+        let AdminAction::Split(mut split) = cluster.split_at(FIRST, "f", 8) else { panic!("it is a split") };
+        split.children[0].region_id = middle;
+        split.children[0].peer_ids.iter_mut().for_each(|id| id.0 += 1);
+        assert_eq!(cluster.admin(FIRST, AdminAction::Split(split)), Ok(()));
+        cluster.advance(Duration::from_millis(300));
+        cluster.hang(THIRD, "apply-0");
+        for (target, source, change_id) in [(middle, SOURCE, 9), (TARGET, middle, 10)] {
+            assert_eq!(cluster.put_to(source, "z", &change_id.to_string()), Ok(Outcome::Done));
+            let region = |id| peer(&cluster, FIRST, id).region.expect("it has data");
+            let (goal, epoch) = (Goal::absorbing(&region(source)), Some(region(target).epoch));
+            assert_eq!(cluster.admin_of(FIRST, target, AdminAction::Goal { goal, epoch, change_id }), Ok(()));
+        }
+        assert_eq!(cluster.ranges(THIRD).len(), 3);
+        if loses_power {
+            cluster.lose_power(&[THIRD], &[THIRD]);
+        }
+        cluster.resume(THIRD, "apply-0");
+        check_merged(&mut cluster, "10");
+    }
 }
 
 #[test]
