@@ -101,11 +101,16 @@ impl Unread {
     /// Returns once the client has read nothing of a stream's answers for too long.
     pub(super) async fn timed_out(&self) {
         loop {
-            tokio::time::sleep(UNREAD_TIMEOUT).await;
-            if self.streams.lock().values().any(|waiting| waiting.since.elapsed() >= UNREAD_TIMEOUT) {
+            let left = UNREAD_TIMEOUT.saturating_sub(self.longest_wait());
+            if left.is_zero() {
                 return;
             }
+            tokio::time::sleep(left).await;
         }
+    }
+
+    fn longest_wait(&self) -> Duration {
+        self.streams.lock().values().map(|waiting| waiting.since.elapsed()).max().unwrap_or_default()
     }
 }
 
@@ -212,5 +217,55 @@ impl AsRef<[u8]> for LeavingFrame {
 impl Drop for LeavingFrame {
     fn drop(&mut self) {
         self.unread.on_frame_left(self.stream);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt, future::poll_fn};
+
+    use super::{super::memory::LedgerSlot, *};
+
+    /// Returns an answer of three pieces.
+    fn answer(unread: &Arc<Unread>) -> LeavingBody {
+        let body = Body::from(vec![7; 3 * PIECE_BYTES_MAX]);
+        LeavingBody::new(body, ConnectionMemory::new(LedgerSlot::default()), Arc::clone(unread), None)
+    }
+
+    /// Takes the next piece, as the network does when the client has read the last one.
+    async fn take_piece(body: &mut LeavingBody) {
+        let piece = poll_fn(|context| Pin::new(&mut *body).poll_frame(context)).await;
+        assert!(piece.expect("a piece is left").expect("memory does not fail").is_data());
+    }
+
+    /// Makes all pending answers older, and returns whether the connection has timed out.
+    fn is_timed_out_after(unread: &Unread, time: Duration) -> bool {
+        for waiting in unread.streams.lock().values_mut() {
+            waiting.since = waiting.since.checked_sub(time).expect("an instant may lie in the past");
+        }
+        unread.timed_out().now_or_never().is_some()
+    }
+
+    #[tokio::test]
+    async fn a_client_times_out_if_it_reads_nothing_of_one_stream() {
+        let unread = Arc::default();
+        let (mut stuck, mut read) = (answer(&unread), answer(&unread));
+        take_piece(&mut stuck).await;
+        take_piece(&mut read).await;
+        assert!(!is_timed_out_after(&unread, UNREAD_TIMEOUT / 2));
+        take_piece(&mut read).await;
+        assert!(is_timed_out_after(&unread, UNREAD_TIMEOUT / 2));
+    }
+
+    #[tokio::test]
+    async fn a_client_that_reads_slowly_or_has_read_everything_does_not_time_out() {
+        let unread = Arc::default();
+        let mut body = answer(&unread);
+        for _ in 0..3 {
+            take_piece(&mut body).await;
+            assert!(!is_timed_out_after(&unread, UNREAD_TIMEOUT / 2));
+        }
+        drop(body);
+        assert!(!is_timed_out_after(&unread, UNREAD_TIMEOUT));
     }
 }
