@@ -157,7 +157,11 @@ fn run_start(args: StartArgs) -> Result<()> {
     if is_check {
         return start::check(&settings).map(|()| print_line("The store can start. Nothing was started."));
     }
-    start::start(settings, exits_with_parent)
+    let format = settings.log_format;
+    if let Err(failure) = start::start(settings, exits_with_parent) {
+        start::end_with(format, &failure);
+    }
+    Ok(())
 }
 
 /// The flags as configuration keys; a flag of its own is stronger than `--set`.

@@ -11,7 +11,7 @@ use std::{fs, time::Duration};
 use anyhow::{Context, Result, bail, ensure};
 use check::history::Violation;
 use proto::{kvrpcpb as kv, tikvpb::tikv_client::TikvClient};
-use tests::{Cluster, Fsync, Load, Options, Tail, eventually};
+use tests::{Cluster, Fsync, Load, Options, Tail, Verb, eventually};
 
 const KEYS: u64 = 12;
 const CLIENTS: u64 = 8;
@@ -161,6 +161,43 @@ async fn a_failed_fsync_stops_the_store_with_a_message() -> Result<()> {
     load.run_for(500).await?;
     println!("{:?}", load.finish().await?);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_that_fails_keeps_to_its_json_log() -> Result<()> {
+    let configuration = "log_format = \"json\"".to_owned();
+    let options = Options { stores: 1, has_power_supply: true, configuration, ..Options::default() };
+    let mut cluster = Cluster::start(options).await?;
+
+    // A second store fails at its start, because the first one has the port. No filter hides that.
+    let (address, folder) = (&cluster.addresses()[0], tempfile::tempdir()?);
+    let line = format!(
+        "start --single --log-format json --set log_filter=off --addr {address} --data-dir {}",
+        folder.path().display()
+    );
+    let refused = Verb::run(&line.split(' ').collect::<Vec<_>>()).await?;
+    assert_eq!(refused.code, Some(1));
+    let line = line_with_hint(&refused.error)?;
+    assert_eq!(line["message"], format!("listen on {address}"));
+    assert!(line["cause"].to_string().contains("in use"), "{line}");
+
+    let client = cluster.client().await?;
+    cluster.set_fsync(0, Fsync::Fails).await?;
+    let writing = tokio::spawn(async move { client.put("key", "value").await });
+    assert_eq!(cluster.wait(0)?.code(), Some(1));
+    writing.abort();
+    let line = line_with_hint(&cluster.log(0))?;
+    assert!(line["message"].to_string().contains("Input/output error"), "{line}");
+    assert!(line["hint"].to_string().contains("keep this data directory"), "{line}");
+    Ok(())
+}
+
+/// Checks that every line of a log is JSON, and returns the error that has a hint.
+fn line_with_hint(log: &str) -> Result<serde_json::Value> {
+    let parse = |line| serde_json::from_str(line).with_context(|| format!("{line:?} is not JSON"));
+    let lines = log.lines().map(parse).collect::<Result<Vec<serde_json::Value>>>()?;
+    let found = lines.into_iter().find(|line| line["level"] == "ERROR" && line["hint"].is_string());
+    found.with_context(|| format!("no error has a hint in {log}"))
 }
 
 /// The leader counts its own vote only for entries on its own disk. The other two stores are a majority without it.

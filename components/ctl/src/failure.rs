@@ -2,6 +2,8 @@
 
 use std::{error::Error, fmt};
 
+use crate::moment::Moment;
+
 /// An error that ends a command.
 #[derive(Debug)]
 pub struct Failure {
@@ -70,6 +72,18 @@ impl Failure {
     /// Returns the exit code of the program.
     pub fn exit_code(&self) -> u8 {
         self.code.number()
+    }
+
+    /// Returns the failure as a line of a store's JSON log.
+    pub fn to_log_line(&self) -> String {
+        let line = serde_json::json!({
+            "timestamp": Moment::now(),
+            "level": "ERROR",
+            "message": self.message,
+            "cause": (!self.causes.is_empty()).then(|| self.causes.join(": ")),
+            "hint": self.hint,
+        });
+        line.to_string()
     }
 
     /// Returns true if another store, or the same one a little later, may answer the same question.

@@ -40,6 +40,7 @@ impl Verdict {
 impl Events {
     fn end_as_removed(&self) {
         fatal(
+            self.state.settings.log_format,
             &self.path,
             "this store was removed from its cluster and never comes back under its id",
             REMOVED,

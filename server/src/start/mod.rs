@@ -9,6 +9,7 @@ mod sole;
 mod stop;
 
 use std::{
+    backtrace::Backtrace,
     io::ErrorKind,
     net::{SocketAddr, ToSocketAddrs},
     path::Path,
@@ -16,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use telemetry::{Exporter, Journal};
+use telemetry::{Exporter, Journal, LogFormat};
 use tokio::{
     net::TcpListener,
     runtime::{Builder, Handle, Runtime},
@@ -46,7 +47,7 @@ pub(crate) fn start(settings: Settings, ends_with_parent: bool) -> Result<()> {
         tracing::warn!(variable, nearest, "ignoring an environment variable that is not a setting");
     }
     let exporter = Exporter::install().map_err(|error| Failure::new(Code::Failed, error.to_string()))?;
-    abort_on_panic();
+    abort_on_panic(settings.log_format);
     let (runtime, handshakes) =
         (start_runtime("runtime", settings.runtime_thread_count)?, start_runtime("handshakes", 1)?);
     let result =
@@ -214,19 +215,39 @@ async fn upkeep(state: Arc<State>) {
 }
 
 /// Ends the process on a panic of any thread: half a store is worse than none.
-fn abort_on_panic() {
+fn abort_on_panic(format: LogFormat) {
+    const MESSAGE: &str = "a panic is a defect of sheaf: the process ends";
     let default = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        default(panic);
-        tracing::error!(%panic, "a panic is a defect of sheaf: the process ends");
+        match format {
+            LogFormat::Text => {
+                default(panic);
+                tracing::error!(%panic, "{MESSAGE}");
+            }
+            LogFormat::Json => {
+                let message = format!("{MESSAGE}: {panic}\n{}", Backtrace::capture());
+                print_error(&Failure::new(Code::Failed, message).to_log_line());
+            }
+        }
         std::process::abort();
     }));
 }
 
-/// Ends the process with a failure that says what to do.
-fn fatal(path: &Path, message: &str, hint: &str) {
-    tracing::error!(reason = message, data_dir = %path.display(), "the store cannot go on");
-    let failure = Failure::new(Code::Failed, format!("the store cannot go on: {message}")).hint(hint);
-    print_error(&failure.to_string());
-    exit::at_once(failure.exit_code());
+/// Ends the process of a running store with a failure that says what to do.
+fn fatal(format: LogFormat, path: &Path, message: &str, hint: &str) {
+    if format == LogFormat::Text {
+        // The text of a failure has no time.
+        tracing::error!(reason = message, data_dir = %path.display(), "the store cannot go on");
+    }
+    end_with(format, &Failure::new(Code::Failed, format!("the store cannot go on: {message}")).hint(hint));
+}
+
+/// Ends the process with a failure, which passes no log filter. In a JSON log it is one line of JSON, or a collector would
+/// drop it.
+pub(crate) fn end_with(format: LogFormat, failure: &Failure) -> ! {
+    print_error(&match format {
+        LogFormat::Text => failure.to_string(),
+        LogFormat::Json => failure.to_log_line(),
+    });
+    exit::at_once(failure.exit_code())
 }

@@ -121,7 +121,7 @@ impl Parts {
         let placement_id = ActorId(actor_count);
         let mailbox = Mailbox::new(placement_id, Arc::clone(&scheduler) as Arc<dyn Scheduler>);
         let client = Client::new(Arc::clone(&mailbox));
-        let fatal_path = self.path.clone();
+        let (log_format, fatal_path) = (self.state.settings.log_format, self.path.clone());
         let ports = Ports {
             log: Arc::clone(&self.engines.log),
             kv: Arc::clone(&self.engines.kv),
@@ -129,7 +129,9 @@ impl Parts {
             placement: Arc::new(client.clone()),
             clock: Arc::clone(&clock),
             scheduler: Arc::clone(&scheduler) as Arc<dyn Scheduler>,
-            fatal: Arc::new(move |message: &str| fatal(&fatal_path, message, open_files::hint_for(message))),
+            fatal: Arc::new(move |message: &str| {
+                fatal(log_format, &fatal_path, message, open_files::hint_for(message))
+            }),
         };
         let (store, mut actors) =
             Store::open(config, ident, ports, ActorId(0)).map_err(|error| failed(&error))?;
