@@ -149,9 +149,18 @@ impl Cluster {
         self.receive_goals();
         let mut reached: Vec<RegionGoal> = Vec::new();
         for next in take(&mut self.received) {
-            let region = self.regions.get_mut(&next.region_id).unwrap();
-            if region.epoch != next.epoch || reached.contains(&next) {
+            let is_current = |id, epoch| self.regions.get(&id).is_some_and(|region| region.epoch == epoch);
+            if !is_current(next.region_id, next.epoch)
+                || next.goal.absorbs.is_some_and(|(id, epoch)| !is_current(id, epoch))
+                || reached.contains(&next)
+            {
                 continue;
+            }
+            let source = next.goal.absorbs.and_then(|(id, _)| self.regions.remove(&id));
+            let region = self.regions.get_mut(&next.region_id).unwrap();
+            if let Some(source) = source {
+                region.range.end_key = source.range.end_key;
+                region.epoch.version = region.epoch.version.max(source.epoch.version) + 1;
             }
             if !next.goal.has_peers_of(region) {
                 region.peers.clone_from(&next.goal.peers);

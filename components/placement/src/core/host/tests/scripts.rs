@@ -14,8 +14,8 @@
 //! - Time: no store reports during `wait 500ms`. All do in each second of `pass 30s`. In `work 30s` leaders also follow goals.
 //! - Leaders: `obey` follows the goals sent so far, `obey-all` the next ones too, and `lose-goals` none. `region 2: a b c` and
 //!   `split 2 into 8` change a region without a report. [`spread`](SPREAD) makes eight regions.
-//! - Changes: `move 2 b d`, `voters 2 a c d`; `add`, `add-learner`, `promote`, `remove` or `transfer`, each with `2 d`. A change
-//!   may end with `within 5s`. `cancel` stops the newest operation shown. `scatter 2 3 in table` names a group.
+//! - Changes: `move 2 b d`, `voters 2 a c d`; `add`, `add-learner`, `promote`, `remove` or `transfer`, each with `2 d`;
+//!   `merge 2 3`. A change may end with `within 5s`. `cancel` stops the newest operation shown. `scatter 2 3 in table` names a group.
 //! - Other calls: `drain b`, `undrain b`, `forget b`, `balance on`, `replace-after 300s`, `session-life 60s`.
 //! - `repeat 20 work 1s, regions 1` shows only output that changes. `quietly` before a command shows only a refusal.
 //! - [`Cluster::show`] has the questions.
@@ -157,6 +157,7 @@ impl Cluster {
             ["add-learner", _, name] => RegionChange::AddLearner(self.store_id(name)),
             ["promote", _, name] => RegionChange::PromoteLearner(self.store_id(name)),
             ["remove", _, name] => RegionChange::RemovePeer(self.store_id(name)),
+            ["merge", _, other] => RegionChange::Merge(region_id(other)),
             ["transfer", _, name] => RegionChange::TransferLeader(self.store_id(name)),
             _ => return None,
         };

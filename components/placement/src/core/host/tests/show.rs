@@ -105,7 +105,13 @@ impl Cluster {
             let region =
                 self.show_region(&Region { id, range: KeyRange::ALL, epoch, peers: goal.peers }, None);
             let leader = goal.leader.map(|id| format!(", led by {}", self.name(id))).unwrap_or_default();
-            format!("{} asks {} for {region}{leader}", self.name_operation(operation_id), self.name(to))
+            let source =
+                goal.absorbs.map(|(id, _)| format!(", with the keys of region {id}")).unwrap_or_default();
+            format!(
+                "{} asks {} for {region}{leader}{source}",
+                self.name_operation(operation_id),
+                self.name(to)
+            )
         };
         goals.into_iter().map(show).collect()
     }
