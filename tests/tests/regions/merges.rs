@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use tests::{Cluster, Load, Options, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+/// The longest time until 1,000 empty regions are one. It usually takes less than 20 seconds.
+const MERGED_WITHIN: Duration = Duration::from_secs(120);
 
 const REFUSED: i32 = 5;
 
@@ -61,7 +62,7 @@ async fn a_thousand_regions_become_one_after_their_keys_are_deleted() -> Result<
 /// Waits until there are `count` regions, and returns their ids in the order of their keys.
 async fn region_ids(cluster: &Cluster, count: usize) -> Result<Vec<u64>> {
     let mut ids = Vec::new();
-    eventually("the regions", 2 * PATIENCE, async || {
+    eventually("the regions", MERGED_WITHIN, async || {
         ids = cluster.regions().await?.into_iter().filter_map(|view| Some(view.region?.id)).collect();
         ensure!(ids.len() == count, "there are {} regions", ids.len());
         Ok(())
