@@ -1,12 +1,14 @@
 //! The participants of a run: a cluster, its clients, its operator, its faults, and the checks.
 
+use std::time::Duration;
+
 use crate::{
     checks::{Checks, Violation},
     clients::Clients,
     operator::Operator,
     plan::Plan,
     readers::{FIRST_READER, Readers},
-    world::{Alarm, Moment, Step, World, network::Site},
+    world::{Alarm, AnswerBody, CallBody, CallId, HostId, Moment, Step, World, network::Site},
 };
 
 /// The number of steps between two checks of a condition.
@@ -23,6 +25,9 @@ pub struct Scene {
     pub checks: Checks,
     /// The number of steps of the world so far.
     pub step_count: u64,
+    /// The last call of [`Scene::ask`].
+    asked: Option<CallId>,
+    answer: Option<AnswerBody>,
 }
 
 impl Scene {
@@ -30,7 +35,30 @@ impl Scene {
     #[must_use]
     pub fn new(world: World, clients: Clients, operator: Operator, plan: Plan) -> Scene {
         let readers = Readers::new(0, 0, 1);
-        Scene { world, clients, readers, operator, plan, checks: Checks::new(), step_count: 0 }
+        Scene {
+            world,
+            clients,
+            readers,
+            operator,
+            plan,
+            checks: Checks::new(),
+            step_count: 0,
+            asked: None,
+            answer: None,
+        }
+    }
+
+    /// Sends a call beside those of the participants, and runs until its answer. Returns `None` if it times out.
+    pub fn ask(
+        &mut self,
+        host: HostId,
+        body: CallBody,
+        timeout: Duration,
+    ) -> Result<Option<AnswerBody>, Violation> {
+        self.answer = None;
+        self.asked = Some(self.world.call(Site::Operator, host, body));
+        self.advance(self.world.now() + timeout, |scene| scene.answer.is_some())?;
+        Ok(self.answer.take())
     }
 
     /// Runs until a condition holds, and then returns `true`, or until a moment. Fails if an invariant is broken.
@@ -55,6 +83,7 @@ impl Scene {
                         self.readers.on_answer(&mut self.world, at - FIRST_READER, *answered)?;
                     }
                     Site::Client(at) => self.clients.on_answer(&mut self.world, at, *answered),
+                    Site::Operator if self.asked == Some(answered.id) => self.answer = Some(answered.body),
                     Site::Operator => self.operator.on_answer(&mut self.world, *answered)?,
                     Site::Host(_) => {}
                 },

@@ -1,15 +1,18 @@
 //! Situations that random faults seldom reach, each brought about on purpose under several seeds. As in every run, nothing
 //! is lost, no read is stale, and the cluster recovers.
 
+mod clocks;
 mod merges;
 mod recovery;
 mod repair;
 mod session_reads;
 mod sessions;
+mod slow_disks;
 mod zones;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use sim::{
     checks::Violation,
     clients::{Clients, Workload},
@@ -17,9 +20,13 @@ use sim::{
     plan::Plan,
     run::recover,
     scene::Scene,
-    world::{Alarm, HostId, Trace, World, network::Rates},
+    world::{
+        Alarm, AnswerBody, CallBody, HostId, Trace, World,
+        network::{Rates, Site},
+    },
 };
-use types::RegionId;
+use store::RequestContext;
+use types::{Answer, Command, Pair, Query, RegionId, Request};
 
 const SEEDS: std::ops::Range<u64> = 1..6;
 const HOST_COUNT: usize = 3;
@@ -87,6 +94,55 @@ fn leader(scene: &Scene, region_id: RegionId) -> Option<HostId> {
     scene.world.leader_of(region_id).map(|(host, _)| host)
 }
 
+/// Cuts a machine off from the other stores, but not from clients; or connects it again.
+fn set_cut_off(scene: &mut Scene, host: HostId, is_cut_off: bool) {
+    for other in scene.world.hosts().filter(|other| *other != host) {
+        for (from, to) in [(host, other), (other, host)].map(|(from, to)| (Site::Host(from), Site::Host(to)))
+        {
+            if is_cut_off {
+                scene.world.network().cut(from, to)
+            } else {
+                scene.world.network().mend(from, to)
+            }
+        }
+    }
+}
+
+/// Writes a key that no client uses. Its value is the key itself.
+fn put(scene: &mut Scene, key: &Bytes, ttl_seconds: u64) -> Result<(), Violation> {
+    let command = Command::Put(Pair { key: key.clone(), value: key.clone(), ttl_seconds });
+    let write = |context| CallBody::Write(context, Request { session: None, command: command.clone() });
+    ask_leader(scene, key, write).map(drop)
+}
+
+/// Returns whether the leader of a key has the value that [`put`] writes.
+fn has(scene: &mut Scene, key: &Bytes) -> Result<bool, Violation> {
+    let answer = ask_leader(scene, key, |context| CallBody::Read(context, Query::Get { key: key.clone() }))?;
+    Ok(answer == AnswerBody::Read(Ok(Answer::Value(Some(key.clone())))))
+}
+
+/// Retries a request at the leader of a key until it succeeds.
+fn ask_leader(
+    scene: &mut Scene,
+    key: &Bytes,
+    body: impl Fn(RequestContext) -> CallBody,
+) -> Result<AnswerBody, Violation> {
+    for _ in 0..100 {
+        let mut leaders = scene.world.client_regions().into_iter().filter_map(|id| scene.world.leader_of(id));
+        let found = leaders
+            .find(|(_, peer)| peer.region.as_ref().is_some_and(|region| region.range.contains_key(key)));
+        if let Some((host, peer)) = found {
+            let context = RequestContext { region_id: peer.id, ..RequestContext::default() };
+            let answer = scene.ask(host, body(context), Duration::from_secs(1))?;
+            if let Some(answer @ (AnswerBody::Written(Ok(_)) | AnswerBody::Read(Ok(_)))) = answer {
+                return Ok(answer);
+            }
+        }
+        pass(scene, Duration::from_millis(100))?;
+    }
+    panic!("no store serves {key:?}:\n{}", sim::checks::show(&scene.world));
+}
+
 /// Messages of an earlier leadership arrive when the same peer leads again.
 #[test]
 fn leadership_leaves_and_returns_while_lanes_are_stalled() -> Result<(), Violation> {
@@ -101,23 +157,6 @@ fn leadership_leaves_and_returns_while_lanes_are_stalled() -> Result<(), Violati
         }
         leaders.dedup();
         assert!(leaders.len() > HOST_COUNT, "seed {seed}: no leadership returned: {leaders:?}");
-        recover(&mut scene)?;
-    }
-    Ok(())
-}
-
-#[test]
-fn regions_split_while_appliers_are_slow() -> Result<(), Violation> {
-    for seed in SEEDS {
-        let mut scene = begin(seed)?;
-        for host in (0..HOST_COUNT).map(HostId) {
-            scene.world.slow_disk(host, Some(Duration::from_millis(600)));
-        }
-        for _ in 0..40 {
-            scene.operator.split(&mut scene.world);
-            pass(&mut scene, Duration::from_millis(500))?;
-        }
-        assert!(scene.operator.split_count() > 0, "seed {seed}: no region was split");
         recover(&mut scene)?;
     }
     Ok(())

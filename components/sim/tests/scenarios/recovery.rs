@@ -8,7 +8,7 @@ use placement::{
 };
 use sim::{
     checks::{self, Checks},
-    world::{self, AnswerBody, CallBody, Rng, network::Site},
+    world::{self, Rng},
 };
 use types::RecoveryPlan;
 
@@ -24,6 +24,11 @@ fn the_survivors_serve_every_key_and_grow_to_a_whole_cluster() -> Result<(), Vio
         let mut hosts: Vec<_> = scene.world.hosts().collect();
         rng.shuffle(&mut hosts);
         let (survivors, lost) = hosts.split_at(survivor_count);
+        // Each of these keys lies right behind a key of the clients. All copies have them before the changes begin.
+        let keys: Vec<_> =
+            (0..12).map(|number| Bytes::from([&sim::clients::key(number)[..], b"-kept"].concat())).collect();
+        keys.iter().try_for_each(|key| put(&mut scene, key, 0))?;
+        pass(&mut scene, Duration::from_secs(1))?;
         stir(&mut scene, &mut rng, survivors[0])?;
         lost.iter().for_each(|host| scene.world.wipe(*host));
 
@@ -35,7 +40,14 @@ fn the_survivors_serve_every_key_and_grow_to_a_whole_cluster() -> Result<(), Vio
         region_count += plan.regions.len();
         lost_range_count += plan.lost_ranges.len();
         apply(&mut world, &mut rng, &plan, survivors[0], seed);
-        grow(world, lost, seed).inspect_err(|_| println!("seed {seed}"))?;
+        let workload = Workload { client_count: 1, key_count: 1, think_time_max: Duration::ZERO };
+        let mut scene = scene_of(world, seed, workload, 1);
+        for key in &keys {
+            let is_lost = plan.lost_ranges.iter().any(|range| range.contains_key(key));
+            assert_eq!(has(&mut scene, key)?, !is_lost, "seed {seed}: {key:?}");
+            put(&mut scene, key, 0)?;
+        }
+        grow(scene, lost).inspect_err(|_| println!("seed {seed}"))?;
     }
     assert!(region_count > 100 && lost_range_count > 0, "{region_count} regions, {lost_range_count} ranges");
     Ok(())
@@ -92,10 +104,8 @@ fn apply(world: &mut World, rng: &mut Rng, plan: &RecoveryPlan, asked: HostId, s
 }
 
 /// Starts the lost machines with empty disks, and waits until every region has three equal copies.
-fn grow(mut world: World, lost: &[HostId], seed: u64) -> Result<(), Violation> {
-    lost.iter().for_each(|host| world.alarm(world.now(), Alarm::Operator(host.0 as u64)));
-    let workload = Workload { client_count: 1, key_count: 1, think_time_max: Duration::ZERO };
-    let mut scene = scene_of(world, seed, workload, 1);
+fn grow(mut scene: Scene, lost: &[HostId]) -> Result<(), Violation> {
+    lost.iter().for_each(|host| scene.world.alarm(scene.world.now(), Alarm::Operator(host.0 as u64)));
     let end = scene.world.now() + Duration::from_secs(90);
     scene.advance(end, |scene| checks::unsettled(&scene.world).is_none())?;
     Checks::new().at_end(&scene.world)
