@@ -21,8 +21,17 @@ impl Cluster {
 
     /// Returns the memory of a store's process that no file backs, in bytes.
     pub fn memory_bytes(&self, at: usize) -> Result<u64> {
+        self.status_bytes(at, "RssAnon:")
+    }
+
+    /// Returns the most memory that a store's process has ever had, in bytes. The pages of the program count too.
+    pub fn peak_memory_bytes(&self, at: usize) -> Result<u64> {
+        self.status_bytes(at, "VmHWM:")
+    }
+
+    fn status_bytes(&self, at: usize, name: &'static str) -> Result<u64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.pid(at)?))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("no RssAnon")?;
+        let line = status.lines().find_map(|line| line.strip_prefix(name)).context(name)?;
         let kibibytes: u64 = line.trim().trim_end_matches(" kB").parse()?;
         Ok(kibibytes * 1_024)
     }

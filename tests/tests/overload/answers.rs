@@ -28,7 +28,7 @@ async fn ask_and_never_read(cluster: &Cluster, commands: Vec<Cmd>) -> Result<()>
     let message = BatchCommandsRequest { requests, request_ids, ..BatchCommandsRequest::default() };
     let bytes = Bytes::from(message.encode_to_vec());
     ensure!(bytes.len() < 16 << 10, "it is a small request");
-    let channel = cluster.channel(0).await?;
+    let channel = cluster.channel(cluster.leader().await?).await?;
     let requests = stream::iter([bytes]).chain(stream::pending());
     let answers = streamed(&channel, "/tikvpb.Tikv/BatchCommands", requests).await?;
     sleep(UNREAD_FOR).await;
@@ -46,9 +46,19 @@ pub(crate) async fn context_of(cluster: &Cluster, key: &'static str) -> Result<O
     }))
 }
 
+/// Writes pairs whose keys begin with `pair-`.
+pub(crate) async fn fill(cluster: &Cluster, count: usize, value_bytes: usize) -> Result<()> {
+    let client = cluster.client().await?;
+    for first in (0..count).step_by(1_000) {
+        let pairs = (first..first + 1_000).map(|at| (format!("pair-{at:05}"), vec![7; value_bytes]));
+        client.batch_put(pairs).await?;
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_answers_that_nobody_reads_are_refused() -> Result<()> {
-    let cluster = small_stores(1).await?;
+    let cluster = small_stores(3).await?;
     cluster.client().await?.put("large", vec![7; 4 << 20]).await?;
     let context = context_of(&cluster, "large").await?;
     let get = RawBatchGetRequest { context, keys: vec!["large".into(); 15], ..RawBatchGetRequest::default() };
@@ -59,11 +69,8 @@ async fn large_answers_that_nobody_reads_are_refused() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_scans_that_nobody_reads_are_refused() -> Result<()> {
-    let cluster = small_stores(1).await?;
-    let client = cluster.client().await?;
-    for first in (0..20_000).step_by(1_000) {
-        client.batch_put((first..first + 1_000).map(|at| (format!("pair-{at:05}"), vec![7; 1_000]))).await?;
-    }
+    let cluster = small_stores(3).await?;
+    fill(&cluster, 20_000, 1_000).await?;
     let context = context_of(&cluster, "pair-").await?;
     let scan = RawScanRequest { context, limit: 20_000, ..RawScanRequest::default() };
     let commands = vec![Cmd::RawScan(scan); 120];

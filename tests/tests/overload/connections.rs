@@ -18,9 +18,10 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(40);
 async fn silent_connections_leave_a_store_its_files() -> Result<()> {
     let launcher = ["sh", "-c", "ulimit -n 1024 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
     let configuration = CONFIGURATION.to_owned();
-    let options = Options { stores: 1, launcher, configuration, ..Options::default() };
+    let options = Options { launcher, configuration, ..Options::default() };
     let cluster = Cluster::start(options).await?;
-    let address = cluster.addresses()[0].clone();
+    let leader = cluster.leader().await?;
+    let address = cluster.addresses()[leader].clone();
     let watch = Watch::start(&cluster).await?;
     // This client is connected before the others.
     let client = cluster.client().await?;
@@ -45,6 +46,6 @@ async fn silent_connections_leave_a_store_its_files() -> Result<()> {
         Ok(())
     };
     watch.during(&cluster, attack).await?;
-    ensure!(cluster.log(0).contains("connections are refused"), "the log names the reason");
+    ensure!(cluster.log(leader).contains("connections are refused"), "the log names the reason");
     Ok(())
 }

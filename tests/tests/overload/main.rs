@@ -8,7 +8,9 @@
 
 mod answers;
 mod connections;
+mod flood;
 mod pages;
 mod reads;
 mod requests;
 mod watch;
+mod writes;

@@ -21,9 +21,9 @@ fn empty_items(field: u8, bytes: usize) -> Bytes {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_messages_that_would_be_large_in_memory_are_refused() -> Result<()> {
-    let cluster = small_stores(1).await?;
+    let cluster = small_stores(3).await?;
     let watch = Watch::start(&cluster).await?;
-    let channel = cluster.channel(0).await?;
+    let channel = cluster.channel(cluster.leader().await?).await?;
     let attack = async {
         for bytes in [4 << 20, 16 << 20] {
             let status = unary(&channel, "/tikvpb.Tikv/RawBatchPut", empty_items(2, bytes)).await;
@@ -49,9 +49,9 @@ async fn small_messages_that_would_be_large_in_memory_are_refused() -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn requests_that_never_end_are_dropped() -> Result<()> {
-    let cluster = small_stores(1).await?;
+    let cluster = small_stores(3).await?;
     let watch = Watch::start(&cluster).await?;
-    let channel = cluster.channel(0).await?;
+    let channel = cluster.channel(cluster.leader().await?).await?;
     let attack = async {
         let requests = (0..32).map(|_| unfinished(&channel, "/tikvpb.Tikv/RawPut", 64 << 20, 63 << 20));
         for ended in join_all(requests).await {

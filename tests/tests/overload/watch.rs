@@ -1,17 +1,16 @@
 //! The check of every test in this folder: the stores stay within their memory, and another client is served.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use client::Client;
 use tests::{Cluster, Options};
-use tokio::{task::JoinHandle, time::interval};
+use tokio::{
+    runtime::Builder,
+    sync::oneshot::{self, error::TryRecvError},
+    task::{JoinHandle, spawn_blocking},
+    time::interval,
+};
 
 /// The configuration of the stores. `memory_limit` bounds the memory that clients can use.
 pub(crate) const CONFIGURATION: &str = "memory_limit = \"256MiB\"
@@ -30,12 +29,10 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 /// the printed time is the one that matters.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// The interval at which memory is measured.
-const MEMORY_INTERVAL: Duration = Duration::from_millis(50);
-
 /// A client that makes 50 small requests per second, and a measurement of the stores' memory.
 pub(crate) struct Watch {
-    is_over: Arc<AtomicBool>,
+    /// The other client stops when this is dropped.
+    running: oneshot::Sender<()>,
     other_client: JoinHandle<Result<(u32, Duration)>>,
 }
 
@@ -46,11 +43,21 @@ pub(crate) async fn small_stores(stores: usize) -> Result<Cluster> {
 
 impl Watch {
     pub(crate) async fn start(cluster: &Cluster) -> Result<Watch> {
-        let client = cluster.client().await?;
-        client.put("other", "0").await?;
-        let is_over = Arc::new(AtomicBool::new(false));
-        let other_client = tokio::spawn(ask_often(client, Arc::clone(&is_over)));
-        Ok(Watch { is_over, other_client })
+        // The attack aims at the leader, so placement must not move it away.
+        cluster.set_balancing(false).await?;
+        let addresses = cluster.addresses();
+        let ((running, stop), (ready, begun)) = (oneshot::channel(), oneshot::channel());
+        // On the runtime of the attack, the other client would also wait for the attack's tasks.
+        let other_client = spawn_blocking(move || {
+            Builder::new_current_thread().enable_all().build()?.block_on(async {
+                let client = Client::connect(&addresses).await?;
+                client.put("other", "0").await?;
+                ready.send(()).ok().context("the test has ended")?;
+                ask_often(client, stop).await
+            })
+        });
+        begun.await.context("the other client could not begin")?;
+        Ok(Watch { running, other_client })
     }
 
     /// Runs `attack` to its end, and checks that the stores and the other client are hardly affected.
@@ -59,24 +66,21 @@ impl Watch {
         cluster: &Cluster,
         attack: impl Future<Output = Result<T>>,
     ) -> Result<T> {
+        let outcome = attack.await?;
         let mut memory_bytes_max = 0;
-        let mut ticks = interval(MEMORY_INTERVAL);
-        let mut attack = std::pin::pin!(attack);
-        let outcome = loop {
-            tokio::select! {
-                outcome = &mut attack => break outcome?,
-                _ = ticks.tick() => {}
-            }
-            for at in 0..cluster.addresses().len() {
-                let memory_bytes =
-                    cluster.memory_bytes(at).with_context(|| format!("store {at} has ended"))?;
-                memory_bytes_max = memory_bytes_max.max(memory_bytes);
-            }
-        };
-        self.is_over.store(true, Ordering::Relaxed);
+        for at in 0..cluster.addresses().len() {
+            let peak_bytes =
+                cluster.peak_memory_bytes(at).with_context(|| format!("store {at} has ended"))?;
+            memory_bytes_max = memory_bytes_max.max(peak_bytes);
+        }
+        drop(self.running);
         let (count, longest) = self.other_client.await.context("the other client panicked")??;
         let test = std::thread::current().name().unwrap_or_default().to_owned();
-        println!("{test}: {} MiB at most, {count} requests, the longest {longest:?}", memory_bytes_max >> 20);
+        println!(
+            "{test}: peak memory {} MiB; the other client made {count} requests, longest wait {} ms",
+            memory_bytes_max >> 20,
+            longest.as_millis()
+        );
         ensure!(memory_bytes_max < MEMORY_BYTES_MAX, "a store took {} MiB", memory_bytes_max >> 20);
         ensure!(longest < WAIT_MAX, "the other client waited for {longest:?}");
         ensure!(count > 0, "the other client was not served");
@@ -85,10 +89,10 @@ impl Watch {
 }
 
 /// Puts and gets until it is told to stop. Returns the number of requests, and the longest time that one took.
-async fn ask_often(client: Client, is_over: Arc<AtomicBool>) -> Result<(u32, Duration)> {
+async fn ask_often(client: Client, mut stop: oneshot::Receiver<()>) -> Result<(u32, Duration)> {
     let (mut count, mut longest) = (0, Duration::ZERO);
     let mut ticks = interval(REQUEST_INTERVAL);
-    while !is_over.load(Ordering::Relaxed) {
+    while stop.try_recv() == Err(TryRecvError::Empty) {
         ticks.tick().await;
         let began = Instant::now();
         if count % 2 == 0 {
