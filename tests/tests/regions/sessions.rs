@@ -8,10 +8,10 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use client::{
-    Client,
+    Client, Write,
     core::{Reply, RetryPolicy, Work},
 };
 use tests::{Cluster, Options, eventually};
@@ -23,6 +23,8 @@ const SHARED_COUNTERS: usize = 100;
 const ROUNDS: usize = 3;
 /// The increments before and after each fault.
 const INCREMENTS: u64 = 1_500;
+/// The puts of which one must lose its answer. About one in sixty does.
+const PUTS_MAX: usize = 5_000;
 const PATIENCE: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -38,6 +40,42 @@ async fn without_sessions_counters_are_inexact() -> Result<()> {
     let (counted, found) = count(false).await?;
     ensure!(counted != found, "no lost answer did any harm");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_retried_put_does_not_undo_a_later_one() -> Result<()> {
+    assert_eq!(retry_after_overwrite(true).await?, "second");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_sessions_a_retried_put_undoes_a_later_one() -> Result<()> {
+    assert_eq!(retry_after_overwrite(false).await?, "first");
+    Ok(())
+}
+
+/// Loses the answer to a put, lets another client overwrite its value, and retries the put. Returns the value that stays.
+async fn retry_after_overwrite(has_sessions: bool) -> Result<Bytes> {
+    let cluster = Cluster::start(Options { stores: 1, has_wires: true, ..Options::default() }).await?;
+    // The first client retries nothing by itself, so that the second one can write between its attempts.
+    let retry = RetryPolicy { has_sessions, operation_timeout: Duration::ZERO, ..RetryPolicy::default() };
+    let options = client::Options { retry, ..client::Options::default() };
+    let (first, second) =
+        (Client::connect_with(&cluster.addresses(), options).await?, cluster.client().await?);
+    for at in 0..PUTS_MAX {
+        let pair = Pair { key: key(at).into(), value: "first".into(), ttl_seconds: 0 };
+        let mut put = Attempts::new(&first, Work::Put(pair), has_sessions);
+        cluster.lose_answers(true)?;
+        let is_lost = put.once().await.is_err_and(|error| error.is_undetermined());
+        cluster.lose_answers(false)?;
+        if is_lost && second.get(key(at)).await?.is_some() {
+            println!("put {at} has lost its answer");
+            second.put(key(at), "second").await?;
+            put.until_answered().await;
+            return second.get(key(at)).await?.context("the key has a value");
+        }
+    }
+    bail!("no put has lost its answer")
 }
 
 /// The increments of each counter that have succeeded, as the clients know.
@@ -120,7 +158,7 @@ async fn drive(client: Client, counts: Arc<Counts>, at: usize) -> Result<()> {
             } else {
                 Work::Put(Pair { key, value, ttl_seconds: 0 })
             };
-            let is_done = match repeat(&client, work, counts.has_sessions).await {
+            let is_done = match Attempts::new(&client, work, counts.has_sessions).until_answered().await {
                 Reply::Written(Outcome::Swapped { is_swapped, .. }) => is_swapped,
                 Reply::Written(_) | Reply::Read(_) => true,
             };
@@ -130,16 +168,30 @@ async fn drive(client: Client, counts: Arc<Counts>, at: usize) -> Result<()> {
     Ok(())
 }
 
-/// Repeats a write until it has an answer. With sessions, all attempts are the same write.
-async fn repeat(client: &Client, work: Work, has_sessions: bool) -> Reply {
-    let mut write = has_sessions.then(|| client.begin(work.clone()));
-    loop {
-        let result = match &mut write {
+/// The attempts at a write. With sessions, all of them are the same write.
+struct Attempts<'a> {
+    client: &'a Client,
+    work: Work,
+    write: Option<Write>,
+}
+
+impl Attempts<'_> {
+    fn new(client: &Client, work: Work, has_sessions: bool) -> Attempts<'_> {
+        Attempts { client, write: has_sessions.then(|| client.begin(work.clone())), work }
+    }
+
+    async fn once(&mut self) -> client::Result<Reply> {
+        match &mut self.write {
             Some(write) => write.run().await,
-            None => client.run(work.clone()).await,
-        };
-        if let Ok(reply) = result {
-            return reply;
+            None => self.client.run(self.work.clone()).await,
+        }
+    }
+
+    async fn until_answered(mut self) -> Reply {
+        loop {
+            if let Ok(reply) = self.once().await {
+                return reply;
+            }
         }
     }
 }
