@@ -28,8 +28,7 @@ use crate::{
     config::Settings,
     data_dir::DataDir,
     listener::LedgerSlot,
-    operator::Sampler,
-    service::LocalOperations,
+    operator::{Sampler, local_operations::LocalOperations},
 };
 
 /// The longest time for which `init` waits until the store is open.

@@ -3,6 +3,8 @@
 //! They know neither gRPC nor HTTP: each service converts the same answer to its own form.
 
 mod cluster;
+pub(crate) mod drains;
+pub(crate) mod local_operations;
 mod metrics;
 mod readiness;
 mod regions;

@@ -19,10 +19,8 @@ use types::{Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, StoreId, St
 
 use super::{
     admin_convert::{add_loads, add_vitals, region_problems, status_response},
-    drains,
     inspect::all_vitals,
     limits::FORWARD_TIMEOUT,
-    local_operations,
     patience::responder,
     pd::status_of,
     pd_convert::first_page,
@@ -32,7 +30,7 @@ use super::{
 use crate::{
     access::{Caller, audited, settings_target},
     clock::wall_now,
-    operator::{Stores, cluster_status, own_routes, problems_of, route_of},
+    operator::{Stores, cluster_status, drains, local_operations, own_routes, problems_of, route_of},
     state::{Running, State},
 };
 

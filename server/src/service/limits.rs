@@ -55,6 +55,3 @@ pub(super) const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The largest request of a health check, which strangers may send. It holds the name of a service.
 pub(super) const HEALTH_BYTES_MAX: usize = 1_024;
-
-/// The most splits of operators that a store remembers: as many as it carries out at one time.
-pub(super) const SPLITS_KEPT_MAX: usize = placement::limits::SPLITS_RUNNING_MAX;

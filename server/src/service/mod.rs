@@ -4,14 +4,12 @@ mod admin;
 mod admin_convert;
 mod batch;
 mod calls;
-mod drains;
 mod gate;
 mod health;
 mod inspect;
 mod keyspace;
 mod keyspace_codec;
 mod limits;
-mod local_operations;
 mod meta_storage;
 mod patience;
 mod pd;
@@ -31,7 +29,7 @@ use axum::Router;
 use tonic::service::Routes;
 use transport::{REQUEST_BYTES_MAX, Service as TransportService};
 
-pub(crate) use self::local_operations::LocalOperations;
+pub(crate) use self::{pd::status_of, tikv::not_started};
 use crate::{http, state::State};
 
 /// Every service of the process.

@@ -11,12 +11,15 @@ use proto::placement::{OperationKind, OperationRow, OperationState};
 use tonic::{Code, Status};
 use types::{PeerRole, RegionId};
 
-use super::{limits::SPLITS_KEPT_MAX, pd::status_of, tikv::not_started};
 use crate::{
     access::Caller,
     clock::wall_now,
+    service::{not_started, status_of},
     state::{Running, State},
 };
+
+/// The most splits of operators that a store remembers: as many as it carries out at one time.
+const SPLITS_KEPT_MAX: usize = placement::limits::SPLITS_RUNNING_MAX;
 
 /// The last local operations of this store.
 #[derive(Default)]
@@ -28,7 +31,7 @@ pub(crate) struct LocalOperations {
 }
 
 impl LocalOperations {
-    pub(super) fn list(&mut self, running: &Running) -> Vec<OperationRow> {
+    pub(crate) fn list(&mut self, running: &Running) -> Vec<OperationRow> {
         self.running_drain(running);
         let mut rows = Vec::from(self.splits.clone());
         for row in rows.iter_mut().filter(|row| row.state() == OperationState::Running) {
@@ -41,7 +44,7 @@ impl LocalOperations {
     }
 
     /// Notes the start of a drain of leaders, unless one runs. Returns the id of the one that runs.
-    pub(super) fn begin_drain(&mut self, running: &Running, caller: &Caller, id: u64) -> u64 {
+    pub(crate) fn begin_drain(&mut self, running: &Running, caller: &Caller, id: u64) -> u64 {
         if let Some(row) = self.running_drain(running) {
             return row.id;
         }
@@ -53,7 +56,7 @@ impl LocalOperations {
         id
     }
 
-    pub(super) fn cancel_drain(&mut self, running: &Running) {
+    pub(crate) fn cancel_drain(&mut self, running: &Running) {
         if let Some(row) = self.running_drain(running) {
             end(row, OperationState::Cancelled, "an operator cancelled it");
         }
@@ -96,7 +99,7 @@ impl LocalOperations {
 }
 
 /// Splits a region in a task of its own, which notes the end also if the caller has left.
-pub(super) async fn split(
+pub(crate) async fn split(
     state: Arc<State>,
     caller: &Caller,
     request: SplitRequest,

@@ -8,11 +8,11 @@ use proto::placement::{OperationKind, OperationRow, OperationState};
 use tonic::Status;
 use types::{Region, StoreId, StorePicture, StoreState, WallTime};
 
-use super::pd::status_of;
-use crate::{access::Caller, operator::visit_regions, state::Running};
+use super::visit_regions;
+use crate::{access::Caller, service::status_of, state::Running};
 
 /// Begins or ends the drain of a store. Returns the id of its last drain, or zero if it has had none.
-pub(super) async fn set_state(
+pub(crate) async fn set_state(
     running: &Running,
     caller: &Caller,
     store_id: StoreId,
@@ -31,7 +31,7 @@ pub(super) async fn set_state(
 }
 
 /// Returns the store that an operation drains, if it is such an operation.
-pub(super) async fn find_store(running: &Running, operation_id: u64) -> Result<Option<StoreId>, Status> {
+pub(crate) async fn find_store(running: &Running, operation_id: u64) -> Result<Option<StoreId>, Status> {
     let mut records = all_stores(running).await?.into_iter().filter(is_draining).map(|store| store.record);
     let found =
         records.find(|record| record.drain.as_ref().is_some_and(|drain| drain.operation_id == operation_id));
@@ -39,7 +39,7 @@ pub(super) async fn find_store(running: &Running, operation_id: u64) -> Result<O
 }
 
 /// Returns the last drain of each store. It reads the regions only while a store drains.
-pub(super) async fn list(
+pub(crate) async fn list(
     running: &Running,
     placement_group: impl Future<Output = Result<Region, Status>>,
     now: WallTime,
