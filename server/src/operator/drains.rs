@@ -3,35 +3,28 @@
 
 use std::collections::BTreeMap;
 
-use placement::{GetAllStores, GetStore, SetStoreState};
-use proto::placement::{OperationKind, OperationRow, OperationState};
-use tonic::Status;
+use placement::{Error, GetAllStores, GetStore, OperationState, SetStoreState};
 use types::{Region, StoreId, StorePicture, StoreState, WallTime};
 
-use super::visit_regions;
-use crate::{access::Caller, service::status_of, state::Running};
+use super::{OperationSummary, Subject, visit_regions};
+use crate::{clock::wall_now, state::Running};
 
-/// Begins or ends the drain of a store. Returns the id of its last drain, or zero if it has had none.
+/// Begins or ends the drain of a store. Returns the id of its last drain, or zero if it has had none. `None`: the change is
+/// made, but its id is not known.
 pub(crate) async fn set_state(
     running: &Running,
-    caller: &Caller,
+    author: &str,
     store_id: StoreId,
     state: StoreState,
-) -> Result<u64, Status> {
-    running
-        .ask(SetStoreState { store_id, state, author: caller.name().to_owned() })
-        .await
-        .map_err(status_of)?;
+) -> placement::Result<Option<u64>> {
+    running.ask(SetStoreState { store_id, state, author: author.to_owned() }).await?;
     // If placement has just failed, the answer comes from memory and may name an earlier drain.
-    let store = running.ask(GetStore { store_id }).await.map_err(status_of)?;
-    let store = store.filter(|store| store.record.state == state);
-    let store =
-        store.ok_or_else(|| Status::unavailable("the change is made, but its id is not known: ask again"))?;
-    Ok(store.record.drain.map_or(0, |drain| drain.operation_id))
+    let store = running.ask(GetStore { store_id }).await?.filter(|store| store.record.state == state);
+    Ok(store.map(|store| store.record.drain.map_or(0, |drain| drain.operation_id)))
 }
 
 /// Returns the store that an operation drains, if it is such an operation.
-pub(crate) async fn find_store(running: &Running, operation_id: u64) -> Result<Option<StoreId>, Status> {
+pub(crate) async fn find_store(running: &Running, operation_id: u64) -> placement::Result<Option<StoreId>> {
     let mut records = all_stores(running).await?.into_iter().filter(is_draining).map(|store| store.record);
     let found =
         records.find(|record| record.drain.as_ref().is_some_and(|drain| drain.operation_id == operation_id));
@@ -39,32 +32,35 @@ pub(crate) async fn find_store(running: &Running, operation_id: u64) -> Result<O
 }
 
 /// Returns the last drain of each store. It reads the regions only while a store drains.
-pub(crate) async fn list(
+pub(super) async fn list<E>(
     running: &Running,
-    placement_group: impl Future<Output = Result<Region, Status>>,
-    now: WallTime,
-) -> Result<Vec<OperationRow>, Status> {
-    let (stores, mut counts) = (all_stores(running).await?, BTreeMap::<StoreId, u64>::new());
+    placement_group: impl Future<Output = Result<Region, E>>,
+    error_of: fn(Error) -> E,
+) -> Result<Vec<OperationSummary>, E> {
+    let now = wall_now();
+    let (stores, mut counts) =
+        (all_stores(running).await.map_err(error_of)?, BTreeMap::<StoreId, u64>::new());
     if stores.iter().any(is_draining) {
         let mut count = |region: &Region| {
             region.peers.iter().for_each(|peer| *counts.entry(peer.store_id).or_default() += 1)
         };
         count(&placement_group.await?);
-        visit_regions(running, |route| count(&route.region)).await.map_err(status_of)?;
+        visit_regions(running, |route| count(&route.region)).await.map_err(error_of)?;
     }
-    let row = |store: &StorePicture| row_of(store, counts.get(&store.record.id).copied().unwrap_or(0), now);
-    Ok(stores.iter().filter_map(row).collect())
+    let summary =
+        |store: &StorePicture| summary_of(store, counts.get(&store.record.id).copied().unwrap_or(0), now);
+    Ok(stores.iter().filter_map(summary).collect())
 }
 
-async fn all_stores(running: &Running) -> Result<Vec<StorePicture>, Status> {
-    running.ask(GetAllStores { is_without_removed: false }).await.map_err(status_of)
+async fn all_stores(running: &Running) -> placement::Result<Vec<StorePicture>> {
+    running.ask(GetAllStores { is_without_removed: false }).await
 }
 
 fn is_draining(store: &StorePicture) -> bool {
     store.record.state == StoreState::Draining
 }
 
-fn row_of(store: &StorePicture, peer_count: u64, now: WallTime) -> Option<OperationRow> {
+fn summary_of(store: &StorePicture, peer_count: u64, now: WallTime) -> Option<OperationSummary> {
     let drain = store.record.drain.as_ref()?;
     let left = if is_draining(store) { peer_count } else { drain.kept_count };
     // Splits add peers to a store that drains.
@@ -79,16 +75,14 @@ fn row_of(store: &StorePicture, peer_count: u64, now: WallTime) -> Option<Operat
         }
         (_, true, obstacle) => (OperationState::Running, obstacle.to_owned(), None),
     };
-    Some(OperationRow {
+    Some(OperationSummary {
         id: drain.operation_id,
-        kind: OperationKind::Drain.into(),
-        state: state.into(),
-        store_id: store.record.id.0,
-        created_at_millis: drain.began.0,
+        subject: Subject::Drain(store.record.id),
+        state: Some(state),
+        created: drain.began,
         progress_percent: (100 * moved).checked_div(total).and_then(|it| it.try_into().ok()).unwrap_or(100),
         eta_millis: eta_millis.unwrap_or(0),
         reason,
         author: drain.author.clone(),
-        ..OperationRow::default()
     })
 }

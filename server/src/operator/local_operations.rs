@@ -6,15 +6,12 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use placement::{SplitAt, SplitRegions, SplitRequest};
-use proto::placement::{OperationKind, OperationRow, OperationState};
-use tonic::{Code, Status};
-use types::{PeerRole, RegionId};
+use placement::{Error, OperationState, SplitAt, SplitRegions, SplitRequest};
+use types::PeerRole;
 
+use super::{OperationSummary, Subject};
 use crate::{
-    access::Caller,
     clock::wall_now,
-    service::{not_started, status_of},
     state::{Running, State},
 };
 
@@ -25,50 +22,50 @@ const SPLITS_KEPT_MAX: usize = placement::limits::SPLITS_RUNNING_MAX;
 #[derive(Default)]
 pub(crate) struct LocalOperations {
     /// The oldest first.
-    splits: VecDeque<OperationRow>,
+    splits: VecDeque<OperationSummary>,
     /// The last drain of leaders, and their number at its start.
-    drain: Option<(OperationRow, u64)>,
+    drain: Option<(OperationSummary, u64)>,
 }
 
 impl LocalOperations {
-    pub(crate) fn list(&mut self, running: &Running) -> Vec<OperationRow> {
+    pub(crate) fn list(&mut self, running: &Running) -> Vec<OperationSummary> {
         self.running_drain(running);
-        let mut rows = Vec::from(self.splits.clone());
-        for row in rows.iter_mut().filter(|row| row.state() == OperationState::Running) {
-            if running.store.region(RegionId(row.region_id)).is_some_and(|here| here.leader.is_none()) {
-                row.reason = "it has no leader".to_owned();
+        let mut all = Vec::from(self.splits.clone());
+        for split in all.iter_mut().filter(|split| split.is_running()) {
+            if let Subject::Split(region_id) = split.subject
+                && running.store.region(region_id).is_some_and(|here| here.leader.is_none())
+            {
+                split.reason = "it has no leader".to_owned();
             }
         }
-        rows.extend(self.drain.iter().map(|(row, _)| row.clone()));
-        rows
+        all.extend(self.drain.iter().map(|(drain, _)| drain.clone()));
+        all
     }
 
     /// Notes the start of a drain of leaders, unless one runs. Returns the id of the one that runs.
-    pub(crate) fn begin_drain(&mut self, running: &Running, caller: &Caller, id: u64) -> u64 {
-        if let Some(row) = self.running_drain(running) {
-            return row.id;
+    pub(crate) fn begin_drain(&mut self, running: &Running, author: &str, id: u64) -> u64 {
+        if let Some(drain) = self.running_drain(running) {
+            return drain.id;
         }
-        let row = OperationRow {
-            store_id: running.ident.store_id.0,
-            ..begun(id, OperationKind::DrainLeaders, caller)
-        };
-        self.drain = Some((row, running.store.leader_count() as u64));
+        let drain =
+            OperationSummary::begun(id, Subject::DrainLeaders(running.ident.store_id), wall_now(), author);
+        self.drain = Some((drain, running.store.leader_count() as u64));
         id
     }
 
     pub(crate) fn cancel_drain(&mut self, running: &Running) {
-        if let Some(row) = self.running_drain(running) {
-            end(row, OperationState::Cancelled, "an operator cancelled it");
+        if let Some(drain) = self.running_drain(running) {
+            drain.end(Some(OperationState::Cancelled), "an operator cancelled it");
         }
     }
 
     /// Brings the drain up to date, and returns it if it still runs.
-    fn running_drain(&mut self, running: &Running) -> Option<&mut OperationRow> {
-        let (row, total) = self.drain.as_mut().filter(|(row, _)| row.state() == OperationState::Running)?;
+    fn running_drain(&mut self, running: &Running) -> Option<&mut OperationSummary> {
+        let (drain, total) = self.drain.as_mut().filter(|(drain, _)| drain.is_running())?;
         let mut led = running.store.regions();
         led.retain(|here| here.leader.is_some_and(|leader| leader.id == here.peer.id));
         let Some(last) = led.last() else {
-            end(row, OperationState::Done, "");
+            drain.end(Some(OperationState::Done), "");
             return None;
         };
         let mut peers = last.region.iter().flat_map(|region| &region.peers);
@@ -78,18 +75,18 @@ impl LocalOperations {
         };
         let left = led.len() as u64;
         let (moved, elapsed_millis) =
-            (total.saturating_sub(left), wall_now().0.saturating_sub(row.created_at_millis));
-        row.progress_percent = (100 * moved / (moved + left)).try_into().unwrap_or(100);
-        row.eta_millis = elapsed_millis.saturating_mul(left).checked_div(moved).unwrap_or(0);
-        row.reason = format!("{moved} of {} leaders have moved; region {} {need}", moved + left, last.id);
-        Some(row)
+            (total.saturating_sub(left), wall_now().0.saturating_sub(drain.created.0));
+        drain.progress_percent = (100 * moved / (moved + left)).try_into().unwrap_or(100);
+        drain.eta_millis = elapsed_millis.saturating_mul(left).checked_div(moved).unwrap_or(0);
+        drain.reason = format!("{moved} of {} leaders have moved; region {} {need}", moved + left, last.id);
+        Some(drain)
     }
 
     /// Notes the state of a split that has an id. No repeated request undoes one that is done.
-    fn note_split(&mut self, row: OperationRow) {
-        match self.splits.iter_mut().find(|known| known.id == row.id) {
-            Some(known) if known.state() != OperationState::Done => *known = row,
-            None if row.id != 0 => self.splits.push_back(row),
+    fn note_split(&mut self, split: OperationSummary) {
+        match self.splits.iter_mut().find(|known| known.id == split.id) {
+            Some(known) if known.state != Some(OperationState::Done) => *known = split,
+            None if split.id != 0 => self.splits.push_back(split),
             Some(_) | None => {}
         }
         if self.splits.len() > SPLITS_KEPT_MAX {
@@ -98,52 +95,37 @@ impl LocalOperations {
     }
 }
 
-/// Splits a region in a task of its own, which notes the end also if the caller has left.
+/// Splits a region in a task of its own, which notes the end also if the caller has left. `None`: the store does not run.
 pub(crate) async fn split(
     state: Arc<State>,
-    caller: &Caller,
+    author: &str,
     request: SplitRequest,
-) -> Result<SplitRegions, Status> {
+) -> Option<placement::Result<SplitRegions>> {
     let stage = match request.at {
         SplitAt::Keys(_) => "its leader waits for a majority",
         SplitAt::Parts(_) => "its leader reads it to find the keys",
     };
-    let mut row = OperationRow {
-        region_id: request.region_id.0,
-        reason: stage.to_owned(),
-        ..begun(request.change_id, OperationKind::Split, caller)
-    };
+    let begun =
+        OperationSummary::begun(request.change_id, Subject::Split(request.region_id), wall_now(), author);
+    let mut split = OperationSummary { reason: stage.to_owned(), ..begun };
     let task = tokio::spawn(async move {
-        let running = state.running().ok_or_else(not_started)?;
-        state.operations.lock().note_split(row.clone());
-        let result = running.ask(request).await.map_err(status_of);
-        match result.as_ref().map_err(|status| (status.code(), status.message())) {
-            Ok(_) => end(&mut row, OperationState::Done, ""),
+        let running = state.running()?;
+        state.operations.lock().note_split(split.clone());
+        let result = running.ask(request).await;
+        match &result {
+            Ok(_) => split.end(Some(OperationState::Done), ""),
             // The region may have been split.
-            Err((Code::Unavailable, text)) => end(&mut row, OperationState::Unspecified, text),
-            // This text may quote a key, and operations go into bug reports.
-            Err((Code::InvalidArgument, _)) => {
-                end(&mut row, OperationState::Failed, "the region cannot be divided in this way")
+            Err(error @ (Error::NotLeader { .. } | Error::Unavailable { .. })) => {
+                split.end(None, &format!("no leader: {error}"));
             }
-            Err((_, text)) => end(&mut row, OperationState::Failed, text),
+            // This text may quote a key, and operations go into bug reports.
+            Err(Error::Invalid(_)) => {
+                split.end(Some(OperationState::Failed), "the region cannot be divided in this way");
+            }
+            Err(error) => split.end(Some(OperationState::Failed), &error.to_string()),
         }
-        state.operations.lock().note_split(row);
-        result
+        state.operations.lock().note_split(split);
+        Some(result)
     });
-    task.await.map_err(|_| Status::unavailable("the store is stopping"))?
-}
-
-fn begun(id: u64, kind: OperationKind, caller: &Caller) -> OperationRow {
-    OperationRow {
-        id,
-        kind: kind.into(),
-        state: OperationState::Running.into(),
-        created_at_millis: wall_now().0,
-        author: caller.name().to_owned(),
-        ..OperationRow::default()
-    }
-}
-
-fn end(row: &mut OperationRow, state: OperationState, reason: &str) {
-    (row.state, row.reason, row.eta_millis) = (state.into(), reason.to_owned(), 0);
+    task.await.ok()?
 }

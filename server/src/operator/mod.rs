@@ -1,4 +1,4 @@
-//! Questions of operators about the whole cluster, and about this store.
+//! Questions of operators about the whole cluster and about this store, and the drains and splits whose progress they ask for.
 //!
 //! They know neither gRPC nor HTTP: each service converts the same answer to its own form.
 
@@ -6,16 +6,18 @@ mod cluster;
 pub(crate) mod drains;
 pub(crate) mod local_operations;
 mod metrics;
+mod operations;
 mod readiness;
 mod regions;
 mod requests;
 mod vitals;
 
 pub(crate) use self::{
-    cluster::{ClusterStatus, Stores, cluster_status},
+    cluster::{ClusterStatus, cluster_status},
     metrics::metrics_text,
+    operations::{OperationFilter, OperationList, OperationSummary, Subject, list_operations},
     readiness::readiness,
-    regions::{Problem, own_routes, problems_of, route_of, visit_regions},
+    regions::{Problem, RegionFilter, own_routes, page_of_regions, problems, route_of, visit_regions},
     requests::Method,
     vitals::{Sampler, sample, sum_loads, vitals},
 };

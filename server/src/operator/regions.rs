@@ -1,9 +1,11 @@
 //! The regions of the cluster, and their problems.
 
-use placement::{Health, ScanRegions, limits::SCAN_REGIONS_MAX};
+use bytes::Bytes;
+use placement::{GetCluster, Health, ScanRegions, limits::SCAN_REGIONS_MAX};
 use types::{KeyRange, Peer, Region, RegionId, RegionRoute, RegionSize, StoreId};
 
-use crate::state::Running;
+use super::cluster::Stores;
+use crate::state::{Running, State};
 
 /// A reason for an operator to look at a region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,8 +20,55 @@ pub(crate) enum Problem {
     Behind,
 }
 
+/// The regions that a caller wants to see.
+pub(crate) struct RegionFilter {
+    pub(crate) range: KeyRange,
+    /// The most regions that placement returns; zero: as many as it can.
+    pub(crate) limit: u32,
+    /// Only regions with a copy on this store.
+    pub(crate) store_id: Option<StoreId>,
+    /// True if this store answers from its own regions, without placement.
+    pub(crate) has_only_own: bool,
+}
+
+/// Returns the first regions of a range, and the key at which the next page begins. `first_page` drops the regions for which
+/// the caller's answer has no room.
+pub(crate) async fn page_of_regions(
+    running: &Running,
+    filter: RegionFilter,
+    first_page: fn(Vec<RegionRoute>) -> Vec<RegionRoute>,
+) -> placement::Result<(Vec<RegionRoute>, Option<Bytes>)> {
+    let RegionFilter { range, limit, store_id, has_only_own } = filter;
+    let routes = if has_only_own {
+        own_routes(running, &range)
+    } else {
+        running.ask(ScanRegions { ranges: vec![range.clone()], limit }).await?
+    };
+    let mut routes = first_page(routes);
+    // The next page begins where the last region of this one ends, unless that region holds the end of the range.
+    let last = routes.last().map(|route| &route.region.range);
+    let next_key = last.filter(|last| last.end() < range.end()).map(|last| last.end_key.clone());
+    routes.retain(|route| store_id.is_none_or(|id| route.region.find_peer_on(id).is_some()));
+    Ok((routes, next_key))
+}
+
+/// Returns the problems of those regions that have any.
+pub(crate) async fn problems(
+    state: &State,
+    running: &Running,
+    routes: &[RegionRoute],
+) -> placement::Result<Vec<(RegionId, Vec<Problem>)>> {
+    let cluster = running.ask(GetCluster).await?;
+    let stores = Stores::ask(state, running).await?;
+    let (live, wanted_count) = (stores.live(), stores.wanted_copy_count(cluster.settings.voter_count));
+    let all = routes
+        .iter()
+        .map(|route| (route.region.id, problems_of(route, wanted_count, |id| live.contains(&id))));
+    Ok(all.filter(|(_, problems)| !problems.is_empty()).collect())
+}
+
 /// Returns the problems of a region that shall have `wanted_count` copies, the worst one first.
-pub(crate) fn problems_of(
+fn problems_of(
     route: &RegionRoute,
     wanted_count: usize,
     is_live: impl Fn(StoreId) -> bool + Copy,

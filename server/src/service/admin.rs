@@ -3,11 +3,9 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use placement::{
     AllocateIds, Ask, CancelOperation, ChangeRequest, ChangeSettings, FindRegion, GetAllStores, GetCluster,
-    ListOperations, RegionChange, RegisterStore, Registered, ScanRegions, SetStoreState, SplitAt,
-    SplitRequest,
+    RegionChange, RegisterStore, Registered, SetStoreState, SplitAt, SplitRequest,
 };
 use proto::{
     admin::{self, admin_client::AdminClient, admin_server},
@@ -18,7 +16,7 @@ use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Chann
 use types::{Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, StoreId, StoreRecord, StoreState};
 
 use super::{
-    admin_convert::{add_loads, add_vitals, region_problems, status_response},
+    admin_convert::{add_loads, add_vitals, operations_response, region_problems, status_response},
     inspect::all_vitals,
     limits::FORWARD_TIMEOUT,
     patience::responder,
@@ -29,8 +27,7 @@ use super::{
 };
 use crate::{
     access::{Caller, audited, settings_target},
-    clock::wall_now,
-    operator::{Stores, cluster_status, drains, local_operations, own_routes, problems_of, route_of},
+    operator::{self, OperationFilter, RegionFilter, cluster_status, drains, local_operations, route_of},
     state::{Running, State},
 };
 
@@ -88,42 +85,6 @@ impl Admin {
         route.ok_or_else(|| Status::not_found(format!("there is no region {region_id}")))
     }
 
-    /// Returns the first regions of a range, and the key at which the next page begins.
-    async fn page_of_regions(
-        &self,
-        request: &admin::ListRegionsRequest,
-    ) -> Result<(Vec<RegionRoute>, Option<Bytes>), Status> {
-        let range = request.range.clone().map(KeyRange::from).unwrap_or_default();
-        let routes = if request.has_only_own {
-            own_routes(self.running()?, &range)
-        } else {
-            self.ask(ScanRegions { ranges: vec![range.clone()], limit: request.limit }).await?
-        };
-        let mut routes = first_page(routes);
-        // The next page begins where the last region of this one ends, unless that region holds the end of the range.
-        let last = routes.last().map(|route| &route.region.range);
-        let next_key = last.filter(|last| last.end() < range.end()).map(|last| last.end_key.clone());
-        let store_id = StoreId(request.store_id);
-        routes.retain(|route| store_id.0 == 0 || route.region.find_peer_on(store_id).is_some());
-        Ok((routes, next_key))
-    }
-
-    /// Returns the problems of those regions that have any.
-    async fn problems(
-        &self,
-        running: &Running,
-        routes: &[RegionRoute],
-    ) -> Result<Vec<admin::RegionProblems>, Status> {
-        let cluster = self.ask(GetCluster).await?;
-        let stores = Stores::ask(&self.state, running).await.map_err(status_of)?;
-        let (live, wanted_count) = (stores.live(), stores.wanted_copy_count(cluster.settings.voter_count));
-        let problems = routes.iter().map(|route| {
-            let problems = problems_of(route, wanted_count, |id| live.contains(&id));
-            region_problems(route.region.id, &problems)
-        });
-        Ok(problems.filter(|found| !found.problems.is_empty()).collect())
-    }
-
     /// Checks that a registering process listens at the address that it names. Otherwise a single call could take over the address
     /// of a store that restarts, and the cluster would look for stores at addresses where there is none.
     async fn call_back(&self, record: &StoreRecord) -> Result<(), Status> {
@@ -150,6 +111,18 @@ impl Admin {
     /// Sends a request to placement and waits for the answer.
     async fn ask<C: Ask<Answer: Send>>(&self, request: C) -> Result<C::Answer, Status> {
         self.running()?.ask(request).await.map_err(status_of)
+    }
+
+    /// Begins or ends the drain of a store, and returns the id of its last drain.
+    async fn set_store_state(
+        &self,
+        caller: &Caller,
+        store_id: StoreId,
+        state: StoreState,
+    ) -> Result<u64, Status> {
+        let id =
+            drains::set_state(self.running()?, caller.name(), store_id, state).await.map_err(status_of)?;
+        id.ok_or_else(|| Status::unavailable("the change is made, but its id is not known: ask again"))
     }
 
     /// Asks placement to begin a change of a region.
@@ -254,10 +227,22 @@ impl admin_server::Admin for Admin {
         let request = request.into_inner();
         let running = self.running()?;
         let (routes, next_key) = match request.region_id {
-            0 => self.page_of_regions(&request).await?,
+            0 => {
+                let filter = RegionFilter {
+                    range: request.range.map(KeyRange::from).unwrap_or_default(),
+                    limit: request.limit,
+                    store_id: (request.store_id != 0).then_some(StoreId(request.store_id)),
+                    has_only_own: request.has_only_own,
+                };
+                operator::page_of_regions(running, filter, first_page).await.map_err(status_of)?
+            }
             id => (vec![self.route(running, RegionId(id)).await?], None),
         };
-        let problems = if request.has_problems { self.problems(running, &routes).await? } else { vec![] };
+        let problems = match request.has_problems {
+            true => operator::problems(&self.state, running, &routes).await.map_err(status_of)?,
+            false => Vec::new(),
+        };
+        let problems = problems.iter().map(|(id, problems)| region_problems(*id, problems)).collect();
         let mut regions: Vec<_> = routes.into_iter().map(Into::into).collect();
         if request.has_load {
             let wanted = admin::VitalsRequest { has_all_regions: true, ..Default::default() };
@@ -341,7 +326,9 @@ impl admin_server::Admin for Admin {
             change_id: request.change_id,
             ..SplitRequest::new(RegionId(request.region_id), Vec::new())
         };
-        let split = local_operations::split(Arc::clone(&self.state), &caller, request).await?;
+        self.running()?;
+        let split = local_operations::split(Arc::clone(&self.state), caller.name(), request).await;
+        let split = split.ok_or_else(|| Status::unavailable("the store is stopping"))?.map_err(status_of)?;
         let regions = split.regions.into_iter().map(Into::into).collect();
         Ok(Response::new(admin::SplitRegionResponse { change_id: split.change_id, regions }))
     }
@@ -388,8 +375,7 @@ impl admin_server::Admin for Admin {
     ) -> Result<Response<admin::OperationStarted>, Status> {
         let (request, caller) = audited(request, drain_target);
         let state = if request.is_undone { StoreState::Up } else { StoreState::Draining };
-        let operation_id =
-            drains::set_state(self.running()?, &caller, StoreId(request.store_id), state).await?;
+        let operation_id = self.set_store_state(&caller, StoreId(request.store_id), state).await?;
         Ok(Response::new(admin::OperationStarted { operation_id }))
     }
 
@@ -410,7 +396,7 @@ impl admin_server::Admin for Admin {
             Ok(0)
         } else {
             let id = self.ask(AllocateIds { count: 1 }).await;
-            id.map(|id| self.state.operations.lock().begin_drain(running, &caller, id))
+            id.map(|id| self.state.operations.lock().begin_drain(running, caller.name(), id))
         };
         // A store must be able to shed its leaders while placement is down.
         running.store.set_resigned(!request.is_undone);
@@ -469,23 +455,14 @@ impl admin_server::Admin for Admin {
     ) -> Result<Response<admin::ListOperationsResponse>, Status> {
         let request = request.into_inner();
         let running = self.running()?;
-        let (operations, is_from_memory) = match self.ask(ListOperations::default()).await {
-            Err(status) if status.code() == tonic::Code::Unavailable => (Vec::new(), true),
-            answer => (answer?, false),
+        let filter = OperationFilter {
+            operation_id: (request.operation_id != 0).then_some(request.operation_id),
+            region_id: (request.region_id != 0).then_some(RegionId(request.region_id)),
+            has_ended: request.has_ended,
         };
         let group = async { Ok(self.placement_group(running).await?.0) };
-        let drains = drains::list(running, group, wall_now()).await;
-        // A store without a peer of the placement group cannot count the copies that are left.
-        let drains = if is_from_memory { drains.unwrap_or_default() } else { drains? };
-        let is_wanted = |row: &wire::OperationRow| {
-            (request.operation_id == 0 || row.id == request.operation_id)
-                && (request.region_id == 0 || row.region_id == request.region_id)
-                && (request.has_ended || row.state == i32::from(wire::OperationState::Running))
-        };
-        let mut operations: Vec<_> =
-            operations.into_iter().map(Into::into).chain(drains).filter(is_wanted).collect();
-        operations.sort_unstable_by_key(|row| row.id);
-        Ok(Response::new(admin::ListOperationsResponse { operations, is_from_memory }))
+        let list = operator::list_operations(running, filter, group, status_of).await?;
+        Ok(Response::new(operations_response(list)))
     }
 
     async fn cancel_operation(
@@ -494,8 +471,8 @@ impl admin_server::Admin for Admin {
     ) -> Result<Response<admin::CancelOperationResponse>, Status> {
         let (request, caller) = audited(request, |ask| format!("operation {}", ask.operation_id));
         let (running, operation_id) = (self.running()?, request.operation_id);
-        match drains::find_store(running, operation_id).await? {
-            Some(store_id) => drop(drains::set_state(running, &caller, store_id, StoreState::Up).await?),
+        match drains::find_store(running, operation_id).await.map_err(status_of)? {
+            Some(store_id) => drop(self.set_store_state(&caller, store_id, StoreState::Up).await?),
             None => self.ask(CancelOperation { operation_id }).await?,
         }
         Ok(Response::new(admin::CancelOperationResponse {}))

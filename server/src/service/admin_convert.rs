@@ -1,9 +1,12 @@
 //! Conversions of placement's answers to the operators' protocol.
 
-use proto::{admin, placement::RegionView};
+use proto::{
+    admin,
+    placement::{OperationKind, OperationRow, OperationState, RegionView},
+};
 use types::{Region, RegionId, StoreId};
 
-use crate::operator::{ClusterStatus, Problem, sum_loads};
+use crate::operator::{ClusterStatus, OperationList, OperationSummary, Problem, Subject, sum_loads};
 
 /// Returns the state of the cluster as the store `own` answers it.
 pub(super) fn status_response(
@@ -42,6 +45,38 @@ pub(super) fn region_problems(region_id: RegionId, problems: &[Problem]) -> admi
         })
     };
     admin::RegionProblems { region_id: region_id.0, problems: problems.iter().map(number).collect() }
+}
+
+/// Returns the operations of a cluster, in order of id.
+pub(super) fn operations_response(list: OperationList) -> admin::ListOperationsResponse {
+    let OperationList { of_regions, drains, is_from_memory } = list;
+    let mut operations: Vec<_> =
+        of_regions.into_iter().map(OperationRow::from).chain(drains.into_iter().map(operation_row)).collect();
+    operations.sort_unstable_by_key(|row| row.id);
+    admin::ListOperationsResponse { operations, is_from_memory }
+}
+
+pub(super) fn operation_row(summary: OperationSummary) -> OperationRow {
+    let OperationSummary { id, subject, state, created, progress_percent, eta_millis, reason, author } =
+        summary;
+    let (kind, region_id, store_id) = match subject {
+        Subject::Split(region_id) => (OperationKind::Split, region_id.0, 0),
+        Subject::Drain(store_id) => (OperationKind::Drain, 0, store_id.0),
+        Subject::DrainLeaders(store_id) => (OperationKind::DrainLeaders, 0, store_id.0),
+    };
+    OperationRow {
+        id,
+        kind: kind.into(),
+        state: state.map_or(OperationState::Unspecified, OperationState::from).into(),
+        region_id,
+        store_id,
+        created_at_millis: created.0,
+        progress_percent,
+        eta_millis,
+        reason,
+        author,
+        ..OperationRow::default()
+    }
 }
 
 /// Adds vitals to a status, and their rates to the stats of its stores.

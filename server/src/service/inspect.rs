@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status, transport::Channel};
 use types::StoreId;
 
 use super::{
+    admin_convert::operation_row,
     limits::{GATHER_TIMEOUT, SURVEY_BYTES_MAX},
     tikv::not_started,
 };
@@ -65,7 +66,9 @@ impl inspect_server::Inspect for Inspect {
         request: Request<ListLocalOperationsRequest>,
     ) -> Result<Response<ListLocalOperationsResponse>, Status> {
         let running = self.0.running().ok_or_else(not_started)?;
-        let (mut operations, mut silent_store_ids) = (self.0.operations.lock().list(running), Vec::new());
+        let own = self.0.operations.lock().list(running);
+        let (mut operations, mut silent_store_ids) =
+            (Vec::from_iter(own.into_iter().map(operation_row)), Vec::new());
         if !request.into_inner().is_local {
             let local = ListLocalOperationsRequest { is_local: true };
             let question =

@@ -29,7 +29,6 @@ use axum::Router;
 use tonic::service::Routes;
 use transport::{REQUEST_BYTES_MAX, Service as TransportService};
 
-pub(crate) use self::{pd::status_of, tikv::not_started};
 use crate::{http, state::State};
 
 /// Every service of the process.

@@ -68,7 +68,7 @@ pub(super) fn check_cluster(running: &Running, header: Option<&pdpb::RequestHead
 }
 
 /// Converts an error of placement to a status that clients know. An error that may pass is "unavailable".
-pub(crate) fn status_of(error: placement::Error) -> Status {
+pub(super) fn status_of(error: placement::Error) -> Status {
     use placement::Error;
     let text = error.to_string();
     match error {

@@ -122,7 +122,7 @@ fn memory_of<T>(request: &Request<T>) -> Arc<ConnectionMemory> {
 }
 
 /// Returns the answer of every service while the store has not started.
-pub(crate) fn not_started() -> Status {
+pub(super) fn not_started() -> Status {
     Status::unavailable("the store has not started yet: it waits for `sheaf init`, or for its cluster")
 }
 

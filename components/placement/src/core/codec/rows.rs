@@ -86,14 +86,20 @@ pub(super) fn store_from(row: wire::StoreRow) -> Result<StoreRecord> {
     row.try_into()
 }
 
-impl From<OperationPicture> for wire::OperationRow {
-    fn from(picture: OperationPicture) -> wire::OperationRow {
-        let state = match picture.state {
+impl From<OperationState> for wire::OperationState {
+    fn from(state: OperationState) -> wire::OperationState {
+        match state {
             OperationState::Running => wire::OperationState::Running,
             OperationState::Done => wire::OperationState::Done,
             OperationState::Cancelled => wire::OperationState::Cancelled,
             OperationState::Failed => wire::OperationState::Failed,
-        };
+        }
+    }
+}
+
+impl From<OperationPicture> for wire::OperationRow {
+    fn from(picture: OperationPicture) -> wire::OperationRow {
+        let state = wire::OperationState::from(picture.state);
         let kind = match picture.kind() {
             OperationKind::MovePeers => wire::OperationKind::MovePeers,
             OperationKind::TransferLeader => wire::OperationKind::TransferLeader,
