@@ -1,17 +1,17 @@
 //! Hellos to the other stores, from the start of a run on. A store that has a new address makes it known in this way, and learns the
 //! addresses of the others.
 //!
-//! [`placement::core::contact`] decides to which addresses hellos go, and whether this store is where it belongs.
+//! [`placement::core::contact`] decides to which addresses hellos go, which addresses are wrong, and whether this store is where it belongs.
 
 use std::{sync::Arc, time::Duration};
 
 use engine::StoreIdent;
 use futures::future::join_all;
-use placement::core::contact::{Contact, Misplaced, Next};
+use placement::core::contact::{Contact, Fenced, Introduction, Misplaced, Next};
 use proto::raft::Hello;
 use tokio::time::{sleep, timeout};
 use transport::HelloError;
-use types::{Incarnation, StoreId};
+use types::{ClusterId, Incarnation, StoreId};
 
 use super::found::greeting_of;
 use crate::{
@@ -39,17 +39,22 @@ pub(super) async fn greet(state: Arc<State>, ident: StoreIdent) -> Failure {
             (address, answer)
         });
         let answers = join_all(visits).await;
-        if let Some(failure) = answers
-            .iter()
-            .find_map(|(address, answer)| find_fence(&known, ident, address, answer.as_ref().ok()?))
-        {
-            return failure;
+        let fence = answers.iter().find_map(|(address, answer)| {
+            introduction_of(answer.as_ref().ok()?).find_fence(
+                address,
+                &known,
+                ident.cluster_id,
+                ident.store_id,
+            )
+        });
+        if let Some(fenced) = fence {
+            return fenced_failure(fenced);
         }
         let greetings = answers.into_iter().map(|(address, answer)| (address, greeting_of(answer)));
         match contact.end_round(greetings.collect()) {
             Next::Again => drop(timeout(ROUND_INTERVAL, state.book.hinted()).await),
             Next::AwaitHint => state.book.hinted().await,
-            Next::Fail(misplaced) => return failure_of(&misplaced),
+            Next::Fail(misplaced) => return misplaced_failure(&misplaced),
         }
         sleep(HINTS_PAUSE).await;
     }
@@ -63,7 +68,7 @@ async fn visit(state: &State, own: StoreIdent, address: &str) -> Result<Hello, H
         state.on_hello(&answer);
         if let Some(other) = note(&state.book, address, &answer) {
             let there = ask(state, &other).await.ok();
-            decide(&state.book, &answer, &other, there.as_ref());
+            correct(&state.book, &answer, &other, there.as_ref());
         }
     }
     Ok(answer)
@@ -76,47 +81,37 @@ async fn ask(state: &State, address: &str) -> Result<Hello, HelloError> {
 
 /// Writes down that a store has answered at an address. Returns its address in the book, if it may answer there too.
 fn note(book: &AddressBook, address: &str, answer: &Hello) -> Option<String> {
-    // If the store calls itself by another address, that one is a hint.
-    let is_at_home = answer.store_id != 0 && answer.address == address;
-    is_at_home
+    introduction_of(answer)
+        .is_at_home(address)
         .then(|| book.learn(StoreId(answer.store_id), address, Incarnation(answer.incarnation)))
         .flatten()
 }
 
 /// Corrects the address of a store that has answered, unless it has answered at the other one as well.
-fn decide(book: &AddressBook, answer: &Hello, other: &str, there: Option<&Hello>) {
-    let is_there = there.is_some_and(|there| {
-        (there.cluster_id, there.store_id) == (answer.cluster_id, answer.store_id) && there.address == other
-    });
-    if !is_there {
+fn correct(book: &AddressBook, answer: &Hello, other: &str, there: Option<&Hello>) {
+    if introduction_of(answer).corrects(other, there.map(introduction_of).as_ref()) {
         let (store_id, address) = (StoreId(answer.store_id), &answer.address);
         tracing::info!(store = %store_id, address, wrong = other, "the address of a store is corrected");
         book.correct(store_id, address, Incarnation(answer.incarnation));
     }
 }
 
-/// Returns the failure of a store that a recovery has declared lost. Lost stores that return together are a majority of their
-/// old regions, so the word of one survivor has to end them. It counts only from an address that this store knew at its start.
-fn find_fence(
-    known: &[(StoreId, String)],
-    own: StoreIdent,
-    address: &str,
-    answer: &Hello,
-) -> Option<Failure> {
-    let is_known = answer.cluster_id == own.cluster_id.0
-        && known.contains(&(StoreId(answer.store_id), address.to_owned()));
-    (is_known && answer.lost_store_ids.contains(&own.store_id.0)).then(|| {
-        let text = format!(
-            "a recovery has declared store {} lost for good, says store {}",
-            own.store_id, answer.store_id
-        );
-        let hint = "keep this directory, which may hold writes that the cluster has lost; \
-                    start a new store with another one";
-        Failure::new(Code::Refused, text).hint(hint)
-    })
+fn introduction_of(hello: &Hello) -> Introduction {
+    Introduction {
+        cluster_id: ClusterId(hello.cluster_id),
+        store_id: StoreId(hello.store_id),
+        address: hello.address.clone(),
+        lost_stores: hello.lost_store_ids.iter().copied().map(StoreId).collect(),
+    }
 }
 
-fn failure_of(misplaced: &Misplaced) -> Failure {
+fn fenced_failure(fenced: Fenced) -> Failure {
+    let hint = "keep this directory, which may hold writes that the cluster has lost; \
+                start a new store with another one";
+    Failure::new(Code::Refused, fenced.to_string()).hint(hint)
+}
+
+fn misplaced_failure(misplaced: &Misplaced) -> Failure {
     Failure::new(Code::Refused, "this store is of another cluster than those that --join names")
         .because(misplaced)
         .hint("name stores of its own cluster with --join; or, if another directory belongs here, name that one with --data-dir")
@@ -149,7 +144,7 @@ mod tests {
     fn speak(book: &AddressBook, answer: &Hello, there: Option<&Hello>) {
         if let Some(other) = note(book, &answer.address, answer) {
             assert_eq!(other, "forged:1");
-            decide(book, answer, &other, there);
+            correct(book, answer, &other, there);
         }
     }
 

@@ -6,10 +6,12 @@
 //! Here a store also finds out that its data directory was moved to a place where it does not belong: if stores of another
 //! cluster answer and none of its own, the process ends. One foreign address beside its own stores' is worth a warning only: an
 //! address that another cluster has taken over must not keep a store from starting.
+//!
+//! An [`Introduction`] may also show that an address in the book is wrong, or that a recovery has declared this store lost.
 
 use std::collections::BTreeSet;
 
-use types::ClusterId;
+use types::{ClusterId, StoreId};
 
 use super::founding::{Greeting, Greetings, Member};
 
@@ -44,6 +46,25 @@ pub enum Next {
 pub struct Misplaced {
     pub own: ClusterId,
     pub other: Member,
+}
+
+/// The words about itself with which a process answers a hello. Ids are zero while it belongs to no cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Introduction {
+    pub cluster_id: ClusterId,
+    pub store_id: StoreId,
+    /// The address by which it calls itself.
+    pub address: String,
+    /// The stores that it has fenced.
+    pub lost_stores: Vec<StoreId>,
+}
+
+/// The reason why a store must not run any more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a recovery has declared store {own} lost for good, says store {by}")]
+pub struct Fenced {
+    pub own: StoreId,
+    pub by: StoreId,
 }
 
 impl Contact {
@@ -97,6 +118,39 @@ impl Contact {
             Some(_) | None if self.silent.is_empty() => Next::AwaitHint,
             Some(_) | None => Next::Again,
         }
+    }
+}
+
+impl Introduction {
+    /// Returns whether the book may learn from this answer at `address`. If the store calls itself by another address, that one
+    /// is only a hint.
+    #[must_use]
+    pub fn is_at_home(&self, address: &str) -> bool {
+        self.store_id != StoreId(0) && self.address == address
+    }
+
+    /// Returns whether this answer corrects the address that the book has for its store, where `there` has answered. It does
+    /// unless the store is at home there as well.
+    #[must_use]
+    pub fn corrects(&self, booked: &str, there: Option<&Introduction>) -> bool {
+        !there.is_some_and(|there| {
+            (there.cluster_id, there.store_id) == (self.cluster_id, self.store_id) && there.address == booked
+        })
+    }
+
+    /// Returns the fence that this answer at `address` puts up against the store `own`. Lost stores that return together are a
+    /// majority of their old regions, so the word of one survivor has to end them. It counts only from an address that was
+    /// `known` when the store started.
+    #[must_use]
+    pub fn find_fence(
+        &self,
+        address: &str,
+        known: &[(StoreId, String)],
+        cluster_id: ClusterId,
+        own: StoreId,
+    ) -> Option<Fenced> {
+        let is_known = self.cluster_id == cluster_id && known.contains(&(self.store_id, address.to_owned()));
+        (is_known && self.lost_stores.contains(&own)).then_some(Fenced { own, by: self.store_id })
     }
 }
 
@@ -154,5 +208,43 @@ mod tests {
         let mut contact = Contact::new(ClusterId(1), "a:1");
         let (_, next) = round(&mut contact, &["b:1", "c:1"], &[], &[("b:1", FOREIGN), ("c:1", OWN)]);
         assert_eq!(next, Next::Again, "it has met a store of its own");
+    }
+
+    fn introduction(cluster_id: u64, store_id: u64, address: &str) -> Introduction {
+        let (cluster_id, store_id) = (ClusterId(cluster_id), StoreId(store_id));
+        Introduction { cluster_id, store_id, address: address.to_owned(), lost_stores: vec![StoreId(1)] }
+    }
+
+    #[test]
+    fn only_a_known_store_at_its_known_address_fences_this_one() {
+        let known = [(StoreId(2), "b:1".to_owned()), (StoreId(3), "c:1".to_owned())];
+        let fence = |answer: Introduction, address, own| {
+            answer.find_fence(address, &known, ClusterId(9), StoreId(own))
+        };
+        assert_eq!(
+            fence(introduction(9, 2, "b:1"), "b:1", 1),
+            Some(Fenced { own: StoreId(1), by: StoreId(2) })
+        );
+        assert_eq!(fence(introduction(9, 2, "b:1"), "b:1", 4), None, "another store is lost");
+        assert_eq!(fence(introduction(8, 2, "b:1"), "b:1", 1), None, "a store of another cluster");
+        assert_eq!(fence(introduction(9, 2, "b:1"), "x:1", 1), None, "an address from a hint");
+        assert_eq!(fence(introduction(9, 2, "c:1"), "c:1", 1), None, "the address of another store");
+    }
+
+    #[test]
+    fn an_address_in_the_book_stays_only_while_its_store_is_at_home_there() {
+        let answer = introduction(9, 2, "new:1");
+        assert!(!answer.corrects("old:1", Some(&introduction(9, 2, "old:1"))));
+        assert!(answer.corrects("old:1", None));
+        for there in [introduction(8, 2, "old:1"), introduction(9, 3, "old:1"), introduction(9, 2, "new:1")] {
+            assert!(answer.corrects("old:1", Some(&there)), "{there:?}");
+        }
+    }
+
+    #[test]
+    fn a_store_is_at_home_only_with_an_id_and_at_the_address_that_it_names() {
+        assert!(introduction(9, 2, "b:1").is_at_home("b:1"));
+        assert!(!introduction(9, 2, "b:1").is_at_home("alias:1"));
+        assert!(!introduction(9, 0, "b:1").is_at_home("b:1"));
     }
 }

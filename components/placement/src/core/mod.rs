@@ -5,7 +5,7 @@
 //!   `ids` and `operation` the parts of it, `scheduler` what it decides, `need` which stores it must not retire.
 //! - `health`: how many regions lack what.
 //! - `founding`: where a cluster begins, and how a process without an identity joins one.
-//! - `contact`: the stores to which a store says hello after its start.
+//! - `contact`: the stores to which a store says hello after its start, and the consequences of their answers.
 //! - `division`, `scattering`: the calls of clients that split at many keys, and spread many regions.
 //! - `recovery`: the plan and the steps by which regions go on without their majorities.
 //! - `agent`: what happens on every store.
