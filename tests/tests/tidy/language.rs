@@ -18,10 +18,15 @@ const SUBJECT_LEN_MAX: usize = 72;
 /// Commits that are checked. Older ones cannot change any more.
 const COMMITS_CHECKED: &str = "50";
 
-/// Returns the text of a line of a doc comment.
-fn doc_text(line: &str) -> Option<&str> {
-    let line = line.trim_start();
-    line.strip_prefix("///").or_else(|| line.strip_prefix("//!"))
+/// Returns the text of a line of a doc comment. In a `.proto` file every comment is one.
+fn doc_text<'a>(name: &str, line: &'a str) -> Option<&'a str> {
+    let marks: &[&str] = if name.ends_with(".proto") { &["//"] } else { &["///", "//!"] };
+    marks.iter().find_map(|mark| line.trim_start().strip_prefix(mark))
+}
+
+/// Returns the names and texts of Rust's sources, and of the files with one of these endings.
+fn sources_and(endings: &[&str]) -> impl Iterator<Item = (String, String)> {
+    sources().chain(files(endings).into_iter().map(|path| (relative(&path), read(&path))))
 }
 
 /// Returns whether a line contains a phrase that is no part of a longer word or a name.
@@ -34,10 +39,10 @@ fn has_phrase(line: &str, phrase: &str) -> bool {
 #[test]
 fn doc_comments_begin_with_a_noun_or_a_verb() {
     let mut violations = Vec::new();
-    for (name, source) in sources() {
+    for (name, source) in sources_and(&[".proto"]) {
         let mut previous = None;
         for (number, line) in source.lines().enumerate() {
-            let text = doc_text(line);
+            let text = doc_text(&name, line);
             let word = text.and_then(|text| text.split_whitespace().next());
             if previous.is_none() && word.is_some_and(|word| BEGINNINGS.contains(&word)) {
                 violations.push(format!("{name}:{}: {}", number + 1, line.trim()));
@@ -51,8 +56,7 @@ fn doc_comments_begin_with_a_noun_or_a_verb() {
 #[test]
 fn comments_and_texts_use_plain_words() {
     let mut violations = Vec::new();
-    let documents = files(&[".md"]).into_iter().map(|path| (relative(&path), read(&path)));
-    for (name, source) in sources().chain(documents) {
+    for (name, source) in sources_and(&[".md", ".proto"]) {
         for (number, line) in source.lines().enumerate() {
             let text = line.to_lowercase();
             if let Some(phrase) = PHRASES.iter().find(|phrase| has_phrase(&text, phrase)) {

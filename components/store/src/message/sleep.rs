@@ -181,6 +181,6 @@ mod tests {
             let telling = lists.iter().filter(|list| list.section.contains(region_id)).count();
             assert_eq!(telling, usize::from(id % step == 1), "region {id}");
         }
-        assert_eq!(SleeperList::of(0, 1, &[]).len(), 1, "that nobody sleeps is said too");
+        assert_eq!(SleeperList::of(0, 1, &[]).len(), 1, "a store without sleepers sends an empty list");
     }
 }

@@ -64,7 +64,7 @@ fn idle_regions_say_nothing_and_stores_say_no_more_for_many_than_for_one() {
     for count in [1, 60] {
         let (mut cluster, _) = sleeping(count);
         cluster.advance(Duration::from_secs(20));
-        assert_eq!(raft_count(&cluster), 0, "who sleeps says nothing");
+        assert_eq!(raft_count(&cluster), 0, "a sleeping peer sends nothing");
         message_counts.push(cluster.sent.len());
     }
     assert_eq!(message_counts[0], message_counts[1], "beats and digests are of stores");
@@ -263,7 +263,11 @@ fn an_agreement_that_takes_long_counts_and_those_who_agreed_sleep_on() {
     assert_eq!(held.borrow().len(), 1, "an offer is under way");
     for _ in 0..20 {
         cluster.advance(Duration::from_millis(100));
-        assert_eq!(cluster.asleep_count(SECOND), 1, "who has agreed sleeps through the leader's heartbeats");
+        assert_eq!(
+            cluster.asleep_count(SECOND),
+            1,
+            "a follower that has agreed sleeps through the leader's heartbeats"
+        );
         assert!(!cluster.picture(FIRST, RegionId::FIRST).expect("it leads").is_asleep);
     }
     cluster.lose_nothing();
