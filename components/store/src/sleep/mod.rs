@@ -5,13 +5,17 @@
 //! `peer.rs` is one peer's part in this, `worker.rs` that of a raft worker, and `message/sleep.rs` has the messages
 //! between stores.
 //!
-//! The other rooms have a narrow door to this one:
+//! # The door
 //!
-//! - A peer notes its requests ([`Sleep::note_request`]) and tells whether it has work (`Peer::has_work`). Both keep it
-//!   awake.
-//! - A raft worker settles each touched peer at the end of its round ([`Sleepers::settle`]), and then sends all offers
-//!   and wake requests together (`RaftWorker::settle_sleep`).
-//! - Liveness reports the health of other stores (`RaftWorker::on_store_health`), on which every sleeping peer relies.
+//! Other rooms report events and ask questions. Only this room makes an offer, agrees to one, or sends a wake list.
+//!
+//! | caller | reports | asks |
+//! | --- | --- | --- |
+//! | a peer, to its [`Sleep`] | `note_request`, `note_leader`, `stay_awake` after a change of its role | `is_asleep`, `absent_stores` |
+//! | a peer, of itself | | `has_work`, `sleep_deadline` |
+//! | a raft worker, to its [`Sleepers`] | `settle` for each touched peer, `remove` for one that ends | `deadline`, `is_premature`, `health_of`, `has_full_store` |
+//! | a raft worker, with its mail | `on_sleep`, `on_store_health`, `list_sleepers` | |
+//! | a raft worker, in each round | `settle_sleep`, which sends all offers and wake requests together | [`AwakeTimes::among`] |
 
 mod peer;
 mod worker;

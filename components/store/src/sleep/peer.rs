@@ -60,19 +60,19 @@ pub(super) struct Offered {
 /// The agreements on which a sleeping leader relies.
 #[derive(Debug)]
 pub(super) struct LeadingSleep {
-    pub(crate) sleeper: Sleeper,
-    pub(crate) agreed: Box<[StoreId]>,
+    pub(super) sleeper: Sleeper,
+    pub(super) agreed: Box<[StoreId]>,
     /// Stores that were down, whose peers may lack entries: the leader wakes when one of them is back.
-    pub(crate) absent: Box<[StoreId]>,
+    pub(super) absent: Box<[StoreId]>,
 }
 
 /// The agreement on which a sleeping follower relies.
 #[derive(Debug)]
 pub(super) struct FollowingSleep {
-    pub(crate) sleeper: Sleeper,
-    pub(crate) leader_store: StoreId,
+    pub(super) sleeper: Sleeper,
+    pub(super) leader_store: StoreId,
     /// The run of that store in which it leads.
-    pub(crate) incarnation: Incarnation,
+    pub(super) incarnation: Incarnation,
 }
 
 impl Sleep {
