@@ -9,7 +9,7 @@ use types::{Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, Peer, Re
 use crate::{
     Cause, Error, Result,
     core::{Reply, RetryPolicy, SessionCalls, SessionOptions, Work},
-    grpc::{Driver, Options, Running, SharedCalls, Split},
+    grpc::{Driver, Execution, Options, SharedCalls, Split},
 };
 
 /// A client of a cluster. Clones share their connections and their knowledge of regions.
@@ -105,7 +105,7 @@ pub struct Checksum {
 
 /// A write that happens once, however often it runs.
 pub struct Write {
-    running: Running<Arc<Driver>>,
+    execution: Execution<Arc<Driver>>,
     reply: Option<Reply>,
 }
 
@@ -117,8 +117,8 @@ impl Write {
         if let Some(reply) = &self.reply {
             return Ok(reply.clone());
         }
-        self.running.run_again();
-        let reply = self.running.run().await?;
+        self.execution.run_again();
+        let reply = self.execution.run().await?;
         self.reply = Some(reply.clone());
         Ok(reply)
     }
@@ -323,7 +323,10 @@ impl Client {
     pub fn begin(&self, work: Work) -> Write {
         assert!(work.is_write(), "a read can be repeated as it is");
         let policy = RetryPolicy { has_sessions: true, ..self.driver.retry_policy() };
-        Write { running: Running::new(self.driver.clone(), work, policy, self.session.clone()), reply: None }
+        Write {
+            execution: Execution::new(self.driver.clone(), work, policy, self.session.clone()),
+            reply: None,
+        }
     }
 
     async fn write(&self, work: Work) -> Result<()> {

@@ -29,7 +29,7 @@ struct Overlay {
 }
 
 /// The effect of a batch on one key.
-enum Verdict {
+enum KeyState {
     /// The write at this place decides.
     Write(usize),
     /// The key was deleted as part of a range.
@@ -49,9 +49,9 @@ impl Round {
     pub fn get(&mut self, engine: &dyn KvEngine, key: &[u8]) -> engine::Result<Option<Bytes>> {
         self.overlay.catch_up(&self.batch);
         match self.overlay.find(key) {
-            Verdict::Untouched => engine.get(key),
-            Verdict::Deleted => Ok(None),
-            Verdict::Write(place) => {
+            KeyState::Untouched => engine.get(key),
+            KeyState::Deleted => Ok(None),
+            KeyState::Write(place) => {
                 let op =
                     self.batch.op(place).expect("the batch is only appended to, so an indexed place stays");
                 match op {
@@ -93,14 +93,14 @@ impl Overlay {
         self.indexed_count = batch.len();
     }
 
-    fn find(&self, key: &[u8]) -> Verdict {
+    fn find(&self, key: &[u8]) -> KeyState {
         if let Some(place) = self.written.get(key) {
-            return Verdict::Write(*place);
+            return KeyState::Write(*place);
         }
         let below = self.deleted.range::<[u8], _>((Bound::Unbounded, Bound::Included(key))).next_back();
         match below {
-            Some((_, end_key)) if key < end_key.as_slice() => Verdict::Deleted,
-            Some(_) | None => Verdict::Untouched,
+            Some((_, end_key)) if key < end_key.as_slice() => KeyState::Deleted,
+            Some(_) | None => KeyState::Untouched,
         }
     }
 

@@ -68,7 +68,7 @@ struct SimClient {
     number: usize,
     name: u64,
     cache: RegionCache,
-    running: Option<Running>,
+    running: Option<PendingOperation>,
     open_calls: BTreeMap<CallId, OpenCall>,
     reminders: BTreeMap<u64, Reminder>,
     last_reminder: u64,
@@ -77,7 +77,7 @@ struct SimClient {
     seen: BTreeMap<Bytes, Option<Bytes>>,
 }
 
-struct Running {
+struct PendingOperation {
     operation: Operation,
     work: Work,
     /// The records of the operation in the history. An operation on several keys has one for each of them.
@@ -269,7 +269,7 @@ impl Clients {
             .collect();
         let operation = Operation::new(work.clone(), self.policy);
         world.note(format_args!("client {at} begins {work:?}"));
-        client.running = Some(Running { operation, work, recorded });
+        client.running = Some(PendingOperation { operation, work, recorded });
         self.feed(world, at, Event::Start);
     }
 

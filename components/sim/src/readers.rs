@@ -57,12 +57,12 @@ struct Reader {
     last_number: u64,
     /// The least number that a read of each key may show.
     least: BTreeMap<Bytes, u64>,
-    running: Option<Running>,
+    running: Option<SessionRead>,
     /// The number of the alarm that counts. Earlier ones are over.
     last_alarm: u64,
 }
 
-struct Running {
+struct SessionRead {
     id: CallId,
     call: Call,
     attempt: Attempt,
@@ -194,7 +194,7 @@ impl Readers {
             Body::Read(query) => CallBody::Read(context, query),
         };
         let id = world.call(Site::Client(FIRST_READER + at), host, body);
-        self.sessions[at].running = Some(Running { id, call, attempt });
+        self.sessions[at].running = Some(SessionRead { id, call, attempt });
         self.sessions[at].remind(world, at, CALL_TIMEOUT);
     }
 
@@ -203,10 +203,10 @@ impl Readers {
         &mut self,
         world: &mut World,
         at: usize,
-        running: Running,
+        running: SessionRead,
         answer: Option<(Option<Bytes>, Option<Token>)>,
     ) -> Result<(), Violation> {
-        let Running { call, attempt, .. } = running;
+        let SessionRead { call, attempt, .. } = running;
         let reader = &mut self.sessions[at];
         let token = answer.as_ref().map(|(_, token)| *token).ok_or(());
         let now = instant(world.now());

@@ -21,12 +21,12 @@ const ROW_PREFIX: &[u8] = b"lost:";
 /// The fence of a running store.
 pub(crate) struct Fence {
     opened_at: Instant,
-    stores: Mutex<BTreeMap<StoreId, Contact>>,
+    stores: Mutex<BTreeMap<StoreId, KnownStore>>,
 }
 
 /// Another store, as far as the fence knows it.
 #[derive(Clone, Copy, Default)]
-struct Contact {
+struct KnownStore {
     heard_at: Option<Instant>,
     is_lost: bool,
 }
@@ -34,30 +34,30 @@ struct Contact {
 impl Fence {
     pub(crate) fn load(log: &dyn LogEngine, now: Instant) -> engine::Result<Fence> {
         let lost = fenced_stores(log)?.into_iter();
-        let stores = lost.map(|id| (id, Contact { heard_at: None, is_lost: true })).collect();
+        let stores = lost.map(|id| (id, KnownStore { heard_at: None, is_lost: true })).collect();
         Ok(Fence { opened_at: now, stores: Mutex::new(stores) })
     }
 
     /// Notes a sign of life of a store. Returns whether the store is lost.
     pub(crate) fn note(&self, now: Instant, store: StoreId) -> bool {
         let mut stores = self.stores.lock();
-        let contact = stores.entry(store).or_default();
-        contact.heard_at = Some(now);
-        contact.is_lost
+        let known = stores.entry(store).or_default();
+        known.heard_at = Some(now);
+        known.is_lost
     }
 
     pub(crate) fn is_lost(&self, store: StoreId) -> bool {
-        self.stores.lock().get(&store).is_some_and(|contact| contact.is_lost)
+        self.stores.lock().get(&store).is_some_and(|known| known.is_lost)
     }
 
     pub(crate) fn lost_stores(&self) -> Vec<StoreId> {
-        self.stores.lock().iter().filter(|(_, contact)| contact.is_lost).map(|(id, _)| *id).collect()
+        self.stores.lock().iter().filter(|(_, known)| known.is_lost).map(|(id, _)| *id).collect()
     }
 
     /// Returns the stores that have given a sign of life a short while ago.
     pub(crate) fn heard_stores(&self, now: Instant) -> Vec<StoreId> {
-        let is_heard = |contact: &Contact| contact.heard_at.is_some_and(|at| now.since(at) < LOST_AFTER);
-        self.stores.lock().iter().filter(|(_, contact)| is_heard(contact)).map(|(id, _)| *id).collect()
+        let is_heard = |known: &KnownStore| known.heard_at.is_some_and(|at| now.since(at) < LOST_AFTER);
+        self.stores.lock().iter().filter(|(_, known)| is_heard(known)).map(|(id, _)| *id).collect()
     }
 
     /// Returns a lost store that has given a sign of life a short while ago. After a start, every one counts as heard.
@@ -66,7 +66,7 @@ impl Fence {
     }
 
     fn is_silent(&self, now: Instant, store: StoreId) -> bool {
-        let heard_at = self.stores.lock().get(&store).and_then(|contact| contact.heard_at);
+        let heard_at = self.stores.lock().get(&store).and_then(|known| known.heard_at);
         now.since(heard_at.unwrap_or(self.opened_at)) >= LOST_AFTER
     }
 

@@ -40,8 +40,8 @@ pub(crate) fn says_removed(status: &Status, own: &Identity) -> bool {
             .is_ok_and(|removed| removed.cluster_id == own.cluster_id.0 && removed.store_id == own.store_id.0)
 }
 
-/// The doubt whether the store behind a lane was removed.
-pub(crate) enum Doubt {
+/// The check whether the store behind a lane was removed.
+pub(crate) enum RemovalCheck {
     /// An address of the store is known.
     None,
     /// No address is known, and the reason is being determined.
@@ -50,23 +50,23 @@ pub(crate) enum Doubt {
     Unknown,
 }
 
-impl Doubt {
+impl RemovalCheck {
     /// Records that a message has arrived from the store.
     pub(crate) fn on_heard(&mut self, store_id: StoreId, is_known: bool, membership: &dyn Membership) {
         match self {
-            Doubt::None if !is_known => *self = Doubt::Asked(membership.was_removed(store_id)),
-            Doubt::Asked(_) | Doubt::Unknown if is_known => *self = Doubt::None,
-            Doubt::None | Doubt::Asked(_) | Doubt::Unknown => {}
+            RemovalCheck::None if !is_known => *self = RemovalCheck::Asked(membership.was_removed(store_id)),
+            RemovalCheck::Asked(_) | RemovalCheck::Unknown if is_known => *self = RemovalCheck::None,
+            RemovalCheck::None | RemovalCheck::Asked(_) | RemovalCheck::Unknown => {}
         }
     }
 
     /// Waits until it is certain that the store was removed. The caller may drop the future and call this again.
     pub(crate) async fn confirmed(&mut self) {
-        if let Doubt::Asked(answer) = self {
+        if let RemovalCheck::Asked(answer) = self {
             if answer.await {
                 return;
             }
-            *self = Doubt::Unknown;
+            *self = RemovalCheck::Unknown;
         }
         std::future::pending().await
     }

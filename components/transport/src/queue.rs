@@ -16,11 +16,11 @@ use crate::{
 pub(crate) struct LaneQueue {
     bytes_max: usize,
     metrics: Arc<LaneMetrics>,
-    state: Mutex<State>,
+    state: Mutex<Backlog>,
     filled: Notify,
 }
 
-struct State {
+struct Backlog {
     messages: Vec<StoreMessage>,
     /// Bytes of messages that are queued, or taken and not yet part of a frame.
     bytes: usize,
@@ -35,7 +35,7 @@ struct State {
 impl LaneQueue {
     pub(crate) fn new(lane: Lane, metrics: Arc<LaneMetrics>) -> LaneQueue {
         let state =
-            State { messages: Vec::new(), bytes: 0, reservation: None, generation: 0, is_down: false };
+            Backlog { messages: Vec::new(), bytes: 0, reservation: None, generation: 0, is_down: false };
         LaneQueue {
             bytes_max: queue_bytes_max(lane),
             metrics,
@@ -140,7 +140,7 @@ impl LaneQueue {
     }
 }
 
-impl State {
+impl Backlog {
     /// Reserves additional bytes in the ledger. Returns whether it has room.
     fn reserve(&mut self, bytes: usize, ledger: Option<&Arc<Ledger>>) -> bool {
         let Some(ledger) = ledger else { return true };

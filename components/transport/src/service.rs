@@ -25,7 +25,7 @@ use crate::{
     hello::CLUSTER_VERSION,
     lane_metrics::{LaneMetrics, name_of, place_of},
     limits::{ACK_EVERY_BYTES, CONNECT_TIMEOUT, REQUEST_BYTES_MAX},
-    membership::{Doubt, removed},
+    membership::{RemovalCheck, removed},
     runs::Run,
     transport::{GrpcTransport, Shared},
 };
@@ -53,7 +53,7 @@ struct Receiver {
     sequence: u64,
     unacknowledged_bytes: usize,
     frames: Streaming<Frame>,
-    doubt: Doubt,
+    removal: RemovalCheck,
     has_ended: bool,
 }
 
@@ -140,7 +140,7 @@ impl Receiver {
             sequence: 0,
             unacknowledged_bytes: 0,
             frames,
-            doubt: Doubt::None,
+            removal: RemovalCheck::None,
             has_ended: false,
         };
         receiver.take(Frame { open: None, ..first })?;
@@ -169,7 +169,7 @@ impl Receiver {
         loop {
             let frame = tokio::select! {
                 frame = self.frames.message() => frame?,
-                () = self.doubt.confirmed() => return Err(refuse("removed", self.removed())),
+                () = self.removal.confirmed() => return Err(refuse("removed", self.removed())),
             };
             let Some(frame) = frame else { return Ok(None) };
             self.take(frame)?;
@@ -198,7 +198,7 @@ impl Receiver {
         if let Err(error) = self.shared.admit(self.from, self.run) {
             return Err(refuse("other_run", Status::already_exists(error.to_string())));
         }
-        self.doubt.on_heard(self.from, self.shared.knows(self.from), &*self.shared.membership);
+        self.removal.on_heard(self.from, self.shared.knows(self.from), &*self.shared.membership);
         self.sequence = frame.sequence;
         let bytes = frame.encoded_len();
         self.unacknowledged_bytes += bytes;

@@ -33,11 +33,11 @@ const PIECE_BYTES_MAX: usize = 256 << 10;
 /// The streams of a connection with answers that the client has not read.
 #[derive(Default)]
 pub(super) struct Unread {
-    streams: Mutex<BTreeMap<u64, Waiting>>,
+    streams: Mutex<BTreeMap<u64, UnreadStream>>,
     next_stream: AtomicU64,
 }
 
-struct Waiting {
+struct UnreadStream {
     frame_count: usize,
     /// The last time at which the client read something.
     since: Instant,
@@ -76,7 +76,7 @@ impl Unread {
     fn on_frame(&self, stream: u64) {
         let mut streams = self.streams.lock();
         let waiting =
-            streams.entry(stream).or_insert_with(|| Waiting { frame_count: 0, since: Instant::now() });
+            streams.entry(stream).or_insert_with(|| UnreadStream { frame_count: 0, since: Instant::now() });
         waiting.frame_count += 1;
     }
 

@@ -22,15 +22,15 @@ const REMOVED: &str = "no region needed it any more when it was removed. If anot
 pub(super) struct Events {
     pub(super) state: Arc<State>,
     pub(super) path: PathBuf,
-    pub(super) verdict: Mutex<Verdict>,
+    pub(super) claims: Mutex<RemovalClaims>,
 }
 
 /// The stores that say that this one was removed. Each has asked placement. One of them may be wrong, or may not be the one that
 /// should be at its address; more than half of the others are right.
 #[derive(Default)]
-pub(super) struct Verdict(BTreeSet<StoreId>);
+pub(super) struct RemovalClaims(BTreeSet<StoreId>);
 
-impl Verdict {
+impl RemovalClaims {
     /// Returns whether more than half of `others` have said so.
     fn is_reached(&self, others: &BTreeSet<StoreId>) -> bool {
         self.0.intersection(others).count() * 2 > others.len()
@@ -86,10 +86,10 @@ impl Membership for Events {
         let own_id = self.state.ident().map(|ident| ident.store_id);
         let addresses = self.state.book.addresses().into_iter();
         let others = addresses.map(|(id, _)| id).filter(|id| Some(*id) != own_id).collect();
-        let mut verdict = self.verdict.lock();
-        let is_news = verdict.0.insert(by);
-        if verdict.is_reached(&others) {
-            drop(verdict);
+        let mut claims = self.claims.lock();
+        let is_news = claims.0.insert(by);
+        if claims.is_reached(&others) {
+            drop(claims);
             self.end_as_removed();
         } else if is_news {
             tracing::warn!(store = %by, others = others.len(), "a store says that this one was removed: it goes on until most of the others say so");
@@ -113,9 +113,9 @@ mod tests {
     fn one_store_cannot_end_another() {
         let stores = |ids: &[u64]| ids.iter().copied().map(StoreId).collect::<BTreeSet<_>>();
         let others = stores(&[2, 3, 4]);
-        assert!(!Verdict(stores(&[2])).is_reached(&others));
-        assert!(!Verdict(stores(&[2, 9])).is_reached(&others), "an unknown store does not count");
-        assert!(Verdict(stores(&[2, 4])).is_reached(&others));
-        assert!(Verdict(stores(&[2])).is_reached(&stores(&[2])), "there is only one other");
+        assert!(!RemovalClaims(stores(&[2])).is_reached(&others));
+        assert!(!RemovalClaims(stores(&[2, 9])).is_reached(&others), "an unknown store does not count");
+        assert!(RemovalClaims(stores(&[2, 4])).is_reached(&others));
+        assert!(RemovalClaims(stores(&[2])).is_reached(&stores(&[2])), "there is only one other");
     }
 }

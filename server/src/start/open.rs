@@ -113,7 +113,7 @@ impl Parts {
         let events = Arc::new(Events {
             state: Arc::clone(&self.state),
             path: self.path.clone(),
-            verdict: Mutex::default(),
+            claims: Mutex::default(),
         });
         let membership = Arc::clone(&events) as Arc<dyn Membership>;
         let transport =

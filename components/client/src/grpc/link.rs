@@ -38,7 +38,7 @@ pub(super) struct Link {
 
 #[derive(Default)]
 struct Inner {
-    state: State,
+    state: LinkState,
     /// Calls that have not left.
     queue: VecDeque<Queued>,
     /// Calls that wait for an answer.
@@ -53,7 +53,7 @@ struct Inner {
 }
 
 #[derive(Default)]
-enum State {
+enum LinkState {
     #[default]
     Down,
     Connecting,
@@ -96,7 +96,7 @@ impl Link {
     pub(super) async fn channel(self: &Arc<Link>) -> Result<Channel, String> {
         let answer = {
             let mut inner = self.inner.lock();
-            if let State::Up(channel) = &inner.state {
+            if let LinkState::Up(channel) = &inner.state {
                 return Ok(channel.clone());
             }
             let (reply, answer) = oneshot::channel();
@@ -115,8 +115,8 @@ impl Link {
     }
 
     fn connect_if_down(self: &Arc<Link>, inner: &mut Inner) {
-        if matches!(inner.state, State::Down) {
-            inner.state = State::Connecting;
+        if matches!(inner.state, LinkState::Down) {
+            inner.state = LinkState::Connecting;
             inner.generation += 1;
             inner.task = Some(tokio::spawn(self.clone().run()).abort_handle());
         }
@@ -163,7 +163,7 @@ impl Link {
     fn go_up(self: &Arc<Link>, channel: &Channel) -> Requests {
         let (generation, waiters) = {
             let mut inner = self.inner.lock();
-            inner.state = State::Up(channel.clone());
+            inner.state = LinkState::Up(channel.clone());
             (inner.generation, std::mem::take(&mut inner.channel_waiters))
         };
         for waiter in waiters {
@@ -207,7 +207,7 @@ impl Link {
     fn go_down(&self, reason: &str) {
         let (unsent, unanswered, channel_waiters, drain) = {
             let mut inner = self.inner.lock();
-            inner.state = State::Down;
+            inner.state = LinkState::Down;
             inner.generation += 1;
             let unsent: Vec<_> = inner.queue.drain(..).map(|queued| queued.waiter).collect();
             let channel_waiters = std::mem::take(&mut inner.channel_waiters);

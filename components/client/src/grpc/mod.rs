@@ -73,7 +73,7 @@ pub(crate) struct Driver {
 }
 
 /// An operation in progress. When it is dropped, its numbers are given back.
-pub(crate) struct Running<D: Deref<Target = Driver>> {
+pub(crate) struct Execution<D: Deref<Target = Driver>> {
     driver: D,
     operation: Operation,
     session: Option<SharedCalls>,
@@ -142,7 +142,7 @@ impl Driver {
 
     /// Carries out one operation, perhaps of a session.
     pub(crate) async fn run(&self, work: Work, session: Option<SharedCalls>) -> Result<Reply> {
-        Running::new(self, work, self.options.retry, session).run().await
+        Execution::new(self, work, self.options.retry, session).run().await
     }
 
     /// Carries out an operation with several concurrent actions.
@@ -287,19 +287,19 @@ impl Driver {
     }
 }
 
-impl<D: Deref<Target = Driver>> Running<D> {
+impl<D: Deref<Target = Driver>> Execution<D> {
     pub(crate) fn new(
         driver: D,
         work: Work,
         policy: RetryPolicy,
         session: Option<SharedCalls>,
-    ) -> Running<D> {
-        Running { driver, operation: Operation::new(work, policy), session }
+    ) -> Execution<D> {
+        Execution { driver, operation: Operation::new(work, policy), session }
     }
 
     /// Runs the operation to its end.
     pub(crate) async fn run(&mut self) -> Result<Reply> {
-        let Running { driver, operation, session } = self;
+        let Execution { driver, operation, session } = self;
         let session = session.as_deref();
         let mut actions = Vec::with_capacity(1);
         let mut event = Event::Start;
@@ -324,7 +324,7 @@ impl<D: Deref<Target = Driver>> Running<D> {
     }
 }
 
-impl<D: Deref<Target = Driver>> Drop for Running<D> {
+impl<D: Deref<Target = Driver>> Drop for Execution<D> {
     fn drop(&mut self) {
         if self.operation.has_numbers() {
             self.operation.end(&mut self.driver.cache.lock());

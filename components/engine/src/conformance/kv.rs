@@ -4,12 +4,12 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use super::{Fixture, Running};
+use super::{Fixture, OpenEngines};
 use crate::{KvBatch, KvEngine, KvSnapshot, Result};
 
 /// Later writes of a batch override earlier ones, whatever their kind.
 pub fn a_batch_is_applied_in_order(fixture: &mut dyn Fixture) -> Result<()> {
-    let kv = Running::start(fixture).kv;
+    let kv = OpenEngines::start(fixture).kv;
     let mut batch = KvBatch::new();
     batch.put(&[b"deleted"], &[b"1"]);
     batch.delete(&[b"deleted"]);
@@ -30,14 +30,14 @@ pub fn a_batch_is_applied_in_order(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// Keys are ordered as unsigned bytes. Both keys and values may be empty.
 pub fn keys_and_values_are_any_bytes(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
+    let engines = OpenEngines::start(fixture);
     let keys: [&[u8]; 7] = [b"", b"\0", b"\0\0", b"a", b"a\0", b"\x80", b"\xff\xff"];
     let mut batch = KvBatch::new();
     keys.iter().rev().for_each(|key| batch.put(&[key], &[key]));
     batch.put(&[b"no value"], &[]);
-    running.kv.write(&batch)?;
-    running.kv.flush()?;
-    let kv = running.restart().kv;
+    engines.kv.write(&batch)?;
+    engines.kv.flush()?;
+    let kv = engines.restart().kv;
     let mut found = dump(&*kv.snapshot())?;
     assert_eq!(found.remove(5), (Bytes::from("no value"), Bytes::new()));
     assert_eq!(found, keys.map(|key| (Bytes::copy_from_slice(key), Bytes::copy_from_slice(key))));
@@ -47,26 +47,26 @@ pub fn keys_and_values_are_any_bytes(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// A deleted range includes its start and excludes its end. An empty range deletes nothing.
 pub fn a_deleted_range_excludes_its_end(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    put_all(&*running.kv, &["a", "b", "ba", "c", "d"])?;
-    running.kv.flush()?;
+    let engines = OpenEngines::start(fixture);
+    put_all(&*engines.kv, &["a", "b", "ba", "c", "d"])?;
+    engines.kv.flush()?;
     let mut batch = KvBatch::new();
     batch.delete_range(&[b"b"], &[b"c"]);
     batch.delete_range(&[b"d"], &[b"d"]);
     batch.delete_range(&[b"z"], &[b"a"]);
     assert_eq!(batch.len(), 1);
-    running.kv.write(&batch)?;
-    put_all(&*running.kv, &["bb"])?;
+    engines.kv.write(&batch)?;
+    put_all(&*engines.kv, &["bb"])?;
     let expected = ["a", "bb", "c", "d"];
-    assert_eq!(keys(&*running.kv.snapshot(), "", "", false)?, expected);
-    running.kv.flush()?;
-    assert_eq!(keys(&*running.restart().kv.snapshot(), "", "", false)?, expected);
+    assert_eq!(keys(&*engines.kv.snapshot(), "", "", false)?, expected);
+    engines.kv.flush()?;
+    assert_eq!(keys(&*engines.restart().kv.snapshot(), "", "", false)?, expected);
     Ok(())
 }
 
 /// A scan includes its start and excludes its end, in both directions. Without an end it has no upper bound.
 pub fn a_scan_stays_in_its_bounds(fixture: &mut dyn Fixture) -> Result<()> {
-    let kv = Running::start(fixture).kv;
+    let kv = OpenEngines::start(fixture).kv;
     put_all(&*kv, &["a", "c", "e"])?;
     kv.flush()?;
     put_all(&*kv, &["b", "d"])?;
@@ -91,7 +91,7 @@ pub fn a_scan_stays_in_its_bounds(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// A scan visits no pair after the one at which the visitor stops it.
 pub fn a_scan_stops_when_told(fixture: &mut dyn Fixture) -> Result<()> {
-    let kv = Running::start(fixture).kv;
+    let kv = OpenEngines::start(fixture).kv;
     put_all(&*kv, &["a", "b", "c"])?;
     for (is_reverse, expected) in [(false, ["a", "b"]), (true, ["c", "b"])] {
         let mut seen = Vec::new();
@@ -106,7 +106,7 @@ pub fn a_scan_stops_when_told(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// A snapshot does not change, whatever is written, deleted, flushed or ingested later.
 pub fn a_snapshot_does_not_change(fixture: &mut dyn Fixture) -> Result<()> {
-    let kv = Running::start(fixture).kv;
+    let kv = OpenEngines::start(fixture).kv;
     put_all(&*kv, &["a", "b", "c"])?;
     let snapshot = kv.snapshot();
     let mut batch = KvBatch::new();
@@ -133,17 +133,17 @@ pub fn a_snapshot_does_not_change(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// All writes before a flush survive a crash.
 pub fn a_flush_makes_everything_durable(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    assert_eq!(running.kv.unflushed_bytes(), 0);
-    running.kv.flush()?;
-    put_all(&*running.kv, &["a", "b", "c"])?;
+    let engines = OpenEngines::start(fixture);
+    assert_eq!(engines.kv.unflushed_bytes(), 0);
+    engines.kv.flush()?;
+    put_all(&*engines.kv, &["a", "b", "c"])?;
     let mut batch = KvBatch::new();
     batch.delete(&[b"b"]);
-    running.kv.write(&batch)?;
-    assert!(running.kv.unflushed_bytes() >= 7);
-    running.kv.flush()?;
-    assert_eq!(running.kv.unflushed_bytes(), 0);
-    let kv = running.restart().kv;
+    engines.kv.write(&batch)?;
+    assert!(engines.kv.unflushed_bytes() >= 7);
+    engines.kv.flush()?;
+    assert_eq!(engines.kv.unflushed_bytes(), 0);
+    let kv = engines.restart().kv;
     assert_eq!(keys(&*kv.snapshot(), "", "", false)?, ["a", "c"]);
     assert_eq!(kv.unflushed_bytes(), 0);
     Ok(())
@@ -152,14 +152,14 @@ pub fn a_flush_makes_everything_durable(fixture: &mut dyn Fixture) -> Result<()>
 /// The state after a crash is the one after some write, and at least after the last flushed one. Batches are never
 /// torn.
 pub fn a_prefix_of_writes_survives(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
+    let engines = OpenEngines::start(fixture);
     for number in 1..=200 {
-        write_number(&*running.kv, number)?;
+        write_number(&*engines.kv, number)?;
         if number == 120 {
-            running.kv.flush()?;
+            engines.kv.flush()?;
         }
     }
-    let kv = running.restart().kv;
+    let kv = engines.restart().kv;
     let survivors = number(kv.get(b"last")?);
     assert!(survivors >= 120, "write 120 was flushed, and only the first {survivors} are there");
     let expected: Vec<_> = (1..=survivors).map(|number| format!("k{number:03}")).collect();
@@ -169,22 +169,22 @@ pub fn a_prefix_of_writes_survives(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// A value that the engine reports as flushed survives a crash at that moment.
 pub fn flushed_values_survive_a_crash(fixture: &mut dyn Fixture) -> Result<()> {
-    let mut running = Running::start(fixture);
-    assert_eq!(running.kv.get_flushed(b"last")?, None);
+    let mut engines = OpenEngines::start(fixture);
+    assert_eq!(engines.kv.get_flushed(b"last")?, None);
     for round in 0..4 {
         let base = round * 100;
-        write_number(&*running.kv, base + 1)?;
-        assert!(number(running.kv.get_flushed(b"last")?) <= base + 1);
-        running.kv.flush()?;
-        assert_eq!(number(running.kv.get_flushed(b"last")?), base + 1);
-        (base + 2..base + 50).try_for_each(|number| write_number(&*running.kv, number))?;
-        assert_eq!(number(running.kv.get(b"last")?), base + 49);
-        let flushed = number(running.kv.get_flushed(b"last")?);
+        write_number(&*engines.kv, base + 1)?;
+        assert!(number(engines.kv.get_flushed(b"last")?) <= base + 1);
+        engines.kv.flush()?;
+        assert_eq!(number(engines.kv.get_flushed(b"last")?), base + 1);
+        (base + 2..base + 50).try_for_each(|number| write_number(&*engines.kv, number))?;
+        assert_eq!(number(engines.kv.get(b"last")?), base + 49);
+        let flushed = number(engines.kv.get_flushed(b"last")?);
         assert!(flushed > base);
-        running = running.restart();
-        let found = number(running.kv.get(b"last")?);
+        engines = engines.restart();
+        let found = number(engines.kv.get(b"last")?);
         assert!(found >= flushed, "{flushed} was said to be flushed, {found} is there");
-        assert_eq!(number(running.kv.get_flushed(b"last")?), found, "what shows after opening is durable");
+        assert_eq!(number(engines.kv.get_flushed(b"last")?), found, "what shows after opening is durable");
     }
     Ok(())
 }

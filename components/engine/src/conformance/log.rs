@@ -6,7 +6,7 @@ use types::{
     RegionId, SplitTrace, StoreId, Term, WallTime,
 };
 
-use super::{BASE, Fixture, REGION, Running, entries, raft_state};
+use super::{BASE, Fixture, OpenEngines, REGION, entries, raft_state};
 use crate::{
     BornRegion, EndedPeer, Error, LifecycleChange, LifecycleRecord, LogBatch, LogEngine, LogWrite, RaftState,
     Result, StoreIdent,
@@ -14,7 +14,7 @@ use crate::{
 
 /// A batch with every kind of write survives a crash as a whole.
 pub fn everything_of_a_batch_survives_a_crash(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
+    let engines = OpenEngines::start(fixture);
     let (one, two) = (entries(2, 1, BASE, &[b"a", b"", b"c"]), entries(900, 4, Chain(2), &[b"x"]));
     let batch = LogBatch {
         writes: vec![
@@ -27,20 +27,20 @@ pub fn everything_of_a_batch_survives_a_crash(fixture: &mut dyn Fixture) -> Resu
         ident: Some(ident(1)),
         local_rows: vec![row("key", Some("value"))],
     };
-    running.log.write(&batch, true)?;
-    let running = running.restart();
-    assert_eq!(read(&*running.log, RegionId(1))?, one);
-    assert_eq!(read(&*running.log, RegionId(2))?, two);
-    assert_eq!(running.log.raft_states()?, [(RegionId(1), raft_state(1)), (RegionId(3), raft_state(3))]);
-    assert_eq!(running.log.lifecycle_records()?, [created(1)]);
-    assert_eq!(running.log.ident()?, Some(ident(1)));
-    assert_eq!(running.log.local_rows()?, [(Bytes::from("key"), Bytes::from("value"))]);
+    engines.log.write(&batch, true)?;
+    let engines = engines.restart();
+    assert_eq!(read(&*engines.log, RegionId(1))?, one);
+    assert_eq!(read(&*engines.log, RegionId(2))?, two);
+    assert_eq!(engines.log.raft_states()?, [(RegionId(1), raft_state(1)), (RegionId(3), raft_state(3))]);
+    assert_eq!(engines.log.lifecycle_records()?, [created(1)]);
+    assert_eq!(engines.log.ident()?, Some(ident(1)));
+    assert_eq!(engines.log.local_rows()?, [(Bytes::from("key"), Bytes::from("value"))]);
     Ok(())
 }
 
 /// Reads end at `last_index` and `bytes_max`, return at least one entry, and return only entries that exist.
 pub fn entries_are_read_within_bounds(fixture: &mut dyn Fixture) -> Result<()> {
-    let log = Running::start(fixture).log;
+    let log = OpenEngines::start(fixture).log;
     let all = entries(5, 1, Chain(1), &[&[1; 100], &[2; 100], &[3; 100], &[4; 5000]]);
     let size = Entry::OVERHEAD_BYTES + 100;
     append(&*log, REGION, &all)?;
@@ -61,7 +61,7 @@ pub fn entries_are_read_within_bounds(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// Writes and reads of one region do not affect its neighbours.
 pub fn regions_are_kept_apart(fixture: &mut dyn Fixture) -> Result<()> {
-    let log = Running::start(fixture).log;
+    let log = OpenEngines::start(fixture).log;
     let ids = [0, 1, 255, 256, u64::MAX - 1, u64::MAX].map(RegionId);
     for id in ids {
         append(&*log, id, &entries(2, 1, Chain(u128::from(id.0)), &[b"2", b"3", b"4"]))?;
@@ -78,15 +78,15 @@ pub fn regions_are_kept_apart(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// A write over a suffix removes all of it, even if the new suffix is shorter.
 pub fn a_stale_suffix_is_removed(fixture: &mut dyn Fixture) -> Result<()> {
-    let mut running = Running::start(fixture);
+    let mut engines = OpenEngines::start(fixture);
     let old = entries(2, 1, Chain(1), &[b"2", b"3", b"4", b"5", b"6", b"7"]);
-    append(&*running.log, REGION, &old)?;
+    append(&*engines.log, REGION, &old)?;
     let new = entries(4, 2, old[1].chain, &[b"four", b"five"]);
-    write(&*running.log, LogWrite { previous_last_index: Index(7), ..appended(REGION, &new) })?;
+    write(&*engines.log, LogWrite { previous_last_index: Index(7), ..appended(REGION, &new) })?;
     for _ in 0..2 {
-        assert_eq!(read(&*running.log, REGION)?, [&old[..2], &new].concat());
-        assert_eq!(running.log.read_entries(REGION, Index(6), Index(7), usize::MAX)?, []);
-        running = running.restart();
+        assert_eq!(read(&*engines.log, REGION)?, [&old[..2], &new].concat());
+        assert_eq!(engines.log.read_entries(REGION, Index(6), Index(7), usize::MAX)?, []);
+        engines = engines.restart();
     }
     Ok(())
 }
@@ -108,59 +108,59 @@ pub fn a_prefix_of_many_bytes_is_truncated(fixture: &mut dyn Fixture) -> Result<
 
 /// Clearing removes the entries and the Raft state of one region only.
 pub fn clearing_removes_one_region(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
+    let engines = OpenEngines::start(fixture);
     let kept = entries(2, 1, BASE, &[b"a", b"b"]);
     for id in [1, 2, 3].map(RegionId) {
-        write(&*running.log, LogWrite { raft_state: Some(raft_state(id.0)), ..appended(id, &kept) })?;
+        write(&*engines.log, LogWrite { raft_state: Some(raft_state(id.0)), ..appended(id, &kept) })?;
     }
-    write(&*running.log, LogWrite { region_id: RegionId(2), is_cleared: true, ..LogWrite::default() })?;
-    let running = running.restart();
-    assert_eq!(running.log.raft_states()?, [(RegionId(1), raft_state(1)), (RegionId(3), raft_state(3))]);
+    write(&*engines.log, LogWrite { region_id: RegionId(2), is_cleared: true, ..LogWrite::default() })?;
+    let engines = engines.restart();
+    assert_eq!(engines.log.raft_states()?, [(RegionId(1), raft_state(1)), (RegionId(3), raft_state(3))]);
     for (id, count) in [(1, 2), (2, 0), (3, 2)] {
-        assert_eq!(read(&*running.log, RegionId(id))?.len(), count);
+        assert_eq!(read(&*engines.log, RegionId(id))?.len(), count);
     }
     Ok(())
 }
 
 /// An engine finds the end of a log without reading it, also after entries were overwritten, truncated or cleared.
 pub fn the_last_entry_of_each_region_is_found(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
+    let engines = OpenEngines::start(fixture);
     let long = entries(2, 1, BASE, &[b"a", b"b", b"c", b"d"]);
     for id in [2, 4, 6, 8, 255, 256].map(RegionId) {
-        append(&*running.log, id, &long)?;
+        append(&*engines.log, id, &long)?;
     }
     let shorter = entries(3, 2, long[0].chain, &[b"x"]);
     let overwritten = LogWrite { previous_last_index: Index(5), ..appended(RegionId(4), &shorter) };
     let truncated = LogWrite { region_id: RegionId(6), truncate_to: Some(Index(5)), ..LogWrite::default() };
     let cleared = LogWrite { region_id: RegionId(8), is_cleared: true, ..LogWrite::default() };
     for changed in [overwritten, truncated, cleared] {
-        write(&*running.log, changed)?;
+        write(&*engines.log, changed)?;
     }
-    let running = running.restart();
+    let engines = engines.restart();
     let last = Some(long[3].position());
-    let found = running.log.last_positions(&[1, 2, 3, 4, 6, 8, 255, 256, 900].map(RegionId))?;
+    let found = engines.log.last_positions(&[1, 2, 3, 4, 6, 8, 255, 256, 900].map(RegionId))?;
     assert_eq!(found, [None, last, None, Some(shorter[0].position()), None, None, last, last, None]);
     Ok(())
 }
 
 /// The rest of a write with `is_cleared` takes effect after the clearing, also at indexes that were cleared.
 pub fn clearing_comes_before_the_rest_of_the_write(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    append(&*running.log, REGION, &entries(2, 1, Chain(1), &[b"2", b"3", b"4", b"5"]))?;
+    let engines = OpenEngines::start(fixture);
+    append(&*engines.log, REGION, &entries(2, 1, Chain(1), &[b"2", b"3", b"4", b"5"]))?;
     let new = entries(3, 7, Chain(9), &[b"three", b"four"]);
     let write_new = LogWrite { is_cleared: true, raft_state: Some(raft_state(5)), ..appended(REGION, &new) };
-    write(&*running.log, write_new)?;
-    let running = running.restart();
-    assert_eq!(running.log.read_entries(REGION, Index(3), Index(99), usize::MAX)?, new);
-    assert_eq!(running.log.read_entries(REGION, Index(2), Index(99), usize::MAX)?, []);
-    assert_eq!(running.log.raft_states()?, [(REGION, raft_state(5))]);
+    write(&*engines.log, write_new)?;
+    let engines = engines.restart();
+    assert_eq!(engines.log.read_entries(REGION, Index(3), Index(99), usize::MAX)?, new);
+    assert_eq!(engines.log.read_entries(REGION, Index(2), Index(99), usize::MAX)?, []);
+    assert_eq!(engines.log.raft_states()?, [(REGION, raft_state(5))]);
     Ok(())
 }
 
 /// Clearing also removes entries that earlier writes of the same batch have put.
 pub fn clearing_removes_what_its_batch_has_written_before(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    append(&*running.log, REGION, &entries(2, 1, Chain(1), &[b"2"]))?;
+    let engines = OpenEngines::start(fixture);
+    append(&*engines.log, REGION, &entries(2, 1, Chain(1), &[b"2"]))?;
     let stale = entries(3, 1, Chain(2), &[b"3", b"4", b"5", b"6"]);
     // The log now begins after index 5, where the cleared entry had another chain.
     let truncated = LogPosition { index: Index(5), term: Term(7), chain: Chain(9) };
@@ -168,102 +168,102 @@ pub fn clearing_removes_what_its_batch_has_written_before(fixture: &mut dyn Fixt
     let cleared =
         LogWrite { region_id: REGION, is_cleared: true, raft_state: Some(state), ..LogWrite::default() };
     let earlier = LogWrite { previous_last_index: Index(2), ..appended(REGION, &stale) };
-    running.log.write(&LogBatch { writes: vec![earlier, cleared], ..LogBatch::default() }, true)?;
-    assert_eq!(running.log.read_entries(REGION, Index(2), Index(99), usize::MAX)?, []);
-    assert_eq!(running.log.read_entries(REGION, Index(6), Index(99), usize::MAX)?, []);
+    engines.log.write(&LogBatch { writes: vec![earlier, cleared], ..LogBatch::default() }, true)?;
+    assert_eq!(engines.log.read_entries(REGION, Index(2), Index(99), usize::MAX)?, []);
+    assert_eq!(engines.log.read_entries(REGION, Index(6), Index(99), usize::MAX)?, []);
     let new = entries(6, 7, Chain(9), &[b"six", b"seven"]);
-    write(&*running.log, LogWrite { previous_last_index: Index(5), ..appended(REGION, &new) })?;
-    let running = running.restart();
-    assert_eq!(running.log.read_entries(REGION, Index(6), Index(99), usize::MAX)?, new);
+    write(&*engines.log, LogWrite { previous_last_index: Index(5), ..appended(REGION, &new) })?;
+    let engines = engines.restart();
+    assert_eq!(engines.log.read_entries(REGION, Index(6), Index(99), usize::MAX)?, new);
     Ok(())
 }
 
 /// After a long log is cleared, its indexes can be used again.
 pub fn clearing_a_long_log_leaves_room_for_a_new_one(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    append(&*running.log, REGION, &entries(2, 1, Chain(1), &vec![&b"old"[..]; 6_000]))?;
+    let engines = OpenEngines::start(fixture);
+    append(&*engines.log, REGION, &entries(2, 1, Chain(1), &vec![&b"old"[..]; 6_000]))?;
     let new = entries(100, 2, Chain(2), &[&b"new"[..]; 3]);
-    write(&*running.log, LogWrite { is_cleared: true, ..appended(REGION, &new) })?;
-    let running = running.restart();
-    assert_eq!(running.log.read_entries(REGION, Index(100), Index(9_999), usize::MAX)?, new);
-    assert_eq!(running.log.read_entries(REGION, Index(2), Index(9_999), usize::MAX)?, []);
-    assert_eq!(running.log.read_entries(REGION, Index(4_000), Index(9_999), usize::MAX)?, []);
+    write(&*engines.log, LogWrite { is_cleared: true, ..appended(REGION, &new) })?;
+    let engines = engines.restart();
+    assert_eq!(engines.log.read_entries(REGION, Index(100), Index(9_999), usize::MAX)?, new);
+    assert_eq!(engines.log.read_entries(REGION, Index(2), Index(9_999), usize::MAX)?, []);
+    assert_eq!(engines.log.read_entries(REGION, Index(4_000), Index(9_999), usize::MAX)?, []);
     Ok(())
 }
 
 /// An engine returns the newest Raft state of each region, in order of regions.
 pub fn raft_states_are_replaced(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
+    let engines = OpenEngines::start(fixture);
     let state = |id, raft_state| LogWrite { region_id: RegionId(id), raft_state, ..LogWrite::default() };
     let first = vec![
         state(300, Some(raft_state(3))),
         state(2, Some(raft_state(2))),
         state(7, Some(RaftState::default())),
     ];
-    running.log.write(&LogBatch { writes: first, ..LogBatch::default() }, true)?;
-    write(&*running.log, state(300, Some(raft_state(9))))?;
-    write(&*running.log, state(2, None))?;
+    engines.log.write(&LogBatch { writes: first, ..LogBatch::default() }, true)?;
+    write(&*engines.log, state(300, Some(raft_state(9))))?;
+    write(&*engines.log, state(2, None))?;
     let expected =
         [(RegionId(2), raft_state(2)), (RegionId(7), RaftState::default()), (RegionId(300), raft_state(9))];
-    assert_eq!(running.log.raft_states()?, expected);
-    assert_eq!(running.restart().log.raft_states()?, expected);
+    assert_eq!(engines.log.raft_states()?, expected);
+    assert_eq!(engines.restart().log.raft_states()?, expected);
     Ok(())
 }
 
 /// An engine returns records of every kind in order of their sequence, until they are removed.
 pub fn lifecycle_records_come_back_in_order(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
+    let engines = OpenEngines::start(fixture);
     let records = |records: &[LifecycleRecord], removed: &[u64]| LogBatch {
         records: records.to_vec(),
         records_removed: removed.to_vec(),
         ..LogBatch::default()
     };
     let snapshots = [snapshot_received(254), snapshot_received(255)];
-    running.log.write(&records(&snapshots, &[]), true)?;
-    running.log.write(&records(&[split(256)], &[]), true)?;
-    running.log.write(&records(&[created(1), destroyed(257)], &[]), true)?;
+    engines.log.write(&records(&snapshots, &[]), true)?;
+    engines.log.write(&records(&[split(256)], &[]), true)?;
+    engines.log.write(&records(&[created(1), destroyed(257)], &[]), true)?;
     let [first, second] = snapshots;
     let expected = [created(1), first, second, split(256), destroyed(257)];
-    assert_eq!(running.log.lifecycle_records()?, expected);
-    let running = running.restart();
-    assert_eq!(running.log.lifecycle_records()?, expected);
-    running.log.write(&records(&[merged(258)], &[1, 254, 256, 1_000]), true)?;
+    assert_eq!(engines.log.lifecycle_records()?, expected);
+    let engines = engines.restart();
+    assert_eq!(engines.log.lifecycle_records()?, expected);
+    engines.log.write(&records(&[merged(258)], &[1, 254, 256, 1_000]), true)?;
     let expected = [snapshot_received(255), destroyed(257), merged(258)];
-    assert_eq!(running.restart().log.lifecycle_records()?, expected);
+    assert_eq!(engines.restart().log.lifecycle_records()?, expected);
     Ok(())
 }
 
 /// There is no ident at first, and then the last one that was written.
 pub fn the_ident_is_replaced(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    assert_eq!(running.log.ident()?, None);
-    running.log.write(&LogBatch { ident: Some(ident(1)), ..LogBatch::default() }, true)?;
-    running.log.write(&LogBatch { ident: Some(ident(2)), ..LogBatch::default() }, true)?;
-    running.log.write(&LogBatch { local_rows: vec![row("a", Some("b"))], ..LogBatch::default() }, true)?;
-    assert_eq!(running.log.ident()?, Some(ident(2)));
-    assert_eq!(running.restart().log.ident()?, Some(ident(2)));
+    let engines = OpenEngines::start(fixture);
+    assert_eq!(engines.log.ident()?, None);
+    engines.log.write(&LogBatch { ident: Some(ident(1)), ..LogBatch::default() }, true)?;
+    engines.log.write(&LogBatch { ident: Some(ident(2)), ..LogBatch::default() }, true)?;
+    engines.log.write(&LogBatch { local_rows: vec![row("a", Some("b"))], ..LogBatch::default() }, true)?;
+    assert_eq!(engines.log.ident()?, Some(ident(2)));
+    assert_eq!(engines.restart().log.ident()?, Some(ident(2)));
     Ok(())
 }
 
 /// Local rows hold any bytes, are ordered by key, and can be removed.
 pub fn local_rows_are_set_and_removed(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
+    let engines = OpenEngines::start(fixture);
     let pair = |key: &'static [u8], value: &'static [u8]| (Bytes::from(key), Some(Bytes::from(value)));
     let rows = vec![pair(b"b", b"1"), pair(b"\xff\xff", b""), pair(b"\0", b"\xff"), pair(b"gone", b"x")];
-    running.log.write(&LogBatch { local_rows: rows, ..LogBatch::default() }, true)?;
+    engines.log.write(&LogBatch { local_rows: rows, ..LogBatch::default() }, true)?;
     let rows = vec![pair(b"b", b"2"), (Bytes::from("gone"), None), (Bytes::from("never there"), None)];
-    running.log.write(&LogBatch { local_rows: rows, ..LogBatch::default() }, true)?;
+    engines.log.write(&LogBatch { local_rows: rows, ..LogBatch::default() }, true)?;
     let expected = [pair(b"\0", b"\xff"), pair(b"b", b"2"), pair(b"\xff\xff", b"")];
     let expected: Vec<_> =
         expected.into_iter().map(|(key, value)| (key, value.unwrap_or_default())).collect();
-    assert_eq!(running.log.local_rows()?, expected);
-    assert_eq!(running.restart().log.local_rows()?, expected);
+    assert_eq!(engines.log.local_rows()?, expected);
+    assert_eq!(engines.restart().log.local_rows()?, expected);
     Ok(())
 }
 
 /// A read refuses an entry that does not continue the chain of the stored entry before it.
 pub fn a_broken_chain_is_noticed(fixture: &mut dyn Fixture) -> Result<()> {
-    let log = Running::start(fixture).log;
+    let log = OpenEngines::start(fixture).log;
     let good = entries(2, 1, Chain(1), &[b"2", b"3", b"4"]);
     append(&*log, RegionId(1), &[&good[..2], &entries(4, 1, Chain(8), &[b"4"])].concat())?;
     let read_at = |region, first| log.read_entries(RegionId(region), Index(first), Index(9), usize::MAX);
@@ -283,7 +283,7 @@ pub fn a_broken_chain_is_noticed(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// A read refuses a log with a missing entry.
 pub fn a_missing_entry_is_noticed(fixture: &mut dyn Fixture) -> Result<()> {
-    let log = Running::start(fixture).log;
+    let log = OpenEngines::start(fixture).log;
     let all = entries(2, 1, Chain(1), &[b"2", b"3", b"4", b"5"]);
     append(&*log, REGION, &all[..1])?;
     write(&*log, LogWrite { previous_last_index: Index(2), ..appended(REGION, &all[2..]) })?;
@@ -294,38 +294,38 @@ pub fn a_missing_entry_is_noticed(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// Of the batches after the last synced one, a crash leaves a prefix.
 pub fn a_prefix_of_unsynced_batches_survives(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
+    let engines = OpenEngines::start(fixture);
     let batch = |number: u64| LogBatch {
         ident: Some(ident(number)),
         local_rows: vec![row(&format!("{number:03}"), Some("x"))],
         ..LogBatch::default()
     };
-    (1..=100).try_for_each(|number| running.log.write(&batch(number), number == 50))?;
-    let running = running.restart();
-    let last = running.log.ident()?.map_or(0, |ident| ident.incarnation.0);
+    (1..=100).try_for_each(|number| engines.log.write(&batch(number), number == 50))?;
+    let engines = engines.restart();
+    let last = engines.log.ident()?.map_or(0, |ident| ident.incarnation.0);
     assert!(last >= 50, "batch 50 was synced, and only the first {last} are there");
-    let keys: Vec<_> = running.log.local_rows()?.into_iter().map(|(key, _)| key).collect();
+    let keys: Vec<_> = engines.log.local_rows()?.into_iter().map(|(key, _)| key).collect();
     assert_eq!(keys, (1..=last).map(|number| Bytes::from(format!("{number:03}"))).collect::<Vec<_>>());
     Ok(())
 }
 
 fn truncate_prefix(fixture: &mut dyn Fixture, count: u64, payload: &[u8]) -> Result<()> {
-    let running = Running::start(fixture);
+    let engines = OpenEngines::start(fixture);
     let all = entries(2, 1, Chain(1), &vec![payload; usize::try_from(count).unwrap_or(0)]);
-    append(&*running.log, REGION, &all)?;
+    append(&*engines.log, REGION, &all)?;
     let beside = RegionId(REGION.0 + 1);
-    append(&*running.log, beside, &all)?;
+    append(&*engines.log, beside, &all)?;
     // The last index is count + 1. Three entries stay, and the first three are removed in a separate step.
-    write(&*running.log, truncated(REGION, 2, 4))?;
-    assert_eq!(running.log.read_entries(REGION, Index(4), Index(9), usize::MAX)?, []);
-    write(&*running.log, truncated(REGION, 5, count - 2))?;
+    write(&*engines.log, truncated(REGION, 2, 4))?;
+    assert_eq!(engines.log.read_entries(REGION, Index(4), Index(9), usize::MAX)?, []);
+    write(&*engines.log, truncated(REGION, 5, count - 2))?;
     let kept = &all[all.len() - 3..];
-    let running = running.restart();
+    let engines = engines.restart();
     for first in [2, 5, count - 2] {
-        assert_eq!(running.log.read_entries(REGION, Index(first), Index(u64::MAX), usize::MAX)?, []);
+        assert_eq!(engines.log.read_entries(REGION, Index(first), Index(u64::MAX), usize::MAX)?, []);
     }
-    assert_eq!(running.log.read_entries(REGION, Index(count - 1), Index(u64::MAX), usize::MAX)?, kept);
-    assert_eq!(running.log.read_entries(beside, Index(2), Index(u64::MAX), usize::MAX)?, all);
+    assert_eq!(engines.log.read_entries(REGION, Index(count - 1), Index(u64::MAX), usize::MAX)?, kept);
+    assert_eq!(engines.log.read_entries(beside, Index(2), Index(u64::MAX), usize::MAX)?, all);
     Ok(())
 }
 

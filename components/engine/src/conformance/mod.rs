@@ -80,23 +80,23 @@ macro_rules! conformance_suite {
 }
 
 /// The engines of a running store.
-struct Running<'a> {
+struct OpenEngines<'a> {
     fixture: &'a mut dyn Fixture,
     log: Arc<dyn LogEngine>,
     kv: Arc<dyn KvEngine>,
 }
 
-impl<'a> Running<'a> {
-    fn start(fixture: &'a mut dyn Fixture) -> Running<'a> {
+impl<'a> OpenEngines<'a> {
+    fn start(fixture: &'a mut dyn Fixture) -> OpenEngines<'a> {
         let (log, kv) = fixture.open();
-        Running { fixture, log, kv }
+        OpenEngines { fixture, log, kv }
     }
 
     /// Kills the process and returns the engines of the next one.
-    fn restart(self) -> Running<'a> {
+    fn restart(self) -> OpenEngines<'a> {
         drop((self.log, self.kv));
         self.fixture.crash();
-        Running::start(self.fixture)
+        OpenEngines::start(self.fixture)
     }
 }
 

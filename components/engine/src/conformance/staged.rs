@@ -3,48 +3,48 @@
 use bytes::Bytes;
 
 use super::{
-    Fixture, Running,
+    Fixture, OpenEngines,
     kv::{dump, pairs},
 };
 use crate::{Error, KvBatch, KvEngine, Operation, Result};
 
 /// After a crash, exactly the synced files exist, in order of their names and with their lengths.
 pub fn only_synced_files_survive_a_crash(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    assert_eq!(running.kv.stage_list()?, []);
+    let engines = OpenEngines::start(fixture);
+    assert_eq!(engines.kv.stage_list()?, []);
     for name in ["c-2.sst", "a_1", "b"] {
-        stage(&*running.kv, name, &[("a", "1")])?;
+        stage(&*engines.kv, name, &[("a", "1")])?;
     }
-    running.kv.stage_create("unsynced")?;
-    running.kv.stage_append("unsynced", &pairs(&[("a", "1")]))?;
-    running.kv.stage_create("unwritten")?;
-    assert_eq!(names(&*running.kv)?, ["a_1", "b", "c-2.sst", "unsynced", "unwritten"]);
-    let synced = running.kv.stage_list()?[..3].to_vec();
+    engines.kv.stage_create("unsynced")?;
+    engines.kv.stage_append("unsynced", &pairs(&[("a", "1")]))?;
+    engines.kv.stage_create("unwritten")?;
+    assert_eq!(names(&*engines.kv)?, ["a_1", "b", "c-2.sst", "unsynced", "unwritten"]);
+    let synced = engines.kv.stage_list()?[..3].to_vec();
     assert!(synced.iter().all(|file| file.size_bytes > 0));
-    let running = running.restart();
-    assert_eq!(running.kv.stage_list()?, synced);
-    running.kv.ingest(&["a_1".to_owned()])?;
-    assert_eq!(dump(&*running.kv.snapshot())?, pairs(&[("a", "1")]));
+    let engines = engines.restart();
+    assert_eq!(engines.kv.stage_list()?, synced);
+    engines.kv.ingest(&["a_1".to_owned()])?;
+    assert_eq!(dump(&*engines.kv.snapshot())?, pairs(&[("a", "1")]));
     Ok(())
 }
 
 /// A new file replaces the one of the same name, synced or not.
 pub fn a_new_file_replaces_the_old(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    stage(&*running.kv, "file", &[("a", "old")])?;
-    running.kv.stage_create("file")?;
-    running.kv.stage_append("file", &pairs(&[("b", "unfinished")]))?;
-    stage(&*running.kv, "file", &[("c", "new")])?;
-    running.kv.ingest(&["file".to_owned()])?;
-    assert_eq!(dump(&*running.kv.snapshot())?, pairs(&[("c", "new")]));
-    running.kv.stage_create("file")?;
-    assert_eq!(running.restart().kv.stage_list()?, [], "the old file went when the new one was created");
+    let engines = OpenEngines::start(fixture);
+    stage(&*engines.kv, "file", &[("a", "old")])?;
+    engines.kv.stage_create("file")?;
+    engines.kv.stage_append("file", &pairs(&[("b", "unfinished")]))?;
+    stage(&*engines.kv, "file", &[("c", "new")])?;
+    engines.kv.ingest(&["file".to_owned()])?;
+    assert_eq!(dump(&*engines.kv.snapshot())?, pairs(&[("c", "new")]));
+    engines.kv.stage_create("file")?;
+    assert_eq!(engines.restart().kv.stage_list()?, [], "the old file went when the new one was created");
     Ok(())
 }
 
 /// Calls in the wrong order are refused without any effect.
 pub fn wrong_calls_are_refused(fixture: &mut dyn Fixture) -> Result<()> {
-    let kv = Running::start(fixture).kv;
+    let kv = OpenEngines::start(fixture).kv;
     assert_refused(kv.stage_append("none", &pairs(&[("a", "1")])), Operation::Stage);
     assert_refused(kv.stage_sync("none"), Operation::Stage);
     assert_refused(kv.ingest(&["none".to_owned()]), Operation::Ingest);
@@ -66,7 +66,7 @@ pub fn wrong_calls_are_refused(fixture: &mut dyn Fixture) -> Result<()> {
 
 /// A name cannot refer to a file outside of the folder of staged files, or to a hidden one.
 pub fn names_are_refused_that_lead_elsewhere(fixture: &mut dyn Fixture) -> Result<()> {
-    let kv = Running::start(fixture).kv;
+    let kv = OpenEngines::start(fixture).kv;
     for name in ["", ".", "..", "../up", "a/b", "/root", "a\\b", ".hidden", "a b", "ä", "a\0"] {
         let result = kv.stage_create(name);
         assert!(
@@ -84,31 +84,31 @@ pub fn names_are_refused_that_lead_elsewhere(fixture: &mut dyn Fixture) -> Resul
 
 /// A deleted file stays deleted, and the data ingested from it stays.
 pub fn deleted_files_are_gone(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    stage(&*running.kv, "one", &[("a", "1")])?;
-    stage(&*running.kv, "two", &[("b", "2")])?;
-    running.kv.stage_create("unsynced")?;
-    running.kv.ingest(&["one".to_owned()])?;
+    let engines = OpenEngines::start(fixture);
+    stage(&*engines.kv, "one", &[("a", "1")])?;
+    stage(&*engines.kv, "two", &[("b", "2")])?;
+    engines.kv.stage_create("unsynced")?;
+    engines.kv.ingest(&["one".to_owned()])?;
     for name in ["one", "unsynced", "never-there", "one"] {
-        running.kv.stage_delete(name)?;
+        engines.kv.stage_delete(name)?;
     }
-    assert_eq!(names(&*running.kv)?, ["two"]);
-    assert_refused(running.kv.stage_append("unsynced", &[]), Operation::Stage);
-    assert_eq!(running.kv.get(b"a")?, Some(Bytes::from("1")));
-    let running = running.restart();
-    assert_eq!(names(&*running.kv)?, ["two"]);
-    assert_eq!(running.kv.get(b"a")?, Some(Bytes::from("1")));
+    assert_eq!(names(&*engines.kv)?, ["two"]);
+    assert_refused(engines.kv.stage_append("unsynced", &[]), Operation::Stage);
+    assert_eq!(engines.kv.get(b"a")?, Some(Bytes::from("1")));
+    let engines = engines.restart();
+    assert_eq!(names(&*engines.kv)?, ["two"]);
+    assert_eq!(engines.kv.get(b"a")?, Some(Bytes::from("1")));
     Ok(())
 }
 
 /// Ingested pairs override earlier writes, flushed or not, and later writes override them.
 pub fn ingested_pairs_win_over_earlier_writes_only(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    put(&*running.kv, &[("a", "flushed"), ("b", "flushed"), ("x", "flushed")])?;
-    running.kv.flush()?;
-    put(&*running.kv, &[("b", "written"), ("c", "written"), ("d", "written")])?;
-    stage(&*running.kv, "file", &[("a", "file"), ("b", "file"), ("c", "file"), ("e", "file")])?;
-    running.kv.ingest(&["file".to_owned()])?;
+    let engines = OpenEngines::start(fixture);
+    put(&*engines.kv, &[("a", "flushed"), ("b", "flushed"), ("x", "flushed")])?;
+    engines.kv.flush()?;
+    put(&*engines.kv, &[("b", "written"), ("c", "written"), ("d", "written")])?;
+    stage(&*engines.kv, "file", &[("a", "file"), ("b", "file"), ("c", "file"), ("e", "file")])?;
+    engines.kv.ingest(&["file".to_owned()])?;
     let expected = pairs(&[
         ("a", "file"),
         ("b", "file"),
@@ -117,21 +117,21 @@ pub fn ingested_pairs_win_over_earlier_writes_only(fixture: &mut dyn Fixture) ->
         ("e", "file"),
         ("x", "flushed"),
     ]);
-    assert_eq!(dump(&*running.kv.snapshot())?, expected);
-    put(&*running.kv, &[("b", "later")])?;
+    assert_eq!(dump(&*engines.kv.snapshot())?, expected);
+    put(&*engines.kv, &[("b", "later")])?;
     let mut batch = KvBatch::new();
     batch.delete(&[b"c"]);
-    running.kv.write(&batch)?;
+    engines.kv.write(&batch)?;
     let expected = pairs(&[("a", "file"), ("b", "later"), ("d", "written"), ("e", "file"), ("x", "flushed")]);
-    assert_eq!(dump(&*running.kv.snapshot())?, expected);
-    running.kv.flush()?;
-    assert_eq!(dump(&*running.restart().kv.snapshot())?, expected);
+    assert_eq!(dump(&*engines.kv.snapshot())?, expected);
+    engines.kv.flush()?;
+    assert_eq!(dump(&*engines.restart().kv.snapshot())?, expected);
     Ok(())
 }
 
 /// Several files are ingested together, or none if one of them cannot be. The files stay.
 pub fn an_ingestion_is_whole_or_nothing(fixture: &mut dyn Fixture) -> Result<()> {
-    let kv = Running::start(fixture).kv;
+    let kv = OpenEngines::start(fixture).kv;
     stage(&*kv, "one", &[("a", "1"), ("b", "1")])?;
     stage(&*kv, "two", &[("c", "2")])?;
     kv.stage_create("unsynced")?;
@@ -148,41 +148,41 @@ pub fn an_ingestion_is_whole_or_nothing(fixture: &mut dyn Fixture) -> Result<()>
 
 /// Ingested pairs are durable at once, while earlier writes are not. A second ingestion changes nothing.
 pub fn ingested_pairs_survive_a_crash(fixture: &mut dyn Fixture) -> Result<()> {
-    let mut running = Running::start(fixture);
-    stage(&*running.kv, "file", &[("k1", "file"), ("k2", "file")])?;
-    put(&*running.kv, &[("a", "lost or not")])?;
+    let mut engines = OpenEngines::start(fixture);
+    stage(&*engines.kv, "file", &[("k1", "file"), ("k2", "file")])?;
+    put(&*engines.kv, &[("a", "lost or not")])?;
     let mut batch = KvBatch::new();
     batch.delete_range(&[b"k"], &[b"l"]);
-    running.kv.write(&batch)?;
-    running.kv.ingest(&["file".to_owned()])?;
-    assert_eq!(running.kv.get_flushed(b"k1")?, Some(Bytes::from("file")));
-    put(&*running.kv, &[("b", "lost or not")])?;
+    engines.kv.write(&batch)?;
+    engines.kv.ingest(&["file".to_owned()])?;
+    assert_eq!(engines.kv.get_flushed(b"k1")?, Some(Bytes::from("file")));
+    put(&*engines.kv, &[("b", "lost or not")])?;
     for _ in 0..2 {
-        running = running.restart();
-        assert_eq!(running.kv.get(b"k1")?, Some(Bytes::from("file")));
-        assert_eq!(running.kv.get(b"k2")?, Some(Bytes::from("file")));
-        let (has_a, has_b) = (running.kv.get(b"a")?.is_some(), running.kv.get(b"b")?.is_some());
+        engines = engines.restart();
+        assert_eq!(engines.kv.get(b"k1")?, Some(Bytes::from("file")));
+        assert_eq!(engines.kv.get(b"k2")?, Some(Bytes::from("file")));
+        let (has_a, has_b) = (engines.kv.get(b"a")?.is_some(), engines.kv.get(b"b")?.is_some());
         assert!(has_a || !has_b, "the later write survived and the earlier one did not");
-        running.kv.ingest(&["file".to_owned()])?;
-        assert_eq!(dump(&*running.kv.snapshot())?.len(), 2 + usize::from(has_a) + usize::from(has_b));
+        engines.kv.ingest(&["file".to_owned()])?;
+        assert_eq!(dump(&*engines.kv.snapshot())?.len(), 2 + usize::from(has_a) + usize::from(has_b));
     }
     Ok(())
 }
 
 /// A file without pairs is synced, listed after a crash and ingested like others, alone or together with them.
 pub fn an_empty_file_is_ingested(fixture: &mut dyn Fixture) -> Result<()> {
-    let running = Running::start(fixture);
-    stage(&*running.kv, "empty", &[])?;
-    stage(&*running.kv, "full", &[("a", "1")])?;
-    running.kv.ingest(&["empty".to_owned()])?;
-    let running = running.restart();
-    assert_eq!(names(&*running.kv)?, ["empty", "full"]);
-    running.kv.ingest(&["empty".to_owned()])?;
-    assert_eq!(dump(&*running.kv.snapshot())?, []);
-    running.kv.ingest(&["empty".to_owned(), "full".to_owned()])?;
-    assert_eq!(dump(&*running.kv.snapshot())?, pairs(&[("a", "1")]));
-    running.kv.stage_delete("empty")?;
-    assert_eq!(names(&*running.kv)?, ["full"]);
+    let engines = OpenEngines::start(fixture);
+    stage(&*engines.kv, "empty", &[])?;
+    stage(&*engines.kv, "full", &[("a", "1")])?;
+    engines.kv.ingest(&["empty".to_owned()])?;
+    let engines = engines.restart();
+    assert_eq!(names(&*engines.kv)?, ["empty", "full"]);
+    engines.kv.ingest(&["empty".to_owned()])?;
+    assert_eq!(dump(&*engines.kv.snapshot())?, []);
+    engines.kv.ingest(&["empty".to_owned(), "full".to_owned()])?;
+    assert_eq!(dump(&*engines.kv.snapshot())?, pairs(&[("a", "1")]));
+    engines.kv.stage_delete("empty")?;
+    assert_eq!(names(&*engines.kv)?, ["full"]);
     Ok(())
 }
 

@@ -24,10 +24,10 @@ const BILLION: i128 = 1_000_000_000;
 
 /// The clocks of one machine. The world sets the true time, and all others read.
 pub struct MachineClock {
-    state: Mutex<State>,
+    state: Mutex<ClockState>,
 }
 
-struct State {
+struct ClockState {
     true_now: Moment,
     /// The true time and the monotonic reading since which the present rate applies.
     anchor: (Moment, u64),
@@ -45,7 +45,7 @@ impl MachineClock {
     #[must_use]
     pub fn new(rng: &mut Rng) -> Arc<MachineClock> {
         let signed = |drawn: u64, middle: i64| i64::try_from(drawn).unwrap_or(0) - middle;
-        let state = State {
+        let state = ClockState {
             true_now: Moment::ZERO,
             anchor: (Moment::ZERO, rng.below(1_000_000_000)),
             drift_ppb: signed(rng.below(400_001), 200_000),
@@ -128,7 +128,7 @@ impl MachineClock {
     }
 }
 
-impl State {
+impl ClockState {
     /// Returns the machine's monotonic reading at a true moment.
     fn raw(&self, at: Moment) -> u64 {
         let elapsed = i128::from(at.0) - i128::from(self.anchor.0.0);

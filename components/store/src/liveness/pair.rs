@@ -41,7 +41,7 @@ pub(super) struct OtherStore {
     confirmed_at: Instant,
     /// The part of the present silence for which this store itself was stalled.
     forgiven: Duration,
-    state: State,
+    state: Standing,
     /// Beats in a row that a suspected store must send to be trusted again.
     beats_to_trust: u32,
     /// The last report to the raft workers.
@@ -56,7 +56,7 @@ pub(super) struct OtherStore {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
+enum Standing {
     /// No evidence yet, for or against it.
     Unknown,
     Live {
@@ -78,7 +78,7 @@ impl OtherStore {
             confirmed_number: 0,
             confirmed_at: now,
             forgiven: Duration::ZERO,
-            state: State::Unknown,
+            state: Standing::Unknown,
             beats_to_trust: BEATS_TO_TRUST_MIN,
             reported: None,
             leading: SleepDigest::default(),
@@ -118,14 +118,14 @@ impl OtherStore {
         self.heard_at = now;
         self.forgiven = Duration::ZERO;
         self.state = match self.state {
-            State::Unknown => State::Live { since: now },
-            State::Live { since } => State::Live { since },
-            State::Suspected { beats } => {
+            Standing::Unknown => Standing::Live { since: now },
+            Standing::Live { since } => Standing::Live { since },
+            Standing::Suspected { beats } => {
                 let beats = if is_in_a_row { beats + 1 } else { 1 };
                 if beats >= self.beats_to_trust {
-                    State::Live { since: now }
+                    Standing::Live { since: now }
                 } else {
-                    State::Suspected { beats }
+                    Standing::Suspected { beats }
                 }
             }
         };
@@ -139,22 +139,22 @@ impl OtherStore {
 
     /// Takes evidence that it is down.
     pub(super) fn suspect(&mut self, now: Instant) {
-        if let State::Live { since } = self.state {
+        if let Standing::Live { since } = self.state {
             self.beats_to_trust = if now.since(since) >= TRUSTED_AFTER {
                 BEATS_TO_TRUST_MIN
             } else {
                 (self.beats_to_trust * 2).min(BEATS_TO_TRUST_MAX)
             };
         }
-        self.state = State::Suspected { beats: 0 };
+        self.state = Standing::Suspected { beats: 0 };
     }
 
     pub(super) fn is_live(&self) -> bool {
-        matches!(self.state, State::Live { .. })
+        matches!(self.state, Standing::Live { .. })
     }
 
     pub(super) fn is_suspected(&self) -> bool {
-        matches!(self.state, State::Suspected { .. })
+        matches!(self.state, Standing::Suspected { .. })
     }
 
     pub(super) fn is_silent(&self, now: Instant) -> bool {

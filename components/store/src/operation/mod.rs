@@ -62,7 +62,7 @@ use types::{
 
 pub(crate) use self::{
     applier::AppliedOperations,
-    destroy::{Contact, DestroyStage, ending_peers},
+    destroy::{DestroyStage, LastHeard, ending_peers},
     merge::MergePart,
     peer::Operations,
     replay::{last_sequence, replay},

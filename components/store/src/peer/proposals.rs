@@ -10,7 +10,7 @@ use types::{Entry, Index, Instant, LogCommand, Outcome, RegionId, Request, WallT
 
 use super::{
     Peer, Requests,
-    write_queue::{Waiting, WriteQueue},
+    write_queue::{QueuedWrite, WriteQueue},
 };
 use crate::{
     Error, Result,
@@ -290,7 +290,7 @@ fn why_late(group: &RaftGroup, region_id: RegionId, now: Instant) -> Error {
 }
 
 /// Joins requests into one entry: at least one, and up to the size beyond which a larger entry saves nothing.
-fn join(first: Waiting, others: &mut Peekable<vec::IntoIter<Waiting>>, bytes_max: usize) -> Joined {
+fn join(first: QueuedWrite, others: &mut Peekable<vec::IntoIter<QueuedWrite>>, bytes_max: usize) -> Joined {
     let (mut requests, mut responders) =
         (Vec::with_capacity(others.len() + 1), Vec::with_capacity(others.len() + 1));
     let mut size_bytes = first.size_bytes;
@@ -298,7 +298,7 @@ fn join(first: Waiting, others: &mut Peekable<vec::IntoIter<Waiting>>, bytes_max
     let mut arrived = first.arrived;
     requests.push(first.request);
     responders.push(first.responder);
-    let mut fits = |other: &Waiting| {
+    let mut fits = |other: &QueuedWrite| {
         size_bytes += other.size_bytes;
         size_bytes <= bytes_max
     };

@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// A write that is not in the log yet.
-pub(super) struct Waiting {
+pub(super) struct QueuedWrite {
     pub(super) request: Request,
     pub(super) responder: Responder<Outcome>,
     pub(super) reservation: Reservation,
@@ -42,7 +42,7 @@ pub(super) struct Waiting {
 /// The writes of one region that wait, in the order in which they came.
 #[derive(Default)]
 pub(super) struct WriteQueue {
-    writes: VecDeque<Waiting>,
+    writes: VecDeque<QueuedWrite>,
     waiting_bytes: usize,
     /// The last time at which a hand-over of the leadership kept them waiting.
     paused_at: Instant,
@@ -64,7 +64,7 @@ impl WriteQueue {
         }
         self.waiting_bytes += size_bytes;
         let patience = context.patience;
-        self.writes.push_back(Waiting { request, responder, reservation, size_bytes, arrived, patience });
+        self.writes.push_back(QueuedWrite { request, responder, reservation, size_bytes, arrived, patience });
     }
 
     /// Returns the time at which the oldest write has waited for too long.
@@ -80,7 +80,8 @@ impl WriteQueue {
     /// Returns whether the queue is slow and longer than one turn. With the newest first, the oldest writes would then
     /// wait in vain, and refusing them late costs what others need.
     pub(super) fn is_crowded(&self, now: Instant, region_id: RegionId) -> bool {
-        let is_slow = |oldest: &Waiting| now.since(oldest.arrived.max(self.paused_at)) >= QUEUE_SLOW_AFTER;
+        let is_slow =
+            |oldest: &QueuedWrite| now.since(oldest.arrived.max(self.paused_at)) >= QUEUE_SLOW_AFTER;
         region_id != RegionId::PLACEMENT
             && (self.waiting_bytes > TURN_BYTES_MAX || self.writes.len() > TURN_WRITES_MAX)
             && self.writes.front().is_some_and(is_slow)
@@ -103,7 +104,7 @@ impl WriteQueue {
     }
 
     /// Takes the writes to propose next: none while earlier turns are slow to be applied.
-    pub(super) fn take_turn(&mut self, now: Instant, region_id: RegionId) -> Vec<Waiting> {
+    pub(super) fn take_turn(&mut self, now: Instant, region_id: RegionId) -> Vec<QueuedWrite> {
         let is_slow =
             |since: Instant, after: Duration| region_id != RegionId::PLACEMENT && now.since(since) >= after;
         if self.turns.front().is_some_and(|(_, proposed_at)| is_slow(*proposed_at, APPLY_SLOW_AFTER)) {
@@ -114,7 +115,7 @@ impl WriteQueue {
                 self.writes.front().is_some_and(|oldest| is_slow(oldest.arrived, QUEUE_SLOW_AFTER));
             let mut turn = self.take_part(is_queue_slow);
             let is_useless =
-                |write: &mut Waiting| !is_awaited(&write.responder, write.patience, write.arrived, now);
+                |write: &mut QueuedWrite| !is_awaited(&write.responder, write.patience, write.arrived, now);
             turn.extract_if(.., is_useless).for_each(|write| drop_request(write.responder));
             if !turn.is_empty() || self.writes.is_empty() {
                 return turn;
@@ -123,7 +124,7 @@ impl WriteQueue {
     }
 
     /// Takes as many of the newest or the oldest writes as may be proposed together.
-    fn take_part(&mut self, is_newest: bool) -> Vec<Waiting> {
+    fn take_part(&mut self, is_newest: bool) -> Vec<QueuedWrite> {
         let part = if self.waiting_bytes <= TURN_BYTES_MAX && self.writes.len() <= TURN_WRITES_MAX {
             std::mem::take(&mut self.writes)
         } else if is_newest {
@@ -156,9 +157,9 @@ impl WriteQueue {
 }
 
 /// Returns the number of these writes that make one turn: at least one.
-fn count_of_turn<'a>(writes: impl Iterator<Item = &'a Waiting>) -> usize {
+fn count_of_turn<'a>(writes: impl Iterator<Item = &'a QueuedWrite>) -> usize {
     let mut bytes = 0;
-    let fits = |write: &&Waiting| {
+    let fits = |write: &&QueuedWrite| {
         bytes += write.size_bytes;
         bytes <= TURN_BYTES_MAX
     };

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use types::{Region, SessionRefusal};
 
 use super::{
-    Action, Answer, CallError, Cause, Instant, Next, Operation, PartId, RegionCache, Reply, Stage, Target,
-    Work, work,
+    Action, Answer, CallError, Cause, Instant, Next, Operation, PartId, PartStage, RegionCache, Reply,
+    Target, Work, work,
 };
 use crate::{
     core::RegionError,
@@ -16,7 +16,7 @@ use crate::{
 
 /// The consequence of an error for a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
+enum Consequence {
     /// Nothing was applied. Retry at once.
     Now,
     /// Nothing was applied, and the store has returned the region's present state. Retry at once.
@@ -47,7 +47,7 @@ impl Operation {
         actions: &mut Vec<Action>,
     ) {
         let part = &mut self.parts[id.0];
-        let Stage::Calling(target) = std::mem::replace(&mut part.stage, Stage::Over) else {
+        let PartStage::Calling(target) = std::mem::replace(&mut part.stage, PartStage::Over) else {
             panic!("the part has called a store");
         };
         self.calling_count -= 1;
@@ -55,22 +55,24 @@ impl Operation {
         match result {
             Ok(reply) => self.on_reply(cache, id, &target, reply),
             Err(error) => {
-                let mut verdict = judge(cache, &target, &error);
-                if let (Verdict::Expired | Verdict::Unchanged, Some(stamp)) = (verdict, &part.stamp) {
+                let mut consequence = judge(cache, &target, &error);
+                if let (Consequence::Expired | Consequence::Unchanged, Some(stamp)) =
+                    (consequence, &part.stamp)
+                {
                     cache.sessions.end(stamp);
-                    if verdict == Verdict::Expired {
+                    if consequence == Consequence::Expired {
                         cache.sessions.expire(stamp.client_id);
                     }
                 }
-                if verdict == Verdict::Learnt && part.has_newer_region(cache, &target) {
-                    verdict = Verdict::Newer;
+                if consequence == Consequence::Learnt && part.has_newer_region(cache, &target) {
+                    consequence = Consequence::Newer;
                 }
                 part.note_refusal(&target, &error);
                 if matches!(error, CallError::Region(RegionError::Other(_))) {
                     // The protocol has no error for an answer that is too large, so this may have been the reason.
                     part.pairs_max = (part.pairs_max / 4).max(1);
                 }
-                self.on_error(now, id, verdict, Cause::from(error), actions);
+                self.on_error(now, id, consequence, Cause::from(error), actions);
             }
         }
     }
@@ -113,31 +115,32 @@ impl Operation {
         &mut self,
         now: Instant,
         id: PartId,
-        verdict: Verdict,
+        consequence: Consequence,
         cause: Cause,
         actions: &mut Vec<Action>,
     ) {
         let part = &mut self.parts[id.0];
         let (policy, started) = (&self.policy, self.started);
-        part.is_unknown = (part.is_unknown || verdict == Verdict::Unknown) && verdict != Verdict::Unchanged;
+        part.is_unknown =
+            (part.is_unknown || consequence == Consequence::Unknown) && consequence != Consequence::Unchanged;
         part.extend_budget(policy);
-        let next = match verdict {
-            Verdict::Now | Verdict::Learnt => part.budget.immediately(policy, started, now),
-            Verdict::Newer => part.budget.after_progress(policy, started, now),
-            Verdict::Later(delay) => part.budget.after_delay(policy, started, now, delay),
-            Verdict::Unknown => {
+        let next = match consequence {
+            Consequence::Now | Consequence::Learnt => part.budget.immediately(policy, started, now),
+            Consequence::Newer => part.budget.after_progress(policy, started, now),
+            Consequence::Later(delay) => part.budget.after_delay(policy, started, now, delay),
+            Consequence::Unknown => {
                 if self.may_repeat || part.stamp.is_some() {
                     part.budget.after_delay(policy, started, now, Duration::ZERO)
                 } else {
                     Next::Stop
                 }
             }
-            Verdict::Expired if part.is_unknown => Next::Stop,
-            Verdict::Expired | Verdict::Unchanged => {
+            Consequence::Expired if part.is_unknown => Next::Stop,
+            Consequence::Expired | Consequence::Unchanged => {
                 part.stamp = None;
                 part.budget.immediately(policy, started, now)
             }
-            Verdict::Final => Next::Stop,
+            Consequence::Final => Next::Stop,
         };
         self.try_again(id, next, cause, actions);
     }
@@ -151,23 +154,23 @@ fn pairs_of_size(pairs: &[(Bytes, Bytes)]) -> Option<u32> {
 }
 
 /// Updates the cache with the information in an error, and returns the consequence for the call.
-fn judge(cache: &mut RegionCache, target: &Target, error: &CallError) -> Verdict {
+fn judge(cache: &mut RegionCache, target: &Target, error: &CallError) -> Consequence {
     let (id, stamp) = (target.route.region.id, target.route.stamp);
     match error {
         CallError::Region(error) => judge_region_error(cache, target, error),
-        CallError::Refused(_) => Verdict::Final,
+        CallError::Refused(_) => Consequence::Final,
         CallError::NotSent(_) => {
             cache.doubt(id, stamp);
-            Verdict::Later(Duration::ZERO)
+            Consequence::Later(Duration::ZERO)
         }
         CallError::Unanswered(_) => {
             cache.doubt(id, stamp);
-            Verdict::Unknown
+            Consequence::Unknown
         }
     }
 }
 
-fn judge_region_error(cache: &mut RegionCache, target: &Target, error: &RegionError) -> Verdict {
+fn judge_region_error(cache: &mut RegionCache, target: &Target, error: &RegionError) -> Consequence {
     let (id, stamp) = (target.route.region.id, target.route.stamp);
     match error {
         RegionError::NotLeader { leader: Some(leader) } => {
@@ -175,11 +178,11 @@ fn judge_region_error(cache: &mut RegionCache, target: &Target, error: &RegionEr
             if !cache.set_leader(id, *leader) {
                 cache.forget(id, stamp);
             }
-            Verdict::Now
+            Consequence::Now
         }
         RegionError::NotLeader { leader: None } => {
             cache.doubt(id, stamp);
-            Verdict::Later(Duration::ZERO)
+            Consequence::Later(Duration::ZERO)
         }
         RegionError::EpochNotMatch { current } => learn_epoch(cache, target, current),
         RegionError::StoreNotMatch
@@ -190,37 +193,37 @@ fn judge_region_error(cache: &mut RegionCache, target: &Target, error: &RegionEr
         | RegionError::KeyNotInRegion
         | RegionError::Other(_) => {
             cache.forget(id, stamp);
-            Verdict::Later(Duration::ZERO)
+            Consequence::Later(Duration::ZERO)
         }
-        RegionError::Busy { retry_after, .. } => Verdict::Later(*retry_after),
+        RegionError::Busy { retry_after, .. } => Consequence::Later(*retry_after),
         RegionError::DiskFull | RegionError::ReadIndexNotReady | RegionError::DataNotReady => {
-            Verdict::Later(Duration::ZERO)
+            Consequence::Later(Duration::ZERO)
         }
-        RegionError::Session(SessionRefusal::Expired) => Verdict::Expired,
-        RegionError::Session(SessionRefusal::ValueNotKept) => Verdict::Unchanged,
+        RegionError::Session(SessionRefusal::Expired) => Consequence::Expired,
+        RegionError::Session(SessionRefusal::ValueNotKept) => Consequence::Unchanged,
         RegionError::EntryTooLarge { .. }
         | RegionError::Session(SessionRefusal::Acknowledged | SessionRefusal::OutsideWindow) => {
-            Verdict::Final
+            Consequence::Final
         }
-        RegionError::Undetermined(_) => Verdict::Unknown,
+        RegionError::Undetermined(_) => Consequence::Unknown,
     }
 }
 
 /// Stores the new descriptors of the region and its siblings.
-fn learn_epoch(cache: &mut RegionCache, target: &Target, current: &[Region]) -> Verdict {
+fn learn_epoch(cache: &mut RegionCache, target: &Target, current: &[Region]) -> Consequence {
     let known = &target.route.region;
     let is_behind = |region: &Region| region.id == known.id && !region.epoch.covers(known.epoch);
     if current.iter().any(is_behind) {
         // The peer has not yet applied a change that this client has seen elsewhere. It needs time, and not a new
         // descriptor.
-        return Verdict::Later(Duration::ZERO);
+        return Consequence::Later(Duration::ZERO);
     }
     cache.forget(known.id, target.route.stamp);
     for region in current {
         // The first leader of a split's child is a peer on the store that proposed the split, which has just answered.
         cache.insert(region.clone(), region.find_peer_on(target.peer.store_id));
     }
-    Verdict::Learnt
+    Consequence::Learnt
 }
 
 impl From<CallError> for Cause {

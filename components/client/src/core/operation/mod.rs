@@ -103,7 +103,7 @@ pub struct Operation {
 #[derive(Debug)]
 struct Part {
     work: Work,
-    stage: Stage,
+    stage: PartStage,
     /// The number of a write in a session, from the first attempt on.
     stamp: Option<SessionStamp>,
     budget: Budget,
@@ -127,7 +127,7 @@ struct Part {
 
 /// The state of a part.
 #[derive(Debug)]
-enum Stage {
+enum PartStage {
     /// The part waits until it is routed.
     ToRoute,
     /// Placement has been asked.
@@ -183,8 +183,8 @@ impl Operation {
         (self.calling_count, self.open_count) = (0, 0);
         (self.failure, self.is_finished) = (None, false);
         for (at, part) in self.parts.iter_mut().enumerate().filter(|(_, part)| !part.is_applied) {
-            part.is_unknown |= matches!(part.stage, Stage::Calling(_));
-            (part.stage, part.budget) = (Stage::ToRoute, Budget::default());
+            part.is_unknown |= matches!(part.stage, PartStage::Calling(_));
+            (part.stage, part.budget) = (PartStage::ToRoute, Budget::default());
             part.refused.clear();
             self.to_route.push_back(PartId(at));
             self.open_count += 1;
@@ -222,7 +222,7 @@ impl Operation {
             Event::Answer { part, result } => self.on_answer(now, cache, part, result, actions),
             Event::LookedUp { part, result } => self.on_looked_up(now, part, result, actions),
             Event::Wake { part } => {
-                assert!(matches!(self.parts[part.0].stage, Stage::Waiting), "the part waits");
+                assert!(matches!(self.parts[part.0].stage, PartStage::Waiting), "the part waits");
                 self.route_later(part);
             }
         }
@@ -237,7 +237,7 @@ impl Operation {
         result: std::result::Result<(), String>,
         actions: &mut Vec<Action>,
     ) {
-        assert!(matches!(self.parts[id.0].stage, Stage::LookingUp), "the part has asked placement");
+        assert!(matches!(self.parts[id.0].stage, PartStage::LookingUp), "the part has asked placement");
         match result {
             Ok(()) => self.route_later(id),
             Err(reason) => {
@@ -256,7 +256,7 @@ impl Operation {
             _ if self.failure.is_some() => self.end_part(id),
             Next::Now => self.route_later(id),
             Next::At(until) => {
-                self.parts[id.0].stage = Stage::Waiting;
+                self.parts[id.0].stage = PartStage::Waiting;
                 actions.push(Action::Wait { part: id, until });
             }
             Next::Stop => self.fail(id, cause),
@@ -271,7 +271,7 @@ impl Operation {
     }
 
     fn end_part(&mut self, id: PartId) {
-        self.parts[id.0].stage = Stage::Over;
+        self.parts[id.0].stage = PartStage::Over;
         self.open_count -= 1;
     }
 
@@ -283,7 +283,7 @@ impl Operation {
     }
 
     fn route_later(&mut self, id: PartId) {
-        self.parts[id.0].stage = Stage::ToRoute;
+        self.parts[id.0].stage = PartStage::ToRoute;
         self.to_route.push_back(id);
     }
 
@@ -300,14 +300,14 @@ impl Operation {
         if self.has_session && part.stamp.is_none() {
             part.stamp = cache.sessions.stamp();
             if part.stamp.is_none() {
-                part.stage = Stage::LookingUp;
+                part.stage = PartStage::LookingUp;
                 return actions.push(Action::BeginSession { part: id });
             }
         }
         let position = part.work.position();
         let route = cache.find(&position).filter(|route| !route.is_stale);
         let Some((route, peer)) = route.and_then(|route| Some((route, part.choose_peer(route)?))) else {
-            part.stage = Stage::LookingUp;
+            part.stage = PartStage::LookingUp;
             actions.push(Action::LookUp { part: id, position, newer_than: cache.last_stamp() });
             return;
         };
@@ -317,7 +317,7 @@ impl Operation {
         }
         let work = part.work.page(&route.region.range, part.pairs_max);
         let page = if let Work::Scan(scan) = &work { Some(scan.clone()) } else { None };
-        part.stage = Stage::Calling(Target { route: route.clone(), peer, page });
+        part.stage = PartStage::Calling(Target { route: route.clone(), peer, page });
         let call = Call { region: route.region.clone(), peer, work, stamp: part.stamp };
         actions.push(Action::Send { part: id, call });
         self.calling_count += 1;
@@ -364,7 +364,7 @@ impl Part {
     fn new(work: Work) -> Part {
         Part {
             work,
-            stage: Stage::ToRoute,
+            stage: PartStage::ToRoute,
             stamp: None,
             budget: Budget::default(),
             pairs_max: PAIRS_MAX,

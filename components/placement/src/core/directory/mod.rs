@@ -118,7 +118,7 @@ impl Directory {
     /// The rows of each have about `bytes_max` bytes at most. Nothing changes before [`Directory::commit`].
     #[must_use]
     pub(crate) fn plan(&self, rows_max: usize, bytes_max: usize) -> Vec<Replacement> {
-        let waiting = Waiting::new(self.pending.values());
+        let candidates = Candidates::new(self.pending.values());
         let mut holes = Holes::default();
         let mut planned: Vec<Replacement> = Vec::new();
         let mut taken = BTreeSet::new();
@@ -127,7 +127,7 @@ impl Directory {
             if taken.contains(id) || rows_count >= rows_max {
                 continue;
             }
-            let Some(tiles) = self.tile(region, &waiting, &mut holes) else { continue };
+            let Some(tiles) = self.tile(region, &candidates, &mut holes) else { continue };
             if tiles.removed.iter().any(|region| taken.contains(&region.id)) {
                 continue;
             }
@@ -145,11 +145,11 @@ impl Directory {
         if self.pending.is_empty() {
             return Vec::new();
         }
-        let waiting = Waiting::new(self.pending.values());
+        let candidates = Candidates::new(self.pending.values());
         let mut holes = Holes::default();
         let mut untiled: BTreeMap<Bytes, Bytes> = BTreeMap::new();
         for region in self.pending.values().filter(|region| is_asked(region)) {
-            if self.tile(region, &waiting, &mut holes).is_some() {
+            if self.tile(region, &candidates, &mut holes).is_some() {
                 continue;
             }
             let start_key = &self.find(&region.range.start_key).range.start_key;
@@ -209,7 +209,7 @@ impl Directory {
     fn tile<'a>(
         &'a self,
         region: &Region,
-        waiting: &Waiting<'a>,
+        candidates: &Candidates<'a>,
         holes: &mut Holes<'a>,
     ) -> Option<Tiles<'a>> {
         let first = &self.find(&region.range.start_key).range.start_key;
@@ -220,7 +220,7 @@ impl Directory {
         let mut added: Vec<&Region> = Vec::new();
         let mut cursor = first;
         loop {
-            let Some(next) = waiting.find(cursor) else {
+            let Some(next) = candidates.find(cursor) else {
                 holes.0.insert(first);
                 return None;
             };
@@ -295,10 +295,10 @@ impl Tiles<'_> {
 struct Holes<'a>(BTreeSet<&'a Bytes>);
 
 /// The waiting descriptors by start key; of those with one start, the newest.
-struct Waiting<'a>(BTreeMap<&'a Bytes, &'a Region>);
+struct Candidates<'a>(BTreeMap<&'a Bytes, &'a Region>);
 
-impl<'a> Waiting<'a> {
-    fn new(regions: impl Iterator<Item = &'a Region>) -> Waiting<'a> {
+impl<'a> Candidates<'a> {
+    fn new(regions: impl Iterator<Item = &'a Region>) -> Candidates<'a> {
         let mut by_start: BTreeMap<&Bytes, &Region> = BTreeMap::new();
         for region in regions {
             let newest = by_start.entry(&region.range.start_key).or_insert(region);
@@ -306,7 +306,7 @@ impl<'a> Waiting<'a> {
                 *newest = region;
             }
         }
-        Waiting(by_start)
+        Candidates(by_start)
     }
 
     fn find(&self, start_key: &Bytes) -> Option<&'a Region> {

@@ -8,13 +8,13 @@ use types::{Goal, Instant, RegionId, StoreId};
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::{Error, ScatterRequest},
-    ask::{self, HostAnswer},
+    ask::{HostAnswer, Scattered},
     limits::{
         SCATTER_GROUP_BYTES_MAX, SCATTER_GROUP_KEPT, SCATTER_GROUP_REGIONS_MAX, SCATTER_GROUPS_MAX,
         SCATTER_REGIONS_MAX,
     },
     protocol::{Caller, Response},
-    scheduler::{Scatter, Scattered, Tally},
+    scheduler::{Scatter, ScatterOutcome, Tally},
 };
 
 /// Requests that wait for the scheduler's next look, and the groups that they name.
@@ -107,7 +107,7 @@ impl Serving {
     /// their way.
     pub(super) fn answer_scatters(
         &mut self,
-        scattered: &BTreeMap<RegionId, Scattered>,
+        scattered: &BTreeMap<RegionId, ScatterOutcome>,
         txn: &mut Transaction,
     ) {
         for (caller, request) in std::mem::take(&mut self.scatters.waiting) {
@@ -116,16 +116,13 @@ impl Serving {
                 let operation = self.operations.find_by_region(*id).or(new);
                 match operation.map(|operation| &operation.goal) {
                     Some(Goal { peers, leader, .. }) => !peers.is_empty() && leader.is_some(),
-                    None => scattered.get(id) == Some(&Scattered::Settled),
+                    None => scattered.get(id) == Some(&ScatterOutcome::Settled),
                 }
             };
             let (known, missing): (Vec<_>, Vec<_>) =
                 request.region_ids.into_iter().partition(|id| self.directory.find_by_id(*id).is_some());
             let begun = known.into_iter().filter(is_begun).collect();
-            txn.respond(
-                caller,
-                Response::Answer(HostAnswer::ScatterRegions(ask::Scattered { begun, missing })),
-            );
+            txn.respond(caller, Response::Answer(HostAnswer::ScatterRegions(Scattered { begun, missing })));
         }
     }
 }

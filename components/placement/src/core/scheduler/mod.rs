@@ -25,7 +25,7 @@ use self::movable::Movable;
 pub(crate) use self::{
     locality::Location,
     repair::{Stuck, placement_voter_count, provisional_voters_max, voters_of},
-    scatter::{Scatter, Scattered, Tally},
+    scatter::{Scatter, ScatterOutcome, Tally},
 };
 use super::limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_TARGET_MAX};
 
@@ -107,7 +107,7 @@ pub(crate) struct Plan {
     /// The changes to begin now, the most important first.
     pub goals: Goals,
     /// The decisions about the regions to scatter. Regions that it does not name cannot move now.
-    pub scattered: BTreeMap<RegionId, Scattered>,
+    pub scattered: BTreeMap<RegionId, ScatterOutcome>,
     /// Stores that should become empty, and the reason why peers stay there.
     pub stuck: BTreeMap<StoreId, Stuck>,
     /// True if every region was looked at: `stuck` lacks none.

@@ -31,7 +31,7 @@ pub(crate) struct Tally {
 
 /// The decision about a region to scatter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Scattered {
+pub(crate) enum ScatterOutcome {
     /// The region is where it should be.
     Settled,
     /// Its change begins now.
@@ -52,7 +52,7 @@ pub(super) fn scatter(
     picture: &mut Picture<'_>,
     asked: Scatter,
     goals: &mut Goals,
-) -> BTreeMap<RegionId, Scattered> {
+) -> BTreeMap<RegionId, ScatterOutcome> {
     let Scatter { region_ids, others: mut tallies } = asked;
     let mut outcomes = BTreeMap::new();
     let regions = std::mem::take(&mut picture.regions);
@@ -69,13 +69,13 @@ pub(super) fn scatter(
         present.count(&mut tallies, |count| count.saturating_sub(1));
         let better = is_ready(picture, &summary).then(|| present.improved(picture, &tallies, id));
         let outcome = match &better {
-            None => Scattered::Later,
-            Some(better) if *better == present => Scattered::Settled,
-            Some(better) if !picture.has_room(&present, better) => Scattered::Later,
-            Some(_) => Scattered::Moving,
+            None => ScatterOutcome::Later,
+            Some(better) if *better == present => ScatterOutcome::Settled,
+            Some(better) if !picture.has_room(&present, better) => ScatterOutcome::Later,
+            Some(_) => ScatterOutcome::Moving,
         };
         outcomes.insert(id, outcome);
-        match better.filter(|_| outcome == Scattered::Moving) {
+        match better.filter(|_| outcome == ScatterOutcome::Moving) {
             Some(better) => {
                 picture.count_move(&present, &better, summary.size_bytes.unwrap_or(0));
                 better.count(&mut tallies, |count| count + 1);

@@ -37,7 +37,7 @@ use crate::{
 };
 
 /// The last sign that the region still has this peer.
-pub(crate) struct Contact {
+pub(crate) struct LastHeard {
     /// The time at which a leader was heard, or the other peers were asked.
     at: Instant,
     /// The last time at which a leader was heard, or none was expected.
@@ -46,9 +46,9 @@ pub(crate) struct Contact {
     is_leaderless: bool,
 }
 
-impl Contact {
-    pub(crate) fn new(now: Instant) -> Contact {
-        Contact { at: now, led_at: now, is_leaderless: false }
+impl LastHeard {
+    pub(crate) fn new(now: Instant) -> LastHeard {
+        LastHeard { at: now, led_at: now, is_leaderless: false }
     }
 
     /// Returns whether the peer has heard no leader for long.
@@ -57,7 +57,7 @@ impl Contact {
     }
 
     fn renew(&mut self, now: Instant) {
-        *self = Contact::new(now);
+        *self = LastHeard::new(now);
     }
 
     /// Lets the peer ask in the next round, unless the answers to the last question may still be on their way.
@@ -214,7 +214,7 @@ impl Peer {
             return;
         }
         let is_repeated = self.contact.is_leaderless;
-        self.contact = Contact { at: now, is_leaderless: true, ..self.contact };
+        self.contact = LastHeard { at: now, is_leaderless: true, ..self.contact };
         if self.is_blank() {
             // It ends in this round or stays: a leader may give it data in the next. Nothing bars the region behind it,
             // so the completion of a write that is under way would reach the region's next peer here.

@@ -17,7 +17,7 @@ use engine::{KvBatch, LifecycleChange, LifecycleRecord};
 use kv::keys;
 use types::{Instant, KeyRange, PeerId, Region, RegionId, StoreId};
 
-pub(crate) use self::membership::Contact;
+pub(crate) use self::membership::LastHeard;
 use super::{
     Effect, clearing,
     replay::{delete_data, delete_rows, write_record},

@@ -33,7 +33,7 @@ pub(super) struct Wanted {
 pub(super) struct Sending {
     header: SnapshotHeader,
     snapshot: Box<dyn KvSnapshot>,
-    stage: Stage,
+    stage: SendStage,
     /// The last time at which the receiver made progress.
     moved_at: Instant,
     /// The time at which the header, or the oldest chunk without an answer, is repeated.
@@ -51,7 +51,7 @@ struct Unacked {
 }
 
 /// The progress of a transfer.
-enum Stage {
+enum SendStage {
     /// The receiver has not answered the header.
     Offered,
     /// Chunks are being sent.
@@ -80,9 +80,12 @@ impl Sending {
 
     /// Notes that the receiver has staged every chunk below this one.
     fn on_staged(&mut self, now: Instant, staged: u64) {
-        let Stage::Streaming { unacked, .. } = &mut self.stage else {
-            self.stage =
-                Stage::Streaming { next_chunk: 0, unacked: VecDeque::new(), resume_key: Some(Vec::new()) };
+        let SendStage::Streaming { unacked, .. } = &mut self.stage else {
+            self.stage = SendStage::Streaming {
+                next_chunk: 0,
+                unacked: VecDeque::new(),
+                resume_key: Some(Vec::new()),
+            };
             (self.moved_at, self.resend_at) = (now, now + SNAPSHOT_RESEND_AFTER);
             return;
         };
@@ -95,7 +98,7 @@ impl Sending {
     /// Goes back to the oldest chunk without an answer, for messages may have been lost. The engine snapshot is the
     /// same, and so are the chunks.
     fn rewind(&mut self) {
-        if let Stage::Streaming { next_chunk, unacked, resume_key } = &mut self.stage
+        if let SendStage::Streaming { next_chunk, unacked, resume_key } = &mut self.stage
             && let Some(oldest) = unacked.front()
         {
             *next_chunk = oldest.number;
@@ -138,7 +141,7 @@ impl SnapshotWorker {
                 self.send(wanted.to.store_id, SnapshotMessage::Header(Box::new(header.clone())));
                 let resend_at = now + SNAPSHOT_RESEND_AFTER;
                 let reservation = self.shared.ledger.empty(Account::SnapshotsSent);
-                let stage = Stage::Offered;
+                let stage = SendStage::Offered;
                 let sending = Sending { header, snapshot, stage, moved_at: now, resend_at, reservation };
                 self.sending.insert(self.next_id, sending);
             }
@@ -175,8 +178,8 @@ impl SnapshotWorker {
         for sending in due.map(|(_, sending)| sending) {
             sending.resend_at = now + SNAPSHOT_RESEND_AFTER;
             match sending.stage {
-                Stage::Offered => offers.push(sending.header.clone()),
-                Stage::Streaming { .. } => sending.rewind(),
+                SendStage::Offered => offers.push(sending.header.clone()),
+                SendStage::Streaming { .. } => sending.rewind(),
             }
         }
         for header in offers {
@@ -213,7 +216,7 @@ impl SnapshotWorker {
             usize::try_from(self.shared.ledger.limit_bytes() / SNAPSHOT_LEDGER_PART).unwrap_or(usize::MAX);
         let chunk_bytes = SNAPSHOT_CHUNK_BYTES.min(part);
         let sending = self.sending.get_mut(&id)?;
-        let Stage::Streaming { next_chunk, unacked, resume_key } = &mut sending.stage else {
+        let SendStage::Streaming { next_chunk, unacked, resume_key } = &mut sending.stage else {
             return None;
         };
         // Without memory for a chunk, the transfer goes on after the next acknowledgement, or after a while.

@@ -4,7 +4,7 @@ use actor::Now;
 use bytes::Bytes;
 use types::{Epoch, KeyMode, Region, RegionId, memcomparable};
 
-use super::{lead::Stage, no_leader};
+use super::{lead::LedStage, no_leader};
 use crate::core::{
     agent::Agent,
     api::{Error, Result, SplitAt, SplitRequest, check_boundaries},
@@ -28,21 +28,21 @@ impl Agent {
     /// Takes the keys that the store has found for a split, or the reason why it found none.
     pub(crate) fn on_keys_found(&mut self, now: Now, change_id: u64, found: Result<FoundKeys>) {
         self.now = now.monotonic;
-        let Some(running) = self.splits.running.get(&change_id) else { return };
-        if !matches!(running.stage, Stage::Finding) {
+        let Some(led) = self.splits.running.get(&change_id) else { return };
+        if !matches!(led.stage, LedStage::Finding) {
             return;
         }
-        let chosen = found.and_then(|found| self.choose_keys(&running.request, found));
-        let Some(running) = self.splits.running.get_mut(&change_id) else { return };
+        let chosen = found.and_then(|found| self.choose_keys(&led.request, found));
+        let Some(led) = self.splits.running.get_mut(&change_id) else { return };
         match chosen {
             Ok(Chosen::New { keys, epoch }) => {
-                running.request.epoch = Some(epoch);
-                running.stage = Stage::Leasing(keys);
-                running.deadline = self.now + CALL_DEADLINE;
+                led.request.epoch = Some(epoch);
+                led.stage = LedStage::Leasing(keys);
+                led.deadline = self.now + CALL_DEADLINE;
                 self.propose_split(change_id);
             }
             Ok(Chosen::Done(keys)) => {
-                running.stage = Stage::Proposed(keys);
+                led.stage = LedStage::Proposed(keys);
                 self.end_split(change_id, Ok(()));
             }
             Err(error) => self.end_split(change_id, Err(error)),

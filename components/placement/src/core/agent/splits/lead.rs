@@ -22,24 +22,25 @@ use crate::core::{
 #[derive(Debug, Default)]
 pub(in crate::core::agent) struct Splits {
     /// By change id.
-    pub(super) running: BTreeMap<u64, Running>,
+    pub(super) running: BTreeMap<u64, LedSplit>,
     /// The oldest first.
     ended: VecDeque<Ended>,
 }
 
 /// A split that this store carries out.
 #[derive(Debug)]
-pub(super) struct Running {
+pub(super) struct LedSplit {
     pub(super) request: SplitRequest,
     /// There are none if the store itself wanted the split.
     callers: Vec<Caller>,
-    pub(super) stage: Stage,
+    pub(super) stage: LedStage,
     /// The split ends then, unless it has been proposed.
     pub(super) deadline: Instant,
 }
 
+/// The progress of a [`LedSplit`].
 #[derive(Debug)]
-pub(super) enum Stage {
+pub(super) enum LedStage {
     /// The store looks for keys.
     Finding,
     /// The agent leases ids for the parts that begin at these keys.
@@ -57,14 +58,14 @@ struct Ended {
 
 impl Splits {
     pub(in crate::core::agent) fn deadline(&self) -> Option<Instant> {
-        let unproposed = self.running.values().filter(|running| !running.is_proposed());
-        unproposed.map(|running| running.deadline).min()
+        let unproposed = self.running.values().filter(|led| !led.is_proposed());
+        unproposed.map(|led| led.deadline).min()
     }
 }
 
-impl Running {
+impl LedSplit {
     fn is_proposed(&self) -> bool {
-        matches!(self.stage, Stage::Proposed(_))
+        matches!(self.stage, LedStage::Proposed(_))
     }
 }
 
@@ -83,7 +84,7 @@ impl Agent {
     /// Splits a region that this store leads and finds too large. If that fails, the store repeats the request.
     pub(crate) fn on_split_wanted(&mut self, now: Now, request: SplitRequest) {
         self.now = now.monotonic;
-        let is_same = |running: &Running| running.request.region_id == request.region_id;
+        let is_same = |led: &LedSplit| led.request.region_id == request.region_id;
         if self.splits.running.values().any(is_same) {
             return;
         }
@@ -114,16 +115,16 @@ impl Agent {
                 if is_same { Ok(answer_of(ended, &*self.locals)) } else { of_another(ended.region_id) };
             return self.respond(caller, answer);
         }
-        if let Some(running) = self.splits.running.get_mut(&change_id) {
+        if let Some(led) = self.splits.running.get_mut(&change_id) {
             let Some(caller) = caller else { return };
-            if running.request.region_id != region_id {
-                let answer = of_another(running.request.region_id);
+            if led.request.region_id != region_id {
+                let answer = of_another(led.request.region_id);
                 return self.respond([caller], answer);
             }
-            if !running.callers.contains(&caller) {
-                running.callers.push(caller);
+            if !led.callers.contains(&caller) {
+                led.callers.push(caller);
             }
-            if matches!(running.stage, Stage::Finding) {
+            if matches!(led.stage, LedStage::Finding) {
                 // This refusal shows the caller that the split goes on, so it waits on.
                 let stage = "the keys at which it is divided are being looked for".to_owned();
                 self.respond([caller], Err(Error::Changing { region_id, operation_id: change_id, stage }));
@@ -134,16 +135,18 @@ impl Agent {
             return self.respond(caller, Err(error));
         }
         let (stage, time) = match &request.at {
-            SplitAt::Keys(keys) => (Stage::Leasing(keys.clone()), CALL_DEADLINE),
+            SplitAt::Keys(keys) => (LedStage::Leasing(keys.clone()), CALL_DEADLINE),
             &SplitAt::Parts(part_count) => {
                 self.effects.push(Effect::FindKeys { change_id, region_id, part_count });
-                (Stage::Finding, SPLIT_FIND_DEADLINE)
+                (LedStage::Finding, SPLIT_FIND_DEADLINE)
             }
         };
         let change = caller.map(|caller| RelayedChange::begun(caller.store_id, request.clone()));
         self.effects.extend(change.map(Effect::Record));
         let callers = caller.into_iter().collect();
-        self.splits.running.insert(change_id, Running { request, callers, stage, deadline: self.now + time });
+        self.splits
+            .running
+            .insert(change_id, LedSplit { request, callers, stage, deadline: self.now + time });
         self.propose_split(change_id);
     }
 
@@ -168,25 +171,27 @@ impl Agent {
     /// Proposes the splits that have ids now, and ends those that are late.
     pub(super) fn drive_led_splits(&mut self) {
         let now = self.now;
-        let is_late = |running: &Running| !running.is_proposed() && running.deadline <= now;
-        let late = self.splits.running.extract_if(.., |_, running| is_late(running));
-        for (_, Running { callers, stage, .. }) in late.collect::<Vec<_>>() {
+        let is_late = |led: &LedSplit| !led.is_proposed() && led.deadline <= now;
+        let late = self.splits.running.extract_if(.., |_, led| is_late(led));
+        for (_, LedSplit { callers, stage, .. }) in late.collect::<Vec<_>>() {
             let reason = match stage {
-                Stage::Finding => format!("no keys were found within {SPLIT_FIND_DEADLINE:?}"),
-                Stage::Leasing(_) | Stage::Proposed(_) => "there are no ids for the new regions".to_owned(),
+                LedStage::Finding => format!("no keys were found within {SPLIT_FIND_DEADLINE:?}"),
+                LedStage::Leasing(_) | LedStage::Proposed(_) => {
+                    "there are no ids for the new regions".to_owned()
+                }
             };
             self.respond(callers, Err(Error::Unavailable { reason }));
         }
-        let is_leasing = |running: &Running| matches!(running.stage, Stage::Leasing(_));
-        let running = self.splits.running.iter();
-        let leasing: Vec<u64> =
-            running.filter(|(_, running)| is_leasing(running)).map(|(id, _)| *id).collect();
+        let is_leasing = |led: &LedSplit| matches!(led.stage, LedStage::Leasing(_));
+        let all = self.splits.running.iter();
+        let leasing: Vec<u64> = all.filter(|(_, led)| is_leasing(led)).map(|(id, _)| *id).collect();
         leasing.into_iter().for_each(|change_id| self.propose_split(change_id));
     }
 
     /// Has the store propose a split, if there are ids for it.
     pub(super) fn propose_split(&mut self, change_id: u64) {
-        let Some(Running { request, stage: Stage::Leasing(keys), .. }) = self.splits.running.get(&change_id)
+        let Some(LedSplit { request, stage: LedStage::Leasing(keys), .. }) =
+            self.splits.running.get(&change_id)
         else {
             return;
         };
@@ -211,8 +216,8 @@ impl Agent {
         let epoch = request.epoch.unwrap_or(region.epoch);
         let split = Split { change_id, epoch, leader_stores, children };
         self.effects.push(Effect::Split { region_id: region.id, split });
-        if let Some(running) = self.splits.running.get_mut(&change_id) {
-            running.stage = Stage::Proposed(keys);
+        if let Some(led) = self.splits.running.get_mut(&change_id) {
+            led.stage = LedStage::Proposed(keys);
         }
     }
 
@@ -248,13 +253,13 @@ impl Agent {
 
     /// Ends a split, remembers it if it has happened, and answers its callers.
     pub(super) fn end_split(&mut self, change_id: u64, result: Result<()>) {
-        let Some(Running { request, callers, stage, .. }) = self.splits.running.remove(&change_id) else {
+        let Some(LedSplit { request, callers, stage, .. }) = self.splits.running.remove(&change_id) else {
             return;
         };
         let answer = result.map(|()| {
             let keys = match stage {
-                Stage::Finding => Vec::new(),
-                Stage::Leasing(keys) | Stage::Proposed(keys) => keys,
+                LedStage::Finding => Vec::new(),
+                LedStage::Leasing(keys) | LedStage::Proposed(keys) => keys,
             };
             let ended = Ended { change_id, region_id: request.region_id, keys };
             let answer = answer_of(&ended, &*self.locals);

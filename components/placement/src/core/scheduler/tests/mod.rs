@@ -113,9 +113,9 @@ fn tell(plan: Plan) -> String {
     let goals = goals.into_iter().map(show);
     let stuck = stuck.into_iter().map(|(id, stuck)| format!("store {id}: {stuck}\n"));
     let outcomes = scattered.into_iter().filter_map(|(id, outcome)| match outcome {
-        Scattered::Moving => None,
-        Scattered::Settled => Some(format!("region {id} is where it should be\n")),
-        Scattered::Later => Some(format!("region {id} waits\n")),
+        ScatterOutcome::Moving => None,
+        ScatterOutcome::Settled => Some(format!("region {id} is where it should be\n")),
+        ScatterOutcome::Later => Some(format!("region {id} waits\n")),
     });
     goals.chain(outcomes).chain(stuck).collect()
 }
