@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use types::{Chain, Entry, Index, RegionId};
 
-use crate::{Error, Operation, Result};
+use crate::{DiskAction, Error, Result};
 
 /// A run of entries that is being read. Implementations of [`crate::LogEngine::read_entries`] push the stored entries
 /// into it.
@@ -76,6 +76,6 @@ impl EntryRun {
     }
 
     fn corruption(&self, message: String) -> Error {
-        Error::Corruption { operation: Operation::Read, region: Some(self.region_id), message }
+        Error::Corruption { action: DiskAction::Read, region: Some(self.region_id), message }
     }
 }

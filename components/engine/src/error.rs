@@ -4,9 +4,9 @@ use std::fmt;
 
 use types::RegionId;
 
-/// The kind of operation that failed.
+/// The kind of action that failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub enum DiskAction {
     Open,
     Read,
     /// Writing or syncing.
@@ -26,21 +26,21 @@ pub const TOO_MANY_FILES: &str = "no more files can be opened";
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The operating system or the storage library reported a failure.
-    #[error("{operation}: {message}")]
+    #[error("{action}: {message}")]
     Io {
-        operation: Operation,
+        action: DiskAction,
         /// The text of the failure.
         message: String,
     },
-    #[error("{operation}: no space left on the device")]
-    DiskFull { operation: Operation },
+    #[error("{action}: no space left on the device")]
+    DiskFull { action: DiskAction },
     /// The process or the machine has reached its limit of open files. The disk is sound.
-    #[error("{operation}: {TOO_MANY_FILES}")]
-    TooManyFiles { operation: Operation },
+    #[error("{action}: {TOO_MANY_FILES}")]
+    TooManyFiles { action: DiskAction },
     /// The stored data is damaged.
-    #[error("{operation}: corrupted data{}: {message}", OfRegion(*region))]
+    #[error("{action}: corrupted data{}: {message}", OfRegion(*region))]
     Corruption {
-        operation: Operation,
+        action: DiskAction,
         /// The region to which the data belongs, if it is known.
         region: Option<RegionId>,
         /// The way in which the damage was noticed.
@@ -62,15 +62,15 @@ impl fmt::Display for OfRegion {
     }
 }
 
-impl fmt::Display for Operation {
+impl fmt::Display for DiskAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Operation::Open => "open",
-            Operation::Read => "read",
-            Operation::Write => "write",
-            Operation::Flush => "flush",
-            Operation::Stage => "stage snapshot file",
-            Operation::Ingest => "ingest",
+            DiskAction::Open => "open",
+            DiskAction::Read => "read",
+            DiskAction::Write => "write",
+            DiskAction::Flush => "flush",
+            DiskAction::Stage => "stage snapshot file",
+            DiskAction::Ingest => "ingest",
         })
     }
 }

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 
-use crate::{Error, Operation, Result};
+use crate::{DiskAction, Error, Result};
 
 /// Writes to be applied atomically and in order. Keys and values lie one after the other in a single buffer, so that a
 /// round of many regions makes few allocations.
@@ -136,7 +136,7 @@ impl StagedFile {
         }
         let message =
             format!("{name:?} is no name for a staged file: letters, digits, '-', '_' and '.', no '.' first");
-        Err(Error::Io { operation: Operation::Stage, message })
+        Err(Error::Io { action: DiskAction::Stage, message })
     }
 }
 

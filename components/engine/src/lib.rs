@@ -19,7 +19,7 @@ mod log;
 pub mod mem;
 
 pub use entry_run::EntryRun;
-pub use error::{Error, Operation, Result, TOO_MANY_FILES};
+pub use error::{DiskAction, Error, Result, TOO_MANY_FILES};
 pub use kv::{KvBatch, KvEngine, KvOp, KvSnapshot, StagedFile, Visit};
 pub use lifecycle::{BornRegion, EndedPeer, LifecycleChange, LifecycleRecord};
 pub use log::{LogBatch, LogEngine, LogWrite, RaftState, StoreIdent};

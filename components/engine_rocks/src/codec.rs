@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use engine::{
-    BornRegion, EndedPeer, Error, LifecycleChange, LifecycleRecord, Operation, RaftState, Result, StoreIdent,
+    BornRegion, DiskAction, EndedPeer, Error, LifecycleChange, LifecycleRecord, RaftState, Result, StoreIdent,
 };
 use proto::{Message, convert, disk, vocabulary};
 use types::{
@@ -50,7 +50,7 @@ pub(crate) fn numbered_key(kind: u8, number: u64) -> [u8; 9] {
 /// Returns the number in a key that [`numbered_key`] made.
 pub(crate) fn decode_number(key: &[u8]) -> Result<u64> {
     let number = key.get(1..).and_then(|number| number.try_into().ok()).map(u64::from_be_bytes);
-    number.ok_or_else(|| corruption(Operation::Read, format!("key {key:02x?} has no number")))
+    number.ok_or_else(|| corruption(DiskAction::Read, format!("key {key:02x?} has no number")))
 }
 
 /// Replaces the contents of `buffer` by the value of an entry's row.
@@ -196,7 +196,7 @@ pub(crate) fn decode_record(value: &[u8]) -> Result<LifecycleRecord> {
         let cause = row.cause.map(|cause| (RegionId(cause.region_id), Index(cause.index)));
         Ok(LifecycleRecord { sequence: row.sequence, cause, change })
     };
-    decode().map_err(|error| corruption(Operation::Read, format!("lifecycle record: {error}")))
+    decode().map_err(|error| corruption(DiskAction::Read, format!("lifecycle record: {error}")))
 }
 
 fn decode_snapshot(snapshot: disk::LifecycleSnapshot) -> convert::Result<LifecycleChange> {
@@ -279,13 +279,13 @@ pub(crate) fn encode_ident(ident: &StoreIdent) -> Vec<u8> {
 }
 
 pub(crate) fn decode_ident(value: &[u8]) -> Result<StoreIdent> {
-    let malformed = |error: convert::Error| corruption(Operation::Read, format!("store ident: {error}"));
+    let malformed = |error: convert::Error| corruption(DiskAction::Read, format!("store ident: {error}"));
     let row = disk::StoreIdent::decode(value).map_err(|error| malformed(error.into()))?;
     if row.format_version != FORMAT_VERSION {
         let found = row.format_version;
         let message =
             format!("the store has format version {found}, this binary reads version {FORMAT_VERSION}");
-        return Err(io_error(Operation::Read, message));
+        return Err(io_error(DiskAction::Read, message));
     }
     Ok(StoreIdent {
         cluster_id: ClusterId(
@@ -301,7 +301,7 @@ fn encode_configuration((index, change): &(Index, ConfigurationChange)) -> vocab
 }
 
 fn of_region(region: RegionId, message: String) -> Error {
-    Error::Corruption { operation: Operation::Read, region: Some(region), message }
+    Error::Corruption { action: DiskAction::Read, region: Some(region), message }
 }
 
 #[cfg(test)]

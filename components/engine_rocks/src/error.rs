@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use engine::{Error, Operation, Result};
+use engine::{DiskAction, Error, Result};
 use rocksdb::ErrorKind;
 use rustix::io::Errno;
 
@@ -24,19 +24,19 @@ impl Health {
     /// Poisons the engine if `result` is a failure.
     pub(crate) fn keep<T>(
         &self,
-        operation: Operation,
+        action: DiskAction,
         result: std::result::Result<T, impl Into<Failure>>,
     ) -> Result<T> {
         result.map_err(|failure| {
             self.is_poisoned.store(true, Ordering::Release);
-            of(operation, failure)
+            of(action, failure)
         })
     }
 
     /// Returns the error for a failed operation on a staged file, which does not touch the data. A full disk, or too
     /// many open files, affect only that file. Any other failure may come from the device, so it poisons the engine.
-    pub(crate) fn side_step(&self, operation: Operation, failure: impl Into<Failure>) -> Error {
-        let error = of(operation, failure);
+    pub(crate) fn side_step(&self, action: DiskAction, failure: impl Into<Failure>) -> Error {
+        let error = of(action, failure);
         if !matches!(error, Error::DiskFull { .. } | Error::TooManyFiles { .. }) {
             self.is_poisoned.store(true, Ordering::Release);
         }
@@ -63,22 +63,22 @@ impl From<io::Error> for Failure {
 }
 
 /// Converts a failure to an error.
-pub(crate) fn of(operation: Operation, failure: impl Into<Failure>) -> Error {
+pub(crate) fn of(action: DiskAction, failure: impl Into<Failure>) -> Error {
     match failure.into() {
-        Failure::System(error) if error.kind() == io::ErrorKind::StorageFull => Error::DiskFull { operation },
-        Failure::System(error) if is_too_many_files(&error) => Error::TooManyFiles { operation },
-        Failure::System(error) => io_error(operation, error.to_string()),
+        Failure::System(error) if error.kind() == io::ErrorKind::StorageFull => Error::DiskFull { action },
+        Failure::System(error) if is_too_many_files(&error) => Error::TooManyFiles { action },
+        Failure::System(error) => io_error(action, error.to_string()),
         Failure::Rocks(error) if error.as_ref().contains("No space left on device") => {
-            Error::DiskFull { operation }
+            Error::DiskFull { action }
         }
         // This must come before the check of the kind: RocksDB may report a file that it could not open as damaged.
         Failure::Rocks(error) if error.as_ref().contains("Too many open files") => {
-            Error::TooManyFiles { operation }
+            Error::TooManyFiles { action }
         }
         Failure::Rocks(error) if error.kind() == ErrorKind::Corruption => {
-            corruption(operation, error.into_string())
+            corruption(action, error.into_string())
         }
-        Failure::Rocks(error) => io_error(operation, error.into_string()),
+        Failure::Rocks(error) => io_error(action, error.into_string()),
     }
 }
 
@@ -86,19 +86,19 @@ fn is_too_many_files(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::MFILE | Errno::NFILE))
 }
 
-pub(crate) fn io_error(operation: Operation, message: impl Into<String>) -> Error {
-    Error::Io { operation, message: message.into() }
+pub(crate) fn io_error(action: DiskAction, message: impl Into<String>) -> Error {
+    Error::Io { action, message: message.into() }
 }
 
-pub(crate) fn corruption(operation: Operation, message: impl Into<String>) -> Error {
-    Error::Corruption { operation, region: None, message: message.into() }
+pub(crate) fn corruption(action: DiskAction, message: impl Into<String>) -> Error {
+    Error::Corruption { action, region: None, message: message.into() }
 }
 
 /// Adds the consequence to an error about damage that was found while opening the engine.
 pub(crate) fn while_opening(error: Error) -> Error {
     match error {
-        Error::Corruption { operation, region, message } => Error::Corruption {
-            operation,
+        Error::Corruption { action, region, message } => Error::Corruption {
+            action,
             region,
             message: format!(
                 "{message}; writes that this store acknowledged may be lost, so it must not vote again"
@@ -117,16 +117,16 @@ mod tests {
     fn a_failure_poisons_for_good() {
         let health = Health::default();
         let io = |kind: io::ErrorKind| io::Error::from(kind);
-        health.keep(Operation::Write, Ok::<_, io::Error>(())).unwrap();
+        health.keep(DiskAction::Write, Ok::<_, io::Error>(())).unwrap();
         assert!(matches!(
-            health.side_step(Operation::Stage, io(io::ErrorKind::StorageFull)),
+            health.side_step(DiskAction::Stage, io(io::ErrorKind::StorageFull)),
             Error::DiskFull { .. }
         ));
         health.check().unwrap();
-        let result = health.keep(Operation::Write, Err::<(), _>(io(io::ErrorKind::StorageFull)));
-        assert!(matches!(result, Err(Error::DiskFull { operation: Operation::Write })));
+        let result = health.keep(DiskAction::Write, Err::<(), _>(io(io::ErrorKind::StorageFull)));
+        assert!(matches!(result, Err(Error::DiskFull { action: DiskAction::Write })));
         assert!(matches!(health.check(), Err(Error::Poisoned)));
-        health.keep(Operation::Write, Ok::<_, io::Error>(())).unwrap();
+        health.keep(DiskAction::Write, Ok::<_, io::Error>(())).unwrap();
         assert!(matches!(health.check(), Err(Error::Poisoned)));
     }
 
@@ -135,17 +135,17 @@ mod tests {
         let health = Health::default();
         let failure = io::Error::other("device error");
         assert!(matches!(
-            health.side_step(Operation::Stage, failure),
-            Error::Io { operation: Operation::Stage, .. }
+            health.side_step(DiskAction::Stage, failure),
+            Error::Io { action: DiskAction::Stage, .. }
         ));
         assert!(matches!(health.check(), Err(Error::Poisoned)));
     }
 
     #[test]
     fn only_damage_takes_the_vote() {
-        let text = while_opening(corruption(Operation::Open, "flipped")).to_string();
+        let text = while_opening(corruption(DiskAction::Open, "flipped")).to_string();
         assert!(text.contains("flipped") && text.contains("must not vote again"), "{text}");
-        let text = while_opening(io_error(Operation::Open, "locked")).to_string();
+        let text = while_opening(io_error(DiskAction::Open, "locked")).to_string();
         assert!(!text.contains("vote"), "{text}");
     }
 }

@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use engine::{Operation, Result};
+use engine::{DiskAction, Result};
 
 use crate::error;
 
@@ -24,14 +24,14 @@ impl FolderLock {
             fs::create_dir_all(path)?;
             File::options().create(true).truncate(false).write(true).open(path.join("in-use"))
         };
-        let file = open().map_err(|failure| error::of(Operation::Open, failure))?;
+        let file = open().map_err(|failure| error::of(DiskAction::Open, failure))?;
         match file.try_lock() {
             Ok(()) => Ok(FolderLock { _file: file }),
             Err(TryLockError::WouldBlock) => {
                 let message = format!("{} is already in use by another process", path.display());
-                Err(error::io_error(Operation::Open, message))
+                Err(error::io_error(DiskAction::Open, message))
             }
-            Err(TryLockError::Error(failure)) => Err(error::of(Operation::Open, failure)),
+            Err(TryLockError::Error(failure)) => Err(error::of(DiskAction::Open, failure)),
         }
     }
 }
@@ -52,11 +52,11 @@ pub(crate) fn check_current(path: &Path) -> Result<()> {
         }
         Ok(None)
     };
-    match find().map_err(|failure| error::of(Operation::Open, failure))? {
+    match find().map_err(|failure| error::of(DiskAction::Open, failure))? {
         None => Ok(()),
         Some(name) => {
             let message = format!("{} has {name} and lacks the file CURRENT", path.display());
-            Err(error::corruption(Operation::Open, message))
+            Err(error::corruption(DiskAction::Open, message))
         }
     }
 }

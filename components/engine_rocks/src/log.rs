@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use engine::{
-    EntryRun, Error, LifecycleRecord, LogBatch, LogEngine, LogWrite, Operation, RaftState, Result, StoreIdent,
+    DiskAction, EntryRun, Error, LifecycleRecord, LogBatch, LogEngine, LogWrite, RaftState, Result,
+    StoreIdent,
 };
 use parking_lot::Mutex;
 use rocksdb::{DB, DBRawIterator, FlushOptions, ReadOptions, WriteBatch, WriteOptions};
@@ -74,7 +75,7 @@ impl RocksLog {
             folder::check_current(path)?;
             log_files::mend_manifest(path)?;
             log_files::mend_log(path)?;
-            DB::open(&options.log()?, path).map_err(|failure| error::of(Operation::Open, failure))
+            DB::open(&options.log()?, path).map_err(|failure| error::of(DiskAction::Open, failure))
         };
         let db = open().map_err(error::while_opening)?;
         let mut synced = WriteOptions::default();
@@ -136,7 +137,7 @@ impl RocksLog {
             }
             stored.next();
         }
-        stored.status().map_err(|failure| of_region(region, error::of(Operation::Read, failure)))?;
+        stored.status().map_err(|failure| of_region(region, error::of(DiskAction::Read, failure)))?;
         keys.iter().for_each(|key| rows.delete(key));
         let earlier = earlier.iter().filter(|write| write.region_id == region);
         for entry in earlier.flat_map(|write| &write.entries) {
@@ -149,11 +150,11 @@ impl RocksLog {
     /// file.
     fn change_memtable(&self, writer: &mut Writer) -> Result<()> {
         if writer.has_unsynced {
-            self.health.keep(Operation::Write, self.db.flush_wal(true))?;
+            self.health.keep(DiskAction::Write, self.db.flush_wal(true))?;
         }
         let mut options = FlushOptions::default();
         options.set_wait(false);
-        self.health.keep(Operation::Flush, self.db.flush_opt(&options))?;
+        self.health.keep(DiskAction::Flush, self.db.flush_opt(&options))?;
         *writer = Writer::default();
         Ok(())
     }
@@ -177,7 +178,7 @@ impl RocksLog {
             visit(key, value)?;
             rows.next();
         }
-        rows.status().map_err(|failure| error::of(Operation::Read, failure))
+        rows.status().map_err(|failure| error::of(DiskAction::Read, failure))
     }
 
     fn rows_of(&self, kind: u8) -> DBRawIterator<'_> {
@@ -189,7 +190,7 @@ impl RocksLog {
 
     fn get<T>(&self, key: &[u8], decode: impl FnOnce(&[u8]) -> Result<T>) -> Result<Option<T>> {
         self.health.check()?;
-        let row = self.db.get_pinned(key).map_err(|failure| error::of(Operation::Read, failure))?;
+        let row = self.db.get_pinned(key).map_err(|failure| error::of(DiskAction::Read, failure))?;
         row.map(|row| decode(&row)).transpose()
     }
 
@@ -209,14 +210,14 @@ impl LogEngine for RocksLog {
         let mut writer = self.writer.lock();
         if rows.is_empty() {
             if is_synced && writer.has_unsynced {
-                self.health.keep(Operation::Write, self.db.flush_wal(true))?;
+                self.health.keep(DiskAction::Write, self.db.flush_wal(true))?;
                 writer.has_unsynced = false;
             }
             return Ok(());
         }
         rows.put_log_data(log_files::END_MARK);
         let options = if is_synced { &self.synced } else { &self.unsynced };
-        self.health.keep(Operation::Write, self.db.write_opt(rows, options))?;
+        self.health.keep(DiskAction::Write, self.db.write_opt(rows, options))?;
         writer.has_unsynced = !is_synced;
         writer.memtable_bytes += bytes;
         writer.truncated_bytes += batch.writes.iter().map(|write| write.truncated_bytes).sum::<u64>();
@@ -254,7 +255,7 @@ impl LogEngine for RocksLog {
             rows.next();
             next = rows.item().map(decode).transpose()?;
         }
-        rows.status().map_err(|failure| of_region(region, error::of(Operation::Read, failure)))?;
+        rows.status().map_err(|failure| of_region(region, error::of(DiskAction::Read, failure)))?;
         Ok(run.into_entries())
     }
 
@@ -278,7 +279,7 @@ impl LogEngine for RocksLog {
             let last = rows.item().filter(|(key, _)| key[1..9] == region.0.to_be_bytes());
             let last = last.map(|(key, value)| codec::decode_entry(*region, key, value)).transpose()?;
             positions.push(last.map(|entry| entry.position()));
-            rows.status().map_err(|failure| of_region(*region, error::of(Operation::Read, failure)))?;
+            rows.status().map_err(|failure| of_region(*region, error::of(DiskAction::Read, failure)))?;
         }
         Ok(positions)
     }
@@ -341,8 +342,8 @@ fn delete_entries(rows: &mut WriteBatch, region: RegionId, first: Index, last: I
 /// Adds the region to an error.
 fn of_region(region: RegionId, error: Error) -> Error {
     match error {
-        Error::Corruption { operation, region: None, message } => {
-            Error::Corruption { operation, region: Some(region), message }
+        Error::Corruption { action, region: None, message } => {
+            Error::Corruption { action, region: Some(region), message }
         }
         other @ (Error::Corruption { .. }
         | Error::Io { .. }

@@ -24,7 +24,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use engine::{Operation, Result};
+use engine::{DiskAction, Result};
 
 use crate::{
     error, folder,
@@ -36,7 +36,7 @@ pub(crate) const END_MARK: [u8; 1] = [u8::MAX];
 
 /// Checks every file of the write-ahead log in a folder, and cuts an unfinished write off the last one.
 pub(crate) fn mend_log(path: &Path) -> Result<()> {
-    mend(&find_files(path).map_err(|failure| error::of(Operation::Open, failure))?)
+    mend(&find_files(path).map_err(|failure| error::of(DiskAction::Open, failure))?)
 }
 
 /// Checks the manifest in a folder, and cuts off an unfinished write.
@@ -45,7 +45,7 @@ pub(crate) fn mend_manifest(path: &Path) -> Result<()> {
         Ok(name) => mend(&[path.join(OsStr::from_bytes(name.trim_ascii_end()))]),
         // The folder is new.
         Err(failure) if failure.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(failure) => Err(error::of(Operation::Open, failure)),
+        Err(failure) => Err(error::of(DiskAction::Open, failure)),
     }
 }
 
@@ -54,14 +54,14 @@ fn mend(files: &[PathBuf]) -> Result<()> {
     for (at, path) in files.iter().enumerate() {
         let refuse = |what: &str, offset: u64| {
             let message = format!("{what} at byte {offset} of {}", path.display());
-            Err(error::corruption(Operation::Open, message))
+            Err(error::corruption(DiskAction::Open, message))
         };
         let ends = match File::open(path).map_err(Flaw::Unreadable).and_then(records::find_ends) {
             Ok(ends) => ends,
             Err(Flaw::Unreadable(failure)) if failure.kind() == io::ErrorKind::NotFound => {
-                return Err(error::corruption(Operation::Open, format!("{} is missing", path.display())));
+                return Err(error::corruption(DiskAction::Open, format!("{} is missing", path.display())));
             }
-            Err(Flaw::Unreadable(failure)) => return Err(error::of(Operation::Open, failure)),
+            Err(Flaw::Unreadable(failure)) => return Err(error::of(DiskAction::Open, failure)),
             Err(Flaw::Damaged(what, offset)) => return refuse(what, offset),
         };
         if ends.whole_len == ends.file_len {
@@ -70,7 +70,7 @@ fn mend(files: &[PathBuf]) -> Result<()> {
         if at + 1 < files.len() {
             return refuse("a write is unfinished, though newer log files follow,", ends.whole_len);
         }
-        cut(path, ends.whole_len).map_err(|failure| error::of(Operation::Open, failure))?;
+        cut(path, ends.whole_len).map_err(|failure| error::of(DiskAction::Open, failure))?;
     }
     Ok(())
 }

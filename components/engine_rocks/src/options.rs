@@ -1,6 +1,6 @@
 //! The options of both databases.
 
-use engine::{Operation, Result};
+use engine::{DiskAction, Result};
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode};
 
 use crate::error;
@@ -100,7 +100,7 @@ impl Options {
     fn shared(&self, extra: &str) -> Result<rocksdb::Options> {
         let mut options = rocksdb::Options::default()
             .get_options_from_string(extra)
-            .map_err(|failure| error::of(Operation::Open, failure))?;
+            .map_err(|failure| error::of(DiskAction::Open, failure))?;
         options.create_if_missing(true);
         options.set_max_open_files(self.open_files_max.into());
         options.set_bytes_per_sync(1 << 20);

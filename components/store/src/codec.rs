@@ -2,7 +2,7 @@
 //! that knows protobuf.
 
 use bytes::Bytes;
-use engine::Operation;
+use engine::DiskAction;
 use kv::keys;
 pub(crate) use proto::convert::{
     Error as Malformed, decode_command, decode_region_command, encode_command, encode_region_command,
@@ -141,5 +141,5 @@ fn text(error: impl std::fmt::Display) -> String {
 
 pub(crate) fn damaged(region_id: RegionId, row: &str, error: &str) -> engine::Error {
     let message = format!("the {row} row cannot be read: {error}");
-    engine::Error::Corruption { operation: Operation::Read, region: Some(region_id), message }
+    engine::Error::Corruption { action: DiskAction::Read, region: Some(region_id), message }
 }

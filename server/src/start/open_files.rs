@@ -86,9 +86,9 @@ mod tests {
 
     #[test]
     fn a_lack_of_open_files_has_a_hint_of_its_own() {
-        let operation = engine::Operation::Read;
+        let action = engine::DiskAction::Read;
         let hint = |error: engine::Error| hint_for(&format!("apply region 7: {error}"));
-        assert!(hint(engine::Error::TooManyFiles { operation }).contains("ulimit -n"));
-        assert_eq!(hint(engine::Error::DiskFull { operation }), KEEP_DATA);
+        assert!(hint(engine::Error::TooManyFiles { action }).contains("ulimit -n"));
+        assert_eq!(hint(engine::Error::DiskFull { action }), KEEP_DATA);
     }
 }

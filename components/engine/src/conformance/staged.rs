@@ -6,7 +6,7 @@ use super::{
     Fixture, OpenEngines,
     kv::{dump, pairs},
 };
-use crate::{Error, KvBatch, KvEngine, Operation, Result};
+use crate::{DiskAction, Error, KvBatch, KvEngine, Result};
 
 /// After a crash, exactly the synced files exist, in order of their names and with their lengths.
 pub fn only_synced_files_survive_a_crash(fixture: &mut dyn Fixture) -> Result<()> {
@@ -45,20 +45,20 @@ pub fn a_new_file_replaces_the_old(fixture: &mut dyn Fixture) -> Result<()> {
 /// Calls in the wrong order are refused without any effect.
 pub fn wrong_calls_are_refused(fixture: &mut dyn Fixture) -> Result<()> {
     let kv = OpenEngines::start(fixture).kv;
-    assert_refused(kv.stage_append("none", &pairs(&[("a", "1")])), Operation::Stage);
-    assert_refused(kv.stage_sync("none"), Operation::Stage);
-    assert_refused(kv.ingest(&["none".to_owned()]), Operation::Ingest);
+    assert_refused(kv.stage_append("none", &pairs(&[("a", "1")])), DiskAction::Stage);
+    assert_refused(kv.stage_sync("none"), DiskAction::Stage);
+    assert_refused(kv.ingest(&["none".to_owned()]), DiskAction::Ingest);
     kv.stage_create("file")?;
     kv.stage_append("file", &pairs(&[("b", "1"), ("d", "1")]))?;
-    assert_refused(kv.stage_append("file", &pairs(&[("c", "2")])), Operation::Stage);
-    assert_refused(kv.stage_append("file", &pairs(&[("d", "2")])), Operation::Stage);
-    assert_refused(kv.stage_append("file", &pairs(&[("f", "2"), ("e", "2")])), Operation::Stage);
-    assert_refused(kv.ingest(&["file".to_owned()]), Operation::Ingest);
+    assert_refused(kv.stage_append("file", &pairs(&[("c", "2")])), DiskAction::Stage);
+    assert_refused(kv.stage_append("file", &pairs(&[("d", "2")])), DiskAction::Stage);
+    assert_refused(kv.stage_append("file", &pairs(&[("f", "2"), ("e", "2")])), DiskAction::Stage);
+    assert_refused(kv.ingest(&["file".to_owned()]), DiskAction::Ingest);
     kv.stage_append("file", &pairs(&[("g", "3")]))?;
     kv.stage_append("file", &[])?;
     kv.stage_sync("file")?;
     kv.stage_sync("file")?;
-    assert_refused(kv.stage_append("file", &pairs(&[("h", "4")])), Operation::Stage);
+    assert_refused(kv.stage_append("file", &pairs(&[("h", "4")])), DiskAction::Stage);
     kv.ingest(&["file".to_owned()])?;
     assert_eq!(dump(&*kv.snapshot())?, pairs(&[("b", "1"), ("d", "1"), ("g", "3")]));
     Ok(())
@@ -73,9 +73,9 @@ pub fn names_are_refused_that_lead_elsewhere(fixture: &mut dyn Fixture) -> Resul
             matches!(&result, Err(Error::Io { message, .. }) if message.contains("no name for a staged file")),
             "{name:?}: {result:?}"
         );
-        assert_refused(kv.stage_append(name, &[]), Operation::Stage);
-        assert_refused(kv.stage_sync(name), Operation::Stage);
-        assert_refused(kv.stage_delete(name), Operation::Stage);
+        assert_refused(kv.stage_append(name, &[]), DiskAction::Stage);
+        assert_refused(kv.stage_sync(name), DiskAction::Stage);
+        assert_refused(kv.stage_delete(name), DiskAction::Stage);
         assert!(matches!(kv.ingest(&[name.to_owned()]), Err(Error::Io { .. })), "{name:?}");
     }
     assert_eq!(kv.stage_list()?, []);
@@ -93,7 +93,7 @@ pub fn deleted_files_are_gone(fixture: &mut dyn Fixture) -> Result<()> {
         engines.kv.stage_delete(name)?;
     }
     assert_eq!(names(&*engines.kv)?, ["two"]);
-    assert_refused(engines.kv.stage_append("unsynced", &[]), Operation::Stage);
+    assert_refused(engines.kv.stage_append("unsynced", &[]), DiskAction::Stage);
     assert_eq!(engines.kv.get(b"a")?, Some(Bytes::from("1")));
     let engines = engines.restart();
     assert_eq!(names(&*engines.kv)?, ["two"]);
@@ -136,8 +136,8 @@ pub fn an_ingestion_is_whole_or_nothing(fixture: &mut dyn Fixture) -> Result<()>
     stage(&*kv, "two", &[("c", "2")])?;
     kv.stage_create("unsynced")?;
     let files = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-    assert_refused(kv.ingest(&files(&["one", "unsynced"])), Operation::Ingest);
-    assert_refused(kv.ingest(&files(&["one", "none"])), Operation::Ingest);
+    assert_refused(kv.ingest(&files(&["one", "unsynced"])), DiskAction::Ingest);
+    assert_refused(kv.ingest(&files(&["one", "none"])), DiskAction::Ingest);
     assert_eq!(dump(&*kv.snapshot())?, []);
     kv.ingest(&files(&["two", "one"]))?;
     assert_eq!(dump(&*kv.snapshot())?, pairs(&[("a", "1"), ("b", "1"), ("c", "2")]));
@@ -204,7 +204,7 @@ fn put(kv: &dyn KvEngine, pairs: &[(&str, &str)]) -> Result<()> {
     kv.write(&batch)
 }
 
-fn assert_refused(result: Result<()>, expected: Operation) {
-    let is_expected = matches!(&result, Err(Error::Io { operation, .. }) if *operation == expected);
+fn assert_refused(result: Result<()>, expected: DiskAction) {
+    let is_expected = matches!(&result, Err(Error::Io { action, .. }) if *action == expected);
     assert!(is_expected, "{result:?}");
 }

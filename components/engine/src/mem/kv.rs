@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 use bytes::Bytes;
 
 use super::{DiskState, Draw, Fault, MemDisk, flip_bit, injected};
-use crate::{Error, KvBatch, KvEngine, KvOp, KvSnapshot, Operation, Result, StagedFile, Visit};
+use crate::{DiskAction, Error, KvBatch, KvEngine, KvOp, KvSnapshot, Result, StagedFile, Visit};
 
 /// A handle of the KV.
 pub(super) struct MemKv {
@@ -48,10 +48,10 @@ impl KvEngine for MemKv {
     fn write(&self, batch: &KvBatch) -> Result<()> {
         let mut state = self.disk.lock();
         self.check(&state)?;
-        state.check_space(Operation::Write)?;
+        state.check_space(DiskAction::Write)?;
         if state.takes_fault(Fault::KvWrite) {
             state.kv.is_poisoned = true;
-            return Err(injected(Operation::Write));
+            return Err(injected(DiskAction::Write));
         }
         state.counters.kv_writes += 1;
         state.counters.kv_bytes += batch.size_bytes() as u64;
@@ -79,10 +79,10 @@ impl KvEngine for MemKv {
     fn flush(&self) -> Result<()> {
         let mut state = self.disk.lock();
         self.check(&state)?;
-        state.check_space(Operation::Flush)?;
+        state.check_space(DiskAction::Flush)?;
         if state.takes_fault(Fault::KvFlush) {
             state.kv.is_poisoned = true;
-            return Err(injected(Operation::Flush));
+            return Err(injected(DiskAction::Flush));
         }
         state.counters.kv_flushes += 1;
         state.kv.flush();
@@ -97,7 +97,7 @@ impl KvEngine for MemKv {
         let mut state = self.disk.lock();
         self.check(&state)?;
         StagedFile::check_name(name)?;
-        state.check_space(Operation::Stage)?;
+        state.check_space(DiskAction::Stage)?;
         state.kv.staged.insert(name.to_owned(), Staged::default());
         Ok(())
     }
@@ -105,10 +105,10 @@ impl KvEngine for MemKv {
     fn stage_append(&self, name: &str, pairs: &[(Bytes, Bytes)]) -> Result<()> {
         let mut state = self.disk.lock();
         self.check(&state)?;
-        state.check_space(Operation::Stage)?;
-        let staged = state.kv.find_staged(name, Operation::Stage)?;
+        state.check_space(DiskAction::Stage)?;
+        let staged = state.kv.find_staged(name, DiskAction::Stage)?;
         if staged.is_synced {
-            return Err(refused(Operation::Stage, format!("staged file {name} is finished")));
+            return Err(refused(DiskAction::Stage, format!("staged file {name} is finished")));
         }
         staged.append(name, pairs)
     }
@@ -116,13 +116,13 @@ impl KvEngine for MemKv {
     fn stage_sync(&self, name: &str) -> Result<()> {
         let mut state = self.disk.lock();
         self.check(&state)?;
-        state.check_space(Operation::Stage)?;
-        state.kv.find_staged(name, Operation::Stage)?;
+        state.check_space(DiskAction::Stage)?;
+        state.kv.find_staged(name, DiskAction::Stage)?;
         if state.takes_fault(Fault::StageSync) {
             state.kv.is_poisoned = true;
-            return Err(injected(Operation::Stage));
+            return Err(injected(DiskAction::Stage));
         }
-        state.kv.find_staged(name, Operation::Stage)?.is_synced = true;
+        state.kv.find_staged(name, DiskAction::Stage)?.is_synced = true;
         Ok(())
     }
 
@@ -147,12 +147,12 @@ impl KvEngine for MemKv {
     fn ingest(&self, names: &[String]) -> Result<()> {
         let mut state = self.disk.lock();
         self.check(&state)?;
-        state.check_space(Operation::Ingest)?;
+        state.check_space(DiskAction::Ingest)?;
         let mut pairs = Vec::new();
         for name in names {
-            let staged = state.kv.find_staged(name, Operation::Ingest)?;
+            let staged = state.kv.find_staged(name, DiskAction::Ingest)?;
             if !staged.is_synced {
-                return Err(refused(Operation::Ingest, format!("staged file {name} is not synced")));
+                return Err(refused(DiskAction::Ingest, format!("staged file {name} is not synced")));
             }
             pairs.push(Arc::clone(&staged.pairs));
         }
@@ -250,9 +250,9 @@ impl KvLayers {
         }
     }
 
-    fn find_staged(&mut self, name: &str, operation: Operation) -> Result<&mut Staged> {
+    fn find_staged(&mut self, name: &str, action: DiskAction) -> Result<&mut Staged> {
         StagedFile::check_name(name)?;
-        self.staged.get_mut(name).ok_or_else(|| refused(operation, format!("no staged file {name}")))
+        self.staged.get_mut(name).ok_or_else(|| refused(action, format!("no staged file {name}")))
     }
 }
 
@@ -262,7 +262,7 @@ impl Staged {
         for (key, _) in pairs {
             if previous.is_some_and(|previous| previous >= key) {
                 return Err(refused(
-                    Operation::Stage,
+                    DiskAction::Stage,
                     format!("keys for staged file {name} are not ascending"),
                 ));
             }
@@ -329,6 +329,6 @@ fn apply_pairs(rows: &mut Rows, pairs: &Pairs) {
     Arc::make_mut(rows).extend(pairs.iter().cloned());
 }
 
-fn refused(operation: Operation, message: String) -> Error {
-    Error::Io { operation, message }
+fn refused(action: DiskAction, message: String) -> Error {
+    Error::Io { action, message }
 }

@@ -7,7 +7,8 @@ use types::{Chain, Entry, Index, LogPosition, RegionId};
 
 use super::{DiskState, Draw, Fault, MemDisk, flip_bit, injected};
 use crate::{
-    EntryRun, Error, LifecycleRecord, LogBatch, LogEngine, LogWrite, Operation, RaftState, Result, StoreIdent,
+    DiskAction, EntryRun, Error, LifecycleRecord, LogBatch, LogEngine, LogWrite, RaftState, Result,
+    StoreIdent,
 };
 
 /// A handle of the log.
@@ -45,10 +46,10 @@ impl LogEngine for MemLog {
     fn write(&self, batch: &LogBatch, is_synced: bool) -> Result<()> {
         let mut state = self.disk.lock();
         self.check(&state)?;
-        state.check_space(Operation::Write)?;
+        state.check_space(DiskAction::Write)?;
         if state.takes_fault(Fault::LogWrite) {
             state.log.is_poisoned = true;
-            return Err(injected(Operation::Write));
+            return Err(injected(DiskAction::Write));
         }
         // A disk has bytes of its own. A copy keeps the writer's memory from staying in use.
         let mut batch = batch.clone();
@@ -62,7 +63,7 @@ impl LogEngine for MemLog {
         if is_synced {
             if state.takes_fault(Fault::LogSync) {
                 state.log.is_poisoned = true;
-                return Err(injected(Operation::Write));
+                return Err(injected(DiskAction::Write));
             }
             state.counters.log_syncs += 1;
             state.log.sync();

@@ -28,7 +28,7 @@ use self::{
     kv::{KvLayers, MemKv},
     log::{LogLayers, MemLog},
 };
-use crate::{Error, KvEngine, LogEngine, Operation, Result};
+use crate::{DiskAction, Error, KvEngine, LogEngine, Result};
 
 /// A function that draws a number below its argument, which is never zero.
 pub type Draw<'a> = &'a mut dyn FnMut(u64) -> u64;
@@ -196,8 +196,8 @@ impl DiskState {
     }
 
     /// Fails if the disk is full.
-    fn check_space(&self, operation: Operation) -> Result<()> {
-        if self.is_full { Err(Error::DiskFull { operation }) } else { Ok(()) }
+    fn check_space(&self, action: DiskAction) -> Result<()> {
+        if self.is_full { Err(Error::DiskFull { action }) } else { Ok(()) }
     }
 
     /// Returns whether this fault was requested, and withdraws the request.
@@ -208,8 +208,8 @@ impl DiskState {
 }
 
 /// Returns the error for a requested fault.
-fn injected(operation: Operation) -> Error {
-    Error::Io { operation, message: "injected fault".to_owned() }
+fn injected(action: DiskAction) -> Error {
+    Error::Io { action, message: "injected fault".to_owned() }
 }
 
 /// Returns the same bytes with one flipped bit. `bytes` must not be empty.

@@ -17,7 +17,7 @@ use std::{
 };
 
 use crossbeam_channel::{Receiver, Sender};
-use engine::{KvBatch, KvOp, KvSnapshot, Operation, Result};
+use engine::{DiskAction, KvBatch, KvOp, KvSnapshot, Result};
 use parking_lot::{Mutex, RwLock};
 use rocksdb::WriteBatch;
 
@@ -80,13 +80,13 @@ impl Intake {
         if deletes_range || batch.size_bytes() >= self.buffer_bytes || writer.closed.len() >= KEPT_BUFFERS_MAX
         {
             self.empty_buffers(&mut writer)?;
-            return self.health.keep(Operation::Write, self.database.write(rows_of(batch)));
+            return self.health.keep(DiskAction::Write, self.database.write(rows_of(batch)));
         }
 
         let open = Arc::clone(&self.buffers.lock().open);
         open.write().append(batch);
         if open.read().size_bytes() >= self.buffer_bytes {
-            self.health.keep(Operation::Write, writer.inserter.wait())?;
+            self.health.keep(DiskAction::Write, writer.inserter.wait())?;
             *self.buffers.lock() = Buffers { open: Arc::default(), sealed: Arc::clone(&open) };
             writer.closed.push(Arc::downgrade(&open));
             writer.inserter.begin(open);
@@ -103,11 +103,11 @@ impl Intake {
     }
 
     fn empty_buffers(&self, writer: &mut Writer) -> Result<()> {
-        self.health.keep(Operation::Write, writer.inserter.wait())?;
+        self.health.keep(DiskAction::Write, writer.inserter.wait())?;
         let open = Arc::clone(&self.buffers.lock().open);
         let rows = open.read().to_rows();
         if !rows.is_empty() {
-            self.health.keep(Operation::Write, self.database.write(rows))?;
+            self.health.keep(DiskAction::Write, self.database.write(rows))?;
             writer.closed.push(Arc::downgrade(&open));
         }
         *self.buffers.lock() = Buffers::default();

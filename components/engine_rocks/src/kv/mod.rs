@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use engine::{KvBatch, KvEngine, KvSnapshot, Operation, Result, StagedFile};
+use engine::{DiskAction, KvBatch, KvEngine, KvSnapshot, Result, StagedFile};
 use parking_lot::Mutex;
 use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties};
 
@@ -70,7 +70,7 @@ impl RocksKv {
         let open = || {
             folder::check_current(path)?;
             log_files::mend_manifest(path)?;
-            DB::open(&rocks_options, path).map_err(|failure| error::of(Operation::Open, failure))
+            DB::open(&rocks_options, path).map_err(|failure| error::of(DiskAction::Open, failure))
         };
         let db = open().map_err(error::while_opening)?;
         let database = Arc::new(Database { db, _lock: lock });
@@ -78,7 +78,7 @@ impl RocksKv {
         let staging = Staging::open(path, options.staged()?, Arc::clone(&health))?;
         let buffer_bytes = options.kv_memtable_bytes / BUFFERS_PER_MEMTABLE;
         let intake = Intake::start(Arc::clone(&database), Arc::clone(&health), buffer_bytes)
-            .map_err(|failure| error::of(Operation::Open, failure))?;
+            .map_err(|failure| error::of(DiskAction::Open, failure))?;
         Ok(RocksKv {
             database,
             path: path.to_owned(),
@@ -97,7 +97,7 @@ impl RocksKv {
             .database
             .db
             .get_pinned_opt(key, &options)
-            .map_err(|failure| error::of(Operation::Read, failure))?;
+            .map_err(|failure| error::of(DiskAction::Read, failure))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -135,7 +135,7 @@ impl KvEngine for RocksKv {
     fn flush(&self) -> Result<()> {
         let written_bytes = self.written_bytes.load(Ordering::Relaxed);
         self.intake.drain()?;
-        self.health.keep(Operation::Flush, self.database.db.flush())?;
+        self.health.keep(DiskAction::Flush, self.database.db.flush())?;
         self.flushed_bytes.fetch_max(written_bytes, Ordering::Relaxed);
         Ok(())
     }
@@ -186,7 +186,7 @@ impl KvEngine for RocksKv {
         options.set_snapshot_consistency(true);
         options.set_allow_blocking_flush(true);
         options.set_ingest_behind(false);
-        self.health.keep(Operation::Ingest, self.database.db.ingest_external_file_opts(&options, paths))
+        self.health.keep(DiskAction::Ingest, self.database.db.ingest_external_file_opts(&options, paths))
     }
 
     fn disk_bytes(&self) -> u64 {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use engine::{Error, KvSnapshot, Operation, Result, Visit};
+use engine::{DiskAction, Error, KvSnapshot, Result, Visit};
 use parking_lot::RwLock;
 use rocksdb::{ReadOptions, Snapshot};
 use self_cell::self_cell;
@@ -32,7 +32,7 @@ impl OwnedSnapshot {
 impl KvSnapshot for OwnedSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let value = self.borrow_dependent().get_pinned(key);
-        let value = value.map_err(|failure| error::of(Operation::Read, failure))?;
+        let value = value.map_err(|failure| error::of(DiskAction::Read, failure))?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
@@ -61,7 +61,7 @@ impl KvSnapshot for OwnedSnapshot {
                 rows.next();
             }
         }
-        rows.status().map_err(|failure| error::of(Operation::Read, failure))
+        rows.status().map_err(|failure| error::of(DiskAction::Read, failure))
     }
 }
 

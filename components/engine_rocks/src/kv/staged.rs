@@ -9,7 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use engine::{Error, Operation, Result, StagedFile};
+use engine::{DiskAction, Error, Result, StagedFile};
 use rocksdb::SstFileWriter;
 use self_cell::self_cell;
 
@@ -59,7 +59,7 @@ impl Staging {
             }
             folder::sync_names(path)
         };
-        open().map_err(|failure| error::of(Operation::Open, failure))?;
+        open().map_err(|failure| error::of(DiskAction::Open, failure))?;
         Ok(staging)
     }
 
@@ -158,7 +158,7 @@ impl Staging {
     }
 
     fn failed(&self, failure: impl Into<Failure>) -> Error {
-        self.health.side_step(Operation::Stage, failure)
+        self.health.side_step(DiskAction::Stage, failure)
     }
 
     fn not_writing(&self, name: &str) -> Error {
@@ -190,9 +190,9 @@ pub(crate) fn synced_paths(folder: &Path, names: &[String]) -> Result<Vec<PathBu
             Ok(metadata) if metadata.len() == 0 => {}
             Ok(_) => paths.push(path),
             Err(failure) if failure.kind() == io::ErrorKind::NotFound => {
-                return Err(error::io_error(Operation::Ingest, format!("no synced staged file {name}")));
+                return Err(error::io_error(DiskAction::Ingest, format!("no synced staged file {name}")));
             }
-            Err(failure) => return Err(error::of(Operation::Ingest, failure)),
+            Err(failure) => return Err(error::of(DiskAction::Ingest, failure)),
         }
     }
     Ok(paths)
@@ -212,5 +212,5 @@ fn remove(path: &Path) -> io::Result<bool> {
 }
 
 fn refused(message: String) -> Error {
-    error::io_error(Operation::Stage, message)
+    error::io_error(DiskAction::Stage, message)
 }
