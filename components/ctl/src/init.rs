@@ -10,7 +10,7 @@ use crate::{
     Code, Context, Endpoints, Result, print_dry_run, print_line,
     status::{Verdict, stores_that_may_fail, verdict_of},
     units,
-    wait::{Progress, Waited, Waiting},
+    wait::{Progress, WaitFlags, Waited},
 };
 
 /// The flags of `init`.
@@ -29,7 +29,7 @@ pub struct Args {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    waiting: Waiting,
+    waiting: WaitFlags,
 }
 
 /// The form of clients' keys.

@@ -19,7 +19,7 @@ use crate::{
     op,
     output::{Answer, Reading},
     print_line, units,
-    wait::Waiting,
+    wait::WaitFlags,
 };
 
 /// The verbs of a store.
@@ -56,7 +56,7 @@ pub enum Verb {
         #[arg(long)]
         leaders_only: bool,
         #[command(flatten)]
-        waiting: Waiting,
+        waiting: WaitFlags,
         #[command(flatten)]
         changing: Changing,
     },
@@ -123,7 +123,7 @@ async fn show(context: &Context, store_id: u64) -> Result<Answer> {
         .foot([format!("Its regions: sheaf region list --store {store_id}")]))
 }
 
-async fn resign(changing: &Changing, waiting: &Waiting, store_id: u64) -> Result<Code> {
+async fn resign(changing: &Changing, waiting: &WaitFlags, store_id: u64) -> Result<Code> {
     let context = changing.endpoints.context()?;
     let (line, _) = context.store(store_id).await?;
     let count = units::counted(line.leads.unwrap_or_default(), "region");
@@ -141,7 +141,7 @@ pub(crate) async fn set_resigned(context: &Context, store_id: u64, is_resigned: 
     Ok(there.ask(action, async |mut admin| admin.resign(request).await).await?.operation_id)
 }
 
-async fn drain(changing: &Changing, waiting: &Waiting, store_id: u64) -> Result<Code> {
+async fn drain(changing: &Changing, waiting: &WaitFlags, store_id: u64) -> Result<Code> {
     let context = changing.endpoints.context()?;
     let (_, status) = context.store(store_id).await?;
     let regions = regions_on(&context, &status, store_id).await?;

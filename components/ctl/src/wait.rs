@@ -24,7 +24,7 @@ const STUCK_SECONDS: u64 = 30;
 
 /// Flags of every command that waits for its end.
 #[derive(Clone, Debug, Default, clap::Args)]
-pub struct Waiting {
+pub struct WaitFlags {
     /// Wait at most this long (such as 30s or 5min), then leave it running. Default: until it has ended.
     #[arg(long, value_name = "DURATION", value_parser = units::parse_duration)]
     timeout: Option<Duration>,
@@ -49,7 +49,7 @@ pub(crate) enum Waited<T> {
     Left(Code),
 }
 
-impl Waiting {
+impl WaitFlags {
     /// Looks again and again until something has ended, and shows progress meanwhile. Ctrl-C and the deadline end only the wait.
     /// Stores that do not answer may come back, so the wait survives a while of silence.
     pub(crate) async fn watch<T>(

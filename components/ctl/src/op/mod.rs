@@ -22,7 +22,7 @@ use crate::{
         Table,
     },
     units,
-    wait::{Meter, Progress, Waited, Waiting},
+    wait::{Meter, Progress, WaitFlags, Waited},
 };
 
 /// The verbs of an operation.
@@ -57,7 +57,7 @@ pub enum Verb {
         #[command(flatten)]
         operation: Id,
         #[command(flatten)]
-        waiting: Waiting,
+        waiting: WaitFlags,
         #[command(flatten)]
         endpoints: Endpoints,
     },
@@ -114,7 +114,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 }
 
 /// Waits for the end of an operation, and prints it. Ctrl-C and the deadline end only the wait.
-pub(crate) async fn wait(context: &Context, waiting: &Waiting, operation_id: u64) -> Result<Code> {
+pub(crate) async fn wait(context: &Context, waiting: &WaitFlags, operation_id: u64) -> Result<Code> {
     let mut meter = Meter::new();
     let look = async || {
         let row = context.operation(operation_id).await?;

@@ -19,7 +19,7 @@ use crate::{
     cluster::{SETTLE_INTERVAL, SETTLE_MAX},
     output::{Answer, Reading},
     print_error, print_line, units,
-    wait::{Meter, Progress, Waited, Waiting},
+    wait::{Meter, Progress, WaitFlags, Waited},
 };
 
 /// The time for an answer: the store waits for each silent store, and then for placement.
@@ -59,7 +59,7 @@ pub enum Verb {
         /// The plan.
         file: PathBuf,
         #[command(flatten)]
-        waiting: Waiting,
+        waiting: WaitFlags,
         #[command(flatten)]
         changing: Changing,
     },
@@ -107,7 +107,7 @@ fn show(path: &Path) -> Result<Answer> {
         .foot((!plan.is_empty()).then_some(next)))
 }
 
-async fn apply(changing: &Changing, waiting: &Waiting, path: &Path) -> Result<Code> {
+async fn apply(changing: &Changing, waiting: &WaitFlags, path: &Path) -> Result<Code> {
     let (plan, message) = Plan::read(path)?;
     if !changing.is_agreed(&plan.summary())? {
         return Ok(Code::Done);

@@ -23,7 +23,7 @@ use crate::{
     op, print_error, print_line,
     table::{Cell, Column::Left, Table},
     units,
-    wait::{Meter, Progress, Waited, Waiting},
+    wait::{Meter, Progress, WaitFlags, Waited},
 };
 
 /// The time for which a store may look for the keys at which it splits a region, with some reserve.
@@ -177,7 +177,7 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
     op::wait(&context, waiting, operation_id).await
 }
 
-pub(super) async fn lead(changing: &Changing, waiting: &Waiting, region_id: u64, on: u64) -> Result<Code> {
+pub(super) async fn lead(changing: &Changing, waiting: &WaitFlags, region_id: u64, on: u64) -> Result<Code> {
     let context = changing.endpoints.context()?;
     let view = context.region(region_id).await?.view;
     let stores = voters(&view);

@@ -11,7 +11,7 @@ use crate::{
     change::Changing,
     keys::{KeyFormat, RangeArgs},
     output::Reading,
-    wait::Waiting,
+    wait::WaitFlags,
 };
 
 /// The verbs of a region.
@@ -87,7 +87,7 @@ pub enum Verb {
         #[arg(long, value_name = "STORE")]
         on: u64,
         #[command(flatten)]
-        waiting: Waiting,
+        waiting: WaitFlags,
         #[command(flatten)]
         changing: Changing,
     },
@@ -126,7 +126,7 @@ pub struct Split {
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
     #[command(flatten)]
-    waiting: Waiting,
+    waiting: WaitFlags,
     #[command(flatten)]
     changing: Changing,
 }
@@ -140,7 +140,7 @@ pub struct Merge {
     #[arg(long, value_name = "ID")]
     with: Option<u64>,
     #[command(flatten)]
-    waiting: Waiting,
+    waiting: WaitFlags,
     #[command(flatten)]
     changing: Changing,
 }
@@ -158,7 +158,7 @@ pub struct Move {
     to: u64,
 
     #[command(flatten)]
-    waiting: Waiting,
+    waiting: WaitFlags,
     #[command(flatten)]
     changing: Changing,
 }
