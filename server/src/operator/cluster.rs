@@ -63,7 +63,7 @@ pub(crate) async fn cluster_status(state: &State, running: &Running) -> Result<C
 impl Stores {
     /// Asks placement for the stores that are not removed and, where it does not answer, the stores themselves.
     pub(crate) async fn ask(state: &State, running: &Running) -> Result<Stores> {
-        let mut pictures = running.ask(GetAllStores { is_without_removed: true }).await?;
+        let mut pictures = running.ask(GetAllStores { has_removed: false }).await?;
         // The placement leader has at least heard itself.
         let is_from_memory = pictures.iter().all(|picture| picture.load.is_none());
         // Placement calls a store down after ten seconds. Its beats and a hello tell within two.

@@ -53,7 +53,7 @@ pub(super) async fn list<E>(
 }
 
 async fn all_stores(running: &Running) -> placement::Result<Vec<StorePicture>> {
-    running.ask(GetAllStores { is_without_removed: false }).await
+    running.ask(GetAllStores { has_removed: true }).await
 }
 
 fn is_draining(store: &StorePicture) -> bool {

@@ -215,7 +215,7 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::ListStoresRequest>,
     ) -> Result<Response<admin::ListStoresResponse>, Status> {
-        let stores = self.ask(GetAllStores { is_without_removed: !request.into_inner().has_removed }).await?;
+        let stores = self.ask(GetAllStores { has_removed: request.into_inner().has_removed }).await?;
         let stores = stores.into_iter().map(Into::into).collect();
         Ok(Response::new(admin::ListStoresResponse { stores }))
     }

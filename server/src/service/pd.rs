@@ -239,7 +239,7 @@ impl pd_server::Pd for Pd {
     ) -> Result<Response<pdpb::GetAllStoresResponse>, Status> {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
-        let all = GetAllStores { is_without_removed: request.exclude_tombstone_stores };
+        let all = GetAllStores { has_removed: !request.exclude_tombstone_stores };
         let pictures = running.ask(all).await.map_err(status_of)?;
         let stores = pictures.into_iter().map(store).collect();
         let header = Some(header(running.ident.cluster_id));

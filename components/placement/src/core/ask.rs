@@ -252,12 +252,13 @@ pub struct GetStore {
 /// Asks for every store, in order of id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GetAllStores {
-    pub is_without_removed: bool,
+    /// True if the answer includes the stores that were removed.
+    pub has_removed: bool,
 }
 
 impl GetAllStores {
     pub(super) fn includes(self, record: &StoreRecord) -> bool {
-        !self.is_without_removed || record.state != StoreState::Removed
+        self.has_removed || record.state != StoreState::Removed
     }
 }
 

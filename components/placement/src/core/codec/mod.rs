@@ -111,7 +111,7 @@ pub(crate) fn decode_request(body: Bytes) -> Result<Message> {
             ScanPage { range: ask.range.map(KeyRange::from).unwrap_or_default(), limit: ask.limit }.into()
         }
         Wire::GetStore(ask) => HostCall::GetStore(ask.try_into()?),
-        Wire::GetAllStores(ask) => GetAllStores { is_without_removed: !ask.has_removed }.into(),
+        Wire::GetAllStores(ask) => GetAllStores { has_removed: ask.has_removed }.into(),
         Wire::StartOperation(ask) => change_from(ask)?.into(),
         Wire::RegisterStore(ask) => HostCall::RegisterStore(ask.try_into()?),
         Wire::ScatterRegions(ask) => HostCall::ScatterRegions(ask.try_into()?),
@@ -192,8 +192,8 @@ fn call_to(call: HostCall) -> wire::request::Request {
             Wire::ScanRegions(wire::ScanRegions { range: Some(range.into()), limit })
         }
         HostCall::GetStore(ask) => Wire::GetStore(ask.into()),
-        HostCall::GetAllStores(GetAllStores { is_without_removed }) => {
-            Wire::GetAllStores(wire::GetAllStores { has_removed: !is_without_removed })
+        HostCall::GetAllStores(GetAllStores { has_removed }) => {
+            Wire::GetAllStores(wire::GetAllStores { has_removed })
         }
         HostCall::ChangeRegion(request) => Wire::StartOperation(change_to(request)),
         HostCall::RegisterStore(ask) => Wire::RegisterStore(ask.into()),

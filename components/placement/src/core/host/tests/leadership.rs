@@ -159,6 +159,6 @@ fn rows_that_fill_many_pages_are_read_at_every_change_of_leaders() {
     }
     assert_eq!(pages, group.rows.len().div_ceil(4) + 2, "the pages, one failure and the empty page");
     next.settle(&mut group);
-    let stores = next.call(&mut group, GetAllStores { is_without_removed: true }).unwrap();
+    let stores = next.call(&mut group, GetAllStores { has_removed: false }).unwrap();
     assert!(ids.iter().all(|id| stores.iter().any(|store| store.record.id == *id)));
 }

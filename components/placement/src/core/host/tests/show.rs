@@ -24,7 +24,7 @@ impl Cluster {
             ["operation-of", id] => self.show_operations(Some(region_id(id))),
             ["stores", names @ ..] => {
                 let pictures = if names.is_empty() {
-                    self.call(GetAllStores { is_without_removed: true }).unwrap()
+                    self.call(GetAllStores { has_removed: false }).unwrap()
                 } else {
                     names.iter().map(|name| self.picture(self.store_id(name))).collect()
                 };
