@@ -65,7 +65,6 @@ pub(super) fn split_to(request: SplitRequest) -> wire::SplitRegion {
     wire::SplitRegion {
         region_id: request.region_id.0,
         keys,
-        is_at_middle: false,
         part_count,
         epoch: request.epoch.map(Into::into),
         change_id: request.change_id,
@@ -74,10 +73,9 @@ pub(super) fn split_to(request: SplitRequest) -> wire::SplitRegion {
 }
 
 pub(super) fn split_from(split: wire::SplitRegion) -> Result<SplitRequest> {
-    let at = match (split.keys, split.is_at_middle, split.part_count) {
-        (keys, false, 0) => SplitAt::Keys(keys),
-        (keys, true, 0) if keys.is_empty() => SplitAt::Parts(2),
-        (keys, false, count) if keys.is_empty() => SplitAt::Parts(count),
+    let at = match (split.keys, split.part_count) {
+        (keys, 0) => SplitAt::Keys(keys),
+        (keys, count) if keys.is_empty() => SplitAt::Parts(count),
         _ => {
             let reason = "it names its keys in two ways";
             return Err(Error::Inconsistent { message: "SplitRegion", reason });

@@ -27,6 +27,7 @@ use self::changes::{change_from, change_to, split_from, split_to};
 
 proto::messages! {
     AllocateTimestamps => wire::AllocateTimestamps { count }
+    Timestamp => wire::AllocateTimestampsResponse { physical_ms as physical_millis, logical }
     AllocateIds => wire::AllocateIds { count }
     Found => wire::GetRegionResponse { route as region, next as current }
     GetStore => wire::GetStore { store_id }
@@ -82,7 +83,7 @@ pub(crate) fn encode_request(message: Message) -> Bytes {
     use wire::request::Request as Wire;
     let request = match message {
         Message::ToHost(Request::Call(call)) => call_to(call),
-        Message::ToHost(Request::Report(report)) => Wire::StoreReport(report_to(*report)),
+        Message::ToHost(Request::Report(report)) => Wire::StoreReport((*report).into()),
         Message::Split(request) => Wire::SplitRegion(split_to(request)),
     };
     wire::Request { request: Some(request) }.encode_to_vec().into()
@@ -145,13 +146,7 @@ pub(crate) fn decode_response(body: Bytes) -> Result<Response> {
         Wire::Error(error) => return Ok(Response::Failed(error_from(error)?)),
         Wire::StoreReport(answer) => return Ok(Response::Report(Box::new(answer.try_into()?))),
         Wire::SplitRegion(split) => return Ok(Response::Split(split.try_into()?)),
-        Wire::AllocateTimestamps(last) => HostAnswer::AllocateTimestamps(Timestamp {
-            physical_ms: last.physical_millis,
-            logical: u32::try_from(last.logical).map_err(|_| Error::Inconsistent {
-                message: "AllocateTimestampsResponse",
-                reason: "its logical part is too large",
-            })?,
-        }),
+        Wire::AllocateTimestamps(last) => HostAnswer::AllocateTimestamps(last.try_into()?),
         Wire::AllocateIds(ids) => {
             HostAnswer::AllocateIds(convert::non_zero(ids.first_id, "AllocateIdsResponse", "first_id")?)
         }
@@ -203,20 +198,14 @@ fn call_to(call: HostCall) -> wire::request::Request {
         HostCall::Rehearse(ask) => Wire::Rehearse(ask.into()),
         HostCall::RetireLostStore(ask) => Wire::RetireLostStore(ask.into()),
         HostCall::CancelOperation(ask) => Wire::CancelOperation(ask.into()),
-        HostCall::ListOperations(ask) => {
-            Wire::ListOperations(wire::ListOperations { has_ended: true, ..ask.into() })
-        }
+        HostCall::ListOperations(ask) => Wire::ListOperations(ask.into()),
     }
 }
 
 fn answer_to(answer: HostAnswer) -> wire::response::Response {
     use wire::response::Response as Wire;
     match answer {
-        HostAnswer::AllocateTimestamps(last) => Wire::AllocateTimestamps(wire::AllocateTimestampsResponse {
-            physical_millis: last.physical_ms,
-            logical: last.logical.into(),
-            count: 0,
-        }),
+        HostAnswer::AllocateTimestamps(last) => Wire::AllocateTimestamps(last.into()),
         HostAnswer::AllocateIds(first_id) => {
             Wire::AllocateIds(wire::AllocateIdsResponse { first_id, count: 0 })
         }
@@ -241,14 +230,6 @@ fn answer_to(answer: HostAnswer) -> wire::response::Response {
         HostAnswer::ListOperations(operations) => {
             Wire::ListOperations(wire::ListOperationsResponse { operations: operations.into_wire() })
         }
-    }
-}
-
-fn report_to(report: StoreReport) -> wire::StoreReport {
-    wire::StoreReport {
-        store_id: report.record.id.0,
-        incarnation: report.record.incarnation.0,
-        ..report.into()
     }
 }
 
@@ -307,7 +288,7 @@ fn error_from(error: wire::Error) -> Result<api::Error> {
             hint: (error.leader_store_id != 0).then_some(StoreId(error.leader_store_id)),
         },
         Kind::Busy => api::Error::Busy { reason },
-        Kind::Invalid | Kind::NotFound => api::Error::Invalid(reason),
+        Kind::Invalid => api::Error::Invalid(reason),
         Kind::StoreNotFound => api::Error::StoreNotFound(StoreId(error.subject_id)),
         Kind::StoreRemoved => api::Error::StoreRemoved(StoreId(error.subject_id)),
         Kind::RegionNotFound => api::Error::RegionNotFound(RegionId(error.subject_id)),
@@ -321,7 +302,7 @@ fn error_from(error: wire::Error) -> Result<api::Error> {
             operation_id: error.subject_id,
             stage: reason,
         },
-        Kind::Unavailable | Kind::NotInitialized | Kind::Undetermined => api::Error::Unavailable { reason },
+        Kind::Unavailable => api::Error::Unavailable { reason },
         Kind::Unspecified => return Err(unknown("Error", "kind", error.kind)),
     })
 }

@@ -351,7 +351,7 @@ fn what_is_malformed_is_refused() {
     assert!(decode_request(encode_request(unnamed)).is_err(), "a forwarded split without a change id");
     let both = wire::SplitRegion {
         keys: vec!["a".into()],
-        is_at_middle: true,
+        part_count: 2,
         change_id: 1,
         ..wire::SplitRegion::default()
     };
