@@ -144,6 +144,16 @@ impl<T: Field<W>, W> Field<Vec<W>> for Vec<T> {
     }
 }
 
+impl<T: Field<W>, W> Field<W> for Box<T> {
+    fn into_wire(self) -> W {
+        (*self).into_wire()
+    }
+
+    fn from_wire(wire: W, message: &'static str, field: &'static str) -> Result<Self> {
+        T::from_wire(wire, message, field).map(Box::new)
+    }
+}
+
 impl<T: Field<W>, W> Field<Option<W>> for Option<T> {
     fn into_wire(self) -> Option<W> {
         self.map(T::into_wire)

@@ -29,7 +29,6 @@ messages! {
 message_fields! { ClusterSettings => wire::SettingsRow, StoreLoad => wire::StoreStats, (String, Rights) => wire::Grant }
 
 fields! {
-    Box<Drain> => wire::Drain: |drain| (*drain).into(), |drain| drain.try_into().map(Box::new);
     StoreState => i32: |state| wire::StoreState::from(state).into(), store_state_of;
     (String, String) => wire::StoreLabel: |(key, value)| wire::StoreLabel { key, value }, |label| Ok((label.key, label.value));
     Vec<String> => wire::Zones: |names| wire::Zones { names }, |zones| Ok(zones.names);

@@ -1,6 +1,6 @@
 //! The calls that placement answers. The type of a request names the type of its answer.
 //!
-//! A new call is a struct, one line in a table below, its bytes in `codec`, and its handler: in `agent` for a local call, in
+//! A new call is a struct, one line in a table below, a line in each table of `codec`, and its handler: in `agent` for a local call, in
 //! `host/calls.rs` for one that travels.
 
 use std::time::Duration;

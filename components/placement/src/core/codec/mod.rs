@@ -1,35 +1,34 @@
 //! Rows and messages as bytes: the only room of this crate that knows protobuf. It checks input from disk and network once,
 //! and returns an [`Error`] for malformed input.
 
-mod changes;
+mod requests;
 mod rows;
 
 use bytes::Bytes;
-use proto::placement::{get_region::By, rehearse::Change};
 use proto::{
     Message as _,
-    convert::{self, Error, Field, Result, all, has_id, is_set},
-    placement as wire,
+    convert::{Error, Field, Result, has_id, is_set, required},
+    placement::{self as wire, request::Request as WireRequest, response::Response as WireResponse},
 };
-use types::{KeyRange, RegionId, StoreId, StorePicture, StoreRecord};
+use types::{RegionId, StoreId, StoreRecord};
 
 use super::{
     api::{self, ScatterRequest, Timestamp},
     ask::{
-        AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FindRegion, Found, GetAllStores,
-        GetStore, HostAnswer, HostCall, ListOperations, LookUp, RegisterStore, Registered, Rehearse,
-        RetireLostStore, ScanPage, Scattered, SetStoreState, SplitRegions,
+        AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, Found, GetAllStores, GetStore,
+        HostAnswer, HostCall, ListOperations, RegisterStore, Registered, RetireLostStore, ScanPage,
+        Scattered, SetStoreState, SplitRegions,
     },
     protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport},
 };
-
-use self::changes::{change_from, change_to, split_from, split_to};
 
 proto::messages! {
     AllocateTimestamps => wire::AllocateTimestamps { count }
     Timestamp => wire::AllocateTimestampsResponse { physical_ms as physical_millis, logical }
     AllocateIds => wire::AllocateIds { count }
     Found => wire::GetRegionResponse { route as region, next as current }
+    ScanPage => wire::ScanRegions { range, limit }
+    GetAllStores => wire::GetAllStores { has_removed }
     GetStore => wire::GetStore { store_id }
     RegisterStore => wire::RegisterStore { record as store }
     Registered => wire::RegisterStoreResponse { store_id if is_set, settings, stores if have_ids }
@@ -54,183 +53,95 @@ proto::messages! {
     }
 }
 
-impl From<Rehearse> for wire::Rehearse {
-    fn from(ask: Rehearse) -> wire::Rehearse {
-        let change = match ask {
-            Rehearse::ChangeRegion(request) => Change::StartOperation(change_to(request)),
-            Rehearse::SetStoreState(ask) => Change::SetStoreState(ask.into()),
-            Rehearse::ChangeSettings(ask) => Change::ChangeSettings(ask.into()),
-        };
-        wire::Rehearse { change: Some(change) }
-    }
-}
-
-impl TryFrom<wire::Rehearse> for Rehearse {
-    type Error = Error;
-
-    fn try_from(ask: wire::Rehearse) -> Result<Rehearse> {
-        Ok(match convert::required(ask.change, "Rehearse", "change")? {
-            Change::StartOperation(start) => Rehearse::ChangeRegion(change_from(start)?),
-            Change::SetStoreState(ask) => Rehearse::SetStoreState(ask.try_into()?),
-            Change::ChangeSettings(ask) => Rehearse::ChangeSettings(ask.try_into()?),
-        })
-    }
-}
-
-/// Returns the body of a message.
-#[must_use]
-pub(crate) fn encode_request(message: Message) -> Bytes {
-    use wire::request::Request as Wire;
-    let request = match message {
-        Message::ToHost(Request::Call(call)) => call_to(call),
-        Message::ToHost(Request::Report(report)) => Wire::StoreReport((*report).into()),
-        Message::Split(request) => Wire::SplitRegion(split_to(request)),
+/// Converts between an answer and its message. The message is the answer's own, or is named with its one field, or is empty.
+macro_rules! answer {
+    ($answer:ident into) => {
+        $answer.into_wire()
     };
-    wire::Request { request: Some(request) }.encode_to_vec().into()
-}
-
-/// Reads the body of a message.
-pub(crate) fn decode_request(body: Bytes) -> Result<Message> {
-    use wire::request::Request as Wire;
-    let call = match convert::required(wire::Request::decode(body)?.request, "Request", "request")? {
-        Wire::StoreReport(report) => {
-            return Ok(Message::ToHost(Request::Report(Box::new(report_from(report)?))));
-        }
-        Wire::SplitRegion(split) => return Ok(Message::Split(split_from(split)?)),
-        Wire::AllocateTimestamps(ask) => HostCall::AllocateTimestamps(ask.try_into()?),
-        Wire::AllocateIds(ask) => HostCall::AllocateIds(ask.try_into()?),
-        Wire::GetRegion(ask) => LookUp(match convert::required(ask.by, "GetRegion", "by")? {
-            By::Key(key) => FindRegion::ByKey(key),
-            By::PreviousToKey(key) => FindRegion::BeforeKey(key),
-            By::Id(id) => FindRegion::ById(RegionId(id)),
-            By::Awaited(wire::AwaitRegion { region_id, epoch }) => {
-                FindRegion::Awaited { region_id: RegionId(region_id), epoch: epoch.map(Into::into) }
-            }
-        })
-        .into(),
-        Wire::ScanRegions(ask) => {
-            ScanPage { range: ask.range.map(KeyRange::from).unwrap_or_default(), limit: ask.limit }.into()
-        }
-        Wire::GetStore(ask) => HostCall::GetStore(ask.try_into()?),
-        Wire::GetAllStores(ask) => GetAllStores { has_removed: ask.has_removed }.into(),
-        Wire::StartOperation(ask) => change_from(ask)?.into(),
-        Wire::RegisterStore(ask) => HostCall::RegisterStore(ask.try_into()?),
-        Wire::ScatterRegions(ask) => HostCall::ScatterRegions(ask.try_into()?),
-        Wire::SetStoreState(ask) => HostCall::SetStoreState(ask.try_into()?),
-        Wire::ChangeSettings(ask) => HostCall::ChangeSettings(ask.try_into()?),
-        Wire::Rehearse(ask) => HostCall::Rehearse(ask.try_into()?),
-        Wire::RetireLostStore(ask) => HostCall::RetireLostStore(ask.try_into()?),
-        Wire::CancelOperation(ask) => HostCall::CancelOperation(ask.try_into()?),
-        Wire::ListOperations(ask) => HostCall::ListOperations(ask.try_into()?),
+    ($answer:ident into $message:ident { $field:ident }) => {
+        wire::$message { $field: $answer.into_wire(), ..Default::default() }
     };
-    Ok(Message::ToHost(Request::Call(call)))
-}
-
-/// Returns the body of a response.
-#[must_use]
-pub(crate) fn encode_response(response: Response) -> Bytes {
-    use wire::response::Response as Wire;
-    let response = match response {
-        Response::Failed(error) => Wire::Error(error_to(error)),
-        Response::Report(answer) => Wire::StoreReport((*answer).into()),
-        Response::Split(split) => Wire::SplitRegion(split.into()),
-        Response::Answer(answer) => answer_to(answer),
+    ($answer:ident into $message:ident {}) => {{
+        let () = $answer;
+        wire::$message {}
+    }};
+    ($wire:ident from) => {
+        Field::from_wire($wire, "Response", "response")
     };
-    wire::Response { response: Some(response) }.encode_to_vec().into()
-}
-
-/// Reads the body of a response.
-pub(crate) fn decode_response(body: Bytes) -> Result<Response> {
-    use wire::response::Response as Wire;
-    let answer = match convert::required(wire::Response::decode(body)?.response, "Response", "response")? {
-        Wire::Error(error) => return Ok(Response::Failed(error_from(error)?)),
-        Wire::StoreReport(answer) => return Ok(Response::Report(Box::new(answer.try_into()?))),
-        Wire::SplitRegion(split) => return Ok(Response::Split(split.try_into()?)),
-        Wire::AllocateTimestamps(last) => HostAnswer::AllocateTimestamps(last.try_into()?),
-        Wire::AllocateIds(ids) => {
-            HostAnswer::AllocateIds(convert::non_zero(ids.first_id, "AllocateIdsResponse", "first_id")?)
-        }
-        Wire::GetRegion(found) => HostAnswer::LookUp(Box::new(found.try_into()?)),
-        Wire::ScanRegions(page) => HostAnswer::ScanPage(all(page.regions)?),
-        Wire::GetStore(found) => HostAnswer::GetStore(found.store.map(StorePicture::try_from).transpose()?),
-        Wire::GetAllStores(found) => HostAnswer::GetAllStores(all(found.stores)?),
-        Wire::RegisterStore(registered) => HostAnswer::RegisterStore(registered.try_into()?),
-        Wire::StartOperation(started) => HostAnswer::ChangeRegion(started.operation_id),
-        Wire::ScatterRegions(scattered) => HostAnswer::ScatterRegions(scattered.try_into()?),
-        Wire::SetStoreState(wire::SetStoreStateResponse {}) => HostAnswer::SetStoreState(()),
-        Wire::ChangeSettings(wire::ChangeSettingsResponse {}) => HostAnswer::ChangeSettings(()),
-        Wire::Rehearse(wire::RehearseResponse {}) => HostAnswer::Rehearse(()),
-        Wire::CancelOperation(wire::CancelOperationResponse {}) => HostAnswer::CancelOperation(()),
-        Wire::RetireLostStore(wire::RetireLostStoreResponse {}) => HostAnswer::RetireLostStore(()),
-        Wire::ListOperations(list) => HostAnswer::ListOperations(all(list.operations)?),
+    ($wire:ident from $message:ident { $field:ident }) => {
+        Field::from_wire($wire.$field, stringify!($message), stringify!($field))
     };
-    Ok(Response::Answer(answer))
+    ($wire:ident from $message:ident {}) => {{
+        let wire::$message {} = $wire;
+        Result::Ok(())
+    }};
 }
 
-fn call_to(call: HostCall) -> wire::request::Request {
-    use wire::request::Request as Wire;
-    match call {
-        HostCall::AllocateTimestamps(ask) => Wire::AllocateTimestamps(ask.into()),
-        HostCall::AllocateIds(ask) => Wire::AllocateIds(ask.into()),
-        HostCall::LookUp(LookUp(find)) => {
-            let by = match find {
-                FindRegion::ByKey(key) => By::Key(key),
-                FindRegion::BeforeKey(key) => By::PreviousToKey(key),
-                FindRegion::ById(id) => By::Id(id.0),
-                FindRegion::Awaited { region_id, epoch } => {
-                    By::Awaited(wire::AwaitRegion { region_id: region_id.0, epoch: epoch.map(Into::into) })
-                }
+/// Declares the four conversions of messages and responses. A line is a call, its arm on the wire, and the form of its answer.
+macro_rules! host_calls {
+    ($($call:ident as $arm:ident $(=> $message:ident $fields:tt)?,)*) => {
+        /// Returns the body of a message.
+        pub(crate) fn encode_request(message: Message) -> Bytes {
+            let request = match message {
+                $(Message::ToHost(Request::Call(HostCall::$call(ask))) => WireRequest::$arm(ask.into()),)*
+                Message::ToHost(Request::Report(report)) => WireRequest::StoreReport(report.into_wire()),
+                Message::Split(request) => WireRequest::SplitRegion(request.into()),
             };
-            Wire::GetRegion(wire::GetRegion { by: Some(by) })
+            wire::Request { request: Some(request) }.encode_to_vec().into()
         }
-        HostCall::ScanPage(ScanPage { range, limit }) => {
-            Wire::ScanRegions(wire::ScanRegions { range: Some(range.into()), limit })
+
+        /// Reads the body of a message.
+        pub(crate) fn decode_request(body: Bytes) -> Result<Message> {
+            Ok(match required(wire::Request::decode(body)?.request, "Request", "request")? {
+                $(WireRequest::$arm(ask) => Message::ToHost(Request::Call(HostCall::$call(ask.try_into()?))),)*
+                WireRequest::StoreReport(report) => Message::ToHost(Request::Report(Box::new(report_from(report)?))),
+                WireRequest::SplitRegion(split) => Message::Split(split.try_into()?),
+            })
         }
-        HostCall::GetStore(ask) => Wire::GetStore(ask.into()),
-        HostCall::GetAllStores(GetAllStores { has_removed }) => {
-            Wire::GetAllStores(wire::GetAllStores { has_removed })
+
+        /// Returns the body of a response.
+        #[allow(clippy::needless_update, reason = "only some messages have further fields")]
+        pub(crate) fn encode_response(response: Response) -> Bytes {
+            let response = match response {
+                $(Response::Answer(HostAnswer::$call(it)) => WireResponse::$arm(answer!(it into $($message $fields)?)),)*
+                Response::Report(answer) => WireResponse::StoreReport(answer.into_wire()),
+                Response::Split(split) => WireResponse::SplitRegion(split.into()),
+                Response::Failed(error) => WireResponse::Error(error_to(error)),
+            };
+            wire::Response { response: Some(response) }.encode_to_vec().into()
         }
-        HostCall::ChangeRegion(request) => Wire::StartOperation(change_to(request)),
-        HostCall::RegisterStore(ask) => Wire::RegisterStore(ask.into()),
-        HostCall::ScatterRegions(ask) => Wire::ScatterRegions(ask.into()),
-        HostCall::SetStoreState(ask) => Wire::SetStoreState(ask.into()),
-        HostCall::ChangeSettings(ask) => Wire::ChangeSettings(ask.into()),
-        HostCall::Rehearse(ask) => Wire::Rehearse(ask.into()),
-        HostCall::RetireLostStore(ask) => Wire::RetireLostStore(ask.into()),
-        HostCall::CancelOperation(ask) => Wire::CancelOperation(ask.into()),
-        HostCall::ListOperations(ask) => Wire::ListOperations(ask.into()),
-    }
+
+        /// Reads the body of a response.
+        pub(crate) fn decode_response(body: Bytes) -> Result<Response> {
+            Ok(match required(wire::Response::decode(body)?.response, "Response", "response")? {
+                WireResponse::AllocateIds(wire::AllocateIdsResponse { first_id: 0, .. }) => {
+                    return Err(Error::Missing { message: "AllocateIdsResponse", field: "first_id" });
+                }
+                $(WireResponse::$arm(it) => Response::Answer(HostAnswer::$call(answer!(it from $($message $fields)?)?)),)*
+                WireResponse::StoreReport(answer) => Response::Report(Box::new(answer.try_into()?)),
+                WireResponse::SplitRegion(split) => Response::Split(split.try_into()?),
+                WireResponse::Error(error) => Response::Failed(error_from(error)?),
+            })
+        }
+    };
 }
 
-fn answer_to(answer: HostAnswer) -> wire::response::Response {
-    use wire::response::Response as Wire;
-    match answer {
-        HostAnswer::AllocateTimestamps(last) => Wire::AllocateTimestamps(last.into()),
-        HostAnswer::AllocateIds(first_id) => {
-            Wire::AllocateIds(wire::AllocateIdsResponse { first_id, count: 0 })
-        }
-        HostAnswer::LookUp(found) => Wire::GetRegion((*found).into()),
-        HostAnswer::ScanPage(page) => {
-            Wire::ScanRegions(wire::ScanRegionsResponse { regions: page.into_wire() })
-        }
-        HostAnswer::GetStore(store) => Wire::GetStore(wire::GetStoreResponse { store: store.into_wire() }),
-        HostAnswer::GetAllStores(stores) => {
-            Wire::GetAllStores(wire::GetAllStoresResponse { stores: stores.into_wire() })
-        }
-        HostAnswer::RegisterStore(registered) => Wire::RegisterStore(registered.into()),
-        HostAnswer::ChangeRegion(operation_id) => {
-            Wire::StartOperation(wire::StartOperationResponse { operation_id })
-        }
-        HostAnswer::ScatterRegions(scattered) => Wire::ScatterRegions(scattered.into()),
-        HostAnswer::SetStoreState(()) => Wire::SetStoreState(wire::SetStoreStateResponse {}),
-        HostAnswer::ChangeSettings(()) => Wire::ChangeSettings(wire::ChangeSettingsResponse {}),
-        HostAnswer::Rehearse(()) => Wire::Rehearse(wire::RehearseResponse {}),
-        HostAnswer::CancelOperation(()) => Wire::CancelOperation(wire::CancelOperationResponse {}),
-        HostAnswer::RetireLostStore(()) => Wire::RetireLostStore(wire::RetireLostStoreResponse {}),
-        HostAnswer::ListOperations(operations) => {
-            Wire::ListOperations(wire::ListOperationsResponse { operations: operations.into_wire() })
-        }
-    }
+host_calls! {
+    AllocateTimestamps as AllocateTimestamps,
+    AllocateIds as AllocateIds => AllocateIdsResponse { first_id },
+    LookUp as GetRegion,
+    ScanPage as ScanRegions => ScanRegionsResponse { regions },
+    GetStore as GetStore => GetStoreResponse { store },
+    GetAllStores as GetAllStores => GetAllStoresResponse { stores },
+    RegisterStore as RegisterStore,
+    ChangeRegion as StartOperation => StartOperationResponse { operation_id },
+    ScatterRegions as ScatterRegions,
+    SetStoreState as SetStoreState => SetStoreStateResponse {},
+    RetireLostStore as RetireLostStore => RetireLostStoreResponse {},
+    ChangeSettings as ChangeSettings => ChangeSettingsResponse {},
+    Rehearse as Rehearse => RehearseResponse {},
+    CancelOperation as CancelOperation => CancelOperationResponse {},
+    ListOperations as ListOperations => ListOperationsResponse { operations },
 }
 
 fn report_from(mut report: wire::StoreReport) -> Result<StoreReport> {
@@ -295,7 +206,7 @@ fn error_from(error: wire::Error) -> Result<api::Error> {
         Kind::OperationNotFound => api::Error::OperationNotFound(error.subject_id),
         Kind::EpochNotMatch => api::Error::EpochNotMatch {
             region_id: RegionId(error.region_id),
-            current: convert::required(error.epoch, "Error", "epoch")?.into(),
+            current: required(error.epoch, "Error", "epoch")?.into(),
         },
         Kind::Changing => api::Error::Changing {
             region_id: RegionId(error.region_id),

@@ -1,13 +1,15 @@
 use std::time::Duration;
 
 use types::{
-    ClusterId, ClusterSettings, Epoch, Goal, Incarnation, KeyMode, LeaderReport, Peer, PeerId, PeerRole,
-    Region, RegionRoute, RegionSize, StoreLoad, StoreRecord, StoreState, Term, WallTime,
+    ClusterId, ClusterSettings, Epoch, Goal, Incarnation, KeyMode, KeyRange, LeaderReport, Peer, PeerId,
+    PeerRole, Region, RegionRoute, RegionSize, StoreLoad, StorePicture, StoreRecord, StoreState, Term,
+    WallTime,
 };
 
 use super::*;
 use crate::core::{
     api::{ChangeRequest, OperationPicture, OperationState, RegionChange, SplitAt, SplitRequest},
+    ask::{FindRegion, LookUp},
     operation::{Operation, Seen},
     rows::Row,
 };
@@ -202,6 +204,8 @@ fn requests_come_back() {
             session_life: Some(Duration::from_secs(400)),
         }
         .into(),
+        RetireLostStore { store_id: StoreId(4) }.into(),
+        change(RegionChange::Merge(RegionId(4))),
         CancelOperation { operation_id: 9 }.into(),
         ListOperations { region_id: Some(RegionId(3)) }.into(),
         ListOperations { region_id: None }.into(),
@@ -288,6 +292,7 @@ fn responses_come_back() {
         HostAnswer::ChangeSettings(()),
         HostAnswer::Rehearse(()),
         HostAnswer::CancelOperation(()),
+        HostAnswer::RetireLostStore(()),
         HostAnswer::ListOperations(vec![running, ended, scattered]),
     ];
     let split = Response::Split(SplitRegions { change_id: 7, regions: vec![region(7), region(8)] });
@@ -335,6 +340,8 @@ fn what_is_malformed_is_refused() {
     assert!(decode_request(Bytes::from_static(b"\xff\xff")).is_err());
     assert!(decode_request(Bytes::new()).is_err(), "an empty request");
     assert!(decode_response(Bytes::new()).is_err());
+    let no_id = encode_response(Response::Answer(HostAnswer::AllocateIds(0)));
+    assert!(decode_response(no_id).is_err(), "zero is no id");
     let row = wire::StoreRow { id: 1, state: 99, ..wire::StoreRow::default() };
     assert!(rows::store_from(row).is_err());
     let row = wire::StoreRow::default();
@@ -355,7 +362,7 @@ fn what_is_malformed_is_refused() {
         change_id: 1,
         ..wire::SplitRegion::default()
     };
-    assert!(changes::split_from(both).is_err(), "a split that names its keys in two ways");
+    assert!(SplitRequest::try_from(both).is_err(), "a split that names its keys in two ways");
     let leaderless = wire::OperationRow {
         goal_leader_store_id: 99,
         ..wire::OperationRow::from(scatter().picture(WallTime(20), None, Seen::default()))
