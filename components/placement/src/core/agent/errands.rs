@@ -211,7 +211,7 @@ impl Agent {
                         self.errands.insert(id, errand);
                         return;
                     }
-                    Ok(ScanRegions::wrap(scan.take_routes()))
+                    Ok(ScanRegions::wrap(std::mem::take(&mut scan.routes)))
                 }
                 Err(error) => Err(error),
             },
@@ -255,7 +255,7 @@ impl Agent {
         match job {
             Job::Find(find) => self.routes.recall(find, &*self.locals).map(FindRegion::wrap),
             Job::Scan(scan) => {
-                self.routes.scan(scan.asked(), scan.limit(), &*self.locals).map(ScanRegions::wrap)
+                self.routes.scan(&scan.asked, scan.limit, &*self.locals).map(ScanRegions::wrap)
             }
             Job::Pass(HostCall::GetStore(GetStore { store_id })) => {
                 self.stores.get(store_id).map(|record| GetStore::wrap(Some(picture(record))))

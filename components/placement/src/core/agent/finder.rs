@@ -10,7 +10,7 @@ use types::{Instant, Region, StoreId, StoreRecord, Term};
 use crate::core::limits::{CALLS_WAITING_MAX, HOST_SILENT_AFTER, HOST_TERM_KEPT, HOST_TERMS_MAX};
 
 /// Finds the host, and notices when it is silent.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Finder {
     this_store: StoreId,
     leader: Option<StoreId>,
@@ -34,18 +34,7 @@ pub(super) struct Finder {
 
 impl Finder {
     pub(super) fn new(this_store: StoreId) -> Finder {
-        Finder {
-            this_store,
-            leader: None,
-            local: (None, None),
-            turn: 0,
-            asked: BTreeSet::new(),
-            last_target: None,
-            answering: BTreeSet::new(),
-            unanswered_since: None,
-            term: Term(0),
-            heard_at: Instant::ZERO,
-        }
+        Finder { this_store, ..Finder::default() }
     }
 
     /// Returns the store that is believed to lead placement.

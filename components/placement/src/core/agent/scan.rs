@@ -13,11 +13,11 @@ use crate::core::{
 /// A scan that has not brought all its regions yet.
 #[derive(Debug)]
 pub(super) struct ScanJob {
-    asked: Vec<KeyRange>,
+    pub(super) asked: Vec<KeyRange>,
     /// The parts of `asked` that are left to scan.
     left: VecDeque<KeyRange>,
-    limit: usize,
-    routes: Vec<RegionRoute>,
+    pub(super) limit: usize,
+    pub(super) routes: Vec<RegionRoute>,
 }
 
 /// Refuses ranges that one pass cannot scan.
@@ -48,14 +48,6 @@ impl ScanJob {
         Ok(ScanJob { asked: ranges, left, limit, routes: Vec::new() })
     }
 
-    pub(super) fn asked(&self) -> &[KeyRange] {
-        &self.asked
-    }
-
-    pub(super) fn limit(&self) -> usize {
-        self.limit
-    }
-
     pub(super) fn is_done(&self) -> bool {
         self.left.is_empty() || self.routes.len() >= self.limit
     }
@@ -83,10 +75,6 @@ impl ScanJob {
             self.left.pop_front();
         }
         self.skip_covered();
-    }
-
-    pub(super) fn take_routes(&mut self) -> Vec<RegionRoute> {
-        std::mem::take(&mut self.routes)
     }
 
     /// Drops the keys that the last route covers from the ranges that are left.

@@ -78,7 +78,6 @@ impl Serving {
                 return Ok(None);
             }
             HostCall::ScatterRegions(request) => {
-                check_room(self.scatters.waiting_count())?;
                 self.scatters.add(self.now, caller, request.clone())?;
                 self.effects.push(Effect::Record(RelayedChange::begun(caller.store_id, request)));
                 self.timers.schedule_soon(self.now);

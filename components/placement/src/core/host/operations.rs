@@ -11,8 +11,8 @@ use super::{serving::Serving, soft::Soft, transact::Transaction};
 use crate::core::{
     api::{Error, OperationPicture, OperationState},
     limits::{
-        OPERATION_DEADLINE, OPERATION_STALLED_AFTER, OPERATIONS_RUNNING_MAX, STORE_FULL_BELOW_PERCENT,
-        TRANSFER_DEADLINE,
+        GOAL_REPEAT_INTERVAL, OPERATION_DEADLINE, OPERATION_STALLED_AFTER, OPERATIONS_RUNNING_MAX,
+        STORE_FULL_BELOW_PERCENT, TRANSFER_DEADLINE,
     },
     need::has_live_majority,
     operation::{OVERTAKEN, Operation, Seen},
@@ -105,7 +105,7 @@ impl Serving {
         if self.timers.repeat_goals_at > self.now.monotonic {
             return;
         }
-        self.timers.on_goals_repeated(self.now);
+        self.timers.repeat_goals_at = self.now.monotonic + GOAL_REPEAT_INTERVAL;
         self.announce();
         self.soft.forget_stopped(self.now);
         let running = self.operations.running().map(|operation| operation.region_id);
@@ -145,15 +145,8 @@ impl Serving {
     }
 
     pub(super) fn operation_of(&self, region_id: RegionId) -> Option<OperationPicture> {
-        match self.operations.find_by_region(region_id) {
-            Some(operation) => Some(self.picture_of(operation)),
-            None => self
-                .operations
-                .ended()
-                .rev()
-                .find(|picture| picture.operation.region_id == region_id)
-                .cloned(),
-        }
+        let running = self.operations.find_by_region(region_id).map(|operation| self.picture_of(operation));
+        running.or_else(|| self.operations.ended().rfind(|it| it.operation.region_id == region_id).cloned())
     }
 
     pub(super) fn all_operations(&self) -> Vec<OperationPicture> {
@@ -301,7 +294,7 @@ impl Serving {
         };
         let mut stores: BTreeMap<StoreId, StoreSummary> =
             self.registry.records().map(|record| (record.id, summary(record))).collect();
-        for region in self.directory.regions().chain(self.soft.placement_group.as_ref()) {
+        for region in self.all_regions() {
             self.count_region(region, &mut stores);
         }
         let group_operation = self.operations.find_by_region(RegionId::PLACEMENT);
@@ -315,25 +308,21 @@ impl Serving {
         let transfers = self.operations.running().filter(is_transfer);
 
         let has_learners = |region: &&Region| region.peers.iter().any(|peer| peer.role == PeerRole::Learner);
-        let regions = self.directory.regions().chain(self.soft.placement_group.as_ref()).filter(has_learners);
+        let regions = self.all_regions().filter(has_learners);
         let wanted_learners =
             regions.flat_map(|region| self.wanted_learners(region).map(|peer| peer.id)).collect();
+        let region_summary = |region| RegionSummary {
+            region,
+            leader: self.soft.leader_store(region),
+            is_cold: self.is_cold(region.id),
+            troubled_peers: self.soft.troubled_peers(region),
+            size_bytes: self.soft.size(region.id).map(|size| size.size_bytes),
+        };
         Picture {
             stores,
             placement_group: self.soft.placement_group.as_ref(),
             placement_group_changing: group_changing.map(Duration::from_millis),
-            regions: self
-                .directory
-                .regions()
-                .filter(is_free)
-                .map(|region| RegionSummary {
-                    region,
-                    leader: self.soft.leader_store(region),
-                    is_cold: self.is_cold(region.id),
-                    troubled_peers: self.soft.troubled_peers(region),
-                    size_bytes: self.soft.size(region.id).map(|size| size.size_bytes),
-                })
-                .collect(),
+            regions: self.directory.regions().filter(is_free).map(region_summary).collect(),
             wanted_learners,
             voter_count: self.voter_count(),
             merge_bytes_max: self.merge_bytes_max(),

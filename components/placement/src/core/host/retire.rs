@@ -65,15 +65,11 @@ impl Serving {
     /// Refuses to retire the id of a store that is alive and has peers, or that a region needs. Every retirement outside a
     /// recovery passes this check.
     pub(super) fn check_unneeded(&self, id: StoreId) -> Result<(), Error> {
-        let group = self
-            .soft
-            .placement_group
-            .as_ref()
-            .filter(|_| self.soft.is_complete(self.now, self.registry.records()));
-        let group = group.ok_or_else(|| Error::Busy {
-            reason: "placement has just begun to lead, and does not know every region's state yet".to_owned(),
-        })?;
-        let regions = || self.directory.regions().chain([group]);
+        if self.soft.placement_group.is_none() || !self.soft.is_complete(self.now, self.registry.records()) {
+            let reason = "placement has just begun to lead, and does not know every region's state yet";
+            return Err(Error::Busy { reason: reason.to_owned() });
+        }
+        let regions = || self.all_regions();
         if self.soft.may_be_live(self.now, id) && regions().any(|region| region.find_peer_on(id).is_some()) {
             return Err(Error::Invalid(format!(
                 "store {id} is alive and has peers: run `sheaf store drain {id}` first, and wait until it has none"

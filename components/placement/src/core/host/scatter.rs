@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use actor::Now;
 use types::{Goal, Instant, RegionId, StoreId};
 
-use super::{serving::Serving, transact::Transaction};
+use super::{serving::Serving, transact::Transaction, writes::check_room};
 use crate::core::{
     api::{Error, ScatterRequest},
     ask::{HostAnswer, Scattered},
@@ -20,7 +20,7 @@ use crate::core::{
 /// Requests that wait for the scheduler's next look, and the groups that they name.
 #[derive(Debug, Default)]
 pub(super) struct Scatters {
-    waiting: VecDeque<(Caller, ScatterRequest)>,
+    pub(super) waiting: VecDeque<(Caller, ScatterRequest)>,
     groups: BTreeMap<String, Group>,
 }
 
@@ -35,6 +35,7 @@ struct Group {
 impl Scatters {
     /// Adds a request for the next look. A repeated request takes the place of the earlier one.
     pub(super) fn add(&mut self, now: Now, caller: Caller, request: ScatterRequest) -> Result<(), Error> {
+        check_room(self.waiting.len())?;
         let (count, bytes) = (request.region_ids.len(), request.group.len());
         if !(1..=SCATTER_REGIONS_MAX).contains(&count) {
             return Err(Error::Invalid(format!(
@@ -50,15 +51,6 @@ impl Scatters {
         self.waiting.retain(|(waiting, _)| *waiting != caller);
         self.waiting.push_back((caller, request));
         Ok(())
-    }
-
-    pub(super) fn waiting_count(&self) -> usize {
-        self.waiting.len()
-    }
-
-    /// Returns the waiting callers.
-    pub(super) fn callers(&self) -> impl Iterator<Item = Caller> {
-        self.waiting.iter().map(|(caller, _)| *caller)
     }
 
     fn remember(&mut self, now: Now, request: &ScatterRequest) {

@@ -129,6 +129,7 @@ impl Serving {
         }
         let bound_ms =
             rows.iter().find_map(|row| if let Row::Bound(bound_ms) = row { Some(*bound_ms) } else { None });
+        let tso = Tso::new(bound_ms.unwrap_or(0));
         let mut serving = Serving {
             now,
             effects: Vec::new(),
@@ -142,7 +143,7 @@ impl Serving {
             learners: Learners::default(),
             operations: Operations::default(),
             ids: HostIds::default(),
-            timestamps: Timestamps::new(bound_ms.unwrap_or(0)),
+            timestamps: Timestamps { tso, waiting: Vec::new(), confirming: None, is_used: false },
             in_flight: None,
             txn_bytes_max: usize::try_from(memory_limit_bytes / TXN_MEMORY_PART)
                 .map_or(TXN_BYTES_MAX, |part| part.min(TXN_BYTES_MAX)),
@@ -235,7 +236,7 @@ impl Serving {
         let confirming = self.timestamps.confirming.into_iter().flat_map(|(_, given)| given);
         callers.extend(confirming.map(|(caller, _)| caller));
         callers.extend(self.queue.iter().filter_map(|(caller, _)| *caller));
-        callers.extend(self.scatters.callers());
+        callers.extend(self.scatters.waiting.iter().map(|(caller, _)| *caller));
         callers.extend(self.awaited.iter().map(|awaited| awaited.caller));
         callers.extend(self.in_flight.into_iter().flat_map(Transaction::into_callers));
         callers
@@ -248,6 +249,11 @@ impl Serving {
         } else {
             self.directory.find_by_id(id)
         }
+    }
+
+    /// Returns the descriptors of all regions, with the placement group's last.
+    pub(super) fn all_regions(&self) -> impl Iterator<Item = &Region> {
+        self.directory.regions().chain(&self.soft.placement_group)
     }
 
     pub(super) fn check_invariants(&self) {
@@ -285,12 +291,6 @@ impl Serving {
     }
 }
 
-impl Timestamps {
-    fn new(bound_ms: u64) -> Timestamps {
-        Timestamps { tso: Tso::new(bound_ms), waiting: Vec::new(), confirming: None, is_used: false }
-    }
-}
-
 impl Timers {
     fn new(now: Now) -> Timers {
         Timers {
@@ -316,9 +316,5 @@ impl Timers {
         let pause = SCHEDULE_PAUSE_PER_REGION * u32::try_from(counted).unwrap_or(u32::MAX);
         self.schedule_not_before = now.monotonic + pause;
         self.schedule_at = now.monotonic + SCHEDULE_INTERVAL.max(pause * SCHEDULE_PAUSES_IDLE);
-    }
-
-    pub(super) fn on_goals_repeated(&mut self, now: Now) {
-        self.repeat_goals_at = now.monotonic + GOAL_REPEAT_INTERVAL;
     }
 }

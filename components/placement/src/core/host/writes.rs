@@ -127,7 +127,7 @@ impl Serving {
 
     /// Notes the beginning or the end of a drain in the record of a store whose state changes.
     fn note_drain(&self, record: &mut StoreRecord, author: &str, txn: &mut Transaction) {
-        let regions = self.directory.regions().chain(self.soft.placement_group.as_ref());
+        let regions = self.all_regions();
         let peer_count = regions.filter(|region| region.find_peer_on(record.id).is_some()).count() as u64;
         match record.state {
             StoreState::Draining => {

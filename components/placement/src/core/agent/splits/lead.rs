@@ -182,13 +182,11 @@ impl Agent {
             };
             self.respond(callers, Err(Error::Unavailable { reason }));
         }
-        let is_leasing = |led: &LedSplit| matches!(led.stage, LedStage::Leasing(_));
-        let all = self.splits.running.iter();
-        let leasing: Vec<u64> = all.filter(|(_, led)| is_leasing(led)).map(|(id, _)| *id).collect();
-        leasing.into_iter().for_each(|change_id| self.propose_split(change_id));
+        let change_ids: Vec<u64> = self.splits.running.keys().copied().collect();
+        change_ids.into_iter().for_each(|change_id| self.propose_split(change_id));
     }
 
-    /// Has the store propose a split, if there are ids for it.
+    /// Has the store propose a split that waits for ids, if there are enough.
     pub(super) fn propose_split(&mut self, change_id: u64) {
         let Some(LedSplit { request, stage: LedStage::Leasing(keys), .. }) =
             self.splits.running.get(&change_id)
