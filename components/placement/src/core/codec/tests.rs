@@ -9,7 +9,7 @@ use types::{
 use super::*;
 use crate::core::{
     api::{ChangeRequest, OperationPicture, OperationState, RegionChange, SplitAt, SplitRequest},
-    ask::{FindRegion, LookUp},
+    ask::{FindRegion, LookUp, Rehearse},
     operation::{Operation, Seen},
     rows::Row,
 };
