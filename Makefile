@@ -32,7 +32,7 @@ install:                      ## what `make build` has built, with manual pages 
 release: build                ## an archive for this kind of machine, with its checksum, in target/dist
 	scripts/release.sh $(TARGET)
 
-test: setup lint unit mixed build processes  ## everything that must pass
+test: setup lint unit mixed processes  ## everything that must pass
 
 lint:                         ## format, clippy, documentation
 	cargo fmt --all --check
@@ -41,6 +41,7 @@ lint:                         ## format, clippy, documentation
 	cargo clippy --quiet $(UNLINKED) --all-targets -- -D warnings
 	cargo clippy --quiet $(MIXED) --release --all-targets -- -D warnings
 	cargo clippy --quiet --release $(LINKED) --features tests/clients --all-targets -- -D warnings
+	cargo check --quiet --release -p server  # without the features that only the tests switch on
 	RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps $(UNLINKED)
 
 unit:                         ## the deterministic crates, the layout and the simulator's seeds
