@@ -260,8 +260,8 @@ async fn changes_and_refusals_are_audited_and_no_secret_leaks() -> Result<()> {
         "operator operator Admin/SplitRegion region 2 failed",
         "operator operator Admin/ChangeSettings balancing = false accepted",
         "store Admin/RegisterStore the store at",
-        "reader reader Admin/Drain refused:",
-        "anonymous none /debug/pprof refused: there is no such method",
+        "reader reader Admin/Drain - refused:",
+        "anonymous none /debug/pprof - refused: there is no such method",
     ];
     audited(&cluster, "operator", &lines).await?;
 
