@@ -21,6 +21,7 @@ use crate::{
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
     meta::Meta,
     operation::{DestroyStage, OperationMail, snapshot::SnapshotMail},
+    peer::Crowding,
     ports::PlacementClient,
     read::ReadMail,
     request::{Admitted, Proposal, ReadRequest, Responder},
@@ -84,21 +85,22 @@ impl Store {
     /// region.
     fn partition_crowded(&self, mut proposals: Vec<Proposal>) -> (Vec<Responder<Outcome>>, Vec<Proposal>) {
         let mut last = None;
-        let mut is_crowded = |proposal: &Proposal| match last {
-            Some((id, is_crowded)) if id == proposal.context.region_id => is_crowded,
+        let mut crowding_of = |id: RegionId| match last {
+            Some((last_id, crowding)) if last_id == id => crowding,
             Some(_) | None => {
-                let id = proposal.context.region_id;
-                let view = self.inner.views.find(id);
-                let is_crowded = view.is_some_and(|view| {
+                let crowding = self.inner.views.find(id).map_or(Crowding::None, |view| {
                     view.update(|state| {
                         state.was_used = true;
-                        state.is_crowded
+                        state.crowding
                     })
                 });
-                last.insert((id, is_crowded)).1
+                last.insert((id, crowding)).1
             }
         };
-        let crowded = proposals.extract_if(.., |proposal| is_crowded(proposal));
+        let is_refused = |proposal: &mut Proposal| {
+            crowding_of(proposal.context.region_id).refuses(&proposal.request.command)
+        };
+        let crowded = proposals.extract_if(.., is_refused);
         (crowded.map(|proposal| proposal.responder).collect(), proposals)
     }
 

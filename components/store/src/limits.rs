@@ -29,6 +29,9 @@ pub(crate) const TURN_BYTES_MAX: usize = 4 << 20;
 /// ... and their number, where they are small.
 pub(crate) const TURN_WRITES_MAX: usize = 4_096;
 
+/// The most bytes of a small write. As many of them as a turn may have fit into its bytes.
+pub(crate) const SMALL_WRITE_BYTES_MAX: usize = TURN_BYTES_MAX / TURN_WRITES_MAX;
+
 /// The interval at which a leader that is awake checks whether its report to placement has changed.
 pub(crate) const REPORT_LOOK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -7,7 +7,7 @@ use dashmap::DashMap;
 use parking_lot::Mutex;
 use types::{Index, Instant, LogPosition, Peer, Region, RegionId, RegionSize, Term};
 
-use crate::operation::MergePart;
+use crate::{operation::MergePart, peer::Crowding};
 
 /// Every region's view, by id.
 #[derive(Default)]
@@ -58,8 +58,7 @@ pub(crate) struct ViewState {
     /// True if a client that also reads from followers has come since the region woke.
     pub(crate) has_replica_readers: bool,
     pub(crate) is_asleep: bool,
-    /// True while more writes wait than the region can carry out in time: new ones are refused at once.
-    pub(crate) is_crowded: bool,
+    pub(crate) crowding: Crowding,
 }
 
 /// A lease as a read worker checks it.
@@ -128,7 +127,7 @@ impl ViewState {
             was_used: false,
             has_replica_readers: false,
             is_asleep: false,
-            is_crowded: false,
+            crowding: Crowding::None,
         }
     }
 

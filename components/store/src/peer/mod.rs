@@ -25,6 +25,7 @@ pub(crate) use self::{
     proposals::ProposedCounts,
     ready::RoundOutput,
     start::{PeerStart, behaviour, options},
+    write_queue::Crowding,
 };
 use crate::{
     Error, Result,

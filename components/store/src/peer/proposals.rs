@@ -10,7 +10,7 @@ use types::{Entry, Index, Instant, LogCommand, Outcome, RegionId, Request, WallT
 
 use super::{
     Peer, Requests,
-    write_queue::{QueuedWrite, WriteQueue},
+    write_queue::{Crowding, QueuedWrite, WriteQueue},
 };
 use crate::{
     Error, Result,
@@ -214,10 +214,9 @@ impl Peer {
         }
     }
 
-    /// Returns whether more writes wait than the region can take in time.
-    pub(crate) fn is_crowded(&self, now: Instant) -> bool {
+    pub(crate) fn crowding(&self, now: Instant) -> Crowding {
         let requests = self.requests.as_deref();
-        requests.is_some_and(|requests| requests.proposals.waiting.is_crowded(now, self.region_id))
+        requests.map_or(Crowding::None, |requests| requests.proposals.waiting.crowding(now, self.region_id))
     }
 
     /// Takes the proposals that these entries commit. If another entry has the index of a proposal, the

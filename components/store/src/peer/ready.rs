@@ -272,10 +272,10 @@ impl Peer {
         let blocked = changes.into_iter().find(|index| *index > applied_index && *index <= commit_index);
         let blocked = blocked.max(self.blocking_region_entry());
         let (me, last, is_asleep) = (self.me, self.group.last(), self.group.is_asleep());
-        let is_crowded = self.is_crowded(now);
+        let crowding = self.crowding(now);
         self.view.update(|view| {
             view.peer = me;
-            view.is_crowded = is_crowded;
+            view.crowding = crowding;
             view.last = last;
             view.is_asleep = is_asleep;
             view.has_replica_readers &= !is_asleep;

@@ -1,13 +1,14 @@
 //! The queue of writes that are not in the log yet.
 //!
 //! An overloaded store can carry out only a part of the requests. These should be the ones whose clients still wait,
-//! and the other clients should soon get a refusal. Three rules achieve this:
+//! and the other clients should soon get a refusal. Four rules achieve this:
 //!
 //! - *Writes wait here, and not behind the log.* A write in the log has to be carried out, however late. So a leader
 //!   proposes nothing while its last proposals take long to be applied, and it proposes only a part of a long queue at
 //!   a time.
 //! - *The newest go first once the queue is slow.* If the oldest went first, each write would be proposed just before
 //!   its time is up, and clients with less patience would all be answered too late.
+//! - *Small writes pass large ones.* They hardly lengthen a turn, so a client with large values shuts out no other.
 //! - *No write waits for long.* After [`QUEUE_TIME_MAX`] it is refused. That is safe, for nothing has happened.
 //!
 //! Writes that wait at the same time are concurrent, so any order of them is linearizable.
@@ -16,14 +17,14 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use types::{Index, Instant, Outcome, RegionId, Request};
+use types::{Command, Index, Instant, Outcome, RegionId, Request};
 
 use crate::{
     Error,
     ledger::Reservation,
     limits::{
-        APPLY_SLOW_AFTER, QUEUE_SLOW_AFTER, QUEUE_TIME_MAX, TURN_BYTES_MAX, TURN_WRITES_MAX,
-        WAITING_BYTES_MAX,
+        APPLY_SLOW_AFTER, QUEUE_SLOW_AFTER, QUEUE_TIME_MAX, SMALL_WRITE_BYTES_MAX, TURN_BYTES_MAX,
+        TURN_WRITES_MAX, WAITING_BYTES_MAX,
     },
     request::{Admitted, Proposal, Responder},
     waiting::{drop_request, is_awaited, refuse_late},
@@ -37,6 +38,25 @@ pub(super) struct QueuedWrite {
     pub(super) size_bytes: usize,
     pub(super) arrived: Instant,
     patience: Option<Duration>,
+}
+
+/// The new writes that a region refuses at once, because it could not carry them out in time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Crowding {
+    #[default]
+    None,
+    LargeWrites,
+    AllWrites,
+}
+
+impl Crowding {
+    pub(crate) fn refuses(self, command: &Command) -> bool {
+        match self {
+            Crowding::None => false,
+            Crowding::LargeWrites => kv::command::size_bytes(command) > SMALL_WRITE_BYTES_MAX,
+            Crowding::AllWrites => true,
+        }
+    }
 }
 
 /// The writes of one region that wait, in the order in which they came.
@@ -59,7 +79,8 @@ impl WriteQueue {
     pub(super) fn push(&mut self, admitted: Admitted) {
         let Admitted { proposal, arrived, size_bytes, reservation } = admitted;
         let Proposal { context, request, responder } = proposal;
-        if self.waiting_bytes + size_bytes > WAITING_BYTES_MAX && !self.writes.is_empty() {
+        let room_for_small = if size_bytes <= SMALL_WRITE_BYTES_MAX { TURN_BYTES_MAX } else { 0 };
+        if self.waiting_bytes + size_bytes > WAITING_BYTES_MAX + room_for_small && !self.writes.is_empty() {
             return responder.reply(Err(Error::busy("too many bytes wait to be proposed")));
         }
         self.waiting_bytes += size_bytes;
@@ -77,14 +98,20 @@ impl WriteQueue {
         }
     }
 
-    /// Returns whether the queue is slow and longer than one turn. With the newest first, the oldest writes would then
-    /// wait in vain, and refusing them late costs what others need.
-    pub(super) fn is_crowded(&self, now: Instant, region_id: RegionId) -> bool {
+    /// Returns the writes to refuse while the queue is slow and longer than one turn. With the newest first, the oldest
+    /// writes would then wait in vain, and refusing them late costs what others need.
+    pub(super) fn crowding(&self, now: Instant, region_id: RegionId) -> Crowding {
         let is_slow =
             |oldest: &QueuedWrite| now.since(oldest.arrived.max(self.paused_at)) >= QUEUE_SLOW_AFTER;
-        region_id != RegionId::PLACEMENT
-            && (self.waiting_bytes > TURN_BYTES_MAX || self.writes.len() > TURN_WRITES_MAX)
-            && self.writes.front().is_some_and(is_slow)
+        if region_id == RegionId::PLACEMENT || !self.writes.front().is_some_and(is_slow) {
+            Crowding::None
+        } else if self.writes.len() > TURN_WRITES_MAX {
+            Crowding::AllWrites
+        } else if self.waiting_bytes > TURN_BYTES_MAX {
+            Crowding::LargeWrites
+        } else {
+            Crowding::None
+        }
     }
 
     /// Notes that the leadership is being handed over. The time until its end, which is near, does not count as
@@ -123,9 +150,11 @@ impl WriteQueue {
         }
     }
 
-    /// Takes as many of the newest or the oldest writes as may be proposed together.
+    /// Takes as many of the newest or the oldest writes as may be proposed together. If only their bytes exceed a turn,
+    /// it takes all small writes too.
     fn take_part(&mut self, is_newest: bool) -> Vec<QueuedWrite> {
-        let part = if self.waiting_bytes <= TURN_BYTES_MAX && self.writes.len() <= TURN_WRITES_MAX {
+        let are_few = self.writes.len() <= TURN_WRITES_MAX;
+        let mut part = if are_few && self.waiting_bytes <= TURN_BYTES_MAX {
             std::mem::take(&mut self.writes)
         } else if is_newest {
             let count = count_of_turn(self.writes.iter().rev());
@@ -134,6 +163,15 @@ impl WriteQueue {
             let rest = self.writes.split_off(count_of_turn(self.writes.iter()));
             std::mem::replace(&mut self.writes, rest)
         };
+        if are_few {
+            for write in std::mem::take(&mut self.writes) {
+                if write.size_bytes <= SMALL_WRITE_BYTES_MAX {
+                    part.push_back(write);
+                } else {
+                    self.writes.push_back(write);
+                }
+            }
+        }
         self.waiting_bytes -= part.iter().map(|write| write.size_bytes).sum::<usize>();
         Vec::from(part)
     }

@@ -10,7 +10,9 @@ use std::{
 
 use bytes::Bytes;
 use store::{Error, Proposal, ReadRequest, RequestContext, Responder, Result};
-use types::{Answer, Command, KeyRange, Outcome, Pair, PlacementTxn, Query, RegionId, Request, Term};
+use types::{
+    Answer, Command, CompareAndSwap, KeyRange, Outcome, Pair, PlacementTxn, Query, RegionId, Request, Term,
+};
 
 use crate::{
     FIRST,
@@ -159,6 +161,35 @@ fn a_write_of_a_crowded_region_is_refused_at_once() {
     cluster.advance(Duration::from_millis(400));
     assert!(waiting.iter().all(|write| is_busy(write)), "their time is over");
     assert!(!is_refused_at_once(&mut cluster), "there is room again");
+}
+
+#[test]
+fn small_writes_pass_a_crowd_of_large_ones() {
+    let mut cluster = Cluster::with_much_memory();
+    let client = Client::default();
+    let put_large = |cluster: &Cluster, key: &'static str| {
+        client.write(cluster, Command::Put(Pair { value: vec![7; 512 << 10].into(), ..pair(key) }))
+    };
+    cluster.hang(FIRST, "log-writer");
+    client.put(&cluster, "a");
+    cluster.settle();
+    let oldest = put_large(&cluster, "b");
+    // This swap succeeds only if it passes the older put.
+    let swap = CompareAndSwap { key: "b".into(), expected: None, replacement: None, ttl_seconds: 0 };
+    let buried = client.write(&cluster, Command::CompareAndSwap(swap));
+    let more_than_a_turn = [(); 8].map(|()| put_large(&cluster, "c"));
+    cluster.advance(Duration::from_millis(100));
+    client.put(&cluster, "the region sees now that its queue is slow");
+    cluster.settle();
+
+    assert!(is_busy(&put_large(&cluster, "d")));
+    let late = client.put(&cluster, "e");
+    cluster.resume(FIRST, "log-writer");
+    cluster.settle();
+    assert_eq!(answer_of(&buried), Ok(Outcome::Swapped { is_swapped: true, previous: None }));
+    for answer in more_than_a_turn.iter().chain([&oldest, &late]) {
+        assert_eq!(answer_of(answer), Ok(Outcome::Done));
+    }
 }
 
 #[test]
