@@ -36,6 +36,9 @@ use crate::access::{Caller, Change, Rule};
 /// The calls whose requests are streams of messages.
 const STREAMS: [&str; 3] = ["/tikvpb.Tikv/BatchCommands", "/pdpb.PD/Tso", "/pdpb.PD/QueryRegion"];
 
+/// The memory of a call before its first message: its task, its stream, and their buffers.
+const CALL_BYTES: usize = 17 << 10;
+
 /// The service for other stores.
 const TRANSPORT: &str = "/sheaf.raft.v1.StoreTransport/";
 
@@ -105,8 +108,9 @@ impl Guard {
         Some(change)
     }
 
-    /// Wraps the body of a request, so that its bytes are counted while they arrive.
-    fn count<B>(&self, mut request: Request<B>) -> Request<Body>
+    /// Wraps the body of a request, so that its bytes are counted while they arrive. Returns `None` if there is no room for
+    /// another call.
+    fn count<B>(&self, mut request: Request<B>) -> Option<Request<Body>>
     where
         B: HttpBody<Data = Bytes> + Send + Unpin + 'static,
         B::Error: Into<axum::BoxError>,
@@ -115,16 +119,17 @@ impl Guard {
         let path = request.uri().path();
         // The services would read the body of any method.
         if request.method() != Method::POST {
-            return request.map(|_| Body::empty());
+            return Some(request.map(|_| Body::empty()));
         }
         // Frames of other stores never wait for room, because they bring the acknowledgements that free it. A stranger
         // reserves none: it reaches only the health check, whose messages are tiny.
         if path == LANE || !self.caller.is_welcome() {
-            return request.map(Body::new);
+            return Some(request.map(Body::new));
         }
         let messages = if STREAMS.contains(&path) { Messages::Many } else { Messages::One };
-        let held = self.memory.hold(Account::Requests);
-        request.map(|body| Body::new(ArrivingBody::new(body, messages, held)))
+        let mut held = self.memory.hold(Account::Requests);
+        // A client can begin thousands of calls before it sends the first byte of a message.
+        held.grow(CALL_BYTES).then(|| request.map(|body| Body::new(ArrivingBody::new(body, messages, held))))
     }
 }
 
@@ -141,13 +146,17 @@ where
         Service::<Request<Body>>::poll_ready(&mut self.router, context)
     }
 
-    fn call(&mut self, mut request: Request<B>) -> Self::Future {
+    fn call(&mut self, request: Request<B>) -> Self::Future {
         let rule = Rule::of(request.uri().path());
         if let Some(refusal) = self.refusal(&request, rule) {
             return std::future::ready(Ok(refusal)).boxed();
         }
+        let Some(mut request) = self.count(request) else {
+            let busy = Status::unavailable("the store is busy: too many calls wait for their messages");
+            return std::future::ready(Ok(busy.into_http())).boxed();
+        };
         let change = self.introduce(&mut request, rule);
-        let answering = self.router.call(self.count(request));
+        let answering = self.router.call(request);
         let (memory, unread) = (Arc::clone(&self.memory), Arc::clone(&self.unread));
         answering
             .map(move |answer| {
