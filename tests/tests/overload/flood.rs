@@ -36,6 +36,8 @@ pub(crate) struct Flood {
     pub(crate) requests_at_once: usize,
     /// The clients repeat their requests until this time has passed and the stores have served one.
     pub(crate) time: Duration,
+    /// The memory that a store may use beyond the usual bound.
+    pub(crate) slack_bytes: u64,
 }
 
 impl Flood {
@@ -50,7 +52,8 @@ impl Flood {
             clients.push(stores);
         }
         let leader = cluster.leader().await?;
-        let watch = Watch::start(cluster).await?;
+        let mut watch = Watch::start(cluster).await?;
+        watch.memory_bytes_max += self.slack_bytes;
         let (began, counts) = (Instant::now(), RefCell::new(BTreeMap::<_, u32>::new()));
         let repeat = async |stores: &[Store]| {
             let mut at = leader;

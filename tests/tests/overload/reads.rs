@@ -42,7 +42,7 @@ async fn twenty_checksums_at_once_hold_up_no_other_client() -> Result<()> {
     let context = context_of(&cluster, "pair-").await?;
     let ranges = vec![KeyRange::default()];
     let request = RawChecksumRequest { context, ranges, ..RawChecksumRequest::default() };
-    let flood = Flood { client_count: 20, requests_at_once: 1, time: Duration::ZERO };
+    let flood = Flood { client_count: 20, requests_at_once: 1, time: Duration::ZERO, slack_bytes: 0 };
     flood
         .run(&cluster, async |mut store| {
             Ok(store.raw_checksum(request.clone()).await?.into_inner().region_error)
@@ -56,7 +56,7 @@ async fn fifty_scanners_hold_up_no_other_client() -> Result<()> {
     fill(&cluster, 11_000, 1_000).await?;
     let context = context_of(&cluster, "pair-").await?;
     let request = RawScanRequest { context, limit: 10_240, ..RawScanRequest::default() };
-    let flood = Flood { client_count: 50, requests_at_once: 1, time: FLOOD_TIME };
+    let flood = Flood { client_count: 50, requests_at_once: 1, time: FLOOD_TIME, slack_bytes: 0 };
     flood
         .run(&cluster, async |mut store| Ok(store.raw_scan(request.clone()).await?.into_inner().region_error))
         .await

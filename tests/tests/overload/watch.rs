@@ -34,6 +34,7 @@ pub(crate) struct Watch {
     /// The other client stops when this is dropped.
     running: oneshot::Sender<()>,
     other_client: JoinHandle<Result<(u32, Duration)>>,
+    pub(crate) memory_bytes_max: u64,
 }
 
 /// Starts stores with little memory.
@@ -57,7 +58,7 @@ impl Watch {
             })
         });
         begun.await.context("the other client could not begin")?;
-        Ok(Watch { running, other_client })
+        Ok(Watch { running, other_client, memory_bytes_max: MEMORY_BYTES_MAX })
     }
 
     /// Runs `attack` to its end, and checks that the stores and the other client are hardly affected.
@@ -67,21 +68,21 @@ impl Watch {
         attack: impl Future<Output = Result<T>>,
     ) -> Result<T> {
         let outcome = attack.await?;
-        let mut memory_bytes_max = 0;
+        let mut peak_bytes = 0;
         for at in 0..cluster.addresses().len() {
-            let peak_bytes =
+            let store_bytes =
                 cluster.peak_memory_bytes(at).with_context(|| format!("store {at} has ended"))?;
-            memory_bytes_max = memory_bytes_max.max(peak_bytes);
+            peak_bytes = peak_bytes.max(store_bytes);
         }
         drop(self.running);
         let (count, longest) = self.other_client.await.context("the other client panicked")??;
         let test = std::thread::current().name().unwrap_or_default().to_owned();
         println!(
             "{test}: peak memory {} MiB; the other client made {count} requests, longest wait {} ms",
-            memory_bytes_max >> 20,
+            peak_bytes >> 20,
             longest.as_millis()
         );
-        ensure!(memory_bytes_max < MEMORY_BYTES_MAX, "a store took {} MiB", memory_bytes_max >> 20);
+        ensure!(peak_bytes < self.memory_bytes_max, "a store took {} MiB", peak_bytes >> 20);
         ensure!(longest < WAIT_MAX, "the other client waited for {longest:?}");
         ensure!(count > 0, "the other client was not served");
         Ok(outcome)

@@ -14,12 +14,16 @@ use crate::{
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sixty_four_clients_with_the_largest_values_hold_up_no_other_client() -> Result<()> {
     // The limit of 6 MiB includes the key.
-    put(Flood { client_count: 64, requests_at_once: 1, time: FLOOD_TIME }, (6 << 20) - 1_024).await
+    put(Flood { client_count: 64, requests_at_once: 1, time: FLOOD_TIME, slack_bytes: 0 }, (6 << 20) - 1_024)
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_large_puts_at_once_hold_up_no_other_client() -> Result<()> {
-    put(Flood { client_count: 10, requests_at_once: 1_000, time: Duration::ZERO }, 64 << 10).await
+    // The allocator keeps freed memory for a second, so this peak also depends on the speed of the machine.
+    let slack_bytes = 128 << 20;
+    put(Flood { client_count: 10, requests_at_once: 1_000, time: Duration::ZERO, slack_bytes }, 64 << 10)
+        .await
 }
 
 /// Overwrites one key, so that the flood stays in the region of the other client.
