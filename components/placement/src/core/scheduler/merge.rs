@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use types::{Goal, RegionId, StoreId};
+use types::{Goal, Region, RegionId, StoreId};
 
 use super::{Goals, Picture, RegionSummary, movable::takes_part, repair::voters_of};
 
@@ -12,6 +12,7 @@ pub(super) fn merge(picture: &mut Picture<'_>, goals: &mut Goals) {
         return;
     }
     let mut regions = std::mem::take(&mut picture.regions).into_iter().peekable();
+    let mut steady_before: Option<&Region> = None;
     while let Some(left) = regions.next() {
         match regions.next_if(|right| picture.budget > 0 && may_merge(picture, &left, right)) {
             // Levelling leaves the pair alone even if it has to wait.
@@ -20,9 +21,28 @@ pub(super) fn merge(picture: &mut Picture<'_>, goals: &mut Goals) {
                 picture.budget -= usize::from(goal.is_some());
                 goals.extend(goal);
             }
-            None => picture.regions.push(left),
+            None => {
+                let steady_after = regions.peek().filter(|next| next.is_healthy()).map(|next| next.region);
+                let is_awaiting = awaits_neighbour(picture, &left, [steady_before, steady_after]);
+                steady_before = left.is_healthy().then_some(left.region);
+                picture.regions.extend((!is_awaiting).then_some(left));
+            }
         }
     }
+}
+
+/// Returns whether a region that could merge has a neighbour that is changing, and so is none of the `steady` regions. That
+/// neighbour may be on its way here. If levelling moved the region meanwhile, the neighbour would follow it for ever.
+fn awaits_neighbour(
+    picture: &Picture<'_>,
+    summary: &RegionSummary<'_>,
+    steady: [Option<&Region>; 2],
+) -> bool {
+    let (region, [before, after]) = (summary.region, steady);
+    let is_left_steady = region.range.start_key.is_empty() || before.is_some_and(|it| it.is_left_of(region));
+    let is_right_steady = region.range.end_key.is_empty() || after.is_some_and(|it| region.is_left_of(it));
+    let is_small = summary.size_bytes.is_some_and(|size_bytes| size_bytes <= picture.merge_bytes_max);
+    summary.is_cold && is_small && !(is_left_steady && is_right_steady)
 }
 
 fn may_merge(picture: &Picture<'_>, left: &RegionSummary<'_>, right: &RegionSummary<'_>) -> bool {
