@@ -141,8 +141,7 @@ fn splits() -> Vec<Message> {
     [full, named].into_iter().chain(evenly).map(Message::Split).collect()
 }
 
-#[test]
-fn requests_come_back() {
+fn full_report() -> StoreReport {
     let lead = LeaderReport {
         region: region(7),
         leader: region(7).peers[0],
@@ -151,7 +150,7 @@ fn requests_come_back() {
         pending_peers: vec![PeerId(13)],
         size: RegionSize { size_bytes: 14, key_count: 15 },
     };
-    let report = StoreReport {
+    StoreReport {
         used_regions: vec![RegionId(7)],
         record: record(1),
         number: 3,
@@ -167,7 +166,11 @@ fn requests_come_back() {
             peer_id: PeerId(14),
             epoch: Epoch { conf_version: 5, version: 6 },
         }],
-    };
+    }
+}
+
+#[test]
+fn requests_come_back() {
     let key = Bytes::from_static(b"\x00key");
     let calls = [
         AllocateTimestamps { count: 4 }.into(),
@@ -211,7 +214,7 @@ fn requests_come_back() {
         ListOperations { region_id: None }.into(),
         ScatterRequest { region_ids: vec![RegionId(3), RegionId(4)], group: "table".to_owned() }.into(),
     ];
-    let requests = calls.into_iter().map(Request::Call).chain([Request::Report(Box::new(report))]);
+    let requests = calls.into_iter().map(Request::Call).chain([Request::Report(Box::new(full_report()))]);
     for message in requests.map(Message::ToHost).chain(splits()) {
         assert_eq!(decode_request(encode_request(message.clone())), Ok(message));
     }
