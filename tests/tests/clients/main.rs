@@ -71,6 +71,8 @@ impl Program {
 }
 
 async fn transfer_leader(cluster: &Cluster) -> Result<()> {
+    // Levelling could hand the region back before the test has seen its new leader.
+    cluster.set_balancing(false).await?;
     let leader_at = cluster.leader().await?;
     let region = cluster.first_region().await?;
     let old = region.leader.context("a leader")?.store_id;
@@ -84,7 +86,8 @@ async fn transfer_leader(cluster: &Cluster) -> Result<()> {
         ensure!(leader.store_id != old);
         Ok(())
     })
-    .await
+    .await?;
+    cluster.set_balancing(true).await
 }
 
 /// Runs a client program through all faults. It scans the thousand keys `PREFIX/span-NNNN` all the time, while their
