@@ -27,11 +27,16 @@ pub fn decode_command(payload: Bytes) -> Result<LogCommand> {
 
 impl From<LogCommand> for wire::LogCommand {
     fn from(command: LogCommand) -> wire::LogCommand {
+        let mut last = None;
+        let encode = |request: Request| {
+            let previous = std::mem::replace(&mut last, request.session);
+            encode_request(request, previous)
+        };
         wire::LogCommand {
             version: VERSION,
             wall_millis: command.wall.0,
             session_horizon_millis: command.session_horizon.0,
-            requests: command.requests.into_iter().map(wire::Request::from).collect(),
+            requests: command.requests.into_iter().map(encode).collect(),
         }
     }
 }
@@ -44,7 +49,10 @@ impl TryFrom<wire::LogCommand> for LogCommand {
             let number = command.version.into();
             return Err(Error::UnknownNumber { message: "LogCommand", field: "version", number });
         }
-        let requests = command.requests.into_iter().map(Request::try_from).collect::<Result<_>>()?;
+        let mut requests: Vec<Request> = Vec::with_capacity(command.requests.len());
+        for request in command.requests {
+            requests.push(decode_request(request, requests.last().and_then(|previous| previous.session))?);
+        }
         Ok(LogCommand {
             wall: WallTime(command.wall_millis),
             session_horizon: WallTime(command.session_horizon_millis),
@@ -53,19 +61,35 @@ impl TryFrom<wire::LogCommand> for LogCommand {
     }
 }
 
-impl From<Request> for wire::Request {
-    fn from(request: Request) -> wire::Request {
-        wire::Request { session: request.session.map(Into::into), command: Some(request.command.into()) }
-    }
+/// Converts a request. A client's writes mostly follow one another, and then four bytes replace a stamp of twenty.
+fn encode_request(request: Request, previous: Option<SessionStamp>) -> wire::Request {
+    let steps = previous.zip(request.session).and_then(|(previous, stamp)| steps_between(previous, stamp));
+    let session = request.session.filter(|_| steps.is_none()).map(Into::into);
+    let (sequence_step, mark_step) = steps.unwrap_or_default();
+    wire::Request { session, sequence_step, mark_step, command: Some(request.command.into()) }
 }
 
-impl TryFrom<wire::Request> for Request {
-    type Error = Error;
+/// Returns the steps of sequence number and low-water mark, if they can stand for `stamp`.
+fn steps_between(previous: SessionStamp, stamp: SessionStamp) -> Option<(i32, i32)> {
+    let step = |from: u64, to: u64| i32::try_from(to.checked_signed_diff(from)?).ok();
+    let steps =
+        (step(previous.sequence, stamp.sequence)?, step(previous.low_water_mark, stamp.low_water_mark)?);
+    (stamp.client_id == previous.client_id && !stamp.is_part && steps.0 != 0).then_some(steps)
+}
 
-    fn try_from(request: wire::Request) -> Result<Request> {
-        let command = required(request.command, "Request", "a known command")?.try_into()?;
-        Ok(Request { session: request.session.map(Into::into), command })
+fn decode_request(request: wire::Request, previous: Option<SessionStamp>) -> Result<Request> {
+    let command = required(request.command, "Request", "a known command")?.try_into()?;
+    if request.sequence_step == 0 {
+        return Ok(Request { session: request.session.map(Into::into), command });
     }
+    let previous = required(previous, "Request", "a stamp before its step")?;
+    let stamp = SessionStamp {
+        client_id: previous.client_id,
+        sequence: previous.sequence.wrapping_add_signed(request.sequence_step.into()),
+        low_water_mark: previous.low_water_mark.wrapping_add_signed(request.mark_step.into()),
+        is_part: false,
+    };
+    Ok(Request { session: Some(stamp), command })
 }
 
 impl From<Command> for wire::request::Command {
@@ -209,6 +233,37 @@ mod tests {
         assert_eq!(decode_command(encode_command(command.clone())), Ok(command));
         let empty = LogCommand { wall: WallTime(0), session_horizon: WallTime(0), requests: Vec::new() };
         assert_eq!(decode_command(encode_command(empty.clone())), Ok(empty));
+    }
+
+    fn deletions(stamps: impl IntoIterator<Item = Option<SessionStamp>>) -> LogCommand {
+        let delete = |session| Request { session, command: Command::Delete { key: "k".into() } };
+        let requests = stamps.into_iter().map(delete).collect();
+        LogCommand { wall: WallTime(0), session_horizon: WallTime(0), requests }
+    }
+
+    #[test]
+    fn any_stamp_may_follow_any_other() {
+        let numbers = [0, 1, 2, 1 << 31, (1 << 31) + 1, u64::MAX];
+        let mut stamps = vec![None];
+        for (sequence, low_water_mark) in numbers.iter().flat_map(|a| numbers.map(|b| (*a, b))) {
+            for (client_id, is_part) in [(1, false), (1, true), (2, false)] {
+                stamps.push(Some(SessionStamp { client_id, sequence, low_water_mark, is_part }));
+            }
+        }
+        let command = deletions(stamps.iter().flat_map(|a| stamps.iter().flat_map(|b| [*a, *b])));
+        assert_eq!(decode_command(encode_command(command.clone())), Ok(command));
+    }
+
+    #[test]
+    fn the_next_write_of_a_session_adds_four_bytes() {
+        let stamp = |sequence| {
+            Some(SessionStamp { client_id: 9, sequence, low_water_mark: sequence - 2, is_part: false })
+        };
+        let first = encode_command(deletions([stamp(5)]));
+        let both = encode_command(deletions([stamp(5), stamp(6)]));
+        assert_eq!(both[first.len()..], [0x1a, 9, 0x22, 3, 0x0a, 1, b'k', 0x48, 2, 0x50, 2]);
+        let alone = Bytes::from([&[0x08, 1], &both[first.len()..]].concat());
+        assert!(matches!(decode_command(alone), Err(Error::Missing { message: "Request", .. })));
     }
 
     /// Compares with the bytes that existing logs hold. If they change, the version must change.

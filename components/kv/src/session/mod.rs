@@ -139,15 +139,14 @@ impl Sessions {
         round: &mut Round,
     ) -> Result<Outcome> {
         stamp.check()?;
-        // Before all else: a known answer may be that of a part which this region has kept of a divided command.
-        command::bounds(command).check_within(scope.region_id, scope.range)?;
-        match self.by_client.get(&stamp.client_id) {
-            None => self.check_unknown(stamp, scope.clock)?,
-            Some(session) => {
-                if let Some(answer) = session.find_answer(stamp.sequence, command)? {
-                    return Ok(answer);
-                }
-            }
+        let known = match self.by_client.get(&stamp.client_id) {
+            None => self.check_unknown(stamp, scope.clock).map(|()| None),
+            Some(session) => session.find_answer(stamp.sequence, command),
+        };
+        if let Some(known) = known.transpose() {
+            // The keys come first: a known answer may be that of a part which this region has kept of a divided command.
+            command::bounds(command).check_within(scope.region_id, scope.range)?;
+            return Ok(known?);
         }
         let outcome = command::apply(command, scope, engine, round)?;
         self.record(stamp, command, &outcome, scope.clock, round);
@@ -187,9 +186,9 @@ impl Sessions {
         }
         if low_water_mark > session.effective.low_water_mark() {
             session.effective.raise(low_water_mark);
-            let open = session.kept.split_off(&low_water_mark);
-            let answers = std::mem::replace(&mut session.kept, open);
-            delete_answers(region_id, client_id, &answers, round);
+            while let Some(answer) = session.kept.first_entry().filter(|it| *it.key() < low_water_mark) {
+                delete_row(region_id, client_id, answer.remove_entry().0, round);
+            }
         }
         let answer = if let Outcome::Swapped { is_swapped: false, previous } = outcome {
             let is_small = previous.as_ref().is_none_or(|value| value.len() <= ANSWER_KEPT_BYTES_MAX);
@@ -231,8 +230,9 @@ impl Sessions {
         let (region_id, known_id) = (self.region_id, self.forgotten_id);
         for (client_id, session) in self.by_client.extract_if(.., |_, session| is_over(session.clock)) {
             self.forgotten_id = self.forgotten_id.max(client_id);
-            delete_answers(region_id, client_id, &session.kept, round);
-            round.batch_mut().delete(&[&keys::session_key(region_id, SessionRow { client_id, sequence: 0 })]);
+            for sequence in session.kept.into_keys().chain([0]) {
+                delete_row(region_id, client_id, sequence, round);
+            }
         }
         if self.forgotten_id > known_id {
             let key = keys::session_key(region_id, FORGOTTEN);
@@ -340,9 +340,6 @@ fn effect_of(command: &Command) -> Outcome {
     }
 }
 
-fn delete_answers(region_id: RegionId, client_id: u64, answers: &BTreeMap<u64, Kept>, round: &mut Round) {
-    for sequence in answers.keys() {
-        let row = SessionRow { client_id, sequence: *sequence };
-        round.batch_mut().delete(&[&keys::session_key(region_id, row)]);
-    }
+fn delete_row(region_id: RegionId, client_id: u64, sequence: u64, round: &mut Round) {
+    round.batch_mut().delete(&[&keys::session_key(region_id, SessionRow { client_id, sequence })]);
 }
