@@ -50,7 +50,8 @@ impl KeyRange {
     /// Returns whether `key` lies inside.
     #[must_use]
     pub fn contains_key(&self, key: &[u8]) -> bool {
-        self.start_key.as_ref() <= key && self.end().is_behind(key)
+        // An empty key points to no memory, and `memcmp` with AVX-512 takes ten times as long for that.
+        (self.start_key.is_empty() || self.start_key.as_ref() <= key) && self.end().is_behind(key)
     }
 
     /// Returns whether every key of `other` lies inside. An empty `other` lies inside everything.
