@@ -135,6 +135,12 @@ impl World {
         self.hosts[id.0].disk_health = DiskHealth::Hangs;
     }
 
+    /// Makes the next round of a machine's applier take `length`.
+    pub fn stall_applier(&mut self, id: HostId, length: Duration) {
+        self.note(format_args!("host {}: the applier stalls for {length:?}", id.0));
+        self.hosts[id.0].disk_health = DiskHealth::StallsApplier(length);
+    }
+
     /// Makes the syncs of a disk take up to `longest`. `None` restores their normal speed.
     pub fn slow_disk(&mut self, id: HostId, longest: Option<Duration>) {
         self.note(format_args!("host {}: syncs take up to {longest:?}", id.0));

@@ -72,7 +72,10 @@ pub(crate) enum DiskHealth {
     Good,
     /// A sync takes up to this long, and a write of data up to [`STALL_FACTOR`] times as long.
     Slow(Duration),
+    /// The next sync hangs.
     Hangs,
+    /// The next write of data takes this long.
+    StallsApplier(Duration),
 }
 
 impl Host {
@@ -107,7 +110,12 @@ impl Host {
         match (work, self.disk_health) {
             (Work::Compute, _)
             | (Work::Sync | Work::Apply, DiskHealth::Good)
+            | (Work::Sync, DiskHealth::StallsApplier(_))
             | (Work::Apply, DiskHealth::Hangs) => healthy,
+            (Work::Apply, DiskHealth::StallsApplier(length)) => {
+                self.disk_health = DiskHealth::Good;
+                length
+            }
             (Work::Apply, DiskHealth::Slow(longest)) => {
                 rng.skewed(healthy, STALL_FACTOR * longest.max(healthy))
             }
@@ -128,7 +136,9 @@ impl Host {
             {
                 rng.skewed(Duration::from_millis(1), STALL_FACTOR * longest)
             }
-            DiskHealth::Good | DiskHealth::Slow(_) | DiskHealth::Hangs => Duration::ZERO,
+            DiskHealth::Good | DiskHealth::Slow(_) | DiskHealth::Hangs | DiskHealth::StallsApplier(_) => {
+                Duration::ZERO
+            }
         }
     }
 }

@@ -1,8 +1,61 @@
 //! Appliers, flushes and ingestions that take seconds.
 
+use placement::{ChangeRequest, RegionChange};
+use store::AdminAction;
+use types::Goal;
+
 use super::*;
 
-/// A leader that has not applied a split may have to send a snapshot to a peer that was added behind the split.
+/// A snapshot of this leader would be older than the split, in which the new peer's store has no part.
+#[test]
+fn a_leader_that_has_not_applied_a_split_meets_a_peer_that_was_added_behind_it() -> Result<(), Violation> {
+    // A store whose applier stalls for longer than this leads nothing.
+    let config = store::Config { election_timeout: Duration::from_secs(3), ..store::Config::default() };
+    for seed in SEEDS {
+        let mut scene = begin_in(machines(seed, 4, config.clone()), seed, 1)?;
+        let (first, picture) = scene.world.leader_of(RegionId::FIRST).expect("the region has a leader");
+        let before = picture.region.expect("a leader has data");
+        let mut stores = scene.world.stores().into_iter();
+        let outsider = stores.find(|id| before.find_peer_on(*id).is_none()).expect("there are four stores");
+        let heir = before.peers.iter().find(|peer| peer.id != picture.peer.id).expect("a follower").store_id;
+        let [heir_host, new_host] = [heir, outsider].map(|id| scene.world.host_of(id).expect("a machine"));
+
+        scene.world.stall_applier(heir_host, Duration::from_millis(2_500));
+        pass(&mut scene, Duration::from_millis(100))?;
+        for _ in 0..5 {
+            scene.operator.split(&mut scene.world);
+            pass(&mut scene, Duration::from_millis(60))?;
+        }
+        // The new peer must not get its snapshot from the first leader.
+        set_cut_off(&mut scene, new_host, true);
+        let add = ChangeRequest::new(RegionId::FIRST, RegionChange::AddLearner(outsider));
+        scene.world.call(Site::Operator, first, CallBody::Placement(add.into()));
+        pass(&mut scene, Duration::from_millis(300))?;
+        let transfer = AdminAction::Goal { goal: Goal::led_on(heir), epoch: None, change_id: 0 };
+        scene.world.call(Site::Operator, first, CallBody::Admin(RegionId::FIRST, transfer));
+        pass(&mut scene, Duration::from_millis(100))?;
+        set_cut_off(&mut scene, new_host, false);
+        pass(&mut scene, Duration::from_millis(800))?;
+
+        let applied = |host| scene.world.store(host)?.region(RegionId::FIRST)?.region;
+        let (old, new) = (applied(heir_host).expect("data"), applied(first).expect("data"));
+        assert_eq!(
+            (leader(&scene, RegionId::FIRST), old.epoch),
+            (Some(heir_host), before.epoch),
+            "seed {seed}"
+        );
+        assert!(new.range != before.range && new.find_peer_on(outsider).is_some(), "seed {seed}: {new:?}");
+        pass(&mut scene, Duration::from_secs(10))?;
+        let newcomer = scene.world.store(new_host).and_then(|store| store.region(RegionId::FIRST)?.region);
+        assert!(
+            newcomer.is_some_and(|region| region.range != before.range),
+            "seed {seed}: the peer is stuck"
+        );
+        recover(&mut scene)?;
+    }
+    Ok(())
+}
+
 #[test]
 fn regions_split_and_move_while_appliers_are_slow() -> Result<(), Violation> {
     for seed in SEEDS {
