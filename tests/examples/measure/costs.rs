@@ -38,31 +38,36 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     compare("sessions, puts over 1,000 regions", &sides, true, options.turns).await
 }
 
-/// Prints the geometric means of both throughputs, and their ratio with its 95 % confidence interval.
+/// Prints the medians of both throughputs, and the median ratio with its 95 % confidence interval. A mean would depend on
+/// the few turns that meet a flush.
 async fn compare(name: &str, sides: &[Target; 2], is_put: bool, turns: u32) -> Result<()> {
     for side in sides {
         side.drive(IN_FLIGHT, is_put, WARM_UP).await?;
     }
-    let (mut random, mut log_rates) = (Random::new(1), Vec::new());
+    let (mut random, mut rates) = (Random::new(1), Vec::new());
     for _ in 0..turns {
         // A fixed order could fall into step with the stores' flushes.
         let (first, mut pair) = (random.place(2), [0.0; 2]);
         for at in [first, 1 - first] {
             let began = Instant::now();
             let count = sides[at].drive(IN_FLIGHT, is_put, TURN).await?.len();
-            pair[at] = (count as f64 / began.elapsed().as_secs_f64()).ln();
+            pair[at] = count as f64 / began.elapsed().as_secs_f64();
         }
-        log_rates.push(pair);
+        rates.push(pair);
     }
-    let turns = f64::from(turns);
-    let [without, with] = [0, 1].map(|at| log_rates.iter().map(|pair| pair[at]).sum::<f64>() / turns);
-    let squares: f64 = log_rates.iter().map(|pair| (pair[1] - pair[0] - (with - without)).powi(2)).sum();
-    let margin = 1.96 * (squares / (turns - 1.0) / turns).sqrt();
-    let [low, ratio, high] = [-margin, 0.0, margin].map(|shift| (with - without + shift).exp());
+    let sorted = |figure: fn(&[f64; 2]) -> f64| {
+        let mut figures: Vec<_> = rates.iter().map(figure).collect();
+        figures.sort_by(f64::total_cmp);
+        figures
+    };
+    let (without, with, ratios) =
+        (sorted(|pair| pair[0]), sorted(|pair| pair[1]), sorted(|pair| pair[1] / pair[0]));
+    // The number of ratios below the true median is binomial, with a standard deviation of half the root.
+    let (middle, margin) = (ratios.len() / 2, ratios.len().isqrt() + 1);
+    let [low, ratio, high] = [middle - margin, middle, middle + margin].map(|at| ratios[at]);
     println!(
         "{name}: {:.0}/s without, {:.0}/s with, ratio {ratio:.3} ({low:.3} to {high:.3})",
-        without.exp(),
-        with.exp()
+        without[middle], with[middle]
     );
     Ok(())
 }
