@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use tests::{Cluster, Options, Verb, eventually};
 use tokio::process::{Child, Command};
 
-use crate::END_TIMEOUT;
+use crate::{DONE, END_TIMEOUT, REFUSED};
 
 /// Starts a store, which ends when it is dropped.
 fn start(folder: &Path, address: &str, flag: &str) -> Result<Child> {
@@ -41,6 +41,25 @@ async fn a_dry_init_checks_the_stores_and_founds_nothing() -> Result<()> {
     }
     prints(&format!("init --addr {first}"), 0, "is initialized").await?;
     prints(&format!("init --addr {first} --keys keyspaces --dry-run"), 5, "never changes").await
+}
+
+/// `script` gives the command a terminal, and types the answer.
+#[tokio::test]
+async fn a_terminal_asks_before_a_change_and_only_yes_makes_it() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    let client = cluster.client().await?;
+    client.put("key", "value").await?;
+    let delete = format!("{} key delete key", tests::binary()?.display());
+    for (answer, code, is_kept) in [("", REFUSED, true), ("no", REFUSED, true), ("Y", DONE, false)] {
+        let mut command = Command::new("sh");
+        command
+            .args(["-c", &format!("echo {answer} | script --quiet --return --command '{delete}' /dev/null")]);
+        let ended = command.env("SHEAF_CLUSTER", cluster.addresses().join(",")).output().await?;
+        let text = String::from_utf8(ended.stdout)?;
+        ensure!(text.contains("[y/N]") && ended.status.code() == code, "{answer:?}: {text}");
+        ensure!(client.get("key").await?.is_some() == is_kept, "{answer:?}: {text}");
+    }
+    Ok(())
 }
 
 #[tokio::test]
