@@ -214,9 +214,10 @@ impl Peer {
         }
     }
 
-    pub(crate) fn crowding(&self, now: Instant) -> Crowding {
-        let requests = self.requests.as_deref();
-        requests.map_or(Crowding::None, |requests| requests.proposals.waiting.crowding(now, self.region_id))
+    pub(crate) fn judge_crowding(&mut self, now: Instant) -> Crowding {
+        let requests = self.requests.as_deref_mut();
+        requests
+            .map_or(Crowding::None, |requests| requests.proposals.waiting.judge_crowding(now, self.region_id))
     }
 
     /// Takes the proposals that these entries commit. If another entry has the index of a proposal, the

@@ -272,7 +272,7 @@ impl Peer {
         let blocked = changes.into_iter().find(|index| *index > applied_index && *index <= commit_index);
         let blocked = blocked.max(self.blocking_region_entry());
         let (me, last, is_asleep) = (self.me, self.group.last(), self.group.is_asleep());
-        let crowding = self.crowding(now);
+        let crowding = self.judge_crowding(now);
         self.view.update(|view| {
             view.peer = me;
             view.crowding = crowding;

@@ -40,6 +40,12 @@ pub(super) struct QueuedWrite {
     patience: Option<Duration>,
 }
 
+impl QueuedWrite {
+    fn is_small(&self) -> bool {
+        self.size_bytes <= SMALL_WRITE_BYTES_MAX
+    }
+}
+
 /// The new writes that a region refuses at once, because it could not carry them out in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Crowding {
@@ -66,6 +72,8 @@ pub(super) struct WriteQueue {
     waiting_bytes: usize,
     /// The last time at which a hand-over of the leadership kept them waiting.
     paused_at: Instant,
+    /// Until this time the queue counts as slow, because it was recently crowded.
+    crowded_until: Instant,
     /// The last entry of each turn that is not applied yet, with the time of its proposal.
     turns: VecDeque<(Index, Instant)>,
 }
@@ -100,18 +108,25 @@ impl WriteQueue {
 
     /// Returns the writes to refuse while the queue is slow and longer than one turn. With the newest first, the oldest
     /// writes would then wait in vain, and refusing them late costs what others need.
-    pub(super) fn crowding(&self, now: Instant, region_id: RegionId) -> Crowding {
+    ///
+    /// While an overload lasts, the length alone decides. Otherwise the queue would take every write for another
+    /// [`QUEUE_SLOW_AFTER`] each time that it has drained.
+    pub(super) fn judge_crowding(&mut self, now: Instant, region_id: RegionId) -> Crowding {
         let is_slow =
             |oldest: &QueuedWrite| now.since(oldest.arrived.max(self.paused_at)) >= QUEUE_SLOW_AFTER;
-        if region_id == RegionId::PLACEMENT || !self.writes.front().is_some_and(is_slow) {
-            Crowding::None
-        } else if self.writes.len() > TURN_WRITES_MAX {
+        let is_slow = now < self.crowded_until || self.writes.front().is_some_and(is_slow);
+        if region_id == RegionId::PLACEMENT || !is_slow {
+            return Crowding::None;
+        }
+        let crowding = if self.writes.len() > TURN_WRITES_MAX {
             Crowding::AllWrites
         } else if self.waiting_bytes > TURN_BYTES_MAX {
             Crowding::LargeWrites
         } else {
-            Crowding::None
-        }
+            return Crowding::None;
+        };
+        self.crowded_until = now + QUEUE_TIME_MAX;
+        crowding
     }
 
     /// Notes that the leadership is being handed over. The time until its end, which is near, does not count as
@@ -163,9 +178,9 @@ impl WriteQueue {
             let rest = self.writes.split_off(count_of_turn(self.writes.iter()));
             std::mem::replace(&mut self.writes, rest)
         };
-        if are_few {
+        if are_few && self.writes.iter().any(QueuedWrite::is_small) {
             for write in std::mem::take(&mut self.writes) {
-                if write.size_bytes <= SMALL_WRITE_BYTES_MAX {
+                if write.is_small() {
                     part.push_back(write);
                 } else {
                     self.writes.push_back(write);

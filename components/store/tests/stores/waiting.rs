@@ -161,6 +161,9 @@ fn a_write_of_a_crowded_region_is_refused_at_once() {
     cluster.advance(Duration::from_millis(400));
     assert!(waiting.iter().all(|write| is_busy(write)), "their time is over");
     assert!(!is_refused_at_once(&mut cluster), "there is room again");
+    (0..MORE_THAN_A_TURN).for_each(|_| drop(client.put(&cluster, "b")));
+    cluster.settle();
+    assert!(is_refused_at_once(&mut cluster), "the overload goes on, so the next burst has no grace");
 }
 
 #[test]
