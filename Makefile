@@ -14,8 +14,9 @@ PREFIX   ?= /usr/local
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
 
-demo: setup                   ## three stores under load, until Ctrl-C (ARGS="--exit-after 10s" ends by itself)
-	cargo build --profile demo -p server
+demo:                         ## three stores under load, until Ctrl-C (ARGS="--exit-after 10s" ends by itself)
+	@scripts/setup.sh
+	scripts/rocksdb.sh cargo build --profile demo -p server
 	@echo "this binary is quick to compile and slow to run: \`make build\` makes the one to measure and to install"
 	$(TARGET)/demo/sheaf demo $(ARGS)
 

@@ -3,11 +3,13 @@
 #
 # The crate compiles 340 files one by one, and so reads the same headers 340 times. This script joins them into a few, and
 # does not optimise the parts that a store never runs, or runs only when it starts.
+#
+# `rocksdb.sh COMMAND…` is for the demo: it optimises no part, which halves the time, and only that command links the result.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # On other systems the crate knows the right flags.
-[ "$(uname -s)" = Linux ] || exit 0
+[ "$(uname -s)" = Linux ] || exec "${@:-true}"
 
 versions=$(grep -A1 -E '^name = "(librocksdb|lz4|zstd)-sys"' Cargo.lock)
 flags=(-std=c++20 -w -fPIC -ffunction-sections -fdata-sections -include cstdint -DNDEBUG -DLZ4 -DZSTD -DOS_LINUX
@@ -35,6 +37,7 @@ join() {
     printf -- "$2 %s\n" "$1"-*.cc
 }
 
+# Compiles the library, and its busy parts with this level of optimisation.
 compile() (
     metadata=$(cargo metadata --locked --format-version 1 --filter-platform "$(rustc --print host-tuple)")
     sys=$(crate librocksdb-sys)
@@ -45,7 +48,7 @@ compile() (
     sources=$(sed 's,util/build_version,build_version,' "$sys/rocksdb_lib_sources.txt")
 
     rm -rf "$out" && mkdir -p "$out/parts" && cd "$out/parts"
-    { grep -vE "$cold" <<<"$sources" | join hot -O2; grep -E "$cold" <<<"$sources" | join cold -O0; } >list
+    { grep -vE "$cold" <<<"$sources" | join hot "$1"; grep -E "$cold" <<<"$sources" | join cold -O0; } >list
     while :; do
         echo "compiling RocksDB, only this once: $(find . -name '*-??.o' | wc -l) of $(wc -l <list) parts after $SECONDS s"
         sleep 20 >/dev/null 2>&1
@@ -61,6 +64,13 @@ compile() (
     echo "RocksDB is compiled after $SECONDS s"
 )
 
-[ -f "$out/cargo.toml" ] || compile
+if [ $# -gt 0 ]; then
+    # An optimised library serves as well, but a change of the library would compile the demo again.
+    [ -f "$out/cargo.toml" ] && [ ! -d "$out-demo" ] || out+=-demo
+    [ -f "$out/cargo.toml" ] || compile -O0
+    ROCKSDB_LIB_DIR=$out ROCKSDB_STATIC=1 exec "$@"
+fi
+
+[ -f "$out/cargo.toml" ] || compile -O2
 # After `cargo clean` the link leads nowhere, and Cargo compiles the crate's own RocksDB.
 ln -sf "$out/cargo.toml" .cargo/rocksdb.toml
