@@ -5,6 +5,7 @@
 use std::{collections::BTreeSet, env, error::Error, fmt::Write as _, fs, path::Path};
 
 use heck::{ToSnakeCase, ToUpperCamelCase};
+use prost_build::{Config, Service, ServiceGenerator};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
 const FILES: [&str; 16] = [
@@ -31,25 +32,40 @@ fn main() -> Result<(), Box<dyn Error>> {
     for file in FILES {
         println!("cargo::rerun-if-changed={file}");
     }
-    let has_services = env::var_os("CARGO_FEATURE_GRPC").is_some();
     let files = protox::compile(FILES, ["."])?;
     let pool = DescriptorPool::from_file_descriptor_set(files.clone())?;
     fs::write(Path::new(&env::var("OUT_DIR")?).join("sizes.rs"), sizes(&pool)?)?;
-    tonic_prost_build::configure()
-        .build_client(has_services)
-        .build_server(has_services)
+    let mut config = Config::new();
+    if env::var_os("CARGO_FEATURE_GRPC").is_some() {
+        config.service_generator(Box::new(Services));
+    }
+    config
         // Keys and values are slices of the frame that they came in, never copies.
-        .bytes(".")
+        .bytes(["."])
         // The order of a hash map would make an encoding depend on the process.
-        .btree_map(".")
+        .btree_map(["."])
         // Answers mostly have none, and are moved several times.
         .boxed("region_error")
         // The same is true of this one, and a message has thousands of contexts.
         .boxed("sheaf_token")
-        .codec_path("crate::codec::Codec")
-        .emit_rerun_if_changed(false)
         .compile_fds(files)?;
     Ok(())
+}
+
+/// The generator of clients and servers.
+struct Services;
+
+impl ServiceGenerator for Services {
+    fn generate(&mut self, mut service: Service, code: &mut String) {
+        let tonic = || tonic_prost_build::configure().codec_path("crate::codec::Codec");
+        tonic().build_server(false).service_generator().generate(service.clone(), code);
+        // A server gets the same bytes in forms that let it refuse requests without decoding them.
+        for method in service.methods.iter_mut().filter(|method| method.proto_name == "BatchCommands") {
+            "crate::batch::Encoded".clone_into(&mut method.input_type);
+            "crate::batch::Answers".clone_into(&mut method.output_type);
+        }
+        tonic().build_client(false).service_generator().generate(service, code);
+    }
 }
 
 /// An implementation of `Grows` for each message.

@@ -9,7 +9,7 @@ use tonic::{
 };
 use tonic_prost::{ProstDecoder, ProstEncoder};
 
-use crate::size::{Grows, REQUEST_ITEMS_BYTES_MAX, is_excessive};
+use crate::size::{Excessive, Grows, is_excessive};
 
 /// A codec that writes `T` and reads `U`.
 #[derive(Debug)]
@@ -51,11 +51,7 @@ impl<U: Message + Grows + Default> Decoder for SizedDecoder<U> {
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         // The buffer holds the whole message in one piece.
         if is_excessive::<U>(bytes::Buf::chunk(buffer)) {
-            let text = format!(
-                "the request has more commands, pairs or keys than fit into {} MiB of memory: send fewer at once",
-                REQUEST_ITEMS_BYTES_MAX >> 20
-            );
-            return Err(Status::invalid_argument(text));
+            return Err(Status::invalid_argument(Excessive.to_string()));
         }
         self.0.decode(buffer)
     }

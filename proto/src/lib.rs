@@ -12,9 +12,11 @@
 //!
 //! Start with [`convert`].
 
+pub mod batch;
 #[cfg(feature = "grpc")]
 mod codec;
 pub mod convert;
+mod fields;
 mod generated;
 pub mod size;
 

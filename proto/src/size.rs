@@ -6,6 +6,8 @@
 //!
 //! Caveats: keys, values and texts are not counted, since they take about as much memory as on the wire.
 
+use crate::fields::{Value, next_field};
+
 /// The most bytes of memory for the items of one request's repeated fields: 50,000 commands, 100,000 pairs or 500,000
 /// keys. Clients send up to 128 commands at once, and frames of other stores are smaller, too.
 pub const REQUEST_ITEMS_BYTES_MAX: usize = 16 << 20;
@@ -17,7 +19,7 @@ const ITEM_BYTES_MAX: usize = 1 << 10;
 const ITEM_WIRE_BYTES_MIN: usize = 2;
 
 /// The length up to which a request cannot have too many items. Most requests are shorter and need no check.
-const SMALL_REQUEST_BYTES: usize = REQUEST_ITEMS_BYTES_MAX / ITEM_BYTES_MAX * ITEM_WIRE_BYTES_MIN;
+pub(crate) const SMALL_REQUEST_BYTES: usize = REQUEST_ITEMS_BYTES_MAX / ITEM_BYTES_MAX * ITEM_WIRE_BYTES_MIN;
 
 /// A message whose memory can be computed before it is decoded. `build.rs` implements it for all messages.
 pub trait Grows {
@@ -52,6 +54,14 @@ impl Field {
     }
 }
 
+/// A request with more items than a store accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the request has more commands, pairs or keys than fit into {} MiB of memory: send fewer at once",
+    REQUEST_ITEMS_BYTES_MAX >> 20
+)]
+pub struct Excessive;
+
 /// Returns whether this request has more items than a store accepts.
 #[must_use]
 pub fn is_excessive<T: Grows>(request: &[u8]) -> bool {
@@ -68,7 +78,7 @@ pub fn of(fields: &[Field], mut message: &[u8]) -> usize {
         let items = match value {
             // The numbers are packed, and each takes at least one byte.
             Value::Bytes(packed) if field.item_bytes == size_of::<u64>() => packed.len(),
-            Value::Bytes(_) | Value::Number => 1,
+            Value::Bytes(_) | Value::Varint(_) | Value::Other => 1,
         };
         bytes = bytes.saturating_add(items.saturating_mul(field.item_bytes));
         if let Value::Bytes(inner) = value
@@ -78,53 +88,6 @@ pub fn of(fields: &[Field], mut message: &[u8]) -> usize {
         }
     }
     bytes
-}
-
-/// The value of a field on the wire.
-enum Value<'a> {
-    Number,
-    Bytes(&'a [u8]),
-}
-
-/// Takes the next field from a message. Returns `None` at the end, or if the message is malformed.
-fn next_field<'a>(message: &mut &'a [u8]) -> Option<(u32, Value<'a>)> {
-    let key = take_number(message)?;
-    let number = u32::try_from(key >> 3).ok()?;
-    let value = match key & 7 {
-        0 => {
-            take_number(message)?;
-            Value::Number
-        }
-        1 => take(message, 8).map(|_| Value::Number)?,
-        2 => {
-            let len = usize::try_from(take_number(message)?).ok()?;
-            Value::Bytes(take(message, len)?)
-        }
-        // A group begins or ends. Groups are obsolete, and decoding skips the fields in them.
-        3 | 4 => Value::Number,
-        5 => take(message, 4).map(|_| Value::Number)?,
-        _ => return None,
-    };
-    Some((number, value))
-}
-
-fn take<'a>(message: &mut &'a [u8], len: usize) -> Option<&'a [u8]> {
-    let (taken, rest) = message.split_at_checked(len)?;
-    *message = rest;
-    Some(taken)
-}
-
-fn take_number(message: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for at in 0..10 {
-        let (byte, rest) = message.split_first()?;
-        *message = rest;
-        number |= u64::from(byte & 0x7f) << (7 * at);
-        if byte & 0x80 == 0 {
-            return Some(number);
-        }
-    }
-    None
 }
 
 #[cfg(test)]

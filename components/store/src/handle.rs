@@ -35,6 +35,9 @@ use crate::{
     waiting::refuse_late,
 };
 
+const WRITES_CROWDED: &str = "more writes wait than the region takes in time";
+const READS_CROWDED: &str = "more reads wait than the store answers in time";
+
 /// A running store. Clones share it.
 #[derive(Clone)]
 pub struct Store {
@@ -71,7 +74,7 @@ impl Store {
         let arrived = self.inner.clock.monotonic();
         let (crowded, proposals) = self.partition_crowded(proposals);
         if !crowded.is_empty() {
-            refuse_late(crowded, &Error::late("more writes wait than the region takes in time"));
+            refuse_late(crowded, &Error::late(WRITES_CROWDED));
         }
         let admitted = proposals.into_iter().filter_map(|proposal| self.admit(proposal, arrived)).collect();
         for (at, group) in
@@ -79,6 +82,22 @@ impl Store {
         {
             router.raft[at].send_or_run(group.len(), RaftMail::Propose(group));
         }
+    }
+
+    /// Returns the error with which [`Store::submit`] would now refuse every write to a region, because it is crowded.
+    /// The caller can then refuse such writes before it decodes them.
+    #[must_use]
+    pub fn refusal_of_writes(&self, region_id: RegionId) -> Option<Error> {
+        let crowding = self.inner.views.find(region_id)?.read(|state| state.crowding);
+        (crowding == Crowding::AllWrites).then(|| Error::late(WRITES_CROWDED))
+    }
+
+    /// Returns the same for [`Store::read`].
+    #[must_use]
+    pub fn refusal_of_reads(&self, region_id: RegionId) -> Option<Error> {
+        let router = &self.inner.router;
+        let is_crowded = router.is_read_crowded[router.read_at(region_id)].load(Ordering::Relaxed);
+        (is_crowded && region_id != RegionId::PLACEMENT).then(|| Error::late(READS_CROWDED))
     }
 
     /// Separates the writes of regions that cannot carry out all waiting writes in time. Most calls have writes of one
@@ -124,7 +143,7 @@ impl Store {
         let arrived = self.inner.clock.monotonic();
         for (at, mut reads) in Router::by_worker(router.read.len(), reads, |read| read.context.region_id) {
             if router.is_read_crowded[at].load(Ordering::Relaxed) {
-                let error = Error::late("more reads wait than the store answers in time");
+                let error = Error::late(READS_CROWDED);
                 let of_clients = |read: &mut ReadRequest| read.context.region_id != RegionId::PLACEMENT;
                 refuse_late(reads.extract_if(.., of_clients).map(|read| read.responder), &error);
             }

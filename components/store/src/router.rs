@@ -58,9 +58,14 @@ impl Router {
         self.apply[self.apply_at(region_id)].send(mail);
     }
 
+    /// Returns the place of a region's read worker.
+    pub(crate) fn read_at(&self, region_id: RegionId) -> usize {
+        spread(region_id, self.read.len())
+    }
+
     /// Sends confirmed reads to the read worker of their region.
     pub(crate) fn send_confirmed(&self, region_id: RegionId, reads: Vec<ConfirmedRead>) {
-        self.read[spread(region_id, self.read.len())].send(ReadMail::Applied(reads));
+        self.read[self.read_at(region_id)].send(ReadMail::Applied(reads));
     }
 
     /// Distributes another store's message about sleepers: each raft worker gets the part about its regions.

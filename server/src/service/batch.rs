@@ -3,6 +3,9 @@
 //!
 //! Each request has its own answer. A malformed one gets an error. One of a kind that this version does not know gets an answer
 //! without a command, which clients report as "unknown command response" for this request alone.
+//!
+//! If the first request of a message finds its region crowded, the stream refuses all requests of the same method and region
+//! without decoding them. So overload leaves the store its time for the requests that it has accepted.
 
 use std::{
     pin::Pin,
@@ -12,13 +15,17 @@ use std::{
     time::Instant,
 };
 
+use bytes::Bytes;
 use futures::Stream;
 use metrics::{Counter, Gauge, counter, gauge};
 use proto::{
+    Message,
+    batch::{Answers, Encoded, Head},
     kvrpcpb::{GetHealthFeedbackResponse, HealthFeedback},
     tikvpb::{
-        BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsRequest, BatchCommandsResponse,
-        batch_commands_request::request::Cmd as Ask, batch_commands_response::response::Cmd as Reply,
+        BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsResponse,
+        batch_commands_request::{Request, request::Cmd as Ask},
+        batch_commands_response::{self, response::Cmd as Reply},
     },
 };
 use store::{Account, Proposal, ReadRequest, Responder, Store};
@@ -30,7 +37,7 @@ use types::Token;
 use super::{
     calls::{Read, Response, Write, answer_bytes, answered, no_room, wants_token, written},
     gate::Gate,
-    limits::EMPTY_DELAY_MAX,
+    limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, REQUESTS_PER_TURN},
     region_error::Refusal,
     sink::{Batch, Sink},
 };
@@ -41,11 +48,15 @@ pub(super) struct BatchStream {
     store: Store,
     gate: Gate,
     caller: Arc<Caller>,
-    requests: Streaming<BatchCommandsRequest>,
+    requests: Streaming<Encoded>,
     sink: Arc<Sink>,
     state: StreamState,
     /// A message that waits until other answers have left, because there is no room for its own.
-    held: Option<BatchCommandsRequest>,
+    held: Option<Encoded>,
+    /// The answers to requests that were not decoded. They leave before the stream reads another message.
+    refusals: Encoded,
+    /// The number of requests that were read since the stream last yielded.
+    turn_count: usize,
     /// There are answers, and one turn of the runtime has passed in which others could join them.
     has_yielded: bool,
     metrics: StreamMetrics,
@@ -93,7 +104,7 @@ impl BatchStream {
         store: Store,
         gate: Gate,
         caller: Arc<Caller>,
-        requests: Streaming<BatchCommandsRequest>,
+        requests: Streaming<Encoded>,
         memory: &Arc<ConnectionMemory>,
     ) -> BatchStream {
         let metrics = StreamMetrics {
@@ -105,16 +116,30 @@ impl BatchStream {
         };
         metrics.streams.increment(1);
         let sink = Arc::new(Sink::new(memory.hold(Account::Answers)));
-        let state = StreamState::Open;
-        BatchStream { store, gate, caller, requests, sink, state, held: None, has_yielded: false, metrics }
+        BatchStream {
+            store,
+            gate,
+            caller,
+            requests,
+            sink,
+            state: StreamState::Open,
+            held: None,
+            refusals: Encoded::default(),
+            turn_count: 0,
+            has_yielded: false,
+            metrics,
+        }
     }
 
-    /// Accepts every message that has arrived, until the sink is full.
+    /// Accepts the messages that have arrived, until the sink is full or the stream's turn is over.
     fn poll_requests(&mut self, context: &mut Context<'_>) {
         if let Some(batch) = self.held.take() {
-            self.on_batch(batch);
+            self.accept(batch);
         }
-        while matches!(self.state, StreamState::Open) && self.held.is_none() && !self.sink.is_full() {
+        while self.has_room() {
+            if self.turn_count >= REQUESTS_PER_TURN {
+                return context.waker().wake_by_ref();
+            }
             match Pin::new(&mut self.requests).poll_next(context) {
                 Poll::Pending => return,
                 Poll::Ready(Some(Ok(batch))) => self.on_batch(batch),
@@ -124,13 +149,60 @@ impl BatchStream {
         }
     }
 
-    fn on_batch(&mut self, batch: BatchCommandsRequest) {
-        if batch.requests.len() != batch.request_ids.len() {
-            let text = format!("{} requests with {} ids", batch.requests.len(), batch.request_ids.len());
-            self.state = StreamState::Broken(Some(Status::invalid_argument(text)));
-            return;
+    fn has_room(&self) -> bool {
+        matches!(self.state, StreamState::Open)
+            && self.held.is_none()
+            && self.refusals.items.is_empty()
+            && !self.sink.is_full()
+    }
+
+    fn on_batch(&mut self, mut batch: Encoded) {
+        let count = batch.items.len();
+        if count != batch.request_ids.len() {
+            return self.reject(format!("{count} requests with {} ids", batch.request_ids.len()));
         }
-        if !self.sink.expect(batch.requests.len()) {
+        self.turn_count += count.max(1);
+        self.metrics.batches_received.increment(1);
+        self.metrics.commands_received.increment(count as u64);
+        // The refusals of one message leave as one message, so a long one goes the usual way.
+        if let Some(head) = batch.items.first().and_then(|first| Head::of(first))
+            && count <= ANSWERS_PER_BATCH_MAX
+        {
+            self.shed(head, &mut batch);
+        }
+        match batch.check_size() {
+            Ok(()) if batch.items.is_empty() => {}
+            Ok(()) => self.accept(batch),
+            Err(excessive) => self.reject(excessive.to_string()),
+        }
+    }
+
+    /// Ends the stream because of a malformed message.
+    fn reject(&mut self, text: String) {
+        self.state = StreamState::Broken(Some(Status::invalid_argument(text)));
+    }
+
+    /// Gives all requests with this head the same refusal.
+    fn refuse_all<R: Response>(
+        &mut self,
+        head: Head,
+        batch: &mut Encoded,
+        error: store::Error,
+        method: &'static str,
+        wrap: fn(R) -> Reply,
+    ) {
+        let request_ids = batch.extract(head);
+        let count = request_ids.len() as u64;
+        counter!(names::SERVER_REQUESTS, "method" => method).increment(count);
+        counter!(names::REQUESTS_DROPPED, "reason" => "late").increment(count);
+        let cmd = Some(wrap(R::refused(Refusal::of_many(error, head.region_id, count))));
+        let refusal = Bytes::from(batch_commands_response::Response { cmd }.encode_to_vec());
+        self.refusals = Encoded { items: vec![refusal; request_ids.len()], request_ids };
+    }
+
+    /// Hands the requests of a message to the store, or holds the message until there is room for its answers.
+    fn accept(&mut self, batch: Encoded) {
+        if !self.sink.expect(batch.items.len()) {
             if self.sink.waiting() > 0 {
                 self.held = Some(batch);
                 return;
@@ -139,12 +211,16 @@ impl BatchStream {
             self.state = StreamState::Broken(Some(Status::unavailable(text)));
             return;
         }
-        self.metrics.batches_received.increment(1);
-        self.metrics.commands_received.increment(batch.requests.len() as u64);
         let mut work =
             Work { arrived: Instant::now(), proposals: Vec::new(), reads: Vec::new(), counts: Vec::new() };
-        for (request, id) in batch.requests.into_iter().zip(batch.request_ids) {
-            self.on_request(id, request.cmd, &mut work);
+        for (request, id) in batch.items.into_iter().zip(batch.request_ids) {
+            match Request::decode(request) {
+                Ok(request) => self.on_request(id, request.cmd, &mut work),
+                Err(error) => {
+                    self.sink.push(id, None);
+                    self.reject(error.to_string());
+                }
+            }
         }
         for (method, count) in work.counts {
             counter!(names::SERVER_REQUESTS, "method" => method).increment(count);
@@ -231,16 +307,39 @@ impl BatchStream {
         }
     }
 
-    fn on_answers(&mut self, batch: Batch) -> BatchCommandsResponse {
-        self.has_yielded = false;
-        self.metrics.batches_sent.increment(1);
-        self.metrics.answers_sent.increment(batch.request_ids.len() as u64);
-        BatchCommandsResponse {
-            responses: batch.responses,
-            request_ids: batch.request_ids,
-            ..BatchCommandsResponse::default()
+    fn poll_answers(&mut self, context: &Context<'_>) -> Poll<Option<Result<Answers, Status>>> {
+        if !self.refusals.items.is_empty() {
+            let answers = Answers { encoded: std::mem::take(&mut self.refusals), ..Answers::default() };
+            return Poll::Ready(Some(Ok(answers)));
+        }
+        if !self.has_yielded && self.sink.has_answers() {
+            // The store answers a whole round at once, so one turn of the runtime later there are more answers.
+            self.has_yielded = true;
+            context.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        if let Poll::Ready(Batch { request_ids, responses }) = self.sink.poll_take(context) {
+            self.has_yielded = false;
+            let decoded =
+                BatchCommandsResponse { responses, request_ids, ..BatchCommandsResponse::default() };
+            return Poll::Ready(Some(Ok(Answers { decoded, ..Answers::default() })));
+        }
+        match &mut self.state {
+            StreamState::Open => Poll::Pending,
+            StreamState::HalfClosed | StreamState::Broken(_) if self.sink.waiting() > 0 => Poll::Pending,
+            StreamState::HalfClosed => Poll::Ready(None),
+            StreamState::Broken(status) => Poll::Ready(status.take().map(Err)),
         }
     }
+}
+
+macro_rules! refusal_of {
+    (write) => {
+        Store::refusal_of_writes
+    };
+    (read) => {
+        Store::refusal_of_reads
+    };
 }
 
 macro_rules! commands {
@@ -254,6 +353,18 @@ macro_rules! commands {
                     None => self.sink.push(id, None),
                 }
             }
+
+            /// Refuses the requests with this head if their region is crowded.
+            fn shed(&mut self, head: Head, batch: &mut Encoded) {
+                match head.blank_request().cmd {
+                    $($(Some(Ask::$arm(_)) => {
+                        if let Some(error) = refusal_of!($kind)(&self.store, head.region_id) {
+                            self.refuse_all(head, batch, error, stringify!($method), Reply::$arm);
+                        }
+                    })?)*
+                    Some(Ask::GetHealthFeedback(_) | Ask::Empty(_)) | None => {}
+                }
+            }
         }
     };
 }
@@ -261,26 +372,21 @@ macro_rules! commands {
 proto::data_methods!(commands);
 
 impl Stream for BatchStream {
-    type Item = Result<BatchCommandsResponse, Status>;
+    type Item = Result<Answers, Status>;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
         this.poll_requests(context);
-        if !this.has_yielded && this.sink.has_answers() {
-            // The store answers a whole round at once, so one turn of the runtime later there are more answers.
-            this.has_yielded = true;
-            context.waker().wake_by_ref();
-            return Poll::Pending;
+        let polled = this.poll_answers(context);
+        match &polled {
+            Poll::Ready(Some(Ok(Answers { decoded, encoded }))) => {
+                this.metrics.batches_sent.increment(1);
+                this.metrics.answers_sent.increment((decoded.responses.len() + encoded.items.len()) as u64);
+            }
+            Poll::Ready(Some(Err(_)) | None) => {}
+            Poll::Pending => this.turn_count = 0,
         }
-        match this.sink.poll_take(context) {
-            Poll::Ready(batch) => Poll::Ready(Some(Ok(this.on_answers(batch)))),
-            Poll::Pending => match &mut this.state {
-                StreamState::Open => Poll::Pending,
-                StreamState::HalfClosed | StreamState::Broken(_) if this.sink.waiting() > 0 => Poll::Pending,
-                StreamState::HalfClosed => Poll::Ready(None),
-                StreamState::Broken(status) => Poll::Ready(status.take().map(Err)),
-            },
-        }
+        polled
     }
 }
 

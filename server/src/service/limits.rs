@@ -13,6 +13,10 @@ pub(super) const BATCH_BYTES_MAX: usize = 2 << 20;
 /// second.
 pub(super) const STREAM_WAITING_MAX: usize = 16_384;
 
+/// The number of requests after which a stream yields its thread: about a millisecond of work. The same threads carry
+/// the beats and acknowledgements of other stores.
+pub(super) const REQUESTS_PER_TURN: usize = 256;
+
 /// The most bytes of answers that wait in one stream; then the store reads no further requests from it.
 pub(super) const STREAM_ANSWERS_BYTES_MAX: usize = 16 << 20;
 

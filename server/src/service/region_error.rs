@@ -21,7 +21,12 @@ pub(super) enum Refusal {
 impl Refusal {
     /// Converts the store's error to a request for `region_id`.
     pub(super) fn of(error: Error, region_id: RegionId) -> Refusal {
-        counter!(names::SERVER_REFUSED, "error" => label_of(&error)).increment(1);
+        Refusal::of_many(error, region_id, 1)
+    }
+
+    /// Converts the error that `count` requests get.
+    pub(super) fn of_many(error: Error, region_id: RegionId, count: u64) -> Refusal {
+        counter!(names::SERVER_REFUSED, "error" => label_of(&error)).increment(count);
         let message = error.to_string();
         if let Error::Invalid(text) = error {
             return Refusal::Text(text);

@@ -3,9 +3,12 @@
 //!
 //! Requests leave at a fixed rate, whatever the answers are, and none is sent twice. Each gets one result: done, busy,
 //! or late.
+//!
+//! The generator shares the machine with the stores. So it encodes each request once, and decodes equal answers once.
 
 use std::{
     ops::Range,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -13,13 +16,14 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use clap::Args;
 use futures::{StreamExt, stream};
+use http::uri::PathAndQuery;
 use proto::{
+    Message,
+    batch::Encoded,
     kvrpcpb::{Context as RegionContext, RawGetRequest, RawPutRequest},
     tikvpb::{
-        BatchCommandsRequest,
         batch_commands_request::{Request, request::Cmd as Ask},
-        batch_commands_response::response::Cmd as Reply,
-        tikv_client::TikvClient,
+        batch_commands_response::{Response, response::Cmd as Reply},
     },
 };
 use tests::Cluster;
@@ -27,7 +31,8 @@ use tokio::{
     task::JoinSet,
     time::{interval, timeout_at},
 };
-use tonic::transport::Channel;
+use tonic::{client::Grpc, transport::Channel};
+use tonic_prost::ProstCodec;
 
 use crate::figures::Figures;
 
@@ -60,14 +65,19 @@ pub(crate) struct Options {
 /// The requests of one stream.
 #[derive(Clone)]
 struct Load {
-    context: RegionContext,
-    is_get: bool,
+    requests: Arc<[Bytes]>,
     /// The time between two requests.
     spacing: Duration,
     count: u64,
     patience: Duration,
     /// Differs between the streams, so that they use different keys at a time.
     seed: u64,
+}
+
+enum Verdict {
+    Done,
+    Busy,
+    Failed(String),
 }
 
 #[derive(Default)]
@@ -96,13 +106,13 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     while cluster.store_id(at).await? != leader {
         at += 1;
     }
+    let requests = encode_requests(&context, options.gets);
     for rate in &options.rates {
         let (began, cpu_before) = (Instant::now(), cpu_time(&cluster)?);
         let mut streams = JoinSet::new();
         for seed in 0..options.streams {
             let load = Load {
-                context: context.clone(),
-                is_get: options.gets,
+                requests: Arc::clone(&requests),
                 spacing: Duration::from_secs(options.streams).div_f64(*rate as f64),
                 count: rate * options.seconds / options.streams,
                 patience: Duration::from_millis(options.patience_ms),
@@ -150,55 +160,77 @@ impl Load {
                 }
             }
         });
-        let mut client = TikvClient::new(channel);
-        let mut responses = client.batch_commands(requests).await?.into_inner();
+        let mut client = Grpc::new(channel);
+        client.ready().await?;
+        let path = PathAndQuery::from_static("/tikvpb.Tikv/BatchCommands");
+        let codec = ProstCodec::<Encoded, Encoded>::default();
+        let mut responses = client.streaming(tonic::Request::new(requests), path, codec).await?.into_inner();
         let end = began + self.spacing.mul_f64(self.count as f64) + self.patience;
         let mut answers = Answers::default();
         while let Ok(Some(response)) = timeout_at(end.into(), responses.next()).await {
-            let response = response?;
-            for (number, response) in response.request_ids.into_iter().zip(response.responses) {
-                let due = began + self.spacing.mul_f64(number as f64);
-                answers.note(due.elapsed(), response.cmd, self.patience);
+            let (Encoded { items, request_ids }, elapsed) = (response?, began.elapsed());
+            let mut numbers = request_ids.into_iter();
+            for equal in items.chunk_by(|one, other| one == other) {
+                let verdict = Verdict::of(&equal[0]);
+                for number in numbers.by_ref().take(equal.len()) {
+                    let due = self.spacing * u32::try_from(number)?;
+                    answers.note(elapsed.saturating_sub(due), &verdict, self.patience);
+                }
             }
         }
         answers.late_count = self.count - (answers.done.len() + answers.busy.len()) as u64;
         Ok(answers)
     }
 
-    fn message(&self, numbers: Range<u64>) -> BatchCommandsRequest {
+    fn message(&self, numbers: Range<u64>) -> Encoded {
         let request = |number: u64| {
-            let key = key((number * 7_919 + self.seed * 12_345) % KEYS).into();
-            let context = Some(self.context.clone());
-            let cmd = if self.is_get {
-                Ask::RawGet(RawGetRequest { context, key, ..RawGetRequest::default() })
-            } else {
-                let value = Bytes::from_static(&[7; VALUE_BYTES]);
-                Ask::RawPut(RawPutRequest { context, key, value, ..RawPutRequest::default() })
-            };
-            Request { cmd: Some(cmd) }
+            let at = usize::try_from((number + self.seed * 12_345) % KEYS).unwrap_or_default();
+            self.requests[at].clone()
         };
-        BatchCommandsRequest {
-            requests: numbers.clone().map(request).collect(),
-            request_ids: numbers.collect(),
-            ..BatchCommandsRequest::default()
+        Encoded { items: numbers.clone().map(request).collect(), request_ids: numbers.collect() }
+    }
+}
+
+/// Returns an encoded request for each key, in a scattered order.
+fn encode_requests(context: &RegionContext, is_get: bool) -> Arc<[Bytes]> {
+    let request = |number: u64| {
+        let (context, key) = (Some(context.clone()), key(number * 7_919 % KEYS).into());
+        let cmd = if is_get {
+            Ask::RawGet(RawGetRequest { context, key, ..RawGetRequest::default() })
+        } else {
+            let value = Bytes::from_static(&[7; VALUE_BYTES]);
+            Ask::RawPut(RawPutRequest { context, key, value, ..RawPutRequest::default() })
+        };
+        // A static slice is copied without a count of references.
+        Bytes::from_static(Request { cmd: Some(cmd) }.encode_to_vec().leak())
+    };
+    (0..KEYS).map(request).collect()
+}
+
+impl Verdict {
+    fn of(answer: &[u8]) -> Verdict {
+        let (region_error, error) = match Response::decode(answer).map(|response| response.cmd) {
+            Ok(Some(Reply::RawPut(response))) => (response.region_error, response.error),
+            Ok(Some(Reply::RawGet(response))) => (response.region_error, response.error),
+            other => (None, format!("{other:?}")),
+        };
+        match region_error {
+            Some(error) if error.server_is_busy.is_some() => Verdict::Busy,
+            Some(error) => Verdict::Failed(error.message),
+            None if error.is_empty() => Verdict::Done,
+            None => Verdict::Failed(error),
         }
     }
 }
 
 impl Answers {
-    fn note(&mut self, after: Duration, answer: Option<Reply>, patience: Duration) {
-        let (region_error, error) = match answer {
-            Some(Reply::RawPut(response)) => (response.region_error, response.error),
-            Some(Reply::RawGet(response)) => (response.region_error, response.error),
-            other => (None, format!("{other:?}")),
-        };
-        let is_busy = region_error.as_ref().is_some_and(|error| error.server_is_busy.is_some());
-        match region_error {
-            _ if after > patience => {}
-            _ if is_busy => self.busy.push(after),
-            None if error.is_empty() => self.done.push(after),
-            region_error => {
-                self.first_error.get_or_insert_with(|| format!("{error}{region_error:?}"));
+    fn note(&mut self, after: Duration, verdict: &Verdict, patience: Duration) {
+        match verdict {
+            Verdict::Done | Verdict::Busy if after > patience => {}
+            Verdict::Done => self.done.push(after),
+            Verdict::Busy => self.busy.push(after),
+            Verdict::Failed(error) => {
+                self.first_error.get_or_insert_with(|| error.clone());
             }
         }
     }

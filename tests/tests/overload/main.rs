@@ -8,6 +8,7 @@
 
 mod answers;
 mod connections;
+mod crowd;
 mod flood;
 mod pages;
 mod reads;

@@ -4,11 +4,12 @@ use std::{ops::Bound, pin::Pin};
 
 use bytes::Bytes;
 use proto::{
+    Message,
+    batch::{Answers, Encoded},
     convert::RequestContext,
     errorpb, kvrpcpb as wire,
     tikvpb::{
-        BatchCommandsRequest, BatchCommandsResponse,
-        batch_commands_request::request::Cmd,
+        batch_commands_request::{Request as BatchRequest, request::Cmd},
         batch_commands_response::{Response as BatchResponse, response::Cmd as ResponseCmd},
         tikv_server::Tikv,
     },
@@ -33,11 +34,11 @@ enum Step {
 
 #[tonic::async_trait]
 impl Tikv for Store {
-    type BatchCommandsStream = Pin<Box<dyn Stream<Item = Result<BatchCommandsResponse, Status>> + Send>>;
+    type BatchCommandsStream = Pin<Box<dyn Stream<Item = Result<Answers, Status>> + Send>>;
 
     async fn batch_commands(
         &self,
-        request: Request<Streaming<BatchCommandsRequest>>,
+        request: Request<Streaming<Encoded>>,
     ) -> Result<Response<Self::BatchCommandsStream>, Status> {
         let mut requests = request.into_inner();
         let (sender, responses) = tokio::sync::mpsc::channel(16);
@@ -171,18 +172,14 @@ impl Tikv for Store {
 }
 
 /// Returns the answer to a message, or `None` if the stream must end.
-fn answer_message(
-    state: &mut State,
-    id: StoreId,
-    message: BatchCommandsRequest,
-) -> Option<BatchCommandsResponse> {
-    state.message_sizes.push(message.requests.len());
-    let mut response = BatchCommandsResponse::default();
-    for (number, request) in message.request_ids.into_iter().zip(message.requests) {
-        match step(state, id, request.cmd.unwrap()) {
+fn answer_message(state: &mut State, id: StoreId, message: Encoded) -> Option<Answers> {
+    state.message_sizes.push(message.items.len());
+    let mut response = Answers::default();
+    for (number, request) in message.request_ids.into_iter().zip(message.items) {
+        match step(state, id, BatchRequest::decode(request).unwrap().cmd.unwrap()) {
             Step::Answer(cmd) => {
-                response.responses.push(BatchResponse { cmd: Some(cmd) });
-                response.request_ids.push(number);
+                response.decoded.responses.push(BatchResponse { cmd: Some(cmd) });
+                response.decoded.request_ids.push(number);
             }
             Step::Silence => {}
             Step::Break => return None,

@@ -1,0 +1,98 @@
+//! Many more small writes than a region can take.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::{StreamExt, future::try_join_all, stream};
+use proto::{
+    kvrpcpb::{Context, RawGetRequest, RawPutRequest},
+    tikvpb::{
+        BatchCommandsRequest,
+        batch_commands_request::{Request, request::Cmd as Ask},
+        batch_commands_response::response::Cmd as Reply,
+        tikv_client::TikvClient,
+    },
+};
+use tests::{Cluster, Fsync, Options};
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use types::KeyRange;
+
+use crate::answers::context_of;
+
+const STREAM_COUNT: u64 = 4;
+const MESSAGES_PER_STREAM: u64 = 500;
+/// The last request of each message is a get, and the others are puts.
+const REQUESTS_PER_MESSAGE: u64 = 128;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_write_of_a_crowd_takes_effect_or_is_told_busy_and_reads_go_on() -> Result<()> {
+    let cluster = Cluster::start(Options { has_power_supply: true, ..Options::default() }).await?;
+    cluster.set_balancing(false).await?;
+    // With slow disks a crowd forms on a machine of any speed.
+    for at in 0..3 {
+        cluster.set_fsync(at, Fsync::Slow).await?;
+    }
+    let (context, leader) = (context_of(&cluster, "0").await?, cluster.leader().await?);
+    let streams = (0..STREAM_COUNT).map(async |number| {
+        let first_message = number * MESSAGES_PER_STREAM;
+        send(cluster.channel(leader).await?, context.clone(), first_message).await
+    });
+    let written = timeout(Duration::from_secs(60), try_join_all(streams)).await??.concat();
+    let put_count = STREAM_COUNT * MESSAGES_PER_STREAM * (REQUESTS_PER_MESSAGE - 1);
+    println!("{} of {put_count} puts took effect", written.len());
+    ensure!(!written.is_empty() && (written.len() as u64) < put_count, "there was no crowd");
+
+    let stored = cluster.client().await?.scan_keys(KeyRange::ALL, u32::try_from(put_count)?).await?;
+    let written: BTreeSet<_> = written.into_iter().map(key).collect();
+    ensure!(written.into_iter().eq(stored), "the answers do not match the data");
+    Ok(())
+}
+
+fn key(id: u64) -> bytes::Bytes {
+    id.to_string().into()
+}
+
+/// Sends messages as fast as the store reads them. Returns the ids of the puts that took effect.
+async fn send(channel: Channel, context: Option<Context>, first_message: u64) -> Result<Vec<u64>> {
+    let messages = (first_message..first_message + MESSAGES_PER_STREAM).map(move |at| message(&context, at));
+    let mut answers = TikvClient::new(channel).batch_commands(stream::iter(messages)).await?.into_inner();
+    let (mut answered, mut written) = (BTreeSet::new(), Vec::new());
+    while let Some(answer) = answers.next().await.transpose()? {
+        for (id, response) in answer.request_ids.into_iter().zip(answer.responses) {
+            ensure!(answered.insert(id), "request {id} has two answers");
+            match response.cmd.context("an answer without a command")? {
+                Reply::RawGet(get) if is_get(id) && get.not_found => {}
+                Reply::RawPut(put) if !is_get(id) && put.error.is_empty() => match put.region_error {
+                    None => written.push(id),
+                    Some(error) => ensure!(error.server_is_busy.is_some(), "{}", error.message),
+                },
+                other => bail!("request {id} got {other:?}"),
+            }
+        }
+    }
+    ensure!(answered.len() as u64 == MESSAGES_PER_STREAM * REQUESTS_PER_MESSAGE, "answers are missing");
+    Ok(written)
+}
+
+fn is_get(id: u64) -> bool {
+    (id + 1).is_multiple_of(REQUESTS_PER_MESSAGE)
+}
+
+fn message(context: &Option<Context>, number: u64) -> BatchCommandsRequest {
+    let ids = number * REQUESTS_PER_MESSAGE..(number + 1) * REQUESTS_PER_MESSAGE;
+    let request = |id| {
+        let (context, key) = (context.clone(), key(id));
+        let cmd = if is_get(id) {
+            Ask::RawGet(RawGetRequest { context, key, ..RawGetRequest::default() })
+        } else {
+            Ask::RawPut(RawPutRequest { context, key, value: "v".into(), ..RawPutRequest::default() })
+        };
+        Request { cmd: Some(cmd) }
+    };
+    BatchCommandsRequest {
+        requests: ids.clone().map(request).collect(),
+        request_ids: ids.collect(),
+        ..Default::default()
+    }
+}
