@@ -19,15 +19,19 @@ pub(crate) struct Options {
     /// The number of turns of each side.
     #[arg(long, default_value_t = 300, value_parser = clap::value_parser!(u32).range(30..))]
     turns: u32,
+    /// Measure only the cost of sessions.
+    #[arg(long)]
+    no_tls: bool,
 }
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
     let plain = Cluster::start(tests::Options::default()).await?;
-    let secure = Cluster::start(tests::Options { has_tls: true, ..tests::Options::default() }).await?;
-    let sides = [plain.client().await?, secure.client().await?].map(Target::Sheaf);
-    compare("TLS, puts", &sides, true, options.turns).await?;
-    compare("TLS, gets", &sides, false, options.turns).await?;
-    drop((sides, secure));
+    if !options.no_tls {
+        let secure = Cluster::start(tests::Options { has_tls: true, ..tests::Options::default() }).await?;
+        let sides = [plain.client().await?, secure.client().await?].map(Target::Sheaf);
+        compare("TLS, puts", &sides, true, options.turns).await?;
+        compare("TLS, gets", &sides, false, options.turns).await?;
+    }
 
     let mut without = client::Options::default();
     without.retry.has_sessions = false;
