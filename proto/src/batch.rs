@@ -6,7 +6,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use prost::{
     DecodeError, Message,
-    encoding::{DecodeContext, WireType, bytes as bytes_field},
+    encoding::{DecodeContext, MAX_TAG, MIN_TAG, WireType, bytes as bytes_field},
 };
 use types::RegionId;
 
@@ -68,7 +68,9 @@ impl Head {
     /// the requests of all known clients.
     #[must_use]
     pub fn of(mut request: &[u8]) -> Option<Head> {
-        let (method, Value::Bytes(mut command)) = next_field(&mut request)? else { return None };
+        let (method @ MIN_TAG..=MAX_TAG, Value::Bytes(mut command)) = next_field(&mut request)? else {
+            return None;
+        };
         let (1, Value::Bytes(mut context)) = next_field(&mut command)? else { return None };
         let (1, Value::Varint(region_id)) = next_field(&mut context)? else { return None };
         Some(Head { method, region_id: RegionId(region_id) })
@@ -78,7 +80,7 @@ impl Head {
     #[must_use]
     pub fn blank_request(self) -> Request {
         let mut encoded = Vec::new();
-        bytes_field::encode(self.method.max(1), &Bytes::new(), &mut encoded);
+        bytes_field::encode(self.method, &Bytes::new(), &mut encoded);
         Request::decode(&encoded[..]).unwrap_or_default()
     }
 }
@@ -156,6 +158,14 @@ mod tests {
         assert_eq!(batch.extract(head), [0, 3]);
         assert_eq!(batch.request_ids, [1, 2, 4]);
         assert_eq!(batch.items, received(vec![get, put(8), blank]).items);
+    }
+
+    #[test]
+    fn a_field_number_that_protobuf_forbids_is_no_method() {
+        let command = [4, 0x0a, 2, 0x08, 7];
+        assert!(Head::of(&[&[0x7a][..], &command].concat()).is_some());
+        assert_eq!(Head::of(&[&[0x02][..], &command].concat()), None);
+        assert_eq!(Head::of(&[&[0xfa, 0x80, 0x80, 0x80, 0x10][..], &command].concat()), None);
     }
 
     #[test]
