@@ -1,6 +1,6 @@
 # The commands of this project. `make demo` and `make test` need nothing but a Rust toolchain, a C++ compiler, git and make.
 #
-# RocksDB takes minutes to compile, so it is compiled only once: crates that link it are built with --release, and all
+# RocksDB takes minutes to compile, so it is optimised only once: crates that link it are built with --release, and all
 # others are tested in the dev profile.
 
 LINKED   := -p engine_rocks -p server -p tests

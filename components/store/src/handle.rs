@@ -92,7 +92,7 @@ impl Store {
         (crowding == Crowding::AllWrites).then(|| Error::late(WRITES_CROWDED))
     }
 
-    /// Returns the same for [`Store::read`].
+    /// Returns the error with which [`Store::read`] would now refuse every read of a region.
     #[must_use]
     pub fn refusal_of_reads(&self, region_id: RegionId) -> Option<Error> {
         let router = &self.inner.router;

@@ -333,6 +333,7 @@ impl BatchStream {
     }
 }
 
+/// The store's check for crowding, by the kind of a method.
 macro_rules! refusal_of {
     (write) => {
         Store::refusal_of_writes
