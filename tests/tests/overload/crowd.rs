@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use futures::{StreamExt, future::try_join_all, stream};
 use proto::{
     kvrpcpb::{Context, RawGetRequest, RawPutRequest},
@@ -61,9 +61,9 @@ async fn send(channel: Channel, context: Option<Context>, first_message: u64) ->
     while let Some(answer) = answers.next().await.transpose()? {
         for (id, response) in answer.request_ids.into_iter().zip(answer.responses) {
             ensure!(answered.insert(id), "request {id} has two answers");
-            match response.cmd.context("an answer without a command")? {
-                Reply::RawGet(get) if is_get(id) && get.not_found => {}
-                Reply::RawPut(put) if !is_get(id) && put.error.is_empty() => match put.region_error {
+            match response.cmd {
+                Some(Reply::RawGet(get)) if is_get(id) && get.not_found => {}
+                Some(Reply::RawPut(put)) if !is_get(id) && put.error.is_empty() => match put.region_error {
                     None => written.push(id),
                     Some(error) => ensure!(error.server_is_busy.is_some(), "{}", error.message),
                 },
