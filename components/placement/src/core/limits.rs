@@ -102,7 +102,7 @@ pub const HOST_TERM_KEPT: Duration = Duration::from_secs(10);
 /// The most terms by which the next host can be ahead of one that was heard a moment ago: elections take milliseconds.
 pub const HOST_TERMS_MAX: u64 = 1 << 16;
 
-/// The interval of a store's reports while nothing changes. They name no region.
+/// The interval of the reports that carry a store's fresh load. While nothing changes they name no region.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval at which a store lists its peers that know no leader.

@@ -154,7 +154,10 @@ impl Reports {
         };
         self.outstanding = Some(Outstanding { request_id, is_full, changed, no_longer, siblings });
         self.timing.on_sent(now + REPORT_RESEND_AFTER);
-        self.heartbeat_at = now + HEARTBEAT_INTERVAL;
+        // Only a heartbeat has a fresh load, so other reports must not delay it.
+        if self.is_heartbeat_due(now) {
+            self.heartbeat_at = now + HEARTBEAT_INTERVAL;
+        }
         report
     }
 

@@ -97,6 +97,7 @@ pub(super) struct Bench {
     pub(super) agent: Agent,
     pub(super) now: Now,
     pub(super) regions: Regions,
+    load: StoreLoad,
     call_count: u64,
     answers: Answers,
     sent: Vec<(StoreId, u64, Message)>,
@@ -130,6 +131,7 @@ impl Bench {
             agent: Agent::new(identity(record(1), 4), known_stores, Box::new(regions.clone())),
             now: Now { monotonic: Instant::from_millis(1), wall: WallTime(1) },
             regions,
+            load: StoreLoad::default(),
             call_count: 0,
             answers: Answers::default(),
             sent: Vec::new(),
@@ -154,7 +156,7 @@ impl Bench {
     fn is_unsettled_after_round(&mut self) -> bool {
         const OWN: StoreId = StoreId(1);
         let mut is_unsettled = false;
-        for effect in self.agent.end_round(self.now, StoreLoad::default) {
+        for effect in self.agent.end_round(self.now, || self.load) {
             match effect {
                 Effect::Send { to: OWN, request_id, message: Message::Split(request) } => {
                     self.agent.on_split_request(self.now, Caller { store_id: OWN, request_id }, request);

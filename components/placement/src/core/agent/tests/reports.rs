@@ -28,6 +28,21 @@ fn reports_are_changes_and_heartbeats() {
     assert_eq!(heartbeat.record, record(1));
 }
 
+/// Otherwise the host goes on giving leaderships to an unfit store, whose hand-overs are the next changes.
+#[test]
+fn a_stream_of_changes_does_not_delay_the_load() {
+    let mut bench = Bench::new();
+    bench.load.is_unfit = true;
+    let mut reported = StoreLoad::default();
+    for version in 1..=10 {
+        bench.report(&[region(2, "", "", version)]);
+        let (id, report) = reports_of(bench.pass(HEARTBEAT_INTERVAL / 10)).pop().unwrap();
+        bench.acknowledge(2, id, report.number, 5);
+        reported = report.load;
+    }
+    assert!(reported.is_unfit);
+}
+
 #[test]
 fn a_lost_report_is_repeated() {
     let mut bench = Bench::new();
