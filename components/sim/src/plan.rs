@@ -341,6 +341,10 @@ impl Plan {
         let (host, by_ms) = (self.any(world), self.rng.pick(&[-LEAP_MS, LEAP_MS]));
         world.note(format_args!("host {}: the wall clock leaps by {by_ms} ms", host.0));
         world.clock(host).jump_wall(by_ms);
+        // A process that starts now has never seen the right time.
+        if self.rng.happens(400) {
+            world.crash(host, Duration::from_millis(20));
+        }
         self.mend_later(world, Mend::Clock(host, -by_ms), Duration::from_secs(5));
     }
 

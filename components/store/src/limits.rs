@@ -81,6 +81,10 @@ pub(crate) const LEASE_WALL_GAIN_MAX_MS: u64 = 50;
 /// and a beat that crosses the earth takes 150 ms.
 pub(crate) const CLOCK_OFFSET_MAX_MS: u64 = 500;
 
+/// The greatest difference with which the clock of one other store confirms that of a store that has just started. A
+/// first beat may be this late, and a smaller error is not worth refusing requests.
+pub(crate) const CLOCK_START_OFFSET_MAX_MS: u64 = BEAT_LATE_MAX_MS.unsigned_abs();
+
 /// The time after which a store accepts a jump of its wall clock that no majority of stores confirms. An operator may
 /// set a clock wrong and right again, and a store may be alone.
 pub(crate) const CLOCK_SETTLE: Duration = Duration::from_secs(10);

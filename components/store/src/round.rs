@@ -26,7 +26,7 @@ use crate::{
     request::{Admitted, PendingRead},
     shared::Shared,
     sleep::{AwakeTimes, Sleepers},
-    standing::wall_lead_ms,
+    standing::{StoreTime, wall_lead_ms},
     upkeep::Space,
     waiting::{drop_request, is_awaited},
 };
@@ -89,6 +89,8 @@ pub(crate) struct RaftWorker {
     pub(crate) out: RoundOutput,
     /// Wall minus monotonic time of recent rounds, for leases: each value with the time from which it held.
     wall_leads: VecDeque<(Instant, i64)>,
+    /// The store's time at the beginning of the round.
+    time: StoreTime,
     pub(crate) sleepers: Sleepers,
     space: Space,
     /// The reasons for which this store should lead nothing now.
@@ -110,7 +112,8 @@ impl Worker for RaftWorker {
     /// One round: every peer that has mail or is due, one log batch, one hand-over to apply.
     fn round(&mut self, now: Now, mail: &mut Vec<RaftMail>) {
         self.note_wall_lead(now);
-        let now = Now { wall: self.shared.standing.wall(now.monotonic), ..now };
+        self.time = self.shared.standing.time(now.monotonic);
+        let now = Now { wall: self.time.wall, ..now };
         self.awake_count = u32::try_from(self.timers.len()).unwrap_or(u32::MAX);
         // 1. Messages, proposals, completions, timers.
         for mail in mail.drain(..) {
@@ -147,6 +150,7 @@ impl RaftWorker {
     pub(crate) fn new(at: usize, shared: Arc<Shared>, peers: Vec<Peer>) -> RaftWorker {
         let mut worker = RaftWorker {
             at,
+            time: shared.standing.time(shared.clock.monotonic()),
             shared,
             peers: BTreeMap::new(),
             lifecycle: Lifecycle::default(),
@@ -220,7 +224,9 @@ impl RaftWorker {
             let error = no_peer(self.shared.ident.store_id, &proposal.context);
             return proposal.responder.reply(Err(error));
         };
-        if let Err(error) = peer.check_context(self.shared.ident.store_id, &proposal.context) {
+        let store_id = self.shared.ident.store_id;
+        let check_time = |()| peer.region().map_or(Ok(()), |region| self.time.check(store_id, region));
+        if let Err(error) = peer.check_context(store_id, &proposal.context).and_then(check_time) {
             return proposal.responder.reply(Err(error));
         }
         let health_of = |store| self.sleepers.health_of(store).unfitness;

@@ -1,19 +1,21 @@
 //! The liveness worker's health of its own store, which the other actors read: the time, the leases that are trusted,
 //! and the store's fitness to lead.
 
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 use actor::Now;
 use parking_lot::Mutex;
-use types::{Instant, StoreId, WallTime};
+use types::{Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
-use crate::Unfitness;
+use crate::{Error, Result, Unfitness};
 
 /// The standing of a store. Its liveness worker changes all but the count of diverged regions.
 #[derive(Debug)]
 pub(crate) struct Standing {
     /// The lead of wall time over the monotonic clock, in milliseconds.
     wall_lead_ms: AtomicI64,
+    /// True until other stores have checked the time with which this one has started.
+    is_time_doubted: AtomicBool,
     /// A lease is trusted if the messages that won it were made at this instant or later.
     leases_from: AtomicU64,
     /// Placement may let the store lead from this instant on.
@@ -21,6 +23,29 @@ pub(crate) struct Standing {
     /// Regions whose log on this store differs from their leader's. The raft workers count them.
     diverged_region_count: AtomicU64,
     pub(crate) condition: Mutex<StoreCondition>,
+}
+
+/// The wall time for entries and reads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct StoreTime {
+    pub(crate) wall: WallTime,
+    is_doubted: bool,
+}
+
+impl StoreTime {
+    /// Refuses a request of a region while the time is doubted: a wrong time would hide values from a read, and would
+    /// stay in the region clock after a write. The only voter of a region is a majority of its clocks, and no row of
+    /// placement expires.
+    pub(crate) fn check(self, store_id: StoreId, region: &Region) -> Result<()> {
+        let has_other_voters =
+            || region.peers.iter().any(|peer| peer.store_id != store_id && peer.role != PeerRole::Learner);
+        if self.is_doubted && region.id != RegionId::PLACEMENT && has_other_voters() {
+            return Err(Error::busy(
+                "this store has just started, and no other store has confirmed its clock yet",
+            ));
+        }
+        Ok(())
+    }
 }
 
 /// The liveness worker's judgement at its last beat, for operators.
@@ -45,6 +70,7 @@ impl Standing {
         let leases_from = if has_lease_reads { Instant::ZERO } else { Instant::MAX };
         Standing {
             wall_lead_ms: AtomicI64::new(wall_lead_ms(now)),
+            is_time_doubted: AtomicBool::new(true),
             leases_from: AtomicU64::new(leases_from.0),
             leads_from: AtomicU64::new(Instant::ZERO.0),
             diverged_region_count: AtomicU64::new(0),
@@ -52,15 +78,18 @@ impl Standing {
         }
     }
 
-    /// Returns the wall time for entries and reads. It moves with the monotonic clock, so a wall clock that jumps does
-    /// not change it before other stores have been asked (`liveness/clock.rs`).
-    pub(crate) fn wall(&self, monotonic: Instant) -> WallTime {
-        let monotonic_ms = monotonic.0 / 1_000_000;
-        WallTime(monotonic_ms.saturating_add_signed(self.wall_lead_ms.load(Ordering::Relaxed)))
+    /// Returns the store's time. It moves with the monotonic clock, so a wall clock that jumps does not change it
+    /// before other stores have been asked (`liveness/clock.rs`).
+    pub(crate) fn time(&self, monotonic: Instant) -> StoreTime {
+        // The doubt comes first: a thread that sees its end also sees the corrected lead.
+        let is_doubted = self.is_time_doubted.load(Ordering::Acquire);
+        let lead_ms = self.wall_lead_ms.load(Ordering::Relaxed);
+        StoreTime { wall: WallTime((monotonic.0 / 1_000_000).saturating_add_signed(lead_ms)), is_doubted }
     }
 
-    pub(crate) fn set_wall_lead(&self, lead_ms: i64) {
+    pub(crate) fn set_time(&self, lead_ms: i64, is_doubted: bool) {
         self.wall_lead_ms.store(lead_ms, Ordering::Relaxed);
+        self.is_time_doubted.store(is_doubted, Ordering::Release);
     }
 
     /// Trusts no lease that rests on messages made up to `now`.

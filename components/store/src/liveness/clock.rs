@@ -4,11 +4,15 @@
 //! A clock is a *lead* here: its lead over this store's monotonic clock, in milliseconds. The leads of correct clocks
 //! differ only by the time that a beat takes. If a majority of the live stores, this one included, agrees on another
 //! time, this store uses that time.
+//!
+//! A machine may also start with a wrong clock. So a store doubts its time until other stores have confirmed or
+//! corrected it.
 
 use types::Instant;
 
 use crate::limits::{
-    BEAT_LATE_MAX_MS, CLOCK_OFFSET_MAX_MS, CLOCK_SETTLE, LEASE_WALL_GAIN_MAX_MS, WALL_LEAD_WINDOW,
+    BEAT_LATE_MAX_MS, CLOCK_OFFSET_MAX_MS, CLOCK_SETTLE, CLOCK_START_OFFSET_MAX_MS, LEASE_WALL_GAIN_MAX_MS,
+    WALL_LEAD_WINDOW,
 };
 
 /// This store's judgement of its own wall clock.
@@ -21,11 +25,32 @@ pub(super) struct WallClock {
     is_off: bool,
     /// Another time that no majority confirms, as a lead, and since when it has been shown.
     unconfirmed: Option<(i64, Instant)>,
+    start: Start,
+}
+
+/// The evidence for the time with which the store has started.
+#[derive(Clone, Copy, Debug)]
+enum Start {
+    /// The store has heard no other clock.
+    Unheard { since: Instant },
+    /// The store has heard one other clock, which shows another time.
+    Disputed { since: Instant },
+    /// Other stores have confirmed or corrected it.
+    Checked,
 }
 
 impl WallClock {
-    pub(super) fn new(lead_ms: i64) -> WallClock {
-        WallClock { lead_ms, offset_ms: 0, is_off: false, unconfirmed: None }
+    pub(super) fn new(now: Instant, lead_ms: i64) -> WallClock {
+        let start = Start::Unheard { since: now };
+        WallClock { lead_ms, offset_ms: 0, is_off: false, unconfirmed: None, start }
+    }
+
+    /// Returns whether the store still waits for other clocks to check the time with which it has started.
+    pub(super) fn is_doubted(&self, now: Instant) -> bool {
+        match self.start {
+            Start::Unheard { since } | Start::Disputed { since } => now.since(since) < CLOCK_SETTLE,
+            Start::Checked => false,
+        }
     }
 
     pub(super) fn lead_ms(&self) -> i64 {
@@ -48,6 +73,7 @@ impl WallClock {
         let bound_ms = if self.is_off { CLOCK_OFFSET_MAX_MS / 2 } else { CLOCK_OFFSET_MAX_MS };
         self.is_off = self.offset_ms.unsigned_abs() > bound_ms;
         let lead_ms = if self.is_off { own_ms - self.offset_ms } else { own_ms };
+        self.check_start(now, lead_ms, others_ms);
         let is_near = |other_ms: i64| other_ms.abs_diff(lead_ms) <= CLOCK_OFFSET_MAX_MS;
         let agreeing_count =
             others_ms.iter().filter(|other| is_near(**other)).count() + usize::from(!self.is_off);
@@ -59,6 +85,20 @@ impl WallClock {
             self.unconfirmed = None;
         } else {
             self.unconfirmed = Some(shown);
+        }
+    }
+
+    /// Accepts `lead_ms` as the store's first checked time, if other clocks vouch for it.
+    fn check_start(&mut self, now: Instant, lead_ms: i64, others_ms: &[i64]) {
+        match (self.start, others_ms) {
+            (Start::Checked, _) | (_, []) => {}
+            (start, [other_ms]) if other_ms.abs_diff(lead_ms) > CLOCK_START_OFFSET_MAX_MS => {
+                if let Start::Unheard { .. } = start {
+                    self.start = Start::Disputed { since: now };
+                }
+            }
+            // Among three clocks, one that is wrong is outvoted even if the other two differ.
+            _ => (self.start, self.lead_ms) = (Start::Checked, lead_ms),
         }
     }
 }
@@ -116,6 +156,43 @@ mod tests {
         Instant::from_millis(millis)
     }
 
+    /// Returns a clock that another store has confirmed.
+    fn checked() -> WallClock {
+        let mut clock = WallClock::new(at(0), 0);
+        clock.judge(at(0), 0, &[0]);
+        clock
+    }
+
+    /// Own clock, the others', and then the time that the store uses, unless it still doubts.
+    #[test]
+    fn the_time_at_the_start_is_doubted_until_other_clocks_check_it() {
+        for (own, others, time) in [
+            (0, vec![], None),
+            (DAY_MS, vec![0], None),
+            (0, vec![-900], Some(0)),
+            (DAY_MS, vec![0, 3], Some(3)),
+            (DAY_MS, vec![0, 9_000], Some(9_000)),
+        ] {
+            let mut clock = WallClock::new(at(0), own);
+            clock.judge(at(100), own, &others);
+            assert_eq!(
+                (!clock.is_doubted(at(100))).then_some(clock.lead_ms()),
+                time,
+                "{own} among {others:?}"
+            );
+        }
+    }
+
+    /// After a power loss the machines return one by one, and the third one decides.
+    #[test]
+    fn a_doubt_ends_after_a_while_and_the_first_dissent_renews_it() {
+        let mut clock = WallClock::new(at(0), DAY_MS);
+        assert!(clock.is_doubted(at(9_999)) && !clock.is_doubted(at(10_000)));
+        clock.judge(at(30_000), DAY_MS, &[0]);
+        clock.judge(at(39_000), DAY_MS, &[0]);
+        assert!(clock.is_doubted(at(39_999)) && !clock.is_doubted(at(40_000)));
+    }
+
     /// Own clock, the others', and then how far the own one is off.
     #[test]
     fn a_clock_is_off_where_a_majority_shows_another_time() {
@@ -136,7 +213,7 @@ mod tests {
     /// Of two stores none can tell whose clock is right. One that was a little off for long and then leaps is not believed sooner.
     #[test]
     fn each_jump_that_nobody_confirms_has_to_last() {
-        let mut clock = WallClock::new(0);
+        let mut clock = checked();
         clock.judge(at(0), 3_000, &[-3_000]);
         clock.judge(at(9_900), DAY_MS, &[-3_000]);
         clock.judge(at(10_000), DAY_MS, &[-3_000]);
@@ -147,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_store_whose_clock_is_off_goes_by_the_others_until_it_is_right_again() {
-        let mut clock = WallClock::new(0);
+        let mut clock = checked();
         clock.judge(at(100), DAY_MS, &[0, 3]);
         assert_eq!((clock.is_off(), clock.offset_ms(), clock.lead_ms()), (true, DAY_MS - 3, 3));
         clock.judge(at(200), 400, &[0, 3]);
@@ -158,7 +235,7 @@ mod tests {
 
     #[test]
     fn a_jump_that_the_others_have_made_too_is_taken_at_once() {
-        let mut clock = WallClock::new(0);
+        let mut clock = checked();
         clock.judge(at(100), DAY_MS, &[DAY_MS, 0]);
         assert_eq!(clock.lead_ms(), DAY_MS);
     }
@@ -166,7 +243,7 @@ mod tests {
     #[test]
     fn a_jump_that_nobody_confirms_is_taken_when_it_lasts() {
         for others in [vec![], vec![0]] {
-            let mut clock = WallClock::new(0);
+            let mut clock = checked();
             clock.judge(at(100), DAY_MS, &others);
             clock.judge(at(200), 1, &others);
             assert_eq!(clock.lead_ms(), 1, "it was over soon");

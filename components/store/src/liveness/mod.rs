@@ -95,7 +95,7 @@ impl Liveness {
             stores: BTreeMap::new(),
             next_beat: Instant::ZERO,
             pulses: watched.map(|actor| (actor, Pulse::new(now.monotonic))).collect(),
-            clock: WallClock::new(standing::wall_lead_ms(now)),
+            clock: WallClock::new(now.monotonic, standing::wall_lead_ms(now)),
             is_disk_full: false,
             is_stopping: false,
             is_resigned: false,
@@ -267,7 +267,7 @@ impl Liveness {
         let live = self.stores.values().filter(|store| store.is_live());
         let others_ms: Vec<i64> = live.filter_map(|store| store.clock.lead_ms()).collect();
         self.clock.judge(now.monotonic, standing::wall_lead_ms(now), &others_ms);
-        self.shared.standing.set_wall_lead(self.clock.lead_ms());
+        self.shared.standing.set_time(self.clock.lead_ms(), self.clock.is_doubted(now.monotonic));
         metrics::gauge!(names::STORE_CLOCK_OFFSET_SECONDS).set(self.clock.offset_ms() as f64 / 1_000.0);
     }
 
@@ -371,6 +371,9 @@ impl Worker for Liveness {
         }
         if now.monotonic >= self.next_beat {
             self.tick(now);
+        } else if self.clock.is_doubted(now.monotonic) {
+            // Clients wait for this judgement, so it does not wait for the next tick.
+            self.judge_clock(now);
         }
         self.judge_self(now.monotonic);
     }

@@ -163,11 +163,15 @@ impl ReadWorker {
         // The proof is checked after the snapshot, with a clock read of that moment.
         let now = self.shared.clock.now();
         // Values expire by the store's time, whatever its wall clock shows.
-        let by_store = Now { wall: self.shared.standing.wall(now.monotonic), ..now };
+        let time = self.shared.standing.time(now.monotonic);
+        let by_store = Now { wall: time.wall, ..now };
         let mut slice_bytes = READ_SLICE_BYTES;
         for Ready { read, view, installing_to } in std::mem::take(&mut self.ready) {
             let state = view.read(Clone::clone);
             match check_proof(&state, &read, installing_to, now, &self.shared.standing) {
+                Ok(Some(region)) if let Err(error) = time.check(self.shared.ident.store_id, &region) => {
+                    read.request.responder.reply(Err(error));
+                }
                 Ok(Some(region)) => {
                     count(read.proof);
                     let token = shown.token(&region, &state);

@@ -7,7 +7,7 @@ use types::{Answer, Command, CompareAndSwap, Outcome, Pair, RegionId, StoreId};
 
 use crate::{
     FIRST,
-    cluster::{Cluster, STORES},
+    cluster::{Cluster, STORES, led_on},
     get, value,
 };
 
@@ -157,6 +157,30 @@ fn a_store_whose_clock_is_wrong_leads_nothing_and_writes_right_times() {
         cluster.pass(Duration::from_secs(15));
         assert!(may_lead(&cluster, FIRST));
     }
+}
+
+/// The store hears only one other store at first, and cannot tell which of the two clocks is right.
+#[test]
+fn a_store_that_starts_with_a_wrong_clock_ends_no_value() {
+    let [_, second, third] = STORES;
+    let mut cluster = three_voters();
+    put_for(&mut cluster, FIRST, "long", HOUR_SECONDS);
+    cluster.cut(third);
+    cluster.restart_with_wall_ahead(FIRST, 2 * DAY_MS);
+    cluster.advance(Duration::from_secs(3));
+    if cluster.leader(RegionId::FIRST) == Some(second) {
+        assert_eq!(cluster.admin(second, led_on(FIRST)), Ok(()));
+        cluster.advance(Duration::from_millis(100));
+    }
+    let (read, written) = (cluster.read(FIRST, get("long")), cluster.put(FIRST, "b", "1"));
+    assert!(
+        matches!((&read, &written), (Err(Error::Busy { .. }), Err(Error::Busy { .. }))),
+        "{read:?}, {written:?}"
+    );
+    cluster.heal(third);
+    successor(&mut cluster);
+    cluster.advance(Duration::from_millis(200));
+    assert_eq!(cluster.read_replica(FIRST, get("long")), value("1"));
 }
 
 /// The region clock stands still while there are no writes, and the next write sets it right.

@@ -230,7 +230,7 @@ impl SnapshotWorker {
         let resume = resume_key.take()?;
         let header = &sending.header;
         // A value is left out only if it has expired by both clocks, for either may be ahead.
-        let wall = self.shared.standing.wall(self.shared.clock.monotonic());
+        let wall = self.shared.standing.time(self.shared.clock.monotonic()).wall;
         let clock = header.region_clock.min(wall);
         let extent = Extent { region_id: header.region.id, range: &header.region.range, clock };
         match read_pairs(&extent, &resume, &*sending.snapshot, chunk_bytes) {

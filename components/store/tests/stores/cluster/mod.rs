@@ -70,6 +70,8 @@ pub(crate) struct Cluster {
     memory_limit_bytes: u64,
     /// Election timeouts of stores that do not have the default.
     election_timeouts: BTreeMap<StoreId, Duration>,
+    /// Errors with which the wall clocks of stores start, in milliseconds.
+    wall_errors_ms: BTreeMap<StoreId, i64>,
     /// All delivered messages.
     pub(crate) sent: Vec<(Lane, StoreMessage)>,
     /// The placement module that all stores share.
@@ -126,6 +128,7 @@ impl Cluster {
         let log: Arc<dyn LogEngine> = Arc::new(MortalLog { engine: log, fuse: Arc::clone(&fuse) });
         let time = Arc::clone(&self.time);
         let clock = MachineClock::new(Arc::clone(&time));
+        clock.set_wall_ahead(self.wall_errors_ms.remove(&id).unwrap_or(0));
         let kv: Arc<dyn KvEngine> = Arc::new(SlowKv {
             engine: kv,
             delay: Arc::clone(&self.snapshot_delay),
@@ -177,6 +180,12 @@ impl Cluster {
         self.start(id, disk);
         let ids = self.stores();
         self.stores[&id].store.set_stores(ids);
+    }
+
+    /// Restarts a store whose wall clock is wrong from the start.
+    pub(crate) fn restart_with_wall_ahead(&mut self, id: StoreId, millis: i64) {
+        self.wall_errors_ms.insert(id, millis);
+        self.restart(id);
     }
 
     /// Restarts a store with another election timeout.
@@ -241,6 +250,7 @@ impl Cluster {
             region_split_bytes: 0,
             memory_limit_bytes: LEDGER_BYTES,
             election_timeouts: BTreeMap::new(),
+            wall_errors_ms: BTreeMap::new(),
             sent: Vec::new(),
             placement: Arc::default(),
         }
