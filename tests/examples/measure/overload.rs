@@ -16,7 +16,6 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use clap::Args;
 use futures::{StreamExt, stream};
-use http::uri::PathAndQuery;
 use proto::{
     Message,
     batch::Encoded,
@@ -26,13 +25,12 @@ use proto::{
         batch_commands_response::{Response, response::Cmd as Reply},
     },
 };
-use tests::Cluster;
+use tests::{Cluster, streamed};
 use tokio::{
     task::JoinSet,
     time::{interval, timeout_at},
 };
-use tonic::{client::Grpc, transport::Channel};
-use tonic_prost::ProstCodec;
+use tonic::transport::Channel;
 
 use crate::figures::Figures;
 
@@ -160,15 +158,11 @@ impl Load {
                 }
             }
         });
-        let mut client = Grpc::new(channel);
-        client.ready().await?;
-        let path = PathAndQuery::from_static("/tikvpb.Tikv/BatchCommands");
-        let codec = ProstCodec::<Encoded, Encoded>::default();
-        let mut responses = client.streaming(tonic::Request::new(requests), path, codec).await?.into_inner();
+        let mut responses = streamed(&channel, "/tikvpb.Tikv/BatchCommands", requests).await?;
         let end = began + self.spacing.mul_f64(self.count as f64) + self.patience;
         let mut answers = Answers::default();
         while let Ok(Some(response)) = timeout_at(end.into(), responses.next()).await {
-            let (Encoded { items, request_ids }, elapsed) = (response?, began.elapsed());
+            let (Encoded { items, request_ids }, elapsed) = (Encoded::decode(response?)?, began.elapsed());
             let mut numbers = request_ids.into_iter();
             for equal in items.chunk_by(|one, other| one == other) {
                 let verdict = Verdict::of(&equal[0]);
@@ -182,12 +176,13 @@ impl Load {
         Ok(answers)
     }
 
-    fn message(&self, numbers: Range<u64>) -> Encoded {
+    fn message(&self, numbers: Range<u64>) -> Bytes {
         let request = |number: u64| {
             let at = usize::try_from((number + self.seed * 12_345) % KEYS).unwrap_or_default();
             self.requests[at].clone()
         };
-        Encoded { items: numbers.clone().map(request).collect(), request_ids: numbers.collect() }
+        let items = numbers.clone().map(request).collect();
+        Encoded { items, request_ids: numbers.collect() }.encode_to_vec().into()
     }
 }
 
