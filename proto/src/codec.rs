@@ -1,19 +1,23 @@
-//! The codec of the gRPC services: prost's, after a check that a message fits into memory.
+//! The codec of the gRPC services: prost's format, with a message's size known before it is read or written.
 
 use std::marker::PhantomData;
 
 use prost::Message;
 use tonic::{
     Status,
-    codec::{Codec as TonicCodec, DecodeBuf, Decoder},
+    codec::{Codec as TonicCodec, DecodeBuf, Decoder, EncodeBuf, Encoder},
 };
-use tonic_prost::{ProstDecoder, ProstEncoder};
+use tonic_prost::ProstDecoder;
 
 use crate::size::{Excessive, Grows, is_excessive};
 
 /// A codec that writes `T` and reads `U`.
 #[derive(Debug)]
 pub(crate) struct Codec<T, U>(PhantomData<(T, U)>);
+
+/// An encoder that allocates once for each message. A buffer that grows on the way copies large values again and again.
+#[derive(Debug)]
+pub(crate) struct SizedEncoder<T>(PhantomData<T>);
 
 /// A decoder that refuses messages with too many items.
 #[derive(Debug)]
@@ -32,15 +36,26 @@ where
 {
     type Encode = T;
     type Decode = U;
-    type Encoder = ProstEncoder<T>;
+    type Encoder = SizedEncoder<T>;
     type Decoder = SizedDecoder<U>;
 
-    fn encoder(&mut self) -> ProstEncoder<T> {
-        ProstEncoder::default()
+    fn encoder(&mut self) -> SizedEncoder<T> {
+        SizedEncoder(PhantomData)
     }
 
     fn decoder(&mut self) -> SizedDecoder<U> {
         SizedDecoder(ProstDecoder::default())
+    }
+}
+
+impl<T: Message> Encoder for SizedEncoder<T> {
+    type Item = T;
+    type Error = Status;
+
+    fn encode(&mut self, message: T, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.reserve(message.encoded_len());
+        message.encode_raw(buffer);
+        Ok(())
     }
 }
 
