@@ -2,6 +2,7 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
+ARG PROFILE=production
 RUN make build && make install DESTDIR=/image
 
 FROM debian:bookworm-slim

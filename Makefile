@@ -8,6 +8,8 @@ UNLINKED := --workspace --exclude engine_rocks --exclude server --exclude tests
 TARGET   := $(or $(CARGO_TARGET_DIR),target)
 MIXED    := --manifest-path tests/raft_mixed/Cargo.toml --target-dir $(TARGET)/mixed
 PREFIX   ?= /usr/local
+PROFILE  ?= release
+SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: demo build setup install release test lint unit mixed processes deny model mutants fuzz bench bench-raft clients
 
@@ -20,18 +22,19 @@ demo:                         ## three stores under load, until Ctrl-C (ARGS="--
 	@echo "this binary is quick to compile and slow to run: \`make build\` makes the one to measure and to install"
 	$(TARGET)/demo/sheaf demo $(ARGS)
 
-build: setup                  ## target/release/sheaf
-	cargo build --release -p server
+build: setup                  ## target/release/sheaf; with PROFILE=production a faster one, which takes longer
+	cargo build --profile $(PROFILE) -p server
 
 setup:                        ## installs what is missing, and compiles RocksDB
 	@scripts/setup.sh
 	@scripts/rocksdb.sh
 
 install:                      ## what `make build` has built, with manual pages and completions, below PREFIX
-	scripts/install.sh $(TARGET)/release/sheaf $(DESTDIR)$(PREFIX) $(PREFIX)
+	scripts/install.sh $(SHEAF) $(DESTDIR)$(PREFIX) $(PREFIX)
 
+release: PROFILE = production
 release: build                ## an archive for this kind of machine, with its checksum, in target/dist
-	scripts/release.sh $(TARGET)
+	scripts/release.sh $(SHEAF) $(TARGET)/dist
 
 test: setup lint unit mixed processes  ## everything that must pass
 
@@ -80,11 +83,12 @@ mutants:                      ## deliberate faults in a copy of the Raft core, w
 
 bench: build                  ## Sheaf beside etcd, if that is installed; also writes sheaf-bench-table.json
 	cargo build --release $(LINKED) --features tests/processes --example measure
-	$(TARGET)/release/examples/measure table $(ARGS)
+	SHEAF_BIN=$(SHEAF) $(TARGET)/release/examples/measure table $(ARGS)
 
 bench-raft:                   ## the Raft core beside another implementation
 	cargo bench $(MIXED)
 
 clients: build                ## stock clients, promtool and a browser against real stores (needs python3, go and chromium)
 	scripts/clients.sh $(abspath $(TARGET))/clients
-	CLIENTS=$(abspath $(TARGET))/clients cargo test --release $(LINKED) --features tests/clients --test clients --test stock_client
+	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients \
+	    cargo test --release $(LINKED) --features tests/clients --test clients --test stock_client

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Usage: release.sh TARGET. Packs the built program into TARGET/dist. The archive's content belongs below /usr/local.
+# Usage: release.sh PROGRAM FOLDER. Packs the program into the folder. The archive's content belongs below /usr/local.
 set -euo pipefail
-sheaf=$1/release/sheaf dist=$1/dist
+sheaf=$1 dist=$2
 name=$("$sheaf" --version | tr ' ' -)-linux-$(uname -m)
 
 rm -rf "${dist:?}/$name"

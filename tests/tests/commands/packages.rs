@@ -45,12 +45,11 @@ async fn check_files(root: &Path, prefix: &str) -> Result<()> {
 async fn an_installation_and_an_archive_have_the_program_and_its_files() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
-    fs::create_dir(folder.join("release"))?;
-    symlink(tests::binary()?.canonicalize()?, folder.join("release/sheaf"))?;
-    shell(folder, r#""$SCRIPTS/install.sh" release/sheaf staged /opt/sheaf"#).await?;
+    symlink(tests::binary()?.canonicalize()?, folder.join("sheaf"))?;
+    shell(folder, r#""$SCRIPTS/install.sh" ./sheaf staged /opt/sheaf"#).await?;
     check_files(&folder.join("staged"), "/opt/sheaf").await?;
 
-    let archive = shell(folder, r#""$SCRIPTS/release.sh" ."#).await?;
+    let archive = shell(folder, r#""$SCRIPTS/release.sh" ./sheaf ./dist"#).await?;
     let name = archive.trim().strip_prefix("./dist/").and_then(|name| name.strip_suffix(".tar.gz"));
     let (name, dist) = (name.with_context(|| archive.clone())?, folder.join("dist"));
     shell(&dist, &format!("sha256sum --check {name}.tar.gz.sha256 && tar --extract --file {name}.tar.gz"))
