@@ -379,6 +379,10 @@ impl Locals for Here {
         orphan.map(peer_of).collect()
     }
 
+    fn take_unconfirmed_removal(&self) -> bool {
+        self.0.take_unconfirmed_removal()
+    }
+
     fn take_used_regions(&self) -> Vec<RegionId> {
         self.0.take_used_regions()
     }

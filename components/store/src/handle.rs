@@ -378,6 +378,12 @@ impl Store {
         self.inner.standing.diverged_region_count()
     }
 
+    /// Returns whether a peer has heard of its removal since the last call, but from too few stores to believe it.
+    #[must_use]
+    pub fn take_unconfirmed_removal(&self) -> bool {
+        self.inner.standing.take_unconfirmed_removal()
+    }
+
     /// Returns the number of regions that this store leads.
     #[must_use]
     pub fn leader_count(&self) -> usize {

@@ -9,7 +9,7 @@ use types::{Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
 use crate::{Error, Result, Unfitness};
 
-/// The standing of a store. Its liveness worker changes all but the count of diverged regions.
+/// The standing of a store. Its liveness worker changes all but the findings of the raft workers.
 #[derive(Debug)]
 pub(crate) struct Standing {
     /// The lead of wall time over the monotonic clock, in milliseconds.
@@ -22,6 +22,8 @@ pub(crate) struct Standing {
     leads_from: AtomicU64,
     /// Regions whose log on this store differs from their leader's. The raft workers count them.
     diverged_region_count: AtomicU64,
+    /// True if a peer has heard of its removal from too few stores, and placement has not taken note of it.
+    has_unconfirmed_removal: AtomicBool,
     pub(crate) condition: Mutex<StoreCondition>,
 }
 
@@ -74,6 +76,7 @@ impl Standing {
             leases_from: AtomicU64::new(leases_from.0),
             leads_from: AtomicU64::new(Instant::ZERO.0),
             diverged_region_count: AtomicU64::new(0),
+            has_unconfirmed_removal: AtomicBool::new(false),
             condition: Mutex::default(),
         }
     }
@@ -109,6 +112,14 @@ impl Standing {
     /// Returns whether placement may let the store lead.
     pub(crate) fn may_lead(&self, now: Instant) -> bool {
         Instant(self.leads_from.load(Ordering::Relaxed)) <= now
+    }
+
+    pub(crate) fn on_unconfirmed_removal(&self) {
+        self.has_unconfirmed_removal.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take_unconfirmed_removal(&self) -> bool {
+        self.has_unconfirmed_removal.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn on_diverged_region(&self) {

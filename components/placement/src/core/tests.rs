@@ -95,6 +95,10 @@ impl Locals for Here {
         Vec::new()
     }
 
+    fn take_unconfirmed_removal(&self) -> bool {
+        false
+    }
+
     fn take_used_regions(&self) -> Vec<RegionId> {
         Vec::new()
     }

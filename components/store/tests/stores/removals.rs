@@ -62,6 +62,8 @@ fn a_peer_that_only_one_store_calls_removed_asks_placement() {
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.stored(SECOND, "a").as_deref(), Some(b"1".as_slice()));
     assert_eq!(cluster.picture(SECOND, RegionId::FIRST).map(|picture| picture.leader), Some(None));
+    assert!(cluster.store(SECOND).take_unconfirmed_removal());
+    assert!(!cluster.store(FIRST).take_unconfirmed_removal());
     let region = (*cluster.region(FIRST)).clone();
     assert_eq!(cluster.admin(SECOND, AdminAction::DestroyPeer(region)), Ok(()));
     cluster.advance(Duration::from_secs(1));

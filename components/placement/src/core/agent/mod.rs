@@ -49,6 +49,9 @@ pub(crate) trait Locals: Send {
     /// Returns the peers that know no leader.
     fn orphan_peers(&self) -> Vec<OrphanPeer>;
 
+    /// Returns whether a peer has heard of its removal since the last call, but from too few stores to believe it.
+    fn take_unconfirmed_removal(&self) -> bool;
+
     /// Returns the regions that clients have used since the last call.
     fn take_used_regions(&self) -> Vec<RegionId>;
 
@@ -288,6 +291,9 @@ impl Agent {
         }
         if self.reports.is_heartbeat_due(self.now) {
             self.load = StoreLoad { leader_count: self.reports.lead_count() as u64, ..load() };
+            if self.locals.take_unconfirmed_removal() {
+                self.orphan_at = self.now;
+            }
         }
         let mut orphan_peers = Vec::new();
         if self.orphan_at <= self.now {

@@ -88,7 +88,13 @@ impl RaftWorker {
             }
             MembershipMessage::Removed { .. } | MembershipMessage::Absorbed { .. }
                 if !peer.believes(now, from) => {}
-            MembershipMessage::Removed { peer_id, region } => peer.on_removed(now, from, peer_id, &region),
+            MembershipMessage::Removed { peer_id, region } => {
+                peer.on_removed(now, from, peer_id, &region);
+                if peer_id == peer.me.id && !peer.operations.is_removed && peer.contact.is_leaderless {
+                    // The region may have no second witness, and this peer blocks its successor on this store.
+                    self.shared.standing.on_unconfirmed_removal();
+                }
+            }
             MembershipMessage::Absorbed { peer_id, successor, version, .. } => {
                 // The successor's peer here may still need the data of this one.
                 let needs_data = |view: &ViewState| match &view.region {

@@ -36,15 +36,17 @@ use crate::core::{
 #[derive(Clone)]
 pub(super) struct Regions(Arc<Mutex<Here>>);
 
+#[derive(Default)]
 struct Here {
     regions: BTreeMap<RegionId, LocalRegion>,
     orphan_peers: Vec<OrphanPeer>,
+    has_unconfirmed_removal: bool,
     region_room: usize,
 }
 
 impl Regions {
     fn new() -> Regions {
-        let here = Here { regions: BTreeMap::new(), orphan_peers: Vec::new(), region_room: usize::MAX };
+        let here = Here { region_room: usize::MAX, ..Here::default() };
         Regions(Arc::new(Mutex::new(here)))
     }
 
@@ -77,6 +79,10 @@ impl Locals for Regions {
 
     fn orphan_peers(&self) -> Vec<OrphanPeer> {
         self.0.lock().unwrap().orphan_peers.clone()
+    }
+
+    fn take_unconfirmed_removal(&self) -> bool {
+        std::mem::take(&mut self.0.lock().unwrap().has_unconfirmed_removal)
     }
 
     fn take_used_regions(&self) -> Vec<RegionId> {

@@ -210,6 +210,17 @@ fn goals_of_an_older_term_are_refused() {
     assert_eq!(bench.goals, []);
 }
 
+/// Its region may have a single copy, and cannot get another one on this store until the peer has ended.
+#[test]
+fn a_peer_whose_removal_is_unconfirmed_is_listed_with_the_next_heartbeat() {
+    let mut bench = Bench::new();
+    let orphan = OrphanPeer { region_id: RegionId(7), peer_id: PeerId(71), epoch: Epoch::FIRST };
+    bench.regions.add_orphan_peer(orphan);
+    bench.regions.0.lock().unwrap().has_unconfirmed_removal = true;
+    let (_, report) = reports_of(bench.pass(HEARTBEAT_INTERVAL)).pop().unwrap();
+    assert_eq!(report.orphan_peers, [orphan]);
+}
+
 #[test]
 fn peers_without_a_leader_are_listed_every_minute_and_end_when_they_were_removed() {
     let mut bench = Bench::new();
