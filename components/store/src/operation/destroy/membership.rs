@@ -89,8 +89,8 @@ impl RaftWorker {
             MembershipMessage::Removed { .. } | MembershipMessage::Absorbed { .. }
                 if !peer.believes(now, from) => {}
             MembershipMessage::Removed { peer_id, region } => {
-                peer.on_removed(now, from, peer_id, &region);
-                if peer_id == peer.me.id && !peer.operations.is_removed && peer.contact.is_leaderless {
+                let lacks_witness = peer.on_removed(now, from, peer_id, &region);
+                if lacks_witness && peer.contact.is_leaderless {
                     // The region may have no second witness, and this peer blocks its successor on this store.
                     self.shared.standing.on_unconfirmed_removal();
                 }
@@ -261,18 +261,19 @@ impl Peer {
         (is_removed && has_joined).then(|| MembershipMessage::Removed { peer_id, region: region.clone() })
     }
 
-    /// Takes another store's word that this peer was removed.
-    fn on_removed(&mut self, now: Instant, from: StoreId, peer_id: PeerId, region: &Region) {
+    /// Takes another store's word that this peer was removed. Returns whether the peer stays until more stores say so.
+    fn on_removed(&mut self, now: Instant, from: StoreId, peer_id: PeerId, region: &Region) -> bool {
         if peer_id != self.me.id || self.operations.is_removed {
-            return;
+            return false;
         }
         if let Err(error) = self.check_removal(region) {
             tracing::debug!(region = self.region_id.0, %error, "the peer stays: this descriptor does not show its removal");
-            return;
+            return false;
         }
         if self.is_blank() {
             // It ends as if its leader had been silent for long, unless that leader sends a message in this round.
             self.contact.at = now - MEMBERSHIP_ASK_INTERVAL;
+            false
         } else if self.is_confirmed(from, region) {
             tracing::info!(
                 region = self.region_id.0,
@@ -280,9 +281,11 @@ impl Peer {
                 "this peer was removed from its region"
             );
             self.operations.is_removed = true;
+            false
         } else {
             // The other stores may have said so before this store listened.
             self.contact.hasten_question(now);
+            true
         }
     }
 
