@@ -25,3 +25,17 @@ fn regions_merge_when_clients_no_longer_use_them() -> Result<(), Violation> {
     }
     Ok(())
 }
+
+#[test]
+fn a_shorter_wait_also_applies_to_regions_that_are_waiting() -> Result<(), Violation> {
+    let mut scene = begin_in(machines(1, 3, store::Config::default()), 1, 40)?;
+    let merge_after = |time| ChangeSettings { merge_after: Some(time), ..ChangeSettings::default() };
+    scene.operator.request(&mut scene.world, merge_after(Duration::from_hours(10)));
+    recover(&mut scene)?;
+    let count = scene.world.client_regions().len();
+    pass(&mut scene, 2 * MERGE_AFTER_MIN)?;
+    assert_eq!(scene.world.client_regions().len(), count);
+    scene.operator.request(&mut scene.world, merge_after(MERGE_AFTER_MIN));
+    // The time that the regions have already waited counts.
+    reach(&mut scene, MERGE_AFTER_MIN.as_secs() / 2, |scene| scene.world.client_regions().len() < count)
+}
