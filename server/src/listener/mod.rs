@@ -8,7 +8,7 @@ mod handshake;
 mod memory;
 mod requests;
 
-use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use axum::Router;
 use hyper_util::{
@@ -17,7 +17,7 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use tokio::{
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream, lookup_host},
     runtime::Handle,
 };
 
@@ -59,8 +59,28 @@ const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// The longest time for the head of an HTTP/1.1 request.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The most connections that wait to be accepted; the kernel lowers it to `net.core.somaxconn`. Any further caller, also
+/// another store, retries only after a second. The default of 128 is too small for the clients of a store that restarts.
+const BACKLOG_MAX: u32 = 4_096;
+
 /// The pause after a failed accept, which means too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Listens at the first address of `host:port` that this machine has.
+pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
+    let listen = |address: SocketAddr| {
+        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        // A store that restarts must not wait until the kernel has forgotten its old connections.
+        socket.set_reuseaddr(true)?;
+        socket.bind(address)?;
+        socket.listen(BACKLOG_MAX)
+    };
+    let mut bound = Err(io::Error::new(io::ErrorKind::NotFound, format!("{address} has no address")));
+    for resolved in lookup_host(address).await? {
+        bound = bound.or_else(|_| listen(resolved));
+    }
+    bound
+}
 
 /// Accepts connections for ever, as many at one time as `connections` allows.
 pub(crate) async fn serve(

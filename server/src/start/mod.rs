@@ -155,7 +155,7 @@ async fn bind(settings: &Settings, credentials: &Credentials) -> Result<TcpListe
         Failure::new(Code::Failed, format!("listen on {}", settings.addr)).because(error)
     };
     let listener =
-        TcpListener::bind(&settings.addr).await.map_err(|error| failed(&error).hint(bind_hint(&error)))?;
+        listener::bind(&settings.addr).await.map_err(|error| failed(&error).hint(bind_hint(&error)))?;
     let bound = listener.local_addr().map_err(|error| failed(&error))?;
     check_exposure(settings, credentials, bound)?;
     Ok(listener)

@@ -1,12 +1,14 @@
-//! More connections than a store may have open files.
+//! More connections than a store can accept at once, or may have open files.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use futures::future::try_join_all;
+use rustix::process::Signal;
 use tests::{Cluster, Options, eventually};
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 
-use crate::watch::{CONFIGURATION, Watch};
+use crate::watch::{CONFIGURATION, Watch, small_stores};
 
 /// More connections than fit into a limit of 1,024 files.
 const CONNECTIONS: usize = 1_100;
@@ -47,5 +49,18 @@ async fn silent_connections_leave_a_store_its_files() -> Result<()> {
     };
     watch.during(&cluster, attack).await?;
     ensure!(cluster.log(leader).contains("connections are refused"), "the log names the reason");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connections_wait_for_a_store_that_accepts_none() -> Result<()> {
+    let cluster = small_stores(1).await?;
+    let address = &cluster.addresses()[0];
+    cluster.signal(0, Signal::STOP)?;
+    let crowd = try_join_all((0..500).map(|_| TcpStream::connect(address)));
+    let connected = timeout(Duration::from_secs(10), crowd).await;
+    cluster.signal(0, Signal::CONT)?;
+    connected.context("the kernel has dropped connections")??;
+    cluster.client().await?.put("key", "value").await?;
     Ok(())
 }
