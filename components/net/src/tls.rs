@@ -16,7 +16,10 @@ use rustls::{
         WebPkiServerVerifier,
         danger::{HandshakeSignatureValid, ServerCertVerifier},
     },
-    crypto::{CryptoProvider, ring::Ticketer},
+    crypto::{
+        CryptoProvider,
+        ring::{Ticketer, kx_group},
+    },
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
     server::{
         WebPkiClientVerifier,
@@ -261,7 +264,9 @@ pub fn read_key(path: &Path) -> Result<Vec<u8>, Flaw> {
 
 #[expect(deprecated, reason = "it lacks a post-quantum key exchange: see decision 0035")]
 fn ring() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    // The library prefers P-384, which takes milliseconds of each handshake, also of a resumed one.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    Arc::new(CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() })
 }
 
 fn read_files(folder: &Path) -> Result<[Vec<u8>; 3], Flaw> {

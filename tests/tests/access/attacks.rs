@@ -159,14 +159,11 @@ async fn a_thousand_clients_connect_at_once_while_others_work() -> Result<()> {
     let crowd: Vec<_> = (0..1_000).map(|_| cluster.credentials("client")).collect::<Result<_>>()?;
     let (load, address) = (Load::start(cluster.client().await?, 2, 64), &cluster.addresses()[0]);
     for _ in ["full", "resumed"] {
-        // The kernel drops connections beyond its backlog, and clients try again.
-        let visits = crowd.iter().map(|credentials| {
-            eventually("a visit", PATIENCE, async || {
-                let (mut stream, _) = credentials.connect(address).await?;
-                stream.write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await?;
-                ensure!(stream.read_to_end(&mut Vec::new()).await? > 0);
-                Ok(())
-            })
+        let visits = crowd.iter().map(async |credentials| {
+            let (mut stream, _) = credentials.connect(address).await?;
+            stream.write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await?;
+            ensure!(stream.read_to_end(&mut Vec::new()).await? > 0);
+            Ok(())
         });
         try_join_all(visits).await?;
     }

@@ -12,7 +12,7 @@ use anyhow::Context;
 use net::{CA_FILE, CERTIFICATE_FILE, Certificate, KEY_FILE};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, SanType,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType,
 };
 use time::OffsetDateTime;
 
@@ -60,7 +60,7 @@ pub(super) fn create(folder: &Path, is_rotation: bool) -> Result<Prepared> {
     let mut params = params(&format!("Sheaf CA {}", units::now_millis()), Vec::new(), CA_LIFE)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let key = KeyPair::generate().context("make a key")?;
+    let key = new_key()?;
     let mut files = vec![(key_path.clone(), key.serialize_pem())];
     files.extend(ca_files(folder, &(params.self_signed(&key).context("sign the CA")?.pem() + &earlier)));
     let next = match is_rotation {
@@ -124,7 +124,7 @@ pub(super) fn issue(holder: &Holder, mut wanted: Certificate) -> Result<Prepared
     let ca_key = net::read_key(&folder.join(CA_KEY_FILE)).context("read the key of the CA")?;
     let ca_key = KeyPair::from_pem(&String::from_utf8_lossy(&ca_key)).ok().context("ca.key holds no key")?;
     let issuer = Issuer::from_ca_cert_pem(&cas, ca_key).context("read the CA")?;
-    let key = KeyPair::generate().context("make a key")?;
+    let key = new_key()?;
     let certificate = params.signed_by(&key, &issuer).context("sign the certificate")?;
     let files = [(CA_FILE, cas), (KEY_FILE, key.serialize_pem()), (CERTIFICATE_FILE, certificate.pem())];
     let role = described(&wanted.rights);
@@ -142,6 +142,12 @@ pub(super) fn holders(folder: &Path) -> Vec<PathBuf> {
         inner.chain([folder.to_owned()]).filter(|path| path.join(CERTIFICATE_FILE).exists()).collect();
     holders.sort();
     holders
+}
+
+/// Makes a key on the curve P-256. With the library's default, P-384, a handshake takes more than ten times as long, and a
+/// thousand clients that connect at once all time out.
+fn new_key() -> Result<KeyPair> {
+    Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).context("make a key")?)
 }
 
 fn params(name: &str, hosts: Vec<String>, life: Duration) -> Result<CertificateParams> {
