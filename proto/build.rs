@@ -61,7 +61,7 @@ impl ServiceGenerator for Services {
         tonic().build_server(false).service_generator().generate(service.clone(), code);
         // A server gets the same bytes in forms that let it refuse requests without decoding them.
         for method in service.methods.iter_mut().filter(|method| method.proto_name == "BatchCommands") {
-            "crate::batch::Encoded".clone_into(&mut method.input_type);
+            "crate::batch::Requests".clone_into(&mut method.input_type);
             "crate::batch::Answers".clone_into(&mut method.output_type);
         }
         tonic().build_client(false).service_generator().generate(service, code);

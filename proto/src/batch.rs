@@ -1,35 +1,52 @@
 //! The messages of `BatchCommands` as a server sees them. On the wire they are those of [`tikvpb`].
 //!
 //! An overloaded store refuses most requests. To decode each of them, and to encode each refusal, would take the time that
-//! the others need. So requests arrive [`Encoded`], and [`Answers`] may repeat one encoded refusal.
+//! the others need. So [`Requests`] stay in the bytes of their message, and [`Answers`] may repeat one encoded refusal.
 
-use bytes::{Buf, BufMut, Bytes};
+use std::ops::Range;
+
+use bytes::{BufMut, Bytes};
 use prost::{
     DecodeError, Message,
-    encoding::{DecodeContext, MAX_TAG, MIN_TAG, WireType, bytes as bytes_field},
+    encoding::{MAX_TAG, MIN_TAG, WireType, encode_key},
 };
 use types::RegionId;
 
 use crate::{
-    fields::{Value, next_field},
-    size::{self, Excessive, Field, Grows, REQUEST_ITEMS_BYTES_MAX, SMALL_REQUEST_BYTES},
-    tikvpb::{self, batch_commands_request::Request},
+    fields::{Value, next_field, take_number},
+    size::{self, Excessive, Grows, REQUEST_ITEMS_BYTES_MAX, SMALL_REQUEST_BYTES},
+    tikvpb::{BatchCommandsResponse, batch_commands_request::Request, batch_commands_response::Response},
 };
 
-/// A `BatchCommandsRequest` or `BatchCommandsResponse` whose items are not decoded.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Encoded {
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    pub items: Vec<Bytes>,
-    #[prost(uint64, repeated, tag = "2")]
-    pub request_ids: Vec<u64>,
+/// The most requests in one message: more would not fit into memory once they are decoded.
+const REQUESTS_MAX: usize = REQUEST_ITEMS_BYTES_MAX / size_of::<Request>();
+
+/// A `BatchCommandsRequest` whose requests are not decoded.
+#[derive(Debug)]
+pub struct Requests {
+    message: Bytes,
+    /// The id of each request, and its place in the message.
+    places: Vec<(u64, Range<usize>)>,
 }
 
-/// A `BatchCommandsResponse` with some responses that are already encoded.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Answers {
-    pub decoded: tikvpb::BatchCommandsResponse,
-    pub encoded: Encoded,
+/// The reason why a message is no `BatchCommandsRequest`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unreadable {
+    #[error("the message is no BatchCommandsRequest")]
+    Malformed,
+    #[error("{request_count} requests with {id_count} ids")]
+    Unpaired { request_count: usize, id_count: usize },
+    #[error(transparent)]
+    Excessive(#[from] Excessive),
+}
+
+/// A `BatchCommandsResponse`.
+#[derive(Debug)]
+pub enum Answers {
+    /// Each request has its own response.
+    Each(BatchCommandsResponse),
+    /// All requests have the same response.
+    Same { response: Box<Response>, request_ids: Vec<u64> },
 }
 
 /// The method and the region of an encoded request.
@@ -40,34 +57,105 @@ pub struct Head {
     pub region_id: RegionId,
 }
 
-impl Encoded {
-    /// Checks that the items fit into memory as requests. The codec has counted them only as bytes.
+impl Requests {
+    /// Finds the requests of a message, and their ids.
+    pub fn parse(message: Bytes) -> Result<Requests, Unreadable> {
+        fn push<T>(items: &mut Vec<T>, item: T) -> Result<(), Excessive> {
+            (items.len() < REQUESTS_MAX).then(|| items.push(item)).ok_or(Excessive)
+        }
+        let (mut rest, mut places, mut ids) = (&message[..], Vec::new(), Vec::new());
+        while !rest.is_empty() {
+            match next_field(&mut rest).ok_or(Unreadable::Malformed)? {
+                (1, Value::Bytes(request)) => {
+                    let end = message.len() - rest.len();
+                    push(&mut places, end - request.len()..end)?;
+                }
+                (2, Value::Varint(id)) => push(&mut ids, id)?,
+                (2, Value::Bytes(mut packed)) => {
+                    while !packed.is_empty() {
+                        push(&mut ids, take_number(&mut packed).ok_or(Unreadable::Malformed)?)?;
+                    }
+                }
+                (0..=2, _) => return Err(Unreadable::Malformed),
+                (3.., _) => {}
+            }
+        }
+        if places.len() != ids.len() {
+            return Err(Unreadable::Unpaired { request_count: places.len(), id_count: ids.len() });
+        }
+        Ok(Requests { message, places: ids.into_iter().zip(places).collect() })
+    }
+
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.places.len()
+    }
+
+    /// Returns the head of the first request.
+    #[must_use]
+    pub fn first_head(&self) -> Option<Head> {
+        self.encoded().next().and_then(Head::of)
+    }
+
+    /// Removes the requests with this head, and returns their ids.
+    pub fn extract(&mut self, head: Head) -> Vec<u64> {
+        let mut ids = Vec::with_capacity(self.count());
+        let has_head =
+            |(_, place): &mut (u64, Range<usize>)| Head::of(&self.message[place.clone()]) == Some(head);
+        ids.extend(self.places.extract_if(.., has_head).map(|(id, _)| id));
+        ids
+    }
+
+    /// Checks that the requests fit into memory together with their keys and pairs.
     pub fn check_size(&self) -> Result<(), Excessive> {
-        let mut bytes = self.items.len() * size_of::<Request>();
-        if self.items.iter().map(Bytes::len).sum::<usize>() > SMALL_REQUEST_BYTES {
-            bytes += self.items.iter().map(|item| size::of(Request::FIELDS, item)).sum::<usize>();
+        let mut bytes = self.count() * size_of::<Request>();
+        if self.message.len() > SMALL_REQUEST_BYTES {
+            bytes += self.encoded().map(|request| size::of(Request::FIELDS, request)).sum::<usize>();
         }
         if bytes > REQUEST_ITEMS_BYTES_MAX { Err(Excessive) } else { Ok(()) }
     }
 
-    /// Removes the requests with this head, and returns their ids. Each item must have an id.
-    pub fn extract(&mut self, head: Head) -> Vec<u64> {
-        let mut extracted = Vec::with_capacity(self.items.len());
-        let mut ids = std::mem::take(&mut self.request_ids).into_iter();
-        self.items.retain(|item| {
-            let is_kept = Head::of(item) != Some(head);
-            if is_kept { &mut self.request_ids } else { &mut extracted }.extend(ids.next());
-            is_kept
-        });
-        extracted
+    /// Returns each request behind its id. Keys and values are slices of the message.
+    pub fn decode(self) -> impl Iterator<Item = (u64, Result<Request, DecodeError>)> {
+        self.places.into_iter().map(move |(id, place)| (id, Request::decode(self.message.slice(place))))
+    }
+
+    fn encoded(&self) -> impl Iterator<Item = &[u8]> {
+        self.places.iter().map(|(_, place)| &self.message[place.clone()])
+    }
+}
+
+impl Answers {
+    #[must_use]
+    pub fn count(&self) -> usize {
+        match self {
+            Answers::Each(BatchCommandsResponse { request_ids, .. }) | Answers::Same { request_ids, .. } => {
+                request_ids.len()
+            }
+        }
+    }
+
+    /// Encodes the answers. It first calls `reserve` with their length.
+    pub fn encode<B: BufMut>(self, buffer: &mut B, reserve: impl FnOnce(&mut B, usize)) {
+        // Messages in a row are one message, whose repeated fields have the items of all.
+        let (repeated, count, last) = match self {
+            Answers::Each(message) => (Vec::new(), 0, message),
+            Answers::Same { response, request_ids } => (
+                BatchCommandsResponse { responses: vec![*response], ..Default::default() }.encode_to_vec(),
+                request_ids.len(),
+                BatchCommandsResponse { request_ids, ..Default::default() },
+            ),
+        };
+        reserve(buffer, count * repeated.len() + last.encoded_len());
+        (0..count).for_each(|_| buffer.put_slice(&repeated));
+        last.encode_raw(buffer);
     }
 }
 
 impl Head {
     /// Reads the head of a request. Returns `None` unless command, context and region id are each the first field, as in
     /// the requests of all known clients.
-    #[must_use]
-    pub fn of(mut request: &[u8]) -> Option<Head> {
+    fn of(mut request: &[u8]) -> Option<Head> {
         let (method @ MIN_TAG..=MAX_TAG, Value::Bytes(mut command)) = next_field(&mut request)? else {
             return None;
         };
@@ -79,40 +167,10 @@ impl Head {
     /// Returns a request of this method with no field set.
     #[must_use]
     pub fn blank_request(self) -> Request {
-        let mut encoded = Vec::new();
-        bytes_field::encode(self.method, &Bytes::new(), &mut encoded);
-        Request::decode(&encoded[..]).unwrap_or_default()
-    }
-}
-
-impl Grows for Encoded {
-    const IS_REQUEST: bool = true;
-    const FIELDS: &'static [Field] = &[Field::repeated::<Bytes>(1, &[]), Field::repeated::<u64>(2, &[])];
-}
-
-/// Two messages in a row are one message, whose repeated fields have the items of both.
-impl Message for Answers {
-    fn encode_raw(&self, buffer: &mut impl BufMut) {
-        self.decoded.encode_raw(buffer);
-        self.encoded.encode_raw(buffer);
-    }
-
-    fn encoded_len(&self) -> usize {
-        self.decoded.encoded_len() + self.encoded.encoded_len()
-    }
-
-    fn merge_field(
-        &mut self,
-        number: u32,
-        wire_type: WireType,
-        buffer: &mut impl Buf,
-        context: DecodeContext,
-    ) -> Result<(), DecodeError> {
-        self.decoded.merge_field(number, wire_type, buffer, context)
-    }
-
-    fn clear(&mut self) {
-        *self = Answers::default();
+        // The field's key takes at most five bytes, and the zero behind it is the command's length.
+        let mut encoded = [0; 6];
+        encode_key(self.method, WireType::LengthDelimited, &mut &mut encoded[..]);
+        Request::decode(&encoded[..=prost::encoding::key_len(self.method)]).unwrap_or_default()
     }
 }
 
@@ -122,8 +180,8 @@ mod tests {
     use crate::{
         kvrpcpb::{Context, RawBatchGetRequest, RawGetRequest, RawPutRequest, RawPutResponse},
         tikvpb::{
-            batch_commands_request::request::Cmd as Ask,
-            batch_commands_response::{Response, response::Cmd as Reply},
+            BatchCommandsRequest, batch_commands_request::request::Cmd as Ask,
+            batch_commands_response::response::Cmd as Reply,
         },
     };
 
@@ -139,13 +197,17 @@ mod tests {
         })
     }
 
-    fn received(commands: Vec<Ask>) -> Encoded {
-        let message = tikvpb::BatchCommandsRequest {
+    fn received(commands: Vec<Ask>) -> Requests {
+        let message = BatchCommandsRequest {
             request_ids: (0..commands.len() as u64).collect(),
             requests: commands.into_iter().map(|command| Request { cmd: Some(command) }).collect(),
             client_send_time_ns: 1,
         };
-        Encoded::decode(&message.encode_to_vec()[..]).unwrap()
+        Requests::parse(message.encode_to_vec().into()).unwrap()
+    }
+
+    fn ids_of(message: &[u8]) -> Result<Vec<u64>, Unreadable> {
+        Ok(Requests::parse(message.to_vec().into())?.decode().map(|(id, _)| id).collect())
     }
 
     #[test]
@@ -153,19 +215,36 @@ mod tests {
         let get = Ask::RawGet(RawGetRequest { context: context(7), ..RawGetRequest::default() });
         let blank = Ask::RawPut(RawPutRequest::default());
         let mut batch = received(vec![put(7), get.clone(), put(8), put(7), blank.clone()]);
-        let head = Head::of(&batch.items[0]).unwrap();
+        let head = batch.first_head().unwrap();
         assert_eq!((head.region_id, head.blank_request().cmd), (RegionId(7), Some(blank.clone())));
         assert_eq!(batch.extract(head), [0, 3]);
-        assert_eq!(batch.request_ids, [1, 2, 4]);
-        assert_eq!(batch.items, received(vec![get, put(8), blank]).items);
+        let kept: Vec<_> = batch.decode().map(|(id, request)| (id, request.unwrap().cmd.unwrap())).collect();
+        assert_eq!(kept, [(1, get), (2, put(8)), (4, blank)]);
+    }
+
+    #[test]
+    fn ids_may_be_packed_or_single_and_anywhere() {
+        assert_eq!(ids_of(&[0x10, 5, 0x0a, 0, 0x0a, 0, 0x12, 3, 6, 0x80, 1, 0x0a, 0]), Ok(vec![5, 6, 128]));
+    }
+
+    #[test]
+    fn a_message_that_is_no_batch_is_refused() {
+        for malformed in [&[0x0a, 1][..], &[0x08, 1], &[0x12, 1, 0x80], &[0x02, 0], &[0x1f]] {
+            assert_eq!(ids_of(malformed), Err(Unreadable::Malformed), "{malformed:?}");
+        }
+        assert_eq!(ids_of(&[0x0a, 0]), Err(Unreadable::Unpaired { request_count: 1, id_count: 0 }));
+        for item in [[0x0a, 0], [0x10, 0]] {
+            assert_eq!(ids_of(&item.repeat(REQUESTS_MAX + 1)), Err(Excessive.into()));
+        }
     }
 
     #[test]
     fn a_field_number_that_protobuf_forbids_is_no_method() {
-        let command = [4, 0x0a, 2, 0x08, 7];
-        assert!(Head::of(&[&[0x7a][..], &command].concat()).is_some());
-        assert_eq!(Head::of(&[&[0x02][..], &command].concat()), None);
-        assert_eq!(Head::of(&[&[0xfa, 0x80, 0x80, 0x80, 0x10][..], &command].concat()), None);
+        let head = |key: &[u8]| Head::of(&[key, &[4, 0x0a, 2, 0x08, 7]].concat());
+        assert!(head(&[0x7a]).is_some());
+        assert_eq!(head(&[0xfa, 0xff, 0xff, 0xff, 0x0f]).unwrap().blank_request().cmd, None);
+        assert_eq!(head(&[0x02]), None);
+        assert_eq!(head(&[0xfa, 0x80, 0x80, 0x80, 0x10]), None);
     }
 
     #[test]
@@ -174,28 +253,22 @@ mod tests {
             Ask::RawBatchGet(RawBatchGetRequest { keys: vec![Bytes::new(); 10_000], ..Default::default() });
         assert_eq!(received(vec![get.clone(); 10]).check_size(), Ok(()));
         assert_eq!(received(vec![get; 100]).check_size(), Err(Excessive));
-        let empty = Encoded { items: vec![Bytes::new(); 100_000], request_ids: Vec::new() };
-        assert_eq!(empty.check_size(), Err(Excessive));
     }
 
     #[test]
-    fn a_client_reads_both_parts_of_the_answers() {
-        let response = |error: &str| Response {
-            cmd: Some(Reply::RawPut(RawPutResponse { error: error.to_owned(), ..RawPutResponse::default() })),
+    fn a_client_reads_both_kinds_of_answers_alike() {
+        let busy = RawPutResponse { error: "busy".to_owned(), ..RawPutResponse::default() };
+        let response = Response { cmd: Some(Reply::RawPut(busy)) };
+        let message = BatchCommandsResponse {
+            responses: vec![response.clone(); 2],
+            request_ids: vec![3, 4],
+            ..BatchCommandsResponse::default()
         };
-        let message = |responses, request_ids| tikvpb::BatchCommandsResponse {
-            responses,
-            request_ids,
-            ..tikvpb::BatchCommandsResponse::default()
-        };
-        let answers = Answers {
-            decoded: message(vec![response("")], vec![5]),
-            encoded: Encoded {
-                items: vec![response("busy").encode_to_vec().into(); 2],
-                request_ids: vec![3, 4],
-            },
-        };
-        let expected = message(vec![response(""), response("busy"), response("busy")], vec![5, 3, 4]);
-        assert_eq!(tikvpb::BatchCommandsResponse::decode(&answers.encode_to_vec()[..]), Ok(expected));
+        let same = Answers::Same { response: Box::new(response), request_ids: vec![3, 4] };
+        for answers in [Answers::Each(message.clone()), same] {
+            let mut encoded = Vec::new();
+            answers.encode(&mut encoded, |_, bytes| assert_eq!(bytes, message.encoded_len()));
+            assert_eq!(encoded, message.encode_to_vec());
+        }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::marker::PhantomData;
 
+use bytes::Buf;
 use prost::Message;
 use tonic::{
     Status,
@@ -9,7 +10,10 @@ use tonic::{
 };
 use tonic_prost::ProstDecoder;
 
-use crate::size::{Excessive, Grows, is_excessive};
+use crate::{
+    batch::{Answers, Requests},
+    size::{Excessive, Grows, is_excessive},
+};
 
 /// A codec that writes `T` and reads `U`.
 #[derive(Debug)]
@@ -21,7 +25,7 @@ pub(crate) struct SizedEncoder<T>(PhantomData<T>);
 
 /// A decoder that refuses messages with too many items.
 #[derive(Debug)]
-pub(crate) struct SizedDecoder<U>(ProstDecoder<U>);
+pub(crate) struct SizedDecoder<U>(PhantomData<U>);
 
 impl<T, U> Default for Codec<T, U> {
     fn default() -> Codec<T, U> {
@@ -31,8 +35,10 @@ impl<T, U> Default for Codec<T, U> {
 
 impl<T, U> TonicCodec for Codec<T, U>
 where
-    T: Message + Send + 'static,
-    U: Message + Grows + Default + Send + 'static,
+    SizedEncoder<T>: Encoder<Item = T, Error = Status>,
+    SizedDecoder<U>: Decoder<Item = U, Error = Status>,
+    T: Send + 'static,
+    U: Send + 'static,
 {
     type Encode = T;
     type Decode = U;
@@ -44,7 +50,7 @@ where
     }
 
     fn decoder(&mut self) -> SizedDecoder<U> {
-        SizedDecoder(ProstDecoder::default())
+        SizedDecoder(PhantomData)
     }
 }
 
@@ -59,15 +65,35 @@ impl<T: Message> Encoder for SizedEncoder<T> {
     }
 }
 
+impl Encoder for SizedEncoder<Answers> {
+    type Item = Answers;
+    type Error = Status;
+
+    fn encode(&mut self, answers: Answers, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        answers.encode(buffer, EncodeBuf::reserve);
+        Ok(())
+    }
+}
+
 impl<U: Message + Grows + Default> Decoder for SizedDecoder<U> {
     type Item = U;
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
         // The buffer holds the whole message in one piece.
-        if is_excessive::<U>(bytes::Buf::chunk(buffer)) {
+        if is_excessive::<U>(buffer.chunk()) {
             return Err(Status::invalid_argument(Excessive.to_string()));
         }
-        self.0.decode(buffer)
+        ProstDecoder::default().decode(buffer)
+    }
+}
+
+impl Decoder for SizedDecoder<Requests> {
+    type Item = Requests;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Requests>, Status> {
+        let parsed = Requests::parse(buffer.copy_to_bytes(buffer.remaining()));
+        parsed.map(Some).map_err(|error| Status::invalid_argument(error.to_string()))
     }
 }

@@ -32,7 +32,7 @@ fn take<'a>(message: &mut &'a [u8], len: usize) -> Option<&'a [u8]> {
     Some(taken)
 }
 
-fn take_number(message: &mut &[u8]) -> Option<u64> {
+pub(crate) fn take_number(message: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for at in 0..10 {
         let (byte, rest) = message.split_first()?;

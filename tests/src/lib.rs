@@ -38,4 +38,4 @@ pub use power::{Fsync, PowerSupply, Tail};
 #[cfg(feature = "processes")]
 pub use verb::Verb;
 #[cfg(feature = "processes")]
-pub use wire::{streamed, unary, unfinished};
+pub use wire::{EncodedBatch, streamed, unary, unfinished};

@@ -55,6 +55,15 @@ impl Decoder for Plain {
     }
 }
 
+/// A `BatchCommandsRequest` or `BatchCommandsResponse` whose items are not decoded.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct EncodedBatch {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub items: Vec<Bytes>,
+    #[prost(uint64, repeated, tag = "2")]
+    pub request_ids: Vec<u64>,
+}
+
 /// Calls a method with these bytes as its request.
 pub async fn unary(
     channel: &Channel,

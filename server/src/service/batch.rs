@@ -15,16 +15,14 @@ use std::{
     time::Instant,
 };
 
-use bytes::Bytes;
 use futures::Stream;
 use metrics::{Counter, Gauge, counter, gauge};
 use proto::{
-    Message,
-    batch::{Answers, Encoded, Head},
+    batch::{Answers, Head, Requests},
     kvrpcpb::{GetHealthFeedbackResponse, HealthFeedback},
     tikvpb::{
         BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsResponse,
-        batch_commands_request::{Request, request::Cmd as Ask},
+        batch_commands_request::request::Cmd as Ask,
         batch_commands_response::{self, response::Cmd as Reply},
     },
 };
@@ -48,13 +46,13 @@ pub(super) struct BatchStream {
     store: Store,
     gate: Gate,
     caller: Arc<Caller>,
-    requests: Streaming<Encoded>,
+    requests: Streaming<Requests>,
     sink: Arc<Sink>,
     state: StreamState,
     /// A message that waits until other answers have left, because there is no room for its own.
-    held: Option<Encoded>,
+    held: Option<Requests>,
     /// The answers to requests that were not decoded. They leave before the stream reads another message.
-    refusals: Encoded,
+    refusals: Option<Answers>,
     /// The number of requests that were read since the stream last yielded.
     turn_count: usize,
     /// There are answers, and one turn of the runtime has passed in which others could join them.
@@ -104,7 +102,7 @@ impl BatchStream {
         store: Store,
         gate: Gate,
         caller: Arc<Caller>,
-        requests: Streaming<Encoded>,
+        requests: Streaming<Requests>,
         memory: &Arc<ConnectionMemory>,
     ) -> BatchStream {
         let metrics = StreamMetrics {
@@ -124,7 +122,7 @@ impl BatchStream {
             sink,
             state: StreamState::Open,
             held: None,
-            refusals: Encoded::default(),
+            refusals: None,
             turn_count: 0,
             has_yielded: false,
             metrics,
@@ -152,26 +150,23 @@ impl BatchStream {
     fn has_room(&self) -> bool {
         matches!(self.state, StreamState::Open)
             && self.held.is_none()
-            && self.refusals.items.is_empty()
+            && self.refusals.is_none()
             && !self.sink.is_full()
     }
 
-    fn on_batch(&mut self, mut batch: Encoded) {
-        let count = batch.items.len();
-        if count != batch.request_ids.len() {
-            return self.reject(format!("{count} requests with {} ids", batch.request_ids.len()));
-        }
+    fn on_batch(&mut self, mut batch: Requests) {
+        let count = batch.count();
         self.turn_count += count.max(1);
         self.metrics.batches_received.increment(1);
         self.metrics.commands_received.increment(count as u64);
         // The refusals of one message leave as one message, so a long one goes the usual way.
-        if let Some(head) = batch.items.first().and_then(|first| Head::of(first))
+        if let Some(head) = batch.first_head()
             && count <= ANSWERS_PER_BATCH_MAX
         {
             self.shed(head, &mut batch);
         }
         match batch.check_size() {
-            Ok(()) if batch.items.is_empty() => {}
+            Ok(()) if batch.count() == 0 => {}
             Ok(()) => self.accept(batch),
             Err(excessive) => self.reject(excessive.to_string()),
         }
@@ -186,7 +181,7 @@ impl BatchStream {
     fn refuse_all<R: Response>(
         &mut self,
         head: Head,
-        batch: &mut Encoded,
+        batch: &mut Requests,
         error: store::Error,
         method: &'static str,
         wrap: fn(R) -> Reply,
@@ -196,13 +191,13 @@ impl BatchStream {
         counter!(names::SERVER_REQUESTS, "method" => method).increment(count);
         counter!(names::REQUESTS_DROPPED, "reason" => "late").increment(count);
         let cmd = Some(wrap(R::refused(Refusal::of_many(error, head.region_id, count))));
-        let refusal = Bytes::from(batch_commands_response::Response { cmd }.encode_to_vec());
-        self.refusals = Encoded { items: vec![refusal; request_ids.len()], request_ids };
+        let response = Box::new(batch_commands_response::Response { cmd });
+        self.refusals = Some(Answers::Same { response, request_ids });
     }
 
     /// Hands the requests of a message to the store, or holds the message until there is room for its answers.
-    fn accept(&mut self, batch: Encoded) {
-        if !self.sink.expect(batch.items.len()) {
+    fn accept(&mut self, batch: Requests) {
+        if !self.sink.expect(batch.count()) {
             if self.sink.waiting() > 0 {
                 self.held = Some(batch);
                 return;
@@ -213,8 +208,8 @@ impl BatchStream {
         }
         let mut work =
             Work { arrived: Instant::now(), proposals: Vec::new(), reads: Vec::new(), counts: Vec::new() };
-        for (request, id) in batch.items.into_iter().zip(batch.request_ids) {
-            match Request::decode(request) {
+        for (id, request) in batch.decode() {
+            match request {
                 Ok(request) => self.on_request(id, request.cmd, &mut work),
                 Err(error) => {
                     self.sink.push(id, None);
@@ -308,9 +303,8 @@ impl BatchStream {
     }
 
     fn poll_answers(&mut self, context: &Context<'_>) -> Poll<Option<Result<Answers, Status>>> {
-        if !self.refusals.items.is_empty() {
-            let answers = Answers { encoded: std::mem::take(&mut self.refusals), ..Answers::default() };
-            return Poll::Ready(Some(Ok(answers)));
+        if let Some(refusals) = self.refusals.take() {
+            return Poll::Ready(Some(Ok(refusals)));
         }
         if !self.has_yielded && self.sink.has_answers() {
             // The store answers a whole round at once, so one turn of the runtime later there are more answers.
@@ -320,9 +314,9 @@ impl BatchStream {
         }
         if let Poll::Ready(Batch { request_ids, responses }) = self.sink.poll_take(context) {
             self.has_yielded = false;
-            let decoded =
+            let message =
                 BatchCommandsResponse { responses, request_ids, ..BatchCommandsResponse::default() };
-            return Poll::Ready(Some(Ok(Answers { decoded, ..Answers::default() })));
+            return Poll::Ready(Some(Ok(Answers::Each(message))));
         }
         match &mut self.state {
             StreamState::Open => Poll::Pending,
@@ -356,7 +350,7 @@ macro_rules! commands {
             }
 
             /// Refuses the requests with this head if their region is crowded.
-            fn shed(&mut self, head: Head, batch: &mut Encoded) {
+            fn shed(&mut self, head: Head, batch: &mut Requests) {
                 match head.blank_request().cmd {
                     $($(Some(Ask::$arm(_)) => {
                         if let Some(error) = refusal_of!($kind)(&self.store, head.region_id) {
@@ -380,9 +374,9 @@ impl Stream for BatchStream {
         this.poll_requests(context);
         let polled = this.poll_answers(context);
         match &polled {
-            Poll::Ready(Some(Ok(Answers { decoded, encoded }))) => {
+            Poll::Ready(Some(Ok(answers))) => {
                 this.metrics.batches_sent.increment(1);
-                this.metrics.answers_sent.increment((decoded.responses.len() + encoded.items.len()) as u64);
+                this.metrics.answers_sent.increment(answers.count() as u64);
             }
             Poll::Ready(Some(Err(_)) | None) => {}
             Poll::Pending => this.turn_count = 0,

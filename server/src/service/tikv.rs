@@ -134,7 +134,7 @@ macro_rules! unary {
 
             async fn batch_commands(
                 &self,
-                request: Request<Streaming<proto::batch::Encoded>>,
+                request: Request<Streaming<proto::batch::Requests>>,
             ) -> Result<Response<BatchStream>, Status> {
                 let (running, gate) = self.running()?;
                 let (memory, caller) = (memory_of(&request), Caller::of(&request));

@@ -7,6 +7,7 @@
 //! The generator shares the machine with the stores. So it encodes each request once, and decodes equal answers once.
 
 use std::{
+    collections::BTreeMap,
     ops::Range,
     sync::Arc,
     time::{Duration, Instant},
@@ -18,14 +19,13 @@ use clap::Args;
 use futures::{StreamExt, stream};
 use proto::{
     Message,
-    batch::Encoded,
     kvrpcpb::{Context as RegionContext, RawGetRequest, RawPutRequest},
     tikvpb::{
         batch_commands_request::{Request, request::Cmd as Ask},
         batch_commands_response::{Response, response::Cmd as Reply},
     },
 };
-use tests::{Cluster, streamed};
+use tests::{Cluster, EncodedBatch, streamed};
 use tokio::{
     task::JoinSet,
     time::{interval, timeout_at},
@@ -46,6 +46,9 @@ pub(crate) struct Options {
     /// Requests per second, with one run for each rate.
     #[arg(long, value_delimiter = ',', default_values_t = [20_000, 40_000, 80_000, 200_000])]
     rates: Vec<u64>,
+    /// The number of times that the rates take turns. The medians of many short runs depend less on a machine's drift.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
     /// Length of each run in seconds.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
@@ -105,7 +108,8 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         at += 1;
     }
     let requests = encode_requests(&context, options.gets);
-    for rate in &options.rates {
+    let mut done_counts = BTreeMap::<u64, Vec<usize>>::new();
+    for rate in (0..options.rounds).flat_map(|_| &options.rates) {
         let (began, cpu_before) = (Instant::now(), cpu_time(&cluster)?);
         let mut streams = JoinSet::new();
         for seed in 0..options.streams {
@@ -123,9 +127,23 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             answers.add(stream.context("a stream panicked")??);
         }
         let cpu = (cpu_time(&cluster)? - cpu_before).div_duration_f64(began.elapsed());
+        done_counts.entry(*rate).or_default().push(answers.done.len());
         println!("{rate} a second: {}; the stores used {cpu:.2} cores", answers.describe(options.seconds));
     }
+    print_medians(done_counts, options.seconds);
     Ok(())
+}
+
+fn print_medians(done_counts: BTreeMap<u64, Vec<usize>>, seconds: u64) {
+    let median = |(rate, mut counts): (u64, Vec<usize>)| {
+        counts.sort_unstable();
+        (rate, counts[counts.len() / 2] as u64 / seconds)
+    };
+    let medians: Vec<_> = done_counts.into_iter().map(median).collect();
+    let best = medians.iter().map(|(_, done)| *done).fold(1, u64::max);
+    for (rate, done) in medians {
+        println!("median at {rate}/s: {done}/s done in time, {} % of the best", 100 * done / best);
+    }
 }
 
 fn key(number: u64) -> String {
@@ -162,7 +180,8 @@ impl Load {
         let end = began + self.spacing.mul_f64(self.count as f64) + self.patience;
         let mut answers = Answers::default();
         while let Ok(Some(response)) = timeout_at(end.into(), responses.next()).await {
-            let (Encoded { items, request_ids }, elapsed) = (Encoded::decode(response?)?, began.elapsed());
+            let (EncodedBatch { items, request_ids }, elapsed) =
+                (EncodedBatch::decode(response?)?, began.elapsed());
             let mut numbers = request_ids.into_iter();
             for equal in items.chunk_by(|one, other| one == other) {
                 let verdict = Verdict::of(&equal[0]);
@@ -182,7 +201,7 @@ impl Load {
             self.requests[at].clone()
         };
         let items = numbers.clone().map(request).collect();
-        Encoded { items, request_ids: numbers.collect() }.encode_to_vec().into()
+        EncodedBatch { items, request_ids: numbers.collect() }.encode_to_vec().into()
     }
 }
 

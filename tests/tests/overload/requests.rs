@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::{StreamExt, future::join_all, stream};
-use proto::{Message, batch::Encoded};
-use tests::{streamed, unary, unfinished};
+use proto::Message;
+use tests::{EncodedBatch, streamed, unary, unfinished};
 use tokio::time::timeout;
 use tonic::Code;
 
@@ -52,13 +52,13 @@ async fn small_messages_that_would_be_large_in_memory_are_refused() -> Result<()
 async fn a_request_that_cannot_be_decoded_ends_its_stream_after_all_answers() -> Result<()> {
     let cluster = small_stores(1).await?;
     let (empty, cut_short) = (Bytes::new(), Bytes::from_static(&[0x7a, 9]));
-    let batch = Encoded { items: vec![empty.clone(), cut_short, empty], request_ids: vec![1, 2, 3] };
+    let batch = EncodedBatch { items: vec![empty.clone(), cut_short, empty], request_ids: vec![1, 2, 3] };
     let message = stream::iter([batch.encode_to_vec().into()]).chain(stream::pending());
     let mut answers = streamed(&cluster.channel(0).await?, "/tikvpb.Tikv/BatchCommands", message).await?;
     let mut answered = Vec::new();
     let status = loop {
         match timeout(OVER_WITHIN, answers.message()).await? {
-            Ok(answer) => answered.extend(Encoded::decode(answer.context("no status")?)?.request_ids),
+            Ok(answer) => answered.extend(EncodedBatch::decode(answer.context("no status")?)?.request_ids),
             Err(status) => break status,
         }
     };

@@ -4,12 +4,12 @@ use std::{ops::Bound, pin::Pin};
 
 use bytes::Bytes;
 use proto::{
-    Message,
-    batch::{Answers, Encoded},
+    batch::{Answers, Requests},
     convert::RequestContext,
     errorpb, kvrpcpb as wire,
     tikvpb::{
-        batch_commands_request::{Request as BatchRequest, request::Cmd},
+        BatchCommandsResponse,
+        batch_commands_request::request::Cmd,
         batch_commands_response::{Response as BatchResponse, response::Cmd as ResponseCmd},
         tikv_server::Tikv,
     },
@@ -38,7 +38,7 @@ impl Tikv for Store {
 
     async fn batch_commands(
         &self,
-        request: Request<Streaming<Encoded>>,
+        request: Request<Streaming<Requests>>,
     ) -> Result<Response<Self::BatchCommandsStream>, Status> {
         let mut requests = request.into_inner();
         let (sender, responses) = tokio::sync::mpsc::channel(16);
@@ -172,20 +172,20 @@ impl Tikv for Store {
 }
 
 /// Returns the answer to a message, or `None` if the stream must end.
-fn answer_message(state: &mut State, id: StoreId, message: Encoded) -> Option<Answers> {
-    state.message_sizes.push(message.items.len());
-    let mut response = Answers::default();
-    for (number, request) in message.request_ids.into_iter().zip(message.items) {
-        match step(state, id, BatchRequest::decode(request).unwrap().cmd.unwrap()) {
+fn answer_message(state: &mut State, id: StoreId, message: Requests) -> Option<Answers> {
+    state.message_sizes.push(message.count());
+    let mut response = BatchCommandsResponse::default();
+    for (number, request) in message.decode() {
+        match step(state, id, request.unwrap().cmd.unwrap()) {
             Step::Answer(cmd) => {
-                response.decoded.responses.push(BatchResponse { cmd: Some(cmd) });
-                response.decoded.request_ids.push(number);
+                response.responses.push(BatchResponse { cmd: Some(cmd) });
+                response.request_ids.push(number);
             }
             Step::Silence => {}
             Step::Break => return None,
         }
     }
-    Some(response)
+    Some(Answers::Each(response))
 }
 
 /// Each line has a command or query, its context, the key that selects its region, and the response that takes a region
