@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use types::{EndKey, Epoch, KeyRange, RangeMap, Region, RegionId};
 
-use super::limits::{PENDING_DESCRIPTORS_MAX, REGION_ROW_BYTES};
+use super::limits::{MESSAGE_KEY_BYTES_MAX, PENDING_DESCRIPTORS_MAX, REGION_ROW_BYTES};
 
 /// The rows, and the descriptors that wait to become rows.
 #[derive(Clone, Debug)]
@@ -256,6 +256,20 @@ pub(crate) fn is_newer(new: &Region, old: &Region) -> bool {
 /// Returns the bytes of a region's bounds: most of its descriptor, if keys are long.
 pub(super) fn key_bytes(range: &KeyRange) -> usize {
     range.start_key.len() + range.end_key.len()
+}
+
+/// Returns the first items, as far as one message between stores has room for them and their keys.
+pub(super) fn first_page<'a, T: 'a>(
+    items: impl Iterator<Item = &'a T>,
+    count_max: usize,
+    range_of: fn(&T) -> &KeyRange,
+) -> impl Iterator<Item = &'a T> {
+    let mut bytes = 0;
+    items.take(count_max).take_while(move |item| {
+        let has_room = bytes < MESSAGE_KEY_BYTES_MAX;
+        bytes += key_bytes(range_of(item));
+        has_room
+    })
 }
 
 /// Rows that can give way, and the descriptors that take their place.

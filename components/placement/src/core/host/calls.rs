@@ -1,21 +1,14 @@
 //! Requests of agents. The host answers a question from its rows at once. A write waits for a transaction, a timestamp for
 //! proof of leadership.
 
-use types::{KeyRange, Region, RegionRoute, StoreId, StorePicture, StoreRecord};
+use types::{RegionRoute, StoreId, StorePicture, StoreRecord};
 
-use super::{
-    Effect,
-    serving::Serving,
-    writes::{Write, check_room},
-};
+use super::{Effect, serving::Serving, writes::check_room};
 use crate::core::{
-    api::{Error, check_count},
-    ask::{
-        AllocateTimestamps, Call, FindRegion, Found, GetStore, HostAnswer, HostCall, ListOperations, LookUp,
-        RegisterStore, RelayedChange, ScanPage,
-    },
-    directory::key_bytes,
-    limits::{IDS_PER_CALL_MAX, MESSAGE_KEY_BYTES_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
+    api::{Error, Result, check_count},
+    ask::{Call, FindRegion, Found, HostAnswer, HostCall, LookUp, RelayedChange, ScanPage},
+    directory::first_page,
+    limits::{IDS_PER_CALL_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
     protocol::{Caller, Request, Response},
 };
 
@@ -26,54 +19,40 @@ impl Serving {
             Request::Call(call) if call.is_change() && self.registry.member(caller.store_id).is_err() => {
                 let (change, error) = RelayedChange::refused(caller.store_id, Call::Host(call));
                 self.effects.push(Effect::Record(change));
-                Response::Failed(error)
+                Err(error)
             }
-            Request::Call(call) => match self.on_call(caller, call) {
-                Ok(Some(answer)) => Response::Answer(answer),
-                Ok(None) => return,
-                Err(error) => Response::Failed(error),
-            },
-            Request::Report(report) => match self.on_report(caller.store_id, *report) {
-                Ok(answer) => Response::Report(Box::new(answer)),
-                Err(error) => Response::Failed(error),
-            },
+            Request::Call(call) => {
+                let Some(result) = self.on_call(caller, call).transpose() else { return };
+                result.map(Response::Answer)
+            }
+            Request::Report(report) => {
+                self.on_report(caller.store_id, *report).map(Box::new).map(Response::Report)
+            }
         };
-        self.effects.push(Effect::Respond(caller, response));
+        self.effects.push(Effect::Respond(caller, response.unwrap_or_else(Response::Failed)));
     }
 
     /// Returns the answer to a question, or `None` if the caller has to wait.
-    fn on_call(&mut self, caller: Caller, call: HostCall) -> Result<Option<HostAnswer>, Error> {
-        let write = match call {
+    fn on_call(&mut self, caller: Caller, call: HostCall) -> Result<Option<HostAnswer>> {
+        let answer = match call {
             HostCall::LookUp(LookUp(FindRegion::Awaited { region_id, epoch })) => {
-                self.await_region(caller, region_id, epoch)?;
-                return Ok(None);
+                return self.await_region(caller, region_id, epoch).map(|()| None);
             }
-            HostCall::LookUp(LookUp(find)) => {
-                return Ok(Some(HostAnswer::LookUp(Box::new(self.look_up(&find)))));
-            }
-            HostCall::ScanPage(ScanPage { range, limit }) => {
-                return Ok(Some(HostAnswer::ScanPage(self.scan(&range, limit))));
-            }
-            HostCall::GetStore(GetStore { store_id }) => {
-                let picture = self.registry.find(store_id).map(|record| self.store_picture(record));
-                return Ok(Some(HostAnswer::GetStore(picture)));
+            HostCall::LookUp(LookUp(find)) => HostAnswer::LookUp(Box::new(self.look_up(&find))),
+            HostCall::ScanPage(page) => HostAnswer::ScanPage(self.scan(&page)),
+            HostCall::GetStore(ask) => {
+                HostAnswer::GetStore(self.registry.find(ask.store_id).map(|row| self.store_picture(row)))
             }
             HostCall::GetAllStores(ask) => {
-                let records = self.registry.records().filter(|record| ask.includes(record));
-                let pictures = records.map(|record| self.store_picture(record)).collect();
-                return Ok(Some(HostAnswer::GetAllStores(pictures)));
+                let rows = self.registry.records().filter(|row| ask.includes(row));
+                HostAnswer::GetAllStores(rows.map(|row| self.store_picture(row)).collect())
             }
-            HostCall::ListOperations(ListOperations { region_id }) => {
-                return Ok(Some(HostAnswer::ListOperations(match region_id {
-                    Some(region_id) => self.operation_of(region_id).into_iter().collect(),
-                    None => self.all_operations(),
-                })));
-            }
-            HostCall::Rehearse(ask) => return Ok(Some(HostAnswer::Rehearse(self.rehearse(ask)?))),
-            HostCall::AllocateTimestamps(AllocateTimestamps { count }) => {
-                check_count(u64::from(count), u64::from(TSO_BATCH_MAX), "timestamps")?;
+            HostCall::ListOperations(ask) => HostAnswer::ListOperations(self.list_operations(ask.region_id)),
+            HostCall::Rehearse(ask) => HostAnswer::Rehearse(self.rehearse(ask)?),
+            HostCall::AllocateTimestamps(ask) => {
+                check_count(u64::from(ask.count), u64::from(TSO_BATCH_MAX), "timestamps")?;
                 check_room(self.timestamps.waiting.len())?;
-                self.timestamps.waiting.push((caller, count));
+                self.timestamps.waiting.push((caller, ask.count));
                 self.timestamps.is_used = true;
                 return Ok(None);
             }
@@ -85,26 +64,23 @@ impl Serving {
             }
             HostCall::AllocateIds(ask) => {
                 check_count(ask.count, IDS_PER_CALL_MAX, "ids")?;
-                Write::AllocateIds(ask)
+                return self.enqueue(Some(caller), call).map(|()| None);
             }
-            HostCall::RegisterStore(RegisterStore { record }) => {
-                if record.id != StoreId(0) {
-                    let text = format!("store {} has an id and registers by its reports", record.id);
-                    return Err(Error::Invalid(text));
-                }
-                Write::Register(record)
+            HostCall::ChangeSettings(ref ask) => {
+                self.check_settings(ask)?;
+                return self.enqueue(Some(caller), call).map(|()| None);
             }
-            HostCall::ChangeSettings(ask) => {
-                self.check_settings(&ask)?;
-                Write::ChangeSettings(ask)
+            HostCall::RegisterStore(ask) if ask.record.id != StoreId(0) => {
+                let text = format!("store {} has an id and registers by its reports", ask.record.id);
+                return Err(Error::Invalid(text));
             }
-            HostCall::ChangeRegion(request) => Write::ChangeRegion(request),
-            HostCall::SetStoreState(ask) => Write::SetStoreState(ask),
-            HostCall::RetireLostStore(ask) => Write::RetireLostStore(ask.store_id),
-            HostCall::CancelOperation(ask) => Write::CancelOperation(ask),
+            HostCall::RegisterStore(_)
+            | HostCall::ChangeRegion(_)
+            | HostCall::SetStoreState(_)
+            | HostCall::RetireLostStore(_)
+            | HostCall::CancelOperation(_) => return self.enqueue(Some(caller), call).map(|()| None),
         };
-        self.enqueue(Some(caller), write)?;
-        Ok(None)
+        Ok(Some(answer))
     }
 
     /// Returns a region as the directory has it now.
@@ -122,21 +98,10 @@ impl Serving {
         }
     }
 
-    fn scan(&self, range: &KeyRange, limit: u32) -> Vec<RegionRoute> {
-        let limit = if limit == 0 { SCAN_PAGE_REGIONS } else { limit.min(SCAN_PAGE_REGIONS) };
-        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let mut bytes = 0;
-        let has_room = |region: &&Region| {
-            let is_first_or_fits = bytes < MESSAGE_KEY_BYTES_MAX;
-            bytes += key_bytes(&region.range);
-            is_first_or_fits
-        };
-        self.directory
-            .scan(range)
-            .take(limit)
-            .take_while(has_room)
-            .map(|region| self.soft.route(self.now, region))
-            .collect()
+    fn scan(&self, ScanPage { range, limit }: &ScanPage) -> Vec<RegionRoute> {
+        let limit = if *limit == 0 { SCAN_PAGE_REGIONS } else { SCAN_PAGE_REGIONS.min(*limit) };
+        let regions = first_page(self.directory.scan(range), limit as usize, |region| &region.range);
+        regions.map(|region| self.soft.route(self.now, region)).collect()
     }
 
     fn store_picture(&self, record: &StoreRecord) -> StorePicture {

@@ -4,7 +4,7 @@ use types::{Goal, PeerRole, Region, StoreId, StoreState};
 
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
-    api::{ChangeRequest, Error, RegionChange},
+    api::{ChangeRequest, Error, OperationState, RegionChange, Result},
     ask::HostAnswer,
     limits::OPERATIONS_RUNNING_MAX,
     operation::Operation,
@@ -12,14 +12,18 @@ use crate::core::{
 };
 
 impl Serving {
-    /// Begins the operation that an operator asks for. `None`: it waits for ids. A request with the id of an operation that runs
-    /// or has ended is that operation, whatever else it says.
+    /// Begins the operation that an operator asks for. `None`: it waits for the transaction's rows or ids. A request with the id
+    /// of an operation that runs or has ended is that operation, whatever else it says.
     pub(super) fn draft_change(
         &mut self,
         request: &ChangeRequest,
         txn: &mut Transaction,
-    ) -> Result<Option<HostAnswer>, Error> {
-        let ChangeRequest { change_id, deadline, author, .. } = request;
+    ) -> Result<Option<HostAnswer>> {
+        let ChangeRequest { region_id, change, change_id, deadline, author, .. } = request;
+        let is_named = |id| id == *region_id || *change == RegionChange::Merge(id);
+        if txn.changes_stores() || txn.operations().any(|it| it.operation.region_ids().any(is_named)) {
+            return Ok(None);
+        }
         if *change_id != 0 && self.operations.is_known(*change_id) {
             return Ok(Some(HostAnswer::ChangeRegion(*change_id)));
         }
@@ -31,13 +35,26 @@ impl Serving {
         Ok(Some(HostAnswer::ChangeRegion(operation_id)))
     }
 
+    /// Cancels an operation. `None`: it begins or ends with this transaction, so the request waits for the commit.
+    pub(super) fn draft_cancel(&self, id: u64, txn: &mut Transaction) -> Result<Option<HostAnswer>> {
+        if txn.operations().any(|picture| picture.operation.id == id) {
+            return Ok(None);
+        }
+        let operation = self.operations.find(id).ok_or(Error::OperationNotFound(id))?;
+        if operation.goal.absorbs.is_some() {
+            return Err(Error::Invalid("a merge cannot be cancelled: it ends within seconds".to_owned()));
+        }
+        self.draft_end(operation, OperationState::Cancelled, "an operator cancelled it".to_owned(), txn);
+        Ok(Some(HostAnswer::CancelOperation(())))
+    }
+
     /// Returns the region that carries out a change, and its goal, if the change can begin beside `begun_count` operations
     /// that are not committed yet.
     pub(super) fn check_change(
         &self,
         request: &ChangeRequest,
         begun_count: usize,
-    ) -> Result<(&Region, Goal), Error> {
+    ) -> Result<(&Region, Goal)> {
         let ChangeRequest { region_id, change, epoch, change_id, .. } = request;
         let region = self.find_region(*region_id).ok_or(Error::RegionNotFound(*region_id))?;
         if *change_id >= self.ids.next_row {
@@ -56,41 +73,40 @@ impl Serving {
 
     /// Returns the region that carries out a change, and its goal, if the stores that the change names can take part. Only a
     /// merge may fall to another region.
-    fn goal_of<'a>(&'a self, region: &'a Region, change: &RegionChange) -> Result<(&'a Region, Goal), Error> {
+    fn goal_of<'a>(&'a self, region: &'a Region, change: &RegionChange) -> Result<(&'a Region, Goal)> {
         let no_peer = |id| Error::Invalid(format!("region {} has no peer on store {id}", region.id));
         let find = |id: StoreId| region.find_peer_on(id).ok_or_else(|| no_peer(id));
         let mut voters: Vec<StoreId> = voters_of(region);
         let mut learners: Vec<StoreId> = self.wanted_learners(region).map(|peer| peer.store_id).collect();
         match change {
             RegionChange::SetStores(wanted) => voters.clone_from(wanted),
-            RegionChange::AddPeer(id) => {
-                check_none(region, *id)?;
-                voters.push(*id);
+            RegionChange::AddPeer(id) | RegionChange::AddLearner(id)
+                if region.find_peer_on(*id).is_some() =>
+            {
+                let text = format!("region {} has peer {} on store {id} already", region.id, find(*id)?.id);
+                return Err(Error::Invalid(text));
             }
+            RegionChange::AddPeer(id) => voters.push(*id),
             RegionChange::RemovePeer(id) if find(*id)?.role == PeerRole::Learner => {
                 learners.retain(|other| other != id);
                 return Ok((region, Goal::on_stores(region, &voters, &learners)));
             }
             RegionChange::RemovePeer(id) => voters.retain(|other| other != id),
             RegionChange::AddLearner(id) => {
-                check_none(region, *id)?;
                 self.check_stores(region, &[*id])?;
                 learners.push(*id);
                 return Ok((region, Goal::on_stores(region, &voters, &learners)));
             }
-            RegionChange::PromoteLearner(id) => {
-                if find(*id)?.role != PeerRole::Learner {
-                    return Err(Error::Invalid(format!("the peer on store {id} is no learner")));
-                }
-                voters.push(*id);
+            RegionChange::PromoteLearner(id) if find(*id)?.role != PeerRole::Learner => {
+                return Err(Error::Invalid(format!("the peer on store {id} is no learner")));
             }
+            RegionChange::PromoteLearner(id) => voters.push(*id),
             RegionChange::Merge(other_id) => return self.merge_goal(region, *other_id),
+            RegionChange::TransferLeader(id) if find(*id)?.role != PeerRole::Voter => {
+                return Err(Error::Invalid(format!("the peer on store {id} does not vote")));
+            }
             RegionChange::TransferLeader(id) => {
-                if find(*id)?.role != PeerRole::Voter {
-                    return Err(Error::Invalid(format!("the peer on store {id} does not vote")));
-                }
-                self.check_live(*id)?;
-                return Ok((region, Goal::led_on(*id)));
+                return self.check_live(*id).map(|()| (region, Goal::led_on(*id)));
             }
         }
         voters.sort_unstable();
@@ -105,7 +121,7 @@ impl Serving {
     }
 
     /// Refuses a goal with fewer copies than the region has and should have.
-    fn check_copies(&self, region: &Region, count: usize) -> Result<(), Error> {
+    fn check_copies(&self, region: &Region, count: usize) -> Result<()> {
         let wanted = self.voter_count();
         if count >= wanted || count >= voters_of(region).len() {
             return Ok(());
@@ -117,35 +133,30 @@ impl Serving {
     }
 
     /// Refuses to give provisional stores a majority of a region's voters.
-    fn check_provisional(&self, region: &Region, ids: &[StoreId]) -> Result<(), Error> {
-        let provisional: Vec<StoreId> =
-            ids.iter().copied().filter(|id| self.registry.is_provisional(*id)).collect();
-        let is_new = |id: &&StoreId| !voters_of(region).contains(id);
-        match provisional.iter().find(is_new) {
-            Some(id) if provisional.len() > provisional_voters_max(ids.len()) => {
-                Err(Error::Invalid(format!(
-                    "store {id} has the address of a silent store and may vanish when that one's disk is back: such stores \
+    fn check_provisional(&self, region: &Region, ids: &[StoreId]) -> Result<()> {
+        let provisional = || ids.iter().filter(|id| self.registry.is_provisional(**id));
+        let is_too_many = provisional().count() > provisional_voters_max(ids.len());
+        match provisional().find(|id| !voters_of(region).contains(id)) {
+            Some(id) if is_too_many => Err(Error::Invalid(format!(
+                "store {id} has the address of a silent store and may vanish when that one's disk is back: such stores \
                  get no majority of a region. Start the silent store, or retire it with `sheaf store forget`"
-                )))
-            }
+            ))),
             Some(_) | None => Ok(()),
         }
     }
 
-    fn check_stores(&self, region: &Region, ids: &[StoreId]) -> Result<(), Error> {
+    fn check_stores(&self, region: &Region, ids: &[StoreId]) -> Result<()> {
         let has_twice = ids.windows(2).any(|pair| pair[0] == pair[1]);
         if ids.is_empty() || has_twice {
-            return Err(Error::Invalid(
-                "a region needs at least one voter, and not two on one store".to_owned(),
-            ));
+            let text = "a region needs at least one voter, and not two on one store";
+            return Err(Error::Invalid(text.to_owned()));
         }
         for id in ids {
             self.check_live(*id)?;
             if region.find_peer_on(*id).is_some() {
                 continue;
             }
-            let is_draining = self.registry.find(*id).is_some_and(|row| row.state == StoreState::Draining);
-            if is_draining {
+            if self.registry.member(*id)?.state == StoreState::Draining {
                 return Err(Error::Invalid(format!("store {id} is being drained: it gets no peers")));
             }
             if self.is_full(*id) {
@@ -155,20 +166,11 @@ impl Serving {
         Ok(())
     }
 
-    fn check_live(&self, id: StoreId) -> Result<(), Error> {
+    fn check_live(&self, id: StoreId) -> Result<()> {
         self.registry.member(id)?;
         if self.soft.may_be_live(self.now, id) {
             return Ok(());
         }
         Err(Error::Invalid(format!("store {id} has not reported for a while: nothing can move there")))
-    }
-}
-
-fn check_none(region: &Region, id: StoreId) -> Result<(), Error> {
-    match region.find_peer_on(id) {
-        None => Ok(()),
-        Some(peer) => {
-            Err(Error::Invalid(format!("region {} has peer {} on store {id} already", region.id, peer.id)))
-        }
     }
 }

@@ -15,7 +15,7 @@ use crate::core::{
         STORE_FULL_BELOW_PERCENT, TRANSFER_DEADLINE,
     },
     need::has_live_majority,
-    operation::{OVERTAKEN, Operation, Seen},
+    operation::{OVERTAKEN, Operation},
     protocol::{RegionGoal, ReportAnswer},
     registry::is_displaced,
     rows::Row,
@@ -34,7 +34,7 @@ impl Serving {
             return;
         }
         let picture = self.picture();
-        if self.retire_displaced(&picture.stores, txn) {
+        if self.retire_displaced(&picture, txn) {
             // The commit makes the scheduler look again.
             return;
         }
@@ -144,36 +144,35 @@ impl Serving {
         is_possible.then(|| (store_id, operation.next_goal(region)))
     }
 
-    pub(super) fn operation_of(&self, region_id: RegionId) -> Option<OperationPicture> {
-        let running = self.operations.find_by_region(region_id).map(|operation| self.picture_of(operation));
-        running.or_else(|| self.operations.ended().rfind(|it| it.operation.region_id == region_id).cloned())
-    }
-
-    pub(super) fn all_operations(&self) -> Vec<OperationPicture> {
+    /// Returns the last operation of one region or, without a region, all operations in order of id.
+    pub(super) fn list_operations(&self, region_id: Option<RegionId>) -> Vec<OperationPicture> {
+        if let Some(id) = region_id {
+            let running = self.operations.find_by_region(id).map(|operation| self.picture_of(operation));
+            let ended = || self.operations.ended().rfind(|it| it.operation.region_id == id).cloned();
+            return running.or_else(ended).into_iter().collect();
+        }
         let running = self.operations.running().map(|operation| self.picture_of(operation));
         let mut all: Vec<_> = self.operations.ended().cloned().chain(running).collect();
         all.sort_unstable_by_key(|picture| picture.operation.id);
         all
     }
 
-    pub(super) fn picture_of(&self, operation: &Operation) -> OperationPicture {
-        let Some(region) = self.find_region(operation.region_id) else {
-            let reason = "the region's leader has not reported yet".to_owned();
-            let picture = operation.picture(self.now.wall, None, Seen::default());
-            return OperationPicture { reason, ..picture };
-        };
-        let picture = operation.picture(self.now.wall, Some(region), self.soft.seen(region));
-        if !has_live_majority(region, |store_id| self.soft.is_live(self.now, store_id)) {
-            let reason =
-                "most of the region's voters are on stores that have not reported for a while".to_owned();
-            return OperationPicture { reason, ..picture };
-        }
-        match operation.find_silent_store(region, |id| self.soft.is_live(self.now, id)) {
-            Some(id) => {
-                OperationPicture { reason: format!("store {id} has not reported for a while"), ..picture }
+    fn picture_of(&self, operation: &Operation) -> OperationPicture {
+        let region = self.find_region(operation.region_id);
+        let seen = region.map(|region| self.soft.seen(region)).unwrap_or_default();
+        let mut picture = operation.picture(self.now.wall, region, seen);
+        let is_live = |id| self.soft.is_live(self.now, id);
+        picture.reason = match region {
+            None => "the region's leader has not reported yet".to_owned(),
+            Some(region) if !has_live_majority(region, is_live) => {
+                "most of the region's voters are on stores that have not reported for a while".to_owned()
             }
-            None => picture,
-        }
+            Some(region) => match operation.find_silent_store(region, is_live) {
+                Some(id) => format!("store {id} has not reported for a while"),
+                None => picture.reason,
+            },
+        };
+        picture
     }
 
     /// Makes an operation of a goal. `None`: ids are missing, and come with the next transaction.

@@ -7,10 +7,10 @@ use types::{Epoch, Region, RegionId, StoreId, StoreRecord};
 use super::{
     serving::Serving,
     soft::{Run, Soft, StoreSoft},
-    writes::Write,
 };
 use crate::core::{
     api::Error,
+    ask::{HostCall, RegisterStore},
     directory::{Offer, key_bytes},
     limits::MESSAGE_KEY_BYTES_MAX,
     protocol::{OrphanPeer, ReportAnswer, StoreReport},
@@ -155,10 +155,10 @@ impl Serving {
     /// Enqueues a change of the store's row, if the report differs from it.
     fn refresh_row(&mut self, record: &StoreRecord) {
         let Some(row) = self.registry.find(record.id) else { return };
-        let is_same = |write: &Write| matches!(write, Write::Register(waiting) if waiting.id == record.id);
+        let is_same = |write: &_| matches!(write, HostCall::RegisterStore(ask) if ask.record.id == record.id);
         if row.refreshed(record) != *row
             && !self.queue.iter().any(|(_, write)| is_same(write))
-            && let Err(error) = self.enqueue(None, Write::Register(record.clone()))
+            && let Err(error) = self.enqueue(None, RegisterStore { record: record.clone() }.into())
         {
             tracing::debug!(store = %record.id, %error, "the next report changes the store's row");
         }

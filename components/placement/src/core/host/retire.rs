@@ -4,18 +4,18 @@
 use std::collections::BTreeMap;
 
 use actor::Now;
-use types::{Incarnation, Instant, Region, StoreId, StoreRecord, StoreState};
+use types::{Incarnation, Instant, Region, RegionId, StoreId, StoreRecord, StoreState};
 
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
-    api::Error,
+    api::{Error, Result},
     limits::{
         ADDRESS_RETURNED_AFTER, STORE_LIVE_WITHIN, STORE_UNHEARD_KEPT, STORES_UNHEARD_MAX, STUCK_LOGGED_AFTER,
     },
     need::{has_live_majority, is_needed},
-    registry::is_displaced,
+    registry::{Change, is_displaced},
     rows::Row,
-    scheduler::{Plan, StoreSummary, Stuck, placement_voter_count},
+    scheduler::{Picture, Plan, StoreSummary, Stuck, placement_voter_count},
 };
 
 /// The number of regions that a refusal names: enough to look at one, few enough for a line.
@@ -62,9 +62,14 @@ impl StuckStores {
 }
 
 impl Serving {
+    /// Returns the rows that change with a store's state, unless that would retire a store that is needed.
+    pub(super) fn change_state(&self, id: StoreId, state: StoreState) -> Result<Change> {
+        self.registry.set_state(id, state, || self.check_unneeded(id))
+    }
+
     /// Refuses to retire the id of a store that is alive and has peers, or that a region needs. Every retirement outside a
     /// recovery passes this check.
-    pub(super) fn check_unneeded(&self, id: StoreId) -> Result<(), Error> {
+    fn check_unneeded(&self, id: StoreId) -> Result<()> {
         if self.soft.placement_group.is_none() || !self.soft.is_complete(self.now, self.registry.records()) {
             let reason = "placement has just begun to lead, and does not know every region's state yet";
             return Err(Error::Busy { reason: reason.to_owned() });
@@ -82,8 +87,8 @@ impl Serving {
     /// Returns the refusal to retire a store that these regions need, with advice for the operator.
     fn refusal(&self, id: StoreId, regions: &[&Region]) -> Error {
         let is_live_without = |other| other != id && self.soft.is_live(self.now, other);
-        let advice = match regions.iter().filter(|region| !has_live_majority(region, is_live_without)).count()
-        {
+        let stranded = regions.iter().filter(|region| !has_live_majority(region, is_live_without));
+        let advice = match stranded.count() {
             0 => format!(
                 "their copies are not replaced yet. Start it again, or run `sheaf store drain {id}` and wait until it has no peers"
             ),
@@ -104,15 +109,14 @@ impl Serving {
     }
 
     /// Retires the id of a store that a recovery has fenced. Its copies are lost already, so only majorities count.
-    pub(super) fn retire_lost(&self, id: StoreId, txn: &mut Transaction) -> Result<(), Error> {
+    pub(super) fn retire_lost(&self, id: StoreId, txn: &mut Transaction) -> Result<()> {
         if self.soft.is_live(self.now, id) {
             return Err(Error::Invalid(format!("store {id} is alive")));
         }
         let is_stranded = |region: &&Region| !has_live_majority(region, |id| self.soft.is_live(self.now, id));
         if let Some(region) = self.directory.regions().find(is_stranded) {
-            return Err(Error::Busy {
-                reason: format!("region {} has not reported a majority yet", region.id),
-            });
+            let reason = format!("region {} has not reported a majority yet", region.id);
+            return Err(Error::Busy { reason });
         }
         match self.registry.find(id) {
             Some(_) => txn.add_stores(self.registry.set_state(id, StoreState::Removed, || Ok(()))?),
@@ -139,16 +143,11 @@ impl Serving {
 
     /// Returns the number of voters that a region should have in a cluster without this store.
     fn voter_count_without(&self, region: &Region, id: StoreId) -> usize {
-        if region.id != types::RegionId::PLACEMENT {
+        if region.id != RegionId::PLACEMENT {
             return self.voter_count();
         }
-        let is_there = |record: &&StoreRecord| {
-            record.id != id
-                && record.state == StoreState::Up
-                && !is_displaced(record)
-                && !self.is_lost(record)
-        };
-        placement_voter_count(self.registry.records().filter(is_there).count())
+        let others = self.registry.records().filter(|row| row.id != id && row.state == StoreState::Up);
+        placement_voter_count(others.filter(|row| !is_displaced(row) && !self.is_lost(row)).count())
     }
 
     /// Returns the number of voters that a region of the client keyspace should have.
@@ -174,17 +173,13 @@ impl Serving {
 
     /// Returns whether a store may be alive, so that the store `to` cannot have its address yet.
     pub(super) fn keeps_address(&self, id: StoreId, to: StoreId) -> bool {
-        let is_returning =
-            self.registry.find(id).is_some_and(|record| record.replaces == to && to != StoreId(0));
-        !self.soft.is_silent_for(
-            self.now,
-            id,
-            if is_returning { ADDRESS_RETURNED_AFTER } else { STORE_LIVE_WITHIN },
-        )
+        let is_returning = to != StoreId(0) && self.registry.find(id).is_some_and(|row| row.replaces == to);
+        let time = if is_returning { ADDRESS_RETURNED_AFTER } else { STORE_LIVE_WITHIN };
+        !self.soft.is_silent_for(self.now, id, time)
     }
 
     /// Refuses a new store while many have registered and never reported.
-    pub(super) fn check_unheard(&self, id: StoreId) -> Result<(), Error> {
+    pub(super) fn check_unheard(&self, id: StoreId) -> Result<()> {
         let unheard_count = self.registry.records().filter(|record| is_unheard(record)).count();
         if self.registry.find(id).is_none() && unheard_count >= STORES_UNHEARD_MAX {
             let reason =
@@ -197,11 +192,7 @@ impl Serving {
     /// Retires the id of a store that never reported, or whose address another store has. No region names it any more, and it has
     /// been silent for as long as a dead store: until then its disk may only be mounted late, and the store that has the address
     /// stays provisional. A drained store is not expected back. Returns whether there was one; the next look finds the next one.
-    pub(super) fn retire_displaced(
-        &self,
-        stores: &BTreeMap<StoreId, StoreSummary>,
-        txn: &mut Transaction,
-    ) -> bool {
+    pub(super) fn retire_displaced(&self, picture: &Picture<'_>, txn: &mut Transaction) -> bool {
         let may_go = |record: &&StoreRecord| {
             let time = match record.state {
                 StoreState::Draining => STORE_LIVE_WITHIN,
@@ -210,12 +201,11 @@ impl Serving {
             };
             let is_empty = |store: &StoreSummary| store.peer_count == 0 && store.leaving_count == 0;
             (is_displaced(record) || is_unheard(record))
-                && stores.get(&record.id).is_some_and(is_empty)
+                && picture.stores.get(&record.id).is_some_and(is_empty)
                 && self.soft.is_silent_for(self.now, record.id, time)
         };
         for StoreRecord { id, .. } in self.registry.records().filter(may_go) {
-            let check_unneeded = || self.check_unneeded(*id);
-            match self.registry.set_state(*id, StoreState::Removed, check_unneeded) {
+            match self.change_state(*id, StoreState::Removed) {
                 Ok(change) => {
                     tracing::info!(store = %id, "the store's id is retired: no region names it, and it never reported or another store has its address");
                     txn.add_stores(change);

@@ -9,11 +9,10 @@ use types::{ClusterSettings, Epoch, Instant, KeyRange, Region, RegionId, StoreId
 
 use super::{
     Effect, Tag, awaited::Awaited, retire::StuckStores, scatter::Scatters, soft::Soft, transact::Transaction,
-    writes::Write,
 };
 use crate::core::{
     api::{Error, Timestamp},
-    ask::HostAnswer,
+    ask::{HostAnswer, HostCall},
     bootstrap::Identity,
     directory::{Directory, NotTiled},
     ids::IdBlock,
@@ -64,7 +63,7 @@ pub(super) struct Serving {
     pub(super) txn_bytes_max: usize,
     /// Writes for the next transactions, at most [`HOST_WAITING_MAX`](crate::core::limits::HOST_WAITING_MAX). A write without
     /// a caller is the host's own.
-    pub(super) queue: VecDeque<(Option<Caller>, Write)>,
+    pub(super) queue: VecDeque<(Option<Caller>, HostCall)>,
     /// True if descriptors have come, or rows changed, since the last plan of the directory.
     pub(super) is_directory_changed: bool,
     pub(super) scatters: Scatters,

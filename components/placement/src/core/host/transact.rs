@@ -9,7 +9,7 @@ use types::{Region, RegionId, StoreRecord};
 use super::{Effect, Tag, serving::Serving};
 use crate::core::{
     api::{Error, OperationKind, OperationPicture, OperationState},
-    ask::RelayedChange,
+    ask::{Call, HostCall, RelayedChange},
     bootstrap::first_free_id,
     directory::Replacement,
     ids::IdBlock,
@@ -84,6 +84,12 @@ impl Transaction {
     /// Returns whether the address book or the settings change.
     pub(super) fn changes_stores(&self) -> bool {
         self.rows.iter().any(|row| matches!(row, Row::Store(_) | Row::Address(..) | Row::Settings(_)))
+    }
+
+    /// Returns whether stores or settings change, or an operation begins. Operations that end do not count: a change of a
+    /// store could otherwise wait for ever.
+    pub(super) fn changes_picture(&self) -> bool {
+        self.changes_stores() || self.begun().next().is_some()
     }
 
     pub(super) fn has_room(&self) -> bool {
@@ -226,7 +232,7 @@ impl Serving {
         self.end_operations(&mut txn);
         self.draft_queue(&mut txn);
         // The scheduler decides by the rows as they are. If a caller changes some that matter, it has the next transaction.
-        if !txn.changes_stores() && txn.begun().next().is_none() {
+        if !txn.changes_picture() {
             self.schedule(&mut txn);
         }
         let ended_count = txn.operations().count() - txn.begun().count();
@@ -248,16 +254,15 @@ impl Serving {
         while txn.has_room()
             && let Some((caller, write)) = self.queue.pop_front()
         {
-            let drafted = if write.depends_on(txn) { Ok(None) } else { self.draft_write(&write, txn) };
-            match (drafted, caller) {
-                (Ok(None), _) => {
-                    self.queue.push_front((caller, write));
-                    return;
-                }
+            match (self.draft_write(&write, txn), caller) {
+                (Ok(None), _) => return self.queue.push_front((caller, write)),
                 (Ok(Some(answer)), Some(caller)) => {
-                    // Before the commit, which may also happen without this host learning of it.
-                    let change = write.into_audited().map(|call| RelayedChange::begun(caller.store_id, call));
-                    self.effects.extend(change.map(Effect::Record));
+                    // The record precedes the commit, which may also happen without this host learning of it. Stores lease
+                    // ids all the time, so the audit trail does not show that.
+                    if !matches!(write, HostCall::AllocateIds(_)) {
+                        let change = RelayedChange::begun(caller.store_id, Call::Host(write));
+                        self.effects.push(Effect::Record(change));
+                    }
                     txn.respond(caller, Response::Answer(answer));
                 }
                 (Ok(Some(_)), None) => {}
