@@ -34,12 +34,8 @@ impl Serving {
             return Ok(());
         }
         super::writes::check_room(self.awaited.len())?;
-        self.awaited.push(Awaited {
-            caller,
-            region_id,
-            epoch,
-            until: self.now.monotonic + REGION_AWAITED_MAX,
-        });
+        let until = self.now.monotonic + REGION_AWAITED_MAX;
+        self.awaited.push(Awaited { caller, region_id, epoch, until });
         Ok(())
     }
 

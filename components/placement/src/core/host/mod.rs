@@ -37,7 +37,7 @@ use super::{
     api::Error,
     ask::RelayedChange,
     bootstrap::Identity,
-    limits::{HOST_FAILURES_QUIET, HOST_RELOAD_AFTER, HOST_WAITING_MAX},
+    limits::{HOST_FAILURES_QUIET, HOST_RELOAD_AFTER, HOST_WAITING_MAX, TXN_BYTES_MAX, TXN_MEMORY_PART},
     protocol::{Caller, Request, Response},
 };
 
@@ -74,8 +74,8 @@ pub(crate) enum Effect {
 #[derive(Debug)]
 pub(crate) struct Host {
     identity: Identity,
-    /// The memory limit of the store, which has to take each transaction.
-    memory_limit_bytes: u64,
+    /// The size of a transaction, which the store's memory has to take.
+    txn_bytes_max: usize,
     phase: Phase,
     /// The soft state, which a serving host has taken over.
     soft: Soft,
@@ -120,9 +120,10 @@ impl Host {
     /// Returns an idle host.
     #[must_use]
     pub(crate) fn new(identity: Identity, memory_limit_bytes: u64) -> Host {
+        let memory_part = usize::try_from(memory_limit_bytes / TXN_MEMORY_PART).unwrap_or(usize::MAX);
         Host {
             identity,
-            memory_limit_bytes,
+            txn_bytes_max: memory_part.min(TXN_BYTES_MAX),
             phase: Phase::Idle,
             soft: Soft::default(),
             early: VecDeque::new(),
@@ -182,58 +183,46 @@ impl Host {
         if loading.reading.take_if(|awaited| *awaited == tag).is_none() {
             return;
         }
-        match page {
-            Ok(page) if !page.is_empty() => {
-                loading.rows.extend(page);
+        loading.retry_at = now.monotonic + HOST_RELOAD_AFTER;
+        let rows = match page {
+            Err(reason) => return self.on_failure(tag.term, "its rows cannot be read", &reason),
+            Ok(page) if page.is_empty() => std::mem::take(&mut loading.rows),
+            Ok(page) => {
                 loading.retry_at = now.monotonic;
+                return loading.rows.extend(page);
             }
-            Ok(_) => {
-                let rows = std::mem::take(&mut loading.rows);
-                loading.retry_at = now.monotonic + HOST_RELOAD_AFTER;
-                match Serving::load(
-                    &self.identity,
-                    self.memory_limit_bytes,
-                    tag.term,
-                    now,
-                    rows,
-                    local_regions,
-                ) {
-                    Ok(serving) => {
-                        let soft = std::mem::take(&mut self.soft);
-                        self.phase = Phase::Serving(Box::new(Serving { soft, ..serving }));
-                        self.begin_serving(now);
-                    }
-                    Err(error) => self.on_failure(tag.term, "its rows are malformed", &error.to_string()),
-                }
+        };
+        match Serving::load(&self.identity, self.txn_bytes_max, tag.term, now, rows, local_regions) {
+            Ok(serving) => {
+                let soft = std::mem::take(&mut self.soft);
+                self.phase = Phase::Serving(Box::new(Serving { soft, ..serving }));
+                self.begin_serving(now);
             }
-            Err(reason) => {
-                loading.retry_at = now.monotonic + HOST_RELOAD_AFTER;
-                self.on_failure(tag.term, "its rows cannot be read", &reason);
-            }
+            Err(error) => self.on_failure(tag.term, "its rows are malformed", &error.to_string()),
         }
     }
 
     /// Notes that a transaction is committed, or takes the reason why that is not certain.
     pub(crate) fn on_proposed(&mut self, now: Now, tag: Tag, outcome: Result<(), String>) {
         let Phase::Serving(serving) = &mut self.phase else { return };
-        if !serving.is_awaiting(tag) {
+        if serving.in_flight.as_ref().is_none_or(|txn| txn.tag != Some(tag)) {
             return;
         }
-        match outcome {
-            Ok(()) => {
-                self.failure_count = 0;
-                let was_founded = serving.is_founded;
-                serving.now = now;
-                serving.on_committed();
-                if !was_founded {
-                    // The rows that answer early requests are there now.
-                    self.begin_serving(now);
-                }
-            }
-            Err(reason) => {
-                self.on_failure(tag.term, "its rows cannot be changed", &reason);
-                self.reload(now.monotonic + HOST_RELOAD_AFTER);
-            }
+        if let Err(reason) = outcome {
+            self.on_failure(tag.term, "its rows cannot be changed", &reason);
+            self.abandon();
+            // The directory that the host reads anew lacks the descriptors that did not tile yet.
+            self.soft.want_full_reports();
+            self.phase = Phase::Loading(Loading::new(tag.term, now.monotonic + HOST_RELOAD_AFTER));
+            return;
+        }
+        self.failure_count = 0;
+        let was_founded = serving.is_founded;
+        serving.now = now;
+        serving.on_committed();
+        if !was_founded {
+            // The rows that answer early requests are there now.
+            self.begin_serving(now);
         }
     }
 
@@ -278,7 +267,7 @@ impl Host {
 
     /// Returns the term in which this store leads placement.
     #[must_use]
-    pub(crate) fn term(&self) -> Option<Term> {
+    fn term(&self) -> Option<Term> {
         match &self.phase {
             Phase::Idle => None,
             Phase::Loading(loading) => Some(loading.term),
@@ -288,8 +277,10 @@ impl Host {
 
     /// Checks the invariants of a round's end; for debug builds and the simulator.
     pub(crate) fn check_invariants(&self) {
-        if let Phase::Serving(serving) = &self.phase {
-            serving.check_invariants();
+        let Phase::Serving(serving) = &self.phase else { return };
+        assert_eq!(serving.directory.check_tiling(), Ok(()), "the directory has no gap");
+        for operation in serving.operations.running() {
+            assert!(operation.id < serving.ids.next_row, "operations have ids that were given out");
         }
     }
 
@@ -306,15 +297,6 @@ impl Host {
         }
     }
 
-    /// Reads the rows again, in the same term.
-    fn reload(&mut self, retry_at: Instant) {
-        let Some(term) = self.term() else { return };
-        self.abandon();
-        // The new directory lacks the descriptors that did not tile yet.
-        self.soft.want_full_reports();
-        self.phase = Phase::Loading(Loading::new(term, retry_at));
-    }
-
     /// Counts a failure. One is ordinary while leadership moves; many in a row mean that the cluster has no placement, and an
     /// operator has to know.
     fn on_failure(&mut self, term: Term, what: &str, reason: &str) {
@@ -329,16 +311,12 @@ impl Host {
 
     /// Answers all waiting callers, which ask again: this store, or the next leader.
     fn abandon(&mut self) {
-        let mut callers: Vec<Caller> =
-            std::mem::take(&mut self.early).into_iter().map(|(caller, _)| caller).collect();
-        match std::mem::replace(&mut self.phase, Phase::Idle) {
-            Phase::Idle | Phase::Loading(_) => {}
-            Phase::Serving(mut serving) => {
-                self.soft = std::mem::take(&mut serving.soft);
-                self.effects.append(&mut serving.effects);
-                metrics::gauge!(names::PLACEMENT_OPERATIONS_RUNNING).set(0.0);
-                callers.extend(serving.into_waiting());
-            }
+        let mut callers: Vec<Caller> = self.early.drain(..).map(|(caller, _)| caller).collect();
+        if let Phase::Serving(mut serving) = std::mem::replace(&mut self.phase, Phase::Idle) {
+            self.effects.append(&mut serving.effects);
+            metrics::gauge!(names::PLACEMENT_OPERATIONS_RUNNING).set(0.0);
+            callers.extend(serving.waiting());
+            self.soft = serving.soft;
         }
         self.effects.extend(callers.into_iter().map(not_ready));
     }

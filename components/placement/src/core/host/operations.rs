@@ -38,9 +38,9 @@ impl Serving {
             // The commit makes the scheduler look again.
             return;
         }
-        let plan = plan(picture, self.scatters());
+        let mut plan = plan(picture, self.scatters());
         self.stuck_stores.note(self.now, &plan);
-        for (region_id, goal) in plan.goals {
+        for (region_id, goal) in std::mem::take(&mut plan.goals) {
             let Some(region) = self.find_region(region_id).cloned() else { continue };
             let drafted = if txn.has_room() { self.draft(&region, goal, 0, None) } else { None };
             let Some(operation) = drafted else {
@@ -50,7 +50,7 @@ impl Serving {
             };
             txn.begin(self.now, operation);
         }
-        self.answer_scatters(&plan.scattered, txn);
+        self.answer_scatters(&plan, txn);
     }
 
     /// Ends the operations that have reached their goal, or cannot go on.

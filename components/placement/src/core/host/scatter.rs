@@ -14,7 +14,7 @@ use crate::core::{
         SCATTER_REGIONS_MAX,
     },
     protocol::{Caller, Response},
-    scheduler::{Scatter, ScatterOutcome, Tally},
+    scheduler::{Plan, Scatter, ScatterOutcome, Tally},
 };
 
 /// Requests that wait for the scheduler's next look, and the groups that they name.
@@ -55,11 +55,11 @@ impl Scatters {
 
     fn remember(&mut self, now: Now, request: &ScatterRequest) {
         self.groups.retain(|_, group| now.monotonic.since(group.named_at) < SCATTER_GROUP_KEPT);
-        if !self.groups.contains_key(&request.group) && self.groups.len() >= SCATTER_GROUPS_MAX {
-            let oldest = self.groups.iter().min_by_key(|(_, group)| group.named_at);
-            if let Some(name) = oldest.map(|(name, _)| name.clone()) {
-                self.groups.remove(&name);
-            }
+        if !self.groups.contains_key(&request.group)
+            && self.groups.len() >= SCATTER_GROUPS_MAX
+            && let Some((oldest, _)) = self.groups.iter().min_by_key(|(_, group)| group.named_at)
+        {
+            self.groups.remove(&oldest.clone());
         }
         let group = self.groups.entry(request.group.clone()).or_default();
         group.named_at = now.monotonic;
@@ -82,10 +82,9 @@ impl Serving {
             let is_free = |id: &RegionId| self.operations.find_by_region(*id).is_none();
             let (region_ids, busy): (BTreeSet<_>, BTreeSet<_>) = region_ids.into_iter().partition(is_free);
             let members = self.scatters.groups.get(name).into_iter().flat_map(|group| &group.region_ids);
-            let others = members.filter(|id| !region_ids.contains(id)).chain(&busy);
-            let others: BTreeSet<RegionId> = others.copied().collect();
+            let others: BTreeSet<_> = members.filter(|id| !region_ids.contains(id)).chain(&busy).collect();
             let mut tallies: BTreeMap<StoreId, Tally> = BTreeMap::new();
-            for region in others.iter().filter_map(|id| self.directory.find_by_id(*id)) {
+            for region in others.into_iter().filter_map(|id| self.directory.find_by_id(*id)) {
                 let (peers, leader) = self.final_seats(region);
                 peers.iter().for_each(|peer| tallies.entry(peer.store_id).or_default().peer_count += 1);
                 leader.into_iter().for_each(|id| tallies.entry(id).or_default().leader_count += 1);
@@ -97,24 +96,21 @@ impl Serving {
 
     /// Answers the requests after a look, as soon as its operations are committed: which regions are where they should be, or on
     /// their way.
-    pub(super) fn answer_scatters(
-        &mut self,
-        scattered: &BTreeMap<RegionId, ScatterOutcome>,
-        txn: &mut Transaction,
-    ) {
+    pub(super) fn answer_scatters(&mut self, plan: &Plan, txn: &mut Transaction) {
         for (caller, request) in std::mem::take(&mut self.scatters.waiting) {
             let is_begun = |id: &RegionId| {
                 let new = txn.begun().find(|operation| operation.region_id == *id);
                 let operation = self.operations.find_by_region(*id).or(new);
                 match operation.map(|operation| &operation.goal) {
                     Some(Goal { peers, leader, .. }) => !peers.is_empty() && leader.is_some(),
-                    None => scattered.get(id) == Some(&ScatterOutcome::Settled),
+                    None => plan.scattered.get(id) == Some(&ScatterOutcome::Settled),
                 }
             };
             let (known, missing): (Vec<_>, Vec<_>) =
                 request.region_ids.into_iter().partition(|id| self.directory.find_by_id(*id).is_some());
             let begun = known.into_iter().filter(is_begun).collect();
-            txn.respond(caller, Response::Answer(HostAnswer::ScatterRegions(Scattered { begun, missing })));
+            let answer = HostAnswer::ScatterRegions(Scattered { begun, missing });
+            txn.answers.push((caller, Response::Answer(answer)));
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::core::{
     learners::Learners,
     limits::{
         GOAL_REPEAT_INTERVAL, IDS_PER_RECOVERY, SCHEDULE_FREE_REGIONS, SCHEDULE_INTERVAL,
-        SCHEDULE_PAUSE_PER_REGION, SCHEDULE_PAUSES_IDLE, TXN_BYTES_MAX, TXN_MEMORY_PART,
+        SCHEDULE_PAUSE_PER_REGION, SCHEDULE_PAUSES_IDLE,
     },
     operation::Operations,
     protocol::{Caller, ReportAnswer, Response},
@@ -108,16 +108,19 @@ impl Serving {
     /// Reads the rows. If there are none, this is the first leader ever, and begins with this store's own regions.
     pub(super) fn load(
         identity: &Identity,
-        memory_limit_bytes: u64,
+        txn_bytes_max: usize,
         term: Term,
         now: Now,
         pairs: Vec<(Bytes, Bytes)>,
         local_regions: &[Region],
     ) -> Result<Serving, LoadError> {
-        let (mut rows, mut regions) = (Vec::new(), Vec::new());
+        let (mut rows, mut regions, mut tso) = (Vec::new(), Vec::new(), Tso::new(0));
         for (key, value) in &pairs {
             let row = Row::decode(key, value);
             let row = row.map_err(|reason| LoadError::BadRow { key: key.clone(), reason })?;
+            if let Row::Bound(bound_ms) = row {
+                tso = Tso::new(bound_ms);
+            }
             if let Row::Region(_, Some(region)) = row { regions.push(region) } else { rows.push(row) }
         }
         let is_founded = rows.iter().any(|row| matches!(row, Row::Settings(_)));
@@ -126,9 +129,6 @@ impl Serving {
             let first = local_regions.iter().find(is_first).ok_or(LoadError::NothingToBeginWith)?;
             regions = vec![first.clone()];
         }
-        let bound_ms =
-            rows.iter().find_map(|row| if let Row::Bound(bound_ms) = row { Some(*bound_ms) } else { None });
-        let tso = Tso::new(bound_ms.unwrap_or(0));
         let mut serving = Serving {
             now,
             effects: Vec::new(),
@@ -144,8 +144,7 @@ impl Serving {
             ids: HostIds::default(),
             timestamps: Timestamps { tso, waiting: Vec::new(), confirming: None, is_used: false },
             in_flight: None,
-            txn_bytes_max: usize::try_from(memory_limit_bytes / TXN_MEMORY_PART)
-                .map_or(TXN_BYTES_MAX, |part| part.min(TXN_BYTES_MAX)),
+            txn_bytes_max,
             queue: VecDeque::new(),
             is_directory_changed: false,
             scatters: Scatters::default(),
@@ -173,9 +172,7 @@ impl Serving {
             Row::Settings(settings) => self.settings = settings,
             Row::Operation(_, Some(picture)) => self.operations.insert(picture),
             Row::Operation(id, None) => self.operations.forget(id),
-            Row::Region(..) => {
-                unreachable!("the directory takes its rows together, because they have to tile")
-            }
+            Row::Region(..) => unreachable!("the directory takes its rows together: they have to tile"),
             Row::Store(record) => self.registry.insert(record),
             Row::Bound(bound_ms) => self.timestamps.tso.set_bound(bound_ms),
         }
@@ -202,11 +199,6 @@ impl Serving {
         schedule_at.into_iter().chain([self.timers.repeat_goals_at]).chain(awaited_until).min()
     }
 
-    /// Returns whether the transaction under way has this tag.
-    pub(super) fn is_awaiting(&self, tag: Tag) -> bool {
-        self.in_flight.as_ref().is_some_and(|txn| txn.tag == Some(tag))
-    }
-
     /// Sends a store a message that answers no request.
     pub(super) fn push(&mut self, store_id: StoreId, message: ReportAnswer) {
         let receiver = Caller { store_id, request_id: 0 };
@@ -230,15 +222,15 @@ impl Serving {
     }
 
     /// Returns all waiting callers.
-    pub(super) fn into_waiting(self) -> Vec<Caller> {
-        let mut callers: Vec<Caller> = self.timestamps.waiting.iter().map(|(caller, _)| *caller).collect();
-        let confirming = self.timestamps.confirming.into_iter().flat_map(|(_, given)| given);
-        callers.extend(confirming.map(|(caller, _)| caller));
-        callers.extend(self.queue.iter().filter_map(|(caller, _)| *caller));
-        callers.extend(self.scatters.waiting.iter().map(|(caller, _)| *caller));
-        callers.extend(self.awaited.iter().map(|awaited| awaited.caller));
-        callers.extend(self.in_flight.into_iter().flat_map(Transaction::into_callers));
+    pub(super) fn waiting(&self) -> impl Iterator<Item = Caller> {
+        let Timestamps { waiting, confirming, .. } = &self.timestamps;
+        let callers = waiting.iter().map(|(caller, _)| *caller);
         callers
+            .chain(confirming.iter().flat_map(|(_, given)| given).map(|(caller, _)| *caller))
+            .chain(self.queue.iter().filter_map(|(caller, _)| *caller))
+            .chain(self.scatters.waiting.iter().map(|(caller, _)| *caller))
+            .chain(self.awaited.iter().map(|awaited| awaited.caller))
+            .chain(self.in_flight.iter().flat_map(|txn| &txn.answers).map(|(caller, _)| *caller))
     }
 
     /// Returns a region's descriptor, also the placement group's, which has no row.
@@ -253,13 +245,6 @@ impl Serving {
     /// Returns the descriptors of all regions, with the placement group's last.
     pub(super) fn all_regions(&self) -> impl Iterator<Item = &Region> {
         self.directory.regions().chain(&self.soft.placement_group)
-    }
-
-    pub(super) fn check_invariants(&self) {
-        assert_eq!(self.directory.check_tiling(), Ok(()), "the directory has no gap");
-        for operation in self.operations.running() {
-            assert!(operation.id < self.ids.next_row, "operations have ids that were given out");
-        }
     }
 
     /// Takes timestamps for all waiting callers, as far as the bound allows, and asks for proof of leadership *after* that:

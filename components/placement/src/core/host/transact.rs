@@ -38,7 +38,8 @@ pub(super) struct Transaction {
     next_id: u64,
     /// The part of the new ids that the host keeps for itself.
     own_ids: IdBlock,
-    answers: Vec<(Caller, Response)>,
+    /// The host sends them as soon as the rows are committed.
+    pub(super) answers: Vec<(Caller, Response)>,
 }
 
 impl Transaction {
@@ -63,16 +64,9 @@ impl Transaction {
         first_id
     }
 
-    /// Answers a caller as soon as the rows are committed.
-    pub(super) fn respond(&mut self, caller: Caller, response: Response) {
-        self.answers.push((caller, response));
-    }
-
     /// Returns the operations that begin or end with this transaction.
     pub(super) fn operations(&self) -> impl Iterator<Item = &OperationPicture> {
-        self.rows
-            .iter()
-            .filter_map(|row| if let Row::Operation(_, picture) = row { picture.as_ref() } else { None })
+        self.rows.iter().filter_map(|row| if let Row::Operation(_, it) = row { it.as_ref() } else { None })
     }
 
     /// Returns the operations that begin with this transaction.
@@ -94,11 +88,6 @@ impl Transaction {
 
     pub(super) fn has_room(&self) -> bool {
         self.room_bytes > 0
-    }
-
-    /// Returns the callers that wait for the commit.
-    pub(super) fn into_callers(self) -> impl Iterator<Item = Caller> {
-        self.answers.into_iter().map(|(caller, _)| caller)
     }
 
     /// Each row is sent twice: as it was, in a condition, and as it will be.
@@ -125,10 +114,10 @@ impl Transaction {
 impl Serving {
     /// Drafts the first transaction ever: the settings, this store, its first region, and the first free id.
     pub(super) fn found(&mut self, record: &StoreRecord, local_regions: &[Region]) {
-        let mut txn =
-            Transaction { next_id: first_free_id(record.id, local_regions), ..Transaction::default() };
+        let next_id = first_free_id(record.id, local_regions);
+        let mut txn = Transaction { next_id, ..Transaction::default() };
         txn.add(Row::Settings(self.settings.clone()));
-        txn.add(Row::NextId(txn.next_id));
+        txn.add(Row::NextId(next_id));
         txn.add(Row::Store(record.clone()));
         txn.add(Row::Address(record.address.clone(), Some(record.id)));
         for region in self.directory.regions() {
@@ -223,11 +212,8 @@ impl Serving {
     }
 
     fn draft_transaction(&mut self) -> Transaction {
-        let mut txn = Transaction {
-            next_id: self.ids.next_row,
-            room_bytes: self.txn_bytes_max,
-            ..Transaction::default()
-        };
+        let (next_id, room_bytes) = (self.ids.next_row, self.txn_bytes_max);
+        let mut txn = Transaction { next_id, room_bytes, ..Transaction::default() };
         self.draft_bound(&mut txn);
         self.end_operations(&mut txn);
         self.draft_queue(&mut txn);
@@ -263,10 +249,10 @@ impl Serving {
                         let change = RelayedChange::begun(caller.store_id, Call::Host(write));
                         self.effects.push(Effect::Record(change));
                     }
-                    txn.respond(caller, Response::Answer(answer));
+                    txn.answers.push((caller, Response::Answer(answer)));
                 }
                 (Ok(Some(_)), None) => {}
-                (Err(error), Some(caller)) => txn.respond(caller, Response::Failed(error)),
+                (Err(error), Some(caller)) => txn.answers.push((caller, Response::Failed(error))),
                 (Err(error @ Error::Busy { .. }), None) => {
                     tracing::debug!(?write, %error, "a store's row cannot change yet")
                 }
@@ -299,11 +285,8 @@ impl Serving {
             if !txn.has_room() {
                 break;
             }
-            for (region_id, learners) in
-                self.learners.inherited(&replacement, |id| self.intended_learners(id))
-            {
-                txn.add(Row::Learners(region_id, learners));
-            }
+            let inherited = self.learners.inherited(&replacement, |id| self.intended_learners(id));
+            inherited.into_iter().for_each(|(id, store_ids)| txn.add(Row::Learners(id, store_ids)));
             txn.replace(replacement);
         }
     }
