@@ -29,7 +29,7 @@ impl Serving {
             return;
         }
         self.timers.on_scheduled(self.now, self.directory.regions().len());
-        if !self.soft.is_complete(self.now, self.registry.records()) {
+        if !self.soft.is_complete(self.now, &self.registry) {
             // The next report makes the scheduler look again.
             return;
         }
@@ -107,9 +107,8 @@ impl Serving {
         }
         self.timers.repeat_goals_at = self.now.monotonic + GOAL_REPEAT_INTERVAL;
         self.announce();
-        self.soft.forget_stopped(self.now);
         let running = self.operations.running().map(|operation| operation.region_id);
-        let region_ids: Vec<RegionId> = running.chain(self.soft.stopped()).collect();
+        let region_ids: Vec<RegionId> = running.chain(self.soft.stopped(self.now)).collect();
         self.push_goals(&region_ids);
     }
 

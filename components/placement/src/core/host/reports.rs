@@ -6,7 +6,7 @@ use types::{Epoch, Region, RegionId, StoreId, StoreRecord};
 
 use super::{
     serving::Serving,
-    soft::{Run, Soft, StoreSoft},
+    soft::{Soft, StoreSoft},
 };
 use crate::core::{
     api::Error,
@@ -56,13 +56,9 @@ impl Serving {
             is_complete &= self.take_descriptor(&lead.region);
             self.soft.set_leader(lead);
         }
-        for region_id in report.used_regions.into_iter().filter(|id| self.directory.find_by_id(*id).is_some())
-        {
-            self.soft.note_use(self.now, region_id);
-        }
-        for region_id in report.leads_no_longer {
-            self.soft.clear_leader(region_id, from);
-        }
+        let used = report.used_regions.into_iter().filter(|id| self.directory.find_by_id(*id).is_some());
+        used.for_each(|id| self.soft.note_use(self.now, id));
+        report.leads_no_longer.into_iter().for_each(|id| self.soft.clear_leader(id, from));
         for region in report.siblings {
             is_complete &= self.take_descriptor(&region);
         }
@@ -111,18 +107,18 @@ impl Serving {
     /// Announces this host to the stores that have not reported everything to it. They do so at once. The announcement may be
     /// lost, so the host repeats it.
     pub(super) fn announce(&mut self) {
-        for record in self.registry.address_book() {
-            if self.soft.stores.get(&record.id).is_none_or(|store| store.is_full_wanted) {
-                self.push(record.id, self.news(true));
+        let news = self.news(true);
+        for StoreRecord { id, .. } in &news.stores {
+            if self.soft.stores.get(id).is_none_or(|store| store.is_full_wanted) {
+                self.push(*id, news.clone());
             }
         }
     }
 
     /// Sends every store the address book.
     pub(super) fn push_address_book(&mut self) {
-        for record in self.registry.address_book() {
-            self.push(record.id, self.news(false));
-        }
+        let news = self.news(false);
+        news.stores.iter().for_each(|record| self.push(record.id, news.clone()));
     }
 
     /// Returns the message that every store receives unasked.
@@ -130,7 +126,7 @@ impl Serving {
         ReportAnswer {
             placement_term: self.term,
             is_full_wanted,
-            stores: self.registry.address_book(),
+            stores: self.registry.members().cloned().collect(),
             settings: Some(self.settings.clone()),
             ..ReportAnswer::default()
         }
@@ -144,7 +140,8 @@ impl Serving {
         let Some(heard) = self.soft.stores.get(&from).map(|store| store.run) else { return Ok(()) };
         // A later start replaces the process before it. Any other process counts only once that one is silent: then it has
         // ended, or its higher incarnation was never true.
-        if heard == run_of(record) || record.incarnation > heard.0 || !self.soft.is_live(self.now, from) {
+        let is_same = heard == (record.incarnation, record.started);
+        if is_same || record.incarnation > heard.0 || !self.soft.is_live(self.now, from) {
             return Ok(());
         }
         // The report is late, or comes from a second process with a copy of the data directory. That process finds out by
@@ -174,49 +171,29 @@ impl Serving {
             }
             return true;
         }
-        match self.directory.offer(region.clone()) {
-            Offer::Known => true,
-            Offer::Waiting => {
-                self.is_directory_changed = true;
-                true
-            }
-            Offer::Overflow => false,
-        }
+        let offer = self.directory.offer(region.clone());
+        self.is_directory_changed |= offer == Offer::Waiting;
+        offer != Offer::Overflow
     }
-}
-
-/// Returns the process that a record describes.
-fn run_of(record: &StoreRecord) -> Run {
-    (record.incarnation, record.started)
 }
 
 /// Takes the store's part of a report, and returns the report's place.
 fn take_store_soft(now: Now, from: StoreId, report: &StoreReport, soft: &mut Soft) -> Sequence {
-    let run = run_of(&report.record);
+    let run = (report.record.incarnation, report.record.started);
     let known = soft.stores.get(&from).copied().filter(|known| known.run == run);
-    let last = known.map_or(0, |known| known.report_number);
     let sequence = match known {
-        Some(_) if report.number <= last => Sequence::Late,
-        Some(_) if report.follows <= last => Sequence::Next,
+        Some(known) if report.number <= known.report_number => Sequence::Late,
+        Some(known) if report.follows <= known.report_number => Sequence::Next,
         Some(_) | None if report.is_full => Sequence::Next,
         Some(_) | None => Sequence::Gap,
     };
-    let is_taken = sequence == Sequence::Next;
-    let is_begun = report.is_full || known.is_some_and(|known| !known.is_complete);
-    let soft_of_store = StoreSoft {
-        heard_at: now.monotonic,
-        heard_at_wall: now.wall,
-        load: report.load,
-        run,
-        report_number: if is_taken { report.number } else { last },
-        is_complete: match known {
-            Some(known) if !is_taken => known.is_complete,
-            Some(_) if is_begun => !report.has_more,
-            Some(_) => true,
-            None => is_taken && !report.has_more,
-        },
-        is_full_wanted: known.is_some_and(|known| known.is_full_wanted) && !(is_taken && report.is_full),
-    };
-    soft.stores.insert(from, soft_of_store);
+    let mut store = StoreSoft { heard_at: now, load: report.load, run, ..known.unwrap_or_default() };
+    if sequence == Sequence::Next {
+        store.report_number = report.number;
+        // Only a full report, which may come in parts, leaves the store incomplete.
+        store.is_complete = !report.has_more || (store.is_complete && !report.is_full);
+        store.is_full_wanted &= !report.is_full;
+    }
+    soft.stores.insert(from, store);
     sequence
 }

@@ -70,7 +70,7 @@ impl Serving {
     /// Refuses to retire the id of a store that is alive and has peers, or that a region needs. Every retirement outside a
     /// recovery passes this check.
     fn check_unneeded(&self, id: StoreId) -> Result<()> {
-        if self.soft.placement_group.is_none() || !self.soft.is_complete(self.now, self.registry.records()) {
+        if self.soft.placement_group.is_none() || !self.soft.is_complete(self.now, &self.registry) {
             let reason = "placement has just begun to lead, and does not know every region's state yet";
             return Err(Error::Busy { reason: reason.to_owned() });
         }

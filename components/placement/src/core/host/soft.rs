@@ -6,13 +6,14 @@ use std::{collections::BTreeMap, time::Duration};
 use actor::Now;
 use types::{
     Epoch, Incarnation, Instant, LeaderReport, Peer, PeerId, Region, RegionId, RegionRoute, RegionSize,
-    StoreId, StoreLoad, StorePicture, StoreRecord, StoreState, Term, WallTime,
+    StoreId, StoreLoad, StorePicture, StoreRecord, Term, WallTime,
 };
 
 use crate::core::{
     api::{OperationPicture, OperationState, may_lead},
     limits::{SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
     operation::{Operation, Seen},
+    registry::Registry,
 };
 
 /// The soft state of one leadership.
@@ -21,7 +22,7 @@ pub(super) struct Soft {
     pub(super) led_since: Instant,
     pub(super) stores: BTreeMap<StoreId, StoreSoft>,
     /// Stores that registered in this leadership, with the time: their first report is on its way.
-    registered: BTreeMap<StoreId, Instant>,
+    pub(super) registered: BTreeMap<StoreId, Instant>,
     /// The last leader of each region. It is remembered while the region has none.
     leaders: BTreeMap<RegionId, LeaderSoft>,
     pub(super) placement_group: Option<Region>,
@@ -29,23 +30,20 @@ pub(super) struct Soft {
     used_at: BTreeMap<RegionId, Instant>,
     /// The time at which the settings began to ask stores for such lists.
     pub(super) usage_since: Instant,
-    /// For each running operation its progress, the time of the last step, and whether the log mentions that it is stuck.
-    progress: BTreeMap<u64, (Progress, Instant, bool)>,
+    /// By operation id.
+    steps: BTreeMap<u64, Step>,
     /// Changes of peers that ended before their goal. The regions' leaders may still be at work on them.
     stopped: BTreeMap<RegionId, (u64, Instant)>,
 }
 
-/// The identity of one process of a store: the number of starts, and the time of this one. Processes that run on copies of
-/// one data directory may have the same number, but did not start at the same moment.
-pub(super) type Run = (Incarnation, WallTime);
-
 /// The state of a store by its last report.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct StoreSoft {
-    pub(super) heard_at: Instant,
-    pub(super) heard_at_wall: WallTime,
+    pub(super) heard_at: Now,
     pub(super) load: StoreLoad,
-    pub(super) run: Run,
+    /// The identity of the process: the number of starts, and the time of this one. Processes that run on copies of one data
+    /// directory may have the same number, but did not start at the same moment.
+    pub(super) run: (Incarnation, WallTime),
     pub(super) report_number: u64,
     /// True if all regions that it leads are known: not between the parts of a full report.
     pub(super) is_complete: bool,
@@ -53,8 +51,15 @@ pub(super) struct StoreSoft {
     pub(super) is_full_wanted: bool,
 }
 
-/// The progress of an operation: its percentage and the region's epoch. A change of either is a step.
-pub(super) type Progress = (u32, Epoch);
+/// The last step of a running operation.
+#[derive(Clone, Copy, Debug)]
+struct Step {
+    /// The operation's percentage and the region's epoch. A change of either is a step.
+    progress: (u32, Epoch),
+    at: Instant,
+    /// True if the log mentions that no further step follows.
+    is_logged: bool,
+}
 
 /// The report of a region's leader, without the descriptor.
 #[derive(Clone, Debug)]
@@ -71,7 +76,7 @@ struct LeaderSoft {
 impl Soft {
     /// Returns whether a store has reported lately.
     pub(super) fn is_live(&self, now: Now, id: StoreId) -> bool {
-        self.stores.get(&id).is_some_and(|store| now.monotonic.since(store.heard_at) < STORE_LIVE_WITHIN)
+        self.stores.get(&id).is_some_and(|it| now.monotonic.since(it.heard_at.monotonic) < STORE_LIVE_WITHIN)
     }
 
     /// Returns whether a store has reported lately, or may have reported to the leader before this one.
@@ -82,27 +87,14 @@ impl Soft {
     /// Returns whether a store has been silent for this time, of which the part before this leadership does not count: the
     /// store may have reported to the leader before.
     pub(super) fn is_silent_for(&self, now: Now, id: StoreId, time: Duration) -> bool {
-        let heard_at = self.stores.get(&id).map_or(self.led_since, |store| store.heard_at);
+        let heard_at = self.stores.get(&id).map_or(self.led_since, |store| store.heard_at.monotonic);
         now.monotonic.since(heard_at.max(self.led_since)) >= time
     }
 
-    /// Returns whether a store has registered lately: its first report may be on its way.
-    fn is_new(&self, now: Now, id: StoreId) -> bool {
-        self.registered.get(&id).is_some_and(|at| now.monotonic.since(*at) < STORE_LIVE_WITHIN)
-    }
-
-    /// Notes that a store has received its id.
-    pub(super) fn on_registered(&mut self, now: Now, id: StoreId) {
-        self.registered.insert(id, now.monotonic);
-    }
-
     /// Returns whether the soft state is complete: every store has reported, or had time enough to.
-    pub(super) fn is_complete<'a>(&self, now: Now, records: impl Iterator<Item = &'a StoreRecord>) -> bool {
+    pub(super) fn is_complete(&self, now: Now, registry: &Registry) -> bool {
         let is_over = now.monotonic.since(self.led_since) >= SOFT_STATE_WAIT;
-        is_over
-            || records
-                .filter(|record| record.state != StoreState::Removed)
-                .all(|record| self.has_all_of(record.id))
+        is_over || registry.members().all(|record| self.has_all_of(record.id))
     }
 
     /// Returns whether all regions that a store leads are known.
@@ -117,9 +109,7 @@ impl Soft {
 
     /// Returns whether a store has reported that it leads a region, and no other store has in a later term.
     pub(super) fn leads(&self, store_id: StoreId, region_id: RegionId) -> bool {
-        self.leaders
-            .get(&region_id)
-            .is_some_and(|leader| leader.is_leading && leader.peer.store_id == store_id)
+        self.leaders.get(&region_id).is_some_and(|it| it.is_leading && it.peer.store_id == store_id)
     }
 
     /// Takes the report of a leader. If two stores claim a region, the one with the higher term leads it.
@@ -178,33 +168,33 @@ impl Soft {
     }
 
     /// Notes the progress of an operation, and returns the time of its last step.
-    pub(super) fn note_progress(&mut self, now: Now, id: u64, progress: Progress) -> Instant {
-        let new = (progress, now.monotonic, false);
-        let known = self.progress.entry(id).or_insert(new);
-        if known.0 != progress {
-            *known = new;
+    pub(super) fn note_progress(&mut self, now: Now, id: u64, progress: (u32, Epoch)) -> Instant {
+        let new = Step { progress, at: now.monotonic, is_logged: false };
+        let step = self.steps.entry(id).or_insert(new);
+        if step.progress != progress {
+            *step = new;
         }
-        known.1
+        step.at
     }
 
     /// Returns, once for each stop, whether an operation has made no progress for a while. The caller logs it.
     pub(super) fn is_newly_stuck(&mut self, now: Now, id: u64) -> bool {
-        let Some((_, since, is_logged)) = self.progress.get_mut(&id) else { return false };
-        let is_stuck = now.monotonic.since(*since) >= STUCK_LOGGED_AFTER;
-        is_stuck && !std::mem::replace(is_logged, true)
+        let step = self.steps.get_mut(&id).filter(|step| now.monotonic.since(step.at) >= STUCK_LOGGED_AFTER);
+        step.is_some_and(|step| !std::mem::replace(&mut step.is_logged, true))
     }
 
     /// Notes the end of an operation.
     pub(super) fn end_operation(&mut self, now: Now, picture: &OperationPicture) {
         let Operation { id, region_id, goal, .. } = &picture.operation;
-        self.progress.remove(id);
+        self.steps.remove(id);
         if picture.state != OperationState::Done && !goal.peers.is_empty() {
             self.stopped.insert(*region_id, (*id, now.monotonic));
         }
     }
 
-    /// Returns the regions whose change has ended early of late.
-    pub(super) fn stopped(&self) -> impl Iterator<Item = RegionId> {
+    /// Returns the regions whose change has ended early of late, and forgets the older ones.
+    pub(super) fn stopped(&mut self, now: Now) -> impl Iterator<Item = RegionId> {
+        self.stopped.retain(|_, (_, at)| now.monotonic.since(*at) < STOP_REPEAT);
         self.stopped.keys().copied()
     }
 
@@ -228,19 +218,15 @@ impl Soft {
         }
     }
 
-    /// Forgets changes that ended early, but long ago.
-    pub(super) fn forget_stopped(&mut self, now: Now) {
-        self.stopped.retain(|_, (_, at)| now.monotonic.since(*at) < STOP_REPEAT);
-    }
-
     /// Returns a store's row with its present state.
     pub(super) fn store_picture(&self, now: Now, record: &StoreRecord, obstacle: String) -> StorePicture {
         let soft = self.stores.get(&record.id);
+        let is_new = |at: &Instant| now.monotonic.since(*at) < STORE_LIVE_WITHIN;
         StorePicture {
             record: record.clone(),
             load: soft.map(|store| store.load),
-            last_heard: soft.map_or(WallTime(0), |store| store.heard_at_wall),
-            is_live: self.may_be_live(now, record.id) || self.is_new(now, record.id),
+            last_heard: soft.map_or(WallTime(0), |store| store.heard_at.wall),
+            is_live: self.may_be_live(now, record.id) || self.registered.get(&record.id).is_some_and(is_new),
             obstacle,
         }
     }

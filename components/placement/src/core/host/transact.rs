@@ -179,7 +179,7 @@ impl Serving {
     fn note(&mut self, row: &Row) {
         match row {
             Row::Store(record) if self.registry.find(record.id).is_none() => {
-                self.soft.on_registered(self.now, record.id)
+                self.soft.registered.insert(record.id, self.now.monotonic);
             }
             Row::Operation(_, Some(picture)) if picture.state == OperationState::Running => {
                 let kind = match picture.kind() {

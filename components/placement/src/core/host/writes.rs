@@ -102,7 +102,11 @@ impl Serving {
         let mut registry = self.registry.clone();
         registry.commit(change.clone());
         txn.add_stores(change);
-        Ok(Registered { store_id, settings: self.settings.clone(), stores: registry.address_book() })
+        Ok(Registered {
+            store_id,
+            settings: self.settings.clone(),
+            stores: registry.members().cloned().collect(),
+        })
     }
 }
 

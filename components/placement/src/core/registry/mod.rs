@@ -38,10 +38,9 @@ impl Registry {
         if row.state == StoreState::Removed { Err(Error::StoreRemoved(id)) } else { Ok(row) }
     }
 
-    /// Returns every store that is not removed, in order of id.
-    #[must_use]
-    pub(crate) fn address_book(&self) -> Vec<StoreRecord> {
-        self.records().filter(|record| record.state != StoreState::Removed).cloned().collect()
+    /// Returns the address book: every store that is not removed, in order of id.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &StoreRecord> {
+        self.records().filter(|record| record.state != StoreState::Removed)
     }
 
     /// Returns an id that no store has had: rows of removed stores stay. It is small, because operators type it.
@@ -85,13 +84,14 @@ impl Registry {
         }
         // A nonce is no secret, so it must not replace the certificate of a store that has started.
         let is_bound = |row: &StoreRecord| !row.certificate_name.is_empty() && row.incarnation.0 > 0;
-        match self.find_by_nonce(record.registration_nonce) {
+        let nonce = record.registration_nonce;
+        match self.members().find(|row| nonce != 0 && row.registration_nonce == nonce) {
             Some(row) if record.incarnation < row.incarnation || is_bound(row) => {
                 Err(Error::Invalid(format!("store {} has started again since", row.id)))
             }
             // The same process asks again, because its answer was lost.
             Some(row) => self.register_known(&StoreRecord { id: row.id, ..record.clone() }, is_live),
-            None => self.register_new(record, new_id, is_live),
+            None => self.register_new(StoreRecord { id: new_id, ..record.clone() }, is_live),
         }
     }
 
@@ -136,11 +136,6 @@ impl Registry {
         };
     }
 
-    fn find_by_nonce(&self, nonce: u64) -> Option<&StoreRecord> {
-        let is_it = |row: &&StoreRecord| row.registration_nonce == nonce && row.state != StoreState::Removed;
-        self.stores.values().find(is_it).filter(|_| nonce != 0)
-    }
-
     /// Takes the record of a store with an id. The caller has checked that it comes from the store's current process.
     fn register_known(
         &self,
@@ -167,23 +162,13 @@ impl Registry {
     /// its id and its peers: its disk may be mounted later, or return elsewhere.
     fn register_new(
         &self,
-        record: &StoreRecord,
-        new_id: StoreId,
+        record: StoreRecord,
         is_live: impl Fn(StoreId) -> bool,
     ) -> Result<(StoreId, Change), Error> {
-        let mut change = Change::default();
-        let replaces = self.take_address(&mut change, record, is_live)?;
-        if let Some((_, holder)) = change.addresses.last_mut() {
-            *holder = Some(new_id);
-        }
-        change.records.push(StoreRecord {
-            id: new_id,
-            state: StoreState::Up,
-            replaces,
-            drain: None,
-            ..record.clone()
-        });
-        Ok((new_id, change))
+        let (id, mut change) = (record.id, Change::default());
+        let replaces = self.take_address(&mut change, &record, is_live)?;
+        change.records.push(StoreRecord { state: StoreState::Up, replaces, drain: None, ..record });
+        Ok((id, change))
     }
 
     /// Gives an address to the store of `record`. Another store loses it only if it is silent, and then has none until it
@@ -194,16 +179,15 @@ impl Registry {
         record: &StoreRecord,
         is_live: impl Fn(StoreId) -> bool,
     ) -> Result<StoreId, Error> {
-        let holder = self.by_address.get(&record.address).and_then(|id| self.stores.get(id));
-        change.addresses.push((record.address.clone(), Some(record.id)));
-        let Some(other) = holder else { return Ok(StoreId(0)) };
+        let StoreRecord { id, address, .. } = record;
+        change.addresses.push((address.clone(), Some(*id)));
+        let Some(other) = self.by_address.get(address).and_then(|id| self.find(*id)) else {
+            return Ok(StoreId(0));
+        };
         if is_live(other.id) {
-            return Err(Error::Busy {
-                reason: format!(
-                    "{} is the address of store {}, which was alive a moment ago",
-                    record.address, other.id
-                ),
-            });
+            let reason =
+                format!("{address} is the address of store {}, which was alive a moment ago", other.id);
+            return Err(Error::Busy { reason });
         }
         change.records.push(StoreRecord { address: String::new(), ..other.clone() });
         Ok(other.id)
