@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    fmt,
     time::Duration,
 };
 
@@ -14,9 +13,6 @@ use super::{
     need::has_live_majority,
     protocol::RegionGoal,
 };
-
-/// The reason of an operation that fails because its region was changed by another request.
-pub const OVERTAKEN: &str = "another request has changed the region's peers";
 
 /// A change of one region: a row while it runs, and for a while after its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,29 +30,9 @@ pub struct Operation {
     pub author: String,
 }
 
-/// The step that a region has reached on the way to its goal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Stage {
-    /// The region has no known leader.
-    Leaderless,
-    /// The leader has not added every new peer yet.
-    Adding,
-    /// A new peer receives the region's data.
-    CatchingUp,
-    /// The new voters take over from the old ones.
-    Switching,
-    /// The leader removes the peers that go.
-    Dropping,
-    /// Leadership moves to the goal's store.
-    HandingOver,
-    /// The region absorbs its neighbour.
-    Merging,
-    Done,
-}
-
 /// The state of a region that its leader has reported beside the descriptor.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Seen<'a> {
+pub(crate) struct Seen<'a> {
     /// The store on which the region is led, if that is known.
     pub leader: Option<StoreId>,
     /// Peers that lag too far behind to count on.
@@ -65,7 +41,7 @@ pub struct Seen<'a> {
 
 /// The running operations, at most one a region, and the last ones that ended.
 #[derive(Clone, Debug, Default)]
-pub struct Operations {
+pub(crate) struct Operations {
     running: BTreeMap<u64, Operation>,
     by_region: BTreeMap<RegionId, u64>,
     ended: VecDeque<OperationPicture>,
@@ -73,58 +49,61 @@ pub struct Operations {
 
 impl Operation {
     /// Returns the regions that have no other operation meanwhile.
-    pub fn region_ids(&self) -> impl Iterator<Item = RegionId> {
+    pub(crate) fn region_ids(&self) -> impl Iterator<Item = RegionId> {
         [self.region_id].into_iter().chain(self.goal.absorbs.map(|(id, _)| id))
     }
 
-    /// Returns whether the region has reached the goal.
-    #[must_use]
-    pub fn is_done(&self, region: &Region, seen: Seen<'_>) -> bool {
-        self.stage(region, seen) == Stage::Done
+    pub(crate) fn age(&self, now: WallTime) -> Duration {
+        Duration::from_millis(now.0.saturating_sub(self.created.0))
     }
 
-    /// Returns the step that the region has reached.
-    #[must_use]
-    pub fn stage(&self, region: &Region, seen: Seen<'_>) -> Stage {
-        let has_peers = self.goal.has_peers_of(region);
+    /// Returns whether the region has reached the goal.
+    pub(crate) fn is_done(&self, region: &Region, seen: Seen<'_>) -> bool {
         let has_leader = self.goal.leader.is_none_or(|leader| seen.leader == Some(leader));
-        let is_missing = |peer: &Peer| region.find_peer(peer.id).is_none();
+        // Only the end of the neighbour shows that a merge is done.
+        self.goal.absorbs.is_none() && self.goal.has_peers_of(region) && has_leader
+    }
+
+    /// Returns, in words, the step that the region has reached on the way to its goal.
+    pub(crate) fn stage(&self, region: &Region, seen: Seen<'_>) -> &'static str {
+        let switching = "the voters are being exchanged";
         let mut changing = self.goal.peers.iter().filter(|peer| !has_role(region, peer)).peekable();
         if self.goal.absorbs.is_some() {
-            // Only the end of the neighbour shows that a merge is done.
-            Stage::Merging
-        } else if has_peers && has_leader {
-            Stage::Done
+            "the regions are being merged, which needs all of their peers"
+        } else if self.is_done(region, seen) {
+            ""
         } else if seen.leader.is_none() {
-            Stage::Leaderless
-        } else if has_peers {
-            Stage::HandingOver
+            "the region has no known leader"
+        } else if self.goal.has_peers_of(region) {
+            "leadership is being handed over"
         } else if region.configuration().is_joint() {
-            Stage::Switching
-        } else if self.goal.peers.iter().any(is_missing) {
-            Stage::Adding
+            switching
+        } else if self.goal.peers.iter().any(|peer| region.find_peer(peer.id).is_none()) {
+            "new peers are being added"
         } else if changing.peek().is_none() {
-            Stage::Dropping
+            "peers are being dropped"
         } else if changing.any(|peer| seen.pending_peers.contains(&peer.id)) {
-            Stage::CatchingUp
+            "a new peer is being brought up to date"
         } else {
-            Stage::Switching
+            switching
         }
     }
 
     /// Returns whether another request has changed the region's peers since the operation began. The operation's first step
     /// adds every missing peer, and no later step removes one of them. So a peer that is missing after a change was removed by
     /// another request, and its id is used up: a store never takes a removed peer back.
-    #[must_use]
-    pub fn is_overtaken(&self, region: &Region) -> bool {
+    pub(crate) fn is_overtaken(&self, region: &Region) -> bool {
         let has_changed = region.epoch.conf_version > self.epoch.conf_version;
         has_changed && self.goal.peers.iter().any(|peer| region.find_peer(peer.id).is_none())
     }
 
     /// Returns a silent store that blocks the operation: one whose peer changes or should lead, or any store of the goal if the
     /// region would end without a live majority. A voter that stays may be silent.
-    #[must_use]
-    pub fn find_silent_store(&self, region: &Region, is_live: impl Fn(StoreId) -> bool) -> Option<StoreId> {
+    pub(crate) fn find_silent_store(
+        &self,
+        region: &Region,
+        is_live: impl Fn(StoreId) -> bool,
+    ) -> Option<StoreId> {
         let Goal { peers, leader, .. } = &self.goal;
         let is_silent = |peer: &&Peer| !is_live(peer.store_id);
         let changing = peers.iter().filter(|peer| !has_role(region, peer)).find(is_silent);
@@ -141,7 +120,6 @@ impl Operation {
     }
 
     /// Returns what the region's leader has to do next: first change the peers, then hand over leadership.
-    #[must_use]
     pub(crate) fn next_goal(&self, region: &Region) -> RegionGoal {
         let Goal { peers, leader, absorbs } = &self.goal;
         let goal = match leader {
@@ -156,8 +134,7 @@ impl Operation {
 
     /// Returns how much of the peers' change is done. A peer in its final role counts whole, one that only has to change its
     /// role three quarters, one that lags a quarter.
-    #[must_use]
-    pub fn progress_percent(&self, region: Option<&Region>, seen: Seen<'_>) -> u32 {
+    pub(crate) fn progress_percent(&self, region: Option<&Region>, seen: Seen<'_>) -> u32 {
         let peers = &self.goal.peers;
         let worth = |peer: &Peer| match region.and_then(|region| region.find_peer(peer.id)) {
             Some(current) if current.role == peer.role => 100,
@@ -170,18 +147,15 @@ impl Operation {
     }
 
     /// Returns what an operator sees of the operation while it runs.
-    #[must_use]
-    pub fn picture(&self, now: WallTime, region: Option<&Region>, seen: Seen<'_>) -> OperationPicture {
+    pub(crate) fn picture(&self, now: WallTime, region: Option<&Region>, seen: Seen<'_>) -> OperationPicture {
         let progress_percent = self.progress_percent(region, seen);
-        let passed = Duration::from_millis(now.0.saturating_sub(self.created.0));
+        let is_under_way = (1..100).contains(&progress_percent);
         OperationPicture {
             operation: self.clone(),
             state: OperationState::Running,
             progress_percent,
-            eta: (1..100)
-                .contains(&progress_percent)
-                .then(|| passed * (100 - progress_percent) / progress_percent),
-            reason: region.map(|region| self.stage(region, seen).to_string()).unwrap_or_default(),
+            eta: is_under_way.then(|| self.age(now) * (100 - progress_percent) / progress_percent),
+            reason: region.map(|region| self.stage(region, seen).to_owned()).unwrap_or_default(),
         }
     }
 }
@@ -191,24 +165,9 @@ fn has_role(region: &Region, peer: &Peer) -> bool {
     region.find_peer(peer.id).is_some_and(|current| current.role == peer.role)
 }
 
-impl fmt::Display for Stage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Stage::Leaderless => "the region has no known leader",
-            Stage::Adding => "new peers are being added",
-            Stage::CatchingUp => "a new peer is being brought up to date",
-            Stage::Switching => "the voters are being exchanged",
-            Stage::Dropping => "peers are being dropped",
-            Stage::HandingOver => "leadership is being handed over",
-            Stage::Merging => "the regions are being merged, which needs all of their peers",
-            Stage::Done => "",
-        })
-    }
-}
-
 impl Operations {
     /// Takes the row of an operation, which has begun or ended.
-    pub fn insert(&mut self, picture: OperationPicture) {
+    pub(crate) fn insert(&mut self, picture: OperationPicture) {
         let OperationPicture { operation, state, .. } = &picture;
         if *state == OperationState::Running {
             for id in operation.region_ids() {
@@ -217,57 +176,45 @@ impl Operations {
             }
             self.running.insert(operation.id, picture.operation);
         } else {
-            if self.running.remove(&operation.id).is_some() {
-                for id in operation.region_ids() {
-                    self.by_region.remove(&id);
-                }
-            }
+            self.running.remove(&operation.id);
+            self.by_region.retain(|_, id| *id != operation.id);
             self.ended.push_back(picture);
         }
     }
 
     /// Forgets an operation that has ended.
-    pub fn forget(&mut self, id: u64) {
+    pub(crate) fn forget(&mut self, id: u64) {
         self.ended.retain(|picture| picture.operation.id != id);
     }
 
     /// Returns the oldest ended operations, for which there is no room when `more` have ended.
-    pub fn to_forget(&self, more: usize) -> impl Iterator<Item = u64> {
+    pub(crate) fn to_forget(&self, more: usize) -> impl Iterator<Item = u64> {
         let count = (self.ended.len() + more).saturating_sub(OPERATIONS_ENDED_KEPT);
         self.ended.iter().take(count).map(|picture| picture.operation.id)
     }
 
     /// Returns the running operations, in order of id.
-    pub fn running(&self) -> impl Iterator<Item = &Operation> {
+    pub(crate) fn running(&self) -> impl ExactSizeIterator<Item = &Operation> {
         self.running.values()
     }
 
-    /// Returns the number of running operations.
-    #[must_use]
-    pub fn running_count(&self) -> usize {
-        self.running.len()
-    }
-
     /// Returns a running operation.
-    #[must_use]
-    pub fn find(&self, id: u64) -> Option<&Operation> {
+    pub(crate) fn find(&self, id: u64) -> Option<&Operation> {
         self.running.get(&id)
     }
 
     /// Returns whether an operation runs, or is remembered.
-    #[must_use]
-    pub fn is_known(&self, id: u64) -> bool {
+    pub(crate) fn is_known(&self, id: u64) -> bool {
         self.running.contains_key(&id) || self.ended.iter().any(|picture| picture.operation.id == id)
     }
 
     /// Returns the running operation of a region.
-    #[must_use]
-    pub fn find_by_region(&self, region_id: RegionId) -> Option<&Operation> {
+    pub(crate) fn find_by_region(&self, region_id: RegionId) -> Option<&Operation> {
         self.by_region.get(&region_id).and_then(|id| self.running.get(id))
     }
 
     /// Returns the operations that ended, the last one last.
-    pub fn ended(&self) -> impl DoubleEndedIterator<Item = &OperationPicture> {
+    pub(crate) fn ended(&self) -> impl DoubleEndedIterator<Item = &OperationPicture> {
         self.ended.iter()
     }
 }

@@ -65,7 +65,7 @@ impl Serving {
         }
         self.check_free(region)?;
         let (region, goal) = self.goal_of(region, change)?;
-        if self.operations.running_count() + begun_count >= OPERATIONS_RUNNING_MAX {
+        if self.operations.running().len() + begun_count >= OPERATIONS_RUNNING_MAX {
             return Err(Error::Busy { reason: format!("{OPERATIONS_RUNNING_MAX} operations are running") });
         }
         Ok((region, goal))

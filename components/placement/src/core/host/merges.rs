@@ -4,7 +4,7 @@ use types::{Goal, Region, RegionId};
 
 use super::serving::Serving;
 use crate::core::{
-    api::{Error, OperationState},
+    api::{Error, OperationState, Result},
     limits::{MERGE_BYTES_MAX, MERGE_SPLIT_PART},
     operation::Operation,
 };
@@ -15,7 +15,7 @@ impl Serving {
         &'a self,
         region: &'a Region,
         other_id: RegionId,
-    ) -> Result<(&'a Region, Goal), Error> {
+    ) -> Result<(&'a Region, Goal)> {
         let other = self.find_region(other_id).ok_or(Error::RegionNotFound(other_id))?;
         let (target, source) = if other.is_left_of(region) { (other, region) } else { (region, other) };
         let refuse =
@@ -29,12 +29,9 @@ impl Serving {
                 "have their copies on different stores: bring them together with `sheaf region move`",
             );
         }
-        if let Some(silent) = target.peers.iter().find(|peer| !self.soft.may_be_live(self.now, peer.store_id))
-        {
-            return refuse(&format!(
-                "need store {} for a merge, which has not reported for a while",
-                silent.store_id
-            ));
+        let mut store_ids = target.peers.iter().map(|peer| peer.store_id);
+        if let Some(id) = store_ids.find(|id| !self.soft.may_be_live(self.now, *id)) {
+            return refuse(&format!("need store {id} for a merge, which has not reported for a while"));
         }
         Ok((target, Goal::absorbing(source)))
     }
@@ -44,17 +41,13 @@ impl Serving {
     pub(super) fn merge_outcome(&self, operation: &Operation) -> Option<(OperationState, String)> {
         let (source_id, source_epoch) = operation.goal.absorbs?;
         let epoch_of = |id| self.directory.find_by_id(id).map(|region| region.epoch);
-        let reason = match epoch_of(source_id) {
-            None => return Some((OperationState::Done, String::new())),
-            Some(epoch)
-                if epoch != source_epoch || epoch_of(operation.region_id) != Some(operation.epoch) =>
-            {
-                "one of the regions has changed, or one of their peers did not answer"
-            }
-            Some(_) if self.now.wall >= operation.deadline => {
-                "it has timed out; the regions may still finish a merge that they have begun"
-            }
-            Some(_) => return None,
+        let Some(epoch) = epoch_of(source_id) else { return Some((OperationState::Done, String::new())) };
+        let reason = if epoch != source_epoch || epoch_of(operation.region_id) != Some(operation.epoch) {
+            "one of the regions has changed, or one of their peers did not answer"
+        } else if self.now.wall >= operation.deadline {
+            "it has timed out; the regions may still finish a merge that they have begun"
+        } else {
+            return None;
         };
         Some((OperationState::Failed, reason.to_owned()))
     }
@@ -68,9 +61,6 @@ impl Serving {
     /// Returns the size of the largest region that the scheduler may make by a merge.
     pub(super) fn merge_bytes_max(&self) -> u64 {
         let limits = self.soft.stores.values().map(|store| store.load.region_split_bytes);
-        limits
-            .filter(|bytes| *bytes > 0)
-            .map(|bytes| bytes / MERGE_SPLIT_PART)
-            .fold(MERGE_BYTES_MAX, u64::min)
+        limits.filter(|it| *it > 0).map(|bytes| bytes / MERGE_SPLIT_PART).fold(MERGE_BYTES_MAX, u64::min)
     }
 }

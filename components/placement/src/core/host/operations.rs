@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use actor::Now;
 use telemetry::names;
-use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, StoreRecord, StoreState, WallTime};
+use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, StoreLoad, StoreRecord, StoreState, WallTime};
 
 use super::{serving::Serving, soft::Soft, transact::Transaction};
 use crate::core::{
@@ -15,7 +15,7 @@ use crate::core::{
         STORE_FULL_BELOW_PERCENT, TRANSFER_DEADLINE,
     },
     need::has_live_majority,
-    operation::{OVERTAKEN, Operation},
+    operation::Operation,
     protocol::{RegionGoal, ReportAnswer},
     registry::is_displaced,
     rows::Row,
@@ -55,7 +55,7 @@ impl Serving {
 
     /// Ends the operations that have reached their goal, or cannot go on.
     pub(super) fn end_operations(&mut self, txn: &mut Transaction) {
-        metrics::gauge!(names::PLACEMENT_OPERATIONS_RUNNING).set(self.operations.running_count() as f64);
+        metrics::gauge!(names::PLACEMENT_OPERATIONS_RUNNING).set(self.operations.running().len() as f64);
         for operation in self.operations.running() {
             let ended = match self.find_region(operation.region_id).cloned() {
                 _ if operation.goal.absorbs.is_some() => self.merge_outcome(operation),
@@ -183,7 +183,9 @@ impl Serving {
         time: Option<Duration>,
     ) -> Option<Operation> {
         let own_count = u64::from(change_id == 0);
-        let first_id = self.take_ids(own_count + goal.unnamed_count() as u64)?;
+        let first_id = self.ids.own.take(own_count + goal.unnamed_count() as u64);
+        self.ids.is_short |= first_id.is_none();
+        let first_id = first_id?;
         goal.name_peers(first_id + own_count);
         let default_time = if goal.peers.is_empty() { TRANSFER_DEADLINE } else { OPERATION_DEADLINE };
         let time_ms = u64::try_from(time.unwrap_or(default_time).as_millis()).unwrap_or(u64::MAX);
@@ -216,28 +218,20 @@ impl Serving {
     /// Refuses a region that has an operation, or is in a joint configuration.
     pub(super) fn check_free(&self, region: &Region) -> Result<(), Error> {
         if let Some(operation) = self.operations.find_by_region(region.id) {
-            return Err(Error::Changing {
-                region_id: region.id,
-                operation_id: operation.id,
-                stage: self.picture_of(operation).reason,
-            });
+            let stage = self.picture_of(operation).reason;
+            return Err(Error::Changing { region_id: region.id, operation_id: operation.id, stage });
         }
         if is_joint(region) {
-            return Err(Error::Busy {
-                reason: format!("region {} is leaving a joint configuration", region.id),
-            });
+            let reason = format!("region {} is leaving a joint configuration", region.id);
+            return Err(Error::Busy { reason });
         }
         Ok(())
     }
 
     /// Returns whether a store's device is full.
     pub(super) fn is_full(&self, id: StoreId) -> bool {
-        self.soft.stores.get(&id).is_some_and(|store| {
-            let load = store.load;
-            load.capacity_bytes > 0
-                && u128::from(load.available_bytes) * 100
-                    < u128::from(load.capacity_bytes) * u128::from(STORE_FULL_BELOW_PERCENT)
-        })
+        let StoreLoad { available_bytes, capacity_bytes, .. } = self.soft.load(id);
+        u128::from(available_bytes) * 100 < u128::from(capacity_bytes) * u128::from(STORE_FULL_BELOW_PERCENT)
     }
 
     /// Returns the peers and the leader that a region has after its operation. Without an operation it stays as it is.
@@ -268,22 +262,13 @@ impl Serving {
         }
     }
 
-    fn take_ids(&mut self, count: u64) -> Option<u64> {
-        if count == 0 {
-            return Some(0);
-        }
-        let first_id = self.ids.own.take(count);
-        self.ids.is_short |= first_id.is_none();
-        first_id
-    }
-
     fn picture(&self) -> Picture<'_> {
         let locations: Vec<_> = self.registry.records().map(StoreRecord::location).collect();
         let summary = |record: &StoreRecord| StoreSummary {
             location: Location::of(record, &locations, &self.settings),
             is_live: self.soft.is_live(self.now, record.id),
             is_full: self.is_full(record.id),
-            is_unfit: self.soft.stores.get(&record.id).is_some_and(|store| store.load.is_unfit),
+            is_unfit: self.soft.load(record.id).is_unfit,
             state: record.state,
             is_lost: self.is_lost(record),
             is_provisional: self.registry.is_provisional(record.id),
@@ -296,19 +281,13 @@ impl Serving {
             self.count_region(region, &mut stores);
         }
         let group_operation = self.operations.find_by_region(RegionId::PLACEMENT);
-        let group_changing =
-            group_operation.map(|operation| self.now.wall.0.saturating_sub(operation.created.0));
         let is_free = |region: &&Region| self.operations.find_by_region(region.id).is_none();
         let is_transfer = |Operation { region_id, goal, .. }: &&Operation| {
             let region = self.find_region(*region_id);
             goal.leader.is_some() && region.is_some_and(|region| goal.has_peers_of(region))
         };
-        let transfers = self.operations.running().filter(is_transfer);
-
         let has_learners = |region: &&Region| region.peers.iter().any(|peer| peer.role == PeerRole::Learner);
-        let regions = self.all_regions().filter(has_learners);
-        let wanted_learners =
-            regions.flat_map(|region| self.wanted_learners(region).map(|peer| peer.id)).collect();
+        let learners = self.all_regions().filter(has_learners).flat_map(|it| self.wanted_learners(it));
         let region_summary = |region| RegionSummary {
             region,
             leader: self.soft.leader_store(region),
@@ -319,14 +298,14 @@ impl Serving {
         Picture {
             stores,
             placement_group: self.soft.placement_group.as_ref(),
-            placement_group_changing: group_changing.map(Duration::from_millis),
+            placement_group_changing: group_operation.map(|operation| operation.age(self.now.wall)),
             regions: self.directory.regions().filter(is_free).map(region_summary).collect(),
-            wanted_learners,
+            wanted_learners: learners.map(|peer| peer.id).collect(),
             voter_count: self.voter_count(),
             merge_bytes_max: self.merge_bytes_max(),
             is_balancing: self.settings.is_balancing,
-            budget: OPERATIONS_RUNNING_MAX.saturating_sub(self.operations.running_count()),
-            transfers_running: transfers.count(),
+            budget: OPERATIONS_RUNNING_MAX.saturating_sub(self.operations.running().len()),
+            transfers_running: self.operations.running().filter(is_transfer).count(),
             seed: self.seed,
         }
     }
@@ -350,7 +329,7 @@ fn how_ended(
         return None;
     }
     let reason = if operation.is_overtaken(region) {
-        OVERTAKEN.to_owned()
+        "another request has changed the region's peers".to_owned()
     } else if let Some(id) = operation.find_silent_store(region, |id| soft.may_be_live(now, id)) {
         format!("store {id} has not reported for a while, or has no voter any more")
     } else if now.wall >= operation.deadline {

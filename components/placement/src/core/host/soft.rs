@@ -97,6 +97,11 @@ impl Soft {
         is_over || registry.members().all(|record| self.has_all_of(record.id))
     }
 
+    /// Returns a store's last load; all zero if it has not reported.
+    pub(super) fn load(&self, id: StoreId) -> StoreLoad {
+        self.stores.get(&id).map(|store| store.load).unwrap_or_default()
+    }
+
     /// Returns whether all regions that a store leads are known.
     pub(super) fn has_all_of(&self, id: StoreId) -> bool {
         self.stores.get(&id).is_some_and(|store| store.is_complete)
