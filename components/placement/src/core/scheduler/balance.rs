@@ -6,11 +6,9 @@
 
 use std::cmp::Reverse;
 
-use types::StoreId;
-
 use super::{
-    Goals, Picture, RegionSummary,
-    movable::{Movable, Move, Potential, may_give, takes_part},
+    Goals, Picture, RegionSummary, StoreSummary,
+    movable::{Movable, Move, Potential},
     tie_break,
 };
 use crate::core::limits::SIZE_STEP_BYTES;
@@ -27,15 +25,19 @@ pub(super) fn balance<'a>(picture: &mut Picture<'a>, movable: &mut Movable<'a>, 
 
 /// Returns a move from the store with the most peers that has a suitable region to the one with the fewest that can take it.
 fn find_move<'a>(picture: &Picture<'_>, movable: &Movable<'a>) -> Option<Move<'a>> {
-    let mut sources = picture.by_count(may_give);
+    let mut sources = picture.by_count(StoreSummary::may_give);
     sources.sort_by_key(|(count, _)| Reverse(*count));
-    let targets = picture.by_count(|store| takes_part(store) && store.may_get());
+    let targets = picture.by_count(|store| store.takes_part() && store.may_get());
     for (more, from) in sources {
         for (fewer, to) in targets.iter().copied().take_while(|(fewer, _)| fewer + 2 <= more) {
-            let best = BestSize::new(picture, from, to, more - fewer);
+            // At this size, the moves that level the two stores' numbers would also level their bytes.
+            let apart_bytes = picture.store(from).size_bytes.saturating_sub(picture.store(to).size_bytes);
+            let best_bytes = apart_bytes / (more - fewer) as u64;
+            // Sizes are not known more exactly, and nothing depends on it.
+            let step_bytes = SIZE_STEP_BYTES.max(best_bytes / 4);
             let rank = |summary: &&RegionSummary<'_>| {
-                let is_led_here = summary.leader == Some(from);
-                (is_led_here, best.misfit(summary), tie_break(picture.seed, summary.region.id, from))
+                let misfit = summary.size_bytes.map_or(0, |bytes| bytes.abs_diff(best_bytes) / step_bytes);
+                (summary.leader == Some(from), misfit, tie_break(picture.seed, summary.region.id, from))
             };
             if let Some(summary) = movable.between(picture, from, to).min_by_key(rank) {
                 return Some(Move { summary: *summary, from, to });
@@ -43,24 +45,4 @@ fn find_move<'a>(picture: &Picture<'_>, movable: &Movable<'a>) -> Option<Move<'a
         }
     }
     None
-}
-
-/// The size of a region at which the moves that level two stores' numbers would also level their bytes.
-struct BestSize {
-    best_bytes: u64,
-    /// Sizes are not known more exactly, and nothing depends on it.
-    step_bytes: u64,
-}
-
-impl BestSize {
-    fn new(picture: &Picture<'_>, from: StoreId, to: StoreId, count_difference: usize) -> BestSize {
-        let bytes = |id| picture.stores.get(&id).map_or(0, |store| store.size_bytes);
-        let best_bytes = bytes(from).saturating_sub(bytes(to)) / count_difference as u64;
-        BestSize { best_bytes, step_bytes: SIZE_STEP_BYTES.max(best_bytes / 4) }
-    }
-
-    /// Returns the distance of a region's size from the best one, in steps.
-    fn misfit(&self, summary: &RegionSummary<'_>) -> u64 {
-        summary.size_bytes.map_or(0, |size_bytes| size_bytes.abs_diff(self.best_bytes) / self.step_bytes)
-    }
 }

@@ -8,35 +8,27 @@
 //! - If too many sizes are unknown, only numbers are levelled. A few regions of unknown size, which have no leader, count as
 //!   empty and stay.
 
-use std::cmp::Ordering;
-
 use types::StoreId;
 
 use super::{
-    Goals, Picture, RegionSummary, StoreSummary,
-    movable::{Movable, Move, Potential, are_counts_level, by_bytes, may_give, tolerance_bytes},
+    Goals, Picture, RegionSummary,
+    movable::{Movable, Move, Potential, are_counts_level, by_bytes, tolerance_bytes},
     tie_break,
 };
 use crate::core::limits::{EXCHANGE_WORTH_PERCENT, SIZE_STEP_BYTES, SIZES_UNKNOWN_PERCENT};
 
-/// Two moves between two stores. The second one, back, may be missing.
-struct Exchange<'a> {
-    large: Move<'a>,
-    small: Option<Move<'a>>,
-}
+/// The move of a large region from one store to another, and of a smaller one back. The second may be missing.
+type Exchange<'a> = (Move<'a>, Option<Move<'a>>);
 
 pub(super) fn exchange<'a>(picture: &mut Picture<'a>, movable: &mut Movable<'a>, goals: &mut Goals) {
     if !are_counts_level(picture) || !are_sizes_known(picture) {
         return;
     }
     while picture.budget >= 2
-        && let Some(found) = find_exchange(picture, movable)
+        && let Some((large, small)) = find_exchange(picture, movable)
     {
         let before = Potential::of(picture);
-        movable.add_move(picture, goals, found.large);
-        if let Some(small) = found.small {
-            movable.add_move(picture, goals, small);
-        }
+        [large].into_iter().chain(small).for_each(|change| movable.add_move(picture, goals, change));
         debug_assert!(Potential::of(picture) < before, "an exchange brings two stores closer");
         debug_assert!(are_counts_level(picture), "an exchange changes no number");
     }
@@ -77,12 +69,12 @@ type Rank = (u64, usize, u64, u64, u64);
 
 impl Between<'_> {
     fn find_exchange<'a>(&self, movable: &Movable<'a>) -> Option<Exchange<'a>> {
-        let (from, to) = (self.store(self.from)?, self.store(self.to)?);
-        if !may_give(from) || !to.may_get() {
+        let (from, to) = (self.picture.store(self.from), self.picture.store(self.to));
+        if !from.may_give() || !to.may_get() {
             return None;
         }
         let mut smaller: Vec<Side<'_, 'a>> = Vec::new();
-        if may_give(to) && from.may_get() {
+        if to.may_give() && from.may_get() {
             smaller.extend(self.side(movable, self.to, self.from));
         }
         if self.picture.counted(self.from) == self.picture.counted(self.to) + 1 {
@@ -91,9 +83,9 @@ impl Between<'_> {
         let larger: Vec<Side<'_, 'a>> = self.side(movable, self.from, self.to).collect();
         if larger.iter().all(|large| large.size_bytes <= self.apart_bytes / 2) {
             // The smallest region is the best partner of each larger one, so there is no need to sort.
-            smaller = smaller.into_iter().min_by(Side::order).into_iter().collect();
+            smaller = smaller.into_iter().min_by_key(Side::order).into_iter().collect();
         }
-        smaller.sort_unstable_by(Side::order);
+        smaller.sort_unstable_by_key(Side::order);
         let pairs = larger.into_iter().flat_map(|large| {
             // Take the two whose difference comes closest to half of that between the stores.
             let wanted = large.size_bytes.saturating_sub(self.apart_bytes / 2);
@@ -103,14 +95,8 @@ impl Between<'_> {
             nearest.filter_map(move |small| Some((self.rank(&large, small)?, large, small)))
         });
         let (_, large, small) = pairs.min_by_key(|(rank, ..)| *rank)?;
-        Some(Exchange {
-            large: Move { summary: *large.summary?, from: self.from, to: self.to },
-            small: small.summary.map(|summary| Move { summary: *summary, from: self.to, to: self.from }),
-        })
-    }
-
-    fn store(&self, id: StoreId) -> Option<&StoreSummary> {
-        self.picture.stores.get(&id)
+        let back = small.summary.map(|summary| Move { summary: *summary, from: self.to, to: self.from });
+        Some((Move { summary: *large.summary?, from: self.from, to: self.to }, back))
     }
 
     /// Returns the regions that one store can give the other.
@@ -162,10 +148,9 @@ impl Side<'_, '_> {
     const NOTHING: Side<'static, 'static> =
         Side { size_bytes: 0, is_led: false, tie_break: 0, summary: None };
 
-    /// Compares by size. Of equals, giving nothing goes first, because it costs nothing, and then a region that is not led
-    /// there.
-    fn order(one: &Self, other: &Self) -> Ordering {
-        let key = |side: &Self| (side.size_bytes, side.summary.is_some(), side.is_led, side.tie_break);
-        key(one).cmp(&key(other))
+    /// Returns the key that sorts by size. Of equals, giving nothing goes first, because it costs nothing, and then a region
+    /// that is not led there.
+    fn order(&self) -> (u64, bool, bool, u64) {
+        (self.size_bytes, self.summary.is_some(), self.is_led, self.tie_break)
     }
 }

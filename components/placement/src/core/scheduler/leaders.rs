@@ -6,9 +6,9 @@
 //! Only the number of leaders counts. A leader costs work, not room, and bytes say little about work. Besides, a region's
 //! size is its leader's estimate: a transfer would change the very measure, and levelling might never end.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{cmp::Reverse, collections::BTreeMap, iter::successors};
 
-use types::{Goal, PeerRole, RegionId, StoreId, StoreState};
+use types::{Goal, RegionId, StoreId};
 
 use super::{Goals, Picture, RegionSummary, StoreSummary, tie_break};
 use crate::core::limits::TRANSFERS_RUNNING_MAX;
@@ -21,7 +21,7 @@ pub(super) fn level(picture: &mut Picture<'_>, goals: &mut Goals) {
     while let Some(path) = find_path(picture, &led) {
         let before = Potential::of(picture);
         for Transfer { region_id, from, to } in path {
-            led.remove(from, region_id);
+            led.0.entry(from).or_default().retain(|summary| summary.region.id != region_id);
             goals.push((region_id, Goal::led_on(to)));
             picture.budget -= 1;
             picture.count_transfer(from, to);
@@ -51,7 +51,7 @@ struct Led<'a>(BTreeMap<StoreId, Vec<RegionSummary<'a>>>);
 impl Potential {
     fn of(picture: &Picture<'_>) -> Potential {
         let counts = |is_up: bool| {
-            let stores = picture.stores.values().filter(move |store| is_used(store) == is_up);
+            let stores = picture.stores.values().filter(move |store| store.may_lead() == is_up);
             stores.map(|store| store.leader_count)
         };
         Potential {
@@ -65,78 +65,59 @@ impl<'a> Led<'a> {
     fn new(picture: &Picture<'a>) -> Led<'a> {
         let mut by_store: BTreeMap<StoreId, Vec<RegionSummary<'a>>> = BTreeMap::new();
         for summary in &picture.regions {
-            let is_plain = summary.region.peers.iter().all(|peer| peer.role == PeerRole::Voter);
-            if let Some(leader) = summary.leader.filter(|_| summary.is_healthy() && is_plain) {
+            if let Some(leader) = summary.leader.filter(|_| summary.is_plain(|_| true)) {
                 by_store.entry(leader).or_default().push(*summary);
             }
         }
         Led(by_store)
     }
 
-    fn remove(&mut self, leader: StoreId, region_id: RegionId) {
-        if let Some(regions) = self.0.get_mut(&leader) {
-            regions.retain(|summary| summary.region.id != region_id);
-        }
-    }
-
     /// Returns the stores to which a store can hand over a region, each with one such region.
     fn heirs(&self, picture: &Picture<'_>, from: StoreId) -> BTreeMap<StoreId, RegionId> {
         let mut heirs: BTreeMap<StoreId, (u64, RegionId)> = BTreeMap::new();
-        let stays_preferred =
-            picture.stores.get(&from).is_some_and(|store| is_used(store) && store.location.is_preferred);
-        let is_heir = |store: &StoreSummary| {
-            store.is_live && is_used(store) && (store.location.is_preferred || !stays_preferred)
+        let stays_preferred = picture.store(from).may_lead() && picture.store(from).location.is_preferred;
+        let is_heir = |store: StoreSummary| {
+            store.is_live && store.may_lead() && (store.location.is_preferred || !stays_preferred)
         };
         for RegionSummary { region, .. } in self.0.get(&from).into_iter().flatten() {
-            for to in region.peers.iter().map(|peer| peer.store_id).filter(|to| *to != from) {
-                if picture.stores.get(&to).is_some_and(is_heir) {
-                    let choice = (tie_break(picture.seed, region.id, to), region.id);
-                    let best = heirs.entry(to).or_insert(choice);
-                    *best = choice.min(*best);
-                }
+            let others = region.peers.iter().map(|peer| peer.store_id).filter(|to| *to != from);
+            for to in others.filter(|to| is_heir(picture.store(*to))) {
+                let choice = (tie_break(picture.seed, region.id, to), region.id);
+                let best = heirs.entry(to).or_insert(choice);
+                *best = choice.min(*best);
             }
         }
         heirs.into_iter().map(|(to, (_, region_id))| (to, region_id)).collect()
     }
 }
 
-/// Returns whether a store may lead.
-pub(super) fn is_used(store: &StoreSummary) -> bool {
-    store.state == StoreState::Up && !store.is_unfit
-}
-
 /// Returns whether the leaders are level, without a look at the regions.
 fn are_level(picture: &Picture<'_>) -> bool {
     let stores = || picture.stores.values();
     let is_level = |is_preferred| {
-        let used = || stores().filter(|store| is_used(store) && store.location.is_preferred == is_preferred);
+        let used =
+            || stores().filter(|store| store.may_lead() && store.location.is_preferred == is_preferred);
         let most = used().map(|store| store.leader_count).max();
         let fewest = used().filter(|store| store.is_live).map(|store| store.leader_count).min();
         most.zip(fewest).is_none_or(|(most, fewest)| most < fewest + 2)
     };
-    stores().all(|store| is_used(store) || store.leader_count == 0) && is_level(true) && is_level(false)
+    stores().all(|store| store.may_lead() || store.leader_count == 0) && is_level(true) && is_level(false)
 }
 
 /// Returns the next transfers, in order: from a store that should lead nothing or, if there is none, from the one that leads
 /// most and can hand over.
 fn find_path(picture: &Picture<'_>, led: &Led<'_>) -> Option<Vec<Transfer>> {
-    let steps_max = picture.budget.min(TRANSFERS_RUNNING_MAX.saturating_sub(picture.transfers_running));
-    let mut sources: Vec<(&StoreId, &StoreSummary)> =
-        picture.stores.iter().filter(|(_, store)| store.leader_count > 0).collect();
-    sources.sort_by_key(|(_, store)| (is_used(store), Reverse(store.leader_count)));
-    sources.into_iter().find_map(|(id, _)| find_path_from(picture, led, *id, steps_max))
+    let mut sources: Vec<_> = picture.stores.iter().filter(|(_, store)| store.leader_count > 0).collect();
+    sources.sort_by_key(|(_, store)| (store.may_lead(), Reverse(store.leader_count)));
+    sources.into_iter().find_map(|(id, _)| find_path_from(picture, led, *id))
 }
 
 /// Returns the shortest way to a store that leads fewer regions; of several stores, to the one that leads fewest.
-fn find_path_from(
-    picture: &Picture<'_>,
-    led: &Led<'_>,
-    source: StoreId,
-    steps_max: usize,
-) -> Option<Vec<Transfer>> {
-    let store = picture.stores.get(&source)?;
-    let count = |id: &StoreId| picture.stores.get(id).map_or(0, |store| store.leader_count);
-    let is_wanted = |id: &&StoreId| !is_used(store) || count(id) + 2 <= store.leader_count;
+fn find_path_from(picture: &Picture<'_>, led: &Led<'_>, source: StoreId) -> Option<Vec<Transfer>> {
+    let steps_max = picture.budget.min(TRANSFERS_RUNNING_MAX.saturating_sub(picture.transfers_running));
+    let store = picture.store(source);
+    let count = |id: &StoreId| picture.store(*id).leader_count;
+    let is_wanted = |id: &&StoreId| !store.may_lead() || count(id) + 2 <= store.leader_count;
     // The last transfer on the way to each store.
     let mut steps: BTreeMap<StoreId, Transfer> = BTreeMap::new();
     let mut reached = vec![source];
@@ -151,10 +132,8 @@ fn find_path_from(
             }
         }
         if let Some(target) = next.iter().filter(is_wanted).min_by_key(|id| (count(id), **id)) {
-            let mut path = vec![*steps.get(target)?];
-            while let Some(step) = path.last().and_then(|last| steps.get(&last.from)) {
-                path.push(*step);
-            }
+            let mut path: Vec<_> =
+                successors(steps.get(target), |step| steps.get(&step.from)).copied().collect();
             path.reverse();
             return Some(path);
         }

@@ -7,13 +7,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use types::{ClusterSettings, Goal, Peer, PeerRole, Region, StoreId, StoreRecord};
 
-use super::{
-    Goals, Picture, RegionSummary, StoreSummary,
-    leaders::is_used,
-    movable::{may_give, takes_part},
-    repair::voters_of,
-    tie_break,
-};
+use super::{Goals, Picture, RegionSummary, StoreSummary, repair::voters_of, tie_break};
 
 /// The place of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -87,25 +81,19 @@ fn spread_region(
 /// Returns the move that lowers the crowding most. If its stores are busy, the region waits: a lesser move would cost a
 /// second copy.
 fn find_move(picture: &Picture<'_>, region: &Region, voters: &[StoreId]) -> Option<(StoreId, StoreId)> {
-    let store = |id: &StoreId| picture.stores.get(id).copied().unwrap_or_default();
-    if !voters.iter().all(|id| store(id).is_live) {
+    if !voters.iter().all(|id| picture.store(*id).is_live) {
         return None;
     }
-    let is_target = |id: &&StoreId| takes_part(&store(id)) && !store(id).is_full && !voters.contains(id);
-    let moves =
-        picture.stores.keys().filter(is_target).flat_map(|to| voters.iter().map(move |from| (*from, *to)));
-    let ranked = moves.map(|(from, to)| {
-        let is_busy = !may_give(&store(&from)) || !store(&to).may_get();
-        let load = (store(&to).peer_count, Reverse(store(&from).peer_count));
-        (
-            picture.crowding(&exchanged(voters, from, to)),
-            is_busy,
-            load,
-            tie_break(picture.seed, region.id, to),
-            from,
-            to,
-        )
-    });
+    let rank = |from: StoreId, to: StoreId| {
+        let (source, target) = (picture.store(from), picture.store(to));
+        let crowding = picture.crowding(&exchanged(voters, from, to));
+        let is_busy = !source.may_give() || !target.may_get();
+        let load = (target.peer_count, Reverse(source.peer_count));
+        (crowding, is_busy, load, tie_break(picture.seed, region.id, to), from, to)
+    };
+    let targets =
+        picture.stores.iter().filter(|(id, it)| it.takes_part() && !it.is_full && !voters.contains(id));
+    let ranked = targets.flat_map(|(to, _)| voters.iter().map(|from| rank(*from, *to)));
     let (crowding, is_busy, .., from, to) = ranked.min()?;
     (crowding < picture.crowding(voters) && !is_busy).then_some((from, to))
 }
@@ -116,7 +104,7 @@ pub(super) fn prefer_leaders(picture: &mut Picture<'_>, goals: &mut Goals) {
         return;
     }
     picture.take_goals(goals, |picture, summary| {
-        let from = summary.leader.filter(|id| !picture.location(*id).is_preferred)?;
+        let from = summary.leader.filter(|id| !picture.store(*id).location.is_preferred)?;
         let to = find_heir(picture, summary)?;
         picture.count_transfer(from, to);
         Some(Goal::led_on(to))
@@ -127,31 +115,27 @@ fn find_heir(picture: &Picture<'_>, summary: &RegionSummary<'_>) -> Option<Store
     let follows = |peer: &&Peer| {
         peer.role == PeerRole::Voter && summary.troubled_peers.iter().all(|ids| !ids.contains(&peer.id))
     };
-    let heirs = summary.region.peers.iter().filter(follows).filter_map(|peer| {
-        let store = picture.stores.get(&peer.store_id).filter(|store| is_heir(store))?;
-        Some((store.leader_count, peer.store_id))
-    });
-    heirs.min().map(|(_, id)| id)
+    let store_ids = summary.region.peers.iter().filter(follows).map(|peer| peer.store_id);
+    store_ids
+        .filter(|id| is_heir(&picture.store(*id)))
+        .min_by_key(|id| (picture.store(*id).leader_count, *id))
 }
 
 fn is_heir(store: &StoreSummary) -> bool {
-    store.location.is_preferred && store.is_live && is_used(store)
+    store.location.is_preferred && store.is_live && store.may_lead()
 }
 
-fn exchanged(voters: &[StoreId], from: StoreId, to: StoreId) -> Vec<StoreId> {
+/// Returns the voters after the one on `from` has moved to `to`.
+pub(super) fn exchanged(voters: &[StoreId], from: StoreId, to: StoreId) -> Vec<StoreId> {
     voters.iter().map(|id| if *id == from { to } else { *id }).collect()
 }
 
 impl Picture<'_> {
-    pub(super) fn location(&self, id: StoreId) -> Location {
-        self.stores.get(&id).map(|store| store.location).unwrap_or_default()
-    }
-
     pub(super) fn crowding(&self, voters: &[StoreId]) -> Crowding {
         let mut crowding = Crowding { pair_counts: [0; 3], lacks_preferred: true };
-        for (at, one) in voters.iter().map(|id| self.location(*id)).enumerate() {
+        for (at, one) in voters.iter().map(|id| self.store(*id).location).enumerate() {
             crowding.lacks_preferred &= !one.is_preferred;
-            for other in voters[..at].iter().map(|id| self.location(*id)) {
+            for other in voters[..at].iter().map(|id| self.store(*id).location) {
                 for (level, count) in crowding.pair_counts.iter_mut().enumerate() {
                     *count += usize::from(one.domains[level] == other.domains[level]);
                 }

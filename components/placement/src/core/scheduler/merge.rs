@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 
 use types::{Goal, Region, RegionId, StoreId};
 
-use super::{Goals, Picture, RegionSummary, movable::takes_part, repair::voters_of};
+use super::{Goals, Picture, RegionSummary, repair::voters_of};
 
 pub(super) fn merge(picture: &mut Picture<'_>, goals: &mut Goals) {
     if !picture.regions.iter().any(|summary| summary.is_cold) {
@@ -47,13 +47,9 @@ fn awaits_neighbour(
 
 fn may_merge(picture: &Picture<'_>, left: &RegionSummary<'_>, right: &RegionSummary<'_>) -> bool {
     // A region with a learner is as an operator wants it.
-    let is_plain = |summary: &RegionSummary<'_>| {
-        let voters = voters_of(summary.region);
-        let is_usable = |id| picture.stores.get(id).is_some_and(takes_part);
-        voters.len() == summary.region.peers.len() && voters.iter().all(is_usable)
-    };
+    let is_plain = |summary: &RegionSummary<'_>| summary.is_plain(|id| picture.store(id).takes_part());
     let size_bytes = left.size_bytes.zip(right.size_bytes).map(|(left, right)| left.saturating_add(right));
-    [left, right].into_iter().all(|summary| summary.is_cold && summary.is_healthy() && is_plain(summary))
+    [left, right].into_iter().all(|summary| summary.is_cold && is_plain(summary))
         && left.region.peers.len() == right.region.peers.len()
         && left.region.is_left_of(right.region)
         && size_bytes.is_some_and(|size_bytes| size_bytes <= picture.merge_bytes_max)
@@ -74,7 +70,7 @@ fn goal_of(
     let (staying, moving) = if rank(&left) <= rank(&right) { (left, right) } else { (right, left) };
     let (from, to) = (voters_of(moving.region), voters_of(staying.region));
     let arriving: Vec<StoreId> = to.iter().copied().filter(|id| !from.contains(id)).collect();
-    if !arriving.iter().all(|id| picture.stores.get(id).is_some_and(|store| store.may_get())) {
+    if !arriving.iter().all(|id| picture.store(*id).may_get()) {
         return None;
     }
     for (from, to) in from.into_iter().filter(|id| !to.contains(id)).zip(arriving) {

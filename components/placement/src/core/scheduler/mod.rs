@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use types::{Goal, PeerId, Region, RegionId, StoreId, StoreState};
+use types::{Goal, PeerId, PeerRole, Region, RegionId, StoreId, StoreState};
 
 use self::movable::Movable;
 pub(crate) use self::{
@@ -27,7 +27,7 @@ pub(crate) use self::{
     repair::{Stuck, placement_voter_count, provisional_voters_max, voters_of},
     scatter::{Scatter, ScatterOutcome, Tally},
 };
-use super::limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_TARGET_MAX};
+use super::limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_SOURCE_MAX, OPERATIONS_PER_TARGET_MAX};
 
 /// The cluster as a scheduler sees it.
 #[derive(Clone, Debug)]
@@ -118,7 +118,7 @@ pub(crate) struct Plan {
 #[must_use]
 pub(crate) fn plan(mut picture: Picture<'_>, scatters: Vec<Scatter>) -> Plan {
     let mut plan = Plan::default();
-    plan.goals = repair::repair(&mut picture, &mut plan.stuck);
+    repair::repair(&mut picture, &mut plan);
     if picture.is_group_first() {
         return plan;
     }
@@ -150,6 +150,12 @@ fn level_peers(picture: &mut Picture<'_>, goals: &mut Goals) {
 }
 
 impl Picture<'_> {
+    /// Returns a store. One that has no row counts as silent and removed.
+    fn store(&self, id: StoreId) -> StoreSummary {
+        let unknown = || StoreSummary { state: StoreState::Removed, ..StoreSummary::default() };
+        self.stores.get(&id).copied().unwrap_or_else(unknown)
+    }
+
     /// Adds the goals that `find` returns for regions, as far as the budget allows. Later schedulers do not see these regions.
     fn take_goals(
         &mut self,
@@ -202,17 +208,48 @@ impl RegionSummary<'_> {
     fn is_healthy(&self) -> bool {
         self.leader.is_some() && self.troubled_peers.iter().all(|ids| ids.is_empty())
     }
+
+    /// Returns whether the region is healthy and has only voters, on stores for which `is_good` holds.
+    fn is_plain(&self, is_good: impl Fn(StoreId) -> bool) -> bool {
+        let mut peers = self.region.peers.iter();
+        self.is_healthy() && peers.all(|peer| peer.role == PeerRole::Voter && is_good(peer.store_id))
+    }
 }
 
 impl StoreSummary {
+    /// Returns whether the store is live, and neither draining nor removed.
+    fn is_up(&self) -> bool {
+        self.is_live && self.state == StoreState::Up
+    }
+
+    /// Returns whether the store keeps its peers.
+    fn keeps(&self) -> bool {
+        self.state == StoreState::Up && !self.is_lost
+    }
+
+    /// Returns whether the store takes part in levelling. A provisional store does not: it may vanish, with all peers that were
+    /// moved there.
+    fn takes_part(&self) -> bool {
+        self.is_up() && !self.is_provisional
+    }
+
     /// Returns whether the store may receive peers, now or when fewer are on their way to it.
     fn has_room(&self) -> bool {
-        self.is_live && !self.is_full && self.state == StoreState::Up
+        self.is_up() && !self.is_full
     }
 
     /// Returns whether the store may receive a peer now.
     fn may_get(&self) -> bool {
         self.has_room() && self.arriving_count < OPERATIONS_PER_TARGET_MAX
+    }
+
+    /// Returns whether the store may give one more peer for levelling now.
+    fn may_give(&self) -> bool {
+        self.takes_part() && self.leaving_count < OPERATIONS_PER_SOURCE_MAX
+    }
+
+    fn may_lead(&self) -> bool {
+        self.state == StoreState::Up && !self.is_unfit
     }
 }
 

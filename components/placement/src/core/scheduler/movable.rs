@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use types::{Goal, PeerRole, StoreId, StoreState};
+use types::{Goal, StoreId};
 
-use super::{Goals, Picture, RegionSummary, StoreSummary, repair::voters_of};
-use crate::core::limits::{LEVEL_TOLERANCE_BYTES_MIN, LEVEL_TOLERANCE_PERCENT, OPERATIONS_PER_SOURCE_MAX};
+use super::{Goals, Picture, RegionSummary, StoreSummary, locality::exchanged, repair::voters_of};
+use crate::core::limits::{LEVEL_TOLERANCE_BYTES_MIN, LEVEL_TOLERANCE_PERCENT};
 
 /// Regions that can spare a voter, for each store that has one, in the picture's order.
 pub(super) struct Movable<'a>(BTreeMap<StoreId, Vec<RegionSummary<'a>>>);
@@ -36,10 +36,8 @@ impl<'a> Movable<'a> {
         let mut by_store: BTreeMap<StoreId, Vec<RegionSummary<'a>>> = BTreeMap::new();
         for summary in &picture.regions {
             let peers = &summary.region.peers;
-            let is_live = |id| picture.stores.get(&id).is_some_and(|store| store.is_live);
-            let may_move = summary.is_healthy()
-                && peers.len() >= picture.voter_count
-                && peers.iter().all(|peer| peer.role == PeerRole::Voter && is_live(peer.store_id));
+            let may_move =
+                peers.len() >= picture.voter_count && summary.is_plain(|id| picture.store(id).is_live);
             for peer in peers.iter().filter(|_| may_move) {
                 by_store.entry(peer.store_id).or_default().push(*summary);
             }
@@ -55,7 +53,7 @@ impl<'a> Movable<'a> {
         to: StoreId,
     ) -> impl Iterator<Item = &RegionSummary<'a>> {
         let regions = self.0.get(&from).into_iter().flatten();
-        let is_same_place = picture.location(from) == picture.location(to);
+        let is_same_place = picture.store(from).location == picture.store(to).location;
         regions.filter(move |summary| {
             summary.region.find_peer_on(to).is_none()
                 && (is_same_place || picture.keeps_apart(&voters_of(summary.region), from, to))
@@ -72,8 +70,7 @@ impl<'a> Movable<'a> {
                 regions.retain(|other| !std::ptr::eq(other.region, region));
             }
         }
-        let voters = region.peers.iter().map(|peer| peer.store_id).filter(|id| *id != from);
-        let voters: Vec<StoreId> = voters.chain([to]).collect();
+        let voters = exchanged(&voters_of(region), from, to);
         goals.push((region.id, Goal::on_stores(region, &voters, &[])));
         picture.budget -= 1;
         picture.count_peer_move(from, to, summary.size_bytes.unwrap_or(0));
@@ -83,7 +80,7 @@ impl<'a> Movable<'a> {
 impl Potential {
     pub(super) fn of(picture: &Picture<'_>) -> Potential {
         let square = |number: u128| number * number;
-        let stores = || picture.stores.iter().filter(|(_, store)| takes_part(store));
+        let stores = || picture.stores.iter().filter(|(_, store)| store.takes_part());
         Potential {
             counts_squared: stores().map(|(id, _)| square(picture.counted(*id) as u128)).sum(),
             bytes_squared: stores().map(|(_, store)| square(u128::from(store.size_bytes))).sum(),
@@ -101,14 +98,14 @@ pub(super) fn are_level(picture: &Picture<'_>) -> bool {
 
 /// Returns whether no store that may receive peers has two fewer than another one, after all running operations.
 pub(super) fn are_counts_level(picture: &Picture<'_>) -> bool {
-    let most = picture.by_count(takes_part).pop();
-    let fewest = picture.by_count(|store| takes_part(store) && !store.is_full).into_iter().next();
+    let most = picture.by_count(StoreSummary::takes_part).pop();
+    let fewest = picture.by_count(|store| store.takes_part() && !store.is_full).into_iter().next();
     most.zip(fewest).is_none_or(|((most, _), (fewest, _))| most < fewest + 2)
 }
 
 /// Returns the stores that take part, those with the fewest bytes first.
 pub(super) fn by_bytes(picture: &Picture<'_>) -> Vec<(u64, StoreId)> {
-    let stores = picture.stores.iter().filter(|(_, store)| takes_part(store));
+    let stores = picture.stores.iter().filter(|(_, store)| store.takes_part());
     let mut stores: Vec<_> = stores.map(|(id, store)| (store.size_bytes, *id)).collect();
     stores.sort_unstable();
     stores
@@ -121,23 +118,11 @@ pub(super) fn tolerance_bytes(stores: &[(u64, StoreId)]) -> u64 {
     u64::try_from(part).unwrap_or(u64::MAX).max(LEVEL_TOLERANCE_BYTES_MIN)
 }
 
-/// Returns whether a store takes part in levelling. A provisional store does not: it may vanish, with all peers that were
-/// moved there.
-pub(super) fn takes_part(store: &StoreSummary) -> bool {
-    store.is_live && store.state == StoreState::Up && !store.is_provisional
-}
-
-/// Returns whether a store that takes part may give one more peer now.
-pub(super) fn may_give(store: &StoreSummary) -> bool {
-    takes_part(store) && store.leaving_count < OPERATIONS_PER_SOURCE_MAX
-}
-
 impl Picture<'_> {
     /// Returns the number of peers on a store, without the placement group's.
     pub(super) fn counted(&self, id: StoreId) -> usize {
         let of_group = self.placement_group.is_some_and(|group| group.find_peer_on(id).is_some());
-        let count = self.stores.get(&id).map_or(0, |store| store.peer_count);
-        count.saturating_sub(usize::from(of_group))
+        self.store(id).peer_count.saturating_sub(usize::from(of_group))
     }
 
     /// Returns the stores for which `is_wanted` holds, those with the fewest peers first.

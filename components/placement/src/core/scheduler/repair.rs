@@ -12,32 +12,32 @@
 //! - A learner that neither an operator nor a running operation wants is left over from an operation that ended early. It is
 //!   removed.
 
-use std::{
-    collections::BTreeMap,
-    fmt::{self, Display},
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, StoreState};
 
-use super::{Goals, Picture, StoreSummary, tie_break};
+use super::{Picture, Plan, StoreSummary, tie_break};
 use crate::core::need::has_live_majority;
 
 const PLACEMENT_VOTERS_MIN: usize = 3;
 const PLACEMENT_VOTERS_MAX: usize = 5;
 
 /// The reason why a voter stays on a store that should have none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Obstacle {
-    /// The region cannot change: most of its voters are on silent stores.
+    #[error("most of its voters are on silent stores: start those stores")]
     NoMajority,
-    /// A voter that stays is on this store, which is silent.
+    #[error("its voter on store {0} is needed, and that store is silent")]
     Silent(StoreId),
     /// Every other store has a voter of the region already, drains or is silent.
+    #[error("no other store is left for its copy: add a store")]
     NoStore,
-    /// The remaining stores are full.
+    #[error("every store that is left is full: add a store, or make room")]
     NoRoom,
-    /// The remaining stores are provisional, and have as many of the region's voters as they may.
+    #[error(
+        "the stores that are left have taken the addresses of silent stores, and get no majority of a region: \
+         start the silent stores with their disks, or add a store"
+    )]
     OnlyProvisional,
 }
 
@@ -51,21 +51,18 @@ pub(crate) struct Stuck {
     pub obstacle: Obstacle,
 }
 
-pub(super) fn repair(picture: &mut Picture<'_>, stuck: &mut BTreeMap<StoreId, Stuck>) -> Goals {
-    let mut goals = Goals::new();
-    if picture.is_group_first() {
-        return goals;
-    }
+pub(super) fn repair(picture: &mut Picture<'_>, Plan { goals, stuck, .. }: &mut Plan) {
     if picture.placement_group_changing.is_none()
         && let Some(group) = picture.placement_group
         && let Some(goal) = goal_or_note(group, picture, stuck)
     {
         // The group's head start begins now: no other change does.
         picture.placement_group_changing = Some(Duration::ZERO);
-        return vec![(group.id, goal)];
+        goals.push((group.id, goal));
     }
-    picture.take_goals(&mut goals, |picture, summary| goal_or_note(summary.region, picture, stuck));
-    goals
+    if !picture.is_group_first() {
+        picture.take_goals(goals, |picture, summary| goal_or_note(summary.region, picture, stuck));
+    }
 }
 
 /// Returns the number of voters that the placement group should have in a cluster of this many stores.
@@ -80,7 +77,7 @@ pub(crate) fn provisional_voters_max(voter_count: usize) -> usize {
     voter_count.saturating_sub(1) / 2
 }
 
-/// Returns the region's goal, if it has to change. Notes why a voter stays that should go.
+/// Returns the region's goal, if it has to change. Notes the obstacle for each voter that should go and stays.
 fn goal_or_note(
     region: &Region,
     picture: &mut Picture<'_>,
@@ -90,7 +87,7 @@ fn goal_or_note(
         Ok(goal) => return goal,
         Err(obstacle) => obstacle,
     };
-    for id in voters_of(region).into_iter().filter(|id| !picture.keeps(*id)) {
+    for id in voters_of(region).into_iter().filter(|id| !picture.store(*id).keeps()) {
         let first = Stuck { region_count: 0, region_id: region.id, obstacle };
         stuck.entry(id).or_insert(first).region_count += 1;
     }
@@ -104,15 +101,17 @@ fn goal_for(region: &Region, picture: &mut Picture<'_>) -> Result<Option<Goal>, 
     }
     let voters = voters_of(region);
     let (mut staying, leaving): (Vec<StoreId>, Vec<StoreId>) =
-        voters.iter().copied().partition(|id| picture.keeps(*id));
-    let wanted = wanted_count(region.id, picture);
+        voters.iter().copied().partition(|id| picture.store(*id).keeps());
+    let store_count = || picture.stores.values().filter(|store| store.keeps() && !store.is_displaced).count();
+    let is_group = region.id == RegionId::PLACEMENT;
+    let wanted = if is_group { placement_voter_count(store_count()) } else { picture.voter_count };
     let is_wanted = |peer: &Peer| peer.role == PeerRole::Voter || picture.wanted_learners.contains(&peer.id);
     let has_wanted_peers = region.peers.iter().all(is_wanted);
     if leaving.is_empty() && staying.len() == wanted && has_wanted_peers {
         // Nearly every region returns here, and every look visits all regions.
         return Ok(None);
     }
-    if region.id == RegionId::PLACEMENT {
+    if is_group {
         // The placement group shrinks with the cluster. Other regions keep the voters that an operator has added.
         picture.keep_best(&mut staying, wanted);
     }
@@ -125,16 +124,13 @@ fn goal_for(region: &Region, picture: &mut Picture<'_>) -> Result<Option<Goal>, 
     let is_as_it_is =
         goal.len() == voters.len() && goal.iter().all(|id| voters.contains(id)) && has_wanted_peers;
     if is_as_it_is || goal.is_empty() {
-        return match leaving.is_empty() {
-            true => Ok(None),
-            false => picture.obstacle(region).map_or(Ok(None), Err),
-        };
+        return picture.obstacle(region).map_or(Ok(None), Err);
     }
-    if !has_live_majority(region, |id| picture.is_live(id)) {
-        return if leaving.is_empty() { Ok(None) } else { Err(Obstacle::NoMajority) };
+    if !has_live_majority(region, |id| picture.store(id).is_live) {
+        return Err(Obstacle::NoMajority);
     }
-    if let Some(id) = goal.iter().find(|id| !picture.is_live(**id)) {
-        return if leaving.is_empty() { Ok(None) } else { Err(Obstacle::Silent(*id)) };
+    if let Some(id) = goal.iter().find(|id| !picture.store(**id).is_live) {
+        return Err(Obstacle::Silent(*id));
     }
     for id in arriving {
         if let Some(store) = picture.stores.get_mut(&id) {
@@ -188,10 +184,10 @@ fn next_voter(
     picture: &Picture<'_>,
 ) -> Option<StoreId> {
     let has_provisional_room =
-        voters.iter().filter(|id| picture.is_provisional(**id)).count() < provisional_voters_max(count);
+        voters.iter().filter(|id| picture.store(**id).is_provisional).count() < provisional_voters_max(count);
     let is_allowed =
-        |id: &StoreId| !voters.contains(id) && (has_provisional_room || !picture.is_provisional(*id));
-    let is_busy = |id: &StoreId| !picture.stores.get(id).is_some_and(StoreSummary::may_get);
+        |id: &StoreId| !voters.contains(id) && (has_provisional_room || !picture.store(*id).is_provisional);
+    let is_busy = |id: &StoreId| !picture.store(*id).may_get();
     let rank = |id: &StoreId| (picture.crowding(&[voters, &[*id]].concat()), is_busy(id));
     candidates.iter().copied().filter(is_allowed).min_by_key(rank).filter(|id| !is_busy(id))
 }
@@ -200,57 +196,24 @@ fn next_voter(
 /// already.
 fn candidates(region: &Region, picture: &Picture<'_>) -> Vec<StoreId> {
     let voters = voters_of(region);
-    let mut candidates: Vec<_> = picture
-        .stores
-        .iter()
-        .filter(|(id, store)| store.has_room() && !voters.contains(id))
-        .map(|(id, store)| {
-            let has_learner = region.find_peer_on(*id).is_some();
-            (!has_learner, store.peer_count, tie_break(picture.seed, region.id, *id), *id)
-        })
-        .collect();
-    candidates.sort_unstable();
-    candidates.into_iter().map(|(.., id)| id).collect()
-}
-
-fn wanted_count(region_id: RegionId, picture: &Picture<'_>) -> usize {
-    match region_id {
-        RegionId::PLACEMENT => {
-            let is_counted = |store: &&StoreSummary| store.keeps() && !store.is_displaced;
-            placement_voter_count(picture.stores.values().filter(is_counted).count())
-        }
-        _ => picture.voter_count,
-    }
-}
-
-impl StoreSummary {
-    /// Returns whether the store keeps its peers.
-    fn keeps(&self) -> bool {
-        self.state == StoreState::Up && !self.is_lost
-    }
+    let is_candidate = |id: &StoreId| picture.store(*id).has_room() && !voters.contains(id);
+    let mut candidates: Vec<StoreId> = picture.stores.keys().copied().filter(is_candidate).collect();
+    candidates.sort_by_cached_key(|id| {
+        let has_learner = region.find_peer_on(*id).is_some();
+        (!has_learner, picture.store(*id).peer_count, tie_break(picture.seed, region.id, *id))
+    });
+    candidates
 }
 
 impl Picture<'_> {
-    fn keeps(&self, id: StoreId) -> bool {
-        self.stores.get(&id).is_some_and(StoreSummary::keeps)
-    }
-
-    fn is_live(&self, id: StoreId) -> bool {
-        self.stores.get(&id).is_some_and(|store| store.is_live)
-    }
-
     /// Returns the stores of the region's learners that stay when its voters are on `voters`. A silent store's learner goes,
     /// because the change would wait for it.
     pub(super) fn staying_learners(&self, region: &Region, voters: &[StoreId]) -> Vec<StoreId> {
         let stays = |peer: &&Peer| {
             let is_wanted = self.wanted_learners.contains(&peer.id);
-            is_wanted && self.is_live(peer.store_id) && !voters.contains(&peer.store_id)
+            is_wanted && self.store(peer.store_id).is_live && !voters.contains(&peer.store_id)
         };
         region.peers.iter().filter(stays).map(|peer| peer.store_id).collect()
-    }
-
-    fn is_provisional(&self, id: StoreId) -> bool {
-        self.stores.get(&id).is_some_and(|store| store.is_provisional)
     }
 
     /// Keeps at most `count` stores. Live stores and those that are not provisional go before others, then those with the
@@ -259,10 +222,10 @@ impl Picture<'_> {
         if stores.len() <= count {
             return;
         }
-        let peer_count = |id: &StoreId| self.stores.get(id).map_or(0, |store| store.peer_count);
-        stores.sort_by_key(|id| (!self.is_live(*id), self.is_provisional(*id), peer_count(id), *id));
+        let rank = |store: StoreSummary| (!store.is_live, store.is_provisional, store.peer_count);
+        stores.sort_by_key(|id| (rank(self.store(*id)), *id));
         let (provisional, mut kept): (Vec<StoreId>, Vec<StoreId>) =
-            stores.iter().partition(|id| self.is_provisional(**id));
+            stores.iter().partition(|id| self.store(**id).is_provisional);
         let provisional_count = provisional_voters_max(count).min(count.saturating_sub(kept.len()));
         kept.truncate(count);
         kept.extend(provisional.into_iter().take(provisional_count));
@@ -273,24 +236,17 @@ impl Picture<'_> {
     /// A removed store keeps one only while the other stores are merely busy.
     fn stand_ins(&self, region: &Region, leaving: &[StoreId]) -> impl Iterator<Item = StoreId> {
         let is_short = self.obstacle(region).is_none();
-        let is_removed =
-            |id: &StoreId| self.stores.get(id).is_none_or(|store| store.state == StoreState::Removed);
-        let is_there = |id: &StoreId| is_short || !is_removed(id);
+        let is_there = |id: &StoreId| is_short || self.store(*id).state != StoreState::Removed;
         let mut stores: Vec<StoreId> = leaving.iter().copied().filter(is_there).collect();
-        stores.sort_by_key(|id| !self.is_live(*id));
+        stores.sort_by_key(|id| !self.store(*id).is_live);
         stores.into_iter()
     }
 
     /// Returns the reason why no store can get a voter of the region; `None`: a store that could is merely busy.
     fn obstacle(&self, region: &Region) -> Option<Obstacle> {
         let voters = voters_of(region);
-        let others = || {
-            let others = self
-                .stores
-                .iter()
-                .filter(|(id, store)| store.is_live && store.keeps() && !voters.contains(id));
-            others.map(|(_, store)| store)
-        };
+        let others = || self.stores.keys().filter(|id| !voters.contains(id)).map(|id| self.store(*id));
+        let others = || others().filter(|store| store.is_live && store.keeps());
         if others().next().is_none() {
             Some(Obstacle::NoStore)
         } else if others().all(|store| store.is_full) {
@@ -303,22 +259,7 @@ impl Picture<'_> {
     }
 }
 
-impl Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Obstacle::NoMajority => f.write_str("most of its voters are on silent stores: start those stores"),
-            Obstacle::Silent(id) => write!(f, "its voter on store {id} is needed, and that store is silent"),
-            Obstacle::NoStore => f.write_str("no other store is left for its copy: add a store"),
-            Obstacle::NoRoom => f.write_str("every store that is left is full: add a store, or make room"),
-            Obstacle::OnlyProvisional => f.write_str(
-                "the stores that are left have taken the addresses of silent stores, and get no majority of a region: \
-                 start the silent stores with their disks, or add a store",
-            ),
-        }
-    }
-}
-
-impl Display for Stuck {
+impl fmt::Display for Stuck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Stuck { region_count, region_id, obstacle } = self;
         write!(f, "{region_count} regions keep a peer there; region {region_id}: {obstacle}")

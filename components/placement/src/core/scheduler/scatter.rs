@@ -8,9 +8,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{Goal, PeerRole, RegionId, StoreId, StoreState};
+use types::{Goal, RegionId, StoreId};
 
-use super::{Goals, Picture, RegionSummary, StoreSummary, movable::takes_part, tie_break};
+use super::{Goals, Picture, RegionSummary, locality::exchanged, tie_break};
 use crate::core::limits::{OPERATIONS_PER_SOURCE_MAX, TRANSFERS_RUNNING_MAX};
 
 /// Regions of one group that are scattered together.
@@ -67,37 +67,25 @@ pub(super) fn scatter(
         }
         let (id, present) = (summary.region.id, Seat::of(&summary));
         present.count(&mut tallies, |count| count.saturating_sub(1));
-        let better = is_ready(picture, &summary).then(|| present.improved(picture, &tallies, id));
-        let outcome = match &better {
-            None => ScatterOutcome::Later,
-            Some(better) if *better == present => ScatterOutcome::Settled,
-            Some(better) if !picture.has_room(&present, better) => ScatterOutcome::Later,
-            Some(_) => ScatterOutcome::Moving,
-        };
-        outcomes.insert(id, outcome);
-        match better.filter(|_| outcome == ScatterOutcome::Moving) {
-            Some(better) => {
+        let is_ready = summary.is_plain(|id| picture.store(id).is_up());
+        let (outcome, seat) = match is_ready.then(|| present.improved(picture, &tallies, id)) {
+            Some(better) if better == present => (ScatterOutcome::Settled, present),
+            Some(better) if picture.has_room(&present, &better) => {
                 picture.count_move(&present, &better, summary.size_bytes.unwrap_or(0));
-                better.count(&mut tallies, |count| count + 1);
                 let goal = Goal::on_stores(summary.region, &better.voters, &[]);
                 goals.push((id, Goal { leader: better.leader, ..goal }));
+                (ScatterOutcome::Moving, better)
             }
+            Some(_) | None => (ScatterOutcome::Later, present),
+        };
+        seat.count(&mut tallies, |count| count + 1);
+        outcomes.insert(id, outcome);
+        if outcome != ScatterOutcome::Moving {
             // The other schedulers may move a region that stays here.
-            None => {
-                present.count(&mut tallies, |count| count + 1);
-                picture.regions.push(summary);
-            }
+            picture.regions.push(summary);
         }
     }
     outcomes
-}
-
-/// Returns whether a region can move: it is healthy, and has only voters, on live stores that stay.
-fn is_ready(picture: &Picture<'_>, summary: &RegionSummary<'_>) -> bool {
-    let stays =
-        |id| picture.stores.get(&id).is_some_and(|store| store.is_live && store.state == StoreState::Up);
-    let peers = &summary.region.peers;
-    summary.is_healthy() && peers.iter().all(|peer| peer.role == PeerRole::Voter && stays(peer.store_id))
 }
 
 impl Seat {
@@ -129,46 +117,28 @@ impl Seat {
     ) -> Seat {
         let tally = |id: &StoreId| tallies.get(id).copied().unwrap_or_default();
         let tie = |id: &StoreId| tie_break(picture.seed, region_id, *id);
-        let may_hold = |store: &StoreSummary| takes_part(store) && !store.is_full;
+        let may_hold = |id: &StoreId| picture.store(*id).takes_part() && !picture.store(*id).is_full;
         let mut voters = self.voters.clone();
         for _ in 0..self.voters.len() {
             // Of stores that are equally full, the leader's own is left last.
-            let mut fullest: Vec<usize> = (0..voters.len()).collect();
-            fullest.sort_by_key(|at| {
-                let id = &voters[*at];
-                (tally(id).peer_count, Some(*id) != self.leader, tie(id))
-            });
+            let mut fullest = voters.clone();
+            fullest.sort_by_key(|id| (tally(id).peer_count, Some(*id) != self.leader, tie(id)));
             let found = fullest.into_iter().rev().find_map(|from| {
-                let is_emptier = |id: &StoreId| tally(id).peer_count < tally(&voters[from]).peer_count;
-                let targets = picture.stores.iter().filter(|(id, store)| {
-                    may_hold(store)
-                        && !voters.contains(id)
-                        && is_emptier(id)
-                        && picture.keeps_apart(&voters, voters[from], **id)
-                });
-                let (to, _) = targets
-                    .min_by_key(|(id, store)| (tally(id).peer_count, store.peer_count, tie(id), **id))?;
-                Some((from, *to))
+                let is_emptier = |id: &StoreId| tally(id).peer_count < tally(&from).peer_count;
+                let free = picture.stores.keys().copied().filter(|id| may_hold(id) && !voters.contains(id));
+                let targets = free.filter(|id| is_emptier(id) && picture.keeps_apart(&voters, from, *id));
+                let rank = |id: &StoreId| (tally(id).peer_count, picture.store(*id).peer_count, tie(id), *id);
+                Some((from, targets.min_by_key(rank)?))
             });
             let Some((from, to)) = found else { break };
-            voters[from] = to;
+            voters = exchanged(&voters, from, to);
         }
         voters.sort_unstable();
-        let leads = |id: &StoreId| picture.stores.get(id).map_or(0, |store| store.leader_count);
-        let is_unfit = |id: &StoreId| picture.stores.get(id).is_some_and(|store| store.is_unfit);
-        let heir = voters.iter().min_by_key(|id| {
-            let is_other = Some(**id) != self.leader;
-            (
-                is_unfit(id),
-                !picture.location(**id).is_preferred,
-                tally(id).leader_count,
-                is_other,
-                leads(id),
-                tie(id),
-                **id,
-            )
+        let leader = voters.iter().copied().min_by_key(|id| {
+            let store = picture.store(*id);
+            let fitness = (store.is_unfit, !store.location.is_preferred);
+            (fitness, tally(id).leader_count, Some(*id) != self.leader, store.leader_count, tie(id), *id)
         });
-        let leader = heir.copied();
         Seat { voters, leader }
     }
 
@@ -181,11 +151,10 @@ impl Seat {
 impl Picture<'_> {
     /// Returns whether the limits allow a region to go from one seat to another.
     fn has_room(&self, from: &Seat, to: &Seat) -> bool {
-        let store = |id: &StoreId| self.stores.get(id).copied().unwrap_or_default();
         let is_transfer = from.voters == to.voters;
         self.budget > 0
-            && to.without(from).all(|id| store(id).may_get())
-            && from.without(to).all(|id| store(id).leaving_count < OPERATIONS_PER_SOURCE_MAX)
+            && to.without(from).all(|id| self.store(*id).may_get())
+            && from.without(to).all(|id| self.store(*id).leaving_count < OPERATIONS_PER_SOURCE_MAX)
             && (!is_transfer || self.transfers_running < TRANSFERS_RUNNING_MAX)
     }
 
