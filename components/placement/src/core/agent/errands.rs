@@ -6,7 +6,7 @@
 
 use actor::Now;
 use telemetry::names;
-use types::{RegionId, StoreId, StorePicture, StoreRecord};
+use types::{RegionId, StorePicture, StoreRecord};
 
 use super::{Agent, routes, scan::ScanJob, splits::SplitJob, timing::Timing};
 use crate::core::{
@@ -175,15 +175,12 @@ impl Agent {
             };
             errand.timing.on_sent(self.now + again_after);
             errand.is_recalled = false;
-            due.push((*id, Request::Call(call)));
+            due.push((*id, Message::ToHost(Request::Call(call))));
         }
-        // All calls of a round go to one store, also while the leader is not known.
-        let mut target: Option<StoreId> = None;
-        for (id, request) in due {
-            match target {
-                Some(to) => self.send(to, id, Message::ToHost(request)),
-                None => target = Some(self.send_to_host(id, request)),
-            }
+        if !due.is_empty() {
+            // All calls of a round go to one store, also while the leader is not known.
+            let to = self.find_host();
+            due.into_iter().for_each(|(id, message)| self.send(to, id, message));
         }
     }
 

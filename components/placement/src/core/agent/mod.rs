@@ -252,11 +252,10 @@ impl Agent {
         self.next_request_id
     }
 
-    fn send_to_host(&mut self, request_id: u64, request: Request) -> StoreId {
+    /// Returns the store to which the next requests for the host go.
+    fn find_host(&mut self) -> StoreId {
         let group = self.locals.find_by_id(RegionId::PLACEMENT).map(|local| local.region);
-        let to = self.finder.target(self.now, group.as_deref(), &self.stores);
-        self.send(to, request_id, Message::ToHost(request));
-        to
+        self.finder.target(self.now, group.as_deref(), &self.stores)
     }
 
     fn send(&mut self, to: StoreId, request_id: u64, message: Message) {
@@ -286,7 +285,7 @@ impl Agent {
     }
 
     fn send_report(&mut self, load: impl FnOnce() -> StoreLoad) {
-        if self.is_removed || !self.reports.is_due(self.now) {
+        if self.is_removed || self.now < self.reports.deadline() {
             return;
         }
         if self.reports.is_heartbeat_due(self.now) {
@@ -295,21 +294,20 @@ impl Agent {
                 self.orphan_at = self.now;
             }
         }
-        let mut orphan_peers = Vec::new();
+        let mut report =
+            StoreReport { record: self.record.clone(), load: self.load, ..StoreReport::default() };
         if self.orphan_at <= self.now {
             self.orphan_at = self.now + ORPHAN_INTERVAL;
-            orphan_peers = self.locals.orphan_peers();
-            orphan_peers.truncate(REPORT_REGIONS_MAX);
+            report.orphan_peers = self.locals.orphan_peers();
+            report.orphan_peers.truncate(REPORT_REGIONS_MAX);
         }
-        let mut used_regions = Vec::new();
         if self.usage_at <= self.now && !self.settings.merge_after.is_zero() {
             self.usage_at = self.now + USAGE_INTERVAL;
-            used_regions = self.locals.take_used_regions();
+            report.used_regions = self.locals.take_used_regions();
         }
-        let request_id = self.new_request_id();
-        let report = self.reports.make(self.now, request_id, self.record.clone(), self.load);
-        let report = StoreReport { orphan_peers, used_regions, ..report };
-        self.send_to_host(request_id, Request::Report(Box::new(report)));
+        let (to, request_id) = (self.find_host(), self.new_request_id());
+        self.reports.complete(self.now, request_id, &mut report);
+        self.send(to, request_id, Message::ToHost(Request::Report(Box::new(report))));
     }
 
     fn on_report_answer(&mut self, request_id: u64, answer: ReportAnswer) {

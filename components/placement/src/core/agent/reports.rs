@@ -4,14 +4,17 @@
 //! acknowledgement at a time, and changes that come meanwhile join the next one. Its size follows from the number of changes,
 //! never from the number of regions that are led here.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter::from_fn,
+};
 
-use types::{Instant, KeyRange, LeaderReport, PeerId, Region, RegionId, StoreLoad, StoreRecord, Term};
+use types::{Instant, KeyRange, LeaderReport, PeerId, Region, RegionId, Term};
 
 use super::{Locals, timing::Timing};
 use crate::core::{
-    directory::key_bytes,
-    limits::{HEARTBEAT_INTERVAL, MESSAGE_KEY_BYTES_MAX, REPORT_REGIONS_MAX, REPORT_RESEND_AFTER},
+    directory::first_page,
+    limits::{HEARTBEAT_INTERVAL, REPORT_REGIONS_MAX, REPORT_RESEND_AFTER},
     protocol::{ReportAnswer, StoreReport},
 };
 
@@ -32,19 +35,10 @@ pub(super) struct Reports {
     /// The term of the host that acknowledged it. Zero: there was none, so the first report is a full one.
     placement_term: Term,
     is_full_wanted: bool,
-    outstanding: Option<Outstanding>,
+    /// The report that waits for its acknowledgement, with its request id. Its changes are reported again if none comes.
+    outstanding: Option<(u64, StoreReport)>,
     timing: Timing,
     heartbeat_at: Instant,
-}
-
-/// The report that waits for its acknowledgement, and its changes, which are reported again if none comes.
-#[derive(Debug)]
-struct Outstanding {
-    request_id: u64,
-    is_full: bool,
-    changed: Vec<RegionId>,
-    no_longer: Vec<RegionId>,
-    siblings: BTreeMap<RegionId, Region>,
 }
 
 impl Reports {
@@ -91,11 +85,6 @@ impl Reports {
         self.siblings.extend(siblings_in(range, locals));
     }
 
-    /// Returns whether a report is due.
-    pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.deadline() <= now
-    }
-
     /// Returns the time at which the next report is due.
     pub(super) fn deadline(&self) -> Instant {
         let is_pressing = self.outstanding.is_some() || self.is_full_wanted || self.has_changes();
@@ -113,65 +102,46 @@ impl Reports {
         self.timing.is_late(now)
     }
 
-    /// Makes the report that is due.
-    pub(super) fn make(
-        &mut self,
-        now: Instant,
-        request_id: u64,
-        record: StoreRecord,
-        load: StoreLoad,
-    ) -> StoreReport {
+    /// Adds the number and the changes to the report that is due.
+    pub(super) fn complete(&mut self, now: Instant, request_id: u64, report: &mut StoreReport) {
         self.take_back();
-        let is_full = self.is_full_wanted || self.placement_term == Term(0);
-        if is_full {
+        report.is_full = self.is_full_wanted || self.placement_term == Term(0);
+        if report.is_full {
             self.changed.extend(self.leads.keys());
         }
-        let leads = &self.leads;
-        let lead_bytes = |id| leads.get(&id).map_or(0, |lead| key_bytes(&lead.region.range));
-        let changed = take_first(&mut self.changed, lead_bytes);
-        // The leader's report of a region has its descriptor already.
-        self.siblings.retain(|id, _| changed.binary_search(id).is_err());
-        let mut siblings = std::mem::take(&mut self.siblings);
-        let mut ids = siblings.keys().copied().collect();
-        take_first(&mut ids, |id| key_bytes(&siblings[&id].range));
-        if let Some(next) = ids.first() {
-            self.siblings = siblings.split_off(next);
+        let changed = self.changed.iter().filter_map(|id| self.leads.get(id));
+        report.leads = first_page(changed, REPORT_REGIONS_MAX, |lead| &lead.region.range).cloned().collect();
+        for LeaderReport { region, .. } in &report.leads {
+            self.changed.remove(&region.id);
+            // The leader's report of a region has its descriptor already.
+            self.siblings.remove(&region.id);
         }
-        let no_longer = take_first(&mut self.no_longer, |_| 0);
+        let siblings = first_page(self.siblings.values(), REPORT_REGIONS_MAX, |region| &region.range);
+        report.siblings = siblings.cloned().collect();
+        report.siblings.iter().for_each(|region| drop(self.siblings.remove(&region.id)));
+        report.leads_no_longer = from_fn(|| self.no_longer.pop_first()).take(REPORT_REGIONS_MAX).collect();
         self.number += 1;
-        let report = StoreReport {
-            record,
-            number: self.number,
-            follows: self.acknowledged,
-            is_full,
-            has_more: self.has_changes(),
-            load,
-            leads: changed.iter().filter_map(|id| self.leads.get(id)).cloned().collect(),
-            leads_no_longer: no_longer.clone(),
-            siblings: siblings.values().cloned().collect(),
-            orphan_peers: Vec::new(),
-            used_regions: Vec::new(),
-        };
-        self.outstanding = Some(Outstanding { request_id, is_full, changed, no_longer, siblings });
+        (report.number, report.follows, report.has_more) =
+            (self.number, self.acknowledged, self.has_changes());
+        self.outstanding = Some((request_id, report.clone()));
         self.timing.on_sent(now + REPORT_RESEND_AFTER);
         // Only a heartbeat has a fresh load, so other reports must not delay it.
         if self.is_heartbeat_due(now) {
             self.heartbeat_at = now + HEARTBEAT_INTERVAL;
         }
-        report
     }
 
     /// Returns whether this request is the report that waits for an acknowledgement.
     pub(super) fn is_awaiting(&self, request_id: u64) -> bool {
-        self.outstanding.as_ref().is_some_and(|outstanding| outstanding.request_id == request_id)
+        self.outstanding.as_ref().is_some_and(|(id, _)| *id == request_id)
     }
 
     /// Takes the acknowledgement of the outstanding report.
     pub(super) fn on_acknowledged(&mut self, now: Instant, answer: &ReportAnswer) {
-        let Some(outstanding) = self.outstanding.take() else { return };
+        let Some((_, report)) = self.outstanding.take() else { return };
         self.acknowledged = answer.number;
         self.timing.retry(now);
-        let is_new_host = answer.placement_term != self.placement_term && !outstanding.is_full;
+        let is_new_host = answer.placement_term != self.placement_term && !report.is_full;
         self.placement_term = answer.placement_term;
         self.is_full_wanted = answer.is_full_wanted || is_new_host;
     }
@@ -203,26 +173,14 @@ impl Reports {
 
     /// Marks the changes of the outstanding report as not reported.
     fn take_back(&mut self) {
-        let Some(outstanding) = self.outstanding.take() else { return };
-        self.changed.extend(outstanding.changed.into_iter().filter(|id| self.leads.contains_key(id)));
-        self.no_longer.extend(outstanding.no_longer.into_iter().filter(|id| !self.leads.contains_key(id)));
-        for (id, region) in outstanding.siblings {
-            self.siblings.entry(id).or_insert(region);
+        let Some((_, report)) = self.outstanding.take() else { return };
+        let is_led = |id: &RegionId| self.leads.contains_key(id);
+        self.changed.extend(report.leads.iter().map(|lead| lead.region.id).filter(is_led));
+        self.no_longer.extend(report.leads_no_longer.into_iter().filter(|id| !is_led(id)));
+        for region in report.siblings {
+            self.siblings.entry(region.id).or_insert(region);
         }
     }
-}
-
-/// Takes the first ids, as far as a report has room. `key_bytes` returns the length of a region's keys.
-fn take_first(ids: &mut BTreeSet<RegionId>, key_bytes: impl Fn(RegionId) -> usize) -> Vec<RegionId> {
-    let (mut taken, mut bytes) = (Vec::new(), 0);
-    while taken.len() < REPORT_REGIONS_MAX
-        && bytes < MESSAGE_KEY_BYTES_MAX
-        && let Some(id) = ids.pop_first()
-    {
-        bytes += key_bytes(id);
-        taken.push(id);
-    }
-    taken
 }
 
 /// Returns this store's descriptors of a range, from its start to the first gap.
