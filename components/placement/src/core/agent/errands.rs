@@ -4,6 +4,8 @@
 //! The host answers all but splits, which the region's leader answers ([`super::splits`]). While the host is silent, the agent
 //! answers look-ups and scans from memory.
 
+use std::ops::ControlFlow::{self, Break, Continue};
+
 use actor::Now;
 use telemetry::names;
 use types::{RegionId, StorePicture, StoreRecord};
@@ -59,53 +61,53 @@ impl Agent {
     /// Answers a call of this process, at once or later.
     pub(crate) fn on_call(&mut self, now: Now, call: Call, responder: Responder<Answer>) {
         self.now = now.monotonic;
+        match self.admit(call) {
+            Ok(Continue(job)) => self.begin(job, Asker::Caller(responder)),
+            Ok(Break(answer)) => self.answer(Asker::Caller(responder), Ok(answer)),
+            Err(error) => responder.reply(Err(error)),
+        }
+    }
+
+    /// Returns the answer to a call if the agent has it, or else the job that brings it.
+    fn admit(&mut self, call: Call) -> Result<ControlFlow<Answer, Job>> {
         let job = match call {
-            Call::Local(LocalCall::GetCluster(GetCluster)) => {
-                return responder.reply(Ok(GetCluster::wrap(self.cluster())));
-            }
+            Call::Local(LocalCall::GetCluster(_)) => return Ok(Break(GetCluster::wrap(self.cluster()))),
             // Clients never see the placement group.
             Call::Local(LocalCall::FindRegion(
                 FindRegion::ById(RegionId::PLACEMENT)
                 | FindRegion::Awaited { region_id: RegionId::PLACEMENT, .. },
-            )) => return responder.reply(Ok(FindRegion::wrap(None))),
-            Call::Local(LocalCall::FindRegion(find)) => Ok(Job::Find(find)),
-            Call::Local(LocalCall::ScanRegions(scan)) => ScanJob::new(scan).map(Job::Scan),
-            Call::Local(LocalCall::SplitRegion(request)) => {
-                SplitJob::new(request, self.settings.key_mode).map(Job::Split)
+            )) => return Ok(Break(FindRegion::wrap(None))),
+            Call::Local(LocalCall::FindRegion(find)) => Job::Find(find),
+            Call::Local(LocalCall::ScanRegions(scan)) => Job::Scan(ScanJob::new(scan)?),
+            Call::Local(LocalCall::SplitRegion(ask)) => {
+                Job::Split(SplitJob::new(ask, self.settings.key_mode)?)
             }
-            Call::Host(HostCall::AllocateIds(AllocateIds { count })) => {
-                if let Err(error) = check_count(count, IDS_PER_CALL_MAX, "ids") {
-                    return responder.reply(Err(error));
+            Call::Host(HostCall::AllocateIds(ask)) => {
+                check_count(ask.count, IDS_PER_CALL_MAX, "ids")?;
+                match self.take_or_lease(ask.count) {
+                    Some(first_id) => return Ok(Break(AllocateIds::wrap(first_id))),
+                    None => Job::Pass(ask.into()),
                 }
-                if let Some(first_id) = self.take_or_lease(count) {
-                    return responder.reply(Ok(AllocateIds::wrap(first_id)));
-                }
-                Ok(Job::Pass(AllocateIds { count }.into()))
             }
-            Call::Host(HostCall::ChangeRegion(mut request)) => {
-                if request.change_id == 0 {
-                    // With an id, the request is one change however often the agent sends it.
-                    request.change_id = self.take_or_lease(1).unwrap_or_default();
-                }
-                Ok(Job::Pass(request.into()))
+            // With an id, the request is one change however often the agent sends it.
+            Call::Host(HostCall::ChangeRegion(mut request)) if request.change_id == 0 => {
+                request.change_id = self.take_or_lease(1).unwrap_or_default();
+                Job::Pass(request.into())
             }
-            Call::Host(call) => Ok(Job::Pass(call)),
-        };
-        let job = match job {
-            Ok(job) => job,
-            Err(error) => return responder.reply(Err(error)),
+            Call::Host(call) => Job::Pass(call),
         };
         if self.finder.is_silent(self.now)
             && let Some(answer) = self.recall(&job)
         {
-            return self.answer(Asker::Caller(responder), Ok(answer));
+            return Ok(Break(answer));
         }
         if self.errands.len() >= CALLS_WAITING_MAX {
-            let reason = format!("{CALLS_WAITING_MAX} calls wait for an answer already");
-            return responder.reply(Err(Error::Busy { reason }));
+            return Err(Error::Busy {
+                reason: format!("{CALLS_WAITING_MAX} calls wait for an answer already"),
+            });
         }
         metrics::counter!(names::PLACEMENT_CALLS).increment(1);
-        self.begin(job, Asker::Caller(responder));
+        Ok(Continue(job))
     }
 
     /// Begins an errand. The end of the round sends it.
@@ -218,8 +220,7 @@ impl Agent {
 
     /// Ends the errands whose deadline has passed: with an answer from memory if possible, else with the last failure.
     pub(super) fn end_late_errands(&mut self) {
-        let now = self.now;
-        let late = self.errands.extract_if(.., |_, errand| errand.timing.is_over(now));
+        let late = self.errands.extract_if(.., |_, errand| errand.timing.is_over(self.now));
         for (_, Errand { job, asker, timing, .. }) in late.collect::<Vec<_>>() {
             let result = self.recall(&job).ok_or_else(|| {
                 metrics::counter!(names::PLACEMENT_CALL_FAILURES).increment(1);
@@ -267,16 +268,12 @@ impl Agent {
 
     /// Names a peer to ask for each region without a known leader.
     fn name_stand_ins(&self, answer: &mut Answer) {
-        let routes = if let Answer::Local(LocalAnswer::FindRegion(route)) = answer {
-            route.as_mut_slice()
-        } else if let Answer::Local(LocalAnswer::ScanRegions(routes)) = answer {
-            routes
-        } else {
-            return;
+        let routes = match answer {
+            Answer::Local(LocalAnswer::FindRegion(route)) => route.as_mut_slice(),
+            Answer::Local(LocalAnswer::ScanRegions(routes)) => routes,
+            Answer::Local(_) | Answer::Host(_) => return,
         };
-        for route in routes {
-            self.routes.name_stand_in(route, self.record.id, &*self.locals);
-        }
+        routes.iter_mut().for_each(|route| self.routes.name_stand_in(route, self.record.id, &*self.locals));
     }
 }
 
@@ -285,7 +282,7 @@ fn no_answer(job: &Job) -> Error {
     let reason = match job {
         Job::Split(split) => format!(
             "the leader of region {} did not answer within {CALL_DEADLINE:?}; the split may still happen",
-            split.region_id()
+            split.request.region_id
         ),
         Job::Pass(_) | Job::Find(_) | Job::Scan(_) => {
             format!("no placement leader has answered within {CALL_DEADLINE:?}")

@@ -1,7 +1,9 @@
 //! Routes to regions as this store knows them. The host's answers may be older than what this store's own regions have applied,
 //! so newer local descriptors take the place of rows. The agent remembers all routes for the time when the host is silent.
 
-use types::{EndKey, KeyRange, Peer, RangeMap, Region, RegionId, RegionRoute, StoreId};
+use std::sync::Arc;
+
+use types::{EndKey, KeyRange, Peer, RangeMap, Region, RegionRoute, StoreId};
 
 use super::{LocalRegion, Locals};
 use crate::core::{
@@ -27,9 +29,7 @@ impl Routes {
             return;
         }
         let first = self.0.iter().next().map(|known| known.region.id);
-        if self.0.len() >= CACHE_ROUTES_MAX
-            && let Some(id) = first
-        {
+        if let Some(id) = first.filter(|_| self.0.len() >= CACHE_ROUTES_MAX) {
             self.0.remove(id);
         }
         self.0.insert(route);
@@ -63,26 +63,20 @@ impl Routes {
     /// Returns the newest known answer to a question for one region, if there is one. A region that the caller awaits counts
     /// only with a leader and the epoch that it awaits.
     pub(super) fn recall(&self, find: &FindRegion, locals: &dyn Locals) -> Option<Option<RegionRoute>> {
+        let by_id = |id| recall(self.0.find_by_id(id), locals.find_by_id(id));
         match find {
             FindRegion::ByKey(key) => self.find(key, locals).map(Some),
             FindRegion::BeforeKey(key) => self.find_previous(key, locals),
-            FindRegion::ById(id) => self.find_by_id(*id, locals).map(Some),
+            FindRegion::ById(id) => by_id(*id).map(Some),
             FindRegion::Awaited { region_id, epoch } => {
-                self.find_by_id(*region_id, locals).filter(|route| route.is_as_awaited(*epoch)).map(Some)
+                by_id(*region_id).filter(|route| route.is_as_awaited(*epoch)).map(Some)
             }
         }
     }
 
     /// Returns the newest known route to a key.
     fn find(&self, key: &[u8], locals: &dyn Locals) -> Option<RegionRoute> {
-        let known = self.0.find(key).map(|route| RegionRoute::clone(route));
-        recall(known, locals.find(key))
-    }
-
-    /// Returns the newest known route to a region.
-    fn find_by_id(&self, id: RegionId, locals: &dyn Locals) -> Option<RegionRoute> {
-        let known = self.0.find_by_id(id).map(|route| RegionRoute::clone(route));
-        recall(known, locals.find_by_id(id))
+        recall(self.0.find(key), locals.find(key))
     }
 
     /// Returns the route before the one to a key. `Some(None)`: that one is the first.
@@ -145,11 +139,11 @@ impl Routes {
 
 /// Returns a remembered route, or this store's own descriptor if that is newer or the only one. The leader is the one that this
 /// store's peer knows, because the peer has heard of it after the host fell silent.
-fn recall(route: Option<RegionRoute>, local: Option<LocalRegion>) -> Option<RegionRoute> {
-    let region_id = route.as_ref().map(|route| route.region.id);
+fn recall(route: Option<&Arc<RegionRoute>>, local: Option<LocalRegion>) -> Option<RegionRoute> {
+    let region_id = route.map(|route| route.region.id);
     let of_same = local.as_ref().filter(|local| Some(local.region.id) == region_id);
     let led_by = of_same.and_then(|local| local.leader);
-    let mut route = lay_over(route, local)?;
+    let mut route = lay_over(route.map(|route| RegionRoute::clone(route)), local)?;
     route.leader = led_by.and_then(|leader| route.region.find_peer(leader.id)).or(route.leader);
     Some(route)
 }

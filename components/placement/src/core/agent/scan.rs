@@ -20,30 +20,17 @@ pub(super) struct ScanJob {
     pub(super) routes: Vec<RegionRoute>,
 }
 
-/// Refuses ranges that one pass cannot scan.
-fn check(ranges: &[KeyRange]) -> Result<()> {
-    if ranges.len() > SCAN_RANGES_MAX {
-        return Err(Error::Invalid(format!(
-            "{} ranges are too many: {SCAN_RANGES_MAX} are allowed",
-            ranges.len()
-        )));
-    }
-    let is_ascending = ranges.windows(2).all(|pair| !pair[0].end().is_behind(&pair[1].start_key));
-    if is_ascending {
-        return Ok(());
-    }
-    Err(Error::Invalid("the ranges overlap or do not ascend: sort and join them".to_owned()))
-}
-
 impl ScanJob {
-    /// Starts a scan, unless its ranges are invalid.
-    pub(super) fn new(scan: ScanRegions) -> Result<ScanJob> {
-        let ScanRegions { ranges, limit } = scan;
-        check(&ranges)?;
-        let limit = match usize::try_from(limit) {
-            Ok(0) | Err(_) => SCAN_REGIONS_MAX,
-            Ok(limit) => limit.min(SCAN_REGIONS_MAX),
-        };
+    /// Starts a scan, unless one pass cannot scan its ranges.
+    pub(super) fn new(ScanRegions { ranges, limit }: ScanRegions) -> Result<ScanJob> {
+        if ranges.len() > SCAN_RANGES_MAX {
+            let text = format!("{} ranges are too many: {SCAN_RANGES_MAX} are allowed", ranges.len());
+            return Err(Error::Invalid(text));
+        }
+        if ranges.windows(2).any(|pair| pair[0].end().is_behind(&pair[1].start_key)) {
+            return Err(Error::Invalid("the ranges overlap or do not ascend: sort and join them".to_owned()));
+        }
+        let limit = if limit == 0 { SCAN_REGIONS_MAX } else { SCAN_REGIONS_MAX.min(limit as usize) };
         let left = ranges.iter().filter(|range| !range.is_empty()).cloned().collect();
         Ok(ScanJob { asked: ranges, left, limit, routes: Vec::new() })
     }
@@ -82,14 +69,11 @@ impl ScanJob {
         let Some(last) = self.routes.last() else { return };
         let covered = &last.region.range;
         while let Some(range) = self.left.front_mut() {
-            if covered.end() >= range.end() {
-                self.left.pop_front();
-            } else {
-                if range.start_key < covered.end_key {
-                    range.start_key = covered.end_key.clone();
-                }
+            if covered.end() < range.end() {
+                range.start_key = Ord::max(&range.start_key, &covered.end_key).clone();
                 return;
             }
+            self.left.pop_front();
         }
     }
 }

@@ -4,9 +4,12 @@ use actor::Now;
 use bytes::Bytes;
 use types::{Epoch, KeyMode, Region, RegionId, memcomparable};
 
-use super::{lead::LedStage, no_leader};
+use super::{
+    lead::{LedSplit, LedStage},
+    no_leader,
+};
 use crate::core::{
-    agent::Agent,
+    agent::{Agent, Locals},
     api::{Error, Result, SplitAt, SplitRequest, check_boundaries},
     limits::{CALL_DEADLINE, SPLIT_KEYS_MAX, SPLIT_PARTS_MAX},
 };
@@ -28,40 +31,37 @@ impl Agent {
     /// Takes the keys that the store has found for a split, or the reason why it found none.
     pub(crate) fn on_keys_found(&mut self, now: Now, change_id: u64, found: Result<FoundKeys>) {
         self.now = now.monotonic;
-        let Some(led) = self.splits.running.get(&change_id) else { return };
+        let Some(led) = self.splits.running.get_mut(&change_id) else { return };
         if !matches!(led.stage, LedStage::Finding) {
             return;
         }
-        let chosen = found.and_then(|found| self.choose_keys(&led.request, found));
-        let Some(led) = self.splits.running.get_mut(&change_id) else { return };
-        match chosen {
-            Ok(Chosen::New { keys, epoch }) => {
-                led.request.epoch = Some(epoch);
-                led.stage = LedStage::Leasing(keys);
+        match found.and_then(|found| led.take_keys(found, self.settings.key_mode, &*self.locals)) {
+            Ok(()) if !led.is_proposed() => {
                 led.deadline = self.now + CALL_DEADLINE;
                 self.propose_split(change_id);
             }
-            Ok(Chosen::Done(keys)) => {
-                led.stage = LedStage::Proposed(keys);
-                self.end_split(change_id, Ok(()));
-            }
-            Err(error) => self.end_split(change_id, Err(error)),
+            result => self.end_split(change_id, result),
         }
     }
+}
 
-    fn choose_keys(&self, request: &SplitRequest, found: FoundKeys) -> Result<Chosen> {
-        let region_id = request.region_id;
+impl LedSplit {
+    fn take_keys(&mut self, found: FoundKeys, key_mode: KeyMode, locals: &dyn Locals) -> Result<()> {
+        let SplitRequest { region_id, change_id, .. } = self.request;
         let FoundKeys { epoch, keys, key_count, last_split } = found;
-        if let Some((_, keys)) = last_split.filter(|(id, _)| *id == request.change_id) {
-            return Ok(Chosen::Done(keys));
+        if let Some((_, keys)) = last_split.filter(|(id, _)| *id == change_id) {
+            // This very change has divided the region already.
+            self.stage = LedStage::Proposed(keys);
+            return Ok(());
         }
-        if request.epoch.is_some_and(|wanted| wanted != epoch) {
+        if *self.request.epoch.get_or_insert(epoch) != epoch {
             return Err(Error::EpochNotMatch { region_id, current: epoch });
         }
-        let region = self.locals.find_by_id(region_id).ok_or_else(|| no_leader(region_id))?.region;
-        let keys = settle_keys(&keys, self.settings.key_mode, &region);
+        let region = locals.find_by_id(region_id).ok_or_else(|| no_leader(region_id))?.region;
+        let keys = settle_keys(&keys, key_mode, &region);
         if !keys.is_empty() {
-            return Ok(Chosen::New { keys, epoch });
+            self.stage = LedStage::Leasing(keys);
+            return Ok(());
         }
         let reason = match key_count {
             0 => "it holds no key",
@@ -70,14 +70,6 @@ impl Agent {
         };
         Err(Error::Invalid(format!("region {region_id} cannot be divided: {reason}")))
     }
-}
-
-/// The keys of a split that names none.
-enum Chosen {
-    /// Divide the region at these keys, if it still has this epoch.
-    New { keys: Vec<Bytes>, epoch: Epoch },
-    /// This very change has divided the region at these keys already.
-    Done(Vec<Bytes>),
 }
 
 /// Refuses requests that are invalid for every region.

@@ -7,7 +7,7 @@ use std::{
 
 use actor::Now;
 use bytes::Bytes;
-use types::{Instant, Peer, PeerId, PeerRole, Region, RegionId, Split, SplitChild, StoreId};
+use types::{Instant, PeerId, PeerRole, Region, RegionId, Split, SplitChild, StoreId};
 
 use super::keys::{check_request, settle_keys};
 use crate::core::{
@@ -64,7 +64,7 @@ impl Splits {
 }
 
 impl LedSplit {
-    fn is_proposed(&self) -> bool {
+    pub(super) fn is_proposed(&self) -> bool {
         matches!(self.stage, LedStage::Proposed(_))
     }
 }
@@ -107,27 +107,23 @@ impl Agent {
     /// Begins a split, or joins the one that runs or has ended under the same change id.
     fn begin_split(&mut self, request: SplitRequest, caller: Option<Caller>) {
         let SplitRequest { change_id, region_id, .. } = request;
-        let of_another =
-            |region_id| Err(Error::Invalid(format!("change {change_id} is a split of region {region_id}")));
+        let check_same = |known_id| match known_id == region_id {
+            true => Ok(()),
+            false => Err(Error::Invalid(format!("change {change_id} is a split of region {known_id}"))),
+        };
         if let Some(ended) = self.splits.ended.iter().find(|ended| ended.change_id == change_id) {
-            let is_same = ended.region_id == region_id;
-            let answer =
-                if is_same { Ok(answer_of(ended, &*self.locals)) } else { of_another(ended.region_id) };
+            let answer = check_same(ended.region_id).map(|()| answer_of(ended, &*self.locals));
             return self.respond(caller, answer);
         }
         if let Some(led) = self.splits.running.get_mut(&change_id) {
-            let Some(caller) = caller else { return };
-            if led.request.region_id != region_id {
-                let answer = of_another(led.request.region_id);
-                return self.respond([caller], answer);
+            if let Err(error) = check_same(led.request.region_id) {
+                return self.respond(caller, Err(error));
             }
-            if !led.callers.contains(&caller) {
-                led.callers.push(caller);
-            }
+            led.callers.extend(caller.filter(|caller| !led.callers.contains(caller)));
             if matches!(led.stage, LedStage::Finding) {
                 // This refusal shows the caller that the split goes on, so it waits on.
                 let stage = "the keys at which it is divided are being looked for".to_owned();
-                self.respond([caller], Err(Error::Changing { region_id, operation_id: change_id, stage }));
+                self.respond(caller, Err(Error::Changing { region_id, operation_id: change_id, stage }));
             }
             return;
         }
@@ -143,10 +139,9 @@ impl Agent {
         };
         let change = caller.map(|caller| RelayedChange::begun(caller.store_id, request.clone()));
         self.effects.extend(change.map(Effect::Record));
-        let callers = caller.into_iter().collect();
-        self.splits
-            .running
-            .insert(change_id, LedSplit { request, callers, stage, deadline: self.now + time });
+        let led =
+            LedSplit { request, callers: caller.into_iter().collect(), stage, deadline: self.now + time };
+        self.splits.running.insert(change_id, led);
         self.propose_split(change_id);
     }
 
@@ -170,9 +165,8 @@ impl Agent {
 
     /// Proposes the splits that have ids now, and ends those that are late.
     pub(super) fn drive_led_splits(&mut self) {
-        let now = self.now;
-        let is_late = |led: &LedSplit| !led.is_proposed() && led.deadline <= now;
-        let late = self.splits.running.extract_if(.., |_, led| is_late(led));
+        let late =
+            self.splits.running.extract_if(.., |_, led| !led.is_proposed() && led.deadline <= self.now);
         for (_, LedSplit { callers, stage, .. }) in late.collect::<Vec<_>>() {
             let reason = match stage {
                 LedStage::Finding => format!("no keys were found within {SPLIT_FIND_DEADLINE:?}"),
@@ -188,12 +182,9 @@ impl Agent {
 
     /// Has the store propose a split that waits for ids, if there are enough.
     pub(super) fn propose_split(&mut self, change_id: u64) {
-        let Some(LedSplit { request, stage: LedStage::Leasing(keys), .. }) =
-            self.splits.running.get(&change_id)
-        else {
-            return;
-        };
-        let (request, keys) = (request.clone(), keys.clone());
+        let Some(led) = self.splits.running.get(&change_id) else { return };
+        let LedStage::Leasing(keys) = &led.stage else { return };
+        let (request, keys) = (led.request.clone(), keys.clone());
         let region = match self.check_led(&request) {
             Ok(region) => region,
             Err(error) => return self.end_split(change_id, Err(error)),
@@ -222,13 +213,11 @@ impl Agent {
     /// Returns the region if it is led here. The store checks epoch and keys, because it knows whether this very change has
     /// divided the region already.
     fn check_led(&self, request: &SplitRequest) -> Result<Arc<Region>> {
-        let not_leader =
-            |leader: Option<Peer>| Error::NotLeader { hint: leader.map(|leader| leader.store_id) };
-        let local = self.locals.find_by_id(request.region_id).ok_or_else(|| not_leader(None))?;
-        if local.leader.is_none_or(|leader| leader.store_id != self.record.id) {
-            return Err(not_leader(local.leader));
+        let local = self.locals.find_by_id(request.region_id).ok_or(Error::NotLeader { hint: None })?;
+        let (region, hint) = (local.region, local.leader.map(|leader| leader.store_id));
+        if hint != Some(self.record.id) {
+            return Err(Error::NotLeader { hint });
         }
-        let region = local.region;
         let first_leader = request.first_leader.unwrap_or(self.record.id);
         if region.find_peer_on(first_leader).is_none_or(|peer| peer.role != PeerRole::Voter) {
             return Err(Error::Invalid(format!("region {} has no voter on store {first_leader}", region.id)));

@@ -32,7 +32,7 @@ use crate::core::{
 #[derive(Debug)]
 pub(super) struct SplitJob {
     /// The change id is zero until the agent has one.
-    request: SplitRequest,
+    pub(super) request: SplitRequest,
     /// True if the caller named the epoch, and not the host.
     is_epoch_asked: bool,
     /// True if the fate of an attempt is unknown.
@@ -48,17 +48,12 @@ impl SplitJob {
         let is_epoch_asked = request.epoch.is_some();
         Ok(SplitJob { request, is_epoch_asked, is_uncertain: false, hint: None })
     }
-
-    pub(super) fn region_id(&self) -> RegionId {
-        self.request.region_id
-    }
 }
 
 impl Agent {
     /// Sends the requests that are due, and drives the splits of regions that are led here.
     pub(super) fn drive_splits(&mut self) {
-        let now = self.now;
-        let is_due = |errand: &Errand| matches!(errand.job, Job::Split(_)) && errand.timing.is_due(now);
+        let is_due = |errand: &Errand| matches!(errand.job, Job::Split(_)) && errand.timing.is_due(self.now);
         let due: Vec<_> = self.errands.extract_if(.., |_, errand| is_due(errand)).collect();
         for (id, mut errand) in due {
             if let Job::Split(job) = &mut errand.job {
