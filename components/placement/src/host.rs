@@ -1,10 +1,8 @@
 //! The host's requests to the store: it reads and writes the rows of the placement group like any client.
 
-use std::sync::Arc;
-
 use actor::Now;
 use bytes::Bytes;
-use store::{Proposal, ReadRequest, RequestContext, Responder};
+use store::{Proposal, ReadRequest, RequestContext};
 use types::{Answer, Command, Outcome, Query, Region, RegionId, Request, Term};
 
 use crate::{
@@ -57,8 +55,7 @@ impl PlacementWorker {
     }
 
     fn read_rows(&self, tag: Tag, after: Bytes) {
-        let query = Query::PlacementRows { prefix: Bytes::new(), after };
-        self.read(tag.term, query, move |result| {
+        let responder = self.mail_back(move |result| {
             let page = match result {
                 Ok(Answer::Pairs(rows)) => Ok(rows),
                 Ok(Answer::Value(_) | Answer::Ttl(_) | Answer::Checksum { .. }) => {
@@ -66,30 +63,21 @@ impl PlacementWorker {
                 }
                 Err(error) => Err(error.to_string()),
             };
-            HostMail::Rows(tag, page)
+            PlacementMail::Host(HostMail::Rows(tag, page))
         });
+        let query = Query::PlacementRows { prefix: Bytes::new(), after };
+        self.store.read(vec![ReadRequest { context: context(tag.term), query, responder }]);
     }
 
     /// Reads a row. An answer in this term, whatever the row holds, shows that no other store leads.
     fn confirm(&self, tag: Tag) {
+        let responder = self.mail_back(move |it| PlacementMail::Host(HostMail::Confirmed(tag, it.is_ok())));
         let query = Query::PlacementRows { prefix: RowKey::Bound.encode(), after: Bytes::new() };
-        self.read(tag.term, query, move |result| HostMail::Confirmed(tag, result.is_ok()));
-    }
-
-    fn read(
-        &self,
-        term: Term,
-        query: Query,
-        mail_of: impl FnOnce(store::Result<Answer>) -> HostMail + Send + 'static,
-    ) {
-        let mailbox = Arc::clone(&self.mailbox);
-        let responder = Responder::new(move |result| mailbox.send(PlacementMail::Host(mail_of(result))));
-        self.store.read(vec![ReadRequest { context: context(term), query, responder }]);
+        self.store.read(vec![ReadRequest { context: context(tag.term), query, responder }]);
     }
 
     fn propose(&self, tag: Tag, command: Command) {
-        let mailbox = Arc::clone(&self.mailbox);
-        let responder = Responder::new(move |result| {
+        let responder = self.mail_back(move |result| {
             let outcome = match result {
                 Ok(Outcome::Placement { is_committed: true }) => Ok(()),
                 Ok(Outcome::Placement { is_committed: false }) => {
@@ -100,7 +88,7 @@ impl PlacementWorker {
                 }
                 Err(error) => Err(error.to_string()),
             };
-            mailbox.send(PlacementMail::Host(HostMail::Proposed(tag, outcome)));
+            PlacementMail::Host(HostMail::Proposed(tag, outcome))
         });
         let request = Request { session: None, command };
         self.store.submit(vec![Proposal { context: context(tag.term), request, responder }]);

@@ -104,7 +104,7 @@ pub struct PlacementSetup {
 /// The actor: an agent, and a host that acts only while the placement group is led here.
 pub struct PlacementWorker {
     pub(crate) store: Store,
-    pub(crate) mailbox: Arc<Mailbox<PlacementMail>>,
+    mailbox: Arc<Mailbox<PlacementMail>>,
     record: StoreRecord,
     transport: Arc<dyn Transport>,
     events: Arc<dyn PlacementEvents>,
@@ -133,9 +133,7 @@ impl PlacementWorker {
     fn on_mail(&mut self, now: Now, mail: PlacementMail) {
         match mail {
             PlacementMail::Call(call, responder) => self.agent.on_call(now, call, responder),
-            PlacementMail::Leads(LeadChanges { leads, leads_no_longer }) => {
-                self.agent.on_leads(leads, leads_no_longer);
-            }
+            PlacementMail::Leads(changes) => self.agent.on_leads(changes.leads, changes.leads_no_longer),
             PlacementMail::PlacementLeader { leader, led_here } => {
                 self.host.on_leader(now, leader, led_here);
                 self.agent.on_leader(now, leader, led_here);
@@ -195,28 +193,20 @@ impl PlacementWorker {
                 }
                 Effect::Respond(caller, response) => self.respond(now, caller, response),
                 Effect::Split { region_id, split } => {
-                    let (mailbox, change_id) = (Arc::clone(&self.mailbox), split.change_id);
-                    self.administer(region_id, AdminAction::Split(split), move |result| {
-                        mailbox.send(PlacementMail::SplitEnded(change_id, result));
+                    let change_id = split.change_id;
+                    let responder = self.mail_back(move |it| PlacementMail::SplitEnded(change_id, it));
+                    self.store.admin(AdminRequest {
+                        region_id,
+                        action: AdminAction::Split(split),
+                        responder,
                     });
                 }
                 Effect::FindKeys { change_id, region_id, part_count } => {
-                    let mailbox = Arc::clone(&self.mailbox);
-                    let responder = store::Responder::new(move |result| {
-                        mailbox.send(PlacementMail::KeysFound(change_id, result));
-                    });
+                    let responder = self.mail_back(move |it| PlacementMail::KeysFound(change_id, it));
                     self.store.find_split_keys(region_id, part_count, responder);
                 }
                 Effect::Goal(goal) => self.carry_out(goal),
-                Effect::Destroy(region) => {
-                    let region_id = region.id;
-                    self.administer(region_id, AdminAction::DestroyPeer(region), move |result| {
-                        if let Err(error) = result {
-                            // If the peer still knows no leader, the agent lists it again in a minute.
-                            tracing::info!(region = %region_id, %error, "a removed peer cannot be destroyed yet");
-                        }
-                    });
-                }
+                Effect::Destroy(region) => self.destroy_peer(region),
                 Effect::Stores(stores) => self.events.on_stores(stores),
                 Effect::Settings(settings) => {
                     self.store.set_session_life(settings.session_life);
@@ -258,25 +248,34 @@ impl PlacementWorker {
 
     /// Gives the region's leader, which is here, its goal. If the leader refuses, the host repeats the goal with the epoch that
     /// the leader reports, as long as the goal holds.
-    fn carry_out(&self, goal: RegionGoal) {
-        let RegionGoal { region_id, epoch, operation_id, goal } = goal;
-        let action = AdminAction::Goal { goal, epoch: Some(epoch), change_id: operation_id };
-        self.administer(region_id, action, move |result| {
+    fn carry_out(&self, RegionGoal { region_id, epoch, operation_id, goal }: RegionGoal) {
+        let responder = store::Responder::new(move |result| {
             if let Err(error) = result {
                 tracing::debug!(region = %region_id, operation_id, %error, "the leader refuses a goal");
             }
         });
+        let action = AdminAction::Goal { goal, epoch: Some(epoch), change_id: operation_id };
+        self.store.admin(AdminRequest { region_id, action, responder });
     }
 
-    fn administer(
-        &self,
-        region_id: RegionId,
+    /// Ends this store's peer of a region. If that fails and the peer still knows no leader, the agent lists it again in a minute.
+    fn destroy_peer(&self, region: Region) {
+        let region_id = region.id;
+        let responder = store::Responder::new(move |result| {
+            if let Err(error) = result {
+                tracing::info!(region = %region_id, %error, "a removed peer cannot be destroyed yet");
+            }
+        });
+        self.store.admin(AdminRequest { region_id, action: AdminAction::DestroyPeer(region), responder });
+    }
 
-        action: AdminAction,
-        on_result: impl FnOnce(store::Result<()>) + Send + 'static,
-    ) {
-        let responder = store::Responder::new(on_result);
-        self.store.admin(AdminRequest { region_id, action, responder });
+    /// Returns a responder that sends the store's answer to this worker.
+    pub(crate) fn mail_back<T>(
+        &self,
+        mail_of: impl FnOnce(store::Result<T>) -> PlacementMail + Send + 'static,
+    ) -> store::Responder<T> {
+        let mailbox = Arc::clone(&self.mailbox);
+        store::Responder::new(move |result| mailbox.send(mail_of(result)))
     }
 }
 
