@@ -102,9 +102,8 @@ impl Directory {
         if !self.is_newer_than_rows(&region) {
             return Offer::Known;
         }
-        match self.pending.get(&region.id) {
-            Some(waiting) if waiting.epoch.covers(region.epoch) => return Offer::Waiting,
-            Some(_) | None => {}
+        if self.pending.get(&region.id).is_some_and(|waiting| waiting.epoch.covers(region.epoch)) {
+            return Offer::Waiting;
         }
         if self.pending.len() >= PENDING_DESCRIPTORS_MAX && !self.pending.contains_key(&region.id) {
             self.pending.clear();
@@ -118,8 +117,7 @@ impl Directory {
     /// The rows of each have about `bytes_max` bytes at most. Nothing changes before [`Directory::commit`].
     #[must_use]
     pub(crate) fn plan(&self, rows_max: usize, bytes_max: usize) -> Vec<Replacement> {
-        let candidates = Candidates::new(self.pending.values());
-        let mut holes = Holes::default();
+        let mut candidates = Candidates::new(self.pending.values());
         let mut planned: Vec<Replacement> = Vec::new();
         let mut taken = BTreeSet::new();
         let mut rows_count = 0;
@@ -127,7 +125,7 @@ impl Directory {
             if taken.contains(id) || rows_count >= rows_max {
                 continue;
             }
-            let Some(tiles) = self.tile(region, &candidates, &mut holes) else { continue };
+            let Some(tiles) = self.tile(region, &mut candidates) else { continue };
             if tiles.removed.iter().any(|region| taken.contains(&region.id)) {
                 continue;
             }
@@ -142,18 +140,14 @@ impl Directory {
     /// `is_asked` holds. Each key is named once.
     #[must_use]
     pub(crate) fn untiled(&self, is_asked: impl Fn(&Region) -> bool) -> Vec<KeyRange> {
-        if self.pending.is_empty() {
-            return Vec::new();
-        }
-        let candidates = Candidates::new(self.pending.values());
-        let mut holes = Holes::default();
+        let mut candidates = Candidates::new(self.pending.values());
         let mut untiled: BTreeMap<Bytes, Bytes> = BTreeMap::new();
         for region in self.pending.values().filter(|region| is_asked(region)) {
-            if self.tile(region, &candidates, &mut holes).is_some() {
+            if self.tile(region, &mut candidates).is_some() {
                 continue;
             }
             let start_key = &self.find(&region.range.start_key).range.start_key;
-            let last = self.last_row_of(&region.range);
+            let last = self.rows.find_before(region.range.end()).expect("the rows tile the keyspace");
             let end_key = untiled.entry(start_key.clone()).or_insert_with(|| last.range.end_key.clone());
             if last.range.end() > EndKey(end_key) {
                 *end_key = last.range.end_key.clone();
@@ -187,10 +181,7 @@ impl Directory {
             }
             at = Some(region.range.end_key.clone()).filter(|end_key| !end_key.is_empty());
         }
-        match at {
-            Some(at) => Err(NotTiled { at }),
-            None => Ok(()),
-        }
+        at.map_or(Ok(()), |at| Err(NotTiled { at }))
     }
 
     fn is_newer_than_rows(&self, region: &Region) -> bool {
@@ -199,29 +190,19 @@ impl Directory {
         is_own_newer && self.scan(&region.range).all(|row| is_newer(region, row))
     }
 
-    /// Returns the row that holds the last keys of a range.
-    fn last_row_of(&self, range: &KeyRange) -> &Region {
-        self.rows.find_before(range.end()).expect("the rows tile the keyspace")
-    }
-
     /// Returns the smallest replacement that begins with the rows that `region` overlaps, made of waiting descriptors only.
     /// Each of those rows has to give way, because `region` is newer.
-    fn tile<'a>(
-        &'a self,
-        region: &Region,
-        candidates: &Candidates<'a>,
-        holes: &mut Holes<'a>,
-    ) -> Option<Tiles<'a>> {
+    fn tile<'a>(&'a self, region: &Region, candidates: &mut Candidates<'a>) -> Option<Tiles<'a>> {
         let first = &self.find(&region.range.start_key).range.start_key;
-        if holes.0.contains(first) {
+        if candidates.holes.contains(first) {
             return None;
         }
         let mut removed: Vec<&Region> = self.scan(&region.range).collect();
         let mut added: Vec<&Region> = Vec::new();
         let mut cursor = first;
         loop {
-            let Some(next) = candidates.find(cursor) else {
-                holes.0.insert(first);
+            let Some(next) = candidates.by_start.get(cursor).copied() else {
+                candidates.holes.insert(first);
                 return None;
             };
             added.push(next);
@@ -303,13 +284,14 @@ impl Tiles<'_> {
     }
 }
 
-/// The first keys of rows behind whose start the waiting descriptors leave a hole. Other descriptors over the same row meet
-/// the same hole, so a split into many parts is walked through once, not once for each part.
-#[derive(Default)]
-struct Holes<'a>(BTreeSet<&'a Bytes>);
-
-/// The waiting descriptors by start key; of those with one start, the newest.
-struct Candidates<'a>(BTreeMap<&'a Bytes, &'a Region>);
+/// The waiting descriptors, for one walk over them.
+struct Candidates<'a> {
+    /// Of those with one start key, the newest.
+    by_start: BTreeMap<&'a Bytes, &'a Region>,
+    /// The first keys of rows behind whose start the descriptors leave a hole. Other descriptors over the same row meet the same
+    /// hole, so a split into many parts is walked through once, not once for each part.
+    holes: BTreeSet<&'a Bytes>,
+}
 
 impl<'a> Candidates<'a> {
     fn new(regions: impl Iterator<Item = &'a Region>) -> Candidates<'a> {
@@ -320,11 +302,7 @@ impl<'a> Candidates<'a> {
                 *newest = region;
             }
         }
-        Candidates(by_start)
-    }
-
-    fn find(&self, start_key: &Bytes) -> Option<&'a Region> {
-        self.0.get(start_key).copied()
+        Candidates { by_start, holes: BTreeSet::new() }
     }
 }
 
