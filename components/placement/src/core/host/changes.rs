@@ -1,6 +1,6 @@
 //! Changes that operators request: the host checks them against the region as it is, and makes them operations.
 
-use types::{Goal, PeerRole, Region, StoreId, StoreState};
+use types::{Goal, Peer, PeerRole, Region, StoreId, StoreState};
 
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
@@ -76,23 +76,25 @@ impl Serving {
     fn goal_of<'a>(&'a self, region: &'a Region, change: &RegionChange) -> Result<(&'a Region, Goal)> {
         let no_peer = |id| Error::Invalid(format!("region {} has no peer on store {id}", region.id));
         let find = |id: StoreId| region.find_peer_on(id).ok_or_else(|| no_peer(id));
+        let has_peer = |Peer { id, store_id, .. }| {
+            Error::Invalid(format!("region {} has peer {id} on store {store_id} already", region.id))
+        };
+        let check_none = |id| region.find_peer_on(id).map_or(Ok(()), |peer| Err(has_peer(peer)));
         let mut voters: Vec<StoreId> = voters_of(region);
         let mut learners: Vec<StoreId> = self.wanted_learners(region).map(|peer| peer.store_id).collect();
         match change {
             RegionChange::SetStores(wanted) => voters.clone_from(wanted),
-            RegionChange::AddPeer(id) | RegionChange::AddLearner(id)
-                if region.find_peer_on(*id).is_some() =>
-            {
-                let text = format!("region {} has peer {} on store {id} already", region.id, find(*id)?.id);
-                return Err(Error::Invalid(text));
+            RegionChange::AddPeer(id) => {
+                check_none(*id)?;
+                voters.push(*id);
             }
-            RegionChange::AddPeer(id) => voters.push(*id),
             RegionChange::RemovePeer(id) if find(*id)?.role == PeerRole::Learner => {
                 learners.retain(|other| other != id);
                 return Ok((region, Goal::on_stores(region, &voters, &learners)));
             }
             RegionChange::RemovePeer(id) => voters.retain(|other| other != id),
             RegionChange::AddLearner(id) => {
+                check_none(*id)?;
                 self.check_stores(region, &[*id])?;
                 learners.push(*id);
                 return Ok((region, Goal::on_stores(region, &voters, &learners)));
@@ -106,7 +108,8 @@ impl Serving {
                 return Err(Error::Invalid(format!("the peer on store {id} does not vote")));
             }
             RegionChange::TransferLeader(id) => {
-                return self.check_live(*id).map(|()| (region, Goal::led_on(*id)));
+                self.check_live(*id)?;
+                return Ok((region, Goal::led_on(*id)));
             }
         }
         voters.sort_unstable();
