@@ -118,11 +118,14 @@ impl Reports {
         }
         let siblings = first_page(self.siblings.values(), REPORT_REGIONS_MAX, |region| &region.range);
         report.siblings = siblings.cloned().collect();
-        report.siblings.iter().for_each(|region| drop(self.siblings.remove(&region.id)));
+        for region in &report.siblings {
+            self.siblings.remove(&region.id);
+        }
         report.leads_no_longer = from_fn(|| self.no_longer.pop_first()).take(REPORT_REGIONS_MAX).collect();
         self.number += 1;
-        (report.number, report.follows, report.has_more) =
-            (self.number, self.acknowledged, self.has_changes());
+        report.number = self.number;
+        report.follows = self.acknowledged;
+        report.has_more = self.has_changes();
         self.outstanding = Some((request_id, report.clone()));
         self.timing.on_sent(now + REPORT_RESEND_AFTER);
         // Only a heartbeat has a fresh load, so other reports must not delay it.

@@ -28,7 +28,10 @@ pub(super) fn exchange<'a>(picture: &mut Picture<'a>, movable: &mut Movable<'a>,
         && let Some((large, small)) = find_exchange(picture, movable)
     {
         let before = Potential::of(picture);
-        [large].into_iter().chain(small).for_each(|change| movable.add_move(picture, goals, change));
+        movable.add_move(picture, goals, large);
+        if let Some(small) = small {
+            movable.add_move(picture, goals, small);
+        }
         debug_assert!(Potential::of(picture) < before, "an exchange brings two stores closer");
         debug_assert!(are_counts_level(picture), "an exchange changes no number");
     }
