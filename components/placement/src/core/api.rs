@@ -241,7 +241,6 @@ pub enum Error {
     OperationNotFound(u64),
 }
 
-/// A result of placement.
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// The way back to the caller of one call. The caller gets exactly one answer: a dropped responder sends
@@ -254,7 +253,6 @@ impl<T> Responder<T> {
         Responder(Some(Box::new(answer)))
     }
 
-    /// Sends the answer.
     pub fn reply(mut self, result: Result<T>) {
         if let Some(answer) = self.0.take() {
             answer(result);
@@ -277,7 +275,6 @@ impl<T> std::fmt::Debug for Responder<T> {
 }
 
 impl Timestamp {
-    /// The bits of the logical part.
     pub const LOGICAL_BITS: u32 = 18;
 
     /// Returns the timestamp as the one number that TiKV's clients use.

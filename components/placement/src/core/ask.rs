@@ -17,7 +17,6 @@ use super::api::{
 
 /// A request to placement. Every store takes every one of them.
 pub trait Ask: Into<Call> {
-    /// The answer to this request.
     type Answer: 'static;
 
     /// Wraps an answer for a mailbox or a message, which take answers to any request.
@@ -39,9 +38,7 @@ pub enum Call {
 /// The answer to a [`Call`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// To a local call.
     Local(LocalAnswer),
-    /// To one that has travelled.
     Host(HostAnswer),
 }
 

@@ -7,7 +7,6 @@ use super::limits::{FIRST_ID, REPLACE_AFTER, SESSION_LIFE};
 /// Voters of a region of a new cluster.
 const VOTER_COUNT: u32 = 3;
 
-/// The cluster version of a new cluster.
 const CLUSTER_VERSION: u32 = 1;
 
 /// The facts that the agent and the host of a store know without any row.
@@ -46,7 +45,6 @@ impl Identity {
 }
 
 /// Returns the first id above those of the first store and its regions.
-#[must_use]
 pub(crate) fn first_free_id(store_id: StoreId, regions: &[Region]) -> u64 {
     let used = regions.iter().flat_map(|region| {
         region.peers.iter().flat_map(|peer| [peer.id.0, peer.store_id.0]).chain([region.id.0])

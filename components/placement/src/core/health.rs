@@ -7,7 +7,6 @@ use super::need::{has_live_majority, live_copy_count};
 /// Numbers of regions by what they lack.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Health {
-    /// All regions.
     pub region_count: usize,
     /// Regions without a majority on live stores. Clients can neither read nor write them.
     pub without_majority_count: usize,

@@ -9,13 +9,10 @@ pub(crate) struct IdBlock {
 
 impl IdBlock {
     /// Returns the block `[first_id, first_id + count)`.
-    #[must_use]
     pub(crate) fn new(first_id: u64, count: u64) -> IdBlock {
         IdBlock { next_id: first_id, end_id: first_id + count }
     }
 
-    /// Returns the number of ids that are left.
-    #[must_use]
     pub(crate) fn remaining(&self) -> u64 {
         self.end_id - self.next_id
     }

@@ -13,7 +13,6 @@ pub(crate) struct Learners(BTreeMap<RegionId, Vec<StoreId>>);
 
 impl Learners {
     /// Returns the stores on which operators want a learner of this region, ascending.
-    #[must_use]
     pub(crate) fn of(&self, region_id: RegionId) -> &[StoreId] {
         self.0.get(&region_id).map_or(&[], Vec::as_slice)
     }

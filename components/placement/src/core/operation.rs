@@ -182,7 +182,6 @@ impl Operations {
         }
     }
 
-    /// Forgets an operation that has ended.
     pub(crate) fn forget(&mut self, id: u64) {
         self.ended.retain(|picture| picture.operation.id != id);
     }

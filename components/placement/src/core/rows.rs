@@ -51,8 +51,6 @@ pub(crate) enum RowKey {
 }
 
 impl RowKey {
-    /// Returns the key in bytes.
-    #[must_use]
     pub(crate) fn encode(&self) -> Bytes {
         match self {
             RowKey::Address(address) => join(ADDRESS, address.as_bytes()),
@@ -67,7 +65,6 @@ impl RowKey {
     }
 
     /// Reads a key; `None`: no row has it.
-    #[must_use]
     pub(crate) fn decode(key: &Bytes) -> Option<RowKey> {
         let (kind, body) = key.split_first()?;
         match *kind {
@@ -104,14 +101,11 @@ pub(crate) struct Mirror {
 }
 
 impl Mirror {
-    /// Returns a mirror of these rows.
-    #[must_use]
     pub(crate) fn new(rows: Vec<(Bytes, Bytes)>) -> Mirror {
         Mirror { rows: rows.into_iter().collect() }
     }
 
     /// Returns the transaction that makes `writes`, if every row is as mirrored.
-    #[must_use]
     pub(crate) fn transaction(&self, term: Term, writes: &[(Bytes, Option<Bytes>)]) -> PlacementTxn {
         let conditions = writes.iter().map(|(key, value)| self.condition(key, value.as_ref())).collect();
         PlacementTxn { term, conditions, writes: writes.to_vec() }
@@ -138,25 +132,21 @@ impl Mirror {
 }
 
 /// Returns the value of a row that holds a number.
-#[must_use]
 pub(crate) fn encode_number(number: u64) -> Bytes {
     Bytes::copy_from_slice(&number.to_be_bytes())
 }
 
 /// Returns the number that a row holds.
-#[must_use]
 pub(crate) fn decode_number(value: &[u8]) -> Option<u64> {
     value.try_into().ok().map(u64::from_be_bytes)
 }
 
 /// Returns the value of a row that lists stores.
-#[must_use]
 pub(crate) fn encode_stores(store_ids: &[StoreId]) -> Bytes {
     store_ids.iter().flat_map(|id| id.0.to_be_bytes()).collect()
 }
 
 /// Returns the stores that a row lists.
-#[must_use]
 pub(crate) fn decode_stores(value: &[u8]) -> Option<Vec<StoreId>> {
     value.chunks(8).map(|id| decode_number(id).map(StoreId)).collect()
 }

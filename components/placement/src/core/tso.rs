@@ -16,7 +16,6 @@ use super::{
 /// The largest physical part that fits into a 64-bit version.
 const PHYSICAL_MAX: u64 = u64::MAX >> Timestamp::LOGICAL_BITS;
 
-/// The largest logical part.
 const LOGICAL_MAX: u32 = (1 << Timestamp::LOGICAL_BITS) - 1;
 
 /// The timestamps of one leadership.
@@ -42,7 +41,6 @@ pub(crate) enum NotNow {
 
 impl Tso {
     /// Begins a leadership that found this bound committed; zero: none yet. Everything below it counts as given.
-    #[must_use]
     pub(crate) fn new(bound_ms: u64) -> Tso {
         let last = match bound_ms.checked_sub(1) {
             Some(physical_ms) => Timestamp { physical_ms, logical: LOGICAL_MAX },
@@ -80,7 +78,6 @@ impl Tso {
     }
 
     /// Returns the bound to commit now, if the present one is nearly used up.
-    #[must_use]
     pub(crate) fn wanted_bound(&self, wall: WallTime) -> Option<u64> {
         let base_ms = self.next(wall, TSO_BATCH_MAX).physical_ms;
         (self.bound_ms < base_ms.saturating_add(TSO_WINDOW_LOW_MS))

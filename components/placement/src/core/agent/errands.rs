@@ -116,7 +116,6 @@ impl Agent {
         self.errands.insert(id, Errand { job, asker, timing: Timing::new(self.now), is_recalled: false });
     }
 
-    /// Ends an errand with this result.
     pub(super) fn finish(&mut self, id: u64, result: Result<Answer>) {
         if let Some(errand) = self.errands.remove(&id) {
             self.answer(errand.asker, result);

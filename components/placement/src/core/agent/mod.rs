@@ -126,7 +126,6 @@ pub(crate) struct Agent {
 
 impl Agent {
     /// Returns an agent that knows only the stores in its address book.
-    #[must_use]
     pub(crate) fn new(identity: Identity, known_stores: Vec<StoreRecord>, locals: Box<dyn Locals>) -> Agent {
         let settings = identity.assumed_settings();
         let Identity { record, seed, .. } = identity;
@@ -228,7 +227,6 @@ impl Agent {
     }
 
     /// Returns the time at which the agent needs a round even without an event.
-    #[must_use]
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let errands_at = self.errands.values().map(|errand| errand.timing.wake_at());
         let silent_at =

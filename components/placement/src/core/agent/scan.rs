@@ -39,7 +39,6 @@ impl ScanJob {
         self.left.is_empty() || self.routes.len() >= self.limit
     }
 
-    /// Returns the request for the next page.
     pub(super) fn page(&self) -> ScanPage {
         let room = u32::try_from(self.limit - self.routes.len()).unwrap_or(SCAN_PAGE_REGIONS);
         let range = self.left.front().cloned().unwrap_or_default();

@@ -14,7 +14,6 @@ const HOPS_MAX: u8 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Timing {
     deadline: Instant,
-    /// The time of the next attempt.
     next_at: Instant,
     /// True if the last attempt has no response yet.
     is_sent: bool,

@@ -16,7 +16,6 @@ proto::message_fields! { OperationPicture => wire::OperationRow, RegionGoal => w
 
 impl Row {
     /// Returns the row's key and value in bytes.
-    #[must_use]
     pub(crate) fn encode(&self) -> (Bytes, Option<Bytes>) {
         let (key, value) = match self {
             Row::Address(address, id) => (RowKey::Address(address.clone()), id.map(|id| encode_number(id.0))),

@@ -68,21 +68,17 @@ impl Directory {
     }
 
     /// Returns the row that holds `key`.
-    #[must_use]
     pub(crate) fn find(&self, key: &[u8]) -> &Region {
         self.rows.find(key).expect("the rows tile the keyspace")
     }
 
     /// Returns the row before the one that holds `key`; `None` before the first.
-    #[must_use]
     pub(crate) fn find_previous(&self, key: &[u8]) -> Option<&Region> {
         let start_key = &self.find(key).range.start_key;
         let is_first = start_key.is_empty();
         if is_first { None } else { self.rows.find_before(EndKey(start_key)).map(|row| &**row) }
     }
 
-    /// Returns the row of a region.
-    #[must_use]
     pub(crate) fn find_by_id(&self, id: RegionId) -> Option<&Region> {
         self.rows.find_by_id(id).map(|row| &**row)
     }
@@ -115,7 +111,6 @@ impl Directory {
 
     /// Returns the disjoint replacements that the waiting descriptors make possible now, until they add `rows_max` rows.
     /// The rows of each have about `bytes_max` bytes at most. Nothing changes before [`Directory::commit`].
-    #[must_use]
     pub(crate) fn plan(&self, rows_max: usize, bytes_max: usize) -> Vec<Replacement> {
         let mut candidates = Candidates::new(self.pending.values());
         let mut planned: Vec<Replacement> = Vec::new();
@@ -138,7 +133,6 @@ impl Directory {
 
     /// Returns the keys of rows that cannot give way yet, because descriptors are missing, to waiting descriptors for which
     /// `is_asked` holds. Each key is named once.
-    #[must_use]
     pub(crate) fn untiled(&self, is_asked: impl Fn(&Region) -> bool) -> Vec<KeyRange> {
         let mut candidates = Candidates::new(self.pending.values());
         let mut untiled: BTreeMap<Bytes, Bytes> = BTreeMap::new();
@@ -172,7 +166,6 @@ impl Directory {
         debug_assert_eq!(self.check_tiling(), Ok(()));
     }
 
-    /// Checks that the rows tile the keyspace.
     pub(crate) fn check_tiling(&self) -> Result<(), NotTiled> {
         let mut at = Some(Bytes::new());
         for region in self.rows.iter() {
@@ -229,7 +222,6 @@ impl Directory {
 }
 
 /// Returns whether `new` may take the place of `old` if both hold the same keys.
-#[must_use]
 pub(crate) fn is_newer(new: &Region, old: &Region) -> bool {
     if new.id == old.id { new.epoch.is_after(old.epoch) } else { new.epoch.version > old.epoch.version }
 }

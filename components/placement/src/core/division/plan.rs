@@ -105,7 +105,6 @@ impl Plan {
         (100 * done).checked_div(self.key_count).unwrap_or(100) as u64
     }
 
-    /// Returns the regions that the splits have made.
     pub(super) fn born(&self) -> &[RegionId] {
         &self.born
     }

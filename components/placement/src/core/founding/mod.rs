@@ -49,7 +49,6 @@ pub struct Member {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registration {
     pub cluster_id: ClusterId,
-    /// The id of the new store.
     pub store_id: StoreId,
     pub key_mode: KeyMode,
     /// Every store of the cluster.

@@ -117,8 +117,6 @@ impl Loading {
 }
 
 impl Host {
-    /// Returns an idle host.
-    #[must_use]
     pub(crate) fn new(identity: Identity, memory_limit_bytes: u64) -> Host {
         let memory_part = usize::try_from(memory_limit_bytes / TXN_MEMORY_PART).unwrap_or(usize::MAX);
         Host {
@@ -256,7 +254,6 @@ impl Host {
     }
 
     /// Returns the time at which the host needs a round even without an event.
-    #[must_use]
     pub(crate) fn deadline(&self) -> Option<Instant> {
         match &self.phase {
             Phase::Idle => None,

@@ -228,7 +228,6 @@ impl Serving {
         Ok(())
     }
 
-    /// Returns whether a store's device is full.
     pub(super) fn is_full(&self, id: StoreId) -> bool {
         let StoreLoad { available_bytes, capacity_bytes, .. } = self.soft.load(id);
         u128::from(available_bytes) * 100 < u128::from(capacity_bytes) * u128::from(STORE_FULL_BELOW_PERCENT)

@@ -284,7 +284,6 @@ impl Timers {
         }
     }
 
-    /// Returns whether the scheduler's next look is due.
     pub(super) fn is_schedule_due(&self, now: Now) -> bool {
         self.schedule_at <= now.monotonic
     }

@@ -47,7 +47,6 @@ pub(super) struct StoreSoft {
     pub(super) report_number: u64,
     /// True if all regions that it leads are known: not between the parts of a full report.
     pub(super) is_complete: bool,
-    /// True if the next report has to be a full one.
     pub(super) is_full_wanted: bool,
 }
 
@@ -188,7 +187,6 @@ impl Soft {
         step.is_some_and(|step| !std::mem::replace(&mut step.is_logged, true))
     }
 
-    /// Notes the end of an operation.
     pub(super) fn end_operation(&mut self, now: Now, picture: &OperationPicture) {
         let Operation { id, region_id, goal, .. } = &picture.operation;
         self.steps.remove(id);

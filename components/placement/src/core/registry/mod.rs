@@ -26,8 +26,6 @@ pub(crate) struct Change {
 }
 
 impl Registry {
-    /// Returns a store's row.
-    #[must_use]
     pub(crate) fn find(&self, id: StoreId) -> Option<&StoreRecord> {
         self.stores.get(&id)
     }
@@ -44,7 +42,6 @@ impl Registry {
     }
 
     /// Returns an id that no store has had: rows of removed stores stay. It is small, because operators type it.
-    #[must_use]
     pub(crate) fn next_id(&self) -> StoreId {
         StoreId(self.stores.last_key_value().map_or(0, |(id, _)| id.0) + 1)
     }
@@ -57,7 +54,6 @@ impl Registry {
     /// Returns whether a store is provisional: it has the address of a silent store, which has not returned and whose id is
     /// not retired. That store's disk may only be mounted late; then the data directory of this one lies hidden below the
     /// mount, and its process is gone. A store whose own address another one has is provisional as well.
-    #[must_use]
     pub(crate) fn is_provisional(&self, id: StoreId) -> bool {
         let mut next = self.stores.get(&id);
         while let Some(record) = next {
@@ -123,12 +119,10 @@ impl Registry {
         change.addresses.into_iter().for_each(|(address, holder)| self.set_address(address, holder));
     }
 
-    /// Takes the row of a store.
     pub(crate) fn insert(&mut self, record: StoreRecord) {
         self.stores.insert(record.id, record);
     }
 
-    /// Takes the row of an address.
     pub(crate) fn set_address(&mut self, address: String, holder: Option<StoreId>) {
         match holder {
             Some(id) => self.by_address.insert(address, id),
@@ -195,7 +189,6 @@ impl Registry {
 }
 
 /// Returns whether another store was given the address of this one, which has not come back since.
-#[must_use]
 pub(crate) fn is_displaced(record: &StoreRecord) -> bool {
     record.state != StoreState::Removed && record.address.is_empty()
 }

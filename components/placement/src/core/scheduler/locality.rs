@@ -28,7 +28,6 @@ pub(super) struct Crowding {
 
 impl Location {
     /// Returns the place of a store among all stores.
-    #[must_use]
     pub(crate) fn of(store: &StoreRecord, all: &[[&str; 3]], settings: &ClusterSettings) -> Location {
         let labels = store.location();
         let first_with = |level: usize| all.iter().position(|other| other[..=level] == labels[..=level]);

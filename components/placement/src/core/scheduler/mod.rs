@@ -115,7 +115,6 @@ pub(crate) struct Plan {
 }
 
 /// Looks at the cluster, and returns the changes to begin and the ones that cannot begin.
-#[must_use]
 pub(crate) fn plan(mut picture: Picture<'_>, scatters: Vec<Scatter>) -> Plan {
     let mut plan = Plan::default();
     repair::repair(&mut picture, &mut plan);

@@ -66,13 +66,11 @@ pub(super) fn repair(picture: &mut Picture<'_>, Plan { goals, stuck, .. }: &mut 
 }
 
 /// Returns the number of voters that the placement group should have in a cluster of this many stores.
-#[must_use]
 pub(crate) fn placement_voter_count(store_count: usize) -> usize {
     if store_count >= PLACEMENT_VOTERS_MAX { PLACEMENT_VOTERS_MAX } else { PLACEMENT_VOTERS_MIN }
 }
 
 /// Returns the largest number of a region's voters that may be on provisional stores.
-#[must_use]
 pub(crate) fn provisional_voters_max(voter_count: usize) -> usize {
     voter_count.saturating_sub(1) / 2
 }
@@ -143,7 +141,6 @@ fn goal_for(region: &Region, picture: &mut Picture<'_>) -> Result<Option<Goal>, 
 }
 
 /// Returns the stores of a region's voters, without those that a joint configuration adds or demotes.
-#[must_use]
 pub(crate) fn voters_of(region: &Region) -> Vec<StoreId> {
     region.peers.iter().filter(|peer| peer.role == PeerRole::Voter).map(|peer| peer.store_id).collect()
 }

@@ -89,7 +89,6 @@ pub(super) fn scatter(
 }
 
 impl Seat {
-    /// Returns the present seat of a region.
     fn of(summary: &RegionSummary<'_>) -> Seat {
         let mut voters: Vec<StoreId> = summary.region.peers.iter().map(|peer| peer.store_id).collect();
         voters.sort_unstable();

@@ -21,7 +21,6 @@ pub(crate) struct FoundKeys {
     pub epoch: Epoch,
     /// Keys at which the region can be divided, in their stored form.
     pub keys: Vec<Bytes>,
-    /// The number of keys in the region.
     pub key_count: u64,
     /// The change id of the region's last split, and the keys at which its new regions began.
     pub last_split: Option<(u64, Vec<Bytes>)>,

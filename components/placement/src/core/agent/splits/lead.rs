@@ -98,7 +98,6 @@ impl Agent {
         }
     }
 
-    /// Takes the result of a split from the store.
     pub(crate) fn on_split_ended(&mut self, now: Now, change_id: u64, result: Result<()>) {
         self.now = now.monotonic;
         self.end_split(change_id, result);
