@@ -11,7 +11,7 @@ PREFIX   ?= /usr/local
 PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
-.PHONY: demo build setup install release test lint unit mixed processes deny model mutants fuzz bench bench-raft clients
+.PHONY: demo build setup install release test lint unit mixed processes deny model mutants fuzz power-loss bench bench-raft clients
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -80,6 +80,9 @@ fuzz:                         ## invalid messages to a Raft group, for a minute 
 
 mutants:                      ## deliberate faults in a copy of the Raft core, which its tests must find
 	cargo test --package raft --test mutants -- --run
+
+power-loss: build             ## a store on real ext4 and XFS that are shut down under load (needs root and xfsprogs)
+	scripts/power-loss.sh $(SHEAF) 200
 
 bench: build                  ## Sheaf beside etcd, if that is installed; also writes sheaf-bench-table.json
 	cargo build --release $(LINKED) --features tests/processes --example measure
