@@ -10,9 +10,7 @@ use store::{
     AdminAction, AdminRequest, Lane, LeadChanges, LeaderPreference, OversizedRegion, PlacementClient,
     PlacementMessage, SplitKeys, Store, StoreMessage, Transport,
 };
-use types::{
-    ClusterSettings, Epoch, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term,
-};
+use types::{ClusterSettings, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term};
 
 use crate::{
     core::{
@@ -206,7 +204,8 @@ impl PlacementWorker {
                     self.store.find_split_keys(region_id, part_count, responder);
                 }
                 Effect::Goal(goal) => self.carry_out(goal),
-                Effect::Destroy(region) => self.destroy_peer(region),
+                Effect::Destroy(region) => self.end_peer(region.id, AdminAction::DestroyPeer(region)),
+                Effect::ConfirmAbsorbed(region_id) => self.end_peer(region_id, AdminAction::ConfirmAbsorbed),
                 Effect::Stores(stores) => self.events.on_stores(stores),
                 Effect::Settings(settings) => {
                     self.store.set_session_life(settings.session_life);
@@ -259,14 +258,13 @@ impl PlacementWorker {
     }
 
     /// Ends this store's peer of a region. If that fails and the peer still knows no leader, the agent lists it again in a minute.
-    fn destroy_peer(&self, region: Region) {
-        let region_id = region.id;
+    fn end_peer(&self, region_id: RegionId, action: AdminAction) {
         let responder = store::Responder::new(move |result| {
             if let Err(error) = result {
                 tracing::info!(region = %region_id, %error, "a removed peer cannot be destroyed yet");
             }
         });
-        self.store.admin(AdminRequest { region_id, action: AdminAction::DestroyPeer(region), responder });
+        self.store.admin(AdminRequest { region_id, action, responder });
     }
 
     /// Returns a responder that sends the store's answer to this worker.
@@ -372,8 +370,9 @@ impl Locals for Here {
         let peer_of = |picture: store::RegionPicture| {
             // A descriptor that does not name the peer may be older than its addition.
             let joined = picture.region.filter(|region| region.find_peer(picture.peer.id).is_some());
-            let epoch = joined.map_or_else(Epoch::default, |region| region.epoch);
-            OrphanPeer { region_id: picture.id, peer_id: picture.peer.id, epoch }
+            let (epoch, start_key) =
+                joined.map(|region| (region.epoch, region.range.start_key.clone())).unwrap_or_default();
+            OrphanPeer { region_id: picture.id, peer_id: picture.peer.id, epoch, start_key }
         };
         orphan.map(peer_of).collect()
     }

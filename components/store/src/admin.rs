@@ -29,6 +29,9 @@ pub enum AdminAction {
     /// Ends the peer on this store, which need not lead: it was removed, as this newer descriptor shows. Refused if the
     /// descriptor is not newer than the peer's own, or names the peer.
     DestroyPeer(Region),
+    /// Tells the peer on this store, which need not lead, that its region has ended in a merge. The peer ends when another
+    /// store has named the region that absorbed it, and that region needs its data no more.
+    ConfirmAbsorbed,
 }
 
 /// Keys at which a region can be divided into nearly equal parts.

@@ -1,5 +1,6 @@
 //! The messages between the stores' agents and the placement leader, the host. `codec` turns them into bytes.
 
+use bytes::Bytes;
 use types::{
     ClusterSettings, Epoch, Goal, KeyRange, LeaderReport, PeerId, Region, RegionId, StoreId, StoreLoad,
     StoreRecord, Term,
@@ -65,12 +66,14 @@ pub(crate) struct StoreReport {
 }
 
 /// A peer that knows no leader. Its region may have removed it while it was away.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct OrphanPeer {
     pub region_id: RegionId,
     pub peer_id: PeerId,
     /// The epoch that it has applied; zero stands for none.
     pub epoch: Epoch,
+    /// The first key of its region, if it has an epoch.
+    pub start_key: Bytes,
 }
 
 /// The next goal of an operation, for the leader of its region.
@@ -107,6 +110,8 @@ pub(crate) struct ReportAnswer {
     /// Descriptors that are newer than those of orphan peers and do not name them. They prove that the peers were removed; the
     /// receiver destroys them.
     pub destroys: Vec<Region>,
+    /// The regions of orphan peers that have ended in a merge.
+    pub absorbed: Vec<RegionId>,
     /// Ranges of regions that the receiver leads, whose descriptors do not tile with those of other regions. The receiver reports
     /// all its descriptors in them.
     pub wanted: Vec<KeyRange>,

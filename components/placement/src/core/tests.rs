@@ -310,6 +310,7 @@ impl World {
             }
             agent::Effect::Goal(_)
             | agent::Effect::Destroy(_)
+            | agent::Effect::ConfirmAbsorbed(_)
             | agent::Effect::Stores(_)
             | agent::Effect::Settings(_)
             | agent::Effect::Record(_) => {}

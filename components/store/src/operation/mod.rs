@@ -188,6 +188,9 @@ impl RaftWorker {
                     DestroyStage::Ordered(Box::new(region), responder),
                 );
             }
+            (AdminAction::ConfirmAbsorbed, _) => {
+                self.advance_destroy(now.monotonic, region_id, DestroyStage::Absorbed(responder));
+            }
             (_, Err(error)) => responder.reply(Err(error)),
             (AdminAction::Split(split), Ok(())) => {
                 self.advance_split(now, region_id, SplitStage::Requested(Box::new(split), responder));

@@ -79,6 +79,8 @@ pub(crate) struct Hints {
     pub(crate) contacts: BTreeMap<StoreId, PeerIdentity>,
     /// Stores that say that they have applied a configuration without this peer.
     pub(crate) removal_witnesses: Vec<StoreId>,
+    /// True if placement has said that the region has ended in a merge.
+    pub(crate) is_absorbed: bool,
     /// The keys of the region, as the messages that created this peer named them; used until the peer has a descriptor.
     range: Option<KeyRange>,
 }

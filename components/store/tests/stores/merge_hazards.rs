@@ -340,3 +340,31 @@ fn a_peer_that_missed_a_move_and_a_merge_ends() {
     cluster.pass(Duration::from_secs(20));
     assert_eq!(cluster.ranges(THIRD), []);
 }
+
+/// The third store misses that both regions shrink to the first store, and merge there. No second store has a tombstone.
+#[test]
+fn a_peer_that_only_one_store_calls_absorbed_asks_placement() {
+    let mut cluster = two_regions(FIRST);
+    cluster.cut(THIRD);
+    for (region_id, change_id) in [(TARGET, 8), (SOURCE, 9)] {
+        let mut peers = peer(&cluster, FIRST, region_id).region.expect("it has data").peers.clone();
+        peers.retain(|peer| peer.store_id == FIRST);
+        drop(cluster.admin_of(FIRST, region_id, to_peers(peers, change_id)));
+        cluster.advance(Duration::from_secs(2));
+    }
+    merge(&mut cluster, 10);
+    let order = |cluster: &mut Cluster, region_id, action| {
+        drop(cluster.admin_of(THIRD, region_id, action));
+        cluster.advance(Duration::from_secs(12));
+    };
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(12));
+    let target = AdminAction::DestroyPeer((*cluster.region(FIRST)).clone());
+    order(&mut cluster, TARGET, target);
+    assert!(cluster.store(THIRD).take_unconfirmed_removal());
+    cluster.advance(Duration::from_secs(6));
+    assert_eq!(cluster.ranges(THIRD), [(SOURCE, KeyRange::new("m", ""))], "one store is not believed");
+    assert!(cluster.store(THIRD).take_unconfirmed_removal());
+    order(&mut cluster, SOURCE, AdminAction::ConfirmAbsorbed);
+    assert_eq!(cluster.ranges(THIRD), []);
+}

@@ -34,7 +34,7 @@ use super::{
     ask::RelayedChange,
     bootstrap::Identity,
     ids::IdBlock,
-    limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX, USAGE_INTERVAL},
+    limits::{CACHE_ROUTES_MAX, MESSAGE_KEY_BYTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX, USAGE_INTERVAL},
     protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
 };
 
@@ -82,6 +82,8 @@ pub(crate) enum Effect {
     Goal(RegionGoal),
     /// End this store's peer of a region. The descriptor shows that the peer was removed.
     Destroy(Region),
+    /// Tell this store's peer of a region that the region has ended in a merge.
+    ConfirmAbsorbed(RegionId),
     /// Tell the process the new address book.
     Stores(Vec<StoreRecord>),
     /// Pass the new settings of the cluster on to the store.
@@ -296,8 +298,13 @@ impl Agent {
             StoreReport { record: self.record.clone(), load: self.load, ..StoreReport::default() };
         if self.orphan_at <= self.now {
             self.orphan_at = self.now + ORPHAN_INTERVAL;
-            report.orphan_peers = self.locals.orphan_peers();
-            report.orphan_peers.truncate(REPORT_REGIONS_MAX);
+            let mut bytes = 0;
+            let has_room = |orphan: &OrphanPeer| {
+                bytes += orphan.start_key.len();
+                bytes <= MESSAGE_KEY_BYTES_MAX
+            };
+            let orphans = self.locals.orphan_peers().into_iter();
+            report.orphan_peers = orphans.take(REPORT_REGIONS_MAX).take_while(has_room).collect();
         }
         if self.usage_at <= self.now && !self.settings.merge_after.is_zero() {
             self.usage_at = self.now + USAGE_INTERVAL;
@@ -317,6 +324,7 @@ impl Agent {
         answer.wanted.iter().for_each(|range| self.reports.add_siblings(range, &*self.locals));
         answer.goals.into_iter().for_each(|goal| self.pass_on(goal));
         self.effects.extend(answer.destroys.into_iter().map(Effect::Destroy));
+        self.effects.extend(answer.absorbed.into_iter().map(Effect::ConfirmAbsorbed));
         // An unasked message must not undo a revocation. An answer may lower the revision: a recovery can lose changes,
         // and a revision that was never true must not shut out the host for ever.
         let is_news = |settings: &ClusterSettings| {

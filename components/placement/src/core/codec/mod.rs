@@ -47,9 +47,10 @@ proto::messages! {
         record as store if has_id, number, follows, is_full, has_more, load as stats, leads, leads_no_longer,
         siblings, orphan_peers, used_regions as used_region_ids,
     }
-    OrphanPeer => wire::OrphanPeer { region_id if is_set, peer_id if is_set, epoch }
+    OrphanPeer => wire::OrphanPeer { region_id if is_set, peer_id if is_set, epoch, start_key }
     ReportAnswer => wire::StoreReportResponse {
-        placement_term, number, is_full_wanted, goals, destroys, wanted, stores if have_ids, settings,
+        placement_term, number, is_full_wanted, goals, destroys, absorbed as absorbed_region_ids, wanted,
+        stores if have_ids, settings,
     }
 }
 

@@ -162,6 +162,7 @@ fn full_report() -> StoreReport {
         leads_no_longer: vec![RegionId(8)],
         siblings: vec![region(9)],
         orphan_peers: vec![OrphanPeer {
+            start_key: "k".into(),
             region_id: RegionId(10),
             peer_id: PeerId(14),
             epoch: Epoch { conf_version: 5, version: 6 },
@@ -258,6 +259,7 @@ fn responses_come_back() {
         is_full_wanted: true,
         goals: vec![goal, transfer().next_goal(&region(7)), scatter().next_goal(&region(8))],
         destroys: vec![region(10)],
+        absorbed: vec![RegionId(11)],
         wanted: vec![KeyRange::new("a", "m"), KeyRange::ALL],
         stores: vec![record(1), record(2)],
         settings: Some(settings()),
@@ -329,10 +331,11 @@ fn errors_come_back() {
 #[test]
 fn a_message_without_a_required_field_is_refused_by_name() {
     let missing = |message, field| Some(Error::Missing { message, field });
-    let orphan = wire::OrphanPeer { region_id: 1, peer_id: 2, epoch: Some(Epoch::FIRST.into()) };
+    let orphan =
+        wire::OrphanPeer { region_id: 1, peer_id: 2, epoch: Some(Epoch::FIRST.into()), ..Default::default() };
     let refusal = |orphan: wire::OrphanPeer| OrphanPeer::try_from(orphan).err();
-    assert_eq!(refusal(orphan), None);
-    assert_eq!(refusal(wire::OrphanPeer { peer_id: 0, ..orphan }), missing("OrphanPeer", "peer_id"));
+    assert_eq!(refusal(orphan.clone()), None);
+    assert_eq!(refusal(wire::OrphanPeer { peer_id: 0, ..orphan.clone() }), missing("OrphanPeer", "peer_id"));
     assert_eq!(refusal(wire::OrphanPeer { epoch: None, ..orphan }), missing("OrphanPeer", "epoch"));
     let answer = wire::StoreReportResponse { stores: vec![record(0).into()], ..Default::default() };
     assert_eq!(ReportAnswer::try_from(answer).err(), missing("StoreReportResponse", "stores"));

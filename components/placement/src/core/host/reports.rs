@@ -83,7 +83,9 @@ impl Serving {
             bytes <= MESSAGE_KEY_BYTES_MAX
         });
         let destroys = report.orphan_peers.iter().filter_map(|orphan| self.find_removal(orphan)).collect();
-        Ok(ReportAnswer { goals, destroys, wanted, ..self.acknowledgement(from, report.number) })
+        let absorbed = report.orphan_peers.iter().filter(|orphan| self.is_absorbed(orphan));
+        let absorbed = absorbed.map(|orphan| orphan.region_id).collect();
+        Ok(ReportAnswer { goals, destroys, absorbed, wanted, ..self.acknowledgement(from, report.number) })
     }
 
     fn acknowledgement(&self, to: StoreId, number: u64) -> ReportAnswer {
@@ -102,6 +104,14 @@ impl Serving {
         }
         let is_newer = region.epoch.conf_version > orphan.epoch.conf_version;
         (is_newer && region.find_peer(orphan.peer_id).is_none()).then(|| region.clone())
+    }
+
+    /// Returns whether the region of a peer has ended. A region keeps its first key as long as it lives, and each later holder
+    /// of a key has a higher version. A missing row alone proves nothing: the region may be the new child of a split.
+    fn is_absorbed(&self, orphan: &OrphanPeer) -> bool {
+        orphan.epoch != Epoch::default()
+            && self.find_region(orphan.region_id).is_none()
+            && self.directory.find(&orphan.start_key).epoch.version > orphan.epoch.version
     }
 
     /// Announces this host to the stores that have not reported everything to it. They do so at once. The announcement may be

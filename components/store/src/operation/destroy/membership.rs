@@ -11,7 +11,8 @@
 //!
 //! A peer may also have missed the merge by which its whole region has ended. The tombstones of the other peers name the
 //! region that has absorbed it. A peer of that region on this store ends this one itself, for it may need the data. So
-//! this peer ends by itself only if there is none, or if that one is past the merge. It then believes any two stores.
+//! this peer ends by itself only if there is none, or if that one is past the merge. It then believes any two stores,
+//! or one store and placement.
 //!
 //! Deleted data does not come back, and one store may be wrong. So a peer believes placement, but of the region's other
 //! peers only a majority, and at least two stores. A *blank* peer (without data, log or vote) has nothing to lose: it
@@ -80,21 +81,19 @@ impl RaftWorker {
             }
             return;
         };
-        match message {
+        let lacks_witness = match message {
             MembershipMessage::Question { peer_id, epoch, .. } => {
                 if let Some(answer) = peer.answer_question(peer_id, epoch) {
                     self.out.messages.push(from, Lane::Liveness, StoreMessage::Membership(answer));
                 }
+                false
             }
             MembershipMessage::Removed { .. } | MembershipMessage::Absorbed { .. }
-                if !peer.believes(now, from) => {}
-            MembershipMessage::Removed { peer_id, region } => {
-                let lacks_witness = peer.on_removed(now, from, peer_id, &region);
-                if lacks_witness && peer.contact.is_leaderless {
-                    // The region may have no second witness, and this peer blocks its successor on this store.
-                    self.shared.standing.on_unconfirmed_removal();
-                }
+                if !peer.believes(now, from) =>
+            {
+                false
             }
+            MembershipMessage::Removed { peer_id, region } => peer.on_removed(now, from, peer_id, &region),
             MembershipMessage::Absorbed { peer_id, successor, version, .. } => {
                 // The successor's peer here may still need the data of this one.
                 let needs_data = |view: &ViewState| match &view.region {
@@ -102,10 +101,13 @@ impl RaftWorker {
                     None => view.is_installing(),
                 };
                 let view = self.shared.views.find(successor);
-                if !view.as_ref().is_some_and(|view| view.read(needs_data)) {
-                    peer.on_absorbed(from, peer_id, view.and_then(|view| view.region()).as_deref());
-                }
+                !view.as_ref().is_some_and(|view| view.read(needs_data))
+                    && peer.on_absorbed(from, peer_id, view.and_then(|view| view.region()).as_deref())
             }
+        };
+        if lacks_witness && peer.contact.is_leaderless {
+            // The region may have no second witness, and this peer blocks its successor on this store.
+            self.shared.standing.on_unconfirmed_removal();
         }
         self.touch(region_id);
     }
@@ -291,15 +293,17 @@ impl Peer {
 
     /// Takes another store's word that this peer's region was absorbed. A `successor` here that is past the merge makes this
     /// store a second witness: with one of three stores down, the keys would otherwise stay blocked for their new region.
-    fn on_absorbed(&mut self, from: StoreId, peer_id: PeerId, successor: Option<&Region>) {
-        let Some(region) = self.region.clone().filter(|_| peer_id == self.me.id) else { return };
+    /// Returns whether the peer stays until a second witness says so.
+    fn on_absorbed(&mut self, from: StoreId, peer_id: PeerId, successor: Option<&Region>) -> bool {
+        let Some(region) = self.region.clone().filter(|_| peer_id == self.me.id) else { return false };
         let fits = |successor: &Region| {
             successor.range.start_key < region.range.start_key
                 && successor.epoch.version > region.epoch.version
         };
-        let is_witness = self.contact.is_leaderless && successor.is_some_and(fits);
+        let has_other_witness = (self.contact.is_leaderless && successor.is_some_and(fits))
+            || self.hints.as_ref().is_some_and(|hints| hints.is_absorbed);
         // Any two stores count: this peer may not know the region's last voters.
-        let is_confirmed = self.note_witness(from).len() + usize::from(is_witness) > 1;
+        let is_confirmed = self.note_witness(from).len() > 1 || has_other_witness;
         if !self.operations.is_removed && is_confirmed {
             tracing::info!(
                 region = self.region_id.0,
@@ -308,6 +312,14 @@ impl Peer {
             );
             self.operations.is_removed = true;
         }
+        !self.operations.is_removed
+    }
+
+    /// Takes placement as a witness of the merge. The peer asks the stores again, because only their answer names the region
+    /// that may still need its data.
+    pub(in crate::operation) fn on_absorption_confirmed(&mut self, now: Instant) {
+        self.hints.get_or_insert_default().is_absorbed = true;
+        self.contact.hasten_question(now);
     }
 
     /// Notes that a store has applied the end of this peer. Returns whether a majority of the region's voters, and at

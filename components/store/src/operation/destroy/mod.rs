@@ -33,6 +33,8 @@ pub(crate) enum DestroyStage {
     Heard(StoreId, MembershipMessage),
     /// Placement shows a descriptor without the peer.
     Ordered(Box<Region>, Responder<()>),
+    /// Placement confirms that the region has ended in a merge.
+    Absorbed(Responder<()>),
     /// The removed peer has nothing under way.
     Idle,
     /// The end of this peer is durable, and its log is gone.
@@ -47,7 +49,11 @@ impl RaftWorker {
             DestroyStage::Ordered(region, responder) => {
                 self.with_peer(region_id, |peer, _| responder.reply(peer.on_destroy_order(&region)));
             }
-            // Either of them marks the peer as removed, and so does its own log. The applier finishes a snapshot or a command.
+            DestroyStage::Absorbed(responder) => {
+                self.with_peer(region_id, |peer, _| peer.on_absorption_confirmed(now));
+                responder.reply(Ok(()));
+            }
+            // These mark the peer as removed, and so does its own log. The applier finishes a snapshot or a command.
             DestroyStage::Idle => self.begin_end(region_id),
             // The log writer syncs the record, `ApplyWorker::destroy` deletes the data, and upkeep flushes.
             DestroyStage::Flushed(peer_id) => self.on_ended(region_id, peer_id),

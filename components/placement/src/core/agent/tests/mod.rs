@@ -180,6 +180,7 @@ impl Bench {
                 }
                 Effect::Goal(goal) => self.goals.push(goal),
                 Effect::Destroy(region) => self.destroyed.push(region),
+                Effect::ConfirmAbsorbed(region_id) => panic!("no test has merged region {region_id}"),
                 Effect::Stores(stores) => self.stores.push(stores),
                 Effect::Settings(settings) => self.session_lives.push(settings.session_life),
                 Effect::Removed => self.removed_count += 1,

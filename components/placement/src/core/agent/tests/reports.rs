@@ -214,23 +214,33 @@ fn goals_of_an_older_term_are_refused() {
 #[test]
 fn a_peer_whose_removal_is_unconfirmed_is_listed_with_the_next_heartbeat() {
     let mut bench = Bench::new();
-    let orphan = OrphanPeer { region_id: RegionId(7), peer_id: PeerId(71), epoch: Epoch::FIRST };
-    bench.regions.add_orphan_peer(orphan);
+    let orphan = OrphanPeer {
+        region_id: RegionId(7),
+        peer_id: PeerId(71),
+        epoch: Epoch::FIRST,
+        start_key: "a".into(),
+    };
+    bench.regions.add_orphan_peer(orphan.clone());
     bench.regions.0.lock().unwrap().has_unconfirmed_removal = true;
     let (_, report) = reports_of(bench.pass(HEARTBEAT_INTERVAL)).pop().unwrap();
-    assert_eq!(report.orphan_peers, [orphan]);
+    assert_eq!(report.orphan_peers, std::slice::from_ref(&orphan));
 }
 
 #[test]
 fn peers_without_a_leader_are_listed_every_minute_and_end_when_they_were_removed() {
     let mut bench = Bench::new();
-    let orphan = OrphanPeer { region_id: RegionId(7), peer_id: PeerId(71), epoch: Epoch::FIRST };
-    bench.regions.add_orphan_peer(orphan);
+    let orphan = OrphanPeer {
+        region_id: RegionId(7),
+        peer_id: PeerId(71),
+        epoch: Epoch::FIRST,
+        start_key: "a".into(),
+    };
+    bench.regions.add_orphan_peer(orphan.clone());
     let mut listed = Vec::new();
     for second in 0..130_u64 {
         for (id, report) in reports_of(bench.pass(HEARTBEAT_INTERVAL)) {
             if !report.orphan_peers.is_empty() {
-                assert_eq!(report.orphan_peers, [orphan]);
+                assert_eq!(report.orphan_peers, std::slice::from_ref(&orphan));
                 listed.push(second);
             }
             let destroys = if listed.len() == 2 { vec![region(7, "a", "b", 2)] } else { Vec::new() };

@@ -28,7 +28,7 @@ use super::{cluster::Cluster, show::list, *};
 use crate::core::{
     api::{ChangeRequest, RegionChange, ScatterRequest},
     ask::{CancelOperation, ChangeSettings, SetStoreState},
-    protocol::OrphanPeer,
+    protocol::{OrphanPeer, ReportAnswer},
     scheduler::voters_of,
 };
 
@@ -191,9 +191,13 @@ impl Cluster {
     fn report_orphan(&mut self, region_id: RegionId, store_id: StoreId, epoch: &str) -> String {
         let (conf_version, version) = epoch.split_once('.').unwrap();
         let epoch = Epoch { conf_version: number(conf_version), version: number(version) };
-        let orphan = OrphanPeer { region_id, peer_id: self.peer_id(region_id, store_id), epoch };
+        let peer_id = self.peer_id(region_id, store_id);
+        let orphan = OrphanPeer { region_id, peer_id, epoch, start_key: "k".into() };
         let id = self.send(store_id, StoreReport { orphan_peers: vec![orphan], ..StoreReport::default() });
-        let proofs = self.bench.report_answer(id).destroys;
+        let ReportAnswer { destroys: proofs, absorbed, .. } = self.bench.report_answer(id);
+        if absorbed == [region_id] {
+            return "its region was absorbed".to_owned();
+        }
         if proofs.is_empty() {
             return "keep it".to_owned();
         }
