@@ -1,4 +1,4 @@
-//! The messages of `BatchCommands` as a server sees them. On the wire they are those of [`tikvpb`].
+//! The messages of `BatchCommands` as a server sees them. On the wire they are those of [`crate::tikvpb`].
 //!
 //! An overloaded store refuses most requests. To decode each of them, and to encode each refusal, would take the time that
 //! the others need. So [`Requests`] stay in the bytes of their message, and [`Answers`] may repeat one encoded refusal.
