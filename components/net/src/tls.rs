@@ -264,8 +264,8 @@ pub fn read_key(path: &Path) -> Result<Vec<u8>, Flaw> {
 
 #[expect(deprecated, reason = "it lacks a post-quantum key exchange: see decision 0035")]
 fn ring() -> Arc<CryptoProvider> {
-    // The library prefers P-384, which takes milliseconds of each handshake, also of a resumed one.
-    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
+    // The library chooses P-384 whenever both sides have it, which takes milliseconds even of a resumed handshake.
+    let kx_groups = vec![kx_group::X25519, kx_group::SECP256R1];
     Arc::new(CryptoProvider { kx_groups, ..rustls::crypto::ring::default_provider() })
 }
 

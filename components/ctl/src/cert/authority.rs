@@ -144,8 +144,8 @@ pub(super) fn holders(folder: &Path) -> Vec<PathBuf> {
     holders
 }
 
-/// Makes a key on the curve P-256. With the library's default, P-384, a handshake takes more than ten times as long, and a
-/// thousand clients that connect at once all time out.
+/// Makes a key on the curve P-256. With the library's default, P-384, each signature takes milliseconds to verify, which
+/// adds up when a thousand clients connect at once.
 fn new_key() -> Result<KeyPair> {
     Ok(KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).context("make a key")?)
 }
