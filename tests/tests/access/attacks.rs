@@ -162,6 +162,8 @@ async fn a_thousand_clients_connect_at_once_while_others_work() -> Result<()> {
         let visits = crowd.iter().map(async |credentials| {
             let (mut stream, _) = credentials.connect(address).await?;
             stream.write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await?;
+            // TLS may hold the request back, and a read does not send it.
+            stream.flush().await?;
             ensure!(stream.read_to_end(&mut Vec::new()).await? > 0);
             Ok(())
         });
