@@ -73,6 +73,7 @@ async fn fetch(credentials: &Credentials, address: &str) -> std::io::Result<Stri
     let (mut stream, _) = credentials.connect(address).await?;
     let request = format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
+    stream.flush().await?;
     let mut response = Vec::new();
     stream.take(SCRAPE_BYTES_MAX).read_to_end(&mut response).await?;
     let response = String::from_utf8_lossy(&response).into_owned();

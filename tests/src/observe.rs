@@ -62,6 +62,7 @@ impl Cluster {
         let (mut stream, _) = self.credentials(name)?.connect(address).await?;
         let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
+        stream.flush().await?;
         let mut response = Vec::new();
         stream.read_to_end(&mut response).await?;
         Ok(String::from_utf8(response)?)
