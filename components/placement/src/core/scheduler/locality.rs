@@ -1,6 +1,6 @@
 //! Keeps the voters of a region apart, and its leader in a zone that should lead.
 //!
-//! One measure, [`Crowding`], ranks the sets of stores that a region could have. This scheduler lowers it, repair chooses
+//! One measure, [`Colocation`], ranks the sets of stores that a region could have. This scheduler lowers it, repair chooses
 //! by it, and no other scheduler raises it. So they never undo one another's moves.
 
 use std::{cmp::Reverse, collections::BTreeSet};
@@ -20,7 +20,7 @@ pub(crate) struct Location {
 
 /// The faults of a set of stores for one region, the worst kind first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Crowding {
+pub(super) struct Colocation {
     /// The pairs of voters that share a zone, a rack and a host.
     pair_counts: [usize; 3],
     lacks_preferred: bool,
@@ -38,7 +38,7 @@ impl Location {
     }
 }
 
-/// Moves one voter of each healthy region that could be less crowded.
+/// Moves one voter of each healthy region that could have less colocation.
 pub(super) fn spread(picture: &mut Picture<'_>, goals: &mut Goals) {
     let mut locations = picture.stores.values().map(|store| store.location);
     if locations.next().is_none_or(|first| locations.all(|other| other == first)) {
@@ -77,7 +77,7 @@ fn spread_region(
     Some(Goal::on_stores(region, &voters, &picture.staying_learners(region, &voters)))
 }
 
-/// Returns the move that lowers the crowding most. If its stores are busy, the region waits: a lesser move would cost a
+/// Returns the move that lowers the colocation most. If its stores are busy, the region waits: a lesser move would cost a
 /// second copy.
 fn find_move(picture: &Picture<'_>, region: &Region, voters: &[StoreId]) -> Option<(StoreId, StoreId)> {
     if !voters.iter().all(|id| picture.store(*id).is_live) {
@@ -85,16 +85,16 @@ fn find_move(picture: &Picture<'_>, region: &Region, voters: &[StoreId]) -> Opti
     }
     let rank = |from: StoreId, to: StoreId| {
         let (source, target) = (picture.store(from), picture.store(to));
-        let crowding = picture.crowding(&exchanged(voters, from, to));
+        let colocation = picture.colocation(&exchanged(voters, from, to));
         let is_busy = !source.may_give() || !target.may_get();
         let load = (target.peer_count, Reverse(source.peer_count));
-        (crowding, is_busy, load, tie_break(picture.seed, region.id, to), from, to)
+        (colocation, is_busy, load, tie_break(picture.seed, region.id, to), from, to)
     };
     let targets =
         picture.stores.iter().filter(|(id, it)| it.takes_part() && !it.is_full && !voters.contains(id));
     let ranked = targets.flat_map(|(to, _)| voters.iter().map(|from| rank(*from, *to)));
-    let (crowding, is_busy, .., from, to) = ranked.min()?;
-    (crowding < picture.crowding(voters) && !is_busy).then_some((from, to))
+    let (colocation, is_busy, .., from, to) = ranked.min()?;
+    (colocation < picture.colocation(voters) && !is_busy).then_some((from, to))
 }
 
 /// Hands each region to a voter in a zone that should lead, if it has one that is up to date.
@@ -130,21 +130,21 @@ pub(super) fn exchanged(voters: &[StoreId], from: StoreId, to: StoreId) -> Vec<S
 }
 
 impl Picture<'_> {
-    pub(super) fn crowding(&self, voters: &[StoreId]) -> Crowding {
-        let mut crowding = Crowding { pair_counts: [0; 3], lacks_preferred: true };
+    pub(super) fn colocation(&self, voters: &[StoreId]) -> Colocation {
+        let mut colocation = Colocation { pair_counts: [0; 3], lacks_preferred: true };
         for (at, one) in voters.iter().map(|id| self.store(*id).location).enumerate() {
-            crowding.lacks_preferred &= !one.is_preferred;
+            colocation.lacks_preferred &= !one.is_preferred;
             for other in voters[..at].iter().map(|id| self.store(*id).location) {
-                for (level, count) in crowding.pair_counts.iter_mut().enumerate() {
+                for (level, count) in colocation.pair_counts.iter_mut().enumerate() {
                     *count += usize::from(one.domains[level] == other.domains[level]);
                 }
             }
         }
-        crowding
+        colocation
     }
 
-    /// Returns whether the voters are no more crowded after the one on `from` has moved to `to`.
+    /// Returns whether the voters have no more colocation after the one on `from` has moved to `to`.
     pub(super) fn keeps_apart(&self, voters: &[StoreId], from: StoreId, to: StoreId) -> bool {
-        self.crowding(&exchanged(voters, from, to)) <= self.crowding(voters)
+        self.colocation(&exchanged(voters, from, to)) <= self.colocation(voters)
     }
 }

@@ -65,7 +65,7 @@ fn goal_of(
         return Some((left.region.id, Goal::absorbing(right.region)));
     }
     let rank = |summary: &RegionSummary<'_>| {
-        (picture.crowding(&voters_of(summary.region)), Reverse(summary.size_bytes))
+        (picture.colocation(&voters_of(summary.region)), Reverse(summary.size_bytes))
     };
     let (staying, moving) = if rank(&left) <= rank(&right) { (left, right) } else { (right, left) };
     let (from, to) = (voters_of(moving.region), voters_of(staying.region));

@@ -172,8 +172,8 @@ fn arriving(
         .map_or_else(|| choose(count_min), |(_, chosen)| chosen)
 }
 
-/// Returns the candidate that crowds these voters least, on their way to `count`. If all such stores are busy, the region
-/// waits for them: a voter in the wrong zone would have to move again.
+/// Returns the candidate with the least colocation beside these voters, on their way to `count`. If all such stores are
+/// busy, the region waits for them: a voter in the wrong zone would have to move again.
 fn next_voter(
     voters: &[StoreId],
     count: usize,
@@ -185,7 +185,7 @@ fn next_voter(
     let is_allowed =
         |id: &StoreId| !voters.contains(id) && (has_provisional_room || !picture.store(*id).is_provisional);
     let is_busy = |id: &StoreId| !picture.store(*id).may_get();
-    let rank = |id: &StoreId| (picture.crowding(&[voters, &[*id]].concat()), is_busy(id));
+    let rank = |id: &StoreId| (picture.colocation(&[voters, &[*id]].concat()), is_busy(id));
     candidates.iter().copied().filter(is_allowed).min_by_key(rank).filter(|id| !is_busy(id))
 }
 
