@@ -322,3 +322,23 @@ async fn a_removed_store_learns_it_and_an_unknown_one_is_heard() {
     })
     .await;
 }
+
+/// Placement may not answer the first question, and a removed store exits only when most other stores have told it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_asks_again_about_a_sender_without_an_address() {
+    let (right, left) =
+        (Host::start("127.0.0.1:0", 7, 1, 1).await, Host::start("127.0.0.1:0", 7, 2, 1).await);
+    left.transport.set_addresses(vec![(StoreId(1), right.address.clone())]);
+    let send = || Lane::ALL.into_iter().for_each(|lane| left.send(1, lane, [1]));
+    until("a question for each lane", || {
+        send();
+        right.members.asked_about.lock().len() >= Lane::ALL.len()
+    })
+    .await;
+    right.members.removed.lock().extend([StoreId(2)]);
+    until("the end of a lane", || {
+        send();
+        left.members.removal_count.load(Ordering::Relaxed) > 0
+    })
+    .await;
+}

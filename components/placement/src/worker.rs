@@ -64,9 +64,6 @@ pub trait PlacementEvents: Send + Sync {
     /// Called when the settings of the cluster have changed.
     fn on_settings(&self, settings: ClusterSettings);
 
-    /// Called when this store was removed from the cluster. The process must not continue under its id.
-    fn on_removed(&self);
-
     /// Called when another store has asked this one for a change of the cluster.
     fn on_relayed(&self, change: RelayedChange);
 
@@ -216,7 +213,6 @@ impl PlacementWorker {
                     });
                     self.events.on_settings(settings);
                 }
-                Effect::Removed => self.events.on_removed(),
                 Effect::Record(change) => self.record_change(*change),
             }
         }

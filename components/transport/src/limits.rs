@@ -45,6 +45,9 @@ pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// 200 ms.
 pub(crate) const RUN_SILENT_AFTER: Duration = Duration::from_secs(3);
 
+/// The time between two questions to placement about a store that sends frames and has no known address.
+pub(crate) const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The most starts of a store that can have followed a run that was heard a moment ago.
 pub(crate) const STARTS_MAX: u64 = 64;
 

@@ -1,12 +1,14 @@
 //! The port through which the transport asks which stores belong to the cluster.
 
+use std::time::Instant;
+
 use futures::future::BoxFuture;
 use net::Certificate;
 use proto::{Message, raft::StoreRemoved};
 use tonic::{Code, Status};
 use types::{ClusterId, StoreId};
 
-use crate::Identity;
+use crate::{Identity, limits::REMOVAL_CHECK_INTERVAL};
 
 /// Knows which stores belong to the cluster.
 pub trait Membership: Send + Sync {
@@ -46,17 +48,23 @@ pub(crate) enum RemovalCheck {
     None,
     /// No address is known, and the reason is being determined.
     Asked(BoxFuture<'static, bool>),
-    /// No address is known, but the store was not removed. Either it is new, or the answer could not be determined.
-    Unknown,
+    /// No address is known, but the store was not removed. Either it is new, or placement did not answer.
+    Unknown { retry_at: Instant },
 }
 
 impl RemovalCheck {
     /// Records that a message has arrived from the store.
     pub(crate) fn on_heard(&mut self, store_id: StoreId, is_known: bool, membership: &dyn Membership) {
+        if is_known {
+            *self = RemovalCheck::None;
+            return;
+        }
         match self {
-            RemovalCheck::None if !is_known => *self = RemovalCheck::Asked(membership.was_removed(store_id)),
-            RemovalCheck::Asked(_) | RemovalCheck::Unknown if is_known => *self = RemovalCheck::None,
-            RemovalCheck::None | RemovalCheck::Asked(_) | RemovalCheck::Unknown => {}
+            RemovalCheck::Asked(_) => {}
+            RemovalCheck::Unknown { retry_at } if Instant::now() < *retry_at => {}
+            RemovalCheck::None | RemovalCheck::Unknown { .. } => {
+                *self = RemovalCheck::Asked(membership.was_removed(store_id));
+            }
         }
     }
 
@@ -66,7 +74,7 @@ impl RemovalCheck {
             if answer.await {
                 return;
             }
-            *self = RemovalCheck::Unknown;
+            *self = RemovalCheck::Unknown { retry_at: Instant::now() + REMOVAL_CHECK_INTERVAL };
         }
         std::future::pending().await
     }

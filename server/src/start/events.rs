@@ -37,17 +37,6 @@ impl RemovalClaims {
     }
 }
 
-impl Events {
-    fn end_as_removed(&self) {
-        fatal(
-            self.state.settings.log_format,
-            &self.path,
-            "this store was removed from its cluster and never comes back under its id",
-            REMOVED,
-        );
-    }
-}
-
 impl PlacementEvents for Events {
     fn on_stores(&self, stores: Vec<StoreRecord>) {
         self.state.book.replace(stores);
@@ -55,10 +44,6 @@ impl PlacementEvents for Events {
 
     fn on_settings(&self, settings: ClusterSettings) {
         self.state.access.set_settings(settings);
-    }
-
-    fn on_removed(&self) {
-        self.end_as_removed();
     }
 
     fn on_relayed(&self, change: RelayedChange) {
@@ -90,7 +75,8 @@ impl Membership for Events {
         let is_news = claims.0.insert(by);
         if claims.is_reached(&others) {
             drop(claims);
-            self.end_as_removed();
+            let reason = "this store was removed from its cluster and never comes back under its id";
+            fatal(self.state.settings.log_format, &self.path, reason, REMOVED);
         } else if is_news {
             tracing::warn!(store = %by, others = others.len(), "a store says that this one was removed: it goes on until most of the others say so");
         }

@@ -314,7 +314,6 @@ impl World {
             | agent::Effect::Stores(_)
             | agent::Effect::Settings(_)
             | agent::Effect::Record(_) => {}
-            agent::Effect::Removed => panic!("no test removes a store"),
             agent::Effect::Respond(..) | agent::Effect::Split { .. } | agent::Effect::FindKeys { .. } => {
                 panic!("no test asks for a split")
             }

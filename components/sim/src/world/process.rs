@@ -204,10 +204,6 @@ impl PlacementEvents for News {
         *self.stores.lock() = Some(stores);
     }
 
-    fn on_removed(&self) {
-        *self.fatal.lock() = Some("removed from the cluster".to_owned());
-    }
-
     fn disk_space(&self) -> DiskSpace {
         DiskSpace { capacity_bytes: 1 << 40, available_bytes: 1 << 39 }
     }

@@ -33,8 +33,9 @@ use super::{
     api::{ClusterPicture, Error, may_lead},
     ask::RelayedChange,
     bootstrap::Identity,
+    directory::first_page,
     ids::IdBlock,
-    limits::{CACHE_ROUTES_MAX, MESSAGE_KEY_BYTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX, USAGE_INTERVAL},
+    limits::{CACHE_ROUTES_MAX, ORPHAN_INTERVAL, REPORT_REGIONS_MAX, USAGE_INTERVAL},
     protocol::{Caller, Message, OrphanPeer, RegionGoal, ReportAnswer, Request, Response, StoreReport},
 };
 
@@ -88,8 +89,6 @@ pub(crate) enum Effect {
     Stores(Vec<StoreRecord>),
     /// Pass the new settings of the cluster on to the store.
     Settings(ClusterSettings),
-    /// Tell the process that this store was removed from the cluster.
-    Removed,
     /// Record which store has asked for a split.
     Record(Box<RelayedChange>),
 }
@@ -113,7 +112,6 @@ pub(crate) struct Agent {
     ids: IdBlock,
     /// True if an errand for more ids is under way.
     is_leasing: bool,
-    is_removed: bool,
     /// The last change of peers whose goal each region's leader here has received.
     last_changes: BTreeMap<RegionId, u64>,
     /// The time at which the agent next lists peers that know no leader.
@@ -147,7 +145,6 @@ impl Agent {
             splits: Splits::default(),
             ids: IdBlock::default(),
             is_leasing: false,
-            is_removed: false,
             last_changes: BTreeMap::new(),
             orphan_at: Instant::ZERO + ORPHAN_INTERVAL,
             usage_at: Instant::ZERO,
@@ -203,7 +200,7 @@ impl Agent {
                 self.on_report_answer(request_id, *answer);
             }
             Response::Failed(error) if self.reports.is_awaiting(request_id) => {
-                self.on_report_refused(request_id, error);
+                self.on_report_refused(request_id, &error);
             }
             Response::Failed(error) => self.on_host_answer(request_id, Err(error)),
             Response::Answer(answer) => self.on_host_answer(request_id, Ok(answer)),
@@ -233,8 +230,7 @@ impl Agent {
         let errands_at = self.errands.values().map(|errand| errand.timing.wake_at());
         let silent_at =
             self.finder.silent_at().filter(|_| self.host_errands().any(|errand| !errand.is_recalled));
-        let reports_at = (!self.is_removed).then(|| self.reports.deadline());
-        errands_at.chain(silent_at).chain(reports_at).chain(self.splits.deadline()).min()
+        errands_at.chain(silent_at).chain([self.reports.deadline()]).chain(self.splits.deadline()).min()
     }
 
     fn cluster(&self) -> ClusterPicture {
@@ -285,7 +281,7 @@ impl Agent {
     }
 
     fn send_report(&mut self, load: impl FnOnce() -> StoreLoad) {
-        if self.is_removed || self.now < self.reports.deadline() {
+        if self.now < self.reports.deadline() {
             return;
         }
         if self.reports.is_heartbeat_due(self.now) {
@@ -298,13 +294,8 @@ impl Agent {
             StoreReport { record: self.record.clone(), load: self.load, ..StoreReport::default() };
         if self.orphan_at <= self.now {
             self.orphan_at = self.now + ORPHAN_INTERVAL;
-            let mut bytes = 0;
-            let has_room = |orphan: &OrphanPeer| {
-                bytes += orphan.start_key.len();
-                bytes <= MESSAGE_KEY_BYTES_MAX
-            };
             let orphans = self.locals.orphan_peers().into_iter();
-            report.orphan_peers = orphans.take(REPORT_REGIONS_MAX).take_while(has_room).collect();
+            report.orphan_peers = first_page(orphans, REPORT_REGIONS_MAX, |it| it.start_key.len()).collect();
         }
         if self.usage_at <= self.now && !self.settings.merge_after.is_zero() {
             self.usage_at = self.now + USAGE_INTERVAL;
@@ -355,12 +346,10 @@ impl Agent {
         self.effects.push(Effect::Goal(goal));
     }
 
-    fn on_report_refused(&mut self, request_id: u64, error: Error) {
+    /// Retries the report, even if the refusal says that this store was removed: one faulty store could say so.
+    fn on_report_refused(&mut self, request_id: u64, error: &Error) {
         self.reports.on_failed(self.now, request_id);
-        if error == Error::StoreRemoved(self.record.id) && !self.is_removed {
-            self.is_removed = true;
-            self.effects.push(Effect::Removed);
-        } else if !matches!(error, Error::Busy { .. } | Error::Unavailable { .. }) {
+        if !matches!(error, Error::Busy { .. } | Error::Unavailable { .. }) {
             tracing::warn!(%error, "placement refuses this store's report");
         }
     }

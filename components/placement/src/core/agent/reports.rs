@@ -13,7 +13,7 @@ use types::{Instant, KeyRange, LeaderReport, PeerId, Region, RegionId, Term};
 
 use super::{Locals, timing::Timing};
 use crate::core::{
-    directory::first_page,
+    directory::{first_page, key_bytes},
     limits::{HEARTBEAT_INTERVAL, REPORT_REGIONS_MAX, REPORT_RESEND_AFTER},
     protocol::{ReportAnswer, StoreReport},
 };
@@ -110,13 +110,14 @@ impl Reports {
             self.changed.extend(self.leads.keys());
         }
         let changed = self.changed.iter().filter_map(|id| self.leads.get(id));
-        report.leads = first_page(changed, REPORT_REGIONS_MAX, |lead| &lead.region.range).cloned().collect();
+        let leads = first_page(changed, REPORT_REGIONS_MAX, |lead| key_bytes(&lead.region.range));
+        report.leads = leads.cloned().collect();
         for LeaderReport { region, .. } in &report.leads {
             self.changed.remove(&region.id);
             // The leader's report of a region has its descriptor already.
             self.siblings.remove(&region.id);
         }
-        let siblings = first_page(self.siblings.values(), REPORT_REGIONS_MAX, |region| &region.range);
+        let siblings = first_page(self.siblings.values(), REPORT_REGIONS_MAX, |it| key_bytes(&it.range));
         report.siblings = siblings.cloned().collect();
         for region in &report.siblings {
             self.siblings.remove(&region.id);

@@ -232,15 +232,15 @@ pub(super) fn key_bytes(range: &KeyRange) -> usize {
 }
 
 /// Returns the first items, as far as one message between stores has room for them and their keys.
-pub(super) fn first_page<'a, T: 'a>(
-    items: impl Iterator<Item = &'a T>,
+pub(super) fn first_page<T>(
+    items: impl Iterator<Item = T>,
     count_max: usize,
-    range_of: fn(&T) -> &KeyRange,
-) -> impl Iterator<Item = &'a T> {
+    key_bytes_of: fn(&T) -> usize,
+) -> impl Iterator<Item = T> {
     let mut bytes = 0;
     items.take(count_max).take_while(move |item| {
         let has_room = bytes < MESSAGE_KEY_BYTES_MAX;
-        bytes += key_bytes(range_of(item));
+        bytes += key_bytes_of(item);
         has_room
     })
 }

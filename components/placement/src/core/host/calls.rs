@@ -7,7 +7,7 @@ use super::{Effect, serving::Serving, writes::check_room};
 use crate::core::{
     api::{Error, Result, check_count},
     ask::{Call, FindRegion, Found, HostAnswer, HostCall, LookUp, RelayedChange, ScanPage},
-    directory::first_page,
+    directory::{first_page, key_bytes},
     limits::{IDS_PER_CALL_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
     protocol::{Caller, Request, Response},
 };
@@ -100,7 +100,7 @@ impl Serving {
 
     fn scan(&self, ScanPage { range, limit }: &ScanPage) -> Vec<RegionRoute> {
         let limit = if *limit == 0 { SCAN_PAGE_REGIONS } else { SCAN_PAGE_REGIONS.min(*limit) };
-        let regions = first_page(self.directory.scan(range), limit as usize, |region| &region.range);
+        let regions = first_page(self.directory.scan(range), limit as usize, |it| key_bytes(&it.range));
         regions.map(|region| self.soft.route(self.now, region)).collect()
     }
 

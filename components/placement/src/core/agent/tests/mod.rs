@@ -114,7 +114,6 @@ pub(super) struct Bench {
     destroyed: Vec<Region>,
     stores: Vec<Vec<StoreRecord>>,
     session_lives: Vec<Duration>,
-    removed_count: usize,
     pub(super) records: Vec<RelayedChange>,
 }
 
@@ -148,7 +147,6 @@ impl Bench {
             destroyed: Vec::new(),
             stores: Vec::new(),
             session_lives: Vec::new(),
-            removed_count: 0,
             records: Vec::new(),
         }
     }
@@ -183,7 +181,6 @@ impl Bench {
                 Effect::ConfirmAbsorbed(region_id) => panic!("no test has merged region {region_id}"),
                 Effect::Stores(stores) => self.stores.push(stores),
                 Effect::Settings(settings) => self.session_lives.push(settings.session_life),
-                Effect::Removed => self.removed_count += 1,
                 Effect::Record(change) => self.records.push(*change),
             }
         }

@@ -210,16 +210,15 @@ fn goals_of_an_older_term_are_refused() {
     assert_eq!(bench.goals, []);
 }
 
+fn orphan() -> OrphanPeer {
+    OrphanPeer { region_id: RegionId(7), peer_id: PeerId(71), epoch: Epoch::FIRST, start_key: "a".into() }
+}
+
 /// Its region may have a single copy, and cannot get another one on this store until the peer has ended.
 #[test]
 fn a_peer_whose_removal_is_unconfirmed_is_listed_with_the_next_heartbeat() {
     let mut bench = Bench::new();
-    let orphan = OrphanPeer {
-        region_id: RegionId(7),
-        peer_id: PeerId(71),
-        epoch: Epoch::FIRST,
-        start_key: "a".into(),
-    };
+    let orphan = orphan();
     bench.regions.add_orphan_peer(orphan.clone());
     bench.regions.0.lock().unwrap().has_unconfirmed_removal = true;
     let (_, report) = reports_of(bench.pass(HEARTBEAT_INTERVAL)).pop().unwrap();
@@ -229,12 +228,7 @@ fn a_peer_whose_removal_is_unconfirmed_is_listed_with_the_next_heartbeat() {
 #[test]
 fn peers_without_a_leader_are_listed_every_minute_and_end_when_they_were_removed() {
     let mut bench = Bench::new();
-    let orphan = OrphanPeer {
-        region_id: RegionId(7),
-        peer_id: PeerId(71),
-        epoch: Epoch::FIRST,
-        start_key: "a".into(),
-    };
+    let orphan = orphan();
     bench.regions.add_orphan_peer(orphan.clone());
     let mut listed = Vec::new();
     for second in 0..130_u64 {
@@ -261,7 +255,7 @@ fn peers_without_a_leader_are_listed_every_minute_and_end_when_they_were_removed
 }
 
 #[test]
-fn the_process_learns_the_address_book_and_its_removal_once() {
+fn the_process_learns_the_address_book_once() {
     let mut bench = Bench::new();
     let book = |ids: &[u64]| {
         let stores = ids.iter().map(|id| record(*id)).collect();
@@ -284,10 +278,4 @@ fn the_process_learns_the_address_book_and_its_removal_once() {
         }
         other => panic!("{other:?}"),
     }
-    for _ in 0..2 {
-        let Some((id, _)) = reports_of(bench.pass(HEARTBEAT_INTERVAL)).pop() else { break };
-        bench.respond(2, id, Response::Failed(Error::StoreRemoved(StoreId(1))));
-    }
-    assert_eq!(bench.removed_count, 1);
-    assert_eq!(bench.pass(HEARTBEAT_INTERVAL * 5).len(), 0, "a removed store sends reports");
 }

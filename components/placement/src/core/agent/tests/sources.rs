@@ -12,10 +12,15 @@ fn only_a_store_that_was_asked_answers() {
     assert_eq!(bench.answer_of(&number), None, "store 3 was not asked");
     bench.respond(2, id, given(8));
     assert_eq!(bench.answer_of(&number), Some(Ok(timestamp(8))));
-    // Nor can another store remove this one.
-    let (id, _) = reports_of(bench.pass(HEARTBEAT_INTERVAL)).pop().unwrap();
-    bench.respond(3, id, Response::Failed(Error::StoreRemoved(StoreId(1))));
-    assert_eq!(bench.removed_count, 0);
+}
+
+#[test]
+fn a_store_reports_on_when_one_other_store_calls_it_removed() {
+    let mut bench = Bench::new();
+    for _ in 0..2 {
+        let (id, _) = reports_of(bench.pass(HEARTBEAT_INTERVAL)).pop().expect("the store reports");
+        bench.respond(2, id, Response::Failed(Error::StoreRemoved(StoreId(1))));
+    }
 }
 
 #[test]
