@@ -238,7 +238,9 @@ impl Plan {
             }
             Kind::StandStill => {
                 let length = self.rng.skewed(Duration::from_millis(20), Duration::from_secs(3));
-                world.pause(self.leader(world), length, Some(Clocks::Both));
+                // Under a lease the first reads after such a pause may be stale.
+                let clocks = (!world.has_lease_reads()).then_some(Clocks::Both);
+                world.pause(self.leader(world), length, clocks);
             }
             Kind::Cut(cut) => self.partition(world, cut),
             Kind::JumpClock => {

@@ -108,18 +108,15 @@ impl World {
     }
 
     /// Pauses a process, between any two steps of its actors. With `clocks`, the whole machine is suspended, and these
-    /// clocks do not count the time. The monotonic clock may miss time only if the wall clock can show it, and both may
-    /// do so only if reads do not use leases.
+    /// clocks do not count the time. The monotonic clock alone may miss time only if the wall clock can show it.
     pub fn pause(&mut self, id: HostId, length: Duration, clocks: Option<Clocks>) {
         if !self.is_awake(id) {
             return;
         }
-        let has_lease_reads = self.config.has_lease_reads;
         let host = &mut self.hosts[id.0];
-        let missed = clocks.map(|clocks| (clocks, length)).filter(|(clocks, _)| match clocks {
-            Clocks::Monotonic => host.clock.may_miss_time(),
-            Clocks::Both => !has_lease_reads,
-        });
+        let missed = clocks
+            .map(|clocks| (clocks, length))
+            .filter(|(clocks, _)| *clocks == Clocks::Both || host.clock.may_miss_time());
         host.pause_count += 1;
         let number = host.pause_count;
         host.pause = Some(Pause { number, held: Vec::new(), missed });

@@ -84,7 +84,11 @@ pub struct World {
     has_mixed_settings: bool,
     /// The number of zones, in which the machines stand in turns. Zero: they have no labels.
     zone_count: usize,
+    open_log: OpenLog,
 }
+
+/// The function that opens the log of a machine. It gets the log in memory, which knows the faults of the disk.
+pub type OpenLog = Box<dyn Fn(HostId, Arc<dyn LogEngine>) -> engine::Result<Arc<dyn LogEngine>>>;
 
 /// The result of one step.
 #[derive(Debug)]
@@ -125,7 +129,18 @@ impl World {
             is_calm: false,
             has_mixed_settings: false,
             zone_count: 0,
+            open_log: Box::new(|_, log| Ok(log)),
         }
+    }
+
+    /// Gives the stores other logs than those in memory, from their next start on.
+    pub fn set_logs(&mut self, open_log: OpenLog) {
+        self.open_log = open_log;
+    }
+
+    #[must_use]
+    pub fn has_lease_reads(&self) -> bool {
+        self.config.has_lease_reads
     }
 
     /// Puts the machines into zones, from the next start of their stores on.
@@ -487,16 +502,19 @@ impl World {
         if self.has_mixed_settings {
             config.election_timeout = self.rng.pick(&ELECTION_TIMEOUTS);
         }
-        let birth = Birth {
+        let (log, kv) = host.disk.open();
+        let birth = |log| Birth {
             config,
             clock: Arc::clone(&host.clock),
-            disk: host.disk.clone(),
+            log,
+            kv,
             origin,
             known_stores: host.known_stores.clone(),
             address: address(id),
             zone,
         };
-        match Process::start(birth) {
+        let opened = (self.open_log)(id, log).map_err(|error| error.to_string());
+        match opened.map(birth).and_then(Process::start) {
             Ok((process, store_id)) => {
                 self.trace.line(self.now, format_args!("host {} starts store {store_id}", id.0));
                 host.store_id = Some(store_id);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use actor::{Actor, ActorId, Mailbox, Runnable, Scheduler};
-use engine::{KvEngine, LogEngine, StoreIdent, mem::MemDisk};
+use engine::{KvEngine, LogEngine, StoreIdent};
 use parking_lot::Mutex;
 use placement::{Client, DiskSpace, PlacementEvents, PlacementSetup, PlacementWorker, RelayedChange};
 use store::{AdminRequest, Lane, Proposal, ReadRequest, Store, StoreMessage, Transport};
@@ -21,7 +21,8 @@ use super::{
 pub(super) struct Birth {
     pub(super) config: store::Config,
     pub(super) clock: Arc<MachineClock>,
-    pub(super) disk: MemDisk,
+    pub(super) log: Arc<dyn LogEngine>,
+    pub(super) kv: Arc<dyn KvEngine>,
     /// The way in which the disk gets a store, if it has none yet.
     pub(super) origin: Origin,
     /// The address book.
@@ -67,7 +68,7 @@ pub(super) struct News {
 impl Process {
     /// Starts the store on a disk that has joined a cluster.
     pub(super) fn start(birth: Birth) -> Result<(Process, StoreId), String> {
-        let (log, kv) = birth.disk.open();
+        let (log, kv) = (birth.log, birth.kv);
         let ident = identity(&*log, birth.origin).map_err(|error| error.to_string())?;
         let wakes = Arc::new(Wakes::default());
         let scheduler: Arc<dyn Scheduler> = Arc::clone(&wakes) as Arc<dyn Scheduler>;

@@ -7,6 +7,9 @@ use super::*;
 /// The leap of a wall clock: two days.
 const LEAP_MS: i64 = 2 * 86_400_000;
 
+/// The key that is written while a leader stands still.
+static MEANWHILE: Bytes = Bytes::from_static(b"meanwhile");
+
 const TIME_TO_LIVE: Duration = Duration::from_secs(6);
 
 /// The error of an expiry: it is stored in whole seconds, and good clocks differ by less than half of one.
@@ -83,25 +86,65 @@ fn check_expiry(
     Ok(())
 }
 
-/// The old leader goes on as if no time had passed, with the reads that have waited for it. Under a lease it may answer
-/// them before it hears another store, so machines that can stand still need `lease_reads = false`.
+/// The old leader goes on as if no time had passed, with the reads that have waited for it.
 #[test]
 fn a_leader_stands_still_with_both_clocks() -> Result<(), Violation> {
     for seed in SEEDS {
         let config = store::Config { has_lease_reads: false, ..store::Config::default() };
         let mut scene = begin_in(machines(seed, HOST_COUNT, config), seed, 1)?;
         let host = leader(&scene, RegionId::FIRST).expect("the region is led");
-        scene.world.pause(host, Duration::from_secs(3), Some(Clocks::Both));
-        assert_eq!(scene.world.counters().suspensions, 1);
-        replace_leader(&mut scene, host)?;
-        let key = Bytes::from("meanwhile");
-        put(&mut scene, &key, 0)?;
+        write_while_it_stands_still(&mut scene, host)?;
         set_cut_off(&mut scene, host, true);
-        assert!(!scene.world.is_awake(host), "seed {seed}: the pause has ended too early");
-        let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
-        let answer = scene.ask(host, CallBody::Read(context, Query::Get { key }), Duration::from_secs(10))?;
-        assert!(matches!(answer, Some(AnswerBody::Read(Err(_)))), "seed {seed}: {answer:?}");
+        assert!(!reads_stale(&mut scene, host)?, "seed {seed}");
         recover(&mut scene)?;
     }
     Ok(())
+}
+
+/// The old leader cannot know of the pause until it hears another store. If it hears none, it may answer stale reads for
+/// the rest of its lease. So machines that can stand still need `lease_reads = false`.
+#[test]
+fn a_lease_that_stood_still_ends_with_the_next_beat_or_with_its_time() -> Result<(), Violation> {
+    for (seed, is_cut_off) in SEEDS.flat_map(|seed| [(seed, false), (seed, true)]) {
+        let mut scene = begin(seed)?;
+        scene.clients.stop();
+        // The lease of the placement group has the same gap, and the operator would notice it in its timestamps.
+        while leader(&scene, RegionId::FIRST) == leader(&scene, RegionId::PLACEMENT) {
+            scene.operator.transfer(&mut scene.world, RegionId::FIRST);
+            pass(&mut scene, Duration::from_millis(200))?;
+        }
+        put(&mut scene, &Bytes::from("before"), 0)?;
+        let host = leader(&scene, RegionId::FIRST).expect("the region is led");
+        set_cut_off(&mut scene, host, is_cut_off);
+        write_while_it_stands_still(&mut scene, host)?;
+        if is_cut_off {
+            assert!(reads_stale(&mut scene, host)?, "seed {seed}: the leader had no lease");
+            pass(&mut scene, raft::LEASE)?;
+        } else {
+            reach(&mut scene, 3, |scene| scene.world.is_awake(host))?;
+            pass(&mut scene, Duration::from_millis(20))?;
+        }
+        assert!(!reads_stale(&mut scene, host)?, "seed {seed}, cut off: {is_cut_off}");
+    }
+    Ok(())
+}
+
+/// Pauses a leader with both of its clocks, and lets the next leader write [`MEANWHILE`] during the pause.
+fn write_while_it_stands_still(scene: &mut Scene, host: HostId) -> Result<(), Violation> {
+    scene.world.pause(host, Duration::from_secs(3), Some(Clocks::Both));
+    replace_leader(scene, host)?;
+    put(scene, &MEANWHILE, 0)?;
+    assert!(!scene.world.is_awake(host), "the pause has ended too early");
+    Ok(())
+}
+
+/// Returns whether a store answers that [`MEANWHILE`] does not exist. Otherwise it must refuse the read.
+fn reads_stale(scene: &mut Scene, host: HostId) -> Result<bool, Violation> {
+    let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
+    let read = CallBody::Read(context, Query::Get { key: MEANWHILE.clone() });
+    match scene.ask(host, read, Duration::from_secs(10))? {
+        Some(AnswerBody::Read(Ok(Answer::Value(None)))) => Ok(true),
+        Some(AnswerBody::Read(Err(_))) => Ok(false),
+        other => panic!("the old leader answers {other:?}"),
+    }
 }
