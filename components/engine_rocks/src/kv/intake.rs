@@ -80,7 +80,7 @@ impl Intake {
         if deletes_range || batch.size_bytes() >= self.buffer_bytes || writer.closed.len() >= KEPT_BUFFERS_MAX
         {
             self.empty_buffers(&mut writer)?;
-            return self.health.keep(DiskAction::Write, self.database.write(rows_of(batch)));
+            return self.health.keep(DiskAction::Write, self.database.write(rows_of(batch, deletes_range)));
         }
 
         let open = Arc::clone(&self.buffers.lock().open);
@@ -168,9 +168,18 @@ impl Drop for Inserter {
     }
 }
 
-fn rows_of(batch: &KvBatch) -> WriteBatch {
+/// Returns the rows of a batch that bypasses the buffers. An overloaded store has such batches, so they are sorted too, unless
+/// the deletion of a range depends on their order.
+fn rows_of(batch: &KvBatch, deletes_range: bool) -> WriteBatch {
+    let mut ops: Vec<_> = batch.ops().collect();
+    if !deletes_range {
+        // The sort is stable: the last write of a key stays the last.
+        ops.sort_by_key(|op| match *op {
+            KvOp::Put { key, .. } | KvOp::Delete { key } | KvOp::DeleteRange { start_key: key, .. } => key,
+        });
+    }
     let mut rows = WriteBatch::with_capacity_bytes(batch.size_bytes() + 12 * batch.len() + 12);
-    for op in batch.ops() {
+    for op in ops {
         match op {
             KvOp::Put { key, value } => rows.put(key, value),
             KvOp::Delete { key } => rows.delete(key),
