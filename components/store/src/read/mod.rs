@@ -30,6 +30,8 @@ use std::sync::{Arc, atomic::Ordering};
 
 use actor::{Now, Worker};
 use kv::read::{Budget, ReadScope, Reading};
+use metrics::{Counter, counter};
+use telemetry::names;
 use types::{Index, Instant, Region, Term, Token};
 
 use self::{
@@ -88,6 +90,14 @@ pub(crate) struct ReadWorker {
     /// Reads of the round whose data is applied. They share one engine snapshot.
     ready: Vec<Ready>,
     long: LongReads,
+    counters: ProofCounters,
+}
+
+/// The counters of answered reads. The worker keeps them, because looking a counter up costs more than adding to it.
+struct ProofCounters {
+    lease: Counter,
+    read_index: Counter,
+    applied: Counter,
 }
 
 /// A read whose data is applied.
@@ -140,7 +150,12 @@ impl Worker for ReadWorker {
 impl ReadWorker {
     pub(crate) fn new(at: usize, shared: Arc<Shared>) -> ReadWorker {
         let (queue, long) = (ReadQueue::default(), LongReads::default());
-        ReadWorker { at, shared, queue, ready: Vec::new(), long }
+        let counters = ProofCounters {
+            lease: counter!(names::READ_LEASE),
+            read_index: counter!(names::READ_INDEX),
+            applied: counter!(names::READ_APPLIED),
+        };
+        ReadWorker { at, shared, queue, ready: Vec::new(), long, counters }
     }
 
     fn take_turn(&mut self, now: Now) {
@@ -157,7 +172,7 @@ impl ReadWorker {
 
     /// Begins the reads whose data is applied. Most of them also end here.
     fn answer_ready(&mut self) {
-        metrics::counter!(telemetry::names::READ_BATCHES).increment(1);
+        counter!(names::READ_BATCHES).increment(1);
         // One engine snapshot for the round.
         let mut shown = Shown::new(self.shared.kv.snapshot().into());
         // The proof is checked after the snapshot, with a clock read of that moment.
@@ -173,7 +188,7 @@ impl ReadWorker {
                     read.request.responder.reply(Err(error));
                 }
                 Ok(Some(region)) => {
-                    count(read.proof);
+                    self.counters.of(read.proof).increment(1);
                     let token = shown.token(&region, &state);
                     self.begin(by_store, read, region, token, &shown, &mut slice_bytes);
                 }
@@ -349,11 +364,13 @@ fn check_proof(
     Ok(is_proven.then(|| Arc::clone(region)))
 }
 
-fn count(proof: ReadProof) {
-    match proof {
-        ReadProof::Lease(_) => metrics::counter!(telemetry::names::READ_LEASE).increment(1),
-        ReadProof::ReadIndex => metrics::counter!(telemetry::names::READ_INDEX).increment(1),
-        ReadProof::Applied => metrics::counter!(telemetry::names::READ_APPLIED).increment(1),
+impl ProofCounters {
+    fn of(&self, proof: ReadProof) -> &Counter {
+        match proof {
+            ReadProof::Lease(_) => &self.lease,
+            ReadProof::ReadIndex => &self.read_index,
+            ReadProof::Applied => &self.applied,
+        }
     }
 }
 
