@@ -86,6 +86,8 @@ struct Answers {
     done: Vec<Duration>,
     busy: Vec<Duration>,
     late_count: u64,
+    /// The time from the first request to the last answer "done" that was in time.
+    elapsed: Duration,
     first_error: Option<String>,
 }
 
@@ -108,7 +110,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         at += 1;
     }
     let requests = encode_requests(&context, options.gets);
-    let mut done_counts = BTreeMap::<u64, Vec<usize>>::new();
+    let mut done_rates = BTreeMap::<u64, Vec<u128>>::new();
     for rate in (0..options.rounds).flat_map(|_| &options.rates) {
         let (began, cpu_before) = (Instant::now(), cpu_time(&cluster)?);
         let mut streams = JoinSet::new();
@@ -127,20 +129,20 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             answers.add(stream.context("a stream panicked")??);
         }
         let cpu = (cpu_time(&cluster)? - cpu_before).div_duration_f64(began.elapsed());
-        done_counts.entry(*rate).or_default().push(answers.done.len());
+        done_rates.entry(*rate).or_default().push(answers.rate(options.seconds));
         println!("{rate} a second: {}; the stores used {cpu:.2} cores", answers.describe(options.seconds));
     }
-    print_medians(done_counts, options.seconds);
+    print_medians(done_rates);
     Ok(())
 }
 
-fn print_medians(done_counts: BTreeMap<u64, Vec<usize>>, seconds: u64) {
-    let median = |(rate, mut counts): (u64, Vec<usize>)| {
-        counts.sort_unstable();
-        (rate, counts[counts.len() / 2] as u64 / seconds)
+fn print_medians(done_rates: BTreeMap<u64, Vec<u128>>) {
+    let median = |(rate, mut done): (u64, Vec<u128>)| {
+        done.sort_unstable();
+        (rate, done[done.len() / 2])
     };
-    let medians: Vec<_> = done_counts.into_iter().map(median).collect();
-    let best = medians.iter().map(|(_, done)| *done).fold(1, u64::max);
+    let medians: Vec<_> = done_rates.into_iter().map(median).collect();
+    let best = medians.iter().map(|(_, done)| *done).fold(1, u128::max);
     for (rate, done) in medians {
         println!("median at {rate}/s: {done}/s done in time, {} % of the best", 100 * done / best);
     }
@@ -187,7 +189,7 @@ impl Load {
                 let verdict = Verdict::of(&equal[0]);
                 for number in numbers.by_ref().take(equal.len()) {
                     let due = self.spacing * u32::try_from(number)?;
-                    answers.note(elapsed.saturating_sub(due), &verdict, self.patience);
+                    answers.note(due, elapsed, &verdict, self.patience);
                 }
             }
         }
@@ -238,10 +240,14 @@ impl Verdict {
 }
 
 impl Answers {
-    fn note(&mut self, after: Duration, verdict: &Verdict, patience: Duration) {
+    fn note(&mut self, due: Duration, elapsed: Duration, verdict: &Verdict, patience: Duration) {
+        let after = elapsed.saturating_sub(due);
         match verdict {
             Verdict::Done | Verdict::Busy if after > patience => {}
-            Verdict::Done => self.done.push(after),
+            Verdict::Done => {
+                self.done.push(after);
+                self.elapsed = elapsed;
+            }
             Verdict::Busy => self.busy.push(after),
             Verdict::Failed(error) => {
                 self.first_error.get_or_insert_with(|| error.clone());
@@ -253,11 +259,18 @@ impl Answers {
         self.done.extend(other.done);
         self.busy.extend(other.busy);
         self.late_count += other.late_count;
+        self.elapsed = self.elapsed.max(other.elapsed);
         self.first_error = self.first_error.take().or(other.first_error);
     }
 
+    /// Returns the requests per second that were done in time. The stores still empty their queues after the last request,
+    /// and that time counts.
+    fn rate(&self, seconds: u64) -> u128 {
+        self.done.len() as u128 * 1_000 / self.elapsed.max(Duration::from_secs(seconds)).as_millis()
+    }
+
     fn describe(self, seconds: u64) -> String {
-        let rate = self.done.len() as u64 / seconds;
+        let rate = self.rate(seconds);
         let (done, busy) =
             (self.done.into_iter().collect::<Figures>(), self.busy.into_iter().collect::<Figures>());
         let error = self.first_error.map(|error| format!(", first error {error}")).unwrap_or_default();
