@@ -89,7 +89,7 @@ impl Store {
     #[must_use]
     pub fn refusal_of_writes(&self, region_id: RegionId) -> Option<Error> {
         let crowding = self.inner.views.find(region_id)?.read(|state| state.crowding);
-        (crowding == Crowding::AllWrites).then(|| Error::late(WRITES_CROWDED))
+        (crowding == Crowding::ALL_WRITES).then(|| Error::late(WRITES_CROWDED))
     }
 
     /// Returns the error with which [`Store::read`] would now refuse every read of a region.
@@ -103,21 +103,19 @@ impl Store {
     /// Separates the writes of regions that cannot carry out all waiting writes in time. Most calls have writes of one
     /// region.
     fn partition_crowded(&self, mut proposals: Vec<Proposal>) -> (Vec<Responder<Outcome>>, Vec<Proposal>) {
-        let mut last = None;
-        let mut crowding_of = |id: RegionId| match last {
-            Some((last_id, crowding)) if last_id == id => crowding,
-            Some(_) | None => {
-                let crowding = self.inner.views.find(id).map_or(Crowding::None, |view| {
-                    view.update(|state| {
-                        state.was_used = true;
-                        state.crowding
-                    })
-                });
-                last.insert((id, crowding)).1
-            }
-        };
+        let mut crowdings = Vec::with_capacity(proposals.len());
+        for run in proposals.chunk_by(|one, other| one.context.region_id == other.context.region_id) {
+            let crowding = self.inner.views.find(run[0].context.region_id).map_or(Crowding::None, |view| {
+                view.update(|state| {
+                    state.was_used = true;
+                    state.crowding.arrive(run.len())
+                })
+            });
+            crowdings.extend(run.iter().map(|_| crowding));
+        }
+        let mut crowdings = crowdings.into_iter();
         let is_refused = |proposal: &mut Proposal| {
-            crowding_of(proposal.context.region_id).refuses(&proposal.request.command)
+            crowdings.next().is_some_and(|it| it.refuses(&proposal.request.command))
         };
         let crowded = proposals.extract_if(.., is_refused);
         (crowded.map(|proposal| proposal.responder).collect(), proposals)

@@ -29,6 +29,10 @@ pub(crate) const TURN_BYTES_MAX: usize = 4 << 20;
 /// ... and their number, where they are small.
 pub(crate) const TURN_WRITES_MAX: usize = 4_096;
 
+/// A leader proposes nothing while the writes that it has proposed and not applied fill this number of turns. With two, the
+/// stores write one turn while they apply the other.
+pub(crate) const TURNS_UNAPPLIED_MAX: usize = 2;
+
 /// The most bytes of a small write. As many of them as a turn may have fit into its bytes.
 pub(crate) const SMALL_WRITE_BYTES_MAX: usize = TURN_BYTES_MAX / TURN_WRITES_MAX;
 

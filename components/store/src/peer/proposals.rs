@@ -10,7 +10,7 @@ use types::{Entry, Index, Instant, LogCommand, Outcome, RegionId, Request, WallT
 
 use super::{
     Peer, Requests,
-    write_queue::{Crowding, QueuedWrite, WriteQueue},
+    write_queue::{Crowding, QueuedWrite, Turn, WriteQueue},
 };
 use crate::{
     Error, Result,
@@ -196,21 +196,28 @@ impl Peer {
             return;
         }
         self.sleep.note_request(now.monotonic);
-        let mut turn = queue.take_turn(now.monotonic, self.region_id).into_iter().peekable();
+        let turn = queue.take_turn(now.monotonic, self.region_id);
+        let (write_count, size_bytes) = (turn.len(), turn.iter().map(|write| write.size_bytes).sum());
+        let mut turn = turn.into_iter().peekable();
         let index_before = self.group.last().index;
         let part = usize::try_from(shared.ledger.limit_bytes() / LEDGER_PART).unwrap_or(usize::MAX);
         let joined_bytes_max = ENTRY_JOINED_BYTES_MAX.min(part);
         while let Some(first) = turn.next() {
             let joined = join(first, &mut turn, joined_bytes_max);
-            counts.request_count += joined.requests.len() as u64;
             self.propose(now, joined, &shared.session_life);
         }
         let last_index = self.group.last().index;
+        counts.request_count += write_count as u64;
         counts.entry_count += last_index.since(index_before);
         if let Some(Requests { proposals, .. }) = self.requests.as_deref_mut()
             && last_index > index_before
         {
-            proposals.waiting.on_proposed(last_index, now.monotonic);
+            proposals.waiting.on_proposed(Turn {
+                last_index,
+                proposed_at: now.monotonic,
+                write_count,
+                size_bytes,
+            });
         }
     }
 

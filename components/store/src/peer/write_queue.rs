@@ -4,8 +4,7 @@
 //! and the other clients should soon get a refusal. Four rules achieve this:
 //!
 //! - *Writes wait here, and not behind the log.* A write in the log has to be carried out, however late. So a leader
-//!   proposes nothing while its last proposals take long to be applied, and it proposes only a part of a long queue at
-//!   a time.
+//!   proposes only a part of a long queue at a time, and nothing while its unapplied proposals are many or old.
 //! - *The newest go first once the queue is slow.* If the oldest went first, each write would be proposed just before
 //!   its time is up, and clients with less patience would all be answered too late.
 //! - *Small writes pass large ones.* They hardly lengthen a turn, so a client with large values shuts out no other.
@@ -24,7 +23,7 @@ use crate::{
     ledger::Reservation,
     limits::{
         APPLY_SLOW_AFTER, QUEUE_SLOW_AFTER, QUEUE_TIME_MAX, SMALL_WRITE_BYTES_MAX, TURN_BYTES_MAX,
-        TURN_WRITES_MAX, WAITING_BYTES_MAX,
+        TURN_WRITES_MAX, TURNS_UNAPPLIED_MAX, WAITING_BYTES_MAX,
     },
     request::{Admitted, Proposal, Responder},
     waiting::{drop_request, is_awaited, refuse_late},
@@ -52,15 +51,28 @@ pub(crate) enum Crowding {
     #[default]
     None,
     LargeWrites,
-    AllWrites,
+    /// All writes after the next N. The store counts them where they arrive, because a busy raft worker would notice a
+    /// full queue only after thousands more.
+    WritesBeyond(u16),
 }
 
 impl Crowding {
+    pub(crate) const ALL_WRITES: Crowding = Crowding::WritesBeyond(0);
+
+    /// Counts writes that arrive together, and returns the crowding that applies to all of them.
+    pub(crate) fn arrive(&mut self, count: usize) -> Crowding {
+        let before = *self;
+        if let Crowding::WritesBeyond(room) = self {
+            *room = room.saturating_sub(u16::try_from(count).unwrap_or(u16::MAX));
+        }
+        before
+    }
+
     pub(crate) fn refuses(self, command: &Command) -> bool {
         match self {
             Crowding::None => false,
             Crowding::LargeWrites => kv::command::size_bytes(command) > SMALL_WRITE_BYTES_MAX,
-            Crowding::AllWrites => true,
+            Crowding::WritesBeyond(room) => room == 0,
         }
     }
 }
@@ -74,8 +86,16 @@ pub(super) struct WriteQueue {
     paused_at: Instant,
     /// Until this time the queue counts as slow, because it was recently crowded.
     crowded_until: Instant,
-    /// The last entry of each turn that is not applied yet, with the time of its proposal.
-    turns: VecDeque<(Index, Instant)>,
+    /// The turns that are not applied yet, the oldest first.
+    turns: VecDeque<Turn>,
+}
+
+/// Writes that were proposed together.
+pub(super) struct Turn {
+    pub(super) last_index: Index,
+    pub(super) proposed_at: Instant,
+    pub(super) write_count: usize,
+    pub(super) size_bytes: usize,
 }
 
 impl WriteQueue {
@@ -106,7 +126,7 @@ impl WriteQueue {
         }
     }
 
-    /// Returns the writes to refuse while the queue is slow and longer than one turn. With the newest first, the oldest
+    /// Returns the writes to refuse while the queue is slow, so that it holds no more than one turn. With the newest first, the oldest
     /// writes would then wait in vain, and refusing them late costs what others need.
     ///
     /// While an overload lasts, the length alone decides. Otherwise the queue would take every write for another
@@ -118,12 +138,13 @@ impl WriteQueue {
         if region_id == RegionId::PLACEMENT || !is_slow {
             return Crowding::None;
         }
-        let crowding = if self.writes.len() > TURN_WRITES_MAX {
-            Crowding::AllWrites
+        let room = TURN_WRITES_MAX.saturating_sub(self.writes.len());
+        let crowding = if room == 0 {
+            Crowding::ALL_WRITES
         } else if self.waiting_bytes > TURN_BYTES_MAX {
             Crowding::LargeWrites
         } else {
-            return Crowding::None;
+            return Crowding::WritesBeyond(u16::try_from(room).unwrap_or(u16::MAX));
         };
         self.crowded_until = now + QUEUE_TIME_MAX;
         crowding
@@ -145,16 +166,15 @@ impl WriteQueue {
         refuse_late(late, error);
     }
 
-    /// Takes the writes to propose next: none while earlier turns are slow to be applied.
+    /// Takes the writes to propose next: none while the applier is behind.
     pub(super) fn take_turn(&mut self, now: Instant, region_id: RegionId) -> Vec<QueuedWrite> {
-        let is_slow =
-            |since: Instant, after: Duration| region_id != RegionId::PLACEMENT && now.since(since) >= after;
-        if self.turns.front().is_some_and(|(_, proposed_at)| is_slow(*proposed_at, APPLY_SLOW_AFTER)) {
+        let is_exempt = region_id == RegionId::PLACEMENT;
+        if !is_exempt && self.is_applier_behind(now) {
             return Vec::new();
         }
         loop {
-            let is_queue_slow =
-                self.writes.front().is_some_and(|oldest| is_slow(oldest.arrived, QUEUE_SLOW_AFTER));
+            let is_slow = |oldest: &QueuedWrite| now.since(oldest.arrived) >= QUEUE_SLOW_AFTER;
+            let is_queue_slow = !is_exempt && self.writes.front().is_some_and(is_slow);
             let mut turn = self.take_part(is_queue_slow);
             let is_useless =
                 |write: &mut QueuedWrite| !is_awaited(&write.responder, write.patience, write.arrived, now);
@@ -163,6 +183,15 @@ impl WriteQueue {
                 return turn;
             }
         }
+    }
+
+    /// Returns whether the unapplied writes are old or many. Their age alone would not do: in that time a fast disk takes
+    /// more writes than the applier carries out in a second.
+    fn is_applier_behind(&self, now: Instant) -> bool {
+        let sum = |of: fn(&Turn) -> usize| self.turns.iter().map(of).sum::<usize>();
+        self.turns.front().is_some_and(|oldest| now.since(oldest.proposed_at) >= APPLY_SLOW_AFTER)
+            || sum(|turn| turn.write_count) >= TURNS_UNAPPLIED_MAX * TURN_WRITES_MAX
+            || sum(|turn| turn.size_bytes) >= TURNS_UNAPPLIED_MAX * TURN_BYTES_MAX
     }
 
     /// Takes as many of the newest or the oldest writes as may be proposed together. If only their bytes exceed a turn,
@@ -191,14 +220,13 @@ impl WriteQueue {
         Vec::from(part)
     }
 
-    /// Notes the last entry of a turn that was proposed.
-    pub(super) fn on_proposed(&mut self, last_index: Index, now: Instant) {
-        self.turns.push_back((last_index, now));
+    pub(super) fn on_proposed(&mut self, turn: Turn) {
+        self.turns.push_back(turn);
     }
 
     /// Notes that entries up to this one are applied.
     pub(super) fn on_applied(&mut self, index: Index) {
-        while self.turns.pop_front_if(|(last_index, _)| *last_index <= index).is_some() {}
+        while self.turns.pop_front_if(|turn| turn.last_index <= index).is_some() {}
     }
 
     /// Refuses every write: the leadership is lost.

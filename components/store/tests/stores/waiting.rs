@@ -19,6 +19,9 @@ use crate::{
     cluster::{Cluster, Pending},
 };
 
+/// The most writes that a region proposes at one time.
+const TURN_WRITES: usize = 4_096;
+
 /// A client that can disconnect.
 #[derive(Clone, Default)]
 struct Client {
@@ -141,7 +144,7 @@ fn a_write_that_waits_for_half_a_second_is_refused_and_one_in_the_log_is_not() {
 /// write would time out in the queue.
 #[test]
 fn a_write_of_a_crowded_region_is_refused_at_once() {
-    const MORE_THAN_A_TURN: usize = 4_097;
+    const MORE_THAN_A_TURN: usize = TURN_WRITES + 1;
     let mut cluster = Cluster::with_much_memory();
     let client = Client::default();
     cluster.hang(FIRST, "log-writer");
@@ -164,6 +167,45 @@ fn a_write_of_a_crowded_region_is_refused_at_once() {
     (0..MORE_THAN_A_TURN).for_each(|_| drop(client.put(&cluster, "b")));
     cluster.settle();
     assert!(is_refused_at_once(&mut cluster), "the overload goes on, so the next burst has no grace");
+}
+
+/// The raft worker of an overloaded store runs seldom. Writes that the store took meanwhile would time out in the queue.
+#[test]
+fn a_slow_queue_fills_up_to_one_turn_while_its_worker_does_not_run() {
+    let mut cluster = Cluster::with_much_memory();
+    let client = Client::default();
+    cluster.hang(FIRST, "log-writer");
+    for _ in 0..3 {
+        client.put(&cluster, "a");
+        cluster.advance(Duration::from_millis(100));
+    }
+    cluster.hang(FIRST, "raft-0");
+    let writes: Vec<_> = (0..2 * TURN_WRITES).map(|_| client.put(&cluster, "b")).collect();
+    let taken_count =
+        writes.iter().filter(|write| write.lock().expect("no test panics here").is_none()).count();
+    assert_eq!(taken_count, TURN_WRITES - 2, "two writes waited already");
+    assert!(writes[taken_count..].iter().all(|write| is_busy(write)));
+}
+
+#[test]
+fn a_leader_proposes_at_most_two_turns_ahead_of_its_applier() {
+    for (turn_count, value_bytes) in [(TURN_WRITES, 1), (1, 4 << 20)] {
+        let mut cluster = Cluster::with_much_memory();
+        let client = Client::default();
+        let put = Command::Put(Pair { value: vec![7; value_bytes].into(), ..pair("a") });
+        cluster.hang(FIRST, "apply-0");
+        let turns = [(); 3].map(|()| {
+            let turn: Vec<_> = (0..turn_count).map(|_| client.write(&cluster, put.clone())).collect();
+            cluster.settle();
+            turn
+        });
+        assert!(turns[2].iter().all(|write| write.lock().expect("no test panics here").is_none()));
+        cluster.advance(Duration::from_millis(500));
+        assert!(turns[2].iter().all(|write| is_busy(write)), "the third turn is not in the log");
+        cluster.resume(FIRST, "apply-0");
+        cluster.settle();
+        turns[..2].iter().flatten().for_each(|write| assert_eq!(answer_of(write), Ok(Outcome::Done)));
+    }
 }
 
 #[test]

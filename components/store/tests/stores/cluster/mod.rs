@@ -108,7 +108,7 @@ impl Cluster {
 
     /// Starts one store with memory for thousands of writes.
     pub(crate) fn with_much_memory() -> Cluster {
-        Cluster { memory_limit_bytes: 16 * LEDGER_BYTES, ..Cluster::empty() }.with_started(1)
+        Cluster { memory_limit_bytes: 64 * LEDGER_BYTES, ..Cluster::empty() }.with_started(1)
     }
 
     fn with_started(self, count: u64) -> Cluster {
