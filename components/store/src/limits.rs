@@ -18,8 +18,8 @@ pub(crate) const QUEUE_TIME_MAX: Duration = Duration::from_millis(500);
 /// sooner.
 pub(crate) const QUEUE_SLOW_AFTER: Duration = Duration::from_millis(100);
 
-/// A leader proposes nothing while an entry that it proposed longer ago is not applied. Stores on different continents
-/// agree in less time.
+/// The age of an unapplied entry from which its leader holds further writes back. Stores on different continents agree in
+/// less time.
 pub(crate) const APPLY_SLOW_AFTER: Duration = Duration::from_millis(300);
 
 /// Bytes of writes that a region proposes at one time: a disk writes them, and a store applies them, in tens of
@@ -28,10 +28,6 @@ pub(crate) const TURN_BYTES_MAX: usize = 4 << 20;
 
 /// ... and their number, where they are small.
 pub(crate) const TURN_WRITES_MAX: usize = 4_096;
-
-/// A leader proposes nothing while the writes that it has proposed and not applied fill this number of turns. With two, the
-/// stores write one turn while they apply the other.
-pub(crate) const TURNS_UNAPPLIED_MAX: usize = 2;
 
 /// The most bytes of a small write. As many of them as a turn may have fit into its bytes.
 pub(crate) const SMALL_WRITE_BYTES_MAX: usize = TURN_BYTES_MAX / TURN_WRITES_MAX;

@@ -4,7 +4,7 @@
 //! and the other clients should soon get a refusal. Four rules achieve this:
 //!
 //! - *Writes wait here, and not behind the log.* A write in the log has to be carried out, however late. So a leader
-//!   proposes only a part of a long queue at a time, and nothing while its unapplied proposals are many or old.
+//!   proposes only a part of a long queue at a time, and holds writes back while its unapplied ones are many or old.
 //! - *The newest go first once the queue is slow.* If the oldest went first, each write would be proposed just before
 //!   its time is up, and clients with less patience would all be answered too late.
 //! - *Small writes pass large ones.* They hardly lengthen a turn, so a client with large values shuts out no other.
@@ -23,7 +23,7 @@ use crate::{
     ledger::Reservation,
     limits::{
         APPLY_SLOW_AFTER, QUEUE_SLOW_AFTER, QUEUE_TIME_MAX, SMALL_WRITE_BYTES_MAX, TURN_BYTES_MAX,
-        TURN_WRITES_MAX, TURNS_UNAPPLIED_MAX, WAITING_BYTES_MAX,
+        TURN_WRITES_MAX, WAITING_BYTES_MAX,
     },
     request::{Admitted, Proposal, Responder},
     waiting::{drop_request, is_awaited, refuse_late},
@@ -98,6 +98,17 @@ pub(super) struct Turn {
     pub(super) size_bytes: usize,
 }
 
+/// The writes that a leader has proposed and not applied, as a bound on its next turn.
+#[derive(Clone, Copy)]
+enum Backlog {
+    /// Any writes may follow.
+    Short,
+    /// The writes are few, but their bytes exceed a turn. Only small writes may follow.
+    Large,
+    /// The writes are many or old. None may follow.
+    Long,
+}
+
 impl WriteQueue {
     pub(super) fn is_empty(&self) -> bool {
         self.writes.is_empty()
@@ -126,8 +137,8 @@ impl WriteQueue {
         }
     }
 
-    /// Returns the writes to refuse while the queue is slow, so that it holds no more than one turn. With the newest first, the oldest
-    /// writes would then wait in vain, and refusing them late costs what others need.
+    /// Returns the writes to refuse while the queue is slow, so that it holds no more than one turn. With the newest
+    /// first, further writes would let the oldest wait in vain, and refusing them late costs what others need.
     ///
     /// While an overload lasts, the length alone decides. Otherwise the queue would take every write for another
     /// [`QUEUE_SLOW_AFTER`] each time that it has drained.
@@ -166,39 +177,50 @@ impl WriteQueue {
         refuse_late(late, error);
     }
 
-    /// Takes the writes to propose next: none while the applier is behind.
+    /// Takes the writes to propose next, as far as the unapplied ones allow.
     pub(super) fn take_turn(&mut self, now: Instant, region_id: RegionId) -> Vec<QueuedWrite> {
         let is_exempt = region_id == RegionId::PLACEMENT;
-        if !is_exempt && self.is_applier_behind(now) {
-            return Vec::new();
-        }
+        let backlog = if is_exempt { Backlog::Short } else { self.judge_backlog(now) };
         loop {
             let is_slow = |oldest: &QueuedWrite| now.since(oldest.arrived) >= QUEUE_SLOW_AFTER;
-            let is_queue_slow = !is_exempt && self.writes.front().is_some_and(is_slow);
-            let mut turn = self.take_part(is_queue_slow);
+            let mut turn = match backlog {
+                Backlog::Short => self.take_part(!is_exempt && self.writes.front().is_some_and(is_slow)),
+                Backlog::Large if self.writes.len() <= TURN_WRITES_MAX => self.take_small(),
+                Backlog::Large | Backlog::Long => Vec::new(),
+            };
+            if turn.is_empty() {
+                return turn;
+            }
+            self.waiting_bytes -= turn.iter().map(|write| write.size_bytes).sum::<usize>();
             let is_useless =
                 |write: &mut QueuedWrite| !is_awaited(&write.responder, write.patience, write.arrived, now);
             turn.extract_if(.., is_useless).for_each(|write| drop_request(write.responder));
-            if !turn.is_empty() || self.writes.is_empty() {
+            if !turn.is_empty() {
                 return turn;
             }
         }
     }
 
-    /// Returns whether the unapplied writes are old or many. Their age alone would not do: in that time a fast disk takes
-    /// more writes than the applier carries out in a second.
-    fn is_applier_behind(&self, now: Instant) -> bool {
+    /// Judges the unapplied writes. A second turn may follow a first one, so that the stores write one while they apply the
+    /// other. Age alone would be no bound: in that time a fast disk takes more than an applier carries out in a second.
+    fn judge_backlog(&self, now: Instant) -> Backlog {
         let sum = |of: fn(&Turn) -> usize| self.turns.iter().map(of).sum::<usize>();
-        self.turns.front().is_some_and(|oldest| now.since(oldest.proposed_at) >= APPLY_SLOW_AFTER)
-            || sum(|turn| turn.write_count) >= TURNS_UNAPPLIED_MAX * TURN_WRITES_MAX
-            || sum(|turn| turn.size_bytes) >= TURNS_UNAPPLIED_MAX * TURN_BYTES_MAX
+        if sum(|turn| turn.write_count) > TURN_WRITES_MAX {
+            Backlog::Long
+        } else if sum(|turn| turn.size_bytes) > TURN_BYTES_MAX {
+            Backlog::Large
+        } else if self.turns.front().is_some_and(|oldest| now.since(oldest.proposed_at) >= APPLY_SLOW_AFTER) {
+            Backlog::Long
+        } else {
+            Backlog::Short
+        }
     }
 
     /// Takes as many of the newest or the oldest writes as may be proposed together. If only their bytes exceed a turn,
     /// it takes all small writes too.
     fn take_part(&mut self, is_newest: bool) -> Vec<QueuedWrite> {
         let are_few = self.writes.len() <= TURN_WRITES_MAX;
-        let mut part = if are_few && self.waiting_bytes <= TURN_BYTES_MAX {
+        let mut part = Vec::from(if are_few && self.waiting_bytes <= TURN_BYTES_MAX {
             std::mem::take(&mut self.writes)
         } else if is_newest {
             let count = count_of_turn(self.writes.iter().rev());
@@ -206,18 +228,21 @@ impl WriteQueue {
         } else {
             let rest = self.writes.split_off(count_of_turn(self.writes.iter()));
             std::mem::replace(&mut self.writes, rest)
-        };
-        if are_few && self.writes.iter().any(QueuedWrite::is_small) {
-            for write in std::mem::take(&mut self.writes) {
-                if write.is_small() {
-                    part.push_back(write);
-                } else {
-                    self.writes.push_back(write);
-                }
-            }
+        });
+        if are_few {
+            part.append(&mut self.take_small());
         }
-        self.waiting_bytes -= part.iter().map(|write| write.size_bytes).sum::<usize>();
-        Vec::from(part)
+        part
+    }
+
+    fn take_small(&mut self) -> Vec<QueuedWrite> {
+        if !self.writes.iter().any(QueuedWrite::is_small) {
+            return Vec::new();
+        }
+        let mut large = Vec::from(std::mem::take(&mut self.writes));
+        let small = large.extract_if(.., |write| write.is_small()).collect();
+        self.writes = large.into();
+        small
     }
 
     pub(super) fn on_proposed(&mut self, turn: Turn) {

@@ -189,7 +189,7 @@ fn a_slow_queue_fills_up_to_one_turn_while_its_worker_does_not_run() {
 
 #[test]
 fn a_leader_proposes_at_most_two_turns_ahead_of_its_applier() {
-    for (turn_count, value_bytes) in [(TURN_WRITES, 1), (1, 4 << 20)] {
+    for (turn_count, value_bytes) in [(TURN_WRITES, 1), (1, 3 << 20)] {
         let mut cluster = Cluster::with_much_memory();
         let client = Client::default();
         let put = Command::Put(Pair { value: vec![7; value_bytes].into(), ..pair("a") });
@@ -206,6 +206,22 @@ fn a_leader_proposes_at_most_two_turns_ahead_of_its_applier() {
         cluster.settle();
         turns[..2].iter().flatten().for_each(|write| assert_eq!(answer_of(write), Ok(Outcome::Done)));
     }
+}
+
+#[test]
+fn a_small_write_follows_large_ones_that_are_slow_to_be_applied() {
+    let mut cluster = Cluster::with_much_memory();
+    let client = Client::default();
+    cluster.hang(FIRST, "apply-0");
+    let large = Command::Put(Pair { value: vec![7; 5 << 20].into(), ..pair("a") });
+    let [_, second] = [(); 2].map(|()| client.write(&cluster, large.clone()));
+    cluster.advance(Duration::from_millis(400));
+    let small = client.put(&cluster, "b");
+    cluster.advance(Duration::from_millis(500));
+    cluster.resume(FIRST, "apply-0");
+    cluster.settle();
+    assert!(is_busy(&second));
+    assert_eq!(answer_of(&small), Ok(Outcome::Done));
 }
 
 #[test]
