@@ -4,6 +4,9 @@
 //! Requests leave at a fixed rate, whatever the answers are, and none is sent twice. Each gets one result: done, busy,
 //! or late.
 //!
+//! The speed of a virtual machine changes within minutes. So each round first runs at about the highest rate at which no
+//! request is refused, and then at multiples of the rate that this run has sustained.
+//!
 //! The generator shares the machine with the stores. So it encodes each request once, and decodes equal answers once.
 
 use std::{
@@ -13,7 +16,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use clap::Args;
 use futures::{StreamExt, stream};
@@ -43,11 +46,14 @@ const VALUE_BYTES: usize = 256;
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Requests per second, with one run for each rate.
-    #[arg(long, value_delimiter = ',', default_values_t = [20_000, 40_000, 80_000, 200_000])]
-    rates: Vec<u64>,
-    /// The number of times that the rates take turns. The medians of many short runs depend less on a machine's drift.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    /// A first guess of the requests per second that the stores sustain.
+    #[arg(long, default_value_t = 30_000, value_parser = clap::value_parser!(u64).range(1..))]
+    rate: u64,
+    /// Multiples of the sustained rate, with one run for each in every round.
+    #[arg(long, value_delimiter = ',', default_values_t = [2, 5], value_parser = clap::value_parser!(u64).range(2..))]
+    times: Vec<u64>,
+    /// Number of rounds. Many short runs depend less on a machine's drift.
+    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
     /// Length of each run in seconds.
     #[arg(long, default_value_t = 5)]
@@ -61,6 +67,13 @@ pub(crate) struct Options {
     /// Number of connections, with one stream each.
     #[arg(long, default_value_t = 8)]
     streams: u64,
+}
+
+/// The store that leads the region, and a request for each key.
+struct Target {
+    cluster: Cluster,
+    at: usize,
+    requests: Arc<[Bytes]>,
 }
 
 /// The requests of one stream.
@@ -109,42 +122,61 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     while cluster.store_id(at).await? != leader {
         at += 1;
     }
-    let requests = encode_requests(&context, options.gets);
-    let mut done_rates = BTreeMap::<u64, Vec<u128>>::new();
-    for rate in (0..options.rounds).flat_map(|_| &options.rates) {
-        let (began, cpu_before) = (Instant::now(), cpu_time(&cluster)?);
+    let target = Target { cluster, at, requests: encode_requests(&context, options.gets) };
+    let mut done_rates = BTreeMap::<u64, Vec<u64>>::new();
+    let (mut guess, mut multiples) = (options.rate, options.times.clone());
+    for _ in 0..options.rounds {
+        let answers = target.load(guess, options).await?;
+        let sustained = answers.rate(options.seconds);
+        ensure!(sustained > 0, "the stores carry out no request in time");
+        guess = if answers.busy.is_empty() { guess + guess / 10 } else { sustained - sustained / 20 };
+        done_rates.entry(1).or_default().push(sustained);
+        // A run leaves flushes and compactions to the next one, so no multiple may always come last.
+        multiples.reverse();
+        for times in &multiples {
+            let answers = target.load(times * sustained, options).await?;
+            done_rates.entry(*times).or_default().push(answers.rate(options.seconds));
+        }
+    }
+    print_means(&done_rates);
+    Ok(())
+}
+
+impl Target {
+    /// Sends requests at a rate, and prints their results.
+    async fn load(&self, rate: u64, options: &Options) -> Result<Answers> {
+        let (began, cpu_before) = (Instant::now(), cpu_time(&self.cluster)?);
         let mut streams = JoinSet::new();
         for seed in 0..options.streams {
             let load = Load {
-                requests: Arc::clone(&requests),
-                spacing: Duration::from_secs(options.streams).div_f64(*rate as f64),
+                requests: Arc::clone(&self.requests),
+                spacing: Duration::from_secs(options.streams).div_f64(rate as f64),
                 count: rate * options.seconds / options.streams,
                 patience: Duration::from_millis(options.patience_ms),
                 seed,
             };
-            streams.spawn(load.run(cluster.channel(at).await?));
+            streams.spawn(load.run(self.cluster.channel(self.at).await?));
         }
         let mut answers = Answers::default();
         while let Some(stream) = streams.join_next().await {
             answers.add(stream.context("a stream panicked")??);
         }
-        let cpu = (cpu_time(&cluster)? - cpu_before).div_duration_f64(began.elapsed());
-        done_rates.entry(*rate).or_default().push(answers.rate(options.seconds));
+        let cpu = (cpu_time(&self.cluster)? - cpu_before).div_duration_f64(began.elapsed());
         println!("{rate} a second: {}; the stores used {cpu:.2} cores", answers.describe(options.seconds));
+        Ok(answers)
     }
-    print_medians(done_rates);
-    Ok(())
 }
 
-fn print_medians(done_rates: BTreeMap<u64, Vec<u128>>) {
-    let median = |(rate, mut done): (u64, Vec<u128>)| {
-        done.sort_unstable();
-        (rate, done[done.len() / 2])
-    };
-    let medians: Vec<_> = done_rates.into_iter().map(median).collect();
-    let best = medians.iter().map(|(_, done)| *done).fold(1, u128::max);
-    for (rate, done) in medians {
-        println!("median at {rate}/s: {done}/s done in time, {} % of the best", 100 * done / best);
+/// Prints means and not medians, because the runs that pay for a compaction count too.
+fn print_means(done_rates: &BTreeMap<u64, Vec<u64>>) {
+    let mean = |rates: &Vec<u64>| rates.iter().sum::<u64>() / rates.len() as u64;
+    let best = done_rates.values().map(mean).fold(1, u64::max);
+    for (times, rates) in done_rates {
+        let done = mean(rates);
+        println!(
+            "{times} times the sustained rate: {done}/s done in time, {} % of the best",
+            100 * done / best
+        );
     }
 }
 
@@ -265,15 +297,17 @@ impl Answers {
 
     /// Returns the requests per second that were done in time. The stores still empty their queues after the last request,
     /// and that time counts.
-    fn rate(&self, seconds: u64) -> u128 {
-        self.done.len() as u128 * 1_000 / self.elapsed.max(Duration::from_secs(seconds)).as_millis()
+    fn rate(&self, seconds: u64) -> u64 {
+        let millis = self.elapsed.max(Duration::from_secs(seconds)).as_millis();
+        self.done.len() as u64 * 1_000 / u64::try_from(millis).unwrap_or(u64::MAX)
     }
 
-    fn describe(self, seconds: u64) -> String {
+    fn describe(&self, seconds: u64) -> String {
         let rate = self.rate(seconds);
         let (done, busy) =
-            (self.done.into_iter().collect::<Figures>(), self.busy.into_iter().collect::<Figures>());
-        let error = self.first_error.map(|error| format!(", first error {error}")).unwrap_or_default();
+            (self.done.iter().copied().collect::<Figures>(), self.busy.iter().copied().collect::<Figures>());
+        let error =
+            self.first_error.as_ref().map(|error| format!(", first error {error}")).unwrap_or_default();
         format!("{rate} done in time ({done}), busy ({busy}), {} late{error}", self.late_count)
     }
 }
