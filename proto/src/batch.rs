@@ -21,6 +21,9 @@ use crate::{
 /// The most requests in one message: more would not fit into memory once they are decoded.
 const REQUESTS_MAX: usize = REQUEST_ITEMS_BYTES_MAX / size_of::<Request>();
 
+/// The most requests that stock clients put into one message.
+const REQUESTS_USUAL: usize = 128;
+
 /// A `BatchCommandsRequest` whose requests are not decoded.
 #[derive(Debug)]
 pub struct Requests {
@@ -63,7 +66,8 @@ impl Requests {
         fn push<T>(items: &mut Vec<T>, item: T) -> Result<(), Excessive> {
             (items.len() < REQUESTS_MAX).then(|| items.push(item)).ok_or(Excessive)
         }
-        let (mut rest, mut places, mut ids) = (&message[..], Vec::new(), Vec::new());
+        let (mut places, mut ids) = (Vec::with_capacity(REQUESTS_USUAL), Vec::with_capacity(REQUESTS_USUAL));
+        let mut rest = &message[..];
         while !rest.is_empty() {
             match next_field(&mut rest).ok_or(Unreadable::Malformed)? {
                 (1, Value::Bytes(request)) => {

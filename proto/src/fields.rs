@@ -8,6 +8,7 @@ pub(crate) enum Value<'a> {
 }
 
 /// Takes the next field from a message. Returns `None` at the end, or if the message is malformed.
+#[inline]
 pub(crate) fn next_field<'a>(message: &mut &'a [u8]) -> Option<(u32, Value<'a>)> {
     let key = take_number(message)?;
     let number = u32::try_from(key >> 3).ok()?;
@@ -32,6 +33,7 @@ fn take<'a>(message: &mut &'a [u8], len: usize) -> Option<&'a [u8]> {
     Some(taken)
 }
 
+#[inline]
 pub(crate) fn take_number(message: &mut &[u8]) -> Option<u64> {
     let mut number = 0;
     for at in 0..10 {

@@ -35,8 +35,9 @@ use crate::{
     waiting::refuse_late,
 };
 
-const WRITES_CROWDED: &str = "more writes wait than the region takes in time";
-const READS_CROWDED: &str = "more reads wait than the store answers in time";
+// These texts are short, because an overloaded store sends each of them twice with most of its answers.
+const WRITES_CROWDED: &str = "too many writes wait";
+const READS_CROWDED: &str = "too many reads wait";
 
 /// A running store. Clones share it.
 #[derive(Clone)]
