@@ -96,16 +96,31 @@ fn log_len(cluster: &Cluster, at: usize) -> Result<u64> {
     Ok(len)
 }
 
+/// Waits until no log has grown for longer than a store takes to report to placement. Returns their lengths.
+async fn quiet_log_lens(cluster: &Cluster) -> Result<Vec<u64>> {
+    let lens = || (0..3).map(|at| log_len(cluster, at)).collect::<Result<Vec<_>>>();
+    eventually("the logs to rest", PATIENCE, async || {
+        let before = lens()?;
+        tokio::time::sleep(Duration::from_millis(1_500)).await;
+        ensure!(lens()? == before, "a log has grown");
+        Ok(())
+    })
+    .await?;
+    lens()
+}
+
 /// A file system may know the new length of the log before it has stored the blocks. The written bytes are zeros, too,
 /// so that a block does not show whether it was stored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_write_whose_last_blocks_read_as_zeros_keeps_no_store_from_starting() -> Result<()> {
     const VALUE_LEN: usize = 200_000;
     let mut cluster = start().await?;
+    cluster.set_balancing(false).await?;
     let client = cluster.client().await?;
     for round in 0..3_u8 {
         client.put("acknowledged", vec![round]).await?;
-        let before = (0..3).map(|at| log_len(&cluster, at)).collect::<Result<Vec<_>>>()?;
+        // Placement writes after each restart. If its sync hung first, the put would never reach a file.
+        let before = quiet_log_lens(&cluster).await?;
         for at in 0..3 {
             cluster.set_fsync(at, Fsync::Hangs).await?;
         }
