@@ -62,6 +62,19 @@ impl Default for Options {
     }
 }
 
+impl Options {
+    /// Returns the options of stores that should stay within 512 MiB. `memory_limit` bounds the part that clients can use.
+    #[must_use]
+    pub fn with_little_memory() -> Options {
+        let configuration = "memory_limit = \"256MiB\"
+block_cache_size = \"64MiB\"
+log_memtable_size = \"16MiB\"
+kv_memtable_size = \"16MiB\"
+";
+        Options { configuration: configuration.to_owned(), ..Options::default() }
+    }
+}
+
 /// A running cluster. Dropping it ends its processes and removes its directory.
 pub struct Cluster {
     stores: Vec<Store>,

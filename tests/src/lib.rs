@@ -9,6 +9,8 @@
 //! No test sleeps for a guessed time. Instead it polls for a condition, with a deadline.
 
 #[cfg(feature = "processes")]
+mod bystander;
+#[cfg(feature = "processes")]
 mod cluster;
 #[cfg(feature = "processes")]
 mod load;
@@ -25,6 +27,8 @@ mod wire;
 #[cfg(feature = "processes")]
 mod wires;
 
+#[cfg(feature = "processes")]
+pub use bystander::{Bystander, Waits};
 #[cfg(feature = "processes")]
 pub use cluster::{Cluster, Options, binary, eventually, free_address};
 #[cfg(feature = "processes")]

@@ -24,9 +24,12 @@ impl Cluster {
         self.status_bytes(at, "RssAnon:")
     }
 
-    /// Returns the most memory that a store's process has ever had, in bytes. The pages of the program count too.
-    pub fn peak_memory_bytes(&self, at: usize) -> Result<u64> {
-        self.status_bytes(at, "VmHWM:")
+    /// Returns the most memory that any store's process has ever had, in bytes. The pages of the program count too. Fails if
+    /// a store has ended.
+    pub fn peak_memory_bytes(&self) -> Result<u64> {
+        (0..self.addresses().len()).try_fold(0, |peak, at| {
+            Ok(self.status_bytes(at, "VmHWM:").with_context(|| format!("store {at} has ended"))?.max(peak))
+        })
     }
 
     fn status_bytes(&self, at: usize, name: &'static str) -> Result<u64> {

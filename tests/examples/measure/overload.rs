@@ -2,7 +2,7 @@
 //! other clients get the answer "busy".
 //!
 //! Requests leave at a fixed rate, whatever the answers are, and none is sent twice. Each gets one result: done, busy,
-//! or late.
+//! or late. A second client makes 50 small requests per second in the same region, and retries when it is told "busy".
 //!
 //! The speed of a virtual machine changes within minutes. So each round first runs at about the highest rate at which no
 //! request is refused, and then at multiples of the rate that this run has sustained.
@@ -28,7 +28,7 @@ use proto::{
         batch_commands_response::{Response, response::Cmd as Reply},
     },
 };
-use tests::{Cluster, EncodedBatch, streamed};
+use tests::{Bystander, Cluster, EncodedBatch, streamed};
 use tokio::{
     task::JoinSet,
     time::{interval, timeout_at},
@@ -67,6 +67,9 @@ pub(crate) struct Options {
     /// Number of connections, with one stream each.
     #[arg(long, default_value_t = 8)]
     streams: u64,
+    /// Give each store a `memory_limit` of 256 MiB, and small caches and memtables.
+    #[arg(long)]
+    little_memory: bool,
 }
 
 /// The store that leads the region, and a request for each key.
@@ -105,7 +108,9 @@ struct Answers {
 }
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    let cluster = Cluster::start(tests::Options::default()).await?;
+    let stores =
+        if options.little_memory { tests::Options::with_little_memory() } else { tests::Options::default() };
+    let cluster = Cluster::start(stores).await?;
     cluster.settle(3).await?;
     let client = cluster.client().await?;
     for first in (0..KEYS).step_by(1_000) {
@@ -139,12 +144,14 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         }
     }
     print_means(&done_rates);
+    println!("peak memory of a store: {} MiB", target.cluster.peak_memory_bytes()? >> 20);
     Ok(())
 }
 
 impl Target {
     /// Sends requests at a rate, and prints their results.
     async fn load(&self, rate: u64, options: &Options) -> Result<Answers> {
+        let bystander = Bystander::start(&self.cluster).await?;
         let (began, cpu_before) = (Instant::now(), cpu_time(&self.cluster)?);
         let mut streams = JoinSet::new();
         for seed in 0..options.streams {
@@ -162,7 +169,8 @@ impl Target {
             answers.add(stream.context("a stream panicked")??);
         }
         let cpu = (cpu_time(&self.cluster)? - cpu_before).div_duration_f64(began.elapsed());
-        println!("{rate} a second: {}; the stores used {cpu:.2} cores", answers.describe(options.seconds));
+        let (results, waits) = (answers.describe(options.seconds), bystander.stop().await?);
+        println!("{rate} a second: {results}; the stores used {cpu:.2} cores; {waits}");
         Ok(answers)
     }
 }

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use tests::{Cluster, Options, eventually};
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 
-use crate::watch::{CONFIGURATION, Watch, small_stores};
+use crate::watch::{Watch, small_stores};
 
 /// More connections than fit into a limit of 1,024 files.
 const CONNECTIONS: usize = 1_100;
@@ -19,9 +19,7 @@ const CLOSED_WITHIN: Duration = Duration::from_secs(40);
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_connections_leave_a_store_its_files() -> Result<()> {
     let launcher = ["sh", "-c", "ulimit -n 1024 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
-    let configuration = CONFIGURATION.to_owned();
-    let options = Options { launcher, configuration, ..Options::default() };
-    let cluster = Cluster::start(options).await?;
+    let cluster = Cluster::start(Options { launcher, ..Options::with_little_memory() }).await?;
     let leader = cluster.leader().await?;
     let address = cluster.addresses()[leader].clone();
     let watch = Watch::start(&cluster).await?;
