@@ -85,20 +85,24 @@ impl Store {
         }
     }
 
-    /// Returns the error with which [`Store::submit`] would now refuse every write to a region, because it is crowded.
-    /// The caller can then refuse such writes before it decodes them.
+    /// Returns the error with which [`Store::submit`] would now refuse every write to a crowded region, unless its client
+    /// is modest. The caller can then refuse such writes before it decodes them.
     #[must_use]
     pub fn refusal_of_writes(&self, region_id: RegionId) -> Option<Error> {
         let crowding = self.inner.views.find(region_id)?.read(|state| state.crowding);
         (crowding == Crowding::ALL_WRITES).then(|| Error::late(WRITES_CROWDED))
     }
 
-    /// Returns the error with which [`Store::read`] would now refuse every read of a region.
+    /// Returns the error with which [`Store::read`] would now refuse every read of a region, unless its client is modest.
     #[must_use]
     pub fn refusal_of_reads(&self, region_id: RegionId) -> Option<Error> {
+        self.are_reads_crowded(region_id).then(|| Error::late(READS_CROWDED))
+    }
+
+    fn are_reads_crowded(&self, region_id: RegionId) -> bool {
         let router = &self.inner.router;
-        let is_crowded = router.is_read_crowded[router.read_at(region_id)].load(Ordering::Relaxed);
-        (is_crowded && region_id != RegionId::PLACEMENT).then(|| Error::late(READS_CROWDED))
+        region_id != RegionId::PLACEMENT
+            && router.is_read_crowded[router.read_at(region_id)].load(Ordering::Relaxed)
     }
 
     /// Separates the writes of regions that cannot carry out all waiting writes in time. Most calls have writes of one
@@ -115,9 +119,7 @@ impl Store {
             crowdings.extend(run.iter().map(|_| crowding));
         }
         let mut crowdings = crowdings.into_iter();
-        let is_refused = |proposal: &mut Proposal| {
-            crowdings.next().is_some_and(|it| it.refuses(&proposal.request.command))
-        };
+        let is_refused = |proposal: &mut Proposal| crowdings.next().is_some_and(|it| it.refuses(proposal));
         let crowded = proposals.extract_if(.., is_refused);
         (crowded.map(|proposal| proposal.responder).collect(), proposals)
     }
@@ -137,15 +139,17 @@ impl Store {
     }
 
     /// Answers reads, linearizably: under the lease where it holds, else by read index.
-    pub fn read(&self, reads: Vec<ReadRequest>) {
+    pub fn read(&self, mut reads: Vec<ReadRequest>) {
         let router = &self.inner.router;
         let arrived = self.inner.clock.monotonic();
-        for (at, mut reads) in Router::by_worker(router.read.len(), reads, |read| read.context.region_id) {
-            if router.is_read_crowded[at].load(Ordering::Relaxed) {
-                let error = Error::late(READS_CROWDED);
-                let of_clients = |read: &mut ReadRequest| read.context.region_id != RegionId::PLACEMENT;
-                refuse_late(reads.extract_if(.., of_clients).map(|read| read.responder), &error);
-            }
+        let is_refused = |read: &mut ReadRequest| {
+            !read.context.is_modest && self.are_reads_crowded(read.context.region_id)
+        };
+        let crowded: Vec<_> = reads.extract_if(.., is_refused).map(|read| read.responder).collect();
+        if !crowded.is_empty() {
+            refuse_late(crowded, &Error::late(READS_CROWDED));
+        }
+        for (at, reads) in Router::by_worker(router.read.len(), reads, |read| read.context.region_id) {
             if reads.iter().all(|read| matches!(read.query, Query::Get { .. })) {
                 router.read[at].send_or_run(reads.len(), ReadMail::Read { reads, arrived });
             } else {

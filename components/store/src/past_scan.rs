@@ -263,15 +263,8 @@ mod tests {
     }
 
     fn begin(scan: Scan, refusal: Error) -> Result<PastScan> {
-        let context = RequestContext {
-            region_id: RegionId(2),
-            peer: None,
-            epoch: Some(Epoch::FIRST),
-            term: None,
-            replica_read: None,
-            patience: None,
-            wants_token: false,
-        };
+        let context =
+            RequestContext { region_id: RegionId(2), epoch: Some(Epoch::FIRST), ..RequestContext::default() };
         PastScan::new(Instant::ZERO, &context, scan, refusal)
     }
 

@@ -1,4 +1,4 @@
-//! The memory of one connection's requests and answers on their way.
+//! The memory of one connection's requests and answers on their way, and the number of its pending requests.
 //!
 //! Each connection may use a little memory without a reservation, so that small requests pass whatever others do. It reserves more in
 //! the store's ledger, and only a part of that.
@@ -16,6 +16,9 @@ const OWN_BYTES_MAX: usize = 256 << 10;
 /// The part of the ledger's limit that one connection may reserve. A single request or answer may take more.
 const LEDGER_PART: u64 = 8;
 
+/// The most pending requests of a modest client, which passes a crowd. Even 1,000 such clients fill only one turn of a region.
+const MODEST_PENDING_MAX: usize = 4;
+
 /// The store's ledger, once the store runs. Before that, requests are small.
 pub(crate) type LedgerSlot = Arc<OnceLock<Arc<Ledger>>>;
 
@@ -24,6 +27,13 @@ pub(crate) struct ConnectionMemory {
     ledger: LedgerSlot,
     own_bytes: AtomicUsize,
     reserved_bytes: AtomicU64,
+    pending_count: AtomicUsize,
+}
+
+/// The requests of one call or stream that have no answer yet. They count for their connection until this is dropped.
+pub(crate) struct PendingRequests {
+    memory: Arc<ConnectionMemory>,
+    count: AtomicUsize,
 }
 
 /// The bytes that a request or an answer holds. Dropping this releases them.
@@ -37,11 +47,18 @@ pub(crate) struct HeldBytes {
 impl ConnectionMemory {
     pub(super) fn new(ledger: LedgerSlot) -> Arc<ConnectionMemory> {
         let (own_bytes, reserved_bytes) = (AtomicUsize::new(0), AtomicU64::new(0));
-        Arc::new(ConnectionMemory { ledger, own_bytes, reserved_bytes })
+        Arc::new(ConnectionMemory { ledger, own_bytes, reserved_bytes, pending_count: AtomicUsize::new(0) })
     }
 
     pub(crate) fn hold(self: &Arc<Self>, account: Account) -> HeldBytes {
         HeldBytes { memory: Arc::clone(self), account, own_bytes: 0, reservation: None }
+    }
+
+    /// Counts requests as pending.
+    pub(crate) fn begin(self: &Arc<Self>, count: usize) -> PendingRequests {
+        let pending = PendingRequests { memory: Arc::clone(self), count: AtomicUsize::new(0) };
+        pending.add(count);
+        pending
     }
 
     fn take_own(&self, bytes: usize) -> bool {
@@ -56,6 +73,33 @@ impl ConnectionMemory {
             (reserved == 0 || sum <= part_bytes).then_some(sum)
         };
         self.reserved_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, add).is_ok()
+    }
+}
+
+impl PendingRequests {
+    pub(crate) fn count(&self) -> usize {
+        self.count.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn add(&self, count: usize) {
+        self.count.fetch_add(count, Ordering::AcqRel);
+        self.memory.pending_count.fetch_add(count, Ordering::AcqRel);
+    }
+
+    pub(crate) fn remove(&self, count: usize) {
+        self.count.fetch_sub(count, Ordering::AcqRel);
+        self.memory.pending_count.fetch_sub(count, Ordering::AcqRel);
+    }
+
+    /// Returns whether the whole connection is modest, even with `new_count` further requests.
+    pub(crate) fn is_modest_with(&self, new_count: usize) -> bool {
+        self.memory.pending_count.load(Ordering::Acquire) + new_count <= MODEST_PENDING_MAX
+    }
+}
+
+impl Drop for PendingRequests {
+    fn drop(&mut self) {
+        self.remove(self.count());
     }
 }
 
@@ -94,12 +138,15 @@ impl HeldBytes {
 }
 
 #[cfg(test)]
-impl HeldBytes {
+impl ConnectionMemory {
     /// Makes an account for tests, at a store with this `memory_limit`.
-    pub(crate) fn for_tests(limit_bytes: u64) -> HeldBytes {
-        ConnectionMemory::new(Arc::new(Ledger::new(limit_bytes).into())).hold(Account::Answers)
+    pub(crate) fn for_tests(limit_bytes: u64) -> Arc<ConnectionMemory> {
+        ConnectionMemory::new(Arc::new(Ledger::new(limit_bytes).into()))
     }
+}
 
+#[cfg(test)]
+impl HeldBytes {
     pub(crate) fn bytes(&self) -> u64 {
         self.own_bytes as u64 + self.reservation.as_ref().map_or(0, Reservation::bytes)
     }
@@ -114,6 +161,17 @@ impl Drop for HeldBytes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn all_calls_of_a_connection_decide_whether_it_is_modest() {
+        let memory = ConnectionMemory::for_tests(1 << 20);
+        let (stream, call) = (memory.begin(MODEST_PENDING_MAX - 1), memory.begin(1));
+        assert!(call.is_modest_with(0) && !call.is_modest_with(1));
+        stream.remove(1);
+        assert!(call.is_modest_with(1));
+        drop(stream);
+        assert!(call.is_modest_with(MODEST_PENDING_MAX - 1), "a stream that ends leaves nothing pending");
+    }
 
     #[test]
     fn small_requests_pass_whatever_others_hold() {

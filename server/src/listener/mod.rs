@@ -24,7 +24,7 @@ use tokio::{
 pub(crate) use self::{
     answers::Admitted,
     connections::Connections,
-    memory::{ConnectionMemory, HeldBytes, LedgerSlot},
+    memory::{ConnectionMemory, HeldBytes, LedgerSlot, PendingRequests},
 };
 use self::{answers::Unread, connections::Connection, first_bytes::FirstBytes, guard::Guard};
 use crate::state::State;

@@ -5,7 +5,8 @@
 //! without a command, which clients report as "unknown command response" for this request alone.
 //!
 //! If the first request of a message finds its region crowded, the stream refuses all requests of the same method and region
-//! without decoding them. So overload leaves the store its time for the requests that it has accepted.
+//! without decoding them, unless its client is modest. So overload leaves the store its time for the requests that it has
+//! accepted.
 
 use std::{
     pin::Pin,
@@ -26,7 +27,7 @@ use proto::{
         batch_commands_response::{self, response::Cmd as Reply},
     },
 };
-use store::{Account, Proposal, ReadRequest, Responder, Store};
+use store::{Proposal, ReadRequest, Responder, Store};
 use telemetry::names;
 use tokio::time::sleep;
 use tonic::{Status, Streaming};
@@ -113,7 +114,7 @@ impl BatchStream {
             answers_sent: counter!(names::SERVER_ANSWERS_SENT),
         };
         metrics.streams.increment(1);
-        let sink = Arc::new(Sink::new(memory.hold(Account::Answers)));
+        let sink = Arc::new(Sink::new(memory));
         BatchStream {
             store,
             gate,
@@ -162,6 +163,7 @@ impl BatchStream {
         // The refusals of one message leave as one message, so a long one goes the usual way.
         if let Some(head) = batch.first_head()
             && count <= ANSWERS_PER_BATCH_MAX
+            && !self.sink.is_modest_with(count)
         {
             self.shed(head, &mut batch);
         }
@@ -197,6 +199,7 @@ impl BatchStream {
 
     /// Hands the requests of a message to the store, or holds the message until there is room for its answers.
     fn accept(&mut self, batch: Requests) {
+        self.gate.is_modest = self.sink.is_modest_with(batch.count());
         if !self.sink.expect(batch.count()) {
             if self.sink.waiting() > 0 {
                 self.held = Some(batch);

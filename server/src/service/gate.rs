@@ -21,6 +21,8 @@ pub(super) struct Gate {
     pub(super) key_mode: KeyMode,
     /// The timeout of the client's call, if it names one. A request may name a shorter one.
     pub(super) patience: Option<Duration>,
+    /// True if the client's connection has only a few requests pending.
+    pub(super) is_modest: bool,
 }
 
 impl Gate {
@@ -126,6 +128,7 @@ impl Gate {
                 .then_some(ReplicaRead { token: context.token, staleness_max: context.staleness_max }),
             patience: [self.patience, context.patience].into_iter().flatten().min(),
             wants_token: context.token.is_some(),
+            is_modest: self.is_modest,
         }
     }
 }
@@ -147,7 +150,12 @@ mod tests {
     }
 
     fn read(key_mode: KeyMode, context: kvrpcpb::Context) -> Result<(RequestContext, Query), Refusal> {
-        let gate = Gate { cluster_id: ClusterId(7), key_mode, patience: Some(Duration::from_millis(50)) };
+        let gate = Gate {
+            cluster_id: ClusterId(7),
+            key_mode,
+            patience: Some(Duration::from_millis(50)),
+            is_modest: false,
+        };
         let query = Query::Get { key: Bytes::from_static(b"r\0\0\x01k") };
         gate.read(Some(context), || Ok(query))
     }

@@ -2,18 +2,22 @@
 
 use std::{
     collections::VecDeque,
-    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
 };
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use proto::tikvpb::batch_commands_response::{Response, response::Cmd};
+use store::Account;
 
 use super::limits::{
     ANSWERS_PER_BATCH_MAX, BATCH_BYTES_MAX, ROOM_STEP_BYTES, STREAM_ANSWERS_BYTES_MAX, STREAM_WAITING_MAX,
 };
-use crate::listener::HeldBytes;
+use crate::listener::{ConnectionMemory, HeldBytes, PendingRequests};
 
 /// Bytes that each answer takes beside its content, from the moment its request was accepted.
 const ANSWER_OVERHEAD_BYTES: usize = size_of::<Answer>();
@@ -21,7 +25,7 @@ const ANSWER_OVERHEAD_BYTES: usize = size_of::<Answer>();
 pub(super) struct Sink {
     queue: Mutex<Queue>,
     /// Requests that were accepted and whose answers have not left.
-    waiting: AtomicUsize,
+    pending: PendingRequests,
     /// The stream has ended, so no answer leaves any more.
     is_closed: AtomicBool,
     waker: AtomicWaker,
@@ -49,12 +53,13 @@ pub(super) struct Batch {
 }
 
 impl Sink {
-    /// Makes a sink that reserves the memory of its answers in `held`.
-    pub(super) fn new(held: HeldBytes) -> Sink {
+    /// Makes a sink that reserves the memory of its answers in the account of its connection.
+    pub(super) fn new(memory: &Arc<ConnectionMemory>) -> Sink {
+        let held = memory.hold(Account::Answers);
         let queue = Queue { answers: VecDeque::new(), used_bytes: 0, held, held_bytes: 0 };
         Sink {
             queue: Mutex::new(queue),
-            waiting: AtomicUsize::new(0),
+            pending: memory.begin(0),
             is_closed: AtomicBool::new(false),
             waker: AtomicWaker::new(),
         }
@@ -65,14 +70,19 @@ impl Sink {
     pub(super) fn expect(&self, count: usize) -> bool {
         let has_room = self.queue.lock().take_room(count * ANSWER_OVERHEAD_BYTES);
         if has_room {
-            self.waiting.fetch_add(count, Ordering::AcqRel);
+            self.pending.add(count);
         }
         has_room
     }
 
     /// Returns the number of answers that have not left.
     pub(super) fn waiting(&self) -> usize {
-        self.waiting.load(Ordering::Acquire)
+        self.pending.count()
+    }
+
+    /// Returns whether the client is modest, even with `new_count` further requests.
+    pub(super) fn is_modest_with(&self, new_count: usize) -> bool {
+        self.pending.is_modest_with(new_count)
     }
 
     /// Marks the stream as ended. The store drops the requests that it has not begun.
@@ -153,7 +163,7 @@ impl Sink {
         }
         queue.give_back(taken_bytes);
         drop(queue);
-        self.waiting.fetch_sub(batch.request_ids.len(), Ordering::AcqRel);
+        self.pending.remove(batch.request_ids.len());
         batch
     }
 }
@@ -194,7 +204,7 @@ mod tests {
     use super::*;
 
     fn sink() -> Sink {
-        Sink::new(HeldBytes::for_tests(1 << 30))
+        Sink::new(&ConnectionMemory::for_tests(1 << 30))
     }
 
     fn value(bytes: usize) -> Option<Cmd> {
@@ -238,7 +248,7 @@ mod tests {
 
     #[test]
     fn an_answer_without_room_is_refused_and_what_has_left_is_given_back() {
-        let sink = Sink::new(HeldBytes::for_tests(8 << 20));
+        let sink = Sink::new(&ConnectionMemory::for_tests(8 << 20));
         assert!(sink.expect(3));
         let refused =
             || Some(Cmd::RawGet(RawGetResponse { error: "busy".into(), ..RawGetResponse::default() }));

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     access::{Caller, audited},
-    listener::{Admitted, ConnectionMemory, HeldBytes},
+    listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests},
     state::{Running, State},
 };
 
@@ -37,12 +37,19 @@ impl Tikv {
     fn running(&self) -> Result<(&Running, Gate), Status> {
         let running = self.state.running().ok_or_else(not_started)?;
         let (cluster_id, key_mode) = (running.ident.cluster_id, running.key_mode);
-        Ok((running, Gate { cluster_id, key_mode, patience: None }))
+        Ok((running, Gate { cluster_id, key_mode, patience: None, is_modest: false }))
+    }
+
+    /// Begins a call with a single request, which counts as pending until the last result is dropped.
+    fn begin<T>(&self, request: &Request<T>) -> Result<(&Running, Gate, PendingRequests), Status> {
+        let (running, gate) = self.running()?;
+        let pending = memory_of(request).begin(1);
+        let (patience, is_modest) = (timeout_of(request.metadata()), pending.is_modest_with(0));
+        Ok((running, Gate { patience, is_modest, ..gate }, pending))
     }
 
     async fn write<W: Write>(&self, request: Request<W>) -> Result<Response<W::Response>, Status> {
-        let (running, gate) = self.running()?;
-        let gate = Gate { patience: timeout_of(request.metadata()), ..gate };
+        let (running, gate, _pending) = self.begin(&request)?;
         counter!(names::SERVER_REQUESTS, "method" => W::NAME).increment(1);
         let (caller, arrived) = (Caller::of(&request), Instant::now());
         let mut request = request.into_inner();
@@ -67,8 +74,7 @@ impl Tikv {
     }
 
     async fn read<R: Read>(&self, request: Request<R>) -> Result<Response<R::Response>, Status> {
-        let (running, gate) = self.running()?;
-        let gate = Gate { patience: timeout_of(request.metadata()), ..gate };
+        let (running, gate, _pending) = self.begin(&request)?;
         counter!(names::SERVER_REQUESTS, "method" => R::NAME).increment(1);
         let mut held = memory_of(&request).hold(Account::Answers);
         let (caller, arrived) = (Caller::of(&request), Instant::now());

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use anyhow::{Result, bail, ensure};
 use futures::{StreamExt, future::try_join_all, stream};
 use proto::{
-    kvrpcpb::{Context, RawGetRequest, RawPutRequest},
+    kvrpcpb::{Context, RawGetRequest, RawPutRequest, RawPutResponse},
     tikvpb::{
         BatchCommandsRequest,
         batch_commands_request::{Request, request::Cmd as Ask},
@@ -24,29 +24,75 @@ const STREAM_COUNT: u64 = 4;
 const MESSAGES_PER_STREAM: u64 = 500;
 /// The last request of each message is a get, and the others are puts.
 const REQUESTS_PER_MESSAGE: u64 = 128;
+const PUT_COUNT: u64 = STREAM_COUNT * MESSAGES_PER_STREAM * (REQUESTS_PER_MESSAGE - 1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_write_of_a_crowd_takes_effect_or_is_told_busy_and_reads_go_on() -> Result<()> {
+    let cluster = slow_stores().await?;
+    let written = flood(&cluster).await?;
+    println!("{} of {PUT_COUNT} puts took effect", written.len());
+    ensure!(!written.is_empty() && (written.len() as u64) < PUT_COUNT, "there was no crowd");
+
+    let stored = cluster.client().await?.scan_keys(KeyRange::ALL, u32::try_from(PUT_COUNT)?).await?;
+    let written: BTreeSet<_> = written.into_iter().map(key).collect();
+    ensure!(written.into_iter().eq(stored), "the answers do not match the data");
+    Ok(())
+}
+
+/// Any write may time out in the queue of a slow machine. So the test checks the reason of each refusal.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_crowded_region_accepts_the_writes_of_a_modest_client() -> Result<()> {
+    const CROWDED: &str = "too many writes wait";
+    let cluster = slow_stores().await?;
+    let context = context_of(&cluster, "0").await?;
+    let mut client = TikvClient::new(cluster.channel(cluster.leader().await?).await?);
+    let mut reasons = BTreeSet::new();
+    let put_often = async {
+        let put =
+            RawPutRequest { context, key: "modest".into(), value: "v".into(), ..RawPutRequest::default() };
+        let requests = vec![Request { cmd: Some(Ask::RawPut(put.clone())) }];
+        let message = BatchCommandsRequest { requests, request_ids: vec![0], ..Default::default() };
+        loop {
+            let single = client.raw_put(put.clone()).await?.into_inner();
+            let mut answers = client.batch_commands(stream::iter([message.clone()])).await?.into_inner();
+            let answer = answers.message().await?.and_then(|mut answer| answer.responses.pop()?.cmd);
+            let Some(Reply::RawPut(batched)) = answer else { bail!("the put got {answer:?}") };
+            let reason = |put: RawPutResponse| Some(put.region_error?.server_is_busy?.reason);
+            reasons.extend([single, batched].map(reason));
+        }
+    };
+    let floods = async {
+        for _ in 0..8 {
+            ensure!((flood(&cluster).await?.len() as u64) < PUT_COUNT, "there was no crowd");
+        }
+        Ok(())
+    };
+    tokio::select! {
+        result = put_often => return result,
+        result = floods => result?,
+    }
+    ensure!(reasons.contains(&None) && !reasons.contains(&Some(CROWDED.to_owned())), "{reasons:?}");
+    Ok(())
+}
+
+/// Starts stores with slow disks, so that a crowd forms on a machine of any speed.
+async fn slow_stores() -> Result<Cluster> {
     let cluster = Cluster::start(Options { has_power_supply: true, ..Options::default() }).await?;
     cluster.set_balancing(false).await?;
-    // With slow disks a crowd forms on a machine of any speed.
     for at in 0..3 {
         cluster.set_fsync(at, Fsync::Slow).await?;
     }
-    let (context, leader) = (context_of(&cluster, "0").await?, cluster.leader().await?);
+    Ok(cluster)
+}
+
+/// Sends all streams at once. Returns the ids of the puts that took effect.
+async fn flood(cluster: &Cluster) -> Result<Vec<u64>> {
+    let (context, leader) = (context_of(cluster, "0").await?, cluster.leader().await?);
     let streams = (0..STREAM_COUNT).map(async |number| {
         let first_message = number * MESSAGES_PER_STREAM;
         send(cluster.channel(leader).await?, context.clone(), first_message).await
     });
-    let written = timeout(Duration::from_secs(60), try_join_all(streams)).await??.concat();
-    let put_count = STREAM_COUNT * MESSAGES_PER_STREAM * (REQUESTS_PER_MESSAGE - 1);
-    println!("{} of {put_count} puts took effect", written.len());
-    ensure!(!written.is_empty() && (written.len() as u64) < put_count, "there was no crowd");
-
-    let stored = cluster.client().await?.scan_keys(KeyRange::ALL, u32::try_from(put_count)?).await?;
-    let written: BTreeSet<_> = written.into_iter().map(key).collect();
-    ensure!(written.into_iter().eq(stored), "the answers do not match the data");
-    Ok(())
+    Ok(timeout(Duration::from_secs(60), try_join_all(streams)).await??.concat())
 }
 
 fn key(id: u64) -> bytes::Bytes {

@@ -1,13 +1,15 @@
 //! The queue of writes that are not in the log yet.
 //!
 //! An overloaded store can carry out only a part of the requests. These should be the ones whose clients still wait,
-//! and the other clients should soon get a refusal. Four rules achieve this:
+//! and the other clients should soon get a refusal. Five rules achieve this:
 //!
 //! - *Writes wait here, and not behind the log.* A write in the log has to be carried out, however late. So a leader
 //!   proposes only a part of a long queue at a time, and holds writes back while its unapplied ones are many or old.
 //! - *The newest go first once the queue is slow.* If the oldest went first, each write would be proposed just before
 //!   its time is up, and clients with less patience would all be answered too late.
 //! - *Small writes pass large ones.* They hardly lengthen a turn, so a client with large values shuts out no other.
+//! - *Small writes of modest clients pass a crowd.* A client with a few pending requests would else compete with thousands
+//!   for each free place, and lose for seconds.
 //! - *No write waits for long.* After [`QUEUE_TIME_MAX`] it is refused. That is safe, for nothing has happened.
 //!
 //! Writes that wait at the same time are concurrent, so any order of them is linearizable.
@@ -16,7 +18,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use types::{Command, Index, Instant, Outcome, RegionId, Request};
+use types::{Index, Instant, Outcome, RegionId, Request};
 
 use crate::{
     Error,
@@ -25,7 +27,7 @@ use crate::{
         APPLY_SLOW_AFTER, QUEUE_SLOW_AFTER, QUEUE_TIME_MAX, SMALL_WRITE_BYTES_MAX, TURN_BYTES_MAX,
         TURN_WRITES_MAX, WAITING_BYTES_MAX,
     },
-    request::{Admitted, Proposal, Responder},
+    request::{Admitted, Proposal, RequestContext, Responder},
     waiting::{drop_request, is_awaited, refuse_late},
 };
 
@@ -37,11 +39,16 @@ pub(super) struct QueuedWrite {
     pub(super) size_bytes: usize,
     pub(super) arrived: Instant,
     patience: Option<Duration>,
+    is_modest: bool,
 }
 
 impl QueuedWrite {
     fn is_small(&self) -> bool {
         self.size_bytes <= SMALL_WRITE_BYTES_MAX
+    }
+
+    fn passes_crowd(&self) -> bool {
+        self.is_modest && self.is_small()
     }
 }
 
@@ -51,8 +58,8 @@ pub(crate) enum Crowding {
     #[default]
     None,
     LargeWrites,
-    /// All writes after the next N. The store counts them where they arrive, because a busy raft worker would notice a
-    /// full queue only after thousands more.
+    /// All writes after the next N, except the small ones of modest clients. The store counts them where they arrive, because
+    /// a busy raft worker would notice a full queue only after thousands more.
     WritesBeyond(u16),
 }
 
@@ -68,11 +75,12 @@ impl Crowding {
         before
     }
 
-    pub(crate) fn refuses(self, command: &Command) -> bool {
+    pub(crate) fn refuses(self, proposal: &Proposal) -> bool {
+        let is_large = || kv::command::size_bytes(&proposal.request.command) > SMALL_WRITE_BYTES_MAX;
         match self {
             Crowding::None => false,
-            Crowding::LargeWrites => kv::command::size_bytes(command) > SMALL_WRITE_BYTES_MAX,
-            Crowding::WritesBeyond(room) => room == 0,
+            Crowding::LargeWrites => is_large(),
+            Crowding::WritesBeyond(room) => room == 0 && (!proposal.context.is_modest || is_large()),
         }
     }
 }
@@ -123,8 +131,16 @@ impl WriteQueue {
             return responder.reply(Err(Error::busy("too many bytes wait to be proposed")));
         }
         self.waiting_bytes += size_bytes;
-        let patience = context.patience;
-        self.writes.push_back(QueuedWrite { request, responder, reservation, size_bytes, arrived, patience });
+        let RequestContext { patience, is_modest, .. } = context;
+        self.writes.push_back(QueuedWrite {
+            request,
+            responder,
+            reservation,
+            size_bytes,
+            arrived,
+            patience,
+            is_modest,
+        });
     }
 
     /// Returns the time at which the oldest write has waited for too long.
@@ -185,8 +201,8 @@ impl WriteQueue {
             let is_slow = |oldest: &QueuedWrite| now.since(oldest.arrived) >= QUEUE_SLOW_AFTER;
             let mut turn = match backlog {
                 Backlog::Short => self.take_part(!is_exempt && self.writes.front().is_some_and(is_slow)),
-                Backlog::Large if self.writes.len() <= TURN_WRITES_MAX => self.take_small(),
-                Backlog::Large | Backlog::Long => Vec::new(),
+                Backlog::Large => self.take_passing(self.passing_rule()),
+                Backlog::Long => Vec::new(),
             };
             if turn.is_empty() {
                 return turn;
@@ -216,33 +232,37 @@ impl WriteQueue {
         }
     }
 
-    /// Takes as many of the newest or the oldest writes as may be proposed together. If only their bytes exceed a turn,
-    /// it takes all small writes too.
+    /// Takes as many of the newest or the oldest writes as may be proposed together, and the small writes that pass the
+    /// rest.
     fn take_part(&mut self, is_newest: bool) -> Vec<QueuedWrite> {
-        let are_few = self.writes.len() <= TURN_WRITES_MAX;
-        let mut part = Vec::from(if are_few && self.waiting_bytes <= TURN_BYTES_MAX {
-            std::mem::take(&mut self.writes)
-        } else if is_newest {
-            let count = count_of_turn(self.writes.iter().rev());
-            self.writes.split_off(self.writes.len() - count)
-        } else {
-            let rest = self.writes.split_off(count_of_turn(self.writes.iter()));
-            std::mem::replace(&mut self.writes, rest)
-        });
-        if are_few {
-            part.append(&mut self.take_small());
-        }
+        let passes = self.passing_rule();
+        let mut part =
+            Vec::from(if self.writes.len() <= TURN_WRITES_MAX && self.waiting_bytes <= TURN_BYTES_MAX {
+                std::mem::take(&mut self.writes)
+            } else if is_newest {
+                let count = count_of_turn(self.writes.iter().rev());
+                self.writes.split_off(self.writes.len() - count)
+            } else {
+                let rest = self.writes.split_off(count_of_turn(self.writes.iter()));
+                std::mem::replace(&mut self.writes, rest)
+            });
+        part.append(&mut self.take_passing(passes));
         part
     }
 
-    fn take_small(&mut self) -> Vec<QueuedWrite> {
-        if !self.writes.iter().any(QueuedWrite::is_small) {
+    /// Returns the test for a write that need not wait for the others. Every small write passes unless the writes are many.
+    fn passing_rule(&self) -> fn(&QueuedWrite) -> bool {
+        if self.writes.len() <= TURN_WRITES_MAX { QueuedWrite::is_small } else { QueuedWrite::passes_crowd }
+    }
+
+    fn take_passing(&mut self, passes: fn(&QueuedWrite) -> bool) -> Vec<QueuedWrite> {
+        if !self.writes.iter().any(passes) {
             return Vec::new();
         }
-        let mut large = Vec::from(std::mem::take(&mut self.writes));
-        let small = large.extract_if(.., |write| write.is_small()).collect();
-        self.writes = large.into();
-        small
+        let mut rest = Vec::from(std::mem::take(&mut self.writes));
+        let passing = rest.extract_if(.., |write| passes(write)).take(TURN_WRITES_MAX).collect();
+        self.writes = rest.into();
+        passing
     }
 
     pub(super) fn on_proposed(&mut self, turn: Turn) {

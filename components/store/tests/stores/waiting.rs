@@ -27,6 +27,7 @@ const TURN_WRITES: usize = 4_096;
 struct Client {
     has_left: Arc<AtomicBool>,
     patience: Option<Duration>,
+    is_modest: bool,
 }
 
 impl Client {
@@ -35,7 +36,12 @@ impl Client {
     }
 
     fn context(&self) -> RequestContext {
-        RequestContext { region_id: RegionId::FIRST, patience: self.patience, ..RequestContext::default() }
+        RequestContext {
+            region_id: RegionId::FIRST,
+            patience: self.patience,
+            is_modest: self.is_modest,
+            ..RequestContext::default()
+        }
     }
 
     fn responder<T: Send + 'static>(&self) -> (Pending<T>, Responder<T>) {
@@ -167,6 +173,32 @@ fn a_write_of_a_crowded_region_is_refused_at_once() {
     (0..MORE_THAN_A_TURN).for_each(|_| drop(client.put(&cluster, "b")));
     cluster.settle();
     assert!(is_refused_at_once(&mut cluster), "the overload goes on, so the next burst has no grace");
+}
+
+#[test]
+fn small_writes_of_a_modest_client_pass_a_crowd() {
+    let mut cluster = Cluster::with_much_memory();
+    let (flood, modest) = (Client::default(), Client { is_modest: true, ..Client::default() });
+    cluster.hang(FIRST, "log-writer");
+    flood.put(&cluster, "a");
+    cluster.settle();
+    let oldest = modest.put(&cluster, "oldest");
+    (0..3 * TURN_WRITES).for_each(|_| drop(flood.put(&cluster, "b")));
+    cluster.advance(Duration::from_millis(100));
+    flood.put(&cluster, "the region sees now that its queue is slow");
+    cluster.settle();
+
+    assert!(is_busy(&flood.put(&cluster, "c")));
+    let large = Command::Put(Pair { value: vec![7; 2 << 10].into(), ..pair("c") });
+    assert!(is_busy(&modest.write(&cluster, large)));
+    let newest = modest.put(&cluster, "newest");
+    // Only one more turn reaches the log before the time of the waiting writes is over.
+    cluster.hang(FIRST, "apply-0");
+    cluster.resume(FIRST, "log-writer");
+    cluster.advance(Duration::from_millis(500));
+    cluster.resume(FIRST, "apply-0");
+    cluster.settle();
+    assert_eq!([answer_of(&oldest), answer_of(&newest)], [Ok(Outcome::Done), Ok(Outcome::Done)]);
 }
 
 /// The raft worker of an overloaded store runs seldom. Writes that the store took meanwhile would time out in the queue.
