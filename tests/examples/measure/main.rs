@@ -19,6 +19,7 @@ mod idle;
 mod kill;
 mod moving;
 mod overload;
+mod pair;
 mod presplit;
 mod probe;
 mod restart;
@@ -34,6 +35,8 @@ enum Verb {
     Table(table::Options),
     /// Loads with and without sessions or TLS, in many short turns: ratio of their throughputs.
     Costs(costs::Options),
+    /// Two `sheaf bench` commands at the same time, each with half of the processor: ratio of their throughputs.
+    Pair(pair::Options),
     /// Split an empty keyspace: time until it is split, until the leaders are spread, and until every region accepts a
     /// write.
     Presplit(presplit::Options),
@@ -59,6 +62,7 @@ async fn main() -> Result<()> {
     match Verb::parse() {
         Verb::Table(options) => table::measure(&options).await,
         Verb::Costs(options) => costs::measure(&options).await,
+        Verb::Pair(options) => pair::measure(&options).await,
         Verb::Presplit(options) => presplit::measure(&options).await,
         Verb::Idle(options) => idle::measure(&options).await,
         Verb::Restart(options) => restart::measure(&options).await,
