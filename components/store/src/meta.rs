@@ -112,7 +112,9 @@ impl Ranges {
         // Only a peer with data may end others: it would need theirs to apply the log instead of the snapshot. Without
         // data it may wait until they have learned of their end.
         let has_data = self.held.find_by_id(region.id).is_some();
-        let is_obstacle = |other: &&Arc<Region>| !(has_data && has_absorbed(region, other));
+        let is_obstacle = |other: &&Arc<Region>| {
+            !(has_data && region.has_absorbed(other.id, &other.range.start_key, other.epoch))
+        };
         let held = self.held.overlapping(&region.range).filter(|other| other.id != region.id);
         let is_reserved =
             |(id, other): &(&RegionId, &KeyRange)| **id != region.id && other.overlaps(&region.range);
@@ -132,14 +134,6 @@ impl Ranges {
         }
         self.held.insert(Arc::clone(region));
     }
-}
-
-/// Returns whether `region` shows that `other` has ended. A region keeps its first key as long as it lives, and each
-/// later holder of a key has a higher version.
-fn has_absorbed(region: &Region, other: &Region) -> bool {
-    region.id != other.id
-        && region.range.contains_key(&other.range.start_key)
-        && region.epoch.version > other.epoch.version
 }
 
 #[cfg(test)]

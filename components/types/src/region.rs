@@ -171,6 +171,13 @@ impl Region {
         !self.range.end_key.is_empty() && self.range.end_key == other.range.start_key
     }
 
+    /// Returns whether this region proves the end of another one, which began at `start_key` in `epoch`. A region keeps its
+    /// first key as long as it lives, and each later holder of a key has a higher version.
+    #[must_use]
+    pub fn has_absorbed(&self, id: RegionId, start_key: &[u8], epoch: Epoch) -> bool {
+        self.id != id && self.range.contains_key(start_key) && self.epoch.version > epoch.version
+    }
+
     /// Returns whether both regions have their peers on the same stores, in the same roles.
     #[must_use]
     pub fn has_stores_of(&self, other: &Region) -> bool {

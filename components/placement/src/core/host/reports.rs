@@ -106,12 +106,16 @@ impl Serving {
         (is_newer && region.find_peer(orphan.peer_id).is_none()).then(|| region.clone())
     }
 
-    /// Returns whether the region of a peer has ended. A region keeps its first key as long as it lives, and each later holder
-    /// of a key has a higher version. A missing row alone proves nothing: the region may be the new child of a split.
+    /// Returns whether the region of a peer has ended. A missing row alone proves nothing: the region may be the new child of
+    /// a split.
     fn is_absorbed(&self, orphan: &OrphanPeer) -> bool {
         orphan.epoch != Epoch::default()
             && self.find_region(orphan.region_id).is_none()
-            && self.directory.find(&orphan.start_key).epoch.version > orphan.epoch.version
+            && self.directory.find(&orphan.start_key).has_absorbed(
+                orphan.region_id,
+                &orphan.start_key,
+                orphan.epoch,
+            )
     }
 
     /// Announces this host to the stores that have not reported everything to it. They do so at once. The announcement may be
