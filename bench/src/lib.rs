@@ -30,3 +30,5 @@ mod scrape;
 mod spawn;
 mod target;
 mod workload;
+
+pub use spawn::free_addresses;

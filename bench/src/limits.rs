@@ -1,6 +1,6 @@
 //! Bounds of the load generator, each with its unit and its reason.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 /// The longest latency that is recorded exactly, in microseconds: an hour.
 pub(crate) const LATENCY_MICROS_MAX: u64 = 3_600_000_000;
@@ -23,6 +23,8 @@ pub(crate) const PRELOAD_BATCH_BYTES_MAX: u64 = 64 * 1024;
 pub(crate) const PRELOAD_CONCURRENCY: usize = 16;
 /// The longest wait for a cluster to answer, or for a started one to be complete.
 pub(crate) const CLUSTER_WAIT_MAX: Duration = Duration::from_secs(60);
+/// Ports of child stores. The system gives no port below 32,768 to a connection, so none takes a port before its store binds it.
+pub(crate) const STORE_PORTS: Range<u16> = 21_000..32_000;
 /// Time without an answer after which the user is told that no store answers.
 pub(crate) const SILENCE_REPORTED_AFTER: Duration = Duration::from_secs(3);
 /// The interval at which a cluster that does not answer is asked again.

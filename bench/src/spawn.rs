@@ -2,7 +2,8 @@
 
 use std::{
     fs::File,
-    net::{SocketAddr, TcpListener},
+    hash::{BuildHasher, RandomState},
+    net::TcpListener,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     time::Duration,
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::{
     host,
-    limits::{CLUSTER_POLL, CLUSTER_WAIT_MAX},
+    limits::{CLUSTER_POLL, CLUSTER_WAIT_MAX, STORE_PORTS},
     load::poll_until,
 };
 
@@ -155,15 +156,16 @@ impl Drop for Spawned {
     }
 }
 
-/// Finds free ports of this machine. All listeners are open at the same time, so that no two ports are the same.
-fn free_addresses(count: usize) -> Result<Vec<String>> {
-    let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let listeners: std::io::Result<Vec<_>> = (0..count).map(|_| TcpListener::bind(any)).collect();
-    let listeners = listeners.context("find free ports")?;
-    let addresses: std::io::Result<Vec<_>> =
-        listeners.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect();
-    let mut addresses = addresses.context("find free ports")?;
-    // `init` goes to the first address in this order.
+/// Returns free addresses on the loopback interface for child stores. They ascend, so the first store founds the cluster.
+pub fn free_addresses(count: usize) -> Result<Vec<String>> {
+    let mut ports: Vec<u16> = STORE_PORTS.collect();
+    // Two processes that look at the same moment would otherwise find the same ports.
+    let order = RandomState::new();
+    ports.sort_by_cached_key(|port| order.hash_one(port));
+    let free = ports.into_iter().map(|port| format!("127.0.0.1:{port}"));
+    let mut addresses: Vec<_> =
+        free.filter(|address| TcpListener::bind(address).is_ok()).take(count).collect();
+    ensure!(addresses.len() == count, "fewer than {count} of the ports {STORE_PORTS:?} are free");
     addresses.sort();
     Ok(addresses)
 }

@@ -507,11 +507,11 @@ fn build_folder() -> Result<PathBuf> {
 }
 
 /// Returns an address that a store can use again after a restart. The system never chooses a port below 32,768 by
-/// itself, so no connection of another process takes it in the meantime.
+/// itself, so no connection of another process takes it in the meantime. The demo and the load generator use higher ports.
 pub fn free_address() -> Result<String> {
     static GIVEN: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
     for _ in 0..1_000 {
-        let port = 10_000 + u16::try_from(RandomState::new().hash_one(()) % 22_000)?;
+        let port = 10_000 + u16::try_from(RandomState::new().hash_one(()) % 10_000)?;
         let is_new = GIVEN.lock().map_err(|_| anyhow::anyhow!("another test panicked"))?.insert(port);
         if is_new && TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return Ok(format!("127.0.0.1:{port}"));

@@ -2,7 +2,6 @@
 
 use std::{
     fs::{self, File},
-    net::TcpListener,
     os::unix::process::ExitStatusExt,
     path::PathBuf,
     process::Stdio,
@@ -38,7 +37,7 @@ impl DemoCluster {
     pub(super) fn start(store_count: usize) -> Result<DemoCluster> {
         let failed = |what: &str, error: &std::io::Error| Failure::new(Code::Failed, what).because(error);
         let folder = Folder::create().map_err(|error| failed("make a temporary directory", &error))?;
-        let addresses = free_addresses(store_count).map_err(|error| failed("find free ports", &error))?;
+        let addresses = bench::free_addresses(store_count)?;
         let mut cluster = DemoCluster { folder, addresses, children: Vec::new() };
         for at in 0..store_count {
             let child = cluster.spawn(at).map_err(|error| failed("start a store", &error))?;
@@ -150,16 +149,4 @@ impl DemoCluster {
     fn log(&self, at: usize) -> PathBuf {
         self.folder.path().join(format!("store-{at}.log"))
     }
-}
-
-/// Returns addresses with free ports, in ascending order. Another process can take a port before its store does.
-fn free_addresses(count: usize) -> std::io::Result<Vec<String>> {
-    let listeners =
-        (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<std::io::Result<Vec<_>>>()?;
-    let mut addresses = listeners
-        .iter()
-        .map(|listener| Ok(listener.local_addr()?.to_string()))
-        .collect::<std::io::Result<Vec<_>>>()?;
-    addresses.sort();
-    Ok(addresses)
 }

@@ -3,11 +3,7 @@
 //! Each command runs in a session of its own, so the kernel gives it half of the processor. The commands need different times
 //! to start, and the later one ends alone at twice its speed. So only the seconds in which both run count.
 
-use std::{
-    ops::Range,
-    process::Stdio,
-    time::{Duration, Instant},
-};
+use std::{ops::Range, process::Stdio, time::Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
@@ -15,11 +11,7 @@ use tokio::{
     io::{AsyncBufReadExt, BufReader},
     join,
     process::Command,
-    time::sleep,
 };
-
-/// The time in which the stores of the first command take the free ports that it has chosen.
-const HEAD_START: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -44,10 +36,8 @@ struct Sample {
 pub(crate) async fn measure(options: &Options) -> Result<()> {
     let mut ratios = Vec::new();
     for _ in 0..options.rounds {
-        let (reference, candidate) = join!(run(&options.reference, &options.arguments), async {
-            sleep(HEAD_START).await;
-            run(&options.candidate, &options.arguments).await
-        });
+        let (reference, candidate) =
+            join!(run(&options.reference, &options.arguments), run(&options.candidate, &options.arguments));
         let (reference, candidate) = (reference?, candidate?);
         let (one, other) = (span(&reference)?, span(&candidate)?);
         let shared = one.start.max(other.start)..one.end.min(other.end);
