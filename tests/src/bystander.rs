@@ -9,8 +9,8 @@ use anyhow::{Context, Result};
 use client::Client;
 use tokio::{
     runtime::Builder,
-    sync::oneshot::{self, error::TryRecvError},
-    task::{JoinHandle, spawn_blocking},
+    sync::oneshot,
+    task::{JoinHandle, JoinSet, spawn_blocking},
     time::interval,
 };
 
@@ -18,17 +18,18 @@ use crate::Cluster;
 
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A client that makes 50 small requests per second: puts and gets in turn, one at a time.
+/// A client that makes 50 small requests per second, puts and gets in turn. It sends each when it is due, even if earlier
+/// ones are pending.
 pub struct Bystander {
     /// The client stops when this is dropped.
     running: oneshot::Sender<()>,
     waits: JoinHandle<Result<Waits>>,
 }
 
-/// The number of a bystander's requests, and the longest time that one took with its retries.
+/// The number of a bystander's requests, and the longest time from the moment at which one was due to its answer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Waits {
-    pub count: u32,
+    pub count: usize,
     pub longest: Duration,
 }
 
@@ -58,19 +59,26 @@ impl Bystander {
 }
 
 async fn ask_until_stopped(client: Client, mut stop: oneshot::Receiver<()>) -> Result<Waits> {
-    let mut waits = Waits::default();
-    let mut ticks = interval(REQUEST_INTERVAL);
-    while stop.try_recv() == Err(TryRecvError::Empty) {
-        ticks.tick().await;
-        let began = Instant::now();
-        if waits.count % 2 == 0 {
-            client.put("other", waits.count.to_string()).await?;
-        } else {
-            client.get("other").await?.context("the bystander's key is missing")?;
-        }
-        waits = Waits { count: waits.count + 1, longest: waits.longest.max(began.elapsed()) };
+    let (mut requests, mut ticks) = (JoinSet::new(), interval(REQUEST_INTERVAL));
+    loop {
+        tokio::select! {
+            biased;
+            due = ticks.tick() => requests.spawn(ask(client.clone(), requests.len(), due.into_std())),
+            _ = &mut stop => break,
+        };
     }
-    Ok(waits)
+    let waits = requests.join_all().await.into_iter().collect::<Result<Vec<_>>>()?;
+    Ok(Waits { count: waits.len(), longest: waits.into_iter().max().unwrap_or_default() })
+}
+
+/// Makes one request with its retries, and returns the time since it was due.
+async fn ask(client: Client, number: usize, due: Instant) -> Result<Duration> {
+    if number.is_multiple_of(2) {
+        client.put("other", number.to_string()).await?;
+    } else {
+        client.get("other").await?.context("the bystander's key is missing")?;
+    }
+    Ok(due.elapsed())
 }
 
 impl fmt::Display for Waits {

@@ -16,8 +16,9 @@ const OWN_BYTES_MAX: usize = 256 << 10;
 /// The part of the ledger's limit that one connection may reserve. A single request or answer may take more.
 const LEDGER_PART: u64 = 8;
 
-/// The most pending requests of a modest client, which passes a crowd. Even 1,000 such clients fill only one turn of a region.
-const MODEST_PENDING_MAX: usize = 4;
+/// The most pending requests of a modest client, which passes a crowd. A client with 50 requests a second stays below it even if
+/// each takes a second, and it takes 64 such clients to fill one turn of a region.
+const MODEST_PENDING_MAX: usize = 64;
 
 /// The store's ledger, once the store runs. Before that, requests are small.
 pub(crate) type LedgerSlot = Arc<OnceLock<Arc<Ledger>>>;

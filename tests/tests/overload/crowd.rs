@@ -50,15 +50,21 @@ async fn a_crowded_region_accepts_the_writes_of_a_modest_client() -> Result<()> 
     let put_often = async {
         let put =
             RawPutRequest { context, key: "modest".into(), value: "v".into(), ..RawPutRequest::default() };
-        let requests = vec![Request { cmd: Some(Ask::RawPut(put.clone())) }];
-        let message = BatchCommandsRequest { requests, request_ids: vec![0], ..Default::default() };
+        // A client with 50 requests a second has 50 pending if each takes a second.
+        let request_ids: Vec<u64> = (0..50).collect();
+        let requests = vec![Request { cmd: Some(Ask::RawPut(put.clone())) }; request_ids.len()];
+        let message = BatchCommandsRequest { requests, request_ids, ..Default::default() };
         loop {
             let single = client.raw_put(put.clone()).await?.into_inner();
             let mut answers = client.batch_commands(stream::iter([message.clone()])).await?.into_inner();
-            let answer = answers.message().await?.and_then(|mut answer| answer.responses.pop()?.cmd);
-            let Some(Reply::RawPut(batched)) = answer else { bail!("the put got {answer:?}") };
             let reason = |put: RawPutResponse| Some(put.region_error?.server_is_busy?.reason);
-            reasons.extend([single, batched].map(reason));
+            reasons.insert(reason(single));
+            while let Some(answer) = answers.message().await? {
+                for response in answer.responses {
+                    let Some(Reply::RawPut(batched)) = response.cmd else { bail!("a put got {response:?}") };
+                    reasons.insert(reason(batched));
+                }
+            }
         }
     };
     let floods = async {
