@@ -299,7 +299,7 @@ pub(crate) const WAITING_READS_MAX: usize = 65_536;
 /// Reads that a worker begins in one round: a few milliseconds, if they are single gets.
 pub(crate) const READS_PER_ROUND_MAX: usize = 1_024;
 
-/// Reads that may wait for a worker even if the oldest has waited for long: it begins them in a few rounds.
+/// Reads that may wait for a worker while an overload lasts: it begins them in a few rounds.
 pub(crate) const READS_WAITING_AMPLE: usize = 4 * READS_PER_ROUND_MAX;
 
 /// A read that has cost this much is a long one, and takes turns with others: in bytes, see [`kv::read::Budget`]. Pages

@@ -132,7 +132,7 @@ impl Worker for ReadWorker {
         self.queue.expire(now.monotonic);
         // 2. Route reads: under the lease, behind an index, or through a quorum.
         self.take_turn(now);
-        let is_crowded = self.queue.is_crowded(now.monotonic);
+        let is_crowded = self.queue.judge_crowding(now.monotonic);
         self.shared.router.is_read_crowded[self.at].store(is_crowded, Ordering::Relaxed);
         // 3. Short reads, then a slice of the long ones.
         if !self.ready.is_empty() {

@@ -9,7 +9,7 @@ use types::{Instant, RegionId};
 
 use crate::{
     Error, ReadRequest,
-    limits::{QUEUE_SLOW_AFTER, QUEUE_TIME_MAX, READS_WAITING_AMPLE},
+    limits::{QUEUE_SLOW_AFTER, QUEUE_TIME_MAX, READS_PER_ROUND_MAX, READS_WAITING_AMPLE},
     read::ConfirmedRead,
     request::PendingRead,
     waiting::refuse_late,
@@ -26,6 +26,8 @@ pub(super) struct ReadQueue {
     modest: Line,
     others: Line,
     is_modest_turn: bool,
+    /// Until this time the overload counts as lasting, because the queue was recently crowded.
+    overloaded_until: Instant,
 }
 
 /// Reads of one kind of client, in the order in which they came.
@@ -60,10 +62,21 @@ impl ReadQueue {
         line.batches.push_back(Batch { reads: reads.into_iter(), arrived });
     }
 
-    /// Returns whether the line of the other clients is slow and longer than some rounds take. With the newest first, its
-    /// oldest reads would then wait in vain.
-    pub(super) fn is_crowded(&self, now: Instant) -> bool {
-        self.others.read_count > READS_WAITING_AMPLE && self.others.is_slow(now)
+    /// Returns whether to refuse new reads of the other clients. A slow line holds no more than one round takes: with the
+    /// newest first, its oldest reads would otherwise wait in vain.
+    ///
+    /// While an overload lasts, a line that is not slow has a bound too. Otherwise it would take every read for another
+    /// [`QUEUE_SLOW_AFTER`] each time that it has drained.
+    pub(super) fn judge_crowding(&mut self, now: Instant) -> bool {
+        let is_crowded = if self.others.is_slow(now) {
+            self.others.read_count > READS_PER_ROUND_MAX
+        } else {
+            now < self.overloaded_until && self.others.read_count > READS_WAITING_AMPLE
+        };
+        if is_crowded {
+            self.overloaded_until = now + QUEUE_TIME_MAX;
+        }
+        is_crowded
     }
 
     pub(super) fn push_confirmed(&mut self, reads: Vec<ConfirmedRead>) {
@@ -119,6 +132,8 @@ impl Line {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use types::Query;
 
     use super::*;
@@ -132,17 +147,33 @@ mod tests {
     #[test]
     fn a_queue_is_crowded_while_it_is_long_and_slow() {
         let mut queue = ReadQueue::default();
-        queue.push((0..=READS_WAITING_AMPLE).map(|_| read()).collect(), Instant::ZERO);
+        queue.push((0..=READS_PER_ROUND_MAX).map(|_| read()).collect(), Instant::ZERO);
         let slow = Instant::ZERO + QUEUE_SLOW_AFTER;
-        assert!(!queue.is_crowded(slow - std::time::Duration::from_millis(1)), "a burst");
-        assert!(queue.is_crowded(slow));
+        assert!(!queue.judge_crowding(slow - Duration::from_millis(1)), "a burst");
+        assert!(queue.judge_crowding(slow));
         assert!(queue.pop(slow).is_some());
-        assert!(!queue.is_crowded(slow), "a few rounds take the rest");
+        assert!(!queue.judge_crowding(slow), "one round takes the rest");
         queue.push(vec![read()], slow);
-        assert!(queue.is_crowded(slow));
+        assert!(queue.judge_crowding(slow));
         queue.expire(Instant::ZERO + QUEUE_TIME_MAX);
-        assert!(!queue.is_crowded(Instant::ZERO + QUEUE_TIME_MAX));
+        assert!(!queue.judge_crowding(Instant::ZERO + QUEUE_TIME_MAX));
         assert_eq!(queue.others.read_count, 1);
+    }
+
+    #[test]
+    fn a_long_queue_is_crowded_at_once_while_an_overload_lasts() {
+        let mut queue = ReadQueue::default();
+        let mut burst_at = |now: Instant, wait| {
+            queue.push((0..=READS_WAITING_AMPLE).map(|_| read()).collect(), now);
+            let is_crowded = queue.judge_crowding(now + wait);
+            while queue.pop(now + wait).is_some() {}
+            is_crowded
+        };
+        assert!(!burst_at(Instant::ZERO, Duration::ZERO));
+        assert!(burst_at(Instant::ZERO, QUEUE_SLOW_AFTER));
+        let soon = Instant::ZERO + QUEUE_TIME_MAX;
+        assert!(burst_at(soon, Duration::ZERO));
+        assert!(!burst_at(soon + QUEUE_TIME_MAX, Duration::ZERO));
     }
 
     #[test]
