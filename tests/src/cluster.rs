@@ -87,6 +87,8 @@ pub struct Cluster {
 struct Store {
     /// The address for other processes.
     address: String,
+    /// The address in every store's `--join`.
+    first_address: String,
     /// The address on which the store listens, if it is a different one.
     own_address: Option<String>,
     /// True if the store runs but receives nothing, because it is paused or cut off.
@@ -139,7 +141,8 @@ impl Cluster {
         let address = free_address()?;
         let own_address = self.wires.is_some().then(free_address).transpose()?;
         let is_deaf = AtomicBool::new(false);
-        self.stores.push(Store { address, own_address, is_deaf, data_dir, log, child: None });
+        let first_address = address.clone();
+        self.stores.push(Store { address, first_address, own_address, is_deaf, data_dir, log, child: None });
         Ok(at)
     }
 
@@ -221,7 +224,9 @@ impl Cluster {
         let mut command = launched(&self.options.launcher, &binary()?);
         command.env("DATA_DIR", &store.data_dir).arg("start").arg("--data-dir").arg(&store.data_dir);
         command.args(["--addr", store.own_address.as_ref().unwrap_or(&store.address)]);
-        command.args(["--advertise-addr", &store.address, "--join", &self.addresses().join(",")]);
+        command.args(["--advertise-addr", &store.address, "--join"]);
+        command
+            .arg(self.stores.iter().map(|store| store.first_address.as_str()).collect::<Vec<_>>().join(","));
         if self.options.has_tls {
             command.arg("--certs").arg(self.certs(&format!("store-{}", at + 1)));
         }
@@ -316,6 +321,12 @@ impl Cluster {
         self.lift_wire(at);
         self.signal(at, Signal::KILL)?;
         self.wait(at).map(|_| ())
+    }
+
+    /// Gives a store that does not run a new address. The cluster must have been started without wires.
+    pub fn readdress(&mut self, at: usize) -> Result<()> {
+        self.stores[at].address = free_address()?;
+        Ok(())
     }
 
     /// Kills a store, and empties its data directory.

@@ -89,6 +89,10 @@ impl Context {
         })
     }
 
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        self.stores.iter().map(|(address, _)| address.clone()).collect()
+    }
+
     /// Returns the way to one store, for a request that stores do not forward.
     pub(crate) fn at(&self, address: &str) -> Result<Context> {
         Context::new(&[address.to_owned()], &self.credentials)
@@ -99,9 +103,8 @@ impl Context {
         // The client's error would not tell a refusal from a store that is down.
         let question = async |channel| PdClient::new(channel).get_members(GetMembersRequest::default()).await;
         self.call(ANSWER_TIMEOUT, "use the keys", question).await?;
-        let addresses: Vec<_> = self.stores.iter().map(|(address, _)| address).collect();
         let connected = Client::connect_with(
-            &addresses,
+            &self.addresses(),
             Options { credentials: self.credentials.clone(), ..Options::default() },
         )
         .await;

@@ -70,7 +70,7 @@ pub enum Verb {
     Top(top::Args),
     /// List the events of the cluster, or its audit trail.
     Events(events::Args),
-    /// List, show, empty and retire stores.
+    /// List, show, empty, retire and introduce stores.
     #[command(subcommand)]
     Store(store::Verb),
     /// List, show, split, merge and move regions.

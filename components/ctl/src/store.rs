@@ -1,10 +1,12 @@
 //! `sheaf store`: the processes of a cluster.
 
+use std::collections::BTreeMap;
+
 use client::KeyRange;
 use proto::{
     admin::{
-        ClusterStatusResponse, DrainRequest, ForgetStoreRequest, ListStoresRequest, RegionProblem,
-        VitalsRequest,
+        ClusterStatusResponse, DrainRequest, ForgetStoreRequest, IntroduceRequest, ListStoresRequest,
+        RegionProblem, VitalsRequest,
     },
     placement::{RegionView, SetStoreState, StoreState, rehearse::Change},
 };
@@ -16,9 +18,10 @@ use crate::{
     change::Changing,
     check,
     cluster::{no_store, region_of, store_lines, store_table},
+    context::Admin,
     op,
     output::{Answer, Reading},
-    print_line, units,
+    print_error, print_line, units,
     wait::WaitFlags,
 };
 
@@ -68,6 +71,12 @@ pub enum Verb {
         #[command(flatten)]
         changing: Changing,
     },
+    /// Repair the address books: tell all stores that the stores of --addr listen there. It needs no majority.
+    #[command(after_help = "Example: sheaf store introduce --addr 127.0.0.1:20160 --yes")]
+    Introduce {
+        #[command(flatten)]
+        changing: Changing,
+    },
 }
 
 /// The store that a verb is about.
@@ -92,6 +101,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         }
         Verb::Drain { store, waiting, changing, .. } => drain(&changing, &waiting, store.store_id).await,
         Verb::Forget { store, changing } => forget(&changing, store.store_id).await,
+        Verb::Introduce { changing } => introduce(&changing).await,
     }
 }
 
@@ -253,4 +263,45 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
         print_line(&format!("store {store_id} is removed for good: no region needs it"));
     }
     Ok(Code::Done)
+}
+
+/// Introduces the named stores to one another, and then to the other stores in their books.
+async fn introduce(changing: &Changing) -> Result<Code> {
+    let context = changing.endpoints.context()?;
+    let request = IntroduceRequest { addresses: context.addresses() };
+    let named = request.addresses.join(", ");
+    if !changing.is_agreed(&format!(
+        "Every store asks which store listens at {named}, and corrects its address book"
+    ))? {
+        return Ok(Code::Done);
+    }
+    let ask = async |address: &str| {
+        let question = async |mut admin: Admin| admin.introduce(request.clone()).await;
+        context.at(address)?.ask("repair the address book", question).await
+    };
+    let mut answers = Vec::new();
+    for address in &request.addresses {
+        answers.push(ask(address).await?);
+    }
+    let books = answers.iter().flat_map(|answer| &answer.address_book);
+    let others = books.filter(|entry| answers.iter().all(|answer| answer.store_id != entry.store_id));
+    let others: BTreeMap<_, _> = others.map(|entry| (entry.store_id, entry.address.clone())).collect();
+    let mut problems = Vec::new();
+    for (store_id, address) in others {
+        match ask(&address).await {
+            Ok(answer) if answer.store_id == store_id => answers.push(answer),
+            Ok(_) | Err(_) => problems.push(format!(
+                "store {store_id} does not answer at {address}: if it runs, add its address to --addr"
+            )),
+        }
+    }
+    for answer in &answers {
+        let store_id = answer.store_id;
+        problems.extend(answer.failures.iter().map(|failure| format!("store {store_id} rejects {failure}")));
+        if answer.failures.is_empty() {
+            print_line(&format!("store {store_id} knows the addresses"));
+        }
+    }
+    problems.iter().for_each(|problem| print_error(problem));
+    Ok(if problems.is_empty() { Code::Done } else { Code::Partial })
 }

@@ -18,7 +18,8 @@ use types::{Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, StoreId, St
 use super::{
     admin_convert::{add_loads, add_vitals, operations_response, region_problems, status_response},
     inspect::all_vitals,
-    limits::FORWARD_TIMEOUT,
+    introduce::introduce,
+    limits::{FORWARD_TIMEOUT, INTRODUCED_MAX},
     patience::responder,
     pd::status_of,
     pd_convert::first_page,
@@ -414,6 +415,19 @@ impl admin_server::Admin for Admin {
         self.ask(SetStoreState { store_id, state: StoreState::Removed, author: caller.name().to_owned() })
             .await?;
         Ok(Response::new(admin::ForgetStoreResponse {}))
+    }
+
+    async fn introduce(
+        &self,
+        request: Request<admin::IntroduceRequest>,
+    ) -> Result<Response<admin::IntroduceResponse>, Status> {
+        let (request, _) = audited(request, |ask| format!("{} addresses", ask.addresses.len()));
+        if request.addresses.len() > INTRODUCED_MAX {
+            return Err(Status::invalid_argument(format!(
+                "name at most {INTRODUCED_MAX} addresses at a time"
+            )));
+        }
+        Ok(Response::new(introduce(&self.state, self.running()?, &request.addresses).await))
     }
 
     async fn set_balancing(

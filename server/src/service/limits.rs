@@ -59,3 +59,6 @@ pub(super) const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The largest request of a health check, which strangers may send. It holds the name of a service.
 pub(super) const HEALTH_BYTES_MAX: usize = 1_024;
+
+/// The most addresses that an operator introduces in one call. Each costs a connection.
+pub(super) const INTRODUCED_MAX: usize = 128;

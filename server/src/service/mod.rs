@@ -7,6 +7,7 @@ mod calls;
 mod gate;
 mod health;
 mod inspect;
+mod introduce;
 mod keyspace;
 mod keyspace_codec;
 mod limits;

@@ -34,7 +34,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Reads, "role", &["list"]),
     (Class::Reads, "recover", &["plan", "show", "verify"]),
     (Class::Reads, "bench", &["compare"]),
-    (Class::Changes, "store", &["drain", "forget"]),
+    (Class::Changes, "store", &["drain", "forget", "introduce"]),
     (Class::Changes, "region", &["split", "merge", "move", "compact", "lead"]),
     (Class::Changes, "op", &["cancel"]),
     (Class::Changes, "setting", &["set", "unset"]),

@@ -6,6 +6,7 @@
 )]
 //! Real stores whose regions move under load, while other stores are killed, paused and cut off, and answers are lost.
 
+mod addresses;
 mod blow;
 mod faults;
 mod late_disks;
