@@ -16,6 +16,7 @@ use crate::{
     failure::{Code, Failure, Result},
     start,
     state::VERSION,
+    trash,
 };
 
 /// A replicated, sharded key-value store that stock TiKV clients talk to.
@@ -32,6 +33,9 @@ enum Verb {
     Start(Box<StartArgs>),
     #[command(flatten)]
     Operate(ctl::Verb),
+    /// Restore keys from the copy that a store keeps of a removed peer.
+    #[command(subcommand)]
+    Trash(trash::Verb),
     /// Start a cluster on this machine, put load on it, and remove it at the end.
     Demo(DemoArgs),
     /// Put load on a cluster and measure it.
@@ -117,6 +121,7 @@ pub fn run(commit: Option<&str>) -> ExitCode {
     let result = match Cli::parse().verb {
         Verb::Start(args) => exit::at_once(exit_code(run_start(*args).map(|()| Code::Done))),
         Verb::Operate(verb) => verb.run(),
+        Verb::Trash(verb) => trash::run(verb),
         Verb::Generate(verb) => ctl::generate(&verb, Cli::command()),
         Verb::Demo(args) => demo::demo(&demo::Options {
             store_count: args.stores.into(),

@@ -33,3 +33,4 @@ mod random;
 mod service;
 mod start;
 mod state;
+mod trash;

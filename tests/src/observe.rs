@@ -1,6 +1,6 @@
-//! The resources and counters of a store's process.
+//! The resources, counters and files of a store's process.
 
-use std::{fs, time::Duration};
+use std::{fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use tokio::{
@@ -8,10 +8,13 @@ use tokio::{
     time::timeout,
 };
 
-use crate::Cluster;
+use crate::{Cluster, eventually};
 
 /// The time in which a store shows its counters, even on a busy machine.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time in which a removed peer learns of its end, even if it has to ask placement.
+const TRASH_TIMEOUT: Duration = Duration::from_secs(90);
 
 impl Cluster {
     /// Returns the user and system time of a store's process.
@@ -37,6 +40,19 @@ impl Cluster {
         let line = status.lines().find_map(|line| line.strip_prefix(name)).context(name)?;
         let kibibytes: u64 = line.trim().trim_end_matches(" kB").parse()?;
         Ok(kibibytes * 1_024)
+    }
+
+    /// Waits until the trash of a store has a file of a region, and returns its path.
+    pub async fn trash_file(&self, at: usize, region_id: u64) -> Result<PathBuf> {
+        let (folder, prefix) = (self.data_dir(at).join("kv/staged"), format!("trash-{region_id}-"));
+        let find = || {
+            let mut names =
+                fs::read_dir(&folder)?.flatten().filter_map(|file| file.file_name().into_string().ok());
+            let name = names.find(|name| name.starts_with(&prefix) && name.ends_with(".sst"));
+            Ok(folder.join(name.context("there is none")?))
+        };
+        eventually("a file in the trash", TRASH_TIMEOUT, async || find().map(drop)).await?;
+        find()
     }
 
     /// Returns the values of these metrics, summed over their labels. A metric without a value yet is zero.

@@ -1,8 +1,13 @@
 //! `sheaf key`: the data of clients.
 
-use client::{Error, KeyRange};
+use client::{
+    Client, Error, KeyRange,
+    core::{Reply, Work},
+};
 use serde::Serialize;
 use serde_json::json;
+use tokio::task::JoinSet;
+use types::{CompareAndSwap, Outcome};
 
 use crate::{
     Code, Context, Failure, Result,
@@ -191,6 +196,64 @@ pub fn delete_prefix(changing: &Changing, prefix: &str) -> Result<Code> {
         }
         Ok(Code::Done)
     })
+}
+
+/// Writes the pairs of `source` whose keys do not exist, once the operator has seen their number. `read_page` returns the next
+/// pairs from a key on, and none at the end.
+pub fn restore_keys(
+    changing: &Changing,
+    source: &str,
+    read_page: impl Fn(&[u8]) -> Result<Vec<types::Pair>>,
+) -> Result<Code> {
+    let pages = || {
+        std::iter::successors(Some(read_page(&[])), |page| {
+            Some(read_page(&[&page.as_ref().ok()?.last()?.key[..], &[0]].concat()))
+        })
+    };
+    // This pass also finds damage before the first write.
+    let (mut count, mut first, mut last) = (0, None, String::new());
+    for page in pages() {
+        for pair in page? {
+            (count, last) = (count + 1, KeyFormat::Text.show(&pair.key));
+            first.get_or_insert_with(|| last.clone());
+        }
+    }
+    let first =
+        first.ok_or_else(|| Failure::new(Code::NotFound, format!("{source} has no keys of clients")))?;
+    let consequences = format!(
+        "{source} has {}, from \"{first}\" to \"{last}\". This writes each one that the cluster lacks, even if a client has \
+         deleted it since",
+        units::counted(count, "key")
+    );
+    crate::block_on(async {
+        let client = changing.endpoints.context()?.client().await?;
+        if changing.is_agreed(&consequences)? {
+            let mut written = 0;
+            for page in pages() {
+                written += put_absent(&client, page?).await.map_err(|error| {
+                    Failure::new(Code::Failed, "restore the keys").because(&error).hint(
+                        "check `sheaf status`, and repeat the command: it skips the keys that it has written",
+                    )
+                })?;
+            }
+            let (written, existing) =
+                (units::counted(written, "key"), units::count(count.saturating_sub(written)));
+            print_line(&format!("Restored {written}, and skipped {existing}"));
+        }
+        Ok(Code::Done)
+    })
+}
+
+/// Writes each pair unless its key exists. Returns the number of written pairs.
+async fn put_absent(client: &Client, pairs: Vec<types::Pair>) -> client::Result<u64> {
+    let mut swaps = JoinSet::new();
+    for types::Pair { key, value, ttl_seconds } in pairs {
+        let (client, swap) =
+            (client.clone(), CompareAndSwap { key, expected: None, replacement: Some(value), ttl_seconds });
+        swaps.spawn(async move { client.run(Work::CompareAndSwap(swap)).await });
+    }
+    let is_written = |reply| matches!(reply, Reply::Written(Outcome::Swapped { is_swapped: true, .. }));
+    swaps.join_all().await.into_iter().map(|reply| Ok(u64::from(is_written(reply?)))).sum()
 }
 
 fn bytes_of(text: &str, format: KeyFormat) -> Result<Vec<u8>> {

@@ -51,7 +51,7 @@ pub use self::{
     failure::{Code, Failure, Result},
     generate::{Verb as Generate, generate},
     init::{Keys, init},
-    key::delete_prefix,
+    key::{delete_prefix, restore_keys},
     output::Output,
     overview::overview,
     print::{print_error, print_line},

@@ -54,6 +54,15 @@ pub enum Error {
 
 pub type Result<T> = std::result::Result<T, Error>;
 
+impl Error {
+    /// Returns whether space or file descriptors ran out. The disk is sound, so an engine goes on if this hits a staged
+    /// file.
+    #[must_use]
+    pub fn is_limit(&self) -> bool {
+        matches!(self, Error::DiskFull { .. } | Error::TooManyFiles { .. })
+    }
+}
+
 struct OfRegion(Option<RegionId>);
 
 impl fmt::Display for OfRegion {

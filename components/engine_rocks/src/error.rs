@@ -37,7 +37,7 @@ impl Health {
     /// many open files, affect only that file. Any other failure may come from the device, so it poisons the engine.
     pub(crate) fn side_step(&self, action: DiskAction, failure: impl Into<Failure>) -> Error {
         let error = of(action, failure);
-        if !matches!(error, Error::DiskFull { .. } | Error::TooManyFiles { .. }) {
+        if !error.is_limit() {
             self.is_poisoned.store(true, Ordering::Release);
         }
         error

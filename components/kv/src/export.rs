@@ -1,8 +1,9 @@
-//! The replicated pairs of a region, as the engine stores them. Snapshots and digests of the state read them (decision
-//! 0026).
+//! The replicated pairs of a region, as the engine stores them. Snapshots, the trash and digests of the state
+//! (decision 0026) read them.
 
 use std::ops::ControlFlow;
 
+use bytes::Bytes;
 use engine::{KvSnapshot, Visit};
 use types::{KeyRange, RegionId, WallTime};
 
@@ -21,6 +22,31 @@ pub struct Extent<'a> {
     /// The region clock at the snapshot's index. Pairs that have expired by then are left out, because some peers may
     /// already have dropped them.
     pub clock: WallTime,
+}
+
+/// Consecutive pairs of a region, as engine keys and engine values.
+#[derive(Debug, Default)]
+pub struct Slice {
+    pub pairs: Vec<(Bytes, Bytes)>,
+    pub size_bytes: usize,
+    /// The engine key at which the next slice begins. `None`: this is the last slice.
+    pub resume_key: Option<Vec<u8>>,
+}
+
+/// Returns the region's pairs from `resume_key` on, up to the pair with which they reach `bytes_max`.
+pub fn read(
+    extent: &Extent<'_>,
+    resume_key: Option<&[u8]>,
+    snapshot: &dyn KvSnapshot,
+    bytes_max: usize,
+) -> Result<Slice> {
+    let mut slice = Slice::default();
+    slice.resume_key = visit(extent, resume_key, snapshot, &mut |key, value| {
+        slice.size_bytes += key.len() + value.len();
+        slice.pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+        if slice.size_bytes >= bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok(slice)
 }
 
 /// Visits the region's pairs, as engine keys and engine values, in order of key. `resume_key` is the engine key to begin with,

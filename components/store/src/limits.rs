@@ -261,6 +261,18 @@ pub(crate) const MERGE_FROZEN_MAX: Duration = Duration::from_secs(1);
 /// frozen: a store of both may be down.
 pub(crate) const MERGE_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// The time for which the trash keeps the data of a removed peer: enough for an operator to save the file.
+pub(crate) const TRASH_KEPT: Duration = Duration::from_secs(3_600);
+
+/// The trash takes at most this part of the free space above the reserve, so it hardly makes a store look full.
+pub(crate) const TRASH_ROOM_PART: u64 = 4;
+
+/// Bytes that upkeep copies to the trash in one round. Flushes and checks of the space wait for no more than this.
+pub(crate) const TRASH_SLICE_BYTES: usize = 256 << 10;
+
+/// Files that upkeep deletes from the trash in one round. Each costs an fsync, and after a start all expire together.
+pub(crate) const TRASH_DELETIONS_MAX: usize = 64;
+
 /// The time without a leader after which a peer asks the other stores whether the region still has it, and after which
 /// a blank peer ends. Elections take far less, so a healthy cluster never asks.
 pub(crate) const MEMBERSHIP_ASK_INTERVAL: Duration = Duration::from_secs(5);

@@ -24,7 +24,7 @@ use crate::{
     log_writer::LogWriter,
     meta::Meta,
     operation::{
-        MergePart, delete_stray_files, ending_peers, last_sequence, replay, snapshot::SnapshotWorker,
+        MergePart, Trash, delete_stray_files, ending_peers, last_sequence, replay, snapshot::SnapshotWorker,
     },
     peer::{Peer, PeerStart, behaviour, options},
     ports::{PlacementClient, Transport},
@@ -105,7 +105,8 @@ impl Store {
                 fence: Arc::clone(&shared.fence),
             }),
         };
-        let upkeep = Upkeep::new(Arc::clone(&shared), records);
+        let trash = Trash::open(&*shared.kv, shared.clock.monotonic())?;
+        let upkeep = Upkeep::new(Arc::clone(&shared), records, trash);
         Ok((store, make_actors(&shared, peers, &endings, upkeep)))
     }
 }

@@ -1,5 +1,5 @@
-//! Upkeep of a store's disk: flushes the KV engine, removes the records and logs that a flush makes unnecessary, and
-//! watches the free space.
+//! Upkeep of a store's disk: flushes the KV engine, removes the records and logs that a flush makes unnecessary, watches
+//! the free space, and fills and empties the trash.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use crate::{
     liveness::LivenessMail,
     log_writer::LogTask,
     operation::snapshot::SnapshotMail,
-    operation::{finish_record, remove_record},
+    operation::{RemovedPeer, Trash, finish_record, remove_record},
     round::RaftMail,
     shared::Shared,
 };
@@ -57,6 +57,8 @@ pub(crate) enum UpkeepMail {
     /// A lifecycle record has taken effect, un-flushed.
     RecordApplied(Box<LifecycleRecord>),
     Compact(Compaction),
+    /// The data of this peer no longer changes, and goes to the trash.
+    Removed(Box<RemovedPeer>),
 }
 
 /// The actor for slow disk work that no region waits for.
@@ -66,18 +68,20 @@ pub(crate) struct Upkeep {
     next_count: Instant,
     last_flush: Instant,
     space: Space,
+    trash: Trash,
     /// Records whose effect is written. The next flush makes them unnecessary.
     applied_records: Vec<LifecycleRecord>,
 }
 
 impl Upkeep {
-    pub(crate) fn new(shared: Arc<Shared>, applied_records: Vec<LifecycleRecord>) -> Upkeep {
+    pub(crate) fn new(shared: Arc<Shared>, applied_records: Vec<LifecycleRecord>, trash: Trash) -> Upkeep {
         Upkeep {
             shared,
             next_check: Instant::ZERO,
             next_count: Instant::ZERO,
             last_flush: Instant::ZERO,
             space: Space::Ample,
+            trash,
             applied_records,
         }
     }
@@ -126,6 +130,7 @@ impl Upkeep {
         let (log, kv) = (&self.shared.log, &self.shared.kv);
         metrics::gauge!(names::KV_UNFLUSHED_BYTES).set(unflushed_bytes as f64);
         metrics::gauge!(names::KV_DISK_BYTES).set(kv.disk_bytes() as f64);
+        metrics::gauge!(names::TRASH_BYTES).set(self.trash.size_bytes() as f64);
         metrics::gauge!(names::LOG_DISK_BYTES).set(log.disk_bytes() as f64);
         metrics::gauge!(names::STORE_AVAILABLE_BYTES).set(kv.free_bytes() as f64);
         let ledger = &self.shared.ledger;
@@ -139,12 +144,15 @@ impl Upkeep {
         metrics::gauge!(names::LIFECYCLE_UNFLUSHED).set(self.applied_records.len() as f64);
     }
 
+    /// Returns the bytes that have to stay free. Data that is not flushed needs room as well as the reserve.
+    fn needed_bytes(&self) -> u64 {
+        self.shared.config.reserve_bytes.saturating_add(self.shared.kv.flush_room_bytes())
+    }
+
     /// Checks the free space. Returns the time until the next check.
     fn check_space(&mut self) -> Duration {
         let reserve = self.shared.config.reserve_bytes;
-        let free = self.shared.kv.free_bytes();
-        // Data that is not flushed needs room as well: the reserve comes on top of it.
-        let needed = reserve.saturating_add(self.shared.kv.flush_room_bytes());
+        let (free, needed) = (self.shared.kv.free_bytes(), self.needed_bytes());
         let before = self.space;
         self.space = Space::judge(before, free, needed, reserve);
         if self.space != before {
@@ -177,7 +185,13 @@ impl Worker for Upkeep {
             match mail {
                 UpkeepMail::RecordApplied(record) => self.applied_records.push(*record),
                 UpkeepMail::Compact(compaction) => compactions.push(compaction),
+                UpkeepMail::Removed(removed) => self.trash.push(*removed),
             }
+        }
+        // The trash goes first, so that it yields its room before the disk counts as full.
+        if !self.trash.is_empty() {
+            let spare_bytes = self.shared.kv.free_bytes().saturating_sub(self.needed_bytes());
+            self.trash.advance(now, spare_bytes, &self.shared);
         }
         let mut is_flush_due = !compactions.is_empty();
         if now >= self.next_check {
@@ -204,6 +218,6 @@ impl Worker for Upkeep {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        Some(self.next_check)
+        Some(if self.trash.has_work() { Instant::ZERO } else { self.next_check })
     }
 }

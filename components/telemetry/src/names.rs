@@ -76,6 +76,7 @@ metrics! {
     KV_FLUSH_SECONDS = "sheaf_kv_flush_seconds", Histogram, [], "Time of one flush of the KV engine.";
     KV_UNFLUSHED_BYTES = "sheaf_kv_unflushed_bytes", Gauge, [], "Applied bytes that are not flushed yet; a restart after a crash applies them again.";
     KV_DISK_BYTES = "sheaf_kv_disk_bytes", Gauge, [], "Size of the KV engine's files in bytes.";
+    TRASH_BYTES = "sheaf_trash_bytes", Gauge, [], "Bytes of removed peers' data that the store keeps for an hour.";
 
     SNAPSHOTS_SENT = "sheaf_snapshots_sent_total", Counter, [], "Snapshots sent completely.";
     SNAPSHOTS_RECEIVED = "sheaf_snapshots_received_total", Counter, [], "Snapshots received completely.";

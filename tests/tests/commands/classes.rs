@@ -41,6 +41,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Changes, "key", &["put", "delete"]),
     (Class::Changes, "role", &["grant", "revoke"]),
     (Class::Changes, "recover", &["apply"]),
+    (Class::Changes, "trash", &["restore"]),
     (Class::Changes, "debug", &["bundle"]),
     (Class::Changes, "bench", &["clean"]),
     (Class::Creates, "", &["init"]),

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Makes a cluster in which the examples make sense: five stores, of which the fifth is drained, region 2 on the first three,
-/// some keys, and an operation that has ended. Returns that operation's id.
+/// some keys, a file from the trash, and an operation that has ended. Returns that operation's id.
 async fn prepare(cluster: &Cluster, folder: &Path) -> Result<String> {
     for line in [
         "sheaf setting set balancing off --yes",
@@ -33,6 +33,8 @@ async fn prepare(cluster: &Cluster, folder: &Path) -> Result<String> {
         operation_id = cluster.move_peers(2, &stores).await?;
         cluster.ended(operation_id).await?;
     }
+    let trashed = cluster.trash_file(cluster.find_store(4).await?, 2).await?;
+    std::fs::copy(trashed, folder.join("trash-2-1093.sst"))?;
     Ok(operation_id.to_string())
 }
 

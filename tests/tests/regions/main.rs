@@ -18,4 +18,5 @@ mod scans;
 mod sessions;
 mod splits;
 mod status;
+mod trash;
 mod zones;

@@ -90,6 +90,22 @@ impl RocksKv {
         })
     }
 
+    /// Adds the pairs of table files to the data, like [`KvEngine::ingest`]. The files may be staged files of another KV.
+    pub fn ingest_files(&self, paths: Vec<PathBuf>) -> Result<()> {
+        // An earlier write in a buffer would hide the pairs of the files.
+        self.intake.drain()?;
+        if paths.is_empty() {
+            return Ok(());
+        }
+        let mut options = IngestExternalFileOptions::default();
+        options.set_move_files(false);
+        options.set_allow_global_seqno(true);
+        options.set_snapshot_consistency(true);
+        options.set_allow_blocking_flush(true);
+        options.set_ingest_behind(false);
+        self.health.keep(DiskAction::Ingest, self.database.db.ingest_external_file_opts(&options, paths))
+    }
+
     fn get_in(&self, key: &[u8], tier: ReadTier) -> Result<Option<Bytes>> {
         let mut options = ReadOptions::default();
         options.set_read_tier(tier);
@@ -174,19 +190,7 @@ impl KvEngine for RocksKv {
     }
 
     fn ingest(&self, names: &[String]) -> Result<()> {
-        // An earlier write in a buffer would hide the pairs of the files.
-        self.intake.drain()?;
-        let paths = synced_paths(&folder_in(&self.path), names)?;
-        if paths.is_empty() {
-            return Ok(());
-        }
-        let mut options = IngestExternalFileOptions::default();
-        options.set_move_files(false);
-        options.set_allow_global_seqno(true);
-        options.set_snapshot_consistency(true);
-        options.set_allow_blocking_flush(true);
-        options.set_ingest_behind(false);
-        self.health.keep(DiskAction::Ingest, self.database.db.ingest_external_file_opts(&options, paths))
+        self.ingest_files(synced_paths(&folder_in(&self.path), names)?)
     }
 
     fn disk_bytes(&self) -> u64 {

@@ -20,7 +20,7 @@ use crate::{
     Error,
     limits::APPLY_BATCH_BYTES_MAX,
     liveness::{LivenessMail, WatchedActor},
-    operation::{Effect, OperationMail},
+    operation::{Effect, OperationMail, RemovedPeer},
     read::{ConfirmedRead, ReadProof},
     request::Responder,
     round::RaftMail,
@@ -38,6 +38,8 @@ pub(crate) enum ApplyMail {
     /// The region's peer has left: the applier ends behind everything that came before, and the worker tells the region
     /// that takes the place.
     Close { region_id: RegionId, closed_by: RegionId },
+    /// The region's peer was removed, and sends no further entries.
+    Removed(Box<RemovedPeer>),
     /// A region begins on this store, at the state that the KV engine holds.
     Open(RegionId),
     /// A region was counted; `None`: the count failed.
@@ -161,6 +163,7 @@ impl ApplyWorker {
                 self.take_effect(*effect);
             }
             ApplyMail::Close { region_id, closed_by } => self.close(region_id, closed_by),
+            ApplyMail::Removed(removed) => self.pass_to_trash(removed),
             ApplyMail::Measured { region_id, measured } => self.on_measured(region_id, measured),
             ApplyMail::Pulse(actor, number) => {
                 self.shared.router.liveness.send(LivenessMail::Pulse { actor, number, is_at_rest: true });

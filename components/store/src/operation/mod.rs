@@ -62,7 +62,7 @@ use types::{
 
 pub(crate) use self::{
     applier::AppliedOperations,
-    destroy::{DestroyStage, LastHeard, ending_peers},
+    destroy::{DestroyStage, LastHeard, RemovedPeer, Trash, ending_peers},
     merge::MergePart,
     peer::Operations,
     replay::{last_sequence, replay},

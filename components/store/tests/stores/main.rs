@@ -28,6 +28,7 @@ mod splits;
 mod steps;
 mod strangers;
 mod tokens;
+mod trash;
 mod waiting;
 
 use std::time::Duration;
@@ -513,7 +514,7 @@ fn the_end_of_a_peer_goes_on_after_a_power_loss_at_any_step() {
         ("raft-0", "the removal was never heard of"),
         ("log-writer", "the record is lost"),
         ("apply-0", "the effect is lost"),
-        ("upkeep", "nothing is flushed"),
+        ("upkeep", "nothing is copied or flushed"),
         ("none", "all is done"),
     ] {
         let mut cluster = Cluster::with_stores(3);

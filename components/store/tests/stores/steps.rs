@@ -300,6 +300,8 @@ fn the_end_of_a_peer_survives_a_death_at_each_step() {
             dies,
             check: |cluster, text| {
                 assert!(!cluster.has_remains(THIRD), "{text}");
+                cluster.ingest_trash(THIRD);
+                assert!(["a", "z"].iter().all(|key| cluster.stored(THIRD, key).is_some()), "{text}");
                 // The store can get a peer with another id.
                 ask_for(cluster, 3, &[(2_001, SECOND), (3_002, THIRD)]);
                 cluster.pass(Duration::from_secs(3));

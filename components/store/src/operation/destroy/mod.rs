@@ -1,7 +1,8 @@
 //! The end of a peer that was removed from its region.
 //!
-//! The peer learns of its removal from its own log, from the other peers, or from placement ([`membership`]). Its data goes, and
-//! a tombstone stays, so that no old message brings it back. [`RaftWorker::advance_destroy`] shows the stages.
+//! The peer learns of its removal from its own log, from the other peers, or from placement ([`membership`]). Its data
+//! goes to the [`trash`], and a tombstone stays, so that no old message brings it back. [`RaftWorker::advance_destroy`] shows
+//! the stages.
 //!
 //! Until the last stage the worker drops messages for the region, for a new peer's data could fall to the deletion of
 //! the old one's. Raft repeats the messages that matter.
@@ -10,6 +11,7 @@
 //! next leader adds it again under the same id, which placement's operation has fixed.
 
 mod membership;
+mod trash;
 
 use std::collections::BTreeMap;
 
@@ -17,13 +19,21 @@ use engine::{KvBatch, LifecycleChange, LifecycleRecord};
 use kv::keys;
 use types::{Instant, KeyRange, PeerId, Region, RegionId, StoreId};
 
-pub(crate) use self::membership::LastHeard;
+pub(super) use self::trash::is_trash;
+pub(crate) use self::{
+    membership::LastHeard,
+    trash::{RemovedPeer, Trash},
+};
 use super::{
     Effect, clearing,
     replay::{delete_data, delete_rows, write_record},
 };
 use crate::{
-    Error, apply::ApplyWorker, message::MembershipMessage, request::Responder, round::RaftWorker,
+    Error,
+    apply::{ApplyMail, ApplyWorker},
+    message::MembershipMessage,
+    request::Responder,
+    round::RaftWorker,
     upkeep::UpkeepMail,
 };
 
@@ -37,6 +47,8 @@ pub(crate) enum DestroyStage {
     Absorbed(Responder<()>),
     /// The removed peer has nothing under way.
     Idle,
+    /// The trash has a durable copy of the peer's data, or has no room for one.
+    Copied(RemovedPeer),
     /// The end of this peer is durable, and its log is gone.
     Flushed(PeerId),
 }
@@ -55,6 +67,10 @@ impl RaftWorker {
             }
             // These mark the peer as removed, and so does its own log. The applier finishes a snapshot or a command.
             DestroyStage::Idle => self.begin_end(region_id),
+            // The applier finishes the entries that it has, and upkeep copies the data to the trash.
+            DestroyStage::Copied(RemovedPeer { peer_id, range, .. }) => {
+                self.record_end(region_id, peer_id, Some(range));
+            }
             // The log writer syncs the record, `ApplyWorker::destroy` deletes the data, and upkeep flushes.
             DestroyStage::Flushed(peer_id) => self.on_ended(region_id, peer_id),
         }
@@ -91,13 +107,17 @@ impl RaftWorker {
             peer = peer_id.0,
             "this peer ends: it was removed from its region"
         );
-        let range = peer.region().map(|region| region.range.clone());
-        let change = LifecycleChange::Destroy { region_id, peer_id, range };
-        self.record(region_id, None, change, Effect::Destroy);
         self.lifecycle.endings.insert(region_id, peer_id);
         if region_id == RegionId::PLACEMENT {
             self.report_placement_leader(None, None);
         }
+        let Some(region) = peer.region() else { return self.record_end(region_id, peer_id, None) };
+        let removed = RemovedPeer { region_id, peer_id, range: region.range.clone() };
+        self.out.applies.push((region_id, ApplyMail::Removed(Box::new(removed))));
+    }
+
+    fn record_end(&mut self, region_id: RegionId, peer_id: PeerId, range: Option<KeyRange>) {
+        self.record(region_id, None, LifecycleChange::Destroy { region_id, peer_id, range }, Effect::Destroy);
     }
 
     /// Takes over the end of a peer that an earlier run has recorded; upkeep finishes it.
@@ -130,6 +150,13 @@ impl RaftWorker {
 }
 
 impl ApplyWorker {
+    /// Passes a removed peer on to the trash behind its last entries. So a leader's copy has every write that it has
+    /// acknowledged.
+    pub(crate) fn pass_to_trash(&mut self, removed: Box<RemovedPeer>) {
+        self.commit();
+        self.shared.router.upkeep.send(UpkeepMail::Removed(removed));
+    }
+
     /// Deletes the data of a peer whose end is recorded, and answers the reads that wait for it.
     pub(super) fn destroy(&mut self, record: LifecycleRecord) {
         let LifecycleChange::Destroy { region_id, .. } = &record.change else { return };

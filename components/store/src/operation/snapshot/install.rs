@@ -11,6 +11,7 @@ use crate::{
     codec::ApplyState,
     operation::{
         close::bury,
+        destroy::is_trash,
         replay::{delete_data, delete_rows, put_rows, write_record},
     },
     size::SizeEstimate,
@@ -108,7 +109,7 @@ pub(in crate::operation) fn check_files(
     Err(OpenError::Corrupt { region_id: region.id, message })
 }
 
-/// Deletes the staged files that no record needs: those of transfers that a crash interrupted.
+/// Deletes the staged files of transfers that a crash interrupted: no record needs them.
 pub(crate) fn delete_stray_files(kv: &dyn KvEngine, records: &[LifecycleRecord]) -> Result<(), OpenError> {
     let needed: BTreeSet<&str> = records
         .iter()
@@ -122,7 +123,7 @@ pub(crate) fn delete_stray_files(kv: &dyn KvEngine, records: &[LifecycleRecord])
         .map(String::as_str)
         .collect();
     for file in kv.stage_list()? {
-        if !needed.contains(file.name.as_str()) {
+        if !needed.contains(file.name.as_str()) && !is_trash(&file.name) {
             kv.stage_delete(&file.name)?;
         }
     }

@@ -166,7 +166,7 @@ impl SnapshotWorker {
             .stage_append(&file, &chunk.pairs)
             .and_then(|()| if chunk.is_last { self.shared.kv.stage_sync(&file) } else { Ok(()) });
         if let Err(error) = staged {
-            if !matches!(error, engine::Error::DiskFull { .. } | engine::Error::TooManyFiles { .. }) {
+            if !error.is_limit() {
                 // The engine refuses all writes from now on: a store that went on would acknowledge entries that it
                 // cannot apply.
                 (self.shared.fatal)(&format!("stage a snapshot: {error}"));

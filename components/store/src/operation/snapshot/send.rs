@@ -1,11 +1,10 @@
 //! The sender of a snapshot reads one engine snapshot and sends a window of chunks at a time, while the region applies
 //! further entries.
 
-use std::{collections::VecDeque, ops::ControlFlow};
+use std::collections::VecDeque;
 
-use bytes::Bytes;
 use engine::KvSnapshot;
-use kv::export::{self, Extent};
+use kv::export::{self, Extent, Slice};
 use raft::SnapshotOutcome;
 use types::{ConfigurationChange, Index, Instant, Peer, RegionId, StoreId, Term};
 
@@ -233,8 +232,8 @@ impl SnapshotWorker {
         let wall = self.shared.standing.time(self.shared.clock.monotonic()).wall;
         let clock = header.region_clock.min(wall);
         let extent = Extent { region_id: header.region.id, range: &header.region.range, clock };
-        match read_pairs(&extent, &resume, &*sending.snapshot, chunk_bytes) {
-            Ok((pairs, next_key)) => {
+        match export::read(&extent, Some(&resume), &*sending.snapshot, chunk_bytes) {
+            Ok(Slice { pairs, resume_key: next_key, .. }) => {
                 let number = *next_chunk;
                 let checksum = SnapshotChunk::checksum_of(number, &pairs);
                 *next_chunk += 1;
@@ -317,23 +316,4 @@ fn read_header(
         region,
         last_split,
     }))
-}
-
-/// Pairs, and the engine key at which the next ones begin; `None`: these are the last.
-type Pairs = (Vec<(Bytes, Bytes)>, Option<Vec<u8>>);
-
-fn read_pairs(
-    extent: &Extent<'_>,
-    resume: &[u8],
-    snapshot: &dyn KvSnapshot,
-    bytes_max: usize,
-) -> kv::Result<Pairs> {
-    let mut pairs = Vec::new();
-    let mut size_bytes = 0;
-    let resume = export::visit(extent, Some(resume), snapshot, &mut |key, value| {
-        size_bytes += key.len() + value.len();
-        pairs.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-        if size_bytes >= bytes_max { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    })?;
-    Ok((pairs, resume))
 }

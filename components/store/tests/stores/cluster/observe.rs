@@ -140,6 +140,19 @@ impl Cluster {
             || self.stored(id, "a").is_some()
     }
 
+    /// Returns the names of a store's staged files.
+    pub(crate) fn staged_files(&self, id: StoreId) -> Vec<String> {
+        let files = self.stores[&id].kv.stage_list().expect("memory does not fail");
+        files.into_iter().map(|file| file.name).collect()
+    }
+
+    /// Adds the pairs of the newest file in a store's trash to its KV engine, where [`Cluster::stored`] finds them.
+    pub(crate) fn ingest_trash(&self, id: StoreId) {
+        let index_of = |name: &String| name.strip_prefix("trash-2-")?.parse::<u64>().ok();
+        let newest = self.staged_files(id).into_iter().max_by_key(index_of).expect("the trash has a file");
+        self.stores[&id].kv.ingest(&[newest]).expect("the file is synced");
+    }
+
     /// Returns the value in a store's KV engine, without asking the leader.
     pub(crate) fn stored(&self, id: StoreId, key: &str) -> Option<Vec<u8>> {
         let key = kv::keys::join(kv::keys::user_key(key.as_bytes()));

@@ -1,0 +1,212 @@
+//! The trash: a copy of each removed peer's data, which the store keeps for an hour.
+//!
+//! Several faulty stores, or a defect in placement, could end every peer of a region. An operator can then write the
+//! pairs of a copy back. Each copy is a staged file, and it is durable before the end of its peer is recorded.
+//!
+//! The trash takes only spare room, so a move still frees the space of a full disk.
+//!
+//! # Caveats
+//!
+//! The hour begins again when the store starts. A wrong wall clock could otherwise empty the trash.
+
+use std::collections::VecDeque;
+
+use engine::{KvEngine, KvSnapshot};
+use kv::export::{self, Extent};
+use types::{Instant, KeyRange, PeerId, RegionId, WallTime};
+
+use super::DestroyStage;
+use crate::{
+    codec::ApplyState,
+    limits::{TRASH_DELETIONS_MAX, TRASH_KEPT, TRASH_ROOM_PART, TRASH_SLICE_BYTES},
+    operation::OperationMail,
+    shared::Shared,
+};
+
+const FILE_PREFIX: &str = "trash-";
+
+/// A peer that has left its raft worker, and whose data is still in place.
+pub(crate) struct RemovedPeer {
+    pub(super) region_id: RegionId,
+    pub(super) peer_id: PeerId,
+    pub(super) range: KeyRange,
+}
+
+/// The copies of removed peers, and the peers that wait for theirs. Upkeep owns it.
+pub(crate) struct Trash {
+    waiting: VecDeque<RemovedPeer>,
+    copying: Option<Copying>,
+    /// The oldest first.
+    files: VecDeque<TrashFile>,
+    /// The sum over `files`.
+    files_bytes: u64,
+}
+
+struct TrashFile {
+    name: String,
+    /// Before compression, unless an earlier run wrote the file.
+    size_bytes: u64,
+    kept_until: Instant,
+}
+
+/// A copy that is under way.
+struct Copying {
+    peer: RemovedPeer,
+    snapshot: Box<dyn KvSnapshot>,
+    name: String,
+    /// The engine key at which the next slice begins. `None` before the first.
+    resume_key: Option<Vec<u8>>,
+    size_bytes: u64,
+}
+
+/// The state of a copy after a slice.
+enum Progress {
+    Unfinished,
+    Durable,
+    /// The region has no pairs, and needs no file.
+    Empty,
+}
+
+/// The reason why a peer ends without a copy.
+#[derive(Debug, thiserror::Error)]
+enum NoCopy {
+    #[error("the disk has too little room")]
+    NoRoom,
+    #[error(transparent)]
+    Read(#[from] kv::Error),
+    #[error(transparent)]
+    Write(#[from] engine::Error),
+}
+
+/// Returns whether a staged file belongs to the trash.
+pub(crate) fn is_trash(name: &str) -> bool {
+    name.starts_with(FILE_PREFIX)
+}
+
+impl Trash {
+    /// Takes over the files of earlier runs.
+    pub(crate) fn open(kv: &dyn KvEngine, now: Instant) -> engine::Result<Trash> {
+        let found = kv.stage_list()?.into_iter().filter(|file| is_trash(&file.name));
+        let kept_until = now + TRASH_KEPT;
+        let files: VecDeque<_> = found
+            .map(|file| TrashFile { name: file.name, size_bytes: file.size_bytes, kept_until })
+            .collect();
+        let files_bytes = files.iter().map(|file| file.size_bytes).sum();
+        Ok(Trash { waiting: VecDeque::new(), copying: None, files, files_bytes })
+    }
+
+    pub(crate) fn push(&mut self, peer: RemovedPeer) {
+        self.waiting.push_back(peer);
+    }
+
+    /// Returns whether a peer waits for its copy.
+    pub(crate) fn has_work(&self) -> bool {
+        self.copying.is_some() || !self.waiting.is_empty()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.files.is_empty() && !self.has_work()
+    }
+
+    pub(crate) fn size_bytes(&self) -> u64 {
+        self.files_bytes + self.copying.as_ref().map_or(0, |copying| copying.size_bytes)
+    }
+
+    /// Deletes the files that are old or lack room, and copies one slice. `spare_bytes` is the free space above the
+    /// reserve.
+    pub(crate) fn advance(&mut self, now: Instant, spare_bytes: u64, shared: &Shared) {
+        let bytes_max = spare_bytes / TRASH_ROOM_PART;
+        self.delete_oldest(now, bytes_max, shared);
+        let Some(mut copying) = self.copying.take().or_else(|| self.begin_next(shared)) else { return };
+        let region = copying.peer.region_id;
+        match copying.copy_slice(&*shared.kv, bytes_max) {
+            Ok(Progress::Unfinished) => return self.copying = Some(copying),
+            Ok(Progress::Empty) => {}
+            Ok(Progress::Durable) => {
+                let Copying { name, size_bytes, .. } = copying;
+                tracing::info!(
+                    region = region.0,
+                    file = name,
+                    "the trash keeps this peer's data for an hour"
+                );
+                self.files_bytes += size_bytes;
+                self.files.push_back(TrashFile { name, size_bytes, kept_until: now + TRASH_KEPT });
+            }
+            Err(NoCopy::Write(error)) if !error.is_limit() => {
+                // The peer keeps its data, and the next start copies it again.
+                shared.or_fatal::<()>("copy a peer to the trash", Err(error));
+                return;
+            }
+            Err(reason) => {
+                tracing::warn!(region = region.0, %reason, "the trash keeps no copy of this peer's data");
+                delete(&copying.name, shared);
+            }
+        }
+        shared.router.send_operation(region, OperationMail::Destroy(DestroyStage::Copied(copying.peer)));
+    }
+
+    fn delete_oldest(&mut self, now: Instant, bytes_max: u64, shared: &Shared) {
+        for _ in 0..TRASH_DELETIONS_MAX {
+            let Some(oldest) = self.files.front() else { return };
+            if now < oldest.kept_until {
+                if self.size_bytes() <= bytes_max {
+                    return;
+                }
+                tracing::warn!(file = oldest.name, "the disk has little room: a file leaves the trash early");
+            }
+            delete(&oldest.name, shared);
+            self.forget(0);
+        }
+    }
+
+    fn begin_next(&mut self, shared: &Shared) -> Option<Copying> {
+        let peer = self.waiting.pop_front()?;
+        let snapshot = shared.kv.snapshot();
+        let state = ApplyState::read(peer.region_id, |key| snapshot.get(key));
+        // The index tells an operator which store has the newest copy.
+        let index = shared.or_fatal("read an apply state", state)?.unwrap_or_default().position.index;
+        let name = format!("{FILE_PREFIX}{}-{index}", peer.region_id);
+        // A crash before the record leaves a file with the same name and content. The new one replaces it.
+        if let Some(at) = self.files.iter().position(|file| file.name == name) {
+            self.forget(at);
+        }
+        Some(Copying { peer, snapshot, name, resume_key: None, size_bytes: 0 })
+    }
+
+    fn forget(&mut self, at: usize) {
+        self.files_bytes -= self.files.remove(at).map_or(0, |file| file.size_bytes);
+    }
+}
+
+impl Copying {
+    /// Copies the next pairs, unless the file would exceed `bytes_max`.
+    fn copy_slice(&mut self, kv: &dyn KvEngine, bytes_max: u64) -> Result<Progress, NoCopy> {
+        let extent = Extent { region_id: self.peer.region_id, range: &self.peer.range, clock: WallTime(0) };
+        let slice = export::read(&extent, self.resume_key.as_deref(), &*self.snapshot, TRASH_SLICE_BYTES)?;
+        self.size_bytes += slice.size_bytes as u64;
+        if self.size_bytes == 0 {
+            return Ok(Progress::Empty);
+        }
+        if self.size_bytes > bytes_max {
+            return Err(NoCopy::NoRoom);
+        }
+        if self.resume_key.is_none() {
+            kv.stage_create(&self.name)?;
+        }
+        kv.stage_append(&self.name, &slice.pairs)?;
+        self.resume_key = slice.resume_key;
+        if self.resume_key.is_some() {
+            return Ok(Progress::Unfinished);
+        }
+        kv.stage_sync(&self.name)?;
+        Ok(Progress::Durable)
+    }
+}
+
+/// Deletes a file. If a limit of the machine prevents that, the file stays until the next start finds it.
+fn delete(name: &str, shared: &Shared) {
+    let deleted = shared.kv.stage_delete(name);
+    if !deleted.as_ref().is_err_and(engine::Error::is_limit) {
+        shared.or_fatal("delete a file of the trash", deleted);
+    }
+}

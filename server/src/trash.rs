@@ -1,0 +1,89 @@
+//! `sheaf trash`: the copies that stores keep of removed peers.
+//!
+//! The command reads a file and not a store, so it also works if the file's cluster is gone. It lives here and not in `ctl`,
+//! because it knows the disk format.
+
+use std::{
+    ops::ControlFlow,
+    path::{Path, PathBuf},
+};
+
+use actor::Clock;
+use anyhow::Context;
+use bytes::Bytes;
+use ctl::Changing;
+use engine::{KvEngine, KvSnapshot};
+use engine_rocks::{Options, RocksKv};
+use kv::{keys, value};
+use types::{KeyRange, Pair, WallTime};
+
+use crate::{
+    clock::SystemClock,
+    failure::{Code, Failure, Result},
+};
+
+/// The most pairs and bytes that are written at the same time.
+const PAGE_PAIRS_MAX: usize = 128;
+const PAGE_BYTES_MAX: usize = 4 << 20;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Verb {
+    /// Write the keys of a file to a cluster. Keys that exist there keep their values.
+    #[command(after_help = "Example: sheaf trash restore trash-2-1093.sst --yes")]
+    Restore {
+        /// A file trash-REGION-INDEX.sst from the folder kv/staged of a data directory.
+        file: PathBuf,
+        #[command(flatten)]
+        changing: Changing,
+    },
+}
+
+pub(crate) fn run(Verb::Restore { file, changing }: Verb) -> Result<Code> {
+    let unreadable = |code, cause: &(dyn std::error::Error + 'static)| {
+        Failure::new(code, format!("could not read {}", file.display()))
+            .because(cause)
+            .hint("name a file trash-REGION-INDEX.sst from the folder kv/staged of a data directory")
+    };
+    std::fs::File::open(&file).map_err(|error| unreadable(Code::NotFound, &error))?;
+    let folder = tempfile::tempdir().context("make a temporary directory")?;
+    let snapshot = load(&file, folder.path()).map_err(|error| unreadable(Code::Failed, &error))?;
+    let clock = SystemClock::new();
+    ctl::restore_keys(&changing, &file.display().to_string(), |start_key| {
+        read_page(&*snapshot, start_key, clock.wall()).map_err(|error| unreadable(Code::Failed, &*error))
+    })
+}
+
+/// Returns the content of a file. RocksDB reads a table only as part of a database, so this creates one in `folder`.
+fn load(file: &Path, folder: &Path) -> engine::Result<Box<dyn KvSnapshot>> {
+    let kv = RocksKv::open(folder, &Options::default())?;
+    kv.ingest_files(vec![file.to_owned()])?;
+    Ok(kv.snapshot())
+}
+
+/// Returns the next pairs of clients from `start_key` on, each with the rest of its time to live.
+fn read_page(snapshot: &dyn KvSnapshot, start_key: &[u8], now: WallTime) -> anyhow::Result<Vec<Pair>> {
+    let (start_key, end_key) = keys::user_range(&KeyRange::new(start_key.to_vec(), ""));
+    let (mut rows, mut size_bytes) = (Vec::new(), 0);
+    snapshot.scan(&start_key, &end_key, false, &mut |key, stored| {
+        rows.extend(live_pair(key, stored, now).transpose());
+        size_bytes += key.len() + stored.len();
+        let is_full = rows.len() == PAGE_PAIRS_MAX || (size_bytes >= PAGE_BYTES_MAX && !rows.is_empty());
+        if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    rows.into_iter().collect()
+}
+
+/// Converts a row of the engine. Returns `None` if its value has expired.
+fn live_pair(key: &[u8], stored: &[u8], now: WallTime) -> anyhow::Result<Option<Pair>> {
+    let (key, stored) =
+        (keys::parse_user(key).context("a row has no key of a client")?, value::decode(stored)?);
+    if value::is_expired(stored.expiry, now) {
+        return Ok(None);
+    }
+    let ttl_seconds = stored.expiry.map_or(0, |expiry| (expiry.0 - now.0).div_ceil(1_000));
+    Ok(Some(Pair {
+        key: Bytes::copy_from_slice(key),
+        value: Bytes::copy_from_slice(stored.user_value),
+        ttl_seconds,
+    }))
+}
