@@ -59,7 +59,12 @@ async fn a_crowded_region_accepts_the_writes_of_a_modest_client() -> Result<()> 
             let mut answers = client.batch_commands(stream::iter([message.clone()])).await?.into_inner();
             let reason = |put: RawPutResponse| Some(put.region_error?.server_is_busy?.reason);
             reasons.insert(reason(single));
-            while let Some(answer) = answers.message().await? {
+            let mut pending_count = message.requests.len();
+            while pending_count > 0 {
+                let Some(answer) = answers.message().await? else {
+                    bail!("{pending_count} puts got no answer")
+                };
+                pending_count -= answer.responses.len();
                 for response in answer.responses {
                     let Some(Reply::RawPut(batched)) = response.cmd else { bail!("a put got {response:?}") };
                     reasons.insert(reason(batched));

@@ -513,8 +513,9 @@ fn the_end_of_a_peer_goes_on_after_a_power_loss_at_any_step() {
     for (hangs, follows) in [
         ("raft-0", "the removal was never heard of"),
         ("log-writer", "the record is lost"),
-        ("apply-0", "the effect is lost"),
-        ("upkeep", "nothing is copied or flushed"),
+        // Both stop the end before its record. `steps.rs` cuts the power at every step after it.
+        ("apply-0", "the peer never reaches the trash"),
+        ("upkeep", "nothing is copied"),
         ("none", "all is done"),
     ] {
         let mut cluster = Cluster::with_stores(3);
