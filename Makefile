@@ -1,17 +1,16 @@
 # The commands of this project. `make demo` and `make test` need nothing but a Rust toolchain, a C++ compiler, git and make.
 #
-# RocksDB takes minutes to compile, so it is optimised only once: crates that link it are built with --release, and all
-# others are tested in the dev profile.
+# Every step of the tests names the same packages and features, so that Cargo compiles them once (decision 0028).
 
-LINKED   := -p engine_rocks -p server -p tests
-UNLINKED := --workspace --exclude engine_rocks --exclude server --exclude tests
+ALL      := --workspace --features tests/processes
 TARGET   := $(or $(CARGO_TARGET_DIR),target)
 MIXED    := --manifest-path tests/raft_mixed/Cargo.toml --target-dir $(TARGET)/mixed
 PREFIX   ?= /usr/local
 PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
-.PHONY: demo build setup install release test lint unit mixed processes deny model mutants fuzz power-loss bench bench-raft clients
+.PHONY: demo build setup install release test test-full lint compile unit mixed processes clients upgrade seeds model \
+        mutants fuzz deny power-loss bench bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -36,27 +35,51 @@ release: PROFILE = production
 release: build                ## an archive for this kind of machine, with its checksum, in target/dist
 	scripts/release.sh $(SHEAF) $(TARGET)/dist
 
-test: setup lint unit mixed processes  ## everything that must pass
+test:                         ## every kind of test
+	@scripts/steps.sh setup lint compile unit mixed processes
+
+test-full:                    ## the same at full size on the optimised binary, and the long searches
+	@TEST_TIER=full SHEAF_BIN=$(SHEAF) \
+	    scripts/steps.sh setup lint compile build unit mixed processes upgrade clients seeds model mutants fuzz
 
 lint:                         ## format, clippy, documentation
 	cargo fmt --all --check
 	cargo fmt --manifest-path tests/raft_mixed/Cargo.toml --check
 	cargo fmt --manifest-path components/raft/fuzz/Cargo.toml --check
-	cargo clippy --quiet $(UNLINKED) --all-targets -- -D warnings
-	cargo clippy --quiet $(MIXED) --release --all-targets -- -D warnings
-	cargo clippy --quiet --release $(LINKED) --features tests/clients --all-targets -- -D warnings
-	cargo check --quiet --release -p server  # without the features that only the tests switch on
-	RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps $(UNLINKED)
+	cargo clippy --quiet $(ALL) --all-targets -- -D warnings
+	cargo clippy --quiet $(MIXED) --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps $(ALL)
 
-unit:                         ## the deterministic crates, the layout and the simulator's seeds
-	cargo test --quiet $(UNLINKED)
-	cargo test --quiet -p tests --test tidy
+compile:                      ## the binary and the tests, in the dev profile
+	cargo test --quiet $(ALL) --no-run --tests --test processes
+
+unit:                         ## every crate, the layout and the simulator
+	cargo test --quiet $(ALL) --tests
+	cargo test --quiet $(ALL) --doc
 
 mixed:                        ## our Raft core and another implementation in one cluster
-	cargo test --quiet --release $(MIXED)
+	cargo test --quiet $(MIXED)
 
-processes:                    ## RocksDB, the server, and real processes
-	cargo test --release $(LINKED) --features tests/processes
+PROCESSES := cargo test $(ALL) --test processes --
+# These tests load every core, or ask a store what limits it.
+HEAVY     := overload:: commands::answers::
+# These need other programs, and have targets of their own.
+APART     := clients:: upgrades::rolling::
+# Most process tests wait for stores, so a core serves several of them.
+JOBS      ?= $(shell echo $$((3 * $$(nproc))))
+
+processes: compile            ## real stores, side by side (JOBS=1 for one after the other)
+	$(PROCESSES) --test-threads $(JOBS) $(addprefix --skip ,$(HEAVY) $(APART))
+	$(PROCESSES) --test-threads 2 $(HEAVY)
+
+clients: build                ## stock clients, promtool and a browser against real stores (needs python3, go and chromium)
+	scripts/clients.sh $(abspath $(TARGET))/clients
+	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients $(PROCESSES) clients::
+
+FIRST_SEED := $(shell date +%s)000
+
+seeds: compile                ## a hundred seeds of the simulator that no run has seen (FIRST_SEED=N repeats them)
+	$(TARGET)/debug/sim --seeds $(FIRST_SEED)..$$(($(FIRST_SEED) + 100))
 
 deny:                         ## advisories, licences and sources of all dependencies (needs cargo-deny)
 	cargo deny --all-features check
@@ -85,13 +108,8 @@ power-loss: build             ## a store on real ext4 and XFS that are shut down
 	scripts/power-loss.sh $(SHEAF) 200
 
 bench: build                  ## Sheaf beside etcd, if that is installed; also writes sheaf-bench-table.json
-	cargo build --release $(LINKED) --features tests/processes --example measure
+	cargo build --release $(ALL) --example measure
 	SHEAF_BIN=$(SHEAF) $(TARGET)/release/examples/measure table $(ARGS)
 
 bench-raft:                   ## the Raft core beside another implementation
 	cargo bench $(MIXED)
-
-clients: build                ## stock clients, promtool and a browser against real stores (needs python3, go and chromium)
-	scripts/clients.sh $(abspath $(TARGET))/clients
-	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients \
-	    cargo test --release $(LINKED) --features tests/clients --test clients --test stock_client

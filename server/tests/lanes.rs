@@ -1,4 +1,3 @@
-#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "I/O shell: sockets and real time")]
 //! Lanes between two stores over real sockets. Messages arrive in order, and only at the store to which they were sent.
 
 use std::{

@@ -6,8 +6,9 @@
  *      new length before the blocks are written;
  *   i  make fsync succeed without making anything durable. With this setting, a test of durability must fail;
  *   e  make fsync fail with EIO;
- *   s  make fsync take 30 ms longer, or
- *   h  make fsync hang, until
+ *   s  make fsync take 30 ms longer;
+ *   h  make fsync hang, or
+ *   l  make it hang for a file that has grown by 100,000 bytes since its last fsync, until
  *   g  lets it continue.
  *
  * Each command except x and z is written to POWER_CONTROL.taken once it is in effect.
@@ -55,7 +56,7 @@ struct renamed {
     struct renamed *older;
 };
 
-enum { FD_MAX = 65536 };
+enum { FD_MAX = 65536, LARGE_WRITE_BYTES = 100000 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct file *files;
@@ -64,7 +65,7 @@ static struct file *open_files[FD_MAX];
 static char *open_directories[FD_MAX];
 static char power_dir[PATH_MAX];
 static size_t power_dir_length;
-static int is_fsync_ignored, is_fsync_failing, is_fsync_held;
+static int is_fsync_ignored, is_fsync_failing, is_fsync_held, is_large_fsync_held;
 static _Atomic int is_fsync_slow;
 static pthread_cond_t fsync_released = PTHREAD_COND_INITIALIZER;
 static int replaced_count;
@@ -207,6 +208,7 @@ static void obey(char command) {
     if (command == 'i') is_fsync_ignored = 1;
     if (command == 'e') is_fsync_failing = 1;
     is_fsync_held = command == 'h';
+    is_large_fsync_held = command == 'l';
     is_fsync_slow = command == 's';
     pthread_cond_broadcast(&fsync_released);
     pthread_mutex_unlock(&lock);
@@ -325,13 +327,19 @@ static void sync_directory(const char *directory) {
     }
 }
 
+static int has_large_write(int fd, const struct file *file) {
+    struct stat stat;
+    return file && fstat(fd, &stat) == 0 && stat.st_size - file->synced_length >= LARGE_WRITE_BYTES;
+}
+
 static int sync_watched(int fd, int (*sync)(int)) {
     struct file *file = watched(fd);
     const char *directory = fd >= 0 && fd < FD_MAX ? open_directories[fd] : NULL;
     if (!file && !directory) return sync(fd);
     if (is_fsync_slow) usleep(30000);
     pthread_mutex_lock(&lock);
-    while (is_fsync_held) pthread_cond_wait(&fsync_released, &lock);
+    while (is_fsync_held || (is_large_fsync_held && has_large_write(fd, file)))
+        pthread_cond_wait(&fsync_released, &lock);
     int result = 0;
     if (is_fsync_failing) {
         errno = EIO;

@@ -506,14 +506,14 @@ pub fn binary() -> Result<PathBuf> {
         return Ok(path.into());
     }
     let path = build_folder()?.join("sheaf");
-    ensure!(path.exists(), "no {}: build it with `cargo build --release -p server`", path.display());
+    ensure!(path.exists(), "no {}: build it with `make compile`", path.display());
     Ok(path)
 }
 
-/// Returns the folder for binaries, such as `target/release`.
+/// Returns the folder for binaries, such as `target/debug`.
 fn build_folder() -> Result<PathBuf> {
     let test = env::current_exe()?;
-    let folder = test.parent().and_then(Path::parent).context("a test lies in target/release/deps")?;
+    let folder = test.parent().and_then(Path::parent).context("a test lies in target/debug/deps")?;
     Ok(folder.to_path_buf())
 }
 

@@ -23,6 +23,8 @@ pub enum Fsync {
     Fails,
     /// It does not return.
     Hangs,
+    /// It does not return after a write of 100,000 bytes or more.
+    HangsAfterLargeWrite,
     /// It takes 30 ms longer.
     Slow,
     /// Hanging calls continue, at the usual speed.
@@ -35,6 +37,7 @@ impl Fsync {
             Fsync::Lies => b'i',
             Fsync::Fails => b'e',
             Fsync::Hangs => b'h',
+            Fsync::HangsAfterLargeWrite => b'l',
             Fsync::Slow => b's',
             Fsync::GoesOn => b'g',
         }

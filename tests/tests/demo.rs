@@ -1,9 +1,3 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    clippy::print_stdout,
-    reason = "I/O shell: real processes, real time"
-)]
 //! The commands that the demo offers work, and it leaves no files or processes behind, however it ends.
 
 use std::{

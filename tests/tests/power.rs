@@ -1,9 +1,3 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    clippy::print_stdout,
-    reason = "I/O shell: real processes, real time"
-)]
 //! Real stores whose disks lose unsynced data, and whose fsync fails or hangs.
 
 use std::{fs, time::Duration};
@@ -96,19 +90,6 @@ fn log_len(cluster: &Cluster, at: usize) -> Result<u64> {
     Ok(len)
 }
 
-/// Waits until no log has grown for longer than a store takes to report to placement. Returns their lengths.
-async fn quiet_log_lens(cluster: &Cluster) -> Result<Vec<u64>> {
-    let lens = || (0..3).map(|at| log_len(cluster, at)).collect::<Result<Vec<_>>>();
-    eventually("the logs to rest", PATIENCE, async || {
-        let before = lens()?;
-        tokio::time::sleep(Duration::from_millis(1_500)).await;
-        ensure!(lens()? == before, "a log has grown");
-        Ok(())
-    })
-    .await?;
-    lens()
-}
-
 /// A file system may know the new length of the log before it has stored the blocks. The written bytes are zeros, too,
 /// so that a block does not show whether it was stored.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -120,9 +101,9 @@ async fn a_write_whose_last_blocks_read_as_zeros_keeps_no_store_from_starting() 
     for round in 0..3_u8 {
         client.put("acknowledged", vec![round]).await?;
         // Placement writes after each restart. If its sync hung first, the put would never reach a file.
-        let before = quiet_log_lens(&cluster).await?;
+        let before = (0..3).map(|at| log_len(&cluster, at)).collect::<Result<Vec<_>>>()?;
         for at in 0..3 {
-            cluster.set_fsync(at, Fsync::Hangs).await?;
+            cluster.set_fsync(at, Fsync::HangsAfterLargeWrite).await?;
         }
         let pending = client.put("unfinished", vec![0; VALUE_LEN]);
         let is_written = eventually("the write to be on its way to every disk", PATIENCE, async || {

@@ -1,8 +1,3 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "I/O shell: real processes, real time"
-)]
 //! The unmodified crate `tikv-client` against real stores.
 
 use anyhow::Result;

@@ -12,8 +12,14 @@
 //!
 //! An empty line ends a block. With `REWRITE=1` a test writes its present output into the file, and the author reviews
 //! the diff.
+//!
+//! [`by_tier`] chooses the size of a test.
+
+mod tier;
 
 use std::{env, fs, path::Path};
+
+pub use tier::by_tier;
 
 const SEPARATOR: &str = "----";
 

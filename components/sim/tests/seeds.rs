@@ -1,18 +1,19 @@
-//! A hundred seeds. Each must be safe, live and linearizable, and together they must contain enough faults of every
-//! kind.
+//! The first seeds. Each must be safe, live and linearizable, and the hundred of the full tier must contain enough faults of
+//! every kind.
 
+use script::by_tier;
 use sim::{
     run::{Goal, Totals},
     runner::{self, run_seed},
 };
 
 #[test]
-fn a_hundred_seeds_hold() {
+fn the_first_seeds_hold() {
     let goal = Goal::default();
     let mut totals = Totals::default();
     let mut failures = Vec::new();
     let mut regions_most = 0;
-    runner::run_all(1..101, goal, 2, false, |end| {
+    runner::run_all(by_tier(1..26, 1..101), goal, 2, false, |end| {
         totals.add(&end.totals);
         regions_most = regions_most.max(end.totals.regions);
         match end.failure {
@@ -26,6 +27,13 @@ fn a_hundred_seeds_hold() {
     });
     println!("         {}\ntotal    {totals}\n{regions_most} regions at the most", Totals::HEADER);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(totals.succeeded * 2 > totals.operations, "most operations succeed in spite of everything");
+    if by_tier(false, true) {
+        assert_covered(&totals, regions_most);
+    }
+}
+
+fn assert_covered(totals: &Totals, regions_most: u64) {
     assert!(totals.follower_reads > 0, "followers answer sessions");
     assert!(totals.crashes > 0);
     assert!(totals.power_losses > 0);
@@ -50,7 +58,6 @@ fn a_hundred_seeds_hold() {
     assert!(totals.wakes > 0);
     assert!(totals.timestamps > 0);
     assert!(totals.refusals > 0, "some stores have little memory");
-    assert!(totals.succeeded * 2 > totals.operations, "most operations succeed in spite of everything");
 }
 
 #[test]

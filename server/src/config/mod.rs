@@ -310,6 +310,6 @@ mod tests {
             fs::write(&path, &text).expect("docs can be written");
         }
         let found = fs::read_to_string(&path).expect("docs/configuration.md is there");
-        assert_eq!(found, text, "run `REWRITE=1 cargo test --release -p server`");
+        assert_eq!(found, text, "run `REWRITE=1 cargo test -p server`");
     }
 }

@@ -1,6 +1,8 @@
 //! Stores that the tests start and ask.
 
 use std::{
+    env,
+    ffi::OsString,
     io::{BufRead, BufReader},
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
@@ -16,9 +18,14 @@ use proto::{
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{free_addresses, wait_for_voters};
+use super::{free_addresses, wait_for_voters};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Returns the binary under test: `SHEAF_BIN`, or the one of this build.
+pub(crate) fn binary() -> OsString {
+    env::var_os("SHEAF_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_sheaf").into())
+}
 
 /// A store process with a connection to it.
 pub(crate) struct Host {
@@ -60,7 +67,7 @@ impl Host {
 
     pub(crate) async fn spawn(address: &str, arguments: &[&str]) -> Host {
         let folder = tempfile::tempdir().expect("a folder");
-        let mut child = Command::new(env!("CARGO_BIN_EXE_sheaf"))
+        let mut child = Command::new(binary())
             .args(["start", "--exit-with-parent", "--log-format", "json", "--addr", address, "--data-dir"])
             .arg(folder.path().join("data"))
             .args(arguments)

@@ -7,7 +7,7 @@ use proto::{
     tikvpb::{self, batch_commands_request::request::Cmd},
 };
 
-use crate::{get, host::Host, put};
+use super::{get, host::Host, put};
 
 /// A metric with its samples.
 struct Family<'a> {

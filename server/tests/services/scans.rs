@@ -7,7 +7,7 @@ use proto::{
     vocabulary,
 };
 
-use crate::{FIRST_REGION, host::Host, put};
+use super::{FIRST_REGION, host::Host, put};
 
 const KEYS: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 

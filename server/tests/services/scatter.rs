@@ -12,7 +12,7 @@ use proto::{
 };
 use tonic::Code;
 
-use crate::{
+use super::{
     FIRST_REGION,
     host::{Host, PATIENCE},
 };

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use proto::{kvrpcpb as kv, metapb, pdpb, placement::KeysMode};
 use types::memcomparable;
 
-use crate::host::{Host, PATIENCE};
+use super::host::{Host, PATIENCE};
 
 /// Returns a key as requests contain it.
 fn user_key(number: u32) -> Vec<u8> {

@@ -11,7 +11,7 @@ use proto::{
 use tonic::{Code, Status, transport::Channel};
 use types::memcomparable;
 
-use crate::{
+use super::{
     FIRST_REGION, get,
     host::{Host, PATIENCE},
     put,

@@ -18,8 +18,8 @@ impl Drop for Process {
 #[test]
 fn mistakes_in_the_environment_and_in_join_are_named() {
     let folder = tempfile::tempdir().expect("a folder");
-    let nobody = crate::free_addresses(1).remove(0);
-    let child = Command::new(env!("CARGO_BIN_EXE_sheaf"))
+    let nobody = super::free_addresses(1).remove(0);
+    let child = Command::new(super::host::binary())
         .args(["start", "--log-format", "json", "--join", &nobody, "--data-dir"])
         .arg(folder.path())
         .env("SHEAF_LISTEN_ADDR", "127.0.0.1:0")

@@ -28,7 +28,7 @@ use tokio_rustls::{
 };
 use tonic::Code;
 
-use crate::{PATIENCE, audited, channel, noted, start};
+use super::{PATIENCE, audited, channel, noted, start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_cannot_speak_for_another() -> Result<()> {

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Result, ensure};
 use tests::{Cluster, Load, Options, Verb, eventually};
 
-use crate::{PATIENCE, noted, start};
+use super::{PATIENCE, noted, start};
 
 /// Makes a certificate as a company would: by another tool, with RSA, and with the subject alone.
 fn openssl(cluster: &Cluster, name: &str, subject: &str, signer: &str) -> Result<()> {

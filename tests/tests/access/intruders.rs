@@ -15,7 +15,7 @@ use proto::{
 use tests::{Cluster, eventually, refusal};
 use tonic::Code;
 
-use crate::{
+use super::{
     PATIENCE, audited, channel,
     forgeries::{Forgery, NOWHERE, grant},
     start, words,

@@ -13,7 +13,7 @@ use tokio::{io::copy_bidirectional, net::TcpListener, task::JoinSet};
 use tokio_rustls::rustls::version::TLS13;
 use tonic::{Code, transport::Endpoint};
 
-use crate::{PATIENCE, attacks, audited, channel, noted, start, words};
+use super::{PATIENCE, attacks, audited, channel, noted, start, words};
 
 /// One caller for each role, one whose role is revoked, and one without a certificate.
 const CALLERS: [&str; 6] = ["store-1", "client", "operator", "reader", "revoked", "nobody"];

@@ -29,7 +29,7 @@ use tokio_rustls::{
 };
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use crate::{
+use super::{
     PATIENCE,
     intruders::{ATTACKERS, Target},
 };

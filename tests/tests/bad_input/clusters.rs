@@ -14,7 +14,7 @@ use proto::{
 use tests::{Cluster, Options, Verb, eventually, streamed};
 use tonic::Code;
 
-use crate::requests;
+use super::requests;
 
 async fn alone() -> Result<Cluster> {
     Cluster::start(Options { stores: 1, ..Options::default() }).await

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use proto::{kvrpcpb as kv, tikvpb::tikv_client::TikvClient};
 use tests::{Cluster, Options, eventually};
 
-use crate::requests;
+use super::requests;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

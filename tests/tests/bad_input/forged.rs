@@ -7,7 +7,7 @@ use prost::Message;
 use proto::raft::{Hello, HelloRequest, StoreAddress};
 use tests::{Cluster, Options, eventually, unary};
 
-use crate::{messages::HELLO, twins::who_is};
+use super::{messages::HELLO, twins::who_is};
 
 /// An address on which no process listens.
 const NOWHERE: &str = "127.0.0.1:9";

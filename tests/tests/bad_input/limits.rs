@@ -9,7 +9,7 @@ use proto::{
 use tests::{Cluster, Options, refusal};
 use tonic::Code;
 
-use crate::messages::OpenStream;
+use super::messages::OpenStream;
 
 /// Streams that one connection may have open.
 const STREAMS: usize = 1_024;

@@ -18,7 +18,7 @@ use proto::{
 use tests::{Cluster, Options, streamed, unary};
 use tonic::{Code, Streaming, transport::Channel};
 
-use crate::requests;
+use super::requests;
 
 const BATCH_COMMANDS: &str = "/tikvpb.Tikv/BatchCommands";
 const LANE: &str = "/sheaf.raft.v1.StoreTransport/Lane";

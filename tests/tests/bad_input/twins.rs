@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use tests::{Cluster, Options, Verb, eventually, free_address, unary};
 use tonic::transport::Channel;
 
-use crate::messages::HELLO;
+use super::messages::HELLO;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -12,7 +12,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::PATIENCE;
+use super::PATIENCE;
 
 /// A browser with one page, which takes commands of the DevTools protocol through a pipe.
 struct Browser {

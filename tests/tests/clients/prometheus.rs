@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use tests::{Cluster, Options, Verb};
 
-use crate::installed;
+use super::installed;
 
 /// Runs `promtool` in a directory with these files.
 fn promtool(arguments: &str, files: &[(&str, &str)]) -> Result<()> {

@@ -3,6 +3,7 @@
 use std::{process::Stdio, time::Instant};
 
 use anyhow::{Context, Result, ensure};
+use script::by_tier;
 use serde_json::{Value, json};
 use tests::{Cluster, Fsync, Options, eventually};
 use tokio::{
@@ -10,12 +11,12 @@ use tokio::{
     process::{Child, Command},
 };
 
-use crate::END_TIMEOUT;
+use super::END_TIMEOUT;
 
 /// Starts a load over five regions, which ends when it is dropped.
 fn load(cluster: &Cluster, flags: &str) -> Result<Child> {
     let line = format!(
-        "bench {flags} --regions 5 --keys 5k --key-order ordered --duration 600s --quiet --yes --addr {}",
+        "bench {flags} --regions 5 --keys 5k --key-order ordered --duration 600s --quiet --yes --allow-debug --addr {}",
         cluster.addresses().join(",")
     );
     Ok(Command::new(tests::binary()?)
@@ -29,7 +30,10 @@ fn load(cluster: &Cluster, flags: &str) -> Result<Child> {
 async fn bench_says_that_no_store_answers_while_it_still_retries() -> Result<()> {
     let nobody = tests::free_address()?;
     let mut command = Command::new(tests::binary()?);
-    command.args(["bench", "put", "--addr", &nobody]).stderr(Stdio::piped()).kill_on_drop(true);
+    command
+        .args(["bench", "put", "--allow-debug", "--addr", &nobody])
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
     let mut bench = command.spawn()?;
     let first = BufReader::new(bench.stderr.take().context("it is piped")?).lines().next_line().await?;
     let expected = format!("no store answers at {nobody} yet; retrying");
@@ -104,12 +108,9 @@ async fn check_names_the_limit_in_ten_staged_cases() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_series_of_a_store_do_not_grow_with_its_regions() -> Result<()> {
     let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
-    cluster
-        .sheaf(
-            "bench mixed --regions 10k --keys 20k --ops 20k --warmup 0s --errors-max 100% --quiet --yes",
-            0,
-        )
-        .await?;
+    let size = by_tier("--regions 3001 --keys 6k --ops 6k", "--regions 10k --keys 20k --ops 20k");
+    let flags = "--warmup 0s --errors-max 100% --quiet --yes --allow-debug";
+    cluster.sheaf(&format!("bench mixed {size} {flags}"), 0).await?;
     let page = cluster.get(0, "/metrics").await?;
     let count = page.lines().filter(|line| line.starts_with("sheaf_")).count();
     println!("{count} series");

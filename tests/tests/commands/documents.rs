@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Result, ensure};
 use tests::{Cluster, Options, eventually};
 
-use crate::{DONE, END_TIMEOUT, run};
+use super::{DONE, END_TIMEOUT, run};
 
 /// The documents whose examples need the cluster of the walk through all commands.
 pub(crate) const GUIDES: [&str; 5] =
@@ -22,7 +22,7 @@ const OTHERS: [&str; 2] = ["docs/zones.md", "docs/benchmarks.md"];
 /// The flags that make a measurement long or large, and the ones that replace them.
 const LONG_FLAGS: [&str; 7] =
     ["--duration", "--ops", "--warmup", "--keys", "--regions", "--active", "--rate"];
-const SHORT_FLAGS: &str = "--ops 200 --warmup 0s --keys 100";
+const SHORT_FLAGS: &str = "--ops 200 --warmup 0s --keys 100 --allow-debug";
 
 /// Stores that a document starts. They end with it.
 #[derive(Default)]
@@ -108,7 +108,7 @@ pub(crate) async fn run_all(cluster: &Cluster, documents: &[&str]) -> Result<()>
 }
 
 /// Returns a measurement with a small load, and any other line as it is.
-fn shortened(line: &str) -> String {
+pub(crate) fn shortened(line: &str) -> String {
     if !["put", "get", "mixed", "load", "run"]
         .iter()
         .any(|verb| line.starts_with(&format!("sheaf bench {verb} ")))

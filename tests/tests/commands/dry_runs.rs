@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use tests::{Cluster, Options, Verb, eventually};
 use tokio::process::{Child, Command};
 
-use crate::{DONE, END_TIMEOUT, REFUSED};
+use super::{DONE, END_TIMEOUT, REFUSED};
 
 /// Starts a store, which ends when it is dropped.
 fn start(folder: &Path, address: &str, flag: &str) -> Result<Child> {
@@ -91,7 +91,7 @@ async fn dry_runs_leave_certificates_and_keys_alone() -> Result<()> {
 
     let shown = cluster.sheaf("bench load --keys 10 --regions 2 --dry-run", 0).await?.output;
     assert!(shown.contains("10 keys") && shown.contains("2 regions"), "{shown}");
-    let unasked = cluster.sheaf("bench load --keys 10 --regions 2", 5).await?.error;
+    let unasked = cluster.sheaf("bench load --keys 10 --regions 2 --allow-debug", 5).await?.error;
     assert!(unasked.contains("2 regions") && unasked.contains("--yes"), "{unasked}");
     assert_eq!(cluster.json("key count", 0).await?["keys"], 0);
     assert_eq!(cluster.regions().await?.len(), 1);

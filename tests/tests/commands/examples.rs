@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Context, Result, ensure};
+use script::by_tier;
 use serde_json::Value;
 use tests::{Cluster, Options, eventually};
 
-use crate::{
+use super::{
     DONE, END_TIMEOUT, REFUSED,
     classes::{self, Class},
     documents,
@@ -59,6 +60,7 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
             // The default address stands for a store of this cluster, and 42 for its operation.
             let line = documents::localized(example, &mut addresses)?;
             let line = line.replace(" 42", &format!(" {operation_id}"));
+            let line = by_tier(documents::shortened(&line), line);
             println!("{line}");
             check(&cluster, folder.path(), class, &line).await.with_context(|| line.clone())?;
         }
@@ -131,7 +133,7 @@ async fn exit_codes_tell_failures_apart() -> Result<()> {
         ("sheaf store list --sort colour".to_owned(), 2),
         ("sheaf setting set balancing on --expect off --yes".to_owned(), 5),
         ("sheaf store list --sort store -o json".to_owned(), 2),
-        ("sheaf bench put --keys 1M --key-len 1".to_owned(), 2),
+        ("sheaf bench put --keys 1M --key-len 1 --allow-debug".to_owned(), 2),
         ("sheaf store forget 1 --dry-run".to_owned(), 5),
         ("sheaf store show 99".to_owned(), 4),
         ("sheaf region show 99".to_owned(), 4),

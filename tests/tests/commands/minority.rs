@@ -10,7 +10,7 @@ use serde_json::Value;
 use tests::{Cluster, Fsync, Options, Verb, eventually};
 use tokio::process::Command;
 
-use crate::{DONE, END_TIMEOUT, help::commands, operations::begin, run};
+use super::{DONE, END_TIMEOUT, help::commands, operations::begin, run};
 
 /// Kills two stores, and waits until the first one would plan a recovery.
 async fn lose_majority(cluster: &mut Cluster, folder: &Path) -> Result<()> {

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use tests::{Cluster, Fsync, Options, eventually};
 
-use crate::{END_TIMEOUT, Running};
+use super::{END_TIMEOUT, Running};
 
 /// Begins a change, and returns the id that the command prints.
 pub(crate) async fn begin(cluster: &Cluster, line: &str) -> Result<u64> {

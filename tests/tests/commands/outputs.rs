@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, ensure};
 use tests::{Cluster, Options, eventually};
 
-use crate::{DONE, END_TIMEOUT, Running, run};
+use super::{DONE, END_TIMEOUT, Running, run};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_command_of_a_scan_continues_it_to_the_end_of_its_range() -> Result<()> {
@@ -68,7 +68,7 @@ async fn commands_print_their_columns_and_obey_their_filters() -> Result<()> {
     let large = "x".repeat(200_000);
     let pairs = [("apple", "red"), ("bench", "mine"), ("cherry", "\0"), ("melon", large.as_str())];
     cluster.client().await?.batch_put(pairs.map(|(key, value)| (key, value.to_owned()))).await?;
-    cluster.sheaf("bench load --keys 10 --quiet", 0).await?;
+    cluster.sheaf("bench load --keys 10 --quiet --allow-debug", 0).await?;
     assert!(cluster.sheaf("bench clean --yes", 0).await?.output.starts_with("Deleted 10 keys"));
     cluster.kill(cluster.find_store(3).await?)?;
 

@@ -5,7 +5,7 @@ use std::{fs, os::unix::fs::symlink, path::Path};
 use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 
-use crate::help::commands;
+use super::help::commands;
 
 const COMPLETIONS: [&str; 5] = [
     "share/bash-completion/completions/sheaf",

@@ -13,25 +13,35 @@ use proto::{
         batch_commands_request::{Request, request::Cmd},
     },
 };
-use tests::{Cluster, streamed};
-use tokio::time::sleep;
+use tests::{Cluster, eventually, streamed};
 
-use crate::watch::{Watch, small_stores};
+use super::watch::{Watch, small_stores};
 
-/// The time for which a client keeps a stream open without reading its answers.
-const UNREAD_FOR: Duration = Duration::from_secs(15);
+/// The `memory_limit` of the stores.
+const LIMIT_BYTES: u32 = 256 << 20;
 
-/// Sends a message with all these commands on a stream that stays open.
-async fn ask_and_never_read(cluster: &Cluster, commands: Vec<Cmd>) -> Result<()> {
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Sends a message with `count` copies of a command. Its stream stays open until the store has refused all answers that do not
+/// fit into its memory.
+async fn ask_and_never_read(cluster: &Cluster, command: Cmd, count: u32, answer_bytes: u32) -> Result<()> {
+    let commands = vec![command; count as usize];
     let request_ids = (1..=commands.len() as u64).collect();
     let requests = commands.into_iter().map(|cmd| Request { cmd: Some(cmd) }).collect();
     let message = BatchCommandsRequest { requests, request_ids, ..BatchCommandsRequest::default() };
     let bytes = Bytes::from(message.encode_to_vec());
     ensure!(bytes.len() < 16 << 10, "it is a small request");
-    let channel = cluster.channel(cluster.leader().await?).await?;
+    let leader = cluster.leader().await?;
+    let channel = cluster.channel(leader).await?;
+    let [before] = cluster.metrics(leader, ["sheaf_server_refused_total"]).await?;
     let requests = stream::iter([bytes]).chain(stream::pending());
     let answers = streamed(&channel, "/tikvpb.Tikv/BatchCommands", requests).await?;
-    sleep(UNREAD_FOR).await;
+    eventually("the store to refuse the answers", PATIENCE, async || {
+        let [refused] = cluster.metrics(leader, ["sheaf_server_refused_total"]).await?;
+        ensure!(refused - before >= f64::from(count - LIMIT_BYTES / answer_bytes), "{refused} are refused");
+        Ok(())
+    })
+    .await?;
     drop(answers);
     Ok(())
 }
@@ -62,9 +72,8 @@ async fn large_answers_that_nobody_reads_are_refused() -> Result<()> {
     cluster.client().await?.put("large", vec![7; 4 << 20]).await?;
     let context = context_of(&cluster, "large").await?;
     let get = RawBatchGetRequest { context, keys: vec!["large".into(); 15], ..RawBatchGetRequest::default() };
-    let commands = vec![Cmd::RawBatchGet(get); 100];
     let watch = Watch::start(&cluster).await?;
-    watch.during(&cluster, ask_and_never_read(&cluster, commands)).await
+    watch.during(&cluster, ask_and_never_read(&cluster, Cmd::RawBatchGet(get), 100, 60 << 20)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -73,7 +82,6 @@ async fn long_scans_that_nobody_reads_are_refused() -> Result<()> {
     fill(&cluster, 20_000, 1_000).await?;
     let context = context_of(&cluster, "pair-").await?;
     let scan = RawScanRequest { context, limit: 20_000, ..RawScanRequest::default() };
-    let commands = vec![Cmd::RawScan(scan); 120];
     let watch = Watch::start(&cluster).await?;
-    watch.during(&cluster, ask_and_never_read(&cluster, commands)).await
+    watch.during(&cluster, ask_and_never_read(&cluster, Cmd::RawScan(scan), 120, 20_000_000)).await
 }

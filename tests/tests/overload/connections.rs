@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use tests::{Cluster, Options, eventually};
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
 
-use crate::watch::{Watch, small_stores};
+use super::watch::{Watch, small_stores};
 
 /// More connections than fit into a limit of 1,024 files.
 const CONNECTIONS: usize = 1_100;

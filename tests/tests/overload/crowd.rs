@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tonic::transport::Channel;
 use types::KeyRange;
 
-use crate::answers::context_of;
+use super::answers::context_of;
 
 const STREAM_COUNT: u64 = 4;
 const MESSAGES_PER_STREAM: u64 = 500;

@@ -12,7 +12,7 @@ use proto::{errorpb, tikvpb::tikv_client::TikvClient};
 use tests::Cluster;
 use tonic::{Code, Status, transport::Channel};
 
-use crate::watch::Watch;
+use super::watch::Watch;
 
 /// The time for which clients repeat their requests. The queues of a store are full after a small part of it.
 pub(crate) const FLOOD_TIME: Duration = Duration::from_secs(3);

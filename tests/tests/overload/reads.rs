@@ -8,7 +8,7 @@ use proto::{
     tikvpb::tikv_client::TikvClient,
 };
 
-use crate::{
+use super::{
     answers::{context_of, fill},
     flood::{FLOOD_TIME, Flood},
     watch::{Watch, small_stores},

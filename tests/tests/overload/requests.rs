@@ -10,7 +10,7 @@ use tests::{EncodedBatch, streamed, unary, unfinished};
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::watch::{Watch, small_stores};
+use super::watch::{Watch, small_stores};
 
 /// The time in which each message must be refused, or have ended by itself.
 const OVER_WITHIN: Duration = Duration::from_secs(60);

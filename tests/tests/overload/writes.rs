@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use proto::kvrpcpb::RawPutRequest;
 
-use crate::{
+use super::{
     answers::context_of,
     flood::{FLOOD_TIME, Flood, Store},
     watch::small_stores,

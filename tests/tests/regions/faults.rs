@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use tests::{Cluster, Load, Options};
 
-use crate::blow::Blow;
+use super::blow::Blow;
 
 const KEYS: u64 = 12;
 const CLIENTS: u64 = 8;

@@ -11,7 +11,7 @@ use proto::{
 use rustix::process::Signal;
 use tests::{Cluster, Load, Options, eventually, refusal};
 
-use crate::blow::Blow;
+use super::blow::Blow;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const KEYS: u64 = 12;

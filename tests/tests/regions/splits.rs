@@ -1,27 +1,21 @@
 //! Regions that are split and moved under load, while stores are killed, paused, cut off, or lose power.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use proto::{
     admin::SplitRegionRequest,
     placement::{AllocateIds, OperationState},
 };
+use script::by_tier;
 use tests::{Cluster, Load, Options, Tail, eventually};
 
-use crate::blow::Blow;
+use super::blow::Blow;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 const CLIENTS: u64 = 8;
 const KEYS: usize = 48;
 const REGION: u64 = 2;
-/// The number of regions in the test in which a store joins a large cluster.
-const MANY: usize = 300;
-/// The time in which no operation may begin once everything is in its place.
-const STILL: Duration = Duration::from_secs(60);
 
 fn key(at: usize) -> String {
     format!("key-{at:03}")
@@ -195,14 +189,15 @@ fn check_even(shares: &BTreeMap<u64, (usize, usize)>) -> Result<()> {
     Ok(())
 }
 
-/// A store joins a cluster with many regions under load. It gets its share, no store ever has two peers of one region,
-/// and then no operation begins for a minute.
+/// A store joins a cluster with many regions under load. It gets its share, and no store ever has two peers of one
+/// region. The simulator shows, in virtual time, that no operation begins for a minute afterwards.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_store_gets_its_share_of_many_regions() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.whole(3).await?;
-    let load = load(&cluster, MANY).await?;
-    cluster.split_at(&(1..MANY).map(key).collect::<Vec<_>>()).await?;
+    let region_count = by_tier(60, 300);
+    let load = load(&cluster, region_count).await?;
+    cluster.split_at(&(1..region_count).map(key).collect::<Vec<_>>()).await?;
     load.run_for(300).await?;
     cluster.add_store()?;
     eventually("an even share for every store", 3 * PATIENCE, async || {
@@ -213,20 +208,6 @@ async fn an_empty_store_gets_its_share_of_many_regions() -> Result<()> {
     .await?;
     // `whole` also checks that no store has two peers of one region.
     cluster.whole(3).await?;
-    let mut still = (None, Instant::now());
-    eventually("peace", 3 * PATIENCE, async || {
-        let operations = cluster.operations().await?;
-        let newest = operations.iter().map(|row| row.id).max();
-        let is_running = operations.iter().any(|row| row.state() == OperationState::Running);
-        if is_running || newest != still.0 {
-            still = (newest, Instant::now());
-        }
-        // The list of all operations is requested no more often than a person would do it.
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        ensure!(still.1.elapsed() >= STILL, "an operation begins: {newest:?}");
-        Ok(())
-    })
-    .await?;
     let shares = shares(&cluster).await?;
     check_even(&shares)?;
     println!("{shares:?} {:?}", load.finish().await?);

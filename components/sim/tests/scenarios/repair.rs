@@ -1,6 +1,5 @@
 //! A store loses its disk under load and returns at its address, under a new id. Placement replaces its peers without
 //! an operator. Then any other store may be lost, and every acknowledged write survives.
-#![allow(clippy::print_stdout, reason = "what a run has seen is worth a line")]
 
 use std::collections::BTreeSet;
 

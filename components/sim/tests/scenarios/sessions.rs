@@ -1,6 +1,5 @@
 //! Clients increment counters while answers are lost, stores die and regions are split. With sessions every counter has the
 //! value that its clients count.
-#![allow(clippy::print_stdout, reason = "what a run has seen is worth a line")]
 
 use sim::clients::Counter;
 

@@ -1,9 +1,3 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    clippy::print_stdout,
-    reason = "I/O shell: real processes, real time"
-)]
 //! The command line as its help and the documents describe it: every example runs.
 
 mod answers;
@@ -18,22 +12,24 @@ mod outputs;
 mod packages;
 mod state;
 
-use std::{fs, path::Path, process::Stdio, time::Duration};
+use std::{fs, io, path::Path, process::Stdio, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use futures::future::try_join;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 use tests::{Cluster, Verb, eventually};
 use tokio::{
+    io::{AsyncBufReadExt, BufReader},
     process::{Child, Command},
     time::timeout,
 };
 
-/// An example that goes on for longer, such as a store or a load, is told to end as by Ctrl-C.
-const RUN_TIMEOUT: Duration = Duration::from_secs(30);
+/// The lines with which a store says that it has started. It is then told to end, as by Ctrl-C.
+const STARTED: [&str; 2] = ["is serving", "waiting for `sheaf init`"];
 
-/// The time for which an example may take to end after that.
-const END_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time in which a command ends, or a cluster shows a change.
+const END_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The codes of a command that did what it should, and of one that was refused.
 const DONE: Option<i32> = Some(0);
@@ -87,19 +83,21 @@ async fn run(cluster: &Cluster, folder: &Path, line: &str) -> Result<Verb> {
         .env("SHEAF_CLUSTER", cluster.addresses().join(","))
         .env("SHEAF_LISTEN_ADDR", tests::free_address()?);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-    let child = command.spawn()?;
-    let pid = pid_of(&child)?;
-    let mut ended = std::pin::pin!(child.wait_with_output());
-    let output = match timeout(RUN_TIMEOUT, &mut ended).await {
-        Ok(output) => output?,
-        Err(_) => {
-            kill_process(pid, Signal::INT)?;
-            timeout(END_TIMEOUT, ended).await.with_context(|| format!("{line} does not end"))??
+    let mut child = command.spawn()?;
+    let (pid, mut error) = (pid_of(&child)?, String::new());
+    let mut lines = BufReader::new(child.stderr.take().context("it is piped")?).lines();
+    let listen = async {
+        let mut is_interrupted = false;
+        while let Some(line) = lines.next_line().await? {
+            if !is_interrupted && STARTED.iter().any(|words| line.contains(words)) {
+                kill_process(pid, Signal::INT)?;
+                is_interrupted = true;
+            }
+            error += &format!("{line}\n");
         }
+        Ok::<_, io::Error>(())
     };
-    Ok(Verb {
-        code: output.status.code(),
-        output: String::from_utf8(output.stdout)?,
-        error: String::from_utf8(output.stderr)?,
-    })
+    let ended = timeout(END_TIMEOUT, try_join(child.wait_with_output(), listen)).await;
+    let (output, ()) = ended.with_context(|| format!("{line} does not end: {error}"))??;
+    Ok(Verb { code: output.status.code(), output: String::from_utf8(output.stdout)?, error })
 }

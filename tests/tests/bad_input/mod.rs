@@ -1,8 +1,3 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "I/O shell: real processes, real time"
-)]
 //! Invalid input for real stores. Each is refused with a text that says what to do, and harms nothing else.
 
 mod clusters;

@@ -1,9 +1,3 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    clippy::print_stdout,
-    reason = "I/O shell: real processes, real time"
-)]
 //! Real stores that are killed and paused under load. No acknowledged write may be lost, and no read may be wrong.
 
 use std::time::Duration;
@@ -49,14 +43,15 @@ async fn killing_every_store_loses_nothing() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_stopped_for_five_seconds_serves_nothing_stale() -> Result<()> {
+async fn a_leader_that_is_stopped_until_others_have_written_serves_nothing_stale() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let load = Load::start(cluster.client().await?, CLIENTS, KEYS);
     load.run_for(1_000).await?;
     let leader = cluster.leader().await?;
     cluster.signal(leader, Signal::STOP)?;
-    // The other stores continue in the meantime.
-    tokio::time::sleep(Duration::from_secs(5)).await;
+    // The stopped store is not asked, so this is its successor.
+    cluster.leader().await?;
+    load.run_for(1_000).await?;
     cluster.signal(leader, Signal::CONT)?;
     load.run_for(1_000).await?;
     let tally = load.finish().await?;
@@ -78,7 +73,7 @@ async fn every_store_answers_reads_of_sessions() -> Result<()> {
 
     let endpoints = cluster.addresses().join(",");
     let load = ["--keys", "1k", "--warmup", "1s", "--duration", "2s", "--quiet", "--output", "json"];
-    let arguments = ["bench", "get", "--endpoints", &endpoints, "--replicas", "any"];
+    let arguments = ["bench", "get", "--endpoints", &endpoints, "--replicas", "any", "--allow-debug"];
     let output = Cluster::run(&[&arguments[..], &load[..]].concat())?;
     let report: serde_json::Value = serde_json::from_slice(&output.stdout)?;
     let count = |address: &String| report["servers"]["stores"][address]["session_reads"].as_f64();

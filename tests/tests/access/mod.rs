@@ -1,9 +1,3 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    clippy::print_stdout,
-    reason = "I/O shell: real processes, real time"
-)]
 //! Clusters with TLS: certificates, roles, and the audit trail.
 
 mod attacks;

@@ -1,9 +1,3 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    clippy::print_stdout,
-    reason = "I/O shell: real processes, real time"
-)]
 //! Unmodified stock clients in other languages, while regions are split, and their leaders are moved and killed. `make
 //! clients` installs the clients, and the two other programs that talk to a store: Prometheus and a browser.
 

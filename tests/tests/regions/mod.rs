@@ -1,9 +1,3 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    clippy::print_stdout,
-    reason = "I/O shell: real processes, real time"
-)]
 //! Real stores whose regions move under load, while other stores are killed, paused and cut off, and answers are lost.
 
 mod addresses;

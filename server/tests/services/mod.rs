@@ -1,8 +1,3 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "I/O shell: a real process, real time"
-)]
 //! Tests of each method of the public API against a real store.
 
 mod host;
@@ -27,7 +22,7 @@ use proto::{
 };
 use tonic::{Code, Request};
 
-use crate::host::{Host, PATIENCE};
+use self::host::{Host, PATIENCE};
 
 pub(crate) const FIRST_REGION: u64 = 2;
 

@@ -1,5 +1,4 @@
 //! The virtual time that splits and elections take on a good network.
-#![allow(clippy::print_stdout, reason = "what was measured is worth a line")]
 
 mod many;
 mod splits;

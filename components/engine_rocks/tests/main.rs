@@ -1,0 +1,6 @@
+//! The tests of RocksDB behind both ports that can share a process.
+
+mod buffers;
+mod conformance;
+mod damage;
+mod truncation;

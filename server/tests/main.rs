@@ -1,0 +1,6 @@
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "I/O shell: sockets and real time")]
+//! The tests of the server's services, of its lanes, and of its log engine under the simulator.
+
+mod lanes;
+mod services;
+mod zeros;

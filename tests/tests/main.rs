@@ -1,0 +1,18 @@
+#![allow(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    clippy::print_stdout,
+    reason = "I/O shell: real processes, real time"
+)]
+//! The tests with real processes. They mostly wait for stores, so they are one program and run side by side.
+
+mod access;
+mod bad_input;
+mod clients;
+mod commands;
+mod demo;
+mod kills;
+mod overload;
+mod power;
+mod regions;
+mod stock_client;
