@@ -5,12 +5,13 @@
 ALL      := --workspace --features tests/processes
 TARGET   := $(or $(CARGO_TARGET_DIR),target)
 MIXED    := --manifest-path tests/raft_mixed/Cargo.toml --target-dir $(TARGET)/mixed
+RELEASED := --manifest-path tests/released/client/Cargo.toml
 PREFIX   ?= /usr/local
 PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
-.PHONY: demo build setup install release test test-full lint compile unit mixed processes clients upgrade seeds model \
-        mutants fuzz deny power-loss bench bench-raft
+.PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
+        upgrade seeds model mutants fuzz deny power-loss bench bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -42,16 +43,19 @@ test-full:                    ## the same at full size on the optimised binary, 
 	@TEST_TIER=full SHEAF_BIN=$(SHEAF) \
 	    scripts/steps.sh setup lint compile build unit mixed processes upgrade clients seeds model mutants fuzz
 
-lint:                         ## format, clippy, documentation
+lint:                         ## format, clippy, documentation, and a program that uses the released client
 	cargo fmt --all --check
 	cargo fmt --manifest-path tests/raft_mixed/Cargo.toml --check
 	cargo fmt --manifest-path components/raft/fuzz/Cargo.toml --check
+	cargo fmt $(RELEASED) --check
 	cargo clippy --quiet $(ALL) --all-targets -- -D warnings
 	cargo clippy --quiet $(MIXED) --all-targets -- -D warnings
+	cargo clippy --quiet $(RELEASED) --target-dir $(TARGET)/released/client -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps $(ALL)
 
 compile:                      ## the binary and the tests, in the dev profile
-	cargo test --quiet $(ALL) --no-run --tests --test processes
+	cargo test --quiet $(ALL) --no-run --tests
+	cargo test --quiet $(ALL) --no-run --test processes
 
 unit:                         ## every crate, the layout and the simulator
 	cargo test --quiet $(ALL) --tests
@@ -72,9 +76,19 @@ processes: compile            ## real stores, side by side (JOBS=1 for one after
 	$(PROCESSES) --test-threads $(JOBS) $(addprefix --skip ,$(HEAVY) $(APART))
 	$(PROCESSES) --test-threads 2 $(HEAVY)
 
+process-test: build           ## those with NAME in their names, at full size on the optimised binary, with their output
+	TEST_TIER=full SHEAF_BIN=$(SHEAF) $(PROCESSES) --test-threads 1 --show-output $(addprefix --skip ,$(APART)) $(NAME)
+
 clients: build                ## stock clients, promtool and a browser against real stores (needs python3, go and chromium)
 	scripts/clients.sh $(abspath $(TARGET))/clients
 	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients $(PROCESSES) clients::
+
+# The last release of format 1.
+OLD := 6edfa72
+
+upgrade: build                ## a rolling upgrade from the binary of an earlier release, which it builds once
+	scripts/released.sh $(OLD) $(TARGET)/released
+	SHEAF_BIN=$(SHEAF) OLD_SHEAF=$(abspath $(TARGET))/released/sheaf-$(OLD) $(PROCESSES) upgrades::rolling::
 
 FIRST_SEED := $(shell date +%s)000
 

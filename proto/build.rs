@@ -35,6 +35,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let files = protox::compile(FILES, ["."])?;
     let pool = DescriptorPool::from_file_descriptor_set(files.clone())?;
     fs::write(Path::new(&env::var("OUT_DIR")?).join("sizes.rs"), sizes(&pool)?)?;
+    fs::write(Path::new(&env::var("OUT_DIR")?).join("interface.txt"), interface(&pool)?)?;
     let mut config = Config::new();
     if env::var_os("CARGO_FEATURE_GRPC").is_some() {
         config.service_generator(Box::new(Services));
@@ -66,6 +67,34 @@ impl ServiceGenerator for Services {
         }
         tonic().build_client(false).service_generator().generate(service, code);
     }
+}
+
+/// Lists every field, enum value and method in a line of its own. A test compares them with those of the releases.
+fn interface(pool: &DescriptorPool) -> Result<String, Box<dyn Error>> {
+    let mut text = String::new();
+    for message in pool.all_messages() {
+        for field in message.fields() {
+            // The debug form of a kind is its name in the .proto file.
+            let kind = format!("{:?}", field.kind());
+            let repeated = if field.is_list() || field.is_map() { "repeated " } else { "" };
+            let oneof = field.containing_oneof().map(|it| format!(" in {}", it.name())).unwrap_or_default();
+            writeln!(text, "{} = {}: {repeated}{kind}{oneof}", field.full_name(), field.number())?;
+        }
+    }
+    for list in pool.all_enums() {
+        for value in list.values() {
+            writeln!(text, "{}.{} = {}", list.full_name(), value.name(), value.number())?;
+        }
+    }
+    for method in pool.services().flat_map(|service| service.methods().collect::<Vec<_>>()) {
+        let side = |is_stream, message: MessageDescriptor| {
+            format!("{}{}", if is_stream { "stream " } else { "" }, message.full_name())
+        };
+        let request = side(method.is_client_streaming(), method.input());
+        let response = side(method.is_server_streaming(), method.output());
+        writeln!(text, "{}({request}) returns {response}", method.full_name())?;
+    }
+    Ok(text)
 }
 
 /// An implementation of `Grows` for each message.

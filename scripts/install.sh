@@ -9,7 +9,7 @@ put() { install -D -m 644 /dev/stdin "$folder/$1"; }
 # Writes the manual page of a command, and of each command below it.
 pages() {
     "$sheaf" generate man "$@" | put "share/man/man1/$(echo sheaf "$@" | tr ' ' -).1"
-    for name in $("$sheaf" "$@" --help | sed -n '/^Commands:/,/^$/s/^  \([a-z]\+\) .*/\1/p'); do
+    for name in $("$sheaf" "$@" --help | sed -n '/^Commands:/,/^$/s/^  \([a-z-]\+\) .*/\1/p'); do
         [ "$name" = help ] || pages "$@" "$name"
     done
 }

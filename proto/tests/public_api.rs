@@ -429,3 +429,9 @@ fn keyspaces_health_and_metadata() {
     let answer = meta_storagepb::GetResponse { header, count: 0, ..Default::default() };
     check(answer, &[bytes(1, [number(1, 1), number(3, 8)].concat())]);
 }
+
+#[test]
+fn released_fields_and_methods_keep_their_names_numbers_and_types() {
+    let present = include_str!(concat!(env!("OUT_DIR"), "/interface.txt"));
+    script::assert_released("protobuf", present.lines().map(str::to_owned));
+}

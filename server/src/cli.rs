@@ -5,11 +5,10 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use clap::{Args, CommandFactory, Parser, Subcommand};
 pub(crate) use ctl::{print_error, print_line};
 use serde_json::json;
-use transport::CLUSTER_VERSION;
+use types::ClusterVersion;
 
 use crate::{
     config::Settings,
-    data_dir::FORMAT,
     demo,
     demo::Fault,
     exit,
@@ -117,9 +116,11 @@ struct DemoArgs {
 
 /// Runs what the command line says. `commit` is the one from which the program was built.
 #[must_use]
-pub fn run(commit: Option<&str>) -> ExitCode {
+pub fn run(commit: Option<&'static str>) -> ExitCode {
     let result = match Cli::parse().verb {
-        Verb::Start(args) => exit::at_once(exit_code(run_start(*args).map(|()| Code::Done))),
+        Verb::Start(args) => {
+            exit::at_once(exit_code(run_start(*args, commit.unwrap_or_default()).map(|()| Code::Done)))
+        }
         Verb::Operate(verb) => verb.run(),
         Verb::Trash(verb) => trash::run(verb),
         Verb::Generate(verb) => ctl::generate(&verb, Cli::command()),
@@ -137,10 +138,17 @@ pub fn run(commit: Option<&str>) -> ExitCode {
 }
 
 fn print_version(output: &ctl::Output, commit: Option<&str>) -> Result<Code> {
-    let data = json!({ "version": VERSION, "commit": commit, "data_format": FORMAT, "cluster_version": CLUSTER_VERSION });
+    let (first, latest) = (ClusterVersion::FIRST.0, ClusterVersion::LATEST.0);
+    let data = json!({
+        "version": VERSION,
+        "commit": commit,
+        "data_format": latest,
+        "cluster_version": latest,
+        "cluster_version_min": first,
+    });
     let commit = commit.unwrap_or("unknown: `make build` in a git clone records it");
     let text =
-        format!("sheaf {VERSION}\ncommit {commit}\ndata format {FORMAT}, cluster version {CLUSTER_VERSION}");
+        format!("sheaf {VERSION}\ncommit {commit}\ndata formats and cluster versions {first} to {latest}");
     output.print("sheaf.version/v1", &data, &text)
 }
 
@@ -155,7 +163,7 @@ fn exit_code(result: Result<Code>) -> u8 {
     }
 }
 
-fn run_start(args: StartArgs) -> Result<()> {
+fn run_start(args: StartArgs, commit: &'static str) -> Result<()> {
     let (exits_with_parent, is_check) = (args.exit_with_parent, args.check);
     let file = args.config.clone();
     let settings = Settings::load(flags_of(args)?, file.as_deref())?;
@@ -163,7 +171,7 @@ fn run_start(args: StartArgs) -> Result<()> {
         return start::check(&settings).map(|()| print_line("The store can start. Nothing was started."));
     }
     let format = settings.log_format;
-    if let Err(failure) = start::start(settings, exits_with_parent) {
+    if let Err(failure) = start::start(settings, commit, exits_with_parent) {
         start::end_with(format, &failure);
     }
     Ok(())
@@ -205,6 +213,59 @@ mod tests {
     #[test]
     fn the_command_line_is_well_formed() {
         Cli::command().debug_assert();
+    }
+
+    /// Lists a command and those below it under each of their names, with every spelling of their flags, hidden ones too.
+    fn describe(above: &str, command: &clap::Command, lines: &mut Vec<String>) {
+        for name in command.get_all_aliases().chain([command.get_name()]) {
+            let path = format!("{above}{name}");
+            for argument in command.get_arguments() {
+                let longs =
+                    argument.get_long().into_iter().chain(argument.get_all_aliases().unwrap_or_default());
+                let shorts = argument
+                    .get_short()
+                    .into_iter()
+                    .chain(argument.get_all_short_aliases().unwrap_or_default());
+                let spellings = (longs.map(|long| format!("--{long}")))
+                    .chain(shorts.map(|short| format!("-{short}")))
+                    .chain(argument.get_index().map(|index| format!("<{index}>")))
+                    .chain(argument.get_env().map(|variable| format!("${}", variable.display())));
+                for spelling in spellings {
+                    lines.extend(traits_of(argument).iter().map(|it| format!("{path} {spelling}: {it}")));
+                }
+            }
+            command.get_subcommands().for_each(|below| describe(&format!("{path} "), below, lines));
+            lines.push(path);
+        }
+    }
+
+    /// Returns the kind of an argument's value, and each word that it takes.
+    fn traits_of(argument: &clap::Arg) -> Vec<String> {
+        let need = if argument.is_required_set() { "required" } else { "optional" };
+        if !argument.get_action().takes_values() {
+            return vec!["switch".to_owned()];
+        }
+        let words = argument.get_possible_values();
+        let words = words.iter().flat_map(clap::builder::PossibleValue::get_name_and_aliases);
+        let mut traits: Vec<_> = words.map(|word| format!("takes {word}")).collect();
+        let kind = format!("{:?}", argument.get_value_parser().type_id());
+        // The name of one of our own types is no part of the interface.
+        let is_ours = ["ctl::", "bench::", "server::"].iter().any(|name| kind.starts_with(name));
+        traits.push(format!(
+            "{need} {}",
+            if is_ours { "value" } else { kind.rsplit("::").next().unwrap_or(&kind) }
+        ));
+        traits.extend(matches!(argument.get_action(), clap::ArgAction::Append).then(|| "repeats".to_owned()));
+        traits.extend(argument.get_value_delimiter().map(|delimiter| format!("splits at {delimiter}")));
+        traits
+    }
+
+    #[test]
+    fn released_commands_and_flags_stay() {
+        let (mut command, mut lines) = (Cli::command().disable_help_subcommand(true), Vec::new());
+        command.build();
+        describe("", &command, &mut lines);
+        script::assert_released("commands", lines);
     }
 
     #[test]

@@ -6,15 +6,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use parking_lot::Mutex;
+use types::ClusterVersion;
+
 use crate::failure::{Code, Failure, Result};
 
 /// The marker of a data directory. It holds the format.
 const MARKER: &str = "SHEAF";
 /// The draft of the marker.
 const MARKER_DRAFT: &str = "SHEAF.draft";
-
-/// The format of the directory's content.
-pub(crate) const FORMAT: u32 = 1;
 
 /// The file that a process locks while it uses the directory.
 const LOCK: &str = "LOCK";
@@ -25,18 +25,16 @@ const LOST_AND_FOUND: &str = "lost+found";
 /// A data directory that this process uses.
 pub(crate) struct DataDir {
     path: PathBuf,
+    /// The format in the marker. A new directory has the first one, so that an older binary can take it over.
+    format: Mutex<ClusterVersion>,
     /// The lock is released when this is dropped, and by the operating system when the process dies.
     _lock: File,
 }
 
 impl DataDir {
-    /// Checks that `path` is missing, empty, or a data directory of this format. It changes nothing.
+    /// Checks that `path` is missing, empty, or a data directory of a known format. It changes nothing.
     pub(crate) fn check(path: &Path) -> Result<()> {
-        if !path.exists() || is_unused(path).unwrap_or(false) {
-            Ok(())
-        } else {
-            check_marker(path, &path.join(MARKER))
-        }
+        if !path.exists() || is_unused(path).unwrap_or(false) { Ok(()) } else { read_marker(path).map(drop) }
     }
 
     /// Locks the directory `path`. If it is missing or empty, it becomes a new data directory.
@@ -47,14 +45,15 @@ impl DataDir {
         fs::create_dir_all(path).map_err(|error| failed(&error))?;
         // This must happen before the lock file appears, which would make any directory look used.
         let is_new = is_unused(path).map_err(|error| failed(&error))?;
-        let marker = path.join(MARKER);
-        if !is_new && !marker.exists() {
+        if !is_new && !path.join(MARKER).exists() {
             return Err(Failure::new(
                 Code::Refused,
                 format!("{} is not empty and not a data directory of sheaf", path.display()),
             )
             .hint("name an empty directory with --data-dir, or one that sheaf has made"));
         }
+        // A directory of a newer format stays untouched, so this comes before the lock file, too.
+        DataDir::check(path)?;
         let lock = File::create(path.join(LOCK)).map_err(|error| failed(&error))?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -68,10 +67,22 @@ impl DataDir {
             Err(TryLockError::Error(error)) => return Err(failed(&error)),
         }
         if is_new {
-            write_marker(path, &marker).map_err(|error| failed(&error))?;
+            write_marker(path, ClusterVersion::FIRST).map_err(|error| failed(&error))?;
         }
-        check_marker(path, &marker)?;
-        Ok(DataDir { path: path.to_owned(), _lock: lock })
+        Ok(DataDir { path: path.to_owned(), format: Mutex::new(read_marker(path)?), _lock: lock })
+    }
+
+    pub(crate) fn format(&self) -> ClusterVersion {
+        *self.format.lock()
+    }
+
+    /// Raises the format, durably. From then on a binary that does not know it refuses the directory.
+    pub(crate) fn raise_format(&self, format: ClusterVersion) -> io::Result<()> {
+        if format > self.format() {
+            write_marker(&self.path, format)?;
+            *self.format.lock() = format;
+        }
+        Ok(())
     }
 
     pub(crate) fn log(&self) -> PathBuf {
@@ -103,25 +114,29 @@ fn is_unused(path: &Path) -> io::Result<bool> {
 }
 
 /// Writes the marker. Under its own name it is always whole: after a power loss only the draft may be incomplete.
-fn write_marker(path: &Path, marker: &Path) -> io::Result<()> {
+fn write_marker(path: &Path, format: ClusterVersion) -> io::Result<()> {
     let draft = path.join(MARKER_DRAFT);
-    fs::write(&draft, format!("sheaf data directory, format {FORMAT}\n"))?;
+    fs::write(&draft, format!("sheaf data directory, format {format}\n"))?;
     File::open(&draft)?.sync_all()?;
-    fs::rename(&draft, marker)?;
+    fs::rename(&draft, path.join(MARKER))?;
     File::open(path)?.sync_all()
 }
 
-fn check_marker(path: &Path, marker: &Path) -> Result<()> {
-    let text = fs::read_to_string(marker)
+fn read_marker(path: &Path) -> Result<ClusterVersion> {
+    let marker = path.join(MARKER);
+    let text = fs::read_to_string(&marker)
         .map_err(|error| Failure::new(Code::Failed, format!("read {}", marker.display())).because(&error))?;
-    let format = text.trim().strip_prefix("sheaf data directory, format ").map(str::parse::<u32>);
+    let format =
+        text.trim().strip_prefix("sheaf data directory, format ").map(|it| it.parse().map(ClusterVersion));
     match format {
-        Some(Ok(FORMAT)) => Ok(()),
+        Some(Ok(format)) if format.is_known() => Ok(format),
         Some(Ok(other)) => Err(Failure::new(
             Code::Refused,
             format!(
-                "data directory {} has format {other}, and this binary knows format {FORMAT}",
-                path.display()
+                "data directory {} has format {other}, and this binary knows the formats {} to {}",
+                path.display(),
+                ClusterVersion::FIRST,
+                ClusterVersion::LATEST
             ),
         )
         .hint("use the version of sheaf that wrote it, or a newer one")),
@@ -152,6 +167,17 @@ mod tests {
     }
 
     #[test]
+    fn the_format_rises_and_never_falls() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let first = DataDir::open(folder.path()).expect("it is empty");
+        assert_eq!(first.format(), ClusterVersion::FIRST);
+        first.raise_format(ClusterVersion::LATEST).expect("the disk works");
+        first.raise_format(ClusterVersion::FIRST).expect("there is nothing to do");
+        drop(first);
+        assert_eq!(DataDir::open(folder.path()).expect("it is known").format(), ClusterVersion::LATEST);
+    }
+
+    #[test]
     fn a_new_file_system_is_an_empty_directory() {
         let folder = tempfile::tempdir().expect("a folder");
         fs::create_dir(folder.path().join(LOST_AND_FOUND)).expect("a folder");
@@ -169,6 +195,7 @@ mod tests {
         let newer = tempfile::tempdir().expect("a folder");
         fs::write(newer.path().join(MARKER), "sheaf data directory, format 99\n").expect("a file");
         assert!(failure_of(newer.path()).contains("has format 99"));
+        assert!(!newer.path().join(LOCK).exists(), "nothing is left in a newer directory");
 
         let damaged = tempfile::tempdir().expect("a folder");
         fs::write(damaged.path().join(MARKER), "\0\0\0").expect("a file");

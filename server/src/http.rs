@@ -57,11 +57,13 @@ async fn readyz(
             text.push_str(&format!("[{sign}] {name}\n"));
         }
     }
-    let waits = state.phase() == Phase::WaitingForInit;
-    text.push_str(match (is_ready, waits) {
-        (true, _) => "ready\n",
-        (false, true) => "not ready: waiting for `sheaf init`\n",
-        (false, false) => "not ready\n",
+    text.push_str(&match state.phase() {
+        _ if is_ready => "ready\n".to_owned(),
+        Phase::WaitingForInit => "not ready: waiting for `sheaf init`\n".to_owned(),
+        Phase::Serving => "not ready\n".to_owned(),
+        phase @ (Phase::Opening | Phase::Starting | Phase::Draining | Phase::Closing) => {
+            format!("not ready: the store {}\n", phase.text())
+        }
     });
     (if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text).into_response()
 }
@@ -89,11 +91,11 @@ async fn config(Extracted(state): Extracted<Arc<State>>) -> Response {
 
 /// Returns the number of regions.
 async fn regions(Extracted(state): Extracted<Arc<State>>) -> Response {
-    let Some(running) = state.running() else {
-        return json_response(
-            StatusCode::SERVICE_UNAVAILABLE,
-            &json!({ "error": "the store has not started yet" }),
-        );
+    let running = match state.started() {
+        Ok(running) => running,
+        Err(status) => {
+            return json_response(StatusCode::SERVICE_UNAVAILABLE, &json!({ "error": status.message() }));
+        }
     };
     let mut count = 0_usize;
     match visit_regions(running, |_| count += 1).await {

@@ -18,8 +18,8 @@ use tokio::{
     time::timeout,
 };
 use tonic::{Status, transport::Channel};
-use transport::{CLUSTER_VERSION, Credentials, HelloError};
-use types::{ClusterId, Incarnation, KeyMode, StoreId, StoreRecord, WallTime};
+use transport::{Credentials, HelloError};
+use types::{ClusterId, ClusterVersion, Incarnation, KeyMode, StoreId, StoreRecord, WallTime};
 
 use crate::{
     access::Access,
@@ -48,15 +48,32 @@ pub(crate) enum Phase {
     Starting,
     /// It serves.
     Serving,
-    /// It hands its leaderships over and stops.
+    /// It hands its leaderships over, and tells clients the new leaders.
     Draining,
+    /// It closes its connections and stops.
+    Closing,
+}
+
+impl Phase {
+    /// Describes the store in this phase, after its name.
+    pub(crate) fn text(self) -> &'static str {
+        match self {
+            Phase::Opening | Phase::Starting => "is opening its data",
+            Phase::WaitingForInit => "has not started yet: it waits for `sheaf init`, or for its cluster",
+            Phase::Serving => "is serving",
+            Phase::Draining | Phase::Closing => "is stopping",
+        }
+    }
 }
 
 pub(crate) struct State {
     pub(crate) settings: Settings,
     /// The address at which others reach this process, `host:port`.
     pub(crate) address: String,
+    /// The commit from which this binary was built; empty if it is not known.
+    commit: &'static str,
     pub(crate) credentials: Credentials,
+    pub(crate) data_dir: DataDir,
     pub(crate) started: WallTime,
     pub(crate) clock: Arc<SystemClock>,
     pub(crate) book: Arc<AddressBook>,
@@ -65,6 +82,8 @@ pub(crate) struct State {
     pub(crate) journal: Journal,
     pub(crate) sampler: Mutex<Sampler>,
     pub(crate) operations: Mutex<LocalOperations>,
+    /// The reason why this store, which leads placement, cannot read its rows.
+    pub(crate) unreadable_rows: Mutex<Option<String>>,
     phase: watch::Sender<Phase>,
     ident: OnceLock<StoreIdent>,
     /// The nonce under which this process asks for an id.
@@ -99,9 +118,10 @@ impl State {
     pub(crate) fn new(
         settings: Settings,
         address: String,
+        commit: &'static str,
         credentials: Credentials,
         (exporter, journal): (Exporter, Journal),
-        data_dir: &DataDir,
+        data_dir: DataDir,
     ) -> (Arc<State>, mpsc::Receiver<InitRequest>) {
         // Further calls of `init` wait until there is room.
         let (init, requests) = mpsc::channel(16);
@@ -110,15 +130,18 @@ impl State {
         let state = State {
             settings,
             address,
+            commit,
             credentials,
             started: clock.wall(),
             clock,
             access: Arc::new(Access::new(&data_dir.audit(), Arc::clone(&book))),
+            data_dir,
             book,
             exporter,
             journal,
             sampler: Mutex::default(),
             operations: Mutex::default(),
+            unreadable_rows: Mutex::default(),
             phase: watch::Sender::new(Phase::Opening),
             ident: OnceLock::new(),
             registration_nonce: OnceLock::new(),
@@ -137,6 +160,11 @@ impl State {
 
     pub(crate) fn phases(&self) -> watch::Receiver<Phase> {
         self.phase.subscribe()
+    }
+
+    /// Returns when the process is in this phase, or in a later one.
+    pub(crate) async fn reached(&self, phase: Phase) {
+        drop(self.phases().wait_for(|current| *current >= phase).await);
     }
 
     /// Enters a later phase. An earlier one has no effect.
@@ -162,7 +190,7 @@ impl State {
 
     /// The decisions of this process while it belongs to no cluster.
     pub(crate) fn founding(&self) -> Founding {
-        Founding::new(&self.address, &self.settings.join)
+        Founding::new(&self.address, &self.settings.join, ClusterVersion::LATEST)
     }
 
     /// Sets the nonce under which this process asks for an id. The store that it asks says hello to it, and expects this nonce. Only the
@@ -174,6 +202,13 @@ impl State {
     /// Returns the store, once it runs.
     pub(crate) fn running(&self) -> Option<&Running> {
         self.running.get()
+    }
+
+    /// Returns the store, or the answer of every service until it runs.
+    pub(crate) fn started(&self) -> Result<&Running, Status> {
+        // The phase is read first: the store runs before the process says that it serves.
+        let phase = self.phase();
+        self.running().ok_or_else(|| Status::unavailable(format!("the store {}", phase.text())))
     }
 
     /// Only the first call counts.
@@ -197,9 +232,7 @@ impl State {
             return Ok((cluster_id, false));
         }
         // The founding task ends when the store belongs to a cluster. Then the store is being opened.
-        let mut phases = self.phases();
-        let is_open = phases.wait_for(|phase| *phase >= Phase::Serving);
-        drop(timeout(OPEN_TIMEOUT, is_open).await);
+        drop(timeout(OPEN_TIMEOUT, self.reached(Phase::Serving)).await);
         if let Some(running) = self.running()
             && running.key_mode != key_mode
         {
@@ -227,6 +260,10 @@ impl State {
             address: self.address.clone(),
             status_address: self.address.clone(),
             version: VERSION.to_owned(),
+            commit: self.commit.to_owned(),
+            cluster_version_min: ClusterVersion::FIRST,
+            cluster_version_max: ClusterVersion::LATEST,
+            data_format: self.data_dir.format(),
             labels: self.settings.labels.clone(),
             incarnation,
             started: self.started,
@@ -271,9 +308,9 @@ impl State {
         Hello {
             lost_store_ids: lost_stores.map(|id| id.0).collect(),
             binary_version: VERSION.to_owned(),
-            cluster_version_min: CLUSTER_VERSION,
-            cluster_version_max: CLUSTER_VERSION,
-            cluster_version: if ident.is_some() { CLUSTER_VERSION } else { 0 },
+            cluster_version_min: ClusterVersion::FIRST.0,
+            cluster_version_max: ClusterVersion::LATEST.0,
+            cluster_version: self.running().map_or(0, |running| running.store.cluster_version().0),
             cluster_id: ident.map_or(0, |ident| ident.cluster_id.0),
             store_id: ident.map_or(0, |ident| ident.store_id.0),
             incarnation: ident.map_or(0, |ident| ident.incarnation.0),

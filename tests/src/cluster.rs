@@ -16,7 +16,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use client::{Client, Credentials};
+use client::{Client, Credentials, core::RetryPolicy};
 use proto::pdpb::{GetRegionByIdRequest, GetRegionResponse, RequestHeader, pd_client::PdClient};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -46,6 +46,10 @@ pub struct Options {
     pub launcher: Vec<String>,
     /// The labels of each store.
     pub labels: Vec<&'static str>,
+    /// The binary of each store, if it is not the one under test.
+    pub binaries: Vec<PathBuf>,
+    /// The address of each store, if it is not a free one.
+    pub addresses: Vec<String>,
 }
 
 impl Default for Options {
@@ -58,6 +62,8 @@ impl Default for Options {
             configuration: String::new(),
             launcher: Vec::new(),
             labels: Vec::new(),
+            binaries: Vec::new(),
+            addresses: Vec::new(),
         }
     }
 }
@@ -93,6 +99,7 @@ struct Store {
     own_address: Option<String>,
     /// True if the store runs but receives nothing, because it is paused or cut off.
     is_deaf: AtomicBool,
+    binary: PathBuf,
     data_dir: PathBuf,
     log: PathBuf,
     child: Option<Child>,
@@ -102,6 +109,18 @@ impl Cluster {
     /// Starts stores, makes a cluster of them, and waits until the first region has a voter on each of them, up to
     /// three.
     pub async fn start(options: Options) -> Result<Cluster> {
+        let mut cluster = Cluster::prepare(options)?;
+        for at in 0..cluster.stores.len() {
+            cluster.spawn(at)?;
+        }
+        cluster.init().await?;
+        let voters = cluster.stores.len().min(3);
+        cluster.wait_for_voters(voters).await?;
+        Ok(cluster)
+    }
+
+    /// Makes the directories of stores, and starts none.
+    pub(crate) fn prepare(options: Options) -> Result<Cluster> {
         let directory = TempDir::new()?;
         let power = options.has_power_supply.then(PowerSupply::build).transpose()?;
         let wires = options.has_wires.then(Wires::new);
@@ -113,12 +132,6 @@ impl Cluster {
         for _ in 0..cluster.options.stores {
             cluster.prepare_store()?;
         }
-        for at in 0..cluster.stores.len() {
-            cluster.spawn(at)?;
-        }
-        cluster.init().await?;
-        let voters = cluster.stores.len().min(3);
-        cluster.wait_for_voters(voters).await?;
         Ok(cluster)
     }
 
@@ -129,7 +142,8 @@ impl Cluster {
         Ok(at)
     }
 
-    fn prepare_store(&mut self) -> Result<usize> {
+    /// Makes the directory of another store, and does not start it.
+    pub fn prepare_store(&mut self) -> Result<usize> {
         let at = self.stores.len();
         let name = format!("store-{}", at + 1);
         let data_dir = self.directory.path().join(&name);
@@ -138,11 +152,21 @@ impl Cluster {
             self.cert(&format!("store {name} --hosts 127.0.0.1"))?;
         }
         let log = self.directory.path().join(format!("{name}.log"));
-        let address = free_address()?;
+        let address = self.options.addresses.get(at).cloned().map_or_else(free_address, Ok)?;
+        let binary = self.options.binaries.get(at).cloned().map_or_else(binary, Ok)?;
         let own_address = self.wires.is_some().then(free_address).transpose()?;
         let is_deaf = AtomicBool::new(false);
         let first_address = address.clone();
-        self.stores.push(Store { address, first_address, own_address, is_deaf, data_dir, log, child: None });
+        self.stores.push(Store {
+            address,
+            first_address,
+            own_address,
+            is_deaf,
+            binary,
+            data_dir,
+            log,
+            child: None,
+        });
         Ok(at)
     }
 
@@ -189,6 +213,17 @@ impl Cluster {
         &self.stores[at].data_dir
     }
 
+    /// Returns the folder that has the directories of all stores.
+    #[must_use]
+    pub fn folder(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Gives a store another binary, from its next start on.
+    pub fn install(&mut self, at: usize, binary: &Path) {
+        binary.clone_into(&mut self.stores[at].binary);
+    }
+
     /// Returns the log of a store.
     pub fn log(&self, at: usize) -> String {
         fs::read_to_string(&self.stores[at].log).unwrap_or_default()
@@ -196,7 +231,20 @@ impl Cluster {
 
     /// Returns a new client of the cluster.
     pub async fn client(&self) -> Result<Client> {
-        self.client_as("operator").await
+        self.client_with(RetryPolicy::default()).await
+    }
+
+    /// Returns a new client with these retries, once a store answers it.
+    pub async fn client_with(&self, retry: RetryPolicy) -> Result<Client> {
+        let credentials = self.credentials("operator")?;
+        let (options, mut client) =
+            (client::Options { retry, credentials, ..client::Options::default() }, None);
+        eventually("a store to answer a new client", PATIENCE, async || {
+            client = Some(Client::connect_with(&self.addresses(), options.clone()).await?);
+            Ok(())
+        })
+        .await?;
+        client.context("no client")
     }
 
     pub async fn client_as(&self, name: &str) -> Result<Client> {
@@ -221,7 +269,7 @@ impl Cluster {
 
     fn command(&self, at: usize) -> Result<Command> {
         let store = &self.stores[at];
-        let mut command = launched(&self.options.launcher, &binary()?);
+        let mut command = launched(&self.options.launcher, &store.binary);
         command.env("DATA_DIR", &store.data_dir).arg("start").arg("--data-dir").arg(&store.data_dir);
         command.args(["--addr", store.own_address.as_ref().unwrap_or(&store.address)]);
         command.args(["--advertise-addr", &store.address, "--join"]);

@@ -13,6 +13,8 @@ mod bystander;
 #[cfg(feature = "processes")]
 mod cluster;
 #[cfg(feature = "processes")]
+mod golden;
+#[cfg(feature = "processes")]
 mod load;
 #[cfg(feature = "processes")]
 mod observe;
@@ -20,6 +22,8 @@ mod observe;
 mod operate;
 #[cfg(feature = "processes")]
 mod power;
+#[cfg(feature = "processes")]
+mod restart;
 #[cfg(feature = "processes")]
 mod verb;
 #[cfg(feature = "processes")]
@@ -31,6 +35,8 @@ mod wires;
 pub use bystander::{Bystander, Waits};
 #[cfg(feature = "processes")]
 pub use cluster::{Cluster, Options, binary, eventually, free_address};
+#[cfg(feature = "processes")]
+pub use golden::{Golden, GoldenValue};
 #[cfg(feature = "processes")]
 pub use load::{Load, Tally};
 #[cfg(feature = "processes")]

@@ -15,4 +15,7 @@ mod kills;
 mod overload;
 mod power;
 mod regions;
+mod released;
+mod restarts;
 mod stock_client;
+mod upgrades;

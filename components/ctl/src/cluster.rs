@@ -52,6 +52,8 @@ pub(crate) struct StoreLine {
     /// The reason why regions stay on a store that drains.
     pub(crate) obstacle: Option<String>,
     pub(crate) version: String,
+    /// The commit from which its binary was built. Absent: the binary does not say.
+    pub(crate) commit: Option<String>,
     pub(crate) labels: Vec<String>,
     zone: String,
     pub(crate) started: Moment,
@@ -220,6 +222,9 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
         status.placement_group.iter().flat_map(|group| &group.peers).any(|peer| peer.store_id == row.id);
     let leads_group = status.placement_leader_store_id == row.id;
     let leads = |count: u64| if view.is_alive { count.saturating_sub(leads_group.into()) } else { 0 };
+    // A placement leader of the first version keeps no commits in its rows.
+    let own = vitals_of(status, row.id).and_then(|vitals| vitals.store.as_ref());
+    let commit = own.unwrap_or(&row).commit.clone();
     StoreLine {
         id: row.id,
         address: row.address,
@@ -234,6 +239,7 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
         diverged_regions: view.stats.map_or(0, |stats| stats.diverged_region_count),
         obstacle: Some(view.obstacle.clone()).filter(|obstacle| !obstacle.is_empty()),
         version: row.binary_version,
+        commit: Some(commit).filter(|commit| !commit.is_empty()),
         zone: row
             .labels
             .iter()
@@ -263,6 +269,7 @@ pub(crate) fn store_table(lines: &[StoreLine]) -> Table {
         Wide("CPU WAIT"),
         Wide("VERSION"),
         Wide("LABELS"),
+        Wide("COMMIT"),
     ];
     let row = |line: &StoreLine| {
         [
@@ -280,6 +287,7 @@ pub(crate) fn store_table(lines: &[StoreLine]) -> Table {
             line.pace.map(|pace| Cell::percent(pace.cpu_wait_percent)).into(),
             line.version.clone().into(),
             line.labels.join(" ").into(),
+            line.commit.clone().map(Cell::from).into(),
         ]
     };
     Table::new(columns, lines.iter().map(row))

@@ -35,6 +35,9 @@ const CODES: [(tonic::Code, Code); 7] = [
 /// The operators' service of a store.
 pub(crate) type Admin = AdminClient<Channel>;
 
+/// The service of a store for its vitals and events.
+pub(crate) type Inspect = InspectClient<Channel>;
+
 /// Flags that every command of a cluster has.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Endpoints {
@@ -115,7 +118,7 @@ impl Context {
     pub(crate) async fn inspect<T>(
         &self,
         action: &str,
-        question: impl AsyncFn(InspectClient<Channel>) -> std::result::Result<Response<T>, Status>,
+        question: impl AsyncFn(Inspect) -> std::result::Result<Response<T>, Status>,
     ) -> Result<T> {
         self.call(ANSWER_TIMEOUT, action, async |channel| {
             question(InspectClient::new(channel).max_decoding_message_size(usize::MAX)).await

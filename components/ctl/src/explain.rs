@@ -123,6 +123,11 @@ const ENTRIES: &[Entry] = &[
         meaning: "The store should lead nothing now: its disk is full or stuck, its clock is off, it is stopping, or its leaders are drained.",
         remedy: "Look for \"this store hands over the regions that it leads\" in its log, which names the reason.",
     },
+    Entry {
+        word: "unreadable-row",
+        meaning: "The placement leader cannot read one of its rows, so it does not serve. Another binary wrote the row, or it is damaged.",
+        remedy: "Keep all data directories. Start the binary that wrote them, or a newer one. For a report: sheaf debug bundle",
+    },
 ];
 
 /// The flags of `explain`.

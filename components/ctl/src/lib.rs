@@ -34,6 +34,7 @@ mod overview;
 mod print;
 mod recover;
 mod region;
+mod restart;
 mod role;
 mod setting;
 mod status;
@@ -41,6 +42,7 @@ mod store;
 mod table;
 mod top;
 mod units;
+mod upgrade;
 mod wait;
 
 use clap::Subcommand;
@@ -94,6 +96,9 @@ pub enum Verb {
     /// Let regions go on after most of their stores are lost for good.
     #[command(subcommand)]
     Recover(recover::Verb),
+    /// Show and finalize an upgrade to a newer binary.
+    #[command(subcommand)]
+    Upgrade(upgrade::Verb),
     /// Gather the facts for a bug report.
     #[command(subcommand)]
     Debug(debug::Verb),
@@ -119,6 +124,7 @@ impl Verb {
                 Verb::Cert(verb) => cert::run(verb).await,
                 Verb::Role(verb) => role::run(verb).await,
                 Verb::Recover(verb) => recover::run(verb).await,
+                Verb::Upgrade(verb) => upgrade::run(verb).await,
                 Verb::Debug(verb) => debug::run(verb).await,
                 Verb::Explain(args) => explain::run(args).await,
             }

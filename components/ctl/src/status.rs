@@ -1,7 +1,7 @@
 //! `sheaf status`: one sentence about the cluster, then its stores.
 
 use proto::{
-    admin::{ClusterStatusResponse, VitalsRequest},
+    admin::{ClusterStatusResponse, Vitals, VitalsRequest},
     vocabulary::{PeerRole, Region},
 };
 use serde::Serialize;
@@ -129,6 +129,14 @@ pub(crate) fn verdict_of(status: &ClusterStatusResponse) -> (Verdict, String, Ve
     if status.settings.is_none() {
         return unavailable("the store belongs to no cluster yet.".to_owned(), vec!["sheaf init"]);
     }
+    if let Some(vitals) = unreadable_rows(status) {
+        let text = format!(
+            "placement on store {} cannot read its rows: {}.\n\
+             Keep all data directories, and start the stores with the binary that wrote them, or with a newer one.",
+            vitals.store_id, vitals.unreadable_rows
+        );
+        return unavailable(text, vec!["sheaf debug bundle"]);
+    }
     if status.regions_without_majority_count > 0 {
         let lost = status.regions_without_majority_count;
         let text = format!(
@@ -159,6 +167,11 @@ pub(crate) fn verdict_of(status: &ClusterStatusResponse) -> (Verdict, String, Ve
         count => format!("Any {count} stores may fail."),
     };
     (Verdict::Healthy, format!("Healthy. Every region can be read and written. {may_fail}"), Vec::new())
+}
+
+/// Returns the vitals of a placement leader that cannot read its rows.
+pub(crate) fn unreadable_rows(status: &ClusterStatusResponse) -> Option<&Vitals> {
+    status.vitals.iter().find(|vitals| !vitals.unreadable_rows.is_empty())
 }
 
 /// Returns the number of stores whose loss no region would notice, in a cluster whose regions have all their copies.

@@ -21,7 +21,7 @@ use crate::{
     context::Admin,
     op,
     output::{Answer, Reading},
-    print_error, print_line, units,
+    print_error, print_line, restart, units,
     wait::WaitFlags,
 };
 
@@ -44,6 +44,14 @@ pub enum Verb {
         store: Id,
         #[command(flatten)]
         reading: Reading,
+    },
+    /// Say whether every region keeps a majority if this store stops now. The exit code is 0 only if it does.
+    #[command(after_help = "Example: sheaf store ok-to-stop 2")]
+    OkToStop {
+        #[command(flatten)]
+        store: Id,
+        #[command(flatten)]
+        args: restart::Args,
     },
     /// Move every copy and every leader off a store, dead or alive, and wait until it is empty.
     #[command(
@@ -95,6 +103,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Show { store, reading } => {
             reading.show(async |context| show(context, store.store_id).await).await
         }
+        Verb::OkToStop { store, args } => restart::run(store.store_id, args).await,
         Verb::Drain { store, undo: true, changing, .. } => fill(&changing, store.store_id).await,
         Verb::Drain { store, leaders_only: true, waiting, changing, .. } => {
             resign(&changing, &waiting, store.store_id).await
@@ -111,7 +120,7 @@ async fn list(context: &Context, state: Option<&str>) -> Result<Answer> {
     stores.retain(|store| state.is_none_or(|state| store.state == state));
     let data = json!({ "stores": stores });
     Ok(Answer::new("sheaf.store.list/v1", data, units::counted(stores.len() as u64, "store"))
-        .table("stores", store_table(&stores))
+        .table("stores", store_table(&stores).showing("COMMIT"))
         .dated(&status)
         .code_if(status.is_from_memory, Code::Partial))
 }
@@ -125,6 +134,7 @@ async fn show(context: &Context, store_id: u64) -> Result<Answer> {
         .table("", store_table(std::slice::from_ref(&line)))
         .dated(&status)
         .foot([format!("version {}, started {}", line.version, line.started)])
+        .foot(line.commit.iter().map(|commit| format!("commit {commit}")))
         .foot(disk.map(|(free, all)| format!("disk: {} of {} free", units::size(free), units::size(all))))
         .foot(line.pace.map(|pace| format!("clock: {:+} s from the majority's", pace.clock_offset_seconds)))
         .foot(line.labels.iter().map(|label| format!("label: {label}")))

@@ -56,6 +56,14 @@ impl Table {
         Table { columns: columns.into(), rows: rows.into_iter().map(Vec::from).collect() }
     }
 
+    /// Shows a column of details also without `-o wide`.
+    pub(crate) fn showing(mut self, name: &'static str) -> Table {
+        for column in self.columns.iter_mut().filter(|it| matches!(it, Column::Wide(own) if *own == name)) {
+            *column = Column::Left(name);
+        }
+        self
+    }
+
     /// Returns the lines of the table; none if it has no rows.
     pub(crate) fn shaped(mut self, shape: &Shape, is_wide: bool) -> Result<String> {
         if let Some(name) = &shape.sort {

@@ -50,6 +50,11 @@ pub(crate) enum Waited<T> {
 }
 
 impl WaitFlags {
+    /// Returns the flags of a wait that cannot be detached.
+    pub(crate) fn at_most(timeout: Option<Duration>) -> WaitFlags {
+        WaitFlags { timeout, detach: false }
+    }
+
     /// Looks again and again until something has ended, and shows progress meanwhile. Ctrl-C and the deadline end only the wait.
     /// Stores that do not answer may come back, so the wait survives a while of silence.
     pub(crate) async fn watch<T>(

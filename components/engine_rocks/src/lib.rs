@@ -3,7 +3,7 @@
 //! RocksDB behind [`engine::LogEngine`] and [`engine::KvEngine`]: one batched log for all regions, and the KV.
 //!
 //! It does not know Raft, and decides neither when to sync the log nor when to flush the KV. It is the only crate that
-//! links C++, and is only ever built with `--release` (decision 0028).
+//! links C++ (decision 0028).
 //!
 //! ```text
 //!  LogBatch ─▶ RocksLog ─▶ one write batch, one sync ─▶ write-ahead log ─▶ memtable ─▶ (remaining rows) files

@@ -115,6 +115,8 @@ impl Options {
     fn table(&self) -> BlockBasedOptions {
         let mut table = BlockBasedOptions::default();
         table.set_block_size(16 << 10);
+        // With the default, a newer RocksDB could write files that the binary of a rollback cannot read.
+        table.set_format_version(7);
         table.set_block_cache(&self.block_cache.0);
         // Index and filter blocks count towards the cache, so that memory stays bounded for any number of files.
         table.set_cache_index_and_filter_blocks(true);

@@ -46,6 +46,7 @@ impl PlacementWorker {
                 Effect::Confirm(tag) => self.confirm(tag),
                 Effect::Propose(tag, txn) => self.propose(tag, Command::Placement(txn)),
                 Effect::Respond(caller, response) => self.respond(now, caller, response),
+                Effect::UnreadableRows(reason) => self.events.on_unreadable_rows(reason),
                 Effect::Record(change) => self.record_change(*change),
             }
         }

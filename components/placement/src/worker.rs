@@ -10,7 +10,10 @@ use store::{
     AdminAction, AdminRequest, Lane, LeadChanges, LeaderPreference, OversizedRegion, PlacementClient,
     PlacementMessage, SplitKeys, Store, StoreMessage, Transport,
 };
-use types::{ClusterSettings, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord, Term};
+use types::{
+    ClusterSettings, ClusterVersion, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord,
+    Term,
+};
 
 use crate::{
     core::{
@@ -55,7 +58,7 @@ pub enum PlacementMail {
     SplitWanted(OversizedRegion),
 }
 
-/// The events that placement reports to the process. The methods must not block.
+/// The events that placement reports to the process. No method but `raise_format` may block.
 pub trait PlacementEvents: Send + Sync {
     /// Called when the address book has changed. It has every store that is not removed, this one included, in order of id.
     /// The process passes it to the transport and to [`Store::set_stores`], and persists it.
@@ -66,6 +69,12 @@ pub trait PlacementEvents: Send + Sync {
 
     /// Called when another store has asked this one for a change of the cluster.
     fn on_relayed(&self, change: RelayedChange);
+
+    /// Raises the format of the store's directory, so that no older binary opens it. Returns true once that is durable.
+    fn raise_format(&self, format: ClusterVersion) -> bool;
+
+    /// Called with the reason why this store, which leads placement, cannot read its rows, and with `None` when that ends.
+    fn on_unreadable_rows(&self, reason: Option<String>);
 
     /// Returns the space on this store's device, for its heartbeat.
     fn disk_space(&self) -> DiskSpace;
@@ -102,7 +111,7 @@ pub struct PlacementWorker {
     mailbox: Arc<Mailbox<PlacementMail>>,
     record: StoreRecord,
     transport: Arc<dyn Transport>,
-    events: Arc<dyn PlacementEvents>,
+    pub(crate) events: Arc<dyn PlacementEvents>,
     agent: Agent,
     pub(crate) host: Host,
     /// Messages of this round, by receiver.
@@ -118,7 +127,8 @@ impl PlacementWorker {
         let PlacementSetup { store, transport, mailbox, self_record, known_stores, key_mode, events, seed } =
             setup;
         let record = self_record.clone();
-        let identity = Identity { cluster_id: store.ident().cluster_id, key_mode, record: self_record, seed };
+        let (cluster_id, version) = (store.ident().cluster_id, store.cluster_version());
+        let identity = Identity { cluster_id, key_mode, version, record: self_record, seed };
         let host = Host::new(identity.clone(), store.ledger().limit_bytes());
         let agent = Agent::new(identity, known_stores, Box::new(Here(store.clone())));
         let (outbox, is_unsettled) = (BTreeMap::new(), false);
@@ -211,7 +221,15 @@ impl PlacementWorker {
                         false if settings.leader_zones.is_empty() => LeaderPreference::Anywhere,
                         false => LeaderPreference::Elsewhere,
                     });
+                    if self.record.supports(settings.cluster_version) {
+                        self.store.raise_version(settings.cluster_version);
+                    }
                     self.events.on_settings(settings);
+                }
+                Effect::RaiseFormat(format) => {
+                    if self.events.raise_format(format) {
+                        self.agent.on_format(format);
+                    }
                 }
                 Effect::Record(change) => self.record_change(*change),
             }

@@ -13,12 +13,14 @@
 //! An empty line ends a block. With `REWRITE=1` a test writes its present output into the file, and the author reviews
 //! the diff.
 //!
-//! [`by_tier`] chooses the size of a test.
+//! [`by_tier`] chooses the size of a test, and [`assert_released`] compares an interface with that of the releases.
 
+mod released;
 mod tier;
 
 use std::{env, fs, path::Path};
 
+pub use released::{assert_released, find_missing};
 pub use tier::by_tier;
 
 const SEPARATOR: &str = "----";

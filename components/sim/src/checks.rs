@@ -53,6 +53,9 @@ pub enum Violation {
     /// Two peers have applied different logs.
     #[error("region {region_id}: index {index} was applied as {one:?} and as {other:?}")]
     Diverged { region_id: RegionId, index: Index, one: LogPosition, other: LogPosition },
+    /// A store has used a version that the binary of another store need not know.
+    #[error("a version is used too early: {0}")]
+    EarlyVersion(String),
     /// A store stopped although no fault was injected that would explain it.
     #[error("host {} stopped by itself: {reason}", host.0)]
     Stopped { host: HostId, reason: String },
@@ -168,6 +171,9 @@ impl Checks {
 
     /// Takes a full picture from time to time. Called after every event.
     pub fn after_event(&mut self, world: &World) -> Result<(), Violation> {
+        if let Some(what) = world.find_early_version() {
+            return Err(Violation::EarlyVersion(what));
+        }
         self.event_count += 1;
         if self.event_count >= self.next_picture { self.look(world) } else { Ok(()) }
     }

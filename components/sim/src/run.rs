@@ -66,6 +66,8 @@ pub struct Totals {
     pub divisions: u64,
     /// Finished calls that scatter regions.
     pub scatters: u64,
+    /// Upgrades that have reached every store.
+    pub upgrades: u64,
     /// Scans that a store answered for a region as it was.
     pub past_scans: u64,
     /// Regions that a neighbour has absorbed.
@@ -134,6 +136,9 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     let operator = Operator::new(seed, workload.key_count, region_count);
     let mut scene = Scene::new(world, clients, operator, Plan::new(seed, workload.client_count));
     scene.readers = Readers::new(seed, READER_COUNT, workload.key_count);
+    if rng.happens(200) {
+        scene.operator.begin_upgrade(&mut scene.world, seed);
+    }
     let mut time = Duration::ZERO;
     let outcome = play(&mut scene, goal, &mut time);
     let failure = outcome.err();
@@ -203,6 +208,7 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     // 2. No faults: the cluster recovers, and serves every client.
     scene.plan.end();
     scene.operator.end_divisions();
+    scene.operator.end_upgrade();
     scene.world.calm();
     scene.world.note(format_args!("calm"));
     let served_before = scene.clients.served_counts();
@@ -263,6 +269,7 @@ impl Totals {
             splits: scene.operator.split_count(),
             divisions: scene.operator.division_count,
             scatters: scene.operator.scatter_count,
+            upgrades: scene.operator.upgrade_count,
             past_scans: counters.past_scans,
             merges: scene.checks.regions_seen().len().saturating_sub(scene.world.client_regions().len())
                 as u64,
@@ -299,6 +306,7 @@ impl Totals {
         self.splits += other.splits;
         self.divisions += other.divisions;
         self.scatters += other.scatters;
+        self.upgrades += other.upgrades;
         self.past_scans += other.past_scans;
         self.merges += other.merges;
         self.repeats += other.repeats;

@@ -47,6 +47,7 @@ fn assert_covered(totals: &Totals, regions_most: u64) {
     assert!(totals.merges > 100);
     assert!(totals.divisions > 0);
     assert!(totals.scatters > 0);
+    assert!(totals.upgrades > 0);
     assert!(totals.past_scans > 0);
     assert!(totals.regions > 400, "some runs begin with many regions");
     assert!(regions_most > 150, "some with as many as there may be: {regions_most}");

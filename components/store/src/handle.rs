@@ -31,6 +31,7 @@ use crate::{
     size::SizeMail,
     standing::Standing,
     upkeep::UpkeepMail,
+    version::ActiveVersion,
     view::{RegionPicture, Views},
     waiting::refuse_late,
 };
@@ -60,6 +61,7 @@ pub(crate) struct Inner {
     pub(crate) stages: Arc<Stages>,
     pub(crate) session_life: Arc<SessionLife>,
     pub(crate) fence: Arc<Fence>,
+    pub(crate) version: Arc<ActiveVersion>,
 }
 
 impl Store {

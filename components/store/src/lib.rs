@@ -56,6 +56,7 @@ mod stages;
 mod standing;
 
 mod upkeep;
+pub mod version;
 mod view;
 mod waiting;
 

@@ -36,6 +36,7 @@ use crate::{
     size::Sizer,
     standing::Standing,
     upkeep::Upkeep,
+    version::ActiveVersion,
     view::{RegionView, ViewState, Views},
 };
 
@@ -84,7 +85,8 @@ impl Store {
         delete_stray_files(&*ports.kv, &records)?;
         let last_record = last_sequence(&*ports.kv, &records)?;
         let fence = Fence::load(&*ports.log, ports.clock.monotonic())?;
-        let shared = share(config, ident, ports, first_actor, last_record, fence);
+        let version = ActiveVersion::load(&*ports.log)?;
+        let shared = share(config, ident, ports, first_actor, last_record, fence, version);
         let endings = ending_peers(&records);
         let peers = load_peers(&shared, &endings)?;
         let store = Store {
@@ -103,6 +105,7 @@ impl Store {
                 stages: Arc::clone(&shared.stages),
                 session_life: Arc::clone(&shared.session_life),
                 fence: Arc::clone(&shared.fence),
+                version: Arc::clone(&shared.version),
             }),
         };
         let trash = Trash::open(&*shared.kv, shared.clock.monotonic())?;
@@ -118,6 +121,7 @@ fn share(
     first_actor: ActorId,
     last_record: u64,
     fence: Fence,
+    version: ActiveVersion,
 ) -> Arc<Shared> {
     let mut next = first_actor.0;
     let mut id = || {
@@ -156,6 +160,7 @@ fn share(
         stages: Arc::default(),
         session_life: Arc::new(SessionLife::new()),
         fence: Arc::new(fence),
+        version: Arc::new(version),
         last_record: AtomicU64::new(last_record),
     };
     Arc::new(shared)

@@ -18,6 +18,7 @@ use crate::{
     router::Router,
     session::SessionLife,
     standing::Standing,
+    version::ActiveVersion,
     view::Views,
 };
 
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) stages: Arc<Stages>,
     pub(crate) session_life: Arc<SessionLife>,
     pub(crate) fence: Arc<Fence>,
+    pub(crate) version: Arc<ActiveVersion>,
     /// The sequence of the newest lifecycle record.
     pub(crate) last_record: AtomicU64,
 }

@@ -7,7 +7,7 @@ use actor::{Now, Worker};
 use engine::{LifecycleRecord, LogBatch};
 use kv::keys;
 use telemetry::names;
-use types::Instant;
+use types::{ClusterVersion, Instant};
 
 use crate::{
     admin::Compaction,
@@ -59,6 +59,8 @@ pub(crate) enum UpkeepMail {
     Compact(Compaction),
     /// The data of this peer no longer changes, and goes to the trash.
     Removed(Box<RemovedPeer>),
+    /// Placement has made this version active.
+    RaiseVersion(ClusterVersion),
 }
 
 /// The actor for slow disk work that no region waits for.
@@ -186,6 +188,10 @@ impl Worker for Upkeep {
                 UpkeepMail::RecordApplied(record) => self.applied_records.push(*record),
                 UpkeepMail::Compact(compaction) => compactions.push(compaction),
                 UpkeepMail::Removed(removed) => self.trash.push(*removed),
+                UpkeepMail::RaiseVersion(version) => {
+                    let saved = self.shared.version.raise(&*self.shared.log, version);
+                    self.shared.or_fatal("save the cluster version", saved);
+                }
             }
         }
         // The trash goes first, so that it yields its room before the disk counts as full.

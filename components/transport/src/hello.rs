@@ -7,9 +7,6 @@ use tonic::{Request, Status};
 
 use crate::{limits::HELLO_TIMEOUT, link::dial};
 
-/// The version of the messages and formats that this binary writes. It joins only clusters of this version.
-pub const CLUSTER_VERSION: u32 = 1;
-
 /// The reason why there was no usable answer.
 #[derive(Debug, thiserror::Error)]
 pub enum HelloError {

@@ -30,7 +30,7 @@ mod runs;
 mod service;
 mod transport;
 
-pub use hello::{CLUSTER_VERSION, HelloError, hello};
+pub use hello::{HelloError, hello};
 pub use limits::REQUEST_BYTES_MAX;
 pub use link::dial;
 pub use membership::Membership;

@@ -8,7 +8,7 @@ use std::{
 
 use net::{Certificate, Credentials, DialError};
 use proto::raft::{self as wire, store_transport_client::StoreTransportClient};
-use store::{Lane, Unreachable};
+use store::{Lane, Store, Unreachable};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -19,7 +19,6 @@ use types::StoreId;
 use crate::{
     codec::encode_lane,
     frames::{FrameMaker, Window},
-    hello::CLUSTER_VERSION,
     lane_metrics::{LaneMetrics, name_of},
     limits::{BACKOFF_MAX, BACKOFF_MIN, CONNECT_TIMEOUT, PING_INTERVAL, PING_TIMEOUT, http2_window_bytes},
     membership::says_removed,
@@ -144,7 +143,7 @@ impl Link {
             from_incarnation: self.shared.identity.incarnation.0,
             to_store_id: self.to.0,
             to_incarnation: 0,
-            cluster_version: CLUSTER_VERSION,
+            cluster_version: self.shared.store().map(Store::cluster_version).unwrap_or_default().0,
             from_run: self.shared.identity.run,
         }
     }

@@ -18,11 +18,10 @@ use store::{SleepMessage, StoreMessage};
 use telemetry::names;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
-use types::{Incarnation, StoreId};
+use types::{ClusterVersion, Incarnation, StoreId};
 
 use crate::{
     codec::{decode, decode_lane},
-    hello::CLUSTER_VERSION,
     lane_metrics::{LaneMetrics, name_of, place_of},
     limits::{ACK_EVERY_BYTES, CONNECT_TIMEOUT, REQUEST_BYTES_MAX},
     membership::{RemovalCheck, removed},
@@ -251,9 +250,9 @@ fn check(shared: &Shared, open: &LaneOpen) -> Result<(), (&'static str, String)>
     if open.from_store_id == own.store_id.0 || open.from_store_id == 0 {
         return Err(("other_store", format!("store {} cannot open a lane to this one", open.from_store_id)));
     }
-    if open.cluster_version != CLUSTER_VERSION {
-        let text =
-            format!("this store accepts messages of version {CLUSTER_VERSION}, not {}", open.cluster_version);
+    if !ClusterVersion(open.cluster_version).is_known() {
+        let (first, latest, other) = (ClusterVersion::FIRST, ClusterVersion::LATEST, open.cluster_version);
+        let text = format!("this store accepts messages of version {first} to {latest}, not {other}");
         return Err(("other_version", text));
     }
     Ok(())

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::{KeyRange, Term, WallTime};
+use crate::{ClusterVersion, KeyRange, Term, WallTime};
 
 /// A change of one region's data. Keys are user keys without the kind byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -217,6 +217,8 @@ pub struct Request {
 /// The payload of an [`crate::EntryKind::Command`] entry: all requests that were joined into one proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogCommand {
+    /// The proposer's active version. It alone chooses the rules by which the requests are applied.
+    pub version: ClusterVersion,
     /// The proposer's wall clock. Applying the entry raises the region clock to it.
     pub wall: WallTime,
     /// Sessions without a write since this time are over. Zero if no request belongs to a session.

@@ -25,6 +25,7 @@ mod report;
 mod route;
 mod store;
 mod token;
+mod version;
 
 pub use access::{AccessRole, Rights};
 pub use chain::Chain;
@@ -47,3 +48,4 @@ pub use report::LeaderReport;
 pub use route::RegionRoute;
 pub use store::{ClusterSettings, Drain, KeyMode, StoreLoad, StorePicture, StoreRecord, StoreState};
 pub use token::{ReplicaRead, Token};
+pub use version::{ClusterVersion, Feature};

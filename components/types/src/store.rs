@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{ClusterId, Incarnation, Rights, StoreId, WallTime};
+use crate::{ClusterId, ClusterVersion, Incarnation, Rights, StoreId, WallTime};
 
 /// The form of clients' keys. `init` chooses it, and it never changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -23,7 +23,10 @@ pub struct ClusterSettings {
     pub cluster_id: ClusterId,
     pub key_mode: KeyMode,
     /// Formats and messages of versions up to this one are in use.
-    pub cluster_version: u32,
+    pub cluster_version: ClusterVersion,
+    /// The version to which stores raise the format of their directories. It is above `cluster_version` while an upgrade is
+    /// being finalized, and never below it.
+    pub target_version: ClusterVersion,
     /// The time at which placement first had a leader.
     pub created: WallTime,
     /// The number of voters that a region of the client keyspace should have. It is odd.
@@ -70,6 +73,14 @@ pub struct StoreRecord {
     pub status_address: String,
     /// The version of its binary.
     pub version: String,
+    /// The commit from which its binary was built; may be empty.
+    pub commit: String,
+    /// The lowest cluster version that its binary knows.
+    pub cluster_version_min: ClusterVersion,
+    /// The highest one.
+    pub cluster_version_max: ClusterVersion,
+    /// The format of its data directory. It never falls, and no binary that lacks this version opens the directory.
+    pub data_format: ClusterVersion,
     /// Operators' labels: (key, value), in order of key.
     pub labels: Vec<(String, String)>,
     /// The last start that has registered.
@@ -118,6 +129,12 @@ impl StoreRecord {
         ["zone", "rack", "host"].map(|level| {
             self.labels.iter().find(|(key, _)| key == level).map_or("", |(_, value)| value.as_str())
         })
+    }
+
+    /// Returns whether the store's binary knows a cluster version.
+    #[must_use]
+    pub fn supports(&self, version: ClusterVersion) -> bool {
+        (self.cluster_version_min..=self.cluster_version_max).contains(&version)
     }
 
     /// Returns this record after the store has registered again as `said`. What others have decided about it stays.

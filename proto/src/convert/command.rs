@@ -5,14 +5,12 @@
 use bytes::Bytes;
 use prost::Message;
 use types::{
-    Command, CompareAndSwap, Condition, LogCommand, Pair, PlacementTxn, Request, SessionStamp, Term, WallTime,
+    ClusterVersion, Command, CompareAndSwap, Condition, LogCommand, Pair, PlacementTxn, Request,
+    SessionStamp, Term, WallTime,
 };
 
 use super::{Error, Result, error::required};
 use crate::command as wire;
-
-/// The version of the payload that this code writes and reads.
-const VERSION: u32 = 1;
 
 /// Returns the payload of a command entry.
 #[must_use]
@@ -33,7 +31,7 @@ impl From<LogCommand> for wire::LogCommand {
             encode_request(request, previous)
         };
         wire::LogCommand {
-            version: VERSION,
+            version: command.version.0,
             wall_millis: command.wall.0,
             session_horizon_millis: command.session_horizon.0,
             requests: command.requests.into_iter().map(encode).collect(),
@@ -45,7 +43,8 @@ impl TryFrom<wire::LogCommand> for LogCommand {
     type Error = Error;
 
     fn try_from(command: wire::LogCommand) -> Result<LogCommand> {
-        if command.version != VERSION {
+        let version = ClusterVersion(command.version);
+        if !version.is_known() {
             let number = command.version.into();
             return Err(Error::UnknownNumber { message: "LogCommand", field: "version", number });
         }
@@ -54,6 +53,7 @@ impl TryFrom<wire::LogCommand> for LogCommand {
             requests.push(decode_request(request, requests.last().and_then(|previous| previous.session))?);
         }
         Ok(LogCommand {
+            version,
             wall: WallTime(command.wall_millis),
             session_horizon: WallTime(command.session_horizon_millis),
             requests,
@@ -221,6 +221,7 @@ mod tests {
             .map(|(at, command)| Request { session: session.filter(|_| at % 2 == 0), command })
             .collect();
         LogCommand {
+            version: ClusterVersion::LATEST,
             wall: WallTime(1_700_000_000_000),
             session_horizon: WallTime(1_600_000_000_000),
             requests,
@@ -231,14 +232,24 @@ mod tests {
     fn every_command_round_trips() {
         let command = every_command();
         assert_eq!(decode_command(encode_command(command.clone())), Ok(command));
-        let empty = LogCommand { wall: WallTime(0), session_horizon: WallTime(0), requests: Vec::new() };
+        let empty = LogCommand {
+            version: ClusterVersion::FIRST,
+            wall: WallTime(0),
+            session_horizon: WallTime(0),
+            requests: Vec::new(),
+        };
         assert_eq!(decode_command(encode_command(empty.clone())), Ok(empty));
     }
 
     fn deletions(stamps: impl IntoIterator<Item = Option<SessionStamp>>) -> LogCommand {
         let delete = |session| Request { session, command: Command::Delete { key: "k".into() } };
         let requests = stamps.into_iter().map(delete).collect();
-        LogCommand { wall: WallTime(0), session_horizon: WallTime(0), requests }
+        LogCommand {
+            version: ClusterVersion::FIRST,
+            wall: WallTime(0),
+            session_horizon: WallTime(0),
+            requests,
+        }
     }
 
     #[test]
@@ -272,7 +283,12 @@ mod tests {
         let put = Command::Put(Pair { key: "k".into(), value: "v".into(), ttl_seconds: 5 });
         let session = Some(SessionStamp { client_id: 9, sequence: 2, low_water_mark: 1, is_part: false });
         let requests = vec![Request { session, command: put }];
-        let command = LogCommand { wall: WallTime(300), session_horizon: WallTime(0), requests };
+        let command = LogCommand {
+            version: ClusterVersion::FIRST,
+            wall: WallTime(300),
+            session_horizon: WallTime(0),
+            requests,
+        };
         let expected = [
             &[0x08, 1][..],
             &[0x10, 0xac, 0x02],
@@ -296,7 +312,7 @@ mod tests {
     #[test]
     fn what_is_not_understood_is_refused() {
         let version = |version| wire::LogCommand { version, ..wire::LogCommand::default() };
-        for number in [0, 2] {
+        for number in [0, ClusterVersion::LATEST.0 + 1] {
             let refused =
                 Error::UnknownNumber { message: "LogCommand", field: "version", number: number.into() };
             assert_eq!(LogCommand::try_from(version(number)), Err(refused));

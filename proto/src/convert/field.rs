@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::{ClusterId, Incarnation, PeerId, RegionId, StoreId, Term, WallTime};
+use types::{ClusterId, ClusterVersion, Incarnation, PeerId, RegionId, StoreId, Term, WallTime};
 
 use super::{Error, Result};
 
@@ -125,6 +125,7 @@ fields! {
     bool => bool: |same| same, Ok;
     u32 => u32: |same| same, Ok;
     u64 => u64: |same| same, Ok;
+    ClusterVersion => u32: |version| version.0, |wire| Ok(ClusterVersion::of_field(wire));
     String => String: |same| same, Ok;
     Bytes => Bytes: |same| same, Ok;
     Duration => u64: millis, |wire| Ok(Duration::from_millis(wire));

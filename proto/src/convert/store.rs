@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use types::{
-    AccessRole, ClusterId, ClusterSettings, Drain, KeyMode, Rights, StoreId, StoreLoad, StorePicture,
-    StoreRecord, StoreState, WallTime,
+    AccessRole, ClusterId, ClusterSettings, ClusterVersion, Drain, KeyMode, Rights, StoreId, StoreLoad,
+    StorePicture, StoreRecord, StoreState, WallTime,
 };
 
 use super::{Error, Field, Result, non_zero};
@@ -19,6 +19,7 @@ messages! {
     StoreRecord => wire::StoreRow {
         id, address, status_address, labels, version as binary_version, incarnation, state,
         started as started_at_millis, registration_nonce, replaces as replaces_store_id, certificate_name, drain,
+        commit, cluster_version_min, cluster_version_max, data_format,
     }
     Drain => wire::Drain { operation_id, author, began as began_at_millis, peer_count, kept_count }
     StorePicture => wire::StoreView {
@@ -100,10 +101,12 @@ impl From<wire::Grant> for (String, Rights) {
 
 impl From<ClusterSettings> for wire::SettingsRow {
     fn from(settings: ClusterSettings) -> wire::SettingsRow {
+        let is_finalizing = settings.target_version > settings.cluster_version;
         wire::SettingsRow {
             cluster_id: settings.cluster_id.0,
             keys: wire::KeysMode::from(settings.key_mode).into(),
-            cluster_version: settings.cluster_version,
+            cluster_version: settings.cluster_version.0,
+            target_version: if is_finalizing { settings.target_version.0 } else { 0 },
             created_at_millis: settings.created.0,
             voter_count: settings.voter_count,
             is_balance_stopped: !settings.is_balancing,
@@ -130,7 +133,8 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
         Ok(ClusterSettings {
             cluster_id: ClusterId(non_zero(row.cluster_id, "SettingsRow", "cluster_id")?),
             key_mode: key_mode_of(row.keys)?,
-            cluster_version: row.cluster_version,
+            cluster_version: ClusterVersion::of_field(row.cluster_version),
+            target_version: ClusterVersion::of_field(row.target_version.max(row.cluster_version)),
             created: WallTime(row.created_at_millis),
             voter_count: row.voter_count,
             is_balancing: !row.is_balance_stopped,
@@ -205,6 +209,10 @@ mod tests {
                 registration_nonce: 5,
                 replaces: StoreId(6),
                 certificate_name: "n1".to_owned(),
+                commit: "abc".to_owned(),
+                cluster_version_min: ClusterVersion(2),
+                cluster_version_max: ClusterVersion(4),
+                data_format: ClusterVersion(3),
                 drain: Some(Box::new(Drain {
                     operation_id: 8,
                     author: "ada".to_owned(),
@@ -228,7 +236,8 @@ mod tests {
                 merge_after: Duration::from_secs(60),
                 cluster_id: ClusterId(1),
                 key_mode,
-                cluster_version: 1,
+                cluster_version: ClusterVersion(1),
+                target_version: ClusterVersion(2),
                 created: WallTime(2),
                 voter_count: 3,
                 is_balancing: true,

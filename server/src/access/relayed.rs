@@ -37,6 +37,9 @@ fn describe(call: Call) -> (&'static str, String, String) {
         Call::Host(HostCall::SetStoreState(ask)) => {
             ("SetStoreState", format!("store {} = {:?}", ask.store_id, ask.state), ask.author)
         }
+        Call::Host(HostCall::FinalizeUpgrade(ask)) => {
+            ("FinalizeUpgrade", format!("version {}", ask.version), ask.author)
+        }
         Call::Host(HostCall::ChangeRegion(ask)) => {
             ("ChangeRegion", format!("region {}: {:?}", ask.region_id, ask.change), ask.author)
         }

@@ -33,7 +33,7 @@ pub(crate) const CLUSTER_SETTINGS: &[(&str, &str)] = &[
     ("key_mode", "`sheaf init --keys raw|keyspaces` sets it, and it never changes"),
     ("api_version", "`sheaf init --keys raw|keyspaces` sets it, and it never changes"),
     ("cluster_id", "`sheaf init` chooses it at random"),
-    ("cluster_version", "there is only one version so far, so there is nothing to set"),
+    ("cluster_version", "`sheaf upgrade finalize` raises it"),
     ("voter_count", "every region has three voters where there are three stores"),
     ("max_replicas", "every region has three voters where there are three stores"),
     ("replication_factor", "every region has three voters where there are three stores"),

@@ -19,6 +19,8 @@ use hyper_util::{
 use tokio::{
     net::{TcpListener, TcpSocket, TcpStream, lookup_host},
     runtime::Handle,
+    task::JoinSet,
+    time::timeout,
 };
 
 pub(crate) use self::{
@@ -27,7 +29,7 @@ pub(crate) use self::{
     memory::{ConnectionMemory, HeldBytes, LedgerSlot, PendingRequests},
 };
 use self::{answers::Unread, connections::Connection, first_bytes::FirstBytes, guard::Guard};
-use crate::state::State;
+use crate::state::{Phase, State};
 
 /// The most bytes in flight in one stream, of another store's lane or of a client's batches. They are in memory before they are
 /// counted. A gigabit link sends them in 30 ms.
@@ -66,6 +68,9 @@ const BACKLOG_MAX: u32 = 4_096;
 /// The pause after a failed accept, which means too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// The time after GOAWAY in which calls may end. The streams of batches, timestamps and lanes never end by themselves.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
+
 /// Listens at the first address of `host:port` that this machine has.
 pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
     let listen = |address: SocketAddr| {
@@ -82,7 +87,7 @@ pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
     bound
 }
 
-/// Accepts connections for ever, as many at one time as `connections` allows.
+/// Accepts connections, as many at one time as `connections` allows. Returns when the store has closed them all.
 pub(crate) async fn serve(
     listener: TcpListener,
     router: Router,
@@ -90,12 +95,18 @@ pub(crate) async fn serve(
     state: Arc<State>,
     handshakes: Handle,
 ) {
+    let (mut open, mut closing) = (JoinSet::new(), pin!(state.reached(Phase::Closing)));
     loop {
-        match listener.accept().await {
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            Some(_) = open.join_next() => continue,
+            () = &mut closing => break,
+        };
+        match accepted {
             Ok(accepted) => {
                 // Without a place the stream is closed at once, so that its file is free again.
                 if let Some(connection) = Connections::open(&connections) {
-                    tokio::spawn(serve_connection(
+                    open.spawn(serve_connection(
                         accepted,
                         Arc::new(connection),
                         router.clone(),
@@ -109,6 +120,10 @@ pub(crate) async fn serve(
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
         }
+    }
+    drop(listener);
+    if timeout(CLOSE_TIMEOUT, async { while open.join_next().await.is_some() {} }).await.is_err() {
+        open.shutdown().await;
     }
 }
 
@@ -147,7 +162,15 @@ async fn serve_connection(
     let stream = FirstBytes::new(stream, Arc::clone(&connection));
     let unread = Arc::new(Unread::default());
     let guard = Guard::new(router, Arc::clone(&caller), Arc::clone(&connection), memory, Arc::clone(&unread));
-    let serving = builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(guard));
+    let mut served = pin!(builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(guard)));
+    let serving = async {
+        tokio::select! {
+            ended = served.as_mut() => return ended,
+            // GOAWAY tells the client which of its calls were not accepted, so that it can repeat them elsewhere.
+            () = state.reached(Phase::Closing) => served.as_mut().graceful_shutdown(),
+        }
+        served.await
+    };
     tokio::select! {
         ended = serving => {
             if let Err(error) = ended {

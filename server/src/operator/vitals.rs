@@ -108,6 +108,9 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         certificate,
         applied_index: running.store.region(RegionId(request.region_id)).map(|region| region.applied.index.0),
         metrics,
+        store: Some(state.record(running.ident.store_id, running.ident.incarnation, 0).into()),
+        cluster_version: running.store.cluster_version().0,
+        unreadable_rows: state.unreadable_rows.lock().clone().unwrap_or_default(),
     }
 }
 

@@ -4,8 +4,8 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use placement::{
-    AllocateIds, Ask, CancelOperation, ChangeRequest, ChangeSettings, FindRegion, GetAllStores, GetCluster,
-    RegionChange, RegisterStore, Registered, SetStoreState, SplitAt, SplitRequest,
+    AllocateIds, Ask, CancelOperation, ChangeRequest, ChangeSettings, FinalizeUpgrade, FindRegion,
+    GetAllStores, GetCluster, RegionChange, RegisterStore, Registered, SetStoreState, SplitAt, SplitRequest,
 };
 use proto::{
     admin::{self, admin_client::AdminClient, admin_server},
@@ -13,7 +13,9 @@ use proto::{
 };
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Channel};
-use types::{Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, StoreId, StoreRecord, StoreState};
+use types::{
+    ClusterVersion, Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, StoreId, StoreRecord, StoreState,
+};
 
 use super::{
     admin_convert::{add_loads, add_vitals, operations_response, region_problems, status_response},
@@ -24,12 +26,11 @@ use super::{
     pd::status_of,
     pd_convert::first_page,
     settings,
-    tikv::not_started,
 };
 use crate::{
     access::{Caller, audited, settings_target},
     operator::{self, OperationFilter, RegionFilter, cluster_status, drains, local_operations, route_of},
-    state::{Running, State},
+    state::{Phase, Running, State},
 };
 
 /// The metadata key of a request that one store forwards to another. The other store does not forward it again.
@@ -45,7 +46,7 @@ impl Admin {
     }
 
     fn running(&self) -> Result<&Running, Status> {
-        self.state.running().ok_or_else(not_started)
+        self.state.started()
     }
 
     /// Returns the placement group and the store of its leader. A store without a peer of the group asks the leader.
@@ -192,10 +193,11 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::ClusterStatusRequest>,
     ) -> Result<Response<admin::ClusterStatusResponse>, Status> {
-        let Some(running) = self.state.running() else {
+        if self.state.phase() == Phase::WaitingForInit {
             let warnings = vec!["this store belongs to no cluster yet: run `sheaf init`".to_owned()];
             return Ok(Response::new(admin::ClusterStatusResponse { warnings, ..Default::default() }));
-        };
+        }
+        let running = self.running()?;
         let status = cluster_status(&self.state, running).await.map_err(status_of)?;
         let is_forwarded = request.metadata().contains_key(FORWARDED);
         let group = match own_placement_group(running) {
@@ -461,6 +463,22 @@ impl admin_server::Admin for Admin {
         let (request, caller) = audited(request, |_| "(dry run)".to_owned());
         self.ask(settings::rehearsal(&self.state, &caller, request).await?).await?;
         Ok(Response::new(wire::RehearseResponse {}))
+    }
+
+    async fn finalize_upgrade(
+        &self,
+        request: Request<wire::FinalizeUpgrade>,
+    ) -> Result<Response<wire::FinalizeUpgradeResponse>, Status> {
+        let (request, caller) = audited(request, |ask| format!("version {}", ask.version));
+        let version = ClusterVersion(request.version);
+        if !version.is_known() {
+            let (first, latest) = (ClusterVersion::FIRST, ClusterVersion::LATEST);
+            return Err(Status::invalid_argument(format!(
+                "this store knows the versions {first} to {latest}, not {version}"
+            )));
+        }
+        self.ask(FinalizeUpgrade { version, author: caller.name().to_owned() }).await?;
+        Ok(Response::new(wire::FinalizeUpgradeResponse {}))
     }
 
     async fn list_operations(

@@ -46,7 +46,7 @@ impl health_server::Health for Health {
 fn answer(phase: Phase) -> HealthCheckResponse {
     let status = match phase {
         Phase::Serving => ServingStatus::Serving,
-        Phase::Opening | Phase::WaitingForInit | Phase::Starting | Phase::Draining => {
+        Phase::Opening | Phase::WaitingForInit | Phase::Starting | Phase::Draining | Phase::Closing => {
             ServingStatus::NotServing
         }
     };

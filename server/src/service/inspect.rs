@@ -19,7 +19,6 @@ use types::StoreId;
 use super::{
     admin_convert::operation_row,
     limits::{GATHER_TIMEOUT, SURVEY_BYTES_MAX},
-    tikv::not_started,
 };
 use crate::{
     operator::vitals,
@@ -31,7 +30,7 @@ pub(super) struct Inspect(pub(super) Arc<State>);
 #[tonic::async_trait]
 impl inspect_server::Inspect for Inspect {
     async fn get_vitals(&self, request: Request<VitalsRequest>) -> Result<Response<Vitals>, Status> {
-        Ok(Response::new(vitals(&self.0, self.0.running().ok_or_else(not_started)?, request.into_inner())))
+        Ok(Response::new(vitals(&self.0, self.0.started()?, request.into_inner())))
     }
 
     async fn list_events(
@@ -65,7 +64,7 @@ impl inspect_server::Inspect for Inspect {
         &self,
         request: Request<ListLocalOperationsRequest>,
     ) -> Result<Response<ListLocalOperationsResponse>, Status> {
-        let running = self.0.running().ok_or_else(not_started)?;
+        let running = self.0.started()?;
         let own = self.0.operations.lock().list(running);
         let (mut operations, mut silent_store_ids) =
             (Vec::from_iter(own.into_iter().map(operation_row)), Vec::new());

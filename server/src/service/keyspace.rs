@@ -9,7 +9,7 @@ use proto::{
 use tonic::{Request, Response, Status};
 use types::KeyMode;
 
-use super::{pd::check_cluster, pd_convert::header, tikv::not_started};
+use super::{pd::check_cluster, pd_convert::header};
 use crate::state::State;
 
 /// The name of the only keyspace.
@@ -31,7 +31,7 @@ impl keyspace_server::Keyspace for Keyspace {
         &self,
         request: Request<LoadKeyspaceRequest>,
     ) -> Result<Response<LoadKeyspaceResponse>, Status> {
-        let running = self.state.running().ok_or_else(not_started)?;
+        let running = self.state.started()?;
         let request = request.into_inner();
         check_cluster(running, request.header.as_ref())?;
         let mut header = header(running.ident.cluster_id);

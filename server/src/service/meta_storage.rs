@@ -5,7 +5,6 @@ use std::sync::Arc;
 use proto::meta_storagepb::{GetRequest, GetResponse, ResponseHeader, meta_storage_server};
 use tonic::{Request, Response, Status};
 
-use super::tikv::not_started;
 use crate::state::State;
 
 pub(super) struct MetaStorage {
@@ -21,7 +20,7 @@ impl MetaStorage {
 #[tonic::async_trait]
 impl meta_storage_server::MetaStorage for MetaStorage {
     async fn get(&self, _: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
-        let running = self.state.running().ok_or_else(not_started)?;
+        let running = self.state.started()?;
         let header = ResponseHeader { cluster_id: running.ident.cluster_id.0, revision: 1 };
         Ok(Response::new(GetResponse { header: Some(header), ..GetResponse::default() }))
     }

@@ -22,7 +22,6 @@ use super::{
     },
     scatter::scatter,
     split::divide,
-    tikv::not_started,
 };
 use crate::{
     access::{Caller, audited},
@@ -42,7 +41,7 @@ impl Pd {
 
     /// Returns the store if the request is for its cluster.
     fn running(&self, header: Option<&pdpb::RequestHeader>) -> Result<&Running, Status> {
-        let running = self.state.running().ok_or_else(not_started)?;
+        let running = self.state.started()?;
         check_cluster(running, header)?;
         Ok(running)
     }
@@ -318,7 +317,7 @@ impl pd_server::Pd for Pd {
 }
 
 async fn give_timestamps(state: &State, request: &pdpb::TsoRequest) -> Result<pdpb::TsoResponse, Status> {
-    let running = state.running().ok_or_else(not_started)?;
+    let running = state.started()?;
     check_cluster(running, request.header.as_ref())?;
     let timestamp = running.ask(AllocateTimestamps { count: request.count }).await.map_err(status_of)?;
     Ok(pdpb::TsoResponse {
@@ -337,7 +336,7 @@ async fn query(
     state: &State,
     request: pdpb::QueryRegionRequest,
 ) -> Result<pdpb::QueryRegionResponse, Status> {
-    let running = state.running().ok_or_else(not_started)?;
+    let running = state.started()?;
     check_cluster(running, request.header.as_ref())?;
     let count = request.ids.len() + request.keys.len() + request.prev_keys.len();
     if count > REGION_QUERIES_MAX {

@@ -16,10 +16,7 @@ use tokio::{task::spawn_blocking, time::timeout};
 use tonic::{Request, Response, Status, transport::Channel};
 use types::{RecoveryOrder, RecoveryPlan, StoreId, StoreSurvey};
 
-use super::{
-    limits::{FORWARD_TIMEOUT, SURVEY_BYTES_MAX},
-    tikv::not_started,
-};
+use super::limits::{FORWARD_TIMEOUT, SURVEY_BYTES_MAX};
 use crate::{
     access::audited,
     state::{Running, State},
@@ -36,7 +33,7 @@ struct Survivors {
 
 impl Recovery {
     fn running(&self) -> Result<&Running, Status> {
-        self.0.running().ok_or_else(not_started)
+        self.0.started()
     }
 
     /// Surveys this store, and every store that a surveyed one knows.

@@ -35,7 +35,7 @@ impl Tikv {
     }
 
     fn running(&self) -> Result<(&Running, Gate), Status> {
-        let running = self.state.running().ok_or_else(not_started)?;
+        let running = self.state.started()?;
         let (cluster_id, key_mode) = (running.ident.cluster_id, running.key_mode);
         Ok((running, Gate { cluster_id, key_mode, patience: None, is_modest: false }))
     }
@@ -125,11 +125,6 @@ fn keep(result: store::Result<Answer>, held: &mut HeldBytes) -> store::Result<An
 fn memory_of<T>(request: &Request<T>) -> Arc<ConnectionMemory> {
     let memory = request.extensions().get::<Arc<ConnectionMemory>>();
     Arc::clone(memory.expect("the listener adds it to every request"))
-}
-
-/// Returns the answer of every service while the store has not started.
-pub(super) fn not_started() -> Status {
-    Status::unavailable("the store has not started yet: it waits for `sheaf init`, or for its cluster")
 }
 
 macro_rules! unary {

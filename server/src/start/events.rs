@@ -1,6 +1,12 @@
 //! Events that placement and the other stores report to the process.
 
-use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use futures::future::BoxFuture;
 use net::Certificate;
@@ -8,7 +14,7 @@ use parking_lot::Mutex;
 use placement::{DiskSpace, GetStore, PlacementEvents, RelayedChange};
 use tonic::Status;
 use transport::Membership;
-use types::{ClusterSettings, StoreId, StoreRecord, StoreState};
+use types::{ClusterSettings, ClusterVersion, StoreId, StoreRecord, StoreState};
 
 use super::fatal;
 use crate::{machine, state::State};
@@ -21,8 +27,9 @@ const REMOVED: &str = "no region needed it any more when it was removed. If anot
 
 pub(super) struct Events {
     pub(super) state: Arc<State>,
-    pub(super) path: PathBuf,
     pub(super) claims: Mutex<RemovalClaims>,
+    /// True if the log says that the format cannot be raised. Placement asks again each second.
+    pub(super) has_format_failed: AtomicBool,
 }
 
 /// The stores that say that this one was removed. Each has asked placement. One of them may be wrong, or may not be the one that
@@ -50,8 +57,24 @@ impl PlacementEvents for Events {
         self.state.access.record_relayed(change);
     }
 
+    fn raise_format(&self, format: ClusterVersion) -> bool {
+        let raised = self.state.data_dir.raise_format(format);
+        match &raised {
+            Ok(()) => tracing::info!("the data directory has format {format}, and older binaries refuse it"),
+            Err(_) if self.has_format_failed.swap(true, Ordering::Relaxed) => {}
+            Err(error) => {
+                tracing::warn!(%error, "the upgrade waits: the file SHEAF in the data directory cannot be replaced");
+            }
+        }
+        raised.is_ok()
+    }
+
+    fn on_unreadable_rows(&self, reason: Option<String>) {
+        *self.state.unreadable_rows.lock() = reason;
+    }
+
     fn disk_space(&self) -> DiskSpace {
-        machine::disk_space(&self.path)
+        machine::disk_space(self.state.data_dir.path())
     }
 }
 
@@ -76,7 +99,7 @@ impl Membership for Events {
         if claims.is_reached(&others) {
             drop(claims);
             let reason = "this store was removed from its cluster and never comes back under its id";
-            fatal(self.state.settings.log_format, &self.path, reason, REMOVED);
+            fatal(self.state.settings.log_format, self.state.data_dir.path(), reason, REMOVED);
         } else if is_news {
             tracing::warn!(store = %by, others = others.len(), "a store says that this one was removed: it goes on until most of the others say so");
         }

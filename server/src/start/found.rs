@@ -23,7 +23,7 @@ use tokio::{
 };
 use tonic::{Request, Status};
 use transport::HelloError;
-use types::{ClusterId, Incarnation, KeyMode, StoreId, StoreRecord};
+use types::{ClusterId, ClusterVersion, Incarnation, KeyMode, StoreId, StoreRecord};
 
 use super::open::{Engines, blocking};
 use crate::{
@@ -142,12 +142,12 @@ impl Newcomer {
                     self.join(registration).await?;
                     return Ok(true);
                 }
-                Action::Found(_) if is_dry_run => {
+                Action::Found(..) if is_dry_run => {
                     answer(pending, Ok((ClusterId(0), false)));
                     return Ok(false);
                 }
-                Action::Found(key_mode) => {
-                    let cluster_id = self.found(key_mode).await?;
+                Action::Found(key_mode, version) => {
+                    let cluster_id = self.found(key_mode, version).await?;
                     answer(pending, Ok((cluster_id, false)));
                     return Ok(true);
                 }
@@ -198,7 +198,8 @@ impl Newcomer {
     }
 
     /// Makes a cluster with this store as its only member.
-    async fn found(&self, key_mode: KeyMode) -> Result<ClusterId> {
+    async fn found(&self, key_mode: KeyMode, version: ClusterVersion) -> Result<ClusterId> {
+        self.begin_at(version).await?;
         let log = Arc::clone(&self.log);
         let founded = blocking(move || {
             // The key mode first: it must be known wherever there is a cluster.
@@ -209,6 +210,16 @@ impl Newcomer {
         self.state.book.load(vec![self.state.record(FIRST_STORE, Incarnation(0), 0)]);
         tracing::info!(cluster = cluster_id.0, "founded a cluster");
         Ok(cluster_id)
+    }
+
+    /// Gives the directory the format and the version of its cluster. The identity follows, so no older binary starts with it.
+    async fn begin_at(&self, version: ClusterVersion) -> Result<()> {
+        let (state, log) = (Arc::clone(&self.state), Arc::clone(&self.log));
+        blocking(move || {
+            state.data_dir.raise_format(version).map_err(|error| disk_failure(&error))?;
+            store::version::save(&*log, version).map_err(|error| disk_failure(&error))
+        })
+        .await?
     }
 
     /// Passes an `init` on to the founder. Returns its answer.
@@ -266,7 +277,8 @@ impl Newcomer {
 
     /// Writes the identity that a cluster has given to this store, and the addresses of the others.
     async fn join(&self, registration: Registration) -> Result<()> {
-        let Registration { cluster_id, store_id, key_mode, stores } = registration;
+        let Registration { cluster_id, store_id, key_mode, version, stores } = registration;
+        self.begin_at(version).await?;
         let (log, book) = (Arc::clone(&self.log), Arc::clone(&self.state.book));
         let settings = self.state.access.settings.borrow().clone();
         let written = blocking(move || {
@@ -287,7 +299,11 @@ pub(super) fn greeting_of(answer: std::result::Result<Hello, HelloError>) -> Gre
     match answer {
         Ok(hello) if hello.cluster_id != 0 => Greeting::Member(ClusterId(hello.cluster_id)),
         Ok(hello) if hello.founder.is_empty() => Greeting::Starting,
-        Ok(hello) => Greeting::Waiting { address: hello.address, founder: hello.founder },
+        Ok(hello) => Greeting::Waiting {
+            address: hello.address,
+            founder: hello.founder,
+            version_max: ClusterVersion::of_field(hello.cluster_version_max),
+        },
         Err(error) => Greeting::Silent(error.to_string()),
     }
 }
@@ -300,6 +316,7 @@ fn registration_of(answer: RegisterStoreResponse, access: &Access) -> convert::R
         cluster_id: ClusterId(settings.cluster_id),
         store_id: StoreId(answer.store_id),
         key_mode: convert::key_mode_of(settings.keys)?,
+        version: ClusterVersion::of_field(settings.cluster_version),
         stores: answer.stores.into_iter().map(StoreRecord::try_from).collect::<convert::Result<_>>()?,
     })
 }
@@ -326,6 +343,6 @@ fn nonce(log: &dyn LogEngine) -> engine::Result<u64> {
     Ok(nonce)
 }
 
-fn disk_failure(error: &engine::Error) -> Failure {
+fn disk_failure(error: &(dyn std::error::Error + 'static)) -> Failure {
     Failure::new(Code::Failed, "give the store an identity").because(error)
 }

@@ -40,7 +40,7 @@ use crate::{
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a store until a signal stops it. With `ends_with_parent` it also stops when its standard input ends.
-pub(crate) fn start(settings: Settings, ends_with_parent: bool) -> Result<()> {
+pub(crate) fn start(settings: Settings, commit: &'static str, ends_with_parent: bool) -> Result<()> {
     let journal = telemetry::start_logging(settings.log_format, &settings.log_filter)
         .map_err(|error| Failure::new(Code::Usage, "start logging").because(&error))?;
     for (variable, nearest) in misspelt_variables() {
@@ -50,8 +50,13 @@ pub(crate) fn start(settings: Settings, ends_with_parent: bool) -> Result<()> {
     abort_on_panic(settings.log_format);
     let (runtime, handshakes) =
         (start_runtime("runtime", settings.runtime_thread_count)?, start_runtime("handshakes", 1)?);
-    let result =
-        runtime.block_on(run(settings, (exporter, journal), handshakes.handle().clone(), ends_with_parent));
+    let result = runtime.block_on(run(
+        settings,
+        commit,
+        (exporter, journal),
+        handshakes.handle().clone(),
+        ends_with_parent,
+    ));
     // All data is flushed or lost by now. Tasks that still wait on sockets need not end.
     runtime.shutdown_background();
     result
@@ -90,6 +95,7 @@ fn data_path(settings: &Settings) -> Result<&Path> {
 
 async fn run(
     settings: Settings,
+    commit: &'static str,
     telemetry: (Exporter, Journal),
     handshakes: Handle,
     ends_with_parent: bool,
@@ -102,10 +108,10 @@ async fn run(
     let listener = bind(&settings, &credentials).await?;
     let address = advertised(&settings, &listener)?;
     let data_dir = DataDir::open(&path)?;
-    let (state, requests) = State::new(settings, address, credentials, telemetry, &data_dir);
+    let (state, requests) = State::new(settings, address, commit, credentials, telemetry, data_dir);
     let stores = service::Services::new(&state);
     let connections = Connections::new(connections_max);
-    tokio::spawn(listener::serve(
+    let listening = tokio::spawn(listener::serve(
         listener,
         stores.router(&state),
         connections,
@@ -118,7 +124,7 @@ async fn run(
     tokio::spawn(upkeep(Arc::clone(&state)));
     tracing::info!(address = %state.address, data_dir = %path.display(), "listening");
 
-    let engines = open::engines(&state, &data_dir).await?;
+    let engines = open::engines(&state).await?;
     tokio::select! {
         result = found::identity(&state, &engines, requests) => result?,
         signal = stop.first() => {
@@ -128,7 +134,7 @@ async fn run(
     };
     sole::check(&state, &engines).await?;
     state.enter(Phase::Starting);
-    let threads = open::store(&state, &engines, &data_dir, &stores).await?;
+    let threads = open::store(&state, &engines, &stores).await?;
     state.enter(Phase::Serving);
     let elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let store = threads.ident.store_id.0;
@@ -145,7 +151,7 @@ async fn run(
     };
     tracing::info!(signal, "stopping");
     tokio::select! {
-        result = stop::drain_and_stop(&state, threads) => result,
+        result = stop::drain_and_stop(&state, listening, threads) => result,
         signal = stop.next() => Err(Failure::new(Code::Failed, format!("{signal} came twice: stopped at once"))),
     }
 }

@@ -1,6 +1,6 @@
 //! The start of a store's engines, of the store, of placement, and of their threads.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicBool};
 
 use actor::{
     Actor, ActorId, Clock, Mailbox, Scheduler,
@@ -19,7 +19,6 @@ use super::{events::Events, fatal, open_files};
 use crate::{
     book::LocalRows,
     config::EngineSettings,
-    data_dir::DataDir,
     failure::{Code, Failure, Result},
     random::random_number,
     service::Services,
@@ -40,7 +39,8 @@ pub(super) struct Threads {
 }
 
 /// Opens both engines, and reads the table of roles.
-pub(super) async fn engines(state: &State, data_dir: &DataDir) -> Result<Engines> {
+pub(super) async fn engines(state: &State) -> Result<Engines> {
+    let data_dir = &state.data_dir;
     let options = options(&state.settings.engines);
     let (log_path, kv_path) = (data_dir.log(), data_dir.kv());
     let failed = |what: &str, error: &engine::Error| {
@@ -61,17 +61,12 @@ pub(super) async fn engines(state: &State, data_dir: &DataDir) -> Result<Engines
 }
 
 /// Begins a run of the store: raises its incarnation, starts its actors and their threads, and accepts lanes of other stores.
-pub(super) async fn store(
-    state: &Arc<State>,
-    engines: &Engines,
-    data_dir: &DataDir,
-    services: &Services,
-) -> Result<Threads> {
+pub(super) async fn store(state: &Arc<State>, engines: &Engines, services: &Services) -> Result<Threads> {
     let runtime = Handle::current();
     let parts = Parts {
         state: Arc::clone(state),
         engines: engines.clone(),
-        path: data_dir.path().to_owned(),
+        path: state.data_dir.path().to_owned(),
         runtime: runtime.clone(),
     };
     let (threads, running, transport) = blocking(move || parts.open()).await??;
@@ -112,8 +107,8 @@ impl Parts {
         };
         let events = Arc::new(Events {
             state: Arc::clone(&self.state),
-            path: self.path.clone(),
             claims: Mutex::default(),
+            has_format_failed: AtomicBool::new(false),
         });
         let membership = Arc::clone(&events) as Arc<dyn Membership>;
         let transport =

@@ -1,4 +1,5 @@
-//! The end of a run: the store is no longer ready, hands its leaderships over, and flushes its data.
+//! The end of a run: the store is no longer ready, hands its leaderships over, closes its connections, and flushes its
+//! data.
 
 use std::{
     sync::Arc,
@@ -8,6 +9,7 @@ use std::{
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,
+    task::JoinHandle,
     time::sleep,
 };
 
@@ -15,7 +17,7 @@ use super::open::{Threads, blocking};
 use crate::{
     exit,
     failure::{Code, Failure, Result},
-    state::{Phase, State},
+    state::{Phase, Running, State},
 };
 
 /// The interval at which the process checks whether every leadership has been handed over.
@@ -23,6 +25,10 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A drain without progress for this long ends: no other store can take over.
 const DRAIN_STALL_MAX: Duration = Duration::from_secs(3);
+
+/// The time for which a store answers "not leader" after it has handed over. Clients learn the new leaders from these answers,
+/// while some of them pass a refused connection on to their users.
+const REDIRECT_TIME: Duration = Duration::from_secs(1);
 
 /// Signals that end the process.
 pub(super) struct Signals {
@@ -83,11 +89,21 @@ fn exit_with_parent() {
     exit::at_once(0);
 }
 
-/// Hands leaderships over, stops the threads and flushes the engines.
-pub(super) async fn drain_and_stop(state: &Arc<State>, threads: Threads) -> Result<()> {
-    state.enter(Phase::Draining);
-    drain(state).await;
+/// Hands leaderships over, waits for the listener to close its connections, stops the threads and flushes the engines.
+pub(super) async fn drain_and_stop(
+    state: &Arc<State>,
+    listening: JoinHandle<()>,
+    threads: Threads,
+) -> Result<()> {
     let Some(running) = state.running() else { return Ok(()) };
+    state.enter(Phase::Draining);
+    if state.book.records().len() > 1 {
+        drain(state, running).await;
+        sleep(REDIRECT_TIME.min(state.settings.drain_timeout)).await;
+    }
+    // The connections end first, because a request that a stopped store accepts would never be answered.
+    state.enter(Phase::Closing);
+    listening.await.map_err(|error| Failure::new(Code::Failed, "close the connections").because(&error))?;
     let store = running.store.clone();
     let flushed = blocking(move || {
         threads.pool.stop();
@@ -100,12 +116,7 @@ pub(super) async fn drain_and_stop(state: &Arc<State>, threads: Threads) -> Resu
 }
 
 /// Asks every leader of this store to hand over, and waits while they do.
-async fn drain(state: &State) {
-    let Some(running) = state.running() else { return };
-    if state.book.records().len() < 2 {
-        // No other store can take over.
-        return;
-    }
+async fn drain(state: &State, running: &Running) {
     running.store.drain();
     let began = Instant::now();
     let mut least = usize::MAX;

@@ -33,7 +33,7 @@ pub(crate) struct Host {
     pub(crate) address: String,
     pub(crate) channel: Channel,
     pub(crate) cluster_id: u64,
-    _folder: TempDir,
+    pub(crate) folder: TempDir,
 }
 
 impl Host {
@@ -66,7 +66,11 @@ impl Host {
     }
 
     pub(crate) async fn spawn(address: &str, arguments: &[&str]) -> Host {
-        let folder = tempfile::tempdir().expect("a folder");
+        Host::spawn_in(tempfile::tempdir().expect("a folder"), address, arguments).await
+    }
+
+    /// Starts a store whose data directory is `data` in this folder.
+    pub(crate) async fn spawn_in(folder: TempDir, address: &str, arguments: &[&str]) -> Host {
         let mut child = Command::new(binary())
             .args(["start", "--exit-with-parent", "--log-format", "json", "--addr", address, "--data-dir"])
             .arg(folder.path().join("data"))
@@ -82,7 +86,7 @@ impl Host {
         std::thread::spawn(move || show(lines.map_while(Result::ok)));
         let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
         let channel = endpoint.connect().await.expect("it listens");
-        Host { child, address, channel, cluster_id: 0, _folder: folder }
+        Host { child, address, channel, cluster_id: 0, folder }
     }
 
     /// Founds the cluster. The store may still be opening its engines.

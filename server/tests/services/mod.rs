@@ -2,6 +2,7 @@
 
 mod host;
 mod metrics;
+mod rows;
 mod scans;
 mod scatter;
 mod sizes;

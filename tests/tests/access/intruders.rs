@@ -57,7 +57,13 @@ impl Target {
     }
 
     pub(crate) async fn register(&self, name: &str, address: &str, registration_nonce: u64) -> Result<()> {
-        let store = Some(StoreRow { address: address.to_owned(), registration_nonce, ..StoreRow::default() });
+        let cluster_version_max = types::ClusterVersion::LATEST.0;
+        let store = Some(StoreRow {
+            address: address.to_owned(),
+            registration_nonce,
+            cluster_version_max,
+            ..StoreRow::default()
+        });
         AdminClient::new(channel(&self.cluster, name, 0)?).register_store(RegisterStore { store }).await?;
         Ok(())
     }

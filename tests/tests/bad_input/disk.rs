@@ -137,7 +137,7 @@ async fn start(cluster: &mut Cluster, count: u64) -> Result<std::result::Result<
             ended = Some(status);
             return Ok(());
         }
-        let client = cluster.client().await?;
+        let client = cluster.client_as("operator").await?;
         for at in 0..count {
             let value = client.get(key(at)).await?;
             ensure!(value.is_some(), "key {at} is lost");

@@ -209,3 +209,19 @@ async fn a_malformed_frame_ends_its_own_lane_alone() -> Result<()> {
 fn is_of_the_message(code: Code) -> bool {
     matches!(code, Code::Internal | Code::InvalidArgument)
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_takes_the_lanes_of_every_version_that_it_knows() -> Result<()> {
+    let cluster = alone().await?;
+    let channel = cluster.channel(0).await?;
+    let answer = unary(&channel, HELLO, HelloRequest::default().encode_to_vec()).await?;
+    let own = HelloResponse::decode(answer)?.hello.context("the introduction")?;
+    for cluster_version in 0..=own.cluster_version_max + 1 {
+        let opened = OpenLane::open(&channel, &Hello { cluster_version, ..own.clone() }, 7).await;
+        let refusal = opened.err().map(|error| error.to_string());
+        let is_known = (own.cluster_version_min..=own.cluster_version_max).contains(&cluster_version);
+        assert_eq!(refusal.is_none(), is_known, "{cluster_version}: {refusal:?}");
+        assert!(refusal.is_none_or(|text| text.contains("accepts messages of version 1 to 2")));
+    }
+    Ok(())
+}

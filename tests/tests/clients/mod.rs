@@ -48,19 +48,21 @@ impl Program {
         Ok(())
     }
 
-    /// Tells the client to end, and waits until it has checked everything.
-    async fn finish(mut self) -> Result<()> {
+    /// Tells the client to end, and waits until it has checked everything. Returns its counts of calls.
+    async fn finish(mut self) -> Result<Vec<String>> {
+        let mut counts = Vec::new();
         self.child.stdin.take().context("its input")?.write_all(b"end\n").await?;
         while let Some(line) =
             timeout(PATIENCE, self.lines.next_line()).await.context("it does not end")??
         {
             if line.starts_with("end: ") {
                 println!("{line}");
+                counts.push(line);
             }
         }
         let status = self.child.wait().await?;
         ensure!(status.success(), "{status}");
-        Ok(())
+        Ok(counts)
     }
 }
 
@@ -98,7 +100,7 @@ async fn work_through_failures(words: &[String], prefix: &str) -> Result<()> {
         cluster.spawn(leader)?;
         program.go_on().await?;
     }
-    program.finish().await
+    program.finish().await.map(drop)
 }
 
 async fn work_through_splits(
@@ -153,7 +155,7 @@ async fn python_tikv_client_scans_each_key_while_regions_split() -> Result<()> {
     words.extend(python("tikv_client_0_0_4.py")?);
     let mut program = Program::start(&words, cluster.addresses())?;
     work_through_splits(&cluster, &mut program, "py", 5).await?;
-    program.finish().await
+    program.finish().await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -172,4 +174,39 @@ async fn stock_clients_connect_with_tls() -> Result<()> {
         program.finish().await?;
     }
     Ok(())
+}
+
+/// Restarts every store three times, as the manual says. No call of the named kinds may fail.
+async fn work_through_restarts(words: &[String], prefix: &str, kinds: &[&str]) -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut program = Program::start(words, cluster.addresses())?;
+    work_through_splits(&cluster, &mut program, prefix, 1).await?;
+    for at in (0..3).cycle().take(9) {
+        cluster.stop(at).await?;
+        program.go_on().await?;
+        cluster.resume(at).await?;
+    }
+    program.go_on().await?;
+    let counts = program.finish().await?;
+    for kind in kinds {
+        let line = counts.iter().find(|line| line.contains(kind));
+        ensure!(line.is_some_and(|line| line.contains(", 0 failed")), "{kind}: {counts:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn planned_restarts_cost_client_go_no_error() -> Result<()> {
+    work_through_restarts(&[installed("go-client")?], "go", &["acknowledged", "scans"]).await
+}
+
+/// No answer of a store makes a scan of this client ask another store, so its scans fail while their store is down.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn planned_restarts_cost_python_tikv_client_no_error_by_key() -> Result<()> {
+    work_through_restarts(&python("tikv_client_0_0_4.py")?, "py", &["acknowledged"]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn planned_restarts_cost_python_tikv_python_no_error() -> Result<()> {
+    work_through_restarts(&python("tikv_python_0_1_1.py")?, "tp", &["acknowledged", "scans"]).await
 }

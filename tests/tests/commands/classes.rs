@@ -25,7 +25,8 @@ pub(crate) enum Class {
 /// Nouns with their verbs. The empty noun has the commands of one word.
 const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Reads, "", &["status", "check", "top", "events", "explain", "version"]),
-    (Class::Reads, "store", &["list", "show"]),
+    (Class::Reads, "store", &["list", "show", "ok-to-stop"]),
+    (Class::Reads, "upgrade", &["status"]),
     (Class::Reads, "region", &["list", "top", "show", "find"]),
     (Class::Reads, "op", &["list", "show"]),
     (Class::Reads, "setting", &["list", "get"]),
@@ -36,6 +37,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Reads, "bench", &["compare"]),
     (Class::Changes, "store", &["drain", "forget", "introduce"]),
     (Class::Changes, "region", &["split", "merge", "move", "compact", "lead"]),
+    (Class::Changes, "upgrade", &["finalize"]),
     (Class::Changes, "op", &["cancel"]),
     (Class::Changes, "setting", &["set", "unset"]),
     (Class::Changes, "key", &["put", "delete"]),

@@ -17,12 +17,12 @@ pub(crate) const GUIDES: [&str; 5] =
     ["README.md", "docs/security.md", "docs/troubleshooting.md", "docs/recovery.md", "docs/operations.md"];
 
 /// The documents whose examples need any three stores.
-const OTHERS: [&str; 2] = ["docs/zones.md", "docs/benchmarks.md"];
+const OTHERS: [&str; 3] = ["docs/zones.md", "docs/upgrading.md", "docs/benchmarks.md"];
 
 /// The flags that make a measurement long or large, and the ones that replace them.
 const LONG_FLAGS: [&str; 7] =
     ["--duration", "--ops", "--warmup", "--keys", "--regions", "--active", "--rate"];
-const SHORT_FLAGS: &str = "--ops 200 --warmup 0s --keys 100 --allow-debug";
+const SHORT_FLAGS: &str = "--ops 200 --warmup 0s --keys 100";
 
 /// Stores that a document starts. They end with it.
 #[derive(Default)]
@@ -42,7 +42,7 @@ fn root() -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_examples_of_zones_and_benchmarks_run() -> Result<()> {
+async fn the_examples_of_zones_upgrades_and_benchmarks_run() -> Result<()> {
     run_all(&Cluster::start(Options::default()).await?, &OTHERS).await
 }
 
@@ -84,7 +84,8 @@ pub(crate) async fn run_all(cluster: &Cluster, documents: &[&str]) -> Result<()>
         }
         for line in lines {
             let line = shortened(line).replace("/tmp/", "").replace("$JOIN", &join);
-            let line = localized(&line, &mut addresses)?;
+            let line = localized(&line, &mut addresses)?
+                + if line.ends_with(SHORT_FLAGS) { " --allow-debug" } else { "" };
             if let Some(value) = line.strip_prefix("JOIN=") {
                 value.clone_into(&mut join);
             } else if let Some(arguments) = line.strip_prefix("sheaf start ") {

@@ -60,7 +60,9 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
             // The default address stands for a store of this cluster, and 42 for its operation.
             let line = documents::localized(example, &mut addresses)?;
             let line = line.replace(" 42", &format!(" {operation_id}"));
-            let line = by_tier(documents::shortened(&line), line);
+            // A report for a comparison needs some seconds.
+            let is_whole = class != Class::Measures || by_tier(line.contains("--report"), true);
+            let line = if is_whole { line } else { documents::shortened(&line) };
             println!("{line}");
             check(&cluster, folder.path(), class, &line).await.with_context(|| line.clone())?;
         }
@@ -70,6 +72,7 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
 
 /// Runs an example by the rules of its class.
 async fn check(cluster: &Cluster, folder: &Path, class: Class, line: &str) -> Result<()> {
+    let line = &if class == Class::Measures { format!("{line} --allow-debug") } else { line.to_owned() };
     match class {
         Class::Changes | Class::Creates | Class::Measures => {
             check_consent(cluster, folder, class, line).await?

@@ -59,9 +59,7 @@ async fn retry_after_overwrite(has_sessions: bool) -> Result<Bytes> {
     let cluster = Cluster::start(Options { stores: 1, has_wires: true, ..Options::default() }).await?;
     // The first client retries nothing by itself, so that the second one can write between its attempts.
     let retry = RetryPolicy { has_sessions, operation_timeout: Duration::ZERO, ..RetryPolicy::default() };
-    let options = client::Options { retry, ..client::Options::default() };
-    let (first, second) =
-        (Client::connect_with(&cluster.addresses(), options).await?, cluster.client().await?);
+    let (first, second) = (cluster.client_with(retry).await?, cluster.client().await?);
     for at in 0..PUTS_MAX {
         let pair = Pair { key: key(at).into(), value: "first".into(), ttl_seconds: 0 };
         let mut put = Attempts::new(&first, Work::Put(pair), has_sessions);
@@ -92,12 +90,8 @@ async fn count(has_sessions: bool) -> Result<(Vec<u64>, Vec<u64>)> {
     let counters = (0..SHARED_COUNTERS + CLIENTS).map(|_| AtomicU64::new(0)).collect();
     let counts = Arc::new(Counts { has_sessions, counters, is_stopping: AtomicBool::new(false) });
     let mut clients = Vec::new();
-    let options = client::Options {
-        retry: RetryPolicy { has_sessions, ..RetryPolicy::default() },
-        ..client::Options::default()
-    };
     for at in 0..CLIENTS {
-        let client = Client::connect_with(&cluster.addresses(), options.clone()).await?;
+        let client = cluster.client_with(RetryPolicy { has_sessions, ..RetryPolicy::default() }).await?;
         clients.push(tokio::spawn(drive(client, Arc::clone(&counts), at)));
     }
     cluster.lose_answers(true)?;

@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use proto::{
-    admin::SplitRegionRequest,
-    placement::{AllocateIds, OperationState},
-};
+use proto::{admin::SplitRegionRequest, placement::AllocateIds};
 use script::by_tier;
 use tests::{Cluster, Load, Options, Tail, eventually};
 

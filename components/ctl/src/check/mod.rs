@@ -12,7 +12,7 @@ use crate::{
     cluster::{StoreLine, store_lines, vitals_of},
     moment::Moment,
     output::{Answer, Reading},
-    status::{Verdict, verdict_of},
+    status::{Verdict, unreadable_rows, verdict_of},
     table::{
         Cell,
         Column::{Left, Wide},
@@ -143,6 +143,9 @@ fn of_regions(status: &ClusterStatusResponse, stores: &[StoreLine]) -> Option<Fi
     let (code, severity, count) = match verdict {
         Verdict::Healthy => return None,
         Verdict::Degraded => ("few-copies", Severity::Wrong, status.regions_with_few_copies_count),
+        Verdict::Unavailable if unreadable_rows(status).is_some() => {
+            ("unreadable-row", Severity::Unavailable, 0)
+        }
         Verdict::Unavailable if has_no_majority => {
             ("no-majority", Severity::Unavailable, status.regions_without_majority_count)
         }

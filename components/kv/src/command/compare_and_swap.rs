@@ -65,8 +65,13 @@ mod tests {
     fn a_damaged_value_is_this_peers_fault_only() {
         let engine = engine_with([(&b"uk"[..], &b"\xff"[..])]);
         let swap = CompareAndSwap { key: "k".into(), expected: None, replacement: None, ttl_seconds: 0 };
-        let scope =
-            Scope { region_id: RegionId(2), range: &KeyRange::ALL, term: Term(1), clock: WallTime(0) };
+        let scope = Scope {
+            region_id: RegionId(2),
+            range: &KeyRange::ALL,
+            term: Term(1),
+            clock: WallTime(0),
+            version: types::ClusterVersion::LATEST,
+        };
         let mut round = Round::new();
         let error =
             command::apply(&Command::CompareAndSwap(swap), &scope, engine.as_ref(), &mut round).unwrap_err();

@@ -13,7 +13,7 @@ mod placement;
 mod put;
 
 use engine::KvEngine;
-use types::{Command, KeyRange, Outcome, RegionId, Term, WallTime};
+use types::{ClusterVersion, Command, KeyRange, Outcome, RegionId, Term, WallTime};
 
 use crate::{Result, Round};
 
@@ -31,6 +31,8 @@ pub struct Scope<'a> {
     pub term: Term,
     /// The region clock, already raised to the wall time in the command's entry.
     pub clock: WallTime,
+    /// The version in the command's entry. A handler whose rule differs between versions asks this one, never the store's.
+    pub version: ClusterVersion,
 }
 
 /// The behaviour of one kind of command.

@@ -28,7 +28,13 @@ fn client_id(began: u64) -> u64 {
 
 fn scope(clock: u64) -> Scope<'static> {
     static RANGE: KeyRange = KeyRange::ALL;
-    Scope { region_id: REGION_ID, range: &RANGE, term: Term(1), clock: WallTime(clock) }
+    Scope {
+        region_id: REGION_ID,
+        range: &RANGE,
+        term: Term(1),
+        clock: WallTime(clock),
+        version: types::ClusterVersion::LATEST,
+    }
 }
 
 fn any_command(random: &mut Random, value: u64) -> Command {

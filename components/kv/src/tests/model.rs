@@ -38,7 +38,13 @@ fn run(seed: u64) {
     for step in 0..60 {
         clock += random.below(900);
         let range = any_range(&mut random);
-        let scope = Scope { region_id: REGION_ID, range: &range, term: Term(1), clock: WallTime(clock) };
+        let scope = Scope {
+            region_id: REGION_ID,
+            range: &range,
+            term: Term(1),
+            clock: WallTime(clock),
+            version: types::ClusterVersion::LATEST,
+        };
         for _ in 0..random.below(6) {
             let mut command = any_command(&mut random);
             if random.below(2) == 0 {

@@ -114,8 +114,13 @@ impl Machine {
     }
 
     fn apply(&mut self, command: &Command, stamp: Option<SessionStamp>) -> String {
-        let scope =
-            Scope { region_id: self.region_id, range: &self.range, term: self.term, clock: self.clock };
+        let scope = Scope {
+            region_id: self.region_id,
+            range: &self.range,
+            term: self.term,
+            clock: self.clock,
+            version: types::ClusterVersion::LATEST,
+        };
         let (count, engine) = (self.round.batch().len(), self.engine.as_ref());
         let result = match stamp {
             None => command::apply(command, &scope, engine, &mut self.round),

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    ClusterSettings, Epoch, KeyRange, Region, RegionId, RegionRoute, Rights, StoreId, StorePicture,
-    StoreRecord, StoreState,
+    ClusterSettings, ClusterVersion, Epoch, KeyRange, Region, RegionId, RegionRoute, Rights, StoreId,
+    StorePicture, StoreRecord, StoreState,
 };
 
 use super::api::{
@@ -130,6 +130,7 @@ calls! {
         SetStoreState(SetStoreState) => (),
         RetireLostStore(RetireLostStore) => (),
         ChangeSettings(ChangeSettings) => (),
+        FinalizeUpgrade(FinalizeUpgrade) => (),
         Rehearse(Rehearse) => (),
         CancelOperation(CancelOperation) => (),
         ListOperations(ListOperations) => Vec<OperationPicture>,
@@ -154,6 +155,7 @@ impl HostCall {
             | HostCall::SetStoreState(_)
             | HostCall::RetireLostStore(_)
             | HostCall::ChangeSettings(_)
+            | HostCall::FinalizeUpgrade(_)
             | HostCall::CancelOperation(_) => true,
         }
     }
@@ -318,6 +320,29 @@ pub struct ChangeSettings {
     /// Placement refuses the change if the settings have another revision.
     pub expected_revision: Option<u64>,
     pub author: String,
+}
+
+/// Begins to make a cluster version the active one. The answer comes before the stores have raised their formats.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FinalizeUpgrade {
+    pub version: ClusterVersion,
+    pub author: String,
+}
+
+impl FinalizeUpgrade {
+    /// Names the first store whose binary is not known to support the version.
+    pub(super) fn check_support<'a>(
+        &self,
+        stores: impl IntoIterator<Item = &'a StoreRecord>,
+    ) -> std::result::Result<(), String> {
+        match stores.into_iter().find(|store| !store.supports(self.version)) {
+            None => Ok(()),
+            Some(store) => Err(format!(
+                "placement has no report that store {} supports version {}: restart every store with the new binary",
+                store.id, self.version
+            )),
+        }
+    }
 }
 
 /// Makes the checks of a change, and changes nothing. A dry run thus gets the refusal that the change would get.

@@ -1,13 +1,11 @@
 //! The settings and ids with which a cluster begins.
 
-use types::{ClusterId, ClusterSettings, KeyMode, Region, StoreId, StoreRecord, WallTime};
+use types::{ClusterId, ClusterSettings, ClusterVersion, KeyMode, Region, StoreId, StoreRecord, WallTime};
 
 use super::limits::{FIRST_ID, REPLACE_AFTER, SESSION_LIFE};
 
 /// Voters of a region of a new cluster.
 const VOTER_COUNT: u32 = 3;
-
-const CLUSTER_VERSION: u32 = 1;
 
 /// The facts that the agent and the host of a store know without any row.
 #[derive(Clone, Debug)]
@@ -15,6 +13,8 @@ pub(crate) struct Identity {
     pub cluster_id: ClusterId,
     /// The key mode from `init`.
     pub key_mode: KeyMode,
+    /// The version that the store had saved at its start. That of the founder is the first one of the cluster.
+    pub version: ClusterVersion,
     pub record: StoreRecord,
     /// Seeds request ids and the scheduler.
     pub seed: u64,
@@ -26,6 +26,8 @@ impl Identity {
         ClusterSettings {
             cluster_id: self.cluster_id,
             key_mode: self.key_mode,
+            cluster_version: self.version,
+            target_version: self.version,
             is_balancing: true,
             replace_after: REPLACE_AFTER,
             session_life: SESSION_LIFE,
@@ -35,12 +37,7 @@ impl Identity {
 
     /// Returns the settings that the first host ever writes.
     pub(crate) fn first_settings(&self, created: WallTime) -> ClusterSettings {
-        ClusterSettings {
-            cluster_version: CLUSTER_VERSION,
-            created,
-            voter_count: VOTER_COUNT,
-            ..self.assumed_settings()
-        }
+        ClusterSettings { created, voter_count: VOTER_COUNT, ..self.assumed_settings() }
     }
 }
 

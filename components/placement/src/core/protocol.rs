@@ -30,6 +30,7 @@ pub(crate) enum Request {
 
 /// The response to a [`Message`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "most responses are answers, and a box would cost each")]
 pub(crate) enum Response {
     Answer(HostAnswer),
     Split(SplitRegions),

@@ -79,6 +79,21 @@ impl RowKey {
             _ => None,
         }
     }
+
+    /// Names the subject of a row, for operators.
+    pub(crate) fn describe(key: &Bytes) -> String {
+        match RowKey::decode(key) {
+            Some(RowKey::Address(address)) => format!("the address {address:?}"),
+            Some(RowKey::NextId) => "the next id".to_owned(),
+            Some(RowKey::Learners(id)) => format!("the learners of region {id}"),
+            Some(RowKey::Settings) => "the settings".to_owned(),
+            Some(RowKey::Operation(id)) => format!("operation {id}"),
+            Some(RowKey::Region(id)) => format!("region {id}"),
+            Some(RowKey::Store(id)) => format!("store {id}"),
+            Some(RowKey::Bound) => "the timestamp bound".to_owned(),
+            None => format!("the key \"{}\"", key.escape_ascii()),
+        }
+    }
 }
 
 /// A row with its value. Where that is `None`, or an empty list, the row does not exist.

@@ -3,12 +3,18 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use bytes::Bytes;
-use types::{ClusterId, Condition, KeyMode, PlacementTxn, StoreRecord, Term};
+use types::{ClusterId, ClusterVersion, Condition, KeyMode, PlacementTxn, StoreRecord, Term};
 
 use super::bootstrap::Identity;
 
 pub(crate) fn identity(record: StoreRecord, seed: u64) -> Identity {
-    Identity { cluster_id: ClusterId(9), key_mode: KeyMode::Raw, record, seed }
+    Identity {
+        cluster_id: ClusterId(9),
+        key_mode: KeyMode::Raw,
+        version: ClusterVersion::FIRST,
+        record,
+        seed,
+    }
 }
 
 /// The placement group: its rows, and the term in which it is led.

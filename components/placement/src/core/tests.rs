@@ -313,6 +313,7 @@ impl World {
             | agent::Effect::ConfirmAbsorbed(_)
             | agent::Effect::Stores(_)
             | agent::Effect::Settings(_)
+            | agent::Effect::RaiseFormat(_)
             | agent::Effect::Record(_) => {}
             agent::Effect::Respond(..) | agent::Effect::Split { .. } | agent::Effect::FindKeys { .. } => {
                 panic!("no test asks for a split")
@@ -334,7 +335,7 @@ impl World {
                 let outcome = if self.random.below(20) == 0 { unknown() } else { outcome };
                 self.deliver(delay, Delivery::Proposed { to: id, tag, outcome });
             }
-            host::Effect::Record(_) => {}
+            host::Effect::Record(_) | host::Effect::UnreadableRows(_) => {}
             host::Effect::Respond(caller, response) => {
                 let body = codec::encode_response(response);
                 let (to, id_of) = (caller.store_id.0, caller.request_id);

@@ -45,6 +45,8 @@ impl Joining {
                 cluster_id: settings.cluster_id,
                 store_id,
                 key_mode: settings.key_mode,
+                // An old binary knows nothing of later versions.
+                version: settings.cluster_version.min(world.binary(host)),
                 stores,
             };
             self.step(world, host, Event::Registered(member, registration));
@@ -57,9 +59,9 @@ impl Joining {
         }
         match founding(world, host).on(event) {
             Action::Wait | Action::Postpone(_) | Action::AnswerExisting(_) => {}
-            Action::Found(_) => {
+            Action::Found(_, version) => {
                 assert!(!world.hosts().any(|other| world.has_origin(other)), "there is only one cluster");
-                world.found(host, Origin::Init(CLUSTER), Vec::new());
+                world.found(host, Origin::Init(CLUSTER, version), Vec::new());
             }
             Action::Forward(founder) => {
                 let founder = host_at(world, &founder);
@@ -72,7 +74,7 @@ impl Joining {
                 self.0.insert(call, (host, member));
             }
             Action::Join(given) => {
-                world.found(host, Origin::Join(given.cluster_id, given.store_id), given.stores)
+                world.found(host, Origin::Join(given.cluster_id, given.store_id, given.version), given.stores)
             }
             action @ (Action::Refuse(_) | Action::Fail(_)) => {
                 panic!("all machines have one list: {action:?}")
@@ -82,7 +84,7 @@ impl Joining {
 }
 
 fn founding(world: &World, host: HostId) -> Founding {
-    Founding::new(&address(host), &world.hosts().map(address).collect::<Vec<_>>())
+    Founding::new(&address(host), &world.hosts().map(address).collect::<Vec<_>>(), world.binary(host))
 }
 
 fn host_at(world: &World, wanted: &str) -> HostId {
@@ -101,6 +103,7 @@ fn greet(world: &mut World, from: HostId) -> Greetings {
             Greeting::Waiting {
                 address: address(other),
                 founder: founding(world, other).founder().to_owned(),
+                version_max: world.binary(other),
             }
         };
         (address(other), greeting)

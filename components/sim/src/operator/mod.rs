@@ -4,6 +4,7 @@
 mod bulk;
 mod joining;
 mod splits;
+mod upgrade;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,6 +20,7 @@ use self::{
     bulk::{Bulk, Finished},
     joining::Joining,
     splits::Splits,
+    upgrade::Upgrade,
 };
 use crate::checks::Violation;
 use crate::world::{Alarm, AnswerBody, Answered, CallBody, CallId, HostId, Rng, World, network::Site};
@@ -36,6 +38,7 @@ pub struct Operator {
     rng: Rng,
     joining: Joining,
     bulk: Option<Bulk>,
+    upgrade: Option<Upgrade>,
     transfers: BTreeMap<CallId, RegionId>,
     moves: BTreeMap<CallId, RegionChange>,
     splits: Splits,
@@ -54,6 +57,8 @@ pub struct Operator {
     pub division_count: u64,
     /// The number of finished calls that scatter regions.
     pub scatter_count: u64,
+    /// The number of upgrades that have reached every store.
+    pub upgrade_count: u64,
 }
 
 impl Operator {
@@ -65,6 +70,7 @@ impl Operator {
             rng: Rng::new(seed, "operator"),
             joining: Joining::default(),
             bulk: None,
+            upgrade: None,
             transfers: BTreeMap::new(),
             moves: BTreeMap::new(),
             splits: Splits::new(seed, key_count, region_count),
@@ -76,6 +82,7 @@ impl Operator {
             learner_count: 0,
             division_count: 0,
             scatter_count: 0,
+            upgrade_count: 0,
         }
     }
 
@@ -88,6 +95,16 @@ impl Operator {
         }
         world.alarm(world.now() + TIMESTAMP_INTERVAL, Alarm::Operator(TIMESTAMP));
         world.alarm(world.now() + TIMESTAMP_INTERVAL, Alarm::Operator(DIVISION));
+    }
+
+    /// Lets the cluster begin with old binaries, and upgrades it. It must come before [`Operator::begin`].
+    pub fn begin_upgrade(&mut self, world: &mut World, seed: u64) {
+        self.upgrade = Some(Upgrade::begin(world, seed));
+    }
+
+    /// Leaves an upgrade as it is.
+    pub fn end_upgrade(&mut self) {
+        self.upgrade = None;
     }
 
     /// Ends the splits.
@@ -130,6 +147,9 @@ impl Operator {
         }
         if number == DIVISION {
             return self.splits.divide(world, DIVISION);
+        }
+        if number == upgrade::STEP && self.upgrade.take_if(|upgrade| !upgrade.step(world)).is_some() {
+            self.upgrade_count += 1;
         }
         if number == bulk::PAUSE {
             let finished = self.bulk.as_mut().and_then(|bulk| bulk.on_alarm(world));

@@ -1,9 +1,10 @@
 //! The faults of a machine.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use engine::mem::MemDisk;
 use store::{Account, Unreachable};
+use types::ClusterVersion;
 
 use super::{
     AnswerBody, HostId, Moment, Step, World,
@@ -36,11 +37,12 @@ pub struct Counters {
 }
 
 impl World {
-    /// Ends all faults of the network and the disks.
+    /// Ends all faults of the network and the disks. No store starts with an old binary any more.
     pub fn calm(&mut self) {
         self.is_calm = true;
         self.network.calm();
         for host in &mut self.hosts {
+            host.binary = ClusterVersion::LATEST;
             host.disk_health = DiskHealth::Good;
             host.disk.set_full(false);
             host.disk.set_free_bytes(u64::MAX);
@@ -99,6 +101,7 @@ impl World {
         }
         let host = &mut self.hosts[id.0];
         host.disk = MemDisk::new();
+        host.marker = Arc::default();
         host.lost_generation = host.generation;
         host.origin = None;
         host.known_stores.clear();

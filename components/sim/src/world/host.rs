@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use engine::mem::{MemCounters, MemDisk};
-use types::{StoreId, StoreRecord};
+use types::{ClusterVersion, StoreId, StoreRecord};
 
 use super::{
     CallId, Rng,
@@ -12,6 +12,7 @@ use super::{
     network::Site,
     pool::{Work, draw_service_time},
     process::{Origin, Process},
+    versions::Marker,
 };
 
 /// The length of a hanging sync.
@@ -23,6 +24,9 @@ const STALL_FACTOR: u32 = 10;
 
 pub(crate) struct Host {
     pub(crate) disk: MemDisk,
+    pub(crate) marker: Arc<Marker>,
+    /// The highest version that the installed binary knows.
+    pub(crate) binary: ClusterVersion,
     pub(crate) clock: Arc<MachineClock>,
     /// The way in which the machine gets a store, once that is known.
     pub(crate) origin: Option<Origin>,
@@ -82,6 +86,8 @@ impl Host {
     pub(crate) fn new(clock: Arc<MachineClock>) -> Host {
         Host {
             disk: MemDisk::new(),
+            marker: Arc::default(),
+            binary: ClusterVersion::LATEST,
             clock,
             origin: None,
             store_id: None,

@@ -19,6 +19,7 @@ mod scans;
 mod summary;
 mod time;
 mod trace;
+mod versions;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +32,7 @@ use bytes::Bytes;
 use engine::{KvEngine, LogEngine};
 use raft::MessageBody;
 use store::{Lane, RegionPicture, SnapshotMessage, SnapshotStatus, Store, StoreMessage, Unreachable};
-use types::{Incarnation, RegionId, StoreId, StoreRecord, StoreSurvey, Token};
+use types::{ClusterVersion, Incarnation, RegionId, StoreId, StoreRecord, StoreSurvey, Token};
 
 pub use self::{
     agenda::Alarm,
@@ -42,6 +43,7 @@ pub use self::{
     rng::Rng,
     time::Moment,
     trace::Trace,
+    versions::OpenData,
 };
 use self::{
     agenda::{Agenda, Event, HostEvent},
@@ -85,6 +87,9 @@ pub struct World {
     /// The number of zones, in which the machines stand in turns. Zero: they have no labels.
     zone_count: usize,
     open_log: OpenLog,
+    open_data: OpenData,
+    /// The highest version of an entry that was sent, with its sender.
+    highest_sent: Option<(ClusterVersion, HostId)>,
 }
 
 /// The function that opens the log of a machine. It gets the log in memory, which knows the faults of the disk.
@@ -130,6 +135,8 @@ impl World {
             has_mixed_settings: false,
             zone_count: 0,
             open_log: Box::new(|_, log| Ok(log)),
+            open_data: Box::new(|_, kv| kv),
+            highest_sent: None,
         }
     }
 
@@ -291,6 +298,7 @@ impl World {
 
     /// Gives a machine a store, and starts it.
     pub fn found(&mut self, host: HostId, origin: Origin, known_stores: Vec<StoreRecord>) {
+        self.hosts[host.0].marker.raise(origin.version());
         self.hosts[host.0].origin = Some(origin);
         self.hosts[host.0].known_stores = known_stores;
         self.agenda.add(self.now, Event::Start(host));
@@ -299,7 +307,7 @@ impl World {
     /// Returns the record with which a machine asks for a store id.
     #[must_use]
     pub fn applicant(&self, host: HostId) -> StoreRecord {
-        let record = process::record(address(host), StoreId(0), Incarnation(0));
+        let record = process::record(address(host), StoreId(0), Incarnation(0), self.binary(host));
         // The nonce changes whenever the machine has lost its store.
         let registration_nonce = (self.hosts[host.0].lost_generation << 32) + host.0 as u64 + 1;
         StoreRecord { registration_nonce, ..record }
@@ -455,6 +463,7 @@ impl World {
 
     fn transmit(&mut self, id: HostId, from: StoreId, to: StoreId, lane: Lane, messages: Vec<StoreMessage>) {
         let Some(target) = self.host_of(to) else { return };
+        self.note_versions(id, &messages);
         self.counters.frames += 1;
         self.counters.snapshots += messages.iter().filter(|message| is_snapshot_end(message)).count() as u64;
         let generation = self.hosts[target.0].generation;
@@ -494,6 +503,9 @@ impl World {
         let zone = self.zone_of(id);
         let host = &mut self.hosts[id.0];
         let Some(origin) = host.origin.filter(|_| host.process.is_none()) else { return Step::Host(id) };
+        if host.binary < host.marker.format() {
+            host.binary = ClusterVersion::LATEST;
+        }
         host.is_powered = true;
         host.generation += 1;
         host.clock.restart();
@@ -503,7 +515,10 @@ impl World {
             config.election_timeout = self.rng.pick(&ELECTION_TIMEOUTS);
         }
         let (log, kv) = host.disk.open();
+        let kv = (self.open_data)(&log, kv);
         let birth = |log| Birth {
+            binary: host.binary,
+            marker: Arc::clone(&host.marker),
             config,
             clock: Arc::clone(&host.clock),
             log,

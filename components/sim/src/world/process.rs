@@ -7,7 +7,7 @@ use engine::{KvEngine, LogEngine, StoreIdent};
 use parking_lot::Mutex;
 use placement::{Client, DiskSpace, PlacementEvents, PlacementSetup, PlacementWorker, RelayedChange};
 use store::{AdminRequest, Lane, Proposal, ReadRequest, Store, StoreMessage, Transport};
-use types::{ClusterId, ClusterSettings, Incarnation, KeyMode, Query, StoreId, StoreRecord};
+use types::{ClusterId, ClusterSettings, ClusterVersion, Incarnation, KeyMode, Query, StoreId, StoreRecord};
 
 use super::{
     AnswerBody, Call, CallBody, CallId,
@@ -15,10 +15,13 @@ use super::{
     clock::MachineClock,
     pool::{SimPool, Wakes},
     scans::OpenScan,
+    versions::Marker,
 };
 
 /// The state that a process finds when it starts.
 pub(super) struct Birth {
+    pub(super) binary: ClusterVersion,
+    pub(super) marker: Arc<Marker>,
     pub(super) config: store::Config,
     pub(super) clock: Arc<MachineClock>,
     pub(super) log: Arc<dyn LogEngine>,
@@ -34,10 +37,17 @@ pub(super) struct Birth {
 /// The way in which a machine gets a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// It founds the cluster.
-    Init(ClusterId),
-    /// The cluster has given it this id.
-    Join(ClusterId, StoreId),
+    /// It founds the cluster, at this version.
+    Init(ClusterId, ClusterVersion),
+    /// The cluster has given it this id, and has this version.
+    Join(ClusterId, StoreId, ClusterVersion),
+}
+
+impl Origin {
+    pub(super) fn version(self) -> ClusterVersion {
+        let (Origin::Init(_, version) | Origin::Join(.., version)) = self;
+        version
+    }
 }
 
 pub(super) struct Process {
@@ -63,6 +73,7 @@ pub(super) struct Wire {
 pub(super) struct News {
     fatal: Mutex<Option<String>>,
     stores: Mutex<Option<Vec<StoreRecord>>>,
+    marker: Arc<Marker>,
 }
 
 impl Process {
@@ -73,7 +84,7 @@ impl Process {
         let wakes = Arc::new(Wakes::default());
         let scheduler: Arc<dyn Scheduler> = Arc::clone(&wakes) as Arc<dyn Scheduler>;
         let wire = Arc::new(Wire::default());
-        let news = Arc::new(News::default());
+        let news = Arc::new(News { marker: birth.marker, ..News::default() });
         // Placement is actor 0, because the store needs its mailbox.
         let mailbox = Mailbox::new(ActorId(0), Arc::clone(&scheduler));
         let placement = Client::new(Arc::clone(&mailbox));
@@ -96,7 +107,8 @@ impl Process {
             mailbox: Arc::clone(&mailbox),
             self_record: StoreRecord {
                 labels: birth.zone.into_iter().map(|zone| ("zone".to_owned(), zone)).collect(),
-                ..record(birth.address, ident.store_id, ident.incarnation)
+                data_format: news.marker.format(),
+                ..record(birth.address, ident.store_id, ident.incarnation, birth.binary)
             },
             known_stores: birth.known_stores,
             key_mode: KeyMode::Raw,
@@ -152,21 +164,30 @@ impl Process {
 
 /// Returns the identity of the store on this disk, for the run that begins now.
 fn identity(log: &dyn LogEngine, origin: Origin) -> engine::Result<StoreIdent> {
+    if log.ident()?.is_none() {
+        store::version::save(log, origin.version())?;
+    }
     let ident = match origin {
-        Origin::Init(cluster_id) => {
+        Origin::Init(cluster_id, _) => {
             store::bootstrap::init(log, cluster_id, StoreId(store::bootstrap::FIRST_ID))?
         }
-        Origin::Join(cluster_id, store_id) => store::bootstrap::join(log, cluster_id, store_id)?,
+        Origin::Join(cluster_id, store_id, _) => store::bootstrap::join(log, cluster_id, store_id)?,
     };
     Ok(store::bootstrap::start(log)?.unwrap_or(ident))
 }
 
 /// Returns the record with which a store describes itself.
-pub(crate) fn record(address: String, id: StoreId, incarnation: Incarnation) -> StoreRecord {
+pub(crate) fn record(
+    address: String,
+    id: StoreId,
+    incarnation: Incarnation,
+    binary: ClusterVersion,
+) -> StoreRecord {
     StoreRecord {
         id,
         address,
         incarnation,
+        cluster_version_max: binary,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         ..StoreRecord::default()
     }
@@ -203,6 +224,15 @@ impl PlacementEvents for News {
 
     fn on_stores(&self, stores: Vec<StoreRecord>) {
         *self.stores.lock() = Some(stores);
+    }
+
+    fn raise_format(&self, format: ClusterVersion) -> bool {
+        self.marker.raise(format);
+        true
+    }
+
+    fn on_unreadable_rows(&self, reason: Option<String>) {
+        assert_eq!(reason, None, "no fault damages a row of placement");
     }
 
     fn disk_space(&self) -> DiskSpace {

@@ -22,7 +22,7 @@ use sim::{
     },
 };
 use store::{RegionPicture, RequestContext};
-use types::{ClusterId, Command, Pair, Region, RegionId, Request, StoreId};
+use types::{ClusterId, ClusterVersion, Command, Pair, Region, RegionId, Request, StoreId};
 
 const CLUSTER: ClusterId = ClusterId(0x5EAF);
 
@@ -156,7 +156,7 @@ impl Cluster {
 
     /// Starts three stores with a voter of each region, and a client that writes.
     fn found(&mut self) {
-        self.world.found(HostId(0), Origin::Init(CLUSTER), Vec::new());
+        self.world.found(HostId(0), Origin::Init(CLUSTER, ClusterVersion::LATEST), Vec::new());
         self.world.alarm(self.world.now() + Duration::from_millis(100), Alarm::Operator(0));
         self.advance(Duration::from_secs(5), "the first leader", |cluster| {
             cluster.world.leader_of(RegionId::FIRST).is_some()
@@ -380,7 +380,11 @@ impl Cluster {
                     settings,
                     stores,
                 })))),
-            ) => self.world.found(host, Origin::Join(settings.cluster_id, store_id), stores),
+            ) => self.world.found(
+                host,
+                Origin::Join(settings.cluster_id, store_id, settings.cluster_version),
+                stores,
+            ),
             (Question::Split, AnswerBody::Placement(Ok(Answer::Local(LocalAnswer::SplitRegion(_)))))
             | (Question::Settings, AnswerBody::Placement(Ok(Answer::Host(HostAnswer::ChangeSettings(()))))) =>
                 {}

@@ -8,6 +8,7 @@ mod repair;
 mod session_reads;
 mod sessions;
 mod slow_disks;
+mod upgrades;
 mod zones;
 
 use std::time::Duration;

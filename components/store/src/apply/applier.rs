@@ -207,6 +207,7 @@ impl Applier {
                 range: &self.region.range,
                 term,
                 clock: self.state.region_clock,
+                version: command.version,
             };
             let before = self.state.size.begin(round.batch());
             let result = match &request.session {

@@ -20,7 +20,6 @@ use crate::{
     ledger::{Account, Reservation},
     limits::{ENTRY_JOINED_BYTES_MAX, LEDGER_PART, SETTLE_TIMEOUT},
     request::{Admitted, Responder},
-    session::SessionLife,
     shared::Shared,
     stages::StageTimes,
 };
@@ -204,7 +203,7 @@ impl Peer {
         let joined_bytes_max = ENTRY_JOINED_BYTES_MAX.min(part);
         while let Some(first) = turn.next() {
             let joined = join(first, &mut turn, joined_bytes_max);
-            self.propose(now, joined, &shared.session_life);
+            self.propose(now, joined, shared);
         }
         let last_index = self.group.last().index;
         counts.request_count += write_count as u64;
@@ -237,11 +236,13 @@ impl Peer {
         committed
     }
 
-    fn propose(&mut self, now: actor::Now, joined: Joined, session_life: &SessionLife) {
+    fn propose(&mut self, now: actor::Now, joined: Joined, shared: &Shared) {
         let Joined { requests, responders, mut reservation, arrived } = joined;
         let has_session = requests.iter().any(|request| request.session.is_some());
-        let session_horizon = if has_session { session_life.horizon(now.wall) } else { WallTime(0) };
-        let payload = codec::encode_command(LogCommand { wall: now.wall, session_horizon, requests });
+        let session_horizon = if has_session { shared.session_life.horizon(now.wall) } else { WallTime(0) };
+        let version = shared.version.get();
+        let payload =
+            codec::encode_command(LogCommand { version, wall: now.wall, session_horizon, requests });
         // The entry takes over the reservation of its requests, and keeps it as long as it is in memory. The
         // reservation is large enough, except for a batch of thousands of tiny pairs.
         let entry_bytes = (payload.len() + Entry::OVERHEAD_BYTES) as u64;

@@ -29,6 +29,7 @@ mod steps;
 mod strangers;
 mod tokens;
 mod trash;
+mod versions;
 mod waiting;
 
 use std::time::Duration;

@@ -168,6 +168,14 @@ impl Agent {
         let again_after = if is_leader_known { CALL_RESEND_AFTER } else { CALL_ASK_NEXT_AFTER };
         let mut due = Vec::new();
         for (id, errand) in self.errands.iter_mut().filter(|(_, errand)| errand.timing.is_due(self.now)) {
+            // A host of an older binary does not know this call. The address book may lag behind a restart, so the errand waits.
+            if let Job::Pass(HostCall::FinalizeUpgrade(ask)) = &errand.job
+                && ask.version > self.settings.target_version
+                && let Err(reason) = ask.check_support(self.stores.values())
+            {
+                errand.timing.pause(self.now, Some(Error::Invalid(reason)));
+                continue;
+            }
             let call = match &errand.job {
                 Job::Pass(call) => call.clone(),
                 Job::Find(find) => LookUp(find.clone()).into(),

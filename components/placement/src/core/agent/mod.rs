@@ -23,8 +23,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
-    ClusterSettings, Instant, LeaderReport, Peer, Region, RegionId, Split, StoreId, StoreLoad, StoreRecord,
-    Term, WallTime,
+    ClusterSettings, ClusterVersion, Instant, LeaderReport, Peer, Region, RegionId, Split, StoreId,
+    StoreLoad, StoreRecord, Term, WallTime,
 };
 
 pub(crate) use self::splits::FoundKeys;
@@ -89,6 +89,8 @@ pub(crate) enum Effect {
     Stores(Vec<StoreRecord>),
     /// Pass the new settings of the cluster on to the store.
     Settings(ClusterSettings),
+    /// Raise the format of the store's directory, durably. [`Agent::on_format`] takes a success.
+    RaiseFormat(ClusterVersion),
     /// Record which store has asked for a split.
     Record(Box<RelayedChange>),
 }
@@ -326,6 +328,17 @@ impl Agent {
             self.settings = settings;
         }
         self.take_stores(answer.stores);
+        // With each answer, so that a write that has failed is repeated.
+        let target = self.settings.target_version;
+        if target > self.record.data_format && self.record.supports(target) {
+            self.effects.push(Effect::RaiseFormat(target));
+        }
+    }
+
+    /// Takes the new format of this store's directory, and reports it at once.
+    pub(crate) fn on_format(&mut self, format: ClusterVersion) {
+        self.record.data_format = format;
+        self.reports.retry(self.now);
     }
 
     /// Passes a goal on to the region's leader. If that leader has the goal of an earlier change of peers, it first gets the goal

@@ -15,9 +15,9 @@ use types::{RegionId, StoreId, StoreRecord};
 use super::{
     api::{self, ScatterRequest, Timestamp},
     ask::{
-        AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, Found, GetAllStores, GetStore,
-        HostAnswer, HostCall, ListOperations, RegisterStore, Registered, RetireLostStore, ScanPage,
-        Scattered, SetStoreState, SplitRegions,
+        AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, Found,
+        GetAllStores, GetStore, HostAnswer, HostCall, ListOperations, RegisterStore, Registered,
+        RetireLostStore, ScanPage, Scattered, SetStoreState, SplitRegions,
     },
     protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport},
 };
@@ -37,6 +37,7 @@ proto::messages! {
     SplitRegions => wire::SplitRegionResponse { change_id if is_set, regions }
     SetStoreState => wire::SetStoreState { store_id, state, author }
     RetireLostStore => wire::RetireLostStore { store_id }
+    FinalizeUpgrade => wire::FinalizeUpgrade { version, author }
     CancelOperation => wire::CancelOperation { operation_id }
     ListOperations => wire::ListOperations { region_id }
     ChangeSettings => wire::ChangeSettings {
@@ -140,6 +141,7 @@ host_calls! {
     SetStoreState as SetStoreState => SetStoreStateResponse {},
     RetireLostStore as RetireLostStore => RetireLostStoreResponse {},
     ChangeSettings as ChangeSettings => ChangeSettingsResponse {},
+    FinalizeUpgrade as FinalizeUpgrade => FinalizeUpgradeResponse {},
     Rehearse as Rehearse => RehearseResponse {},
     CancelOperation as CancelOperation => CancelOperationResponse {},
     ListOperations as ListOperations => ListOperationsResponse { operations },

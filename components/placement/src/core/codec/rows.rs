@@ -53,7 +53,7 @@ impl Row {
             }
             RowKey::Settings => Row::Settings(decode(value, |row: wire::SettingsRow| row.try_into())?),
             RowKey::Operation(id) => {
-                Row::Operation(id, Some(decode(value, |row: wire::OperationRow| row.try_into())?))
+                Row::Operation(id, Some(decode(value, |row| with_leader_store(row).try_into())?))
             }
             RowKey::Region(id) => Row::Region(
                 id,
@@ -77,6 +77,22 @@ fn decode<W: Message + Default, T>(
 ) -> std::result::Result<T, String> {
     let row = W::decode(value.clone()).map_err(Error::from);
     row.and_then(convert).map_err(|error| error.to_string())
+}
+
+/// Converts the oldest operation rows of format 1. They name the leader by the id of a goal peer, which is the only peer of a
+/// transfer. Their stores and peers have ids from one counter, and later rows always name the store of a goal peer if they have
+/// any. So no row can be read in both ways.
+fn with_leader_store(mut row: wire::OperationRow) -> wire::OperationRow {
+    let leader = row.goal_leader_store_id;
+    if row.goal_peers.iter().all(|peer| peer.store_id != leader)
+        && let Some(peer) = row.goal_peers.iter().find(|peer| peer.id == leader)
+    {
+        row.goal_leader_store_id = peer.store_id;
+        if row.kind() == wire::OperationKind::TransferLeader {
+            row.goal_peers.clear();
+        }
+    }
+    row
 }
 
 /// Converts a store that has an id.

@@ -42,6 +42,10 @@ fn record(id: u64) -> StoreRecord {
         registration_nonce: 6,
         replaces: StoreId(7),
         certificate_name: "n1".to_owned(),
+        commit: "abc".to_owned(),
+        cluster_version_min: types::ClusterVersion(2),
+        cluster_version_max: types::ClusterVersion(4),
+        data_format: types::ClusterVersion(3),
         drain: None,
     }
 }
@@ -59,7 +63,8 @@ fn settings() -> ClusterSettings {
         merge_after: Duration::from_secs(60),
         cluster_id: ClusterId(9),
         key_mode: KeyMode::Keyspaces,
-        cluster_version: 1,
+        cluster_version: types::ClusterVersion(1),
+        target_version: types::ClusterVersion(2),
         created: WallTime(77),
         voter_count: 3,
         is_balancing: false,
@@ -209,6 +214,7 @@ fn requests_come_back() {
         }
         .into(),
         RetireLostStore { store_id: StoreId(4) }.into(),
+        FinalizeUpgrade { version: types::ClusterVersion(2), author: "ada".to_owned() }.into(),
         change(RegionChange::Merge(RegionId(4))),
         CancelOperation { operation_id: 9 }.into(),
         ListOperations { region_id: Some(RegionId(3)) }.into(),
@@ -298,6 +304,7 @@ fn responses_come_back() {
         HostAnswer::Rehearse(()),
         HostAnswer::CancelOperation(()),
         HostAnswer::RetireLostStore(()),
+        HostAnswer::FinalizeUpgrade(()),
         HostAnswer::ListOperations(vec![running, ended, scattered]),
     ];
     let split = Response::Split(SplitRegions { change_id: 7, regions: vec![region(7), region(8)] });
@@ -382,4 +389,27 @@ fn what_is_malformed_is_refused() {
         changed[at] ^= 0x55;
         drop(decode_response(changed.into()));
     }
+}
+
+#[test]
+fn the_oldest_rows_of_operations_name_their_leader_by_its_peer() {
+    let read = |kind: wire::OperationKind, peers: Vec<Peer>, leader: u64| {
+        let row = wire::OperationRow {
+            kind: kind.into(),
+            goal_peers: peers.into_wire(),
+            goal_leader_store_id: leader,
+            ..operation().picture(WallTime(20), None, Seen::default()).into()
+        };
+        let key = crate::core::rows::RowKey::Operation(row.id).encode();
+        let Ok(Row::Operation(_, Some(picture))) = Row::decode(&key, &row.encode_to_vec().into()) else {
+            panic!("{row:?} is not read")
+        };
+        (picture.operation.goal.peers, picture.operation.goal.leader.map(|store| store.0))
+    };
+    let peers = region(7).peers;
+    assert_eq!(read(wire::OperationKind::TransferLeader, vec![peers[2]], 13), (vec![], Some(3)));
+    assert_eq!(read(wire::OperationKind::Scatter, peers.clone(), 11), (peers.clone(), Some(1)));
+    // A store that joins such a cluster later may get the id of a peer.
+    let peers = vec![peers[0], Peer { store_id: StoreId(11), ..peers[2] }];
+    assert_eq!(read(wire::OperationKind::Scatter, peers.clone(), 11), (peers, Some(11)));
 }

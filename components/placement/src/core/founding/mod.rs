@@ -9,10 +9,12 @@
 //! holds for lists that differ, for stores that have lost their disks, and for messages that are lost, late or repeated, because
 //! a silent store does not consent.
 //!
+//! The cluster begins at the highest version that the founder and all stores of its list know.
+//!
 //! Caveats: two lists without a common store make two clusters, because no store can see the other list. And a store that gets
 //! another `--join` while a cluster is being founded may consent twice.
 
-use types::{ClusterId, KeyMode, StoreId, StoreRecord};
+use types::{ClusterId, ClusterVersion, KeyMode, StoreId, StoreRecord};
 
 /// The decisions of a process that belongs to no cluster yet.
 #[derive(Clone, Debug)]
@@ -20,6 +22,8 @@ pub struct Founding {
     /// The address at which others reach this process.
     address: String,
     founder: String,
+    /// The highest cluster version that this binary knows.
+    version_max: ClusterVersion,
 }
 
 /// The answer to a hello.
@@ -29,8 +33,9 @@ pub enum Greeting {
     Silent(String),
     /// The process has not read yet whether it belongs to a cluster.
     Starting,
-    /// The process belongs to no cluster. It calls itself `address`, and lets `founder` make one.
-    Waiting { address: String, founder: String },
+    /// The process belongs to no cluster. It calls itself `address`, lets `founder` make one, and knows the versions
+    /// up to `version_max`.
+    Waiting { address: String, founder: String, version_max: ClusterVersion },
     /// The store belongs to this cluster.
     Member(ClusterId),
 }
@@ -51,6 +56,8 @@ pub struct Registration {
     pub cluster_id: ClusterId,
     pub store_id: StoreId,
     pub key_mode: KeyMode,
+    /// The active version of the cluster.
+    pub version: ClusterVersion,
     /// Every store of the cluster.
     pub stores: Vec<StoreRecord>,
 }
@@ -73,8 +80,8 @@ pub enum Action {
     Register(Member),
     /// Write the identity that the cluster has given. The last action.
     Join(Registration),
-    /// Make a cluster with these keys, and answer the request with its id. The last action.
-    Found(KeyMode),
+    /// Make a cluster with these keys and this version, and answer the request with its id. The last action.
+    Found(KeyMode, ClusterVersion),
     /// Pass the request on to the founder at this address, and answer with its answer.
     Forward(String),
     /// Answer the request: the cluster was there before.
@@ -105,9 +112,9 @@ pub enum FoundingError {
 impl Founding {
     /// Begins with the address of this process and the addresses of `--join`. Without any, the process founds a cluster alone.
     #[must_use]
-    pub fn new(address: &str, join: &[String]) -> Founding {
+    pub fn new(address: &str, join: &[String], version_max: ClusterVersion) -> Founding {
         let founder = join.iter().min().map_or(address, String::as_str);
-        Founding { address: address.to_owned(), founder: founder.to_owned() }
+        Founding { address: address.to_owned(), founder: founder.to_owned(), version_max }
     }
 
     /// Returns the address of the only store that may found a cluster, as far as this process is concerned.
@@ -146,7 +153,13 @@ impl Founding {
     fn found(&self, key_mode: KeyMode, greetings: &Greetings) -> Action {
         let mut objections =
             greetings.iter().filter_map(|(address, greeting)| self.objection(address, greeting));
-        objections.next().unwrap_or(Action::Found(key_mode))
+        let versions = greetings.iter().filter_map(|(_, greeting)| match greeting {
+            Greeting::Waiting { version_max, .. } => Some(*version_max),
+            Greeting::Silent(_) | Greeting::Starting | Greeting::Member(_) => None,
+        });
+        objections
+            .next()
+            .unwrap_or_else(|| Action::Found(key_mode, versions.fold(self.version_max, Ord::min)))
     }
 
     /// Passes a request on if the founder knows that it is one.

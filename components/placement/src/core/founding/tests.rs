@@ -7,6 +7,8 @@ use types::Random;
 
 use super::*;
 
+const LATEST: ClusterVersion = ClusterVersion::LATEST;
+
 const STORES: usize = 4;
 
 /// A cluster as `Found` makes it, and the ids that it has given out, by nonce.
@@ -84,7 +86,7 @@ impl World {
     }
 
     fn start(&mut self, store: usize) {
-        let founding = Founding::new(&address_of(store), &self.stores[store].join);
+        let founding = Founding::new(&address_of(store), &self.stores[store].join, LATEST);
         self.stores[store].process = Some(Process { founding, requests: 0, step: Step::Starting });
     }
 
@@ -106,7 +108,7 @@ impl World {
             }
             Step::Idle | Step::Greeting { .. } | Step::Registering(_) => {
                 let founder = process.founding.founder().to_owned();
-                Greeting::Waiting { address: address.to_owned(), founder }
+                Greeting::Waiting { address: address.to_owned(), founder, version_max: LATEST }
             }
         }
     }
@@ -169,7 +171,7 @@ impl World {
             Action::Wait | Action::Postpone(_) | Action::Refuse(_) | Action::AnswerExisting(_) => Step::Idle,
             Action::Register(member) => Step::Registering(member),
             Action::Join(registration) => self.write(store, registration.cluster_id),
-            Action::Found(_) => {
+            Action::Found(..) => {
                 self.clusters.push(Cluster::new());
                 self.write(store, ClusterId(self.clusters.len() as u64))
             }
@@ -206,6 +208,7 @@ impl World {
             cluster_id: member.cluster_id,
             store_id,
             key_mode: KeyMode::Raw,
+            version: LATEST,
             stores: Vec::new(),
         };
         self.decide(store, Event::Registered(member, registration))
@@ -263,12 +266,13 @@ fn one_cluster_comes_to_be_whatever_happens() {
 }
 
 fn waiting(address: &str, founder: &str) -> (String, Greeting) {
-    let greeting = Greeting::Waiting { address: address.to_owned(), founder: founder.to_owned() };
+    let greeting =
+        Greeting::Waiting { address: address.to_owned(), founder: founder.to_owned(), version_max: LATEST };
     (address.to_owned(), greeting)
 }
 
 fn founding(address: &str, join: &[&str]) -> Founding {
-    Founding::new(address, &join.iter().map(|&address| address.to_owned()).collect::<Vec<_>>())
+    Founding::new(address, &join.iter().map(|&address| address.to_owned()).collect::<Vec<_>>(), LATEST)
 }
 
 #[test]
@@ -276,12 +280,12 @@ fn the_store_whose_address_sorts_first_founds_the_cluster() {
     let join = ["b:1", "a:2", "a:10"];
     let first = founding("a:10", &join);
     let greetings = vec![waiting("b:1", "a:10"), waiting("a:2", "a:10")];
-    assert_eq!(first.on(Event::InitRequested(KeyMode::Txn, greetings)), Action::Found(KeyMode::Txn));
+    assert_eq!(first.on(Event::InitRequested(KeyMode::Txn, greetings)), Action::Found(KeyMode::Txn, LATEST));
     let greetings = vec![waiting("b:1", "a:10"), waiting("a:10", "a:10")];
     let forwarded = founding("a:2", &join).on(Event::InitRequested(KeyMode::Txn, greetings));
     assert_eq!(forwarded, Action::Forward("a:10".to_owned()));
     let alone = founding("a:1", &[]);
-    assert_eq!(alone.on(Event::InitRequested(KeyMode::Raw, vec![])), Action::Found(KeyMode::Raw));
+    assert_eq!(alone.on(Event::InitRequested(KeyMode::Raw, vec![])), Action::Found(KeyMode::Raw, LATEST));
     assert_eq!(alone.on(Event::Looked(vec![])), Action::Wait);
 }
 
@@ -320,8 +324,22 @@ fn stores_of_two_clusters_are_a_mistake() {
         cluster_id: ClusterId(8),
         store_id: StoreId(1_001),
         key_mode: KeyMode::Raw,
+        version: LATEST,
         stores: vec![],
     };
     let action = store.on(Event::Registered(member, wrong));
     assert!(matches!(action, Action::Fail(FoundingError::WrongRegistration { .. })), "{action:?}");
+}
+
+#[test]
+fn a_cluster_begins_at_the_highest_version_that_all_founders_know() {
+    let knowing = |address: &str, version| {
+        let (founder, version_max) = ("a:1".to_owned(), ClusterVersion(version));
+        (address.to_owned(), Greeting::Waiting { address: address.to_owned(), founder, version_max })
+    };
+    for ([own, second, third], first_version) in [([3, 3, 3], 3), ([3, 2, 4], 2), ([1, 2, 2], 1)] {
+        let founder = Founding::new("a:1", &["a:1", "b:1", "c:1"].map(str::to_owned), ClusterVersion(own));
+        let request = Event::InitRequested(KeyMode::Raw, vec![knowing("b:1", second), knowing("c:1", third)]);
+        assert_eq!(founder.on(request), Action::Found(KeyMode::Raw, ClusterVersion(first_version)));
+    }
 }

@@ -78,6 +78,7 @@ impl Serving {
             | HostCall::ChangeRegion(_)
             | HostCall::SetStoreState(_)
             | HostCall::RetireLostStore(_)
+            | HostCall::FinalizeUpgrade(_)
             | HostCall::CancelOperation(_) => return self.enqueue(Some(caller), call).map(|()| None),
         };
         Ok(Some(answer))

@@ -23,6 +23,7 @@ mod serving;
 mod settings;
 mod soft;
 mod transact;
+mod upgrade;
 mod writes;
 
 use std::collections::VecDeque;
@@ -68,6 +69,8 @@ pub(crate) enum Effect {
     Respond(Caller, Response),
     /// Record which store has asked for a change.
     Record(Box<RelayedChange>),
+    /// Tell operators why the rows cannot be read, or with `None` that this has ended.
+    UnreadableRows(Option<String>),
 }
 
 /// The host of one store. Every store has one; it is idle where the placement group is not led.
@@ -86,6 +89,8 @@ pub(crate) struct Host {
     number: u64,
     /// Failed reads and transactions since the last committed one.
     failure_count: u32,
+    /// The reason why the rows cannot be read in this leadership.
+    unreadable: Option<String>,
     effects: Vec<Effect>,
 }
 
@@ -128,6 +133,7 @@ impl Host {
             leader: None,
             number: 0,
             failure_count: 0,
+            unreadable: None,
             effects: Vec::new(),
         }
     }
@@ -142,6 +148,7 @@ impl Host {
         self.abandon();
         self.soft = Soft::default();
         self.failure_count = 0;
+        self.set_unreadable(None);
         if let Some(term) = led_here {
             self.soft.led_since = now.monotonic;
             self.phase = Phase::Loading(Loading::new(term, now.monotonic));
@@ -190,7 +197,9 @@ impl Host {
                 return loading.rows.extend(page);
             }
         };
-        match Serving::load(&self.identity, self.txn_bytes_max, tag.term, now, rows, local_regions) {
+        let loaded = Serving::load(&self.identity, self.txn_bytes_max, tag.term, now, rows, local_regions);
+        self.set_unreadable(loaded.as_ref().err().map(ToString::to_string));
+        match loaded {
             Ok(serving) => {
                 let soft = std::mem::take(&mut self.soft);
                 self.phase = Phase::Serving(Box::new(Serving { soft, ..serving }));
@@ -291,6 +300,13 @@ impl Host {
         }
         for (caller, request) in std::mem::take(&mut self.early) {
             self.on_request(now, caller, request);
+        }
+    }
+
+    fn set_unreadable(&mut self, reason: Option<String>) {
+        if reason != self.unreadable {
+            self.unreadable.clone_from(&reason);
+            self.effects.push(Effect::UnreadableRows(reason));
         }
     }
 

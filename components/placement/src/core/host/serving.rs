@@ -24,14 +24,14 @@ use crate::core::{
     operation::Operations,
     protocol::{Caller, ReportAnswer, Response},
     registry::Registry,
-    rows::{Mirror, Row},
+    rows::{Mirror, Row, RowKey},
     tso::{NotNow, Tso},
 };
 
 /// The reason why rows cannot be those of a placement group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum LoadError {
-    #[error("row {key:?} cannot be read: {reason}")]
+    #[error("the row of {} is malformed: {reason}", RowKey::describe(key))]
     BadRow { key: Bytes, reason: String },
     #[error(transparent)]
     Directory(#[from] NotTiled),

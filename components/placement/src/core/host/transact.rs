@@ -197,8 +197,14 @@ impl Serving {
                 }
                 self.soft.end_operation(self.now, picture);
             }
-            Row::Settings(_) if self.is_founded && self.settings.merge_after.is_zero() => {
-                self.soft.usage_since = self.now.monotonic
+            Row::Settings(settings) if self.is_founded => {
+                if self.settings.merge_after.is_zero() {
+                    self.soft.usage_since = self.now.monotonic;
+                }
+                if settings.cluster_version > self.settings.cluster_version {
+                    let version = settings.cluster_version.0;
+                    tracing::info!(name: telemetry::EVENT, version, "cluster version {version} is active");
+                }
             }
             Row::Bound(_) => self.timestamps.is_used = false,
             Row::Address(..)
@@ -217,6 +223,7 @@ impl Serving {
         self.draft_bound(&mut txn);
         self.end_operations(&mut txn);
         self.draft_queue(&mut txn);
+        self.draft_activation(&mut txn);
         // The scheduler decides by the rows as they are. If a caller changes some that matter, it has the next transaction.
         if !txn.changes_picture() {
             self.schedule(&mut txn);

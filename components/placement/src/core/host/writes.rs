@@ -1,6 +1,6 @@
 //! Writes: the calls that wait in the host's queue. Each drafts its rows and its answer when a transaction takes it.
 
-use types::{Drain, StoreRecord, StoreState};
+use types::{Drain, StoreId, StoreRecord, StoreState};
 
 use super::{serving::Serving, settings, transact::Transaction};
 use crate::core::{
@@ -34,6 +34,7 @@ impl Serving {
             | HostCall::RetireLostStore(_)
             | HostCall::SetStoreState(_)
             | HostCall::ChangeSettings(_)
+            | HostCall::FinalizeUpgrade(_)
                 if txn.changes_picture() =>
             {
                 return Ok(None);
@@ -54,6 +55,7 @@ impl Serving {
                 txn.add(Row::Settings(settings::changed(&self.settings, ask.clone(), self.now.wall)?));
                 HostAnswer::ChangeSettings(())
             }
+            HostCall::FinalizeUpgrade(ask) => HostAnswer::FinalizeUpgrade(self.draft_target(ask, txn)?),
             HostCall::AllocateTimestamps(_)
             | HostCall::LookUp(_)
             | HostCall::ScanPage(_)
@@ -94,6 +96,10 @@ impl Serving {
     }
 
     fn draft_registration(&self, record: &StoreRecord, txn: &mut Transaction) -> Result<Registered> {
+        // The row of a member has to show its binary, also after a rollback.
+        if record.id == StoreId(0) {
+            self.check_binary(record)?;
+        }
         // No other registration is in this transaction, so no other store gets this id.
         let new_id = self.registry.next_id();
         let keeps_address = |id| self.keeps_address(id, record.id);

@@ -194,7 +194,8 @@ pub(crate) fn is_displaced(record: &StoreRecord) -> bool {
 }
 
 fn check_texts(record: &StoreRecord) -> Result<(), Error> {
-    let texts = [&record.address, &record.status_address, &record.version, &record.certificate_name];
+    let texts =
+        [&record.address, &record.status_address, &record.version, &record.commit, &record.certificate_name];
     let labels = record.labels.iter().flat_map(|(key, value)| [key, value]);
     if record.address.is_empty() {
         return Err(Error::Invalid("a store without an address cannot be reached: give it one".to_owned()));

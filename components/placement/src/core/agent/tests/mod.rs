@@ -182,6 +182,7 @@ impl Bench {
                 Effect::Stores(stores) => self.stores.push(stores),
                 Effect::Settings(settings) => self.session_lives.push(settings.session_life),
                 Effect::Record(change) => self.records.push(*change),
+                Effect::RaiseFormat(format) => self.agent.on_format(format),
             }
         }
         is_unsettled

@@ -28,7 +28,7 @@ pub(super) struct Cluster {
 
 pub(super) struct Store {
     pub(super) name: String,
-    record: StoreRecord,
+    pub(super) record: StoreRecord,
     /// The number of its reports to the present host.
     report_count: u64,
 }

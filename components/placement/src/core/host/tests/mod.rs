@@ -9,6 +9,7 @@ mod scheduling;
 mod scripts;
 mod show;
 mod timestamps;
+mod upgrade;
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -43,6 +44,7 @@ pub(super) struct Bench {
     pub(super) goals: Vec<(StoreId, RegionGoal)>,
     pub(super) pushes: Vec<(StoreId, ReportAnswer)>,
     records: Vec<RelayedChange>,
+    unreadable: Option<String>,
 }
 
 impl Bench {
@@ -56,6 +58,7 @@ impl Bench {
             goals: Vec::new(),
             pushes: Vec::new(),
             records: Vec::new(),
+            unreadable: None,
         }
     }
 
@@ -100,6 +103,7 @@ impl Bench {
                 self.host.on_proposed(self.now, tag, outcome);
             }
             Effect::Record(change) => self.records.push(*change),
+            Effect::UnreadableRows(reason) => self.unreadable = reason,
             Effect::Respond(Caller { store_id, request_id }, response) => {
                 self.take_goals(store_id, &response);
                 if request_id != 0 {

@@ -1,11 +1,11 @@
 //! The ids, bounds and commits of requests, which scripts do not show.
 
-use types::StoreState;
+use types::{ClusterVersion, StoreState};
 
 use super::{cluster::Cluster, *};
 use crate::core::{
     api::{ChangeRequest, RegionChange, ScatterRequest},
-    ask::{Call, CancelOperation, ChangeSettings, RetireLostStore, SetStoreState},
+    ask::{Call, CancelOperation, ChangeSettings, FinalizeUpgrade, RetireLostStore, SetStoreState},
     limits::{
         OPERATIONS_ENDED_KEPT, SCATTER_GROUP_BYTES_MAX, SCATTER_REGIONS_MAX, STORE_UNHEARD_KEPT,
         STORES_UNHEARD_MAX,
@@ -95,7 +95,11 @@ fn callers_are_answered_after_their_operations_are_committed() {
     assert_eq!(answered(&effects), 0);
     let tag = effects.iter().find_map(|effect| match effect {
         Effect::Propose(tag, _) => Some(*tag),
-        Effect::ReadRows { .. } | Effect::Confirm(_) | Effect::Respond(..) | Effect::Record(_) => None,
+        Effect::ReadRows { .. }
+        | Effect::Confirm(_)
+        | Effect::Respond(..)
+        | Effect::Record(_)
+        | Effect::UnreadableRows(_) => None,
     });
     let tag = tag.expect("the operations are proposed");
     bench.host.on_proposed(bench.now, tag, Err("the answer was lost".to_owned()));
@@ -130,7 +134,8 @@ fn only_members_change_the_cluster_and_the_host_records_which_one_asks() {
     cluster.call(RetireLostStore { store_id: removed }).unwrap();
     let operation_id = cluster.bench.ids(&mut cluster.group, 1);
     let record = StoreRecord { address: "new:1".to_owned(), registration_nonce: 9, ..StoreRecord::default() };
-    let changes: [HostCall; 7] = [
+    let changes: [HostCall; 8] = [
+        FinalizeUpgrade { version: ClusterVersion::FIRST, author: "ada".to_owned() }.into(),
         ChangeRequest { change_id: operation_id, ..moving(&cluster) }.into(),
         CancelOperation { operation_id }.into(),
         scatter([3], "g").into(),

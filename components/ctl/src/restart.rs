@@ -1,0 +1,247 @@
+//! `sheaf store ok-to-stop`: the regions that would lose their majority with one store.
+//!
+//! It uses only answers that stores of every version give, because it guards each step of an upgrade.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use client::KeyRange;
+use proto::{
+    admin::{ClusterStatusResponse, VitalsRequest},
+    placement::RegionView,
+    vocabulary::{Peer, PeerRole},
+};
+use serde_json::json;
+use types::RegionId;
+
+use crate::{
+    Code, Context, Result,
+    cluster::{leader_store, no_store, region_of, vitals_of},
+    output::{Answer, Reading},
+    print_error, units,
+    wait::{Progress, WaitFlags, Waited},
+};
+
+/// The reasons for which a store that answers may acknowledge no entry soon.
+const UNRELIABLE: [&str; 4] = ["stopping", "disk_full", "log_stuck", "apply_stuck"];
+
+/// The entries by which a store's copy of the placement group may lag. The stores are not asked at the same moment.
+const PLACEMENT_LAG_MAX: u64 = 16;
+
+/// The regions that an answer names.
+const NAMED_MAX: usize = 5;
+
+/// The flags of `store ok-to-stop`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Wait until the store may be stopped.
+    #[arg(long, conflicts_with = "watch")]
+    wait: bool,
+    /// Wait at most this long (such as 30s or 5min).
+    #[arg(long, value_name = "DURATION", value_parser = units::parse_duration, requires = "wait")]
+    timeout: Option<Duration>,
+    #[command(flatten)]
+    reading: Reading,
+}
+
+/// The copies of all regions, and the stores that they can count on.
+pub(crate) struct Copies {
+    pub(crate) status: ClusterStatusResponse,
+    /// The placement group comes first.
+    regions: Vec<RegionView>,
+    reliable: BTreeSet<u64>,
+}
+
+pub(crate) async fn run(store_id: u64, args: Args) -> Result<Code> {
+    if args.wait {
+        let context = args.reading.endpoints.context()?;
+        let look = async || {
+            let copies = Copies::ask(&context).await?;
+            copies.check_store(store_id)?;
+            Ok(copies.obstacle(store_id).map_or(Progress::Ended(copies), Progress::Running))
+        };
+        return match WaitFlags::at_most(args.timeout).watch(look).await? {
+            Waited::Ended(copies, _) => args.reading.output.show(async || copies.answer(store_id)).await,
+            Waited::Left(code) => {
+                print_error(&format!("The wait has ended, and store {store_id} may not be stopped yet."));
+                Ok(code)
+            }
+        };
+    }
+    args.reading.show(async |context| Copies::ask(context).await?.answer(store_id)).await
+}
+
+impl Copies {
+    pub(crate) async fn ask(context: &Context) -> Result<Copies> {
+        let vitals = VitalsRequest { region_id: RegionId::PLACEMENT.0, ..VitalsRequest::default() };
+        let status = context.status_with(Some(vitals)).await?;
+        let found = context.known_regions(&status, KeyRange::ALL, None).await?;
+        Ok(Copies::new(status, found.into_iter().map(|found| found.view)))
+    }
+
+    fn new(status: ClusterStatusResponse, regions: impl IntoIterator<Item = RegionView>) -> Copies {
+        let is_reliable = |reasons: &[String]| reasons.iter().all(|it| !UNRELIABLE.contains(&it.as_str()));
+        let answering = status.vitals.iter().filter(|vitals| is_reliable(&vitals.unfit_reasons));
+        let reliable = answering.map(|vitals| vitals.store_id).collect();
+        Copies { regions: placement_view(&status).into_iter().chain(regions).collect(), reliable, status }
+    }
+
+    /// Returns the number of regions whose copy on a store is not up to date.
+    pub(crate) fn behind_count(&self, store_id: u64) -> u64 {
+        let is_behind = |view: &&RegionView| {
+            let peers = view.region.iter().flat_map(|region| &region.peers);
+            peers.filter(|peer| peer.store_id == store_id).any(|peer| !is_current(view, peer))
+        };
+        self.regions.iter().filter(is_behind).count() as u64
+    }
+
+    /// Returns the reason why a store may not be stopped now.
+    pub(crate) fn obstacle(&self, store_id: u64) -> Option<String> {
+        if self.status.is_from_memory || self.status.placement_group.is_none() {
+            return Some("placement does not answer, so the state of the copies is not known".to_owned());
+        }
+        let needing = self.needing(store_id);
+        (!needing.is_empty()).then(|| {
+            let count = units::counted(needing.len() as u64, "region");
+            let first = units::listed(&needing[..needing.len().min(NAMED_MAX)]);
+            format!("without it {count} would have no majority that is up to date (first: {first})")
+        })
+    }
+
+    /// Returns the regions with a voter on the store that are not known to go on without it.
+    fn needing(&self, store_id: u64) -> Vec<u64> {
+        let needs = |view: &&RegionView| {
+            let peers = region_of(view).peers;
+            let counts = |peer: &&Peer| {
+                peer.store_id != store_id && self.reliable.contains(&peer.store_id) && is_current(view, peer)
+            };
+            // While its peers change, a region needs a majority of its old voters and one of its new ones.
+            let has_majority = |changing: PeerRole| {
+                let voters =
+                    || peers.iter().filter(|peer| [PeerRole::Voter, changing].contains(&peer.role()));
+                2 * voters().filter(counts).count() > voters().count()
+            };
+            // Only a leader knows which copies are up to date.
+            let goes_on = leader_store(view).is_some()
+                && has_majority(PeerRole::DemotingVoter)
+                && has_majority(PeerRole::IncomingVoter);
+            !goes_on && peers.iter().any(|peer| peer.store_id == store_id && peer.role() != PeerRole::Learner)
+        };
+        self.regions.iter().filter(needs).map(|view| region_of(view).id).collect()
+    }
+
+    fn check_store(&self, store_id: u64) -> Result<()> {
+        let mut rows = self.status.stores.iter().filter_map(|view| view.store.as_ref());
+        if rows.any(|row| row.id == store_id) { Ok(()) } else { Err(no_store(store_id)) }
+    }
+
+    fn answer(&self, store_id: u64) -> Result<Answer> {
+        self.check_store(store_id)?;
+        let obstacle = self.obstacle(store_id);
+        let head = match &obstacle {
+            None => {
+                format!("Yes, store {store_id} may be stopped. Every region keeps a majority without it.")
+            }
+            Some(obstacle) => format!("No, store {store_id} may not be stopped now: {obstacle}."),
+        };
+        let data = json!({
+            "id": store_id,
+            "may_stop": obstacle.is_none(),
+            "obstacle": obstacle,
+            "regions_in_need": self.needing(store_id),
+        });
+        let next =
+            obstacle.as_ref().map(|_| format!("To wait for it: sheaf store ok-to-stop {store_id} --wait"));
+        Ok(Answer::new("sheaf.store.ok-to-stop/v1", data, head)
+            .dated(&self.status)
+            .foot(next)
+            .code_if(obstacle.is_some(), Code::Refused)
+            .code_if(self.status.is_from_memory, Code::Unavailable))
+    }
+}
+
+/// Returns the placement group as if it were a region of the directory. The applied indexes show which copies lag.
+fn placement_view(status: &ClusterStatusResponse) -> Option<RegionView> {
+    let group = status.placement_group.clone()?;
+    let newest = status.vitals.iter().filter_map(|vitals| vitals.applied_index).max().unwrap_or_default();
+    let lags = |peer: &&Peer| {
+        let applied = vitals_of(status, peer.store_id).and_then(|it| it.applied_index);
+        applied.is_none_or(|applied| newest - applied > PLACEMENT_LAG_MAX)
+    };
+    let leader = group.peers.iter().find(|peer| peer.store_id == status.placement_leader_store_id);
+    Some(RegionView {
+        leader_peer_id: leader.map_or(0, |peer| peer.id),
+        pending_peers: group.peers.iter().filter(lags).map(|peer| peer.id).collect(),
+        region: Some(group),
+        ..RegionView::default()
+    })
+}
+
+fn is_current(view: &RegionView, peer: &Peer) -> bool {
+    !view.pending_peers.contains(&peer.id) && view.down_peers.iter().all(|down| down.peer_id != peer.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::{admin::Vitals, placement::DownPeer, vocabulary::Region};
+
+    use super::*;
+
+    /// Returns a region that store 1 leads. Its peers are on the stores from 1 on, and have their ids.
+    fn view(id: u64, roles: &[PeerRole]) -> RegionView {
+        let peers = (1..).zip(roles).map(|(id, role)| Peer { id, store_id: id, role: (*role).into() });
+        let region = Region { id, peers: peers.collect(), ..Region::default() };
+        RegionView { region: Some(region), leader_peer_id: 1, ..RegionView::default() }
+    }
+
+    /// Returns five stores that answer, of which the first three have the placement group.
+    fn status() -> ClusterStatusResponse {
+        let vitals = |store_id| Vitals { store_id, applied_index: Some(100), ..Vitals::default() };
+        ClusterStatusResponse {
+            placement_group: view(1, &[PeerRole::Voter; 3]).region,
+            placement_leader_store_id: 1,
+            vitals: (1..=5).map(vitals).collect(),
+            ..ClusterStatusResponse::default()
+        }
+    }
+
+    /// Returns the stores that may be stopped.
+    fn stoppable(status: ClusterStatusResponse, region: RegionView) -> Vec<u64> {
+        let copies = Copies::new(status, [region]);
+        (1..=5).filter(|id| copies.obstacle(*id).is_none()).collect()
+    }
+
+    #[test]
+    fn a_copy_that_is_behind_or_down_does_not_count() {
+        let whole = view(2, &[PeerRole::Voter; 3]);
+        assert_eq!(stoppable(status(), whole.clone()), [1, 2, 3, 4, 5]);
+        assert_eq!(stoppable(status(), RegionView { pending_peers: vec![3], ..whole.clone() }), [3, 4, 5]);
+        let down_peers = vec![DownPeer { peer_id: 2, down_seconds: 0 }];
+        assert_eq!(stoppable(status(), RegionView { down_peers, ..whole.clone() }), [2, 4, 5]);
+        assert_eq!(stoppable(status(), RegionView { leader_peer_id: 0, ..whole }), [4, 5]);
+    }
+
+    #[test]
+    fn a_store_that_is_silent_or_stops_or_lags_in_placement_does_not_count() {
+        let changes: [fn(&mut ClusterStatusResponse); 3] = [
+            |status| drop(status.vitals.remove(1)),
+            |status| status.vitals[1].unfit_reasons.push("stopping".to_owned()),
+            |status| status.vitals[1].applied_index = Some(10),
+        ];
+        for change in changes {
+            let mut status = status();
+            change(&mut status);
+            assert_eq!(stoppable(status, view(2, &[PeerRole::Voter; 5])), [2, 4, 5]);
+        }
+        let from_memory = ClusterStatusResponse { is_from_memory: true, ..status() };
+        assert_eq!(stoppable(from_memory, view(2, &[PeerRole::Voter; 3])), [0; 0]);
+    }
+
+    #[test]
+    fn both_majorities_of_a_change_count_and_a_learner_does_not() {
+        use PeerRole::{DemotingVoter, IncomingVoter, Learner, Voter};
+        let moving = view(2, &[Voter, Voter, DemotingVoter, IncomingVoter, Learner]);
+        assert_eq!(stoppable(status(), moving.clone()), [1, 2, 3, 4, 5]);
+        assert_eq!(stoppable(status(), RegionView { pending_peers: vec![4], ..moving }), [3, 4, 5]);
+        assert_eq!(stoppable(status(), view(2, &[Voter, Voter, Learner])), [3, 4, 5]);
+    }
+}

@@ -1,0 +1,68 @@
+//! The versions of a cluster's formats and messages (decision 0040).
+//!
+//! - **V1** Below a feature's version, no store writes or sends anything of it. Only hints whose loss is harmless are exempt.
+//! - **V2** Senders check the version. Receivers accept all that their binary knows.
+//! - **V3** A leader writes the active version into each command entry. Apply chooses its rules by that number alone.
+//! - **V4** A version becomes active only when the directory of every store that is not retired has it as its format.
+//! - **V5** A protobuf field never changes its number or meaning.
+
+use std::fmt;
+
+/// A version of a cluster, and the format of a data directory that only binaries with this version open.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ClusterVersion(pub u32);
+
+/// A command, row, field or rule that an older binary does not know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// The local row in which a store keeps the active version.
+    VersionRow,
+}
+
+impl Feature {
+    /// Returns the first version with this feature.
+    #[must_use]
+    pub const fn since(self) -> ClusterVersion {
+        match self {
+            Feature::VersionRow => ClusterVersion(2),
+        }
+    }
+}
+
+impl ClusterVersion {
+    /// The lowest version that this binary knows.
+    pub const FIRST: ClusterVersion = ClusterVersion(1);
+
+    /// The highest version that this binary knows.
+    pub const LATEST: ClusterVersion = ClusterVersion(2);
+
+    /// Reads a field that binaries of the first version leave at zero.
+    #[must_use]
+    pub fn of_field(number: u32) -> ClusterVersion {
+        ClusterVersion(number).max(ClusterVersion::FIRST)
+    }
+
+    /// Returns whether this binary knows the version.
+    #[must_use]
+    pub fn is_known(self) -> bool {
+        (ClusterVersion::FIRST..=ClusterVersion::LATEST).contains(&self)
+    }
+
+    /// Returns whether a store may use a feature while this version is active.
+    #[must_use]
+    pub fn has(self, feature: Feature) -> bool {
+        self >= feature.since()
+    }
+}
+
+impl Default for ClusterVersion {
+    fn default() -> ClusterVersion {
+        ClusterVersion::FIRST
+    }
+}
+
+impl fmt::Display for ClusterVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

@@ -1,0 +1,113 @@
+//! Golden directories: three stores that a released binary has written, with a record of what they hold.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use proto::{kvrpcpb, tikvpb::tikv_client::TikvClient};
+use serde::{Deserialize, Serialize};
+
+use crate::{Cluster, Options, eventually};
+
+const STORES: [&str; 3] = ["store-1", "store-2", "store-3"];
+const RECORD: &str = "golden.json";
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The contents of a golden cluster. Old archives have this form, so a new field needs a default.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Golden {
+    /// Every key that has not expired, in order.
+    pub pairs: Vec<(Vec<u8>, GoldenValue)>,
+    /// The first key of each region.
+    pub start_keys: Vec<Vec<u8>>,
+    /// The store that each transfer and scatter has made the leader, by the id of the operation.
+    pub leaders: BTreeMap<u64, u64>,
+    /// The client whose session has created [`Golden::SESSION_KEY`].
+    pub session: Option<u64>,
+    /// Commands, and words that their output must have.
+    pub outputs: Vec<(String, Vec<String>)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GoldenValue {
+    pub value: Vec<u8>,
+    /// The end of its life, in seconds since 1970.
+    pub expires_at: Option<u64>,
+}
+
+impl Golden {
+    pub const SESSION_KEY: &str = "session";
+
+    /// Packs this record and the directories of three killed stores. It never replaces an archive.
+    pub fn pack(&self, cluster: &Cluster, name: &str) -> Result<()> {
+        ensure!(!archive(name).exists(), "a golden archive is never written again");
+        fs::write(cluster.folder().join(RECORD), serde_json::to_vec(self)?)?;
+        let mut tar = Command::new("tar");
+        // RocksDB's diagnostic logs are large, and no part of the format.
+        tar.args([
+            "--exclude=LOG",
+            "--exclude=LOG.old.*",
+            "--owner=0",
+            "--group=0",
+            "--numeric-owner",
+            "-czf",
+        ]);
+        run(tar.arg(archive(name)).arg("-C").arg(cluster.folder()).arg(RECORD).args(STORES))
+    }
+
+    /// Starts the binary under test on the directories of an archive, at new addresses.
+    pub fn unpack(name: &str) -> Result<(Golden, Cluster)> {
+        let mut cluster = Cluster::prepare(Options::default())?;
+        run(Command::new("tar")
+            .args(["--no-same-owner", "-xzf"])
+            .arg(archive(name))
+            .arg("-C")
+            .arg(cluster.folder()))?;
+        (0..STORES.len()).try_for_each(|at| cluster.spawn(at))?;
+        Ok((serde_json::from_slice(&fs::read(cluster.folder().join(RECORD))?)?, cluster))
+    }
+
+    /// Creates [`Golden::SESSION_KEY`] if it is absent, as the first write of a session. Returns whether the answer is a success.
+    pub async fn swap(cluster: &Cluster, client_id: u64) -> Result<bool> {
+        let (client, mut is_swapped) = (cluster.client().await?, false);
+        eventually("an answer to the swap", PATIENCE, async || {
+            let region = client.find_region(Golden::SESSION_KEY).await?;
+            let context = kvrpcpb::Context {
+                region_id: region.id.0,
+                region_epoch: Some(region.epoch.into()),
+                sheaf_client_id: client_id,
+                sheaf_sequence: 1,
+                sheaf_low_water_mark: 1,
+                ..kvrpcpb::Context::default()
+            };
+            let request = kvrpcpb::RawCasRequest {
+                context: Some(context),
+                key: Golden::SESSION_KEY.into(),
+                value: Golden::SESSION_KEY.into(),
+                previous_not_exist: true,
+                ..kvrpcpb::RawCasRequest::default()
+            };
+            let leader = cluster.channel(cluster.leader_of(region.id.0).await?).await?;
+            let answer = TikvClient::new(leader).raw_compare_and_swap(request).await?.into_inner();
+            ensure!(answer.region_error.is_none() && answer.error.is_empty(), "{answer:?}");
+            is_swapped = answer.succeed;
+            Ok(())
+        })
+        .await?;
+        Ok(is_swapped)
+    }
+}
+
+fn archive(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("golden/{name}.tar.gz"))
+}
+
+fn run(tar: &mut Command) -> Result<()> {
+    ensure!(tar.status().context("run tar")?.success(), "{tar:?} has failed");
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! The directories of `tests/golden`. Each was written by the binary of a release, which was then killed.
+
+use std::{collections::BTreeMap, time::SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use client::{KeyRange, Ttl};
+use tests::{Cluster, Golden, GoldenValue, Load, eventually};
+
+use super::{PATIENCE, finalize_with_kills};
+
+/// The seconds by which an expiry may differ from the record. Neither the writer nor this test reads the clock of the store.
+const EXPIRY_ERROR_MAX: u64 = 30;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_data_of_7a8f4d8_opens_whole() -> Result<()> {
+    open_and_use("7a8f4d8").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_data_of_6edfa72_opens_whole() -> Result<()> {
+    open_and_use("6edfa72").await
+}
+
+async fn open_and_use(name: &str) -> Result<()> {
+    let (mut golden, mut cluster) = Golden::unpack(name)?;
+    cluster.whole(3).await?;
+    compare_keys(&cluster, &golden).await?;
+    compare_placement(&cluster, &golden).await?;
+    // This comes before any other write, which would let the region forget so old a session.
+    if let Some(client_id) = golden.session {
+        ensure!(Golden::swap(&cluster, client_id).await?, "a repeated swap gets its first answer");
+    }
+
+    let load = Load::over(cluster.client().await?, 4, (0..8).map(|at| format!("load-{at}")).collect());
+    load.run_for(100).await?;
+    cluster.split_at(&["key-333".to_owned(), "load-4".to_owned()]).await?;
+    finalize_with_kills(&mut cluster).await?;
+    let newcomer = cluster.add_store()?;
+    let stores = [cluster.store_id(0).await?, cluster.store_id(1).await?, cluster.store_id(newcomer).await?];
+    cluster.ended(cluster.move_peers(2, &stores).await?).await?;
+    cluster.transfer_leader(2, newcomer).await?;
+    load.run_for(100).await?;
+    load.finish().await?;
+
+    let client = cluster.client().await?;
+    client.delete_range(KeyRange::with_prefix(b"load-")).await?;
+    let (key, first) = &mut golden.pairs[0];
+    *first = GoldenValue { value: "again".into(), expires_at: None };
+    client.put(key.clone(), "again").await?;
+    compare_keys(&cluster, &golden).await
+}
+
+async fn compare_keys(cluster: &Cluster, golden: &Golden) -> Result<()> {
+    let client = cluster.client().await?;
+    let found = client.scan(KeyRange::ALL, u32::MAX).await?;
+    ensure!(found.len() == golden.pairs.len(), "{} keys, not {}", found.len(), golden.pairs.len());
+    for ((key, value), (wanted_key, wanted)) in found.into_iter().zip(&golden.pairs) {
+        ensure!(key == wanted_key && value == wanted.value, "{key:?} is {value:?}");
+        let (ttl, now) = (client.ttl(key.clone()).await?, SystemTime::UNIX_EPOCH.elapsed()?);
+        let is_right = match (ttl, wanted.expires_at) {
+            (Ttl::Left(left), Some(end)) => (now + left).as_secs().abs_diff(end) <= EXPIRY_ERROR_MAX,
+            (ttl, end) => ttl == Ttl::Never && end.is_none(),
+        };
+        ensure!(is_right, "{key:?} has {ttl:?}, and should end at {:?}", wanted.expires_at);
+    }
+    Ok(())
+}
+
+async fn compare_placement(cluster: &Cluster, golden: &Golden) -> Result<()> {
+    let mut start_keys = Vec::new();
+    for view in cluster.regions().await? {
+        start_keys.push(view.region.and_then(|region| region.range).context("a range")?.start_key);
+    }
+    ensure!(start_keys == golden.start_keys, "{start_keys:?}");
+    let operations = cluster.operations().await?.into_iter();
+    let leaders: BTreeMap<_, _> = operations.map(|row| (row.id, row.goal_leader_store_id)).collect();
+    ensure!(!golden.leaders.is_empty());
+    ensure!(golden.leaders.iter().all(|(id, store)| leaders.get(id) == Some(store)), "{leaders:?}");
+    // A store that has just started may not have heard the settings.
+    eventually("the settings and the roles", PATIENCE, async || {
+        for (line, words) in &golden.outputs {
+            let output = cluster.sheaf(line, 0).await?.output;
+            ensure!(words.iter().all(|word| output.contains(word)), "{line}: {output}");
+        }
+        cluster.sheaf("status", 0).await.map(drop)
+    })
+    .await
+}
