@@ -35,3 +35,6 @@ pub use prost::Message;
 
 /// The metadata key with which a store tells a client that its writes must carry no session.
 pub const NO_SESSIONS: &str = "sheaf-no-sessions";
+
+/// The metadata key with which a store says that it has begun none of the unanswered requests of a call.
+pub const NOT_BEGUN: &str = "sheaf-not-begun";

@@ -64,6 +64,13 @@ impl Phase {
             Phase::Draining | Phase::Closing => "is stopping",
         }
     }
+
+    /// Returns the status of a call whose unanswered requests the store has not begun, so that the client may repeat them.
+    pub(crate) fn refusal(self) -> Status {
+        let mut status = Status::unavailable(format!("the store {}", self.text()));
+        status.metadata_mut().insert(proto::NOT_BEGUN, 1.into());
+        status
+    }
 }
 
 pub(crate) struct State {
@@ -163,8 +170,9 @@ impl State {
     }
 
     /// Returns when the process is in this phase, or in a later one.
-    pub(crate) async fn reached(&self, phase: Phase) {
-        drop(self.phases().wait_for(|current| *current >= phase).await);
+    pub(crate) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + use<> {
+        let mut phases = self.phases();
+        async move { drop(phases.wait_for(|current| *current >= phase).await) }
     }
 
     /// Enters a later phase. An earlier one has no effect.
@@ -208,7 +216,7 @@ impl State {
     pub(crate) fn started(&self) -> Result<&Running, Status> {
         // The phase is read first: the store runs before the process says that it serves.
         let phase = self.phase();
-        self.running().ok_or_else(|| Status::unavailable(format!("the store {}", phase.text())))
+        self.running().ok_or_else(|| phase.refusal())
     }
 
     /// Only the first call counts.

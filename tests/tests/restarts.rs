@@ -49,6 +49,7 @@ async fn a_stopping_store_names_the_new_leader_and_ends_with_goaway() -> Result<
     let mut bare = TcpStream::connect(&cluster.addresses()[at]).await?;
     bare.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
     next_frame(&mut bare).await?;
+    let mut batches = store.batch_commands(futures::stream::pending()).await?.into_inner();
 
     cluster.signal(at, Signal::TERM)?;
     let mut redirect_count = 0;
@@ -62,6 +63,8 @@ async fn a_stopping_store_names_the_new_leader_and_ends_with_goaway() -> Result<
     }
     ensure!(redirect_count > 1, "the store has ended with its leadership");
     while next_frame(&mut bare).await.context("the connection has ended without GOAWAY")? != GOAWAY {}
+    let end = batches.message().await.expect_err("the stream ends with a status");
+    ensure!(end.metadata().contains_key(proto::NOT_BEGUN), "{end}");
     ensure!(cluster.wait(at)?.success());
     Ok(())
 }
@@ -90,6 +93,7 @@ async fn an_opening_store_says_so_and_commands_ask_the_next_one() -> Result<()> 
     let mut store = TikvClient::new(cluster.channel(0).await?);
     let refusal = store.raw_get(kv::RawGetRequest::default()).await.expect_err("it is opening");
     ensure!(refusal.message() == "the store is opening its data", "{refusal}");
+    ensure!(refusal.metadata().contains_key(proto::NOT_BEGUN));
     let alone = Verb::run(&["status", "--addr", &cluster.addresses()[0]]).await?;
     ensure!(
         alone.code == Some(10) && alone.error.contains("is opening") && !alone.error.contains("init"),

@@ -218,6 +218,18 @@ async fn the_fate_of_a_write_is_told_as_it_is() {
 }
 
 #[tokio::test]
+async fn a_write_that_the_store_has_not_begun_is_repeated() {
+    let cluster = Cluster::start(1, &[""]).await;
+    let client = connect_without_sessions(&cluster).await;
+    cluster.state().faults.push_back(Fault::Stop);
+    client.put("k", "1").await.expect("the second attempt succeeds");
+    cluster.state().faults.push_back(Fault::Stop);
+    let swap = client.compare_and_swap("k", Some("1".into()), Some("2".into())).await;
+    assert!(swap.expect("the second attempt succeeds").is_swapped);
+    assert!(cluster.state().faults.is_empty());
+}
+
+#[tokio::test]
 async fn repeated_writes_succeed_where_that_was_asked_for() {
     let cluster = Cluster::start(1, &[""]).await;
     let retry = RetryPolicy { has_sessions: false, retry_idempotent: true, ..RetryPolicy::default() };

@@ -68,7 +68,7 @@ const BACKLOG_MAX: u32 = 4_096;
 /// The pause after a failed accept, which means too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The time after GOAWAY in which calls may end. The streams of batches, timestamps and lanes never end by themselves.
+/// The time after GOAWAY in which calls may end. The streams of timestamps and lanes never end by themselves.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Listens at the first address of `host:port` that this machine has.

@@ -16,7 +16,7 @@ use std::{
     time::Instant,
 };
 
-use futures::Stream;
+use futures::{Stream, future::BoxFuture};
 use metrics::{Counter, Gauge, counter, gauge};
 use proto::{
     batch::{Answers, Head, Requests},
@@ -40,7 +40,7 @@ use super::{
     region_error::Refusal,
     sink::{Batch, Sink},
 };
-use crate::{access::Caller, listener::ConnectionMemory};
+use crate::{access::Caller, listener::ConnectionMemory, state::Phase};
 
 /// One stream of a client: requests in, answers out. The connection polls it, so it needs no task of its own.
 pub(super) struct BatchStream {
@@ -48,6 +48,8 @@ pub(super) struct BatchStream {
     gate: Gate,
     caller: Arc<Caller>,
     requests: Streaming<Requests>,
+    /// Ends when the store closes its connections.
+    closing: BoxFuture<'static, ()>,
     sink: Arc<Sink>,
     state: StreamState,
     /// A message that waits until other answers have left, because there is no room for its own.
@@ -66,8 +68,8 @@ enum StreamState {
     Open,
     /// The client sends no further requests; some answers are still to come.
     HalfClosed,
-    /// The client has sent a message that cannot be read. It gets the status after every answer.
-    Broken(Option<Status>),
+    /// The store stops, or the client has sent a message that cannot be read. The client gets the status after every answer.
+    Ending(Option<Status>),
 }
 
 /// Counters of all streams.
@@ -105,6 +107,7 @@ impl BatchStream {
         caller: Arc<Caller>,
         requests: Streaming<Requests>,
         memory: &Arc<ConnectionMemory>,
+        closing: BoxFuture<'static, ()>,
     ) -> BatchStream {
         let metrics = StreamMetrics {
             streams: gauge!(names::SERVER_STREAMS),
@@ -120,6 +123,7 @@ impl BatchStream {
             gate,
             caller,
             requests,
+            closing,
             sink,
             state: StreamState::Open,
             held: None,
@@ -132,6 +136,9 @@ impl BatchStream {
 
     /// Accepts the messages that have arrived, until the sink is full or the stream's turn is over.
     fn poll_requests(&mut self, context: &mut Context<'_>) {
+        if matches!(self.state, StreamState::Open) && self.closing.as_mut().poll(context).is_ready() {
+            self.state = StreamState::Ending(Some(Phase::Closing.refusal()));
+        }
         if let Some(batch) = self.held.take() {
             self.accept(batch);
         }
@@ -142,7 +149,7 @@ impl BatchStream {
             match Pin::new(&mut self.requests).poll_next(context) {
                 Poll::Pending => return,
                 Poll::Ready(Some(Ok(batch))) => self.on_batch(batch),
-                Poll::Ready(Some(Err(status))) => self.state = StreamState::Broken(Some(status)),
+                Poll::Ready(Some(Err(status))) => self.state = StreamState::Ending(Some(status)),
                 Poll::Ready(None) => self.state = StreamState::HalfClosed,
             }
         }
@@ -176,7 +183,7 @@ impl BatchStream {
 
     /// Ends the stream because of a malformed message.
     fn reject(&mut self, text: String) {
-        self.state = StreamState::Broken(Some(Status::invalid_argument(text)));
+        self.state = StreamState::Ending(Some(Status::invalid_argument(text)));
     }
 
     /// Gives all requests with this head the same refusal.
@@ -206,7 +213,7 @@ impl BatchStream {
                 return;
             }
             let text = "the store is busy: too many answers wait for their clients";
-            self.state = StreamState::Broken(Some(Status::unavailable(text)));
+            self.state = StreamState::Ending(Some(Status::unavailable(text)));
             return;
         }
         let mut work =
@@ -323,9 +330,9 @@ impl BatchStream {
         }
         match &mut self.state {
             StreamState::Open => Poll::Pending,
-            StreamState::HalfClosed | StreamState::Broken(_) if self.sink.waiting() > 0 => Poll::Pending,
+            StreamState::HalfClosed | StreamState::Ending(_) if self.sink.waiting() > 0 => Poll::Pending,
             StreamState::HalfClosed => Poll::Ready(None),
-            StreamState::Broken(status) => Poll::Ready(status.take().map(Err)),
+            StreamState::Ending(status) => Poll::Ready(status.take().map(Err)),
         }
     }
 }

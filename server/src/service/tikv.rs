@@ -22,7 +22,7 @@ use super::{
 use crate::{
     access::{Caller, audited},
     listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests},
-    state::{Running, State},
+    state::{Phase, Running, State},
 };
 
 pub(super) struct Tikv {
@@ -139,7 +139,8 @@ macro_rules! unary {
             ) -> Result<Response<BatchStream>, Status> {
                 let (running, gate) = self.running()?;
                 let (memory, caller) = (memory_of(&request), Caller::of(&request));
-                let stream = BatchStream::new(running.store.clone(), gate, caller, request.into_inner(), &memory);
+                let (requests, closing) = (request.into_inner(), Box::pin(self.state.reached(Phase::Closing)));
+                let stream = BatchStream::new(running.store.clone(), gate, caller, requests, &memory, closing);
                 let mut response = Response::new(stream);
                 response.extensions_mut().insert(Admitted::counted());
                 Ok(response)

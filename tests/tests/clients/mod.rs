@@ -189,8 +189,9 @@ async fn work_through_restarts(words: &[String], prefix: &str, kinds: &[&str]) -
     program.go_on().await?;
     let counts = program.finish().await?;
     for kind in kinds {
-        let line = counts.iter().find(|line| line.contains(kind));
-        ensure!(line.is_some_and(|line| line.contains(", 0 failed")), "{kind}: {counts:?}");
+        let parts = counts.iter().flat_map(|line| line.split(", "));
+        let failures = parts.skip_while(|part| !part.ends_with(kind)).find(|part| part.ends_with("failed"));
+        ensure!(failures == Some("0 failed"), "{kind}: {counts:?}");
     }
     Ok(())
 }

@@ -19,7 +19,7 @@ use tokio::{
     task::AbortHandle,
     time::{MissedTickBehavior, interval},
 };
-use tonic::transport::Channel;
+use tonic::{Status, transport::Channel};
 use types::StoreId;
 
 use super::{
@@ -64,6 +64,19 @@ struct Queued {
     cmd: Cmd,
     size_bytes: usize,
     waiter: Waiter,
+}
+
+/// The end of a connection.
+struct End {
+    reason: String,
+    /// True if the store may have begun a call that it has not answered.
+    is_any_begun: bool,
+}
+
+impl From<Status> for End {
+    fn from(status: Status) -> End {
+        End { reason: status.to_string(), is_any_begun: !status.metadata().contains_key(proto::NOT_BEGUN) }
+    }
 }
 
 impl Link {
@@ -127,34 +140,36 @@ impl Link {
         let mut sweep = interval(limits::SWEEP_INTERVAL);
         sweep.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut connection = pin!(self.connect_and_receive());
-        let reason = loop {
+        let end = loop {
             tokio::select! {
                 biased;
-                reason = &mut connection => break reason,
+                end = &mut connection => break end,
                 _ = sweep.tick() => self.expire(),
             }
         };
-        self.go_down(&reason);
+        self.go_down(&end);
     }
 
     /// Hands out answers until the connection ends. Returns the reason.
-    async fn connect_and_receive(self: &Arc<Link>) -> String {
+    async fn connect_and_receive(self: &Arc<Link>) -> End {
         let channel = match self.placement.connect(self.store_id).await {
             Ok(channel) => channel,
-            Err(reason) => return reason,
+            Err(reason) => return End { reason, is_any_begun: true },
         };
         let mut client =
             TikvClient::new(channel.clone()).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
         let requests = self.go_up(&channel);
         let mut responses = match client.batch_commands(requests).await {
             Ok(response) => response.into_inner(),
-            Err(status) => return status.to_string(),
+            Err(status) => return status.into(),
         };
         loop {
             match responses.message().await {
                 Ok(Some(message)) => self.on_message(message),
-                Ok(None) => return "the store has closed the stream".to_owned(),
-                Err(status) => return status.to_string(),
+                Ok(None) => {
+                    return End { reason: "the store has closed the stream".to_owned(), is_any_begun: true };
+                }
+                Err(status) => return status.into(),
             }
         }
     }
@@ -203,8 +218,8 @@ impl Link {
         answer_all(unanswered, || CallError::Unanswered(format!("store {store} is silent")));
     }
 
-    /// Ends all calls. Those that have left may have been applied; the others were not.
-    fn go_down(&self, reason: &str) {
+    /// Ends all calls. Those that have left may have been applied, unless the store denies it; the others were not.
+    fn go_down(&self, End { reason, is_any_begun }: &End) {
         let (unsent, unanswered, channel_waiters, drain) = {
             let mut inner = self.inner.lock();
             inner.state = LinkState::Down;
@@ -222,7 +237,8 @@ impl Link {
             drop(waiter.send(Err(format!("store {store}: {reason}"))));
         }
         answer_all(unsent, || CallError::NotSent(format!("store {store}: {reason}")));
-        answer_all(unanswered, || CallError::Unanswered(format!("store {store}: {reason}")));
+        let fate = if *is_any_begun { CallError::Unanswered } else { CallError::NotSent };
+        answer_all(unanswered, || fate(format!("store {store}: {reason}")));
     }
 }
 

@@ -373,6 +373,9 @@ async fn send_alone(link: &Arc<Link>, unary: Unary) -> Outcomes {
 
 /// Returns the error for a gRPC status, depending on whether the request may have been applied.
 fn call_error(status: &Status) -> CallError {
+    if status.metadata().contains_key(proto::NOT_BEGUN) {
+        return CallError::NotSent(status.message().to_owned());
+    }
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {
         if error.is::<tonic::ConnectError>() {

@@ -42,6 +42,8 @@ pub enum Fault {
     Break,
     /// The store applies the command, and then ends the stream.
     ApplyAndBreak,
+    /// The store ends the call, and says that it has not begun the command.
+    Stop,
     /// The store does not answer.
     Silence,
     /// The store answers that it does not lead, without naming the leader.

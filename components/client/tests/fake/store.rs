@@ -45,6 +45,10 @@ impl Tikv for Store {
         let (id, cluster) = (self.id, self.cluster.clone());
         tokio::spawn(async move {
             while let Some(Ok(message)) = requests.next().await {
+                let stopped = check_stop(&mut cluster.state());
+                if let Err(status) = stopped {
+                    return drop(sender.send(Err(status)).await);
+                }
                 let Some(response) = answer_message(&mut cluster.state(), id, message) else { return };
                 if sender.send(Ok(response)).await.is_err() {
                     return;
@@ -62,6 +66,7 @@ impl Tikv for Store {
         let (key, context) = (request.key.clone(), request.context.take());
         let stamp = stamp_of(context.as_ref());
         let mut state = self.cluster.state();
+        check_stop(&mut state)?;
         let fault = state.faults.pop_front();
         if fault.as_ref().is_some_and(|fault| *fault != Fault::ApplyAndBreak) {
             return Err(Status::unavailable("it broke"));
@@ -169,6 +174,15 @@ impl Tikv for Store {
     ) -> Result<Response<wire::RawBatchScanResponse>, Status> {
         Err(Status::unimplemented("the client batches"))
     }
+}
+
+fn check_stop(state: &mut State) -> Result<(), Status> {
+    if state.faults.pop_front_if(|fault| *fault == Fault::Stop).is_none() {
+        return Ok(());
+    }
+    let mut status = Status::unavailable("the store is stopping");
+    status.metadata_mut().insert(proto::NOT_BEGUN, 1.into());
+    Err(status)
 }
 
 /// Returns the answer to a message, or `None` if the stream must end.
@@ -328,7 +342,7 @@ fn error_of(state: &State, _id: StoreId, fault: &Fault, key: &[u8]) -> Option<er
             let region_id = state.find(key).unwrap().id.0;
             error.not_leader = Some(errorpb::NotLeader { region_id, leader: None });
         }
-        Fault::Break | Fault::ApplyAndBreak | Fault::Silence => return None,
+        Fault::Break | Fault::ApplyAndBreak | Fault::Stop | Fault::Silence => return None,
     }
     Some(error)
 }
