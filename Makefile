@@ -40,8 +40,7 @@ test:                         ## every kind of test
 	@scripts/steps.sh setup lint compile unit mixed processes
 
 test-full:                    ## the same at full size on the optimised binary, and the long searches
-	@TEST_TIER=full SHEAF_BIN=$(SHEAF) \
-	    scripts/steps.sh setup lint compile build unit mixed processes upgrade clients seeds model mutants fuzz
+	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes upgrade clients seeds model mutants fuzz
 
 lint:                         ## format, clippy, documentation, and a program that uses the released client
 	cargo fmt --all --check
@@ -71,6 +70,10 @@ HEAVY     := overload:: commands::answers::
 APART     := clients:: upgrades::rolling::
 # Most process tests wait for stores, so a core serves several of them.
 JOBS      ?= $(shell echo $$((3 * $$(nproc))))
+
+ifeq ($(TEST_TIER),full)
+processes: export SHEAF_BIN = $(SHEAF)
+endif
 
 processes: compile            ## real stores, side by side (JOBS=1 for one after the other)
 	$(PROCESSES) --test-threads $(JOBS) $(addprefix --skip ,$(HEAVY) $(APART))
