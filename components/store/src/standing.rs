@@ -58,6 +58,10 @@ pub struct StoreCondition {
     pub clock_offset_ms: i64,
     /// The other stores whose beats do not arrive.
     pub suspected: Vec<StoreId>,
+    /// The other stores whose last beat has named reasons to lead nothing.
+    pub unfit_stores: Vec<(StoreId, Unfitness)>,
+    /// True while the store refuses requests because no other store has confirmed its clock.
+    pub is_time_doubted: bool,
 }
 
 /// Returns the lead of the wall clock over the monotonic one, in milliseconds.

@@ -105,7 +105,9 @@ metrics! {
     STORE_CAPACITY_BYTES = "sheaf_store_capacity_bytes", Gauge, [], "Size of the device of the data directory.";
     STORE_LEADERLESS = "sheaf_store_leaderless_regions", Gauge, [], "Regions whose peer on this store knows no leader.";
     STORE_WITHOUT_MAJORITY = "sheaf_store_regions_without_majority", Gauge, [], "Regions with a peer on this store that have no majority without the stores that it suspects to be down.";
-    STORE_FEW_COPIES = "sheaf_store_regions_with_few_copies", Gauge, [], "Regions with a peer on this store that have fewer copies than wanted without the stores that it suspects to be down.";
+    STORE_FEW_COPIES = "sheaf_store_regions_with_few_copies", Gauge, [], "Regions with a peer on this store that have fewer copies than wanted without the stores that it suspects to be down, or that have a fault.";
+    STORE_WITHOUT_WRITES = "sheaf_store_regions_without_writes", Gauge, [], "Regions with a peer on this store that take no writes because disks are full or hang.";
+    STORE_SERVING = "sheaf_store_serving", Gauge, [], "Set to 1 from the end of this store's start until it begins to stop.";
     SIZE_COUNTS = "sheaf_size_counts_total", Counter, [], "Regions that were read to find their exact size.";
     SIZE_COUNTED_BYTES = "sheaf_size_counted_bytes_total", Counter, [], "Bytes read to find the exact size of regions.";
     SIZE_SPLITS_WANTED = "sheaf_size_splits_wanted_total", Counter, [], "Reports to placement that a region is too large.";
@@ -136,6 +138,7 @@ metrics! {
     SERVER_REQUESTS = "sheaf_server_requests_total", Counter, ["method"], "Client requests.";
     SERVER_REQUEST_SECONDS = "sheaf_server_request_seconds", Histogram, ["method"], "Time from the arrival of a request to its successful answer, also within BatchCommands.";
     SERVER_REFUSED = "sheaf_server_refused_total", Counter, ["error"], "Client requests that were answered with an error.";
+    SERVER_OVERLOADED = "sheaf_server_overload_refusals_total", Counter, [], "Requests and connections that were refused because a limit of this store was reached.";
     SERVER_CONNECTIONS = "sheaf_server_connections", Gauge, [], "Open connections of clients, other stores and operators.";
     SERVER_CONNECTIONS_REFUSED = "sheaf_server_connections_refused_total", Counter, [], "Connections that were refused because of the limit of open files.";
     ACCESS_REFUSED = "sheaf_access_refused_total", Counter, ["reason"], "Connections and requests that this store refused because of their certificate or role.";

@@ -111,6 +111,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         store: Some(state.record(running.ident.store_id, running.ident.incarnation, 0).into()),
         cluster_version: running.store.cluster_version().0,
         unreadable_rows: state.unreadable_rows.lock().clone().unwrap_or_default(),
+        ..Vitals::default()
     }
 }
 

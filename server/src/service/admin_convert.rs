@@ -44,7 +44,7 @@ pub(super) fn region_problems(region_id: RegionId, problems: &[Problem]) -> admi
             Problem::Behind => admin::RegionProblem::Behind,
         })
     };
-    admin::RegionProblems { region_id: region_id.0, problems: problems.iter().map(number).collect() }
+    admin::RegionProblems { region_id: region_id.0, problems: problems.iter().map(number).collect(), copy_count: None }
 }
 
 /// Returns the operations of a cluster, in order of id.

@@ -169,7 +169,7 @@ impl Line {
         let Region { id, range, mut peers, .. } = region_of(view);
         peers.sort_unstable_by_key(|peer| peer.store_id);
         let problems = found.problems.iter().filter_map(|problem| match problem {
-            RegionProblem::Unspecified => None,
+            RegionProblem::Unspecified | RegionProblem::NoWrites | RegionProblem::NoReads => None,
             RegionProblem::NoMajority => Some(Problem::NoMajority),
             RegionProblem::NoLeader => Some(Problem::NoLeader),
             RegionProblem::FewCopies => Some(Problem::FewCopies),

@@ -219,8 +219,14 @@ impl Liveness {
         let suspected: Vec<_> =
             self.stores.iter().filter(|(_, store)| store.is_suspected()).map(|(id, _)| *id).collect();
         metrics::gauge!(names::STORE_SUSPECTED).set(suspected.len() as f64);
-        *self.shared.standing.condition.lock() =
-            StoreCondition { unfitness: self.unfitness, clock_offset_ms: self.clock.offset_ms(), suspected };
+        let others = self.stores.iter().map(|(id, store)| (*id, store.unfitness));
+        *self.shared.standing.condition.lock() = StoreCondition {
+            unfitness: self.unfitness,
+            clock_offset_ms: self.clock.offset_ms(),
+            suspected,
+            unfit_stores: others.filter(|(_, unfitness)| !unfitness.is_fit()).collect(),
+            is_time_doubted: self.clock.is_doubted(now),
+        };
     }
 
     fn ask_pulses(&mut self, now: Instant) {

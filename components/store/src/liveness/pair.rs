@@ -52,7 +52,7 @@ pub(super) struct OtherStore {
     pub(super) following: SleepDigest,
     pub(super) next_digest: Instant,
     pub(super) clock: HeardClock,
-    unfitness: Unfitness,
+    pub(super) unfitness: Unfitness,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
