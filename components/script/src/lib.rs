@@ -15,11 +15,15 @@
 //!
 //! [`by_tier`] chooses the size of a test, and [`assert_released`] compares an interface with that of the releases.
 
+#[cfg(feature = "proptest")]
+mod damage;
 mod released;
 mod tier;
 
 use std::{env, fs, path::Path};
 
+#[cfg(feature = "proptest")]
+pub use damage::damaged;
 pub use released::{assert_released, find_missing};
 pub use tier::by_tier;
 

@@ -22,15 +22,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("store", &["types", "raft", "kv", "engine", "actor", "check", "telemetry", "proto"]),
     ("placement", &["types", "actor", "telemetry", "store", "proto"]),
     ("engine_rocks", &["types", "engine", "proto"]),
+    ("input", &[]),
     ("net", &["types"]),
     ("transport", &["types", "raft", "store", "telemetry", "proto", "net"]),
     ("client", &["types", "proto", "net"]),
-    ("ctl", &["types", "client", "proto", "net"]),
+    ("ctl", &["types", "input", "client", "proto", "net"]),
     (
         "sim",
         &["types", "raft", "kv", "engine", "actor", "store", "placement", "client", "check", "engine_rocks"],
     ),
-    ("bench", &["types", "client", "ctl", "check", "telemetry", "proto"]),
+    ("bench", &["types", "input", "client", "ctl", "check", "telemetry", "proto"]),
     (
         "server",
         &[
@@ -45,6 +46,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "store",
             "placement",
             "engine_rocks",
+            "input",
             "net",
             "transport",
             "client",
