@@ -62,15 +62,15 @@ struct StartArgs {
     /// The address at which others reach this store, if it is another one.
     #[arg(long, value_name = "HOST:PORT")]
     advertise_addr: Option<String>,
-    /// All stores that found the cluster together, or some stores of an existing cluster.
+    /// All stores that found the cluster together, or some stores of an existing cluster. It may be repeated.
     #[arg(long, value_name = "HOST:PORT,…", conflicts_with = "single")]
-    join: Option<String>,
+    join: Vec<String>,
     /// Wait for no other store: `sheaf init` then founds a cluster of this store alone.
     #[arg(long)]
     single: bool,
-    /// The place of this store: zone, rack and host. Copies of a region are kept apart by them.
+    /// The place of this store: zone, rack and host. Copies of a region are kept apart by them. It may be repeated.
     #[arg(long, value_name = "KEY=VALUE,…")]
-    labels: Option<String>,
+    labels: Vec<String>,
     /// A TOML file with configuration keys.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
@@ -103,8 +103,8 @@ struct DemoArgs {
     /// Stop after this time, such as 30s. Default: at Ctrl-C.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     exit_after: Option<Duration>,
-    /// The time for which to write, in seconds.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u32).range(0..=86_400))]
+    /// The time for which to write, in seconds or with a unit.
+    #[arg(long, default_value_t = 10, value_parser = parse_seconds)]
     load_seconds: u32,
     /// Kill this store while clients write, and start it again after five seconds.
     #[arg(long, value_name = "ID")]
@@ -117,7 +117,11 @@ struct DemoArgs {
 /// Runs what the command line says. `commit` is the one from which the program was built.
 #[must_use]
 pub fn run(commit: Option<&'static str>) -> ExitCode {
-    let result = match Cli::parse().verb {
+    let verb = match parse() {
+        Ok(cli) => cli.verb,
+        Err(code) => return ExitCode::from(code.number()),
+    };
+    let result = match verb {
         Verb::Start(args) => {
             exit::at_once(exit_code(run_start(*args, commit.unwrap_or_default()).map(|()| Code::Done)))
         }
@@ -135,6 +139,19 @@ pub fn run(commit: Option<&'static str>) -> ExitCode {
         Verb::Version(output) => print_version(&output, commit),
     };
     ExitCode::from(exit_code(result))
+}
+
+/// Reads the command line. The error is the exit code, after the help or the cause was printed.
+fn parse() -> std::result::Result<Cli, Code> {
+    Cli::try_parse().map_err(|error| {
+        // The error quotes the argument, and clap would send it to a terminal as it is.
+        let has_control = std::env::args_os().any(|it| it.to_string_lossy().contains(input::is_control));
+        if !has_control || !error.use_stderr() {
+            error.exit();
+        }
+        print_error(error.to_string().trim_end());
+        Code::Usage
+    })
 }
 
 fn print_version(output: &ctl::Output, commit: Option<&str>) -> Result<Code> {
@@ -185,14 +202,15 @@ fn flags_of(args: StartArgs) -> Result<Vec<(String, String)>> {
             Failure::new(Code::Usage, format!("--set {text} is not KEY=VALUE"))
                 .hint("for example --set raft_workers=2")
         })?;
-        flags.push((key.to_owned(), value.to_owned()));
+        flags.push((key.trim().to_owned(), value.to_owned()));
     }
+    let list = |parts: Vec<String>| (!parts.is_empty()).then(|| parts.join(","));
     let texts = [
         ("data_dir", args.data_dir.map(|path| path.to_string_lossy().into_owned())),
         ("addr", args.addr),
         ("advertise_addr", args.advertise_addr),
-        ("join", args.join),
-        ("labels", args.labels),
+        ("join", list(args.join)),
+        ("labels", list(args.labels)),
         ("certs", args.certs),
         ("log_format", args.log_format),
         ("single", args.single.then(|| "true".to_owned())),
@@ -204,6 +222,12 @@ fn flags_of(args: StartArgs) -> Result<Vec<(String, String)>> {
 
 fn parse_duration(text: &str) -> std::result::Result<Duration, String> {
     crate::config::duration(text, 0, 86_400_000)
+}
+
+fn parse_seconds(text: &str) -> std::result::Result<u32, String> {
+    let duration = parse_duration(&input::in_seconds(text))?;
+    let seconds = u32::try_from(duration.as_secs()).ok().filter(|_| duration.subsec_nanos() == 0);
+    seconds.ok_or_else(|| "it is not a whole number of seconds".to_owned())
 }
 
 #[cfg(test)]
@@ -285,5 +309,14 @@ mod tests {
         assert_eq!(settings.data_dir, Some(PathBuf::from("/d")));
         assert_eq!(settings.store.raft_worker_count, 3);
         assert!(settings.is_single);
+    }
+
+    #[test]
+    fn join_and_labels_add_up() {
+        let line = "sheaf start --join a:1, --labels zone=a --join http://b:2 --labels host=h";
+        let Verb::Start(args) = Cli::parse_from(line.split(' ')).verb else { panic!("another verb") };
+        let settings = Settings::load(flags_of(*args).expect("flags"), None).expect("settings");
+        assert_eq!(settings.join, ["a:1", "b:2"]);
+        assert_eq!(settings.labels, [("host".into(), "h".into()), ("zone".into(), "a".into())]);
     }
 }

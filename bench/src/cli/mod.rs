@@ -300,8 +300,8 @@ fn run_load(mix: Mix, options: &Options) -> Result<Code> {
         std::fs::write(path, &json).with_context(|| format!("write {}", path.display()))?;
     }
     let text = match options.output {
-        Output::Text => report.text(),
-        Output::Json => json + "\n",
+        Output::Text => input::escaped_lines(&report.text()),
+        Output::Json => input::escaped_json(&json) + "\n",
     };
     io::stdout().write_all(text.as_bytes()).context("print the report")?;
     Ok(if report.verdict.is_within_errors { Code::Done } else { Code::Failed })
@@ -488,13 +488,17 @@ impl Options {
     async fn cluster(&self) -> Result<Cluster> {
         let deadline = Instant::now() + CLUSTER_WAIT_MAX;
         let Some(store_count) = self.spawn else {
-            let named = std::env::var(ctl::ENDPOINTS_VARIABLE)
-                .ok()
-                .map(|list| list.split(',').map(str::to_owned).collect());
-            let seeds = Some(self.endpoints.clone()).filter(|given| !given.is_empty()).or(named);
-            let seeds = seeds.ok_or_else(|| {
-                Failure::new(Code::Usage, "no cluster is named: use --addr, or start one with --spawn 3")
-            })?;
+            let named = match self.endpoints.as_slice() {
+                [] => std::env::var(ctl::ENDPOINTS_VARIABLE).unwrap_or_default(),
+                given => given.join(","),
+            };
+            let seeds = ctl::parse_addresses(&named)?;
+            if seeds.is_empty() {
+                bail!(Failure::new(
+                    Code::Usage,
+                    "no cluster is named: use --addr, or start one with --spawn 3"
+                ));
+            }
             let credentials = Credentials::load(self.certs.as_deref(), self.insecure)?;
             let client = self.connect(&seeds, &credentials, deadline).await?;
             let addresses = client.endpoints().to_vec();
@@ -602,8 +606,7 @@ impl Cluster {
 
 /// Prints a message for the user; standard output is reserved for the report.
 fn say(text: &str) {
-    // There is no other place to report a standard error that is closed.
-    writeln!(io::stderr(), "{text}").unwrap_or_default();
+    ctl::print_error(text);
 }
 
 /// Writes every key once.

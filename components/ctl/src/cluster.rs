@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     Code, Context, Failure, Result,
     context::Admin,
+    escape::escape_status,
     moment::Moment,
     table::{
         Cell,
@@ -94,7 +95,8 @@ impl Context {
     /// Asks for the state of the cluster, and for these vitals of each store.
     pub(crate) async fn status_with(&self, vitals: Option<VitalsRequest>) -> Result<ClusterStatusResponse> {
         let request = ClusterStatusRequest { vitals };
-        self.ask("ask for the cluster's status", async |mut admin| admin.cluster_status(request).await).await
+        let question = async |mut admin: Admin| admin.cluster_status(request).await;
+        self.ask("ask for the cluster's status", question).await.map(escape_status)
     }
 
     /// Asks for the state of the cluster until nothing is unavailable, for at most [`SETTLE_MAX`].

@@ -70,7 +70,7 @@ impl Endpoints {
     pub fn context(&self) -> Result<Context> {
         let credentials = Credentials::load(self.certs.as_deref(), self.insecure);
         Context::new(
-            &self.addr,
+            &parse_addresses(&self.addr.join(","))?,
             &credentials.map_err(|flaw| Failure::new(Code::Usage, "read the certificates").because(&flaw))?,
         )
     }
@@ -173,6 +173,14 @@ impl Context {
         }
         Err(last)
     }
+}
+
+/// Parses the list of `--addr`, or of [`ENDPOINTS_VARIABLE`].
+pub fn parse_addresses(text: &str) -> Result<Vec<String>> {
+    let addresses = input::addresses(text).map_err(|reason| {
+        Failure::new(Code::Usage, reason).hint(format!("correct --addr, or {ENDPOINTS_VARIABLE}"))
+    })?;
+    Ok(addresses.iter().map(ToString::to_string).collect())
 }
 
 fn failure_of(action: &str, address: &str, status: &Status) -> Failure {

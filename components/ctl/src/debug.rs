@@ -23,7 +23,7 @@ pub enum Verb {
         #[arg(long, value_name = "FILE", default_value = "sheaf-debug.json")]
         out: PathBuf,
         /// Only log lines of this last time.
-        #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = units::parse_duration)]
+        #[arg(long, value_name = "DURATION", default_value = "1d", value_parser = input::duration)]
         since: Duration,
         #[command(flatten)]
         changing: Changing,

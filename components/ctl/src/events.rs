@@ -29,7 +29,7 @@ const ECHO_MILLIS: u64 = 3_000;
 #[command(after_help = "Example: sheaf events --since 1h --region 2\nExample: sheaf events --audit")]
 pub struct Args {
     /// Only events of this last time.
-    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = units::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = input::duration)]
     since: Duration,
     /// Only events about this store.
     #[arg(long, value_name = "ID")]

@@ -83,7 +83,7 @@ impl Failure {
             "cause": (!self.causes.is_empty()).then(|| self.causes.join(": ")),
             "hint": self.hint,
         });
-        line.to_string()
+        input::escaped_json(&line.to_string())
     }
 
     /// Returns true if another store, or the same one a little later, may answer the same question.

@@ -112,6 +112,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 async fn get(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
     let client = context.client().await?;
     let value = client.get(bytes_of(key, format)?).await.map_err(|error| failure("read the key", &error))?;
+    let key = &input::escaped(key);
     let value = value.ok_or_else(|| Failure::new(Code::NotFound, format!("there is no key \"{key}\"")))?;
     let pair = Pair { key: key.to_owned(), value: format.show(&value) };
     Ok(Answer::new("sheaf.key/v1", &pair, &pair.value))
@@ -119,7 +120,7 @@ async fn get(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> 
 
 /// Sets a key, or deletes it if there is no value.
 async fn write(changing: &Changing, key: &str, value: Option<&str>, format: KeyFormat) -> Result<Code> {
-    let bytes = bytes_of(key, format)?;
+    let (bytes, key) = (bytes_of(key, format)?, input::escaped(key));
     let new = value.map(|value| bytes_of(value, format)).transpose()?;
     let client = changing.endpoints.context()?.client().await?;
     let old = client.get(bytes.clone()).await.map_err(|error| failure("read the key", &error))?;

@@ -86,23 +86,10 @@ fn parse_text(text: &str) -> Result<Vec<u8>, String> {
 fn text_of(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                '\\' => text.push_str(r"\\"),
-                character if character.is_control() => {
-                    let mut buffer = [0; 4];
-                    push_escapes(&mut text, character.encode_utf8(&mut buffer).as_bytes());
-                }
-                character => text.push(character),
-            }
-        }
-        push_escapes(&mut text, chunk.invalid());
+        text += &input::escaped(&chunk.valid().replace('\\', r"\\"));
+        text.extend(chunk.invalid().iter().map(|byte| format!(r"\x{byte:02x}")));
     }
     text
-}
-
-fn push_escapes(text: &mut String, bytes: &[u8]) {
-    text.extend(bytes.iter().map(|byte| format!(r"\x{byte:02x}")));
 }
 
 fn parse_hex(text: &str) -> Result<Vec<u8>, String> {
@@ -124,11 +111,19 @@ mod tests {
 
     #[test]
     fn a_key_that_is_shown_can_be_typed_again() {
-        for bytes in [&b""[..], b"user/1", b"a\\x00b", b"\0\xff\n", "grün".as_bytes(), b"\xc3(", b"\xc2\x9b"]
-        {
+        for bytes in [
+            &b""[..],
+            b"user/1",
+            b"a\\x00b",
+            b"\0\xff\n",
+            "grün".as_bytes(),
+            b"\xc3(",
+            b"\xc2\x9b",
+            "\u{202e}".as_bytes(),
+        ] {
             for format in [KeyFormat::Text, KeyFormat::Hex] {
                 let shown = format.show(bytes);
-                assert!(!shown.contains(char::is_control), "{shown:?}");
+                assert!(!shown.contains(input::is_control), "{shown:?}");
                 assert_eq!(format.parse(&shown).as_deref(), Ok(bytes), "{shown}");
             }
         }

@@ -20,6 +20,7 @@ mod check;
 mod cluster;
 mod context;
 mod debug;
+mod escape;
 mod events;
 mod explain;
 mod failure;
@@ -49,7 +50,7 @@ use clap::Subcommand;
 
 pub use self::{
     change::{Changing, ask_consent, print_dry_run},
-    context::{CERTS_VARIABLE, Context, ENDPOINTS_VARIABLE, Endpoints},
+    context::{CERTS_VARIABLE, Context, ENDPOINTS_VARIABLE, Endpoints, parse_addresses},
     failure::{Code, Failure, Result},
     generate::{Verb as Generate, generate},
     init::{Keys, init},

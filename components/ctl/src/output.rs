@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use input::{escaped_json, escaped_lines};
 use proto::admin::ClusterStatusResponse;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -91,6 +92,7 @@ impl Output {
                 match ask().await {
                     Ok(answer) => {
                         let (code, text) = (answer.code, self.text_of(answer)?);
+                        let text = if self.is_json() { escaped_json(&text) } else { escaped_lines(&text) };
                         let gap = if shown.is_empty() || self.is_json() { "" } else { "\n" };
                         // The reader may have gone away (`| head`), which is no failure.
                         let is_read = text == shown || writeln!(stdout(), "{gap}{text}").is_ok();

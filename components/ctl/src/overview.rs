@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::{
     Context, Result, check,
     cluster::Pace,
+    escape::escape_strings,
     events,
     keys::KeyFormat,
     region::{show, top},
@@ -42,7 +43,7 @@ pub fn overview(address: String, credentials: &Credentials) -> Result<String> {
             regions.sort_by_key(|region| std::cmp::Reverse(region.problems.len()));
             regions.truncate(MAP_ROWS_MAX);
         }
-        let overview = json!({
+        let mut overview = json!({
             "schema": "sheaf.overview/v1",
             "status": status::answer(&context, &status).await.into_json(),
             "regions": regions,
@@ -50,6 +51,7 @@ pub fn overview(address: String, credentials: &Credentials) -> Result<String> {
             "vitals": vitals(&status),
             "events": events::story(reported.events).iter().rev().take(EVENTS_MAX).collect::<Vec<_>>(),
         });
+        escape_strings(&mut overview);
         Ok(overview.to_string())
     })
 }

@@ -37,7 +37,7 @@ pub struct Args {
     #[arg(long, conflicts_with = "watch")]
     wait: bool,
     /// Wait at most this long (such as 30s or 5min).
-    #[arg(long, value_name = "DURATION", value_parser = units::parse_duration, requires = "wait")]
+    #[arg(long, value_name = "DURATION", value_parser = input::duration, requires = "wait")]
     timeout: Option<Duration>,
     #[command(flatten)]
     reading: Reading,

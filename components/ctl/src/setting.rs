@@ -128,7 +128,10 @@ async fn get(context: &Context, name: Name) -> Result<Answer> {
 }
 
 async fn change(changing: &Changing, name: Name, value: &str, expected: Option<String>) -> Result<Code> {
-    let parse = |value: &str| name.request(value).map_err(|reason| Failure::new(Code::Usage, reason));
+    let parse = |value: &str| {
+        let refused = |reason| Failure::new(Code::Usage, format!("{} = {value:?}: {reason}", name.text()));
+        name.request(value).map_err(refused)
+    };
     let (mut request, context) = (parse(value)?, changing.endpoints.context()?);
     let (settings, _) = context.settings().await?;
     let old = name.line(&settings).value;
@@ -141,6 +144,7 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
         }
         request.expected_revision = Some(settings.revision);
     }
+    let value = input::escaped(value.trim());
     let action = format!("change the setting {}", name.text());
     changing.rehearse(&context, &action, Change::ChangeSettings(request.clone())).await?;
     if changing.is_agreed(&format!("{}: {old} becomes {value}", name.text()))? {
@@ -198,16 +202,21 @@ impl Name {
 
     fn request(self, value: &str) -> std::result::Result<ChangeSettings, String> {
         let mut request = ChangeSettings::default();
-        match (self, value) {
-            (Name::Balancing, "on") => request.is_balancing = Some(true),
-            (Name::Balancing, "off") => request.is_balancing = Some(false),
-            (Name::Balancing, _) => return Err(format!("balancing is on or off, not {value:?}")),
+        match (self, value.trim()) {
+            (Name::Balancing, _) => request.is_balancing = Some(input::boolean(value)?),
             (Name::LeaderZones, "any") => request.leader_zones = Some(Zones::default()),
             (Name::LeaderZones, _) => {
-                let names = value.split(',').map(|name| name.trim().to_owned()).collect();
+                let names: Vec<_> = input::items(value).map(str::to_owned).collect();
+                if names.is_empty() || names.concat().contains(input::is_control) {
+                    return Err(
+                        "it is neither `any` nor a list of zones without control characters".to_owned()
+                    );
+                }
                 request.leader_zones = Some(Zones { names });
             }
-            (Name::MergeAfter, "never") => request.merge_after_millis = Some(0),
+            (Name::MergeAfter, word) if word.eq_ignore_ascii_case("never") => {
+                request.merge_after_millis = Some(0)
+            }
             // Zero would stand for `never`.
             (Name::MergeAfter, _) => request.merge_after_millis = Some(millis(value)?.max(1)),
             (Name::ReplaceAfter, _) => request.replace_after_millis = Some(millis(value)?),
@@ -218,7 +227,7 @@ impl Name {
 }
 
 fn millis(value: &str) -> std::result::Result<u64, String> {
-    u64::try_from(units::parse_duration(value)?.as_millis()).map_err(|error| error.to_string())
+    u64::try_from(input::duration(value)?.as_millis()).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -231,6 +240,7 @@ mod tests {
             assert!(name.request(name.default()).is_ok(), "{name:?}");
         }
         assert!(Name::Balancing.request("maybe").is_err());
+        assert!(Name::LeaderZones.request(" , ").is_err());
         assert!(Name::ReplaceAfter.request("soon").is_err());
         let row = SettingsRow { replace_after_millis: 1_800_000, ..SettingsRow::default() };
         assert!(Name::ALL.iter().all(|name| name.line(&row).value == name.default()));

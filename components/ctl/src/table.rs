@@ -73,10 +73,11 @@ impl Table {
                 self.rows.reverse();
             }
         }
-        let places = match shape.columns.as_slice() {
-            [] => self.usual_places(is_wide),
-            names => names.iter().map(|name| self.find(name)).collect::<Result<_>>()?,
-        };
+        let chosen = shape.columns.iter().flat_map(|name| input::items(name));
+        let mut places = chosen.map(|name| self.find(name)).collect::<Result<Vec<_>>>()?;
+        if places.is_empty() {
+            places = self.usual_places(is_wide);
+        }
         Ok(self.lines(&places, !shape.no_header))
     }
 
@@ -168,9 +169,9 @@ impl Cell {
 }
 
 impl From<&str> for Cell {
-    /// Strangers choose some texts, such as names in the audit trail, and must not steer the terminal with them.
+    /// Strangers choose some texts, such as names in the audit trail, and must not forge a row with a line break.
     fn from(text: &str) -> Cell {
-        Cell { number: None, text: text.replace(char::is_control, " ") }
+        Cell { number: None, text: input::escaped(text) }
     }
 }
 

@@ -11,17 +11,6 @@ pub(crate) fn now_millis() -> u64 {
     u64::try_from(passed.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Reads a time such as `30s`, `5min` or `1h`.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let malformed = || format!("{text:?} is not a time such as 500ms, 30s, 5min, 1h or 2d");
-    let digits_end = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(digits_end);
-    let unit = if unit == "m" { "min" } else { unit };
-    let (_, millis) = UNITS.iter().find(|(name, _)| *name == unit).ok_or_else(malformed)?;
-    let number: u64 = number.parse().map_err(|_| malformed())?;
-    number.checked_mul(*millis).map(Duration::from_millis).ok_or_else(malformed)
-}
-
 /// Returns a time in its largest unit, rounded down, such as `5 min`.
 pub(crate) fn about(duration: Duration) -> String {
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
@@ -29,7 +18,7 @@ pub(crate) fn about(duration: Duration) -> String {
     format!("{} {name}", millis / unit)
 }
 
-/// Returns a time so that [`parse_duration`] reads the same again.
+/// Returns a time so that [`input::duration`] reads the same again.
 pub(crate) fn exactly(duration: Duration) -> String {
     let millis = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let (name, unit) = UNITS.iter().find(|(_, unit)| millis > 0 && millis % unit == 0).unwrap_or(&("s", 1));
@@ -98,12 +87,8 @@ mod tests {
             [("500ms", 500), ("30s", 30_000), ("5min", 300_000), ("1h", 3_600_000), ("2d", 172_800_000)]
         {
             let duration = Duration::from_millis(millis);
-            assert_eq!(parse_duration(text), Ok(duration));
+            assert_eq!(input::duration(text), Ok(duration));
             assert_eq!(exactly(duration), text);
-        }
-        assert_eq!(parse_duration("5m"), Ok(Duration::from_secs(300)));
-        for wrong in ["", "5", "s", "-1s", "1 s", "99999999999999999d"] {
-            assert!(parse_duration(wrong).is_err(), "{wrong}");
         }
         assert_eq!(about(Duration::from_secs(150)), "2 min");
         assert_eq!(about(Duration::ZERO), "0 s");

@@ -26,7 +26,7 @@ const STUCK_SECONDS: u64 = 30;
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct WaitFlags {
     /// Wait at most this long (such as 30s or 5min), then leave it running. Default: until it has ended.
-    #[arg(long, value_name = "DURATION", value_parser = units::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
     timeout: Option<Duration>,
     /// Return once the cluster has begun, and leave it running.
     #[arg(long, conflicts_with = "timeout")]

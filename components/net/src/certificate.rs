@@ -10,7 +10,7 @@ use x509_parser::{
     x509::X509Name,
 };
 
-use crate::Flaw;
+use crate::{Flaw, read_pem};
 
 /// The content of a certificate. Only one that [`crate::Tls`] returns is verified.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,8 +30,7 @@ pub struct Certificate {
 impl Certificate {
     /// Reads all certificates of a PEM file.
     pub fn read_all(path: &Path) -> Result<Vec<Certificate>, Flaw> {
-        let text = std::fs::read(path).map_err(|error| Flaw::of_file(path, error))?;
-        decode_all(path, &text)?.iter().map(Certificate::parse).collect()
+        decode_all(path, read_pem(path)?.as_bytes())?.iter().map(Certificate::parse).collect()
     }
 
     /// Returns the URIs with which a certificate names these rights.

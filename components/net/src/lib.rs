@@ -6,6 +6,7 @@
 
 mod certificate;
 mod flaw;
+mod pem;
 mod tls;
 
 use std::{
@@ -27,7 +28,8 @@ use tonic::transport::{Channel, Endpoint};
 pub use self::{
     certificate::Certificate,
     flaw::Flaw,
-    tls::{Accepted, CA_FILE, CERTIFICATE_FILE, Chain, KEY_FILE, Tls, read_key},
+    pem::{read_key, read_pem},
+    tls::{Accepted, CA_FILE, CERTIFICATE_FILE, Chain, KEY_FILE, Tls},
 };
 
 /// A connection, with or without TLS.

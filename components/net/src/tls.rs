@@ -1,8 +1,7 @@
 //! TLS from a folder of three files, which may change while the process runs (decision 0035).
 
 use std::{
-    fmt, fs, io,
-    os::unix::fs::PermissionsExt,
+    fmt, io,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -33,6 +32,7 @@ use types::{AccessRole, WallTime};
 use crate::{
     Certificate, Flaw, Stream,
     certificate::{decode_all, issuers_expire},
+    pem::{read_key, read_pem},
 };
 
 /// The CAs that the process trusts.
@@ -250,18 +250,6 @@ impl Loaded {
     }
 }
 
-/// Reads a key that only its owner, and at most a group, can read.
-pub fn read_key(path: &Path) -> Result<Vec<u8>, Flaw> {
-    let failed = |error| Flaw::of_file(path, error);
-    if fs::metadata(path).map_err(failed)?.permissions().mode() & 0o027 != 0 {
-        return Err(Flaw::of_file(
-            path,
-            format!("others can read or change this key: run `chmod 600 {}`", path.display()),
-        ));
-    }
-    fs::read(path).map_err(failed)
-}
-
 #[expect(deprecated, reason = "it lacks a post-quantum key exchange: see decision 0035")]
 fn ring() -> Arc<CryptoProvider> {
     // The library chooses P-384 whenever both sides have it, which takes milliseconds even of a resumed handshake.
@@ -270,7 +258,7 @@ fn ring() -> Arc<CryptoProvider> {
 }
 
 fn read_files(folder: &Path) -> Result<[Vec<u8>; 3], Flaw> {
-    let read = |name| fs::read(folder.join(name)).map_err(|error| Flaw::of_file(&folder.join(name), error));
+    let read = |name| read_pem(&folder.join(name)).map(String::into_bytes);
     Ok([read(CA_FILE)?, read(CERTIFICATE_FILE)?, read_key(&folder.join(KEY_FILE))?])
 }
 

@@ -1,8 +1,10 @@
 //! The keys of a store's configuration.
 
+use input::boolean;
+
 use super::{
     Settings,
-    value::{addresses, boolean, count, duration, labels, log_filter, size},
+    value::{count, duration, labels, log_filter, size},
 };
 
 /// A key of the configuration.
@@ -56,21 +58,23 @@ pub(crate) const KEYS: &[Key] = &[
         default: "127.0.0.1:20160",
         range: "host:port",
         doc: "Address on which the store listens; port 0 takes a free port.",
-        set: |settings, text| addresses(text).and_then(one).map(|addr| settings.addr = addr),
+        set: |settings, text| settings.addresses(text).and_then(one).map(|addr| settings.addr = addr),
     },
     Key {
         name: "advertise_addr",
         default: "none",
         range: "host:port",
         doc: "Address at which others reach the store, if it is not `addr`.",
-        set: |settings, text| addresses(text).and_then(one).map(|addr| settings.advertise_addr = Some(addr)),
+        set: |settings, text| {
+            settings.addresses(text).and_then(one).map(|addr| settings.advertise_addr = Some(addr))
+        },
     },
     Key {
         name: "join",
         default: "none",
         range: "host:port, separated by commas",
         doc: "The stores that found the cluster, this one included, or some stores of an existing cluster. Use the same list on all stores.",
-        set: |settings, text| addresses(text).map(|join| settings.join = join),
+        set: |settings, text| settings.addresses(text).map(|join| settings.join = join),
     },
     Key {
         name: "single",
@@ -108,7 +112,7 @@ pub(crate) const KEYS: &[Key] = &[
         default: "text",
         range: "text or json",
         doc: "Format of log lines on standard error.",
-        set: |settings, text| text.parse().map(|format| settings.log_format = format),
+        set: |settings, text| text.trim().to_lowercase().parse().map(|format| settings.log_format = format),
     },
     Key {
         name: "log_filter",

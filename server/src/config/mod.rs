@@ -1,12 +1,13 @@
 //! The configuration of one store. It comes from the command line, the environment, a file and defaults, in this order.
 //! Settings of the cluster are data of the cluster, and are refused here.
 
+mod file;
 mod keys;
 mod value;
 
 use std::{
     collections::BTreeMap,
-    env, fs,
+    env,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -35,6 +36,8 @@ pub(crate) struct Settings {
     pub(crate) drain_timeout: Duration,
     pub(crate) store: store::Config,
     pub(crate) engines: EngineSettings,
+    /// True if an address was given with `https://`.
+    needs_tls: bool,
     /// The values from the command line, the environment and the file, as their texts.
     given: Given,
 }
@@ -82,6 +85,7 @@ impl Default for Settings {
                 kv_memtable_bytes: 64 << 20,
                 open_files_max: 100,
             },
+            needs_tls: false,
             given: Given::new(),
         }
     }
@@ -92,7 +96,7 @@ impl Settings {
     pub(crate) fn load(flags: Vec<(String, String)>, file: Option<&Path>) -> Result<Settings> {
         let mut given = Given::new();
         if let Some(path) = file {
-            for (name, value) in read_file(path)? {
+            for (name, value) in file::read(path)? {
                 let key = find_key(&name).map_err(|failure| at_file(failure, path))?;
                 given.insert(key, (value, Origin::File(path.to_owned())));
             }
@@ -133,6 +137,13 @@ impl Settings {
         })
     }
 
+    /// Parses a list of addresses, and notes whether one of them needs TLS.
+    fn addresses(&mut self, text: &str) -> std::result::Result<Vec<String>, String> {
+        let addresses = input::addresses(text)?;
+        self.needs_tls |= addresses.iter().any(|address| address.needs_tls);
+        Ok(addresses.into_iter().map(|address| address.host_port).collect())
+    }
+
     /// Checks the rules that concern several keys.
     fn check(&self) -> Result<()> {
         let refuse = |text: &str, hint: &str| Err(Failure::new(Code::Usage, text).hint(hint));
@@ -146,6 +157,12 @@ impl Settings {
             return refuse(
                 "both `insecure` and `certs` are given",
                 "a store speaks TLS (--certs) or plaintext (--insecure)",
+            );
+        }
+        if self.needs_tls && self.certs.is_none() {
+            return refuse(
+                "an address begins with https://, and `certs` is not given",
+                "name certificates with --certs, or leave out https://",
             );
         }
         if self.is_single && !self.join.is_empty() {
@@ -200,24 +217,6 @@ fn find_key(name: &str) -> Result<&'static str> {
     })
 }
 
-fn read_file(path: &Path) -> Result<Vec<(String, String)>> {
-    let failed = |error: &(dyn std::error::Error + 'static)| {
-        Failure::new(Code::Usage, format!("read configuration {}", path.display())).because(error)
-    };
-    let text = fs::read_to_string(path).map_err(|error| failed(&error))?;
-    let table: toml::Table = text.parse().map_err(|error: toml::de::Error| failed(&error))?;
-    table
-        .into_iter()
-        .map(|(name, value)| {
-            let text = value::text_of(&value).ok_or_else(|| {
-                Failure::new(Code::Usage, format!("{name} in {} is not one value", path.display()))
-                    .hint("a setting is a text, a number, true or false, or a list of texts")
-            })?;
-            Ok((name, text))
-        })
-        .collect()
-}
-
 fn at_file(failure: Failure, path: &Path) -> Failure {
     let cause = std::io::Error::other(format!("in configuration {}", path.display()));
     failure.because(&cause)
@@ -233,7 +232,7 @@ fn name_of(origin: &Origin) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::fmt::Write;
+    use std::{fmt::Write, fs};
 
     use super::*;
 
@@ -295,6 +294,22 @@ mod tests {
     }
 
     #[test]
+    fn spellings_of_one_configuration_give_the_same_settings() {
+        let meaning = |text: &str| Settings { given: Given::new(), ..load(text).expect("it is well formed") };
+        let plain = "join = 'a:1,b:2'\nmemory_limit = '1536MiB'\nflush_size = '1000000000B'\ndrain_timeout = '90s'\n\
+                     lease_reads = false\nlog_format = 'json'\nlabels = 'rack=7,zone=a'";
+        let other = "\u{feff}join = 'http://a:1/ b:2,'\r\nmemory_limit = '1.5 gi'\nflush_size = 1e9\n\
+                     drain_timeout = '1min 30s'\nlease_reads = 'Off'\nlog_format = 'JSON'\n";
+        for labels in [
+            "labels = { zone = 'a', rack = 7 }",
+            "[labels]\nzone = 'a'\nrack = '7'",
+            "labels = ['zone = a', 'rack=7,']",
+        ] {
+            assert_eq!(meaning(&format!("{other}{labels}")), meaning(plain), "{labels}");
+        }
+    }
+
+    #[test]
     fn mistakes_are_named() {
         let refused = |text: &str| load(text).expect_err("it is refused").to_string();
         assert!(refused("drian_timeout = \"3s\"").contains("did you mean drain_timeout?"));
@@ -302,6 +317,11 @@ mod tests {
         assert!(refused("drain_timeout = \"3 parsecs\"").contains("drain_timeout"));
         assert!(refused("raft_workers = 0").contains("1 to 64"));
         assert!(refused("raft_workers = { a = 1 }").contains("is not one value"));
+        assert!(refused("[labels]\nzone = 'a'\nraft_workers = 2").contains("move it above [labels]"));
+        assert!(refused("labels = { zone = 'a,rack=b' }").contains("has a comma"));
+        assert!(refused("labels = { rack = 1.10 }").contains("in quotes"));
+        assert!(refused("join = 'https://a:1'").contains("`certs` is not given"));
+        assert!(refused("single = true\nraft_workers\u{a0}= 2").contains("U+00A0"));
         assert!(refused("raft_workers = ").contains("read configuration"));
         let rare = "election_timeout = \"500ms\"\nheartbeat_interval = \"200ms\"";
         assert!(refused(rare).contains("more than a third"));
@@ -314,7 +334,8 @@ mod tests {
             "# Configuration\n\n\
              A store takes each key from the first of these that has it: the command line (`--set key=value`, or the key's own\n\
              flag), the environment (`SHEAF_KEY`, and `SHEAF_LISTEN_ADDR` for `addr`), the file that `--config` names (TOML,\n\
-             `key = value`), the default. Settings of the whole cluster are not among them ([operations](operations.md)).\n\n\
+             `key = value`), the default. Settings of the whole cluster are not among them ([operations](operations.md)).\n\
+             [Input](input.md) has the spellings of durations, sizes, booleans, addresses and labels.\n\n\
              | key | default | allowed | meaning |\n| --- | --- | --- | --- |\n",
         );
         for key in KEYS {

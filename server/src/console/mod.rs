@@ -50,7 +50,7 @@ async fn overview(Extracted(console): Extracted<Arc<Console>>) -> Response {
         last.take_if(|(at, _)| at.elapsed() >= SHARED_FOR);
         let (_, answer) = last.get_or_insert_with(|| {
             let answer = ctl::overview(console.state.address.clone(), &console.state.credentials);
-            (Instant::now(), answer.map_err(|failure| failure.to_string()))
+            (Instant::now(), answer.map_err(|failure| input::escaped_lines(&failure.to_string())))
         });
         answer.clone()
     });

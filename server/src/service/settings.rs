@@ -31,6 +31,10 @@ pub(super) async fn checked(
             "only a client has prefixes, and neither they nor the name may be empty",
         ));
     }
+    // A certificate with such a name may exist, and must stay revocable.
+    if rights.role.is_some() && name.contains(input::is_control) {
+        return Err(Status::invalid_argument(format!("the name {name:?} has a control character")));
+    }
     let mut settings = state.access.settings.borrow().clone();
     settings.grants.insert(name, rights);
     // The caller stays an operator, and the change holds only if no other came in between. So one operator always remains.

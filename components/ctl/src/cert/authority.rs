@@ -160,7 +160,7 @@ fn params(name: &str, hosts: Vec<String>, life: Duration) -> Result<CertificateP
 
 fn trusted(folder: &Path) -> Result<String> {
     read(&folder.join(CA_FILE))?;
-    Ok(fs::read_to_string(folder.join(CA_FILE)).context("read the CAs")?)
+    Ok(net::read_pem(&folder.join(CA_FILE)).context("read the CAs")?)
 }
 
 fn ca_files(folder: &Path, cas: &str) -> Vec<(PathBuf, String)> {

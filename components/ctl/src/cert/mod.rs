@@ -115,7 +115,7 @@ pub struct Holder {
     #[arg(value_parser = parse_name)]
     name: String,
     /// The time after which the certificate expires.
-    #[arg(long, value_name = "DURATION", default_value = "365d", value_parser = units::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "365d", value_parser = input::duration)]
     valid_for: Duration,
     /// Replace the holder's certificate and key. Hosts, id and prefixes stay unless new ones are given.
     #[arg(long)]
@@ -145,6 +145,12 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Ca { retire: true, writing, .. } => authority::retire(&writing.folder.dir)?.finish(&writing),
         Verb::Ca { rotate, writing, .. } => authority::create(&writing.folder.dir, rotate)?.finish(&writing),
         Verb::Store { holder, hosts, id } => {
+            let list = hosts.join(",");
+            let hosts: Vec<_> =
+                input::items(&list).flat_map(str::split_whitespace).map(str::to_owned).collect();
+            if hosts.is_empty() && !holder.renew || hosts.concat().contains(input::is_control) {
+                return Err(Failure::new(Code::Usage, format!("{list:?} is no list of hosts")));
+            }
             issue(holder, Certificate { hosts, store_id: id.map(StoreId), ..of(AccessRole::Store)? })
         }
         Verb::Client { holder, prefixes } => issue(holder, with(AccessRole::Client, prefixes)?),

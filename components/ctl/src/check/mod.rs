@@ -130,7 +130,8 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
 /// Returns the settings in which a store differs from most stores, as `key = value`.
 pub(crate) fn differing_settings(status: &ClusterStatusResponse, store_id: u64) -> Vec<String> {
     let is_rare = |(key, value): &(&String, &String)| {
-        let alike = status.vitals.iter().filter(|other| other.configuration.get(*key) == Some(value));
+        let values = status.vitals.iter().filter_map(|other| other.configuration.get(*key));
+        let alike = values.filter(|other| input::is_same(other, value));
         2 * alike.count() <= status.vitals.len() && !OWN_KEYS.contains(&key.as_str())
     };
     let settings = vitals_of(status, store_id).into_iter().flat_map(|vitals| &vitals.configuration);
