@@ -16,6 +16,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use futures::FutureExt;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{
@@ -99,12 +100,9 @@ impl Wires {
                 let ports = Ports { from: from.port(), to };
                 // A failed send means that the cluster has ended.
                 drop(unknown.send(Unknown { ports, begun_by }));
-                let (cut, target, shared) = (cut.clone(), target.clone(), Arc::clone(&shared));
-                tokio::spawn(async move {
-                    let from = known.await.unwrap_or_default();
-                    let cut = Cut { mask: 1 << store | from.map_or(0, |from| 1 << from), cut };
-                    carry(socket, target, cut, from.is_none().then_some(&shared.losses)).await;
-                });
+                let cut = Cut { to: store, from: known.shared(), cut: cut.clone() };
+                let (target, shared) = (target.clone(), Arc::clone(&shared));
+                tokio::spawn(async move { carry(socket, target, cut, &shared.losses).await });
             }
         });
         let wire = Wire { process, accepting };
@@ -131,9 +129,8 @@ impl Wires {
 }
 
 /// Determines the owners of connections. The system lists them only together with all other connections of the machine,
-/// which takes milliseconds, and ten times as long on a busy machine. So one query serves all connections that have
-/// arrived in the meantime, on a thread of its own. When the tasks that carry data made a query for each connection,
-/// the stores on a busy machine lost all their connections and could not open new ones.
+/// which can take longer than a store waits for a new connection. So one query serves all connections that have arrived
+/// in the meantime, on a thread of its own, and a connection waits for it only while there is a fault.
 async fn identify(shared: Arc<Shared>, mut asked: mpsc::UnboundedReceiver<Unknown>) {
     let mut round = Vec::new();
     while asked.recv_many(&mut round, CONNECTIONS_MAX).await > 0 {
@@ -200,35 +197,51 @@ fn inodes(wanted: &[Ports]) -> BTreeMap<String, Ports> {
 /// The state of one connection: cut or not.
 #[derive(Clone)]
 struct Cut {
-    mask: u64,
+    to: usize,
+    /// The store that has opened the connection, if any has.
+    from: futures::future::Shared<oneshot::Receiver<Option<usize>>>,
     cut: watch::Receiver<u64>,
 }
 
 impl Cut {
+    async fn opener(&self) -> Option<usize> {
+        self.from.clone().await.unwrap_or_default()
+    }
+
+    /// Returns the bits of the stores at both ends.
+    async fn mask(&self) -> u64 {
+        1 << self.to | self.opener().await.map_or(0, |from| 1 << from)
+    }
+
     /// Waits until the connection is not cut.
     async fn mended(&mut self) {
-        // An error means that the cluster has ended.
-        drop(self.cut.wait_for(|cut| cut & self.mask == 0).await);
+        if *self.cut.borrow() != 0 {
+            let mask = self.mask().await;
+            // An error means that the cluster has ended.
+            drop(self.cut.wait_for(|cut| cut & mask == 0).await);
+        }
     }
 
     /// Waits until the connection is cut.
     async fn happens(&mut self) {
-        if self.cut.wait_for(|cut| cut & self.mask != 0).await.is_err() {
+        let mask = self.mask().await;
+        if self.cut.wait_for(|cut| cut & mask != 0).await.is_err() {
             std::future::pending::<()>().await;
         }
     }
 }
 
 impl Losses {
-    /// Returns whether the next answer is lost.
-    fn happens(&self) -> bool {
+    /// Returns whether the next answer on a connection is lost. Only clients lose answers.
+    async fn happens(&self, cut: &Cut) -> bool {
         self.is_on.load(Ordering::Relaxed)
+            && cut.opener().await.is_none()
             && self.answer_count.fetch_add(1, Ordering::Relaxed) % ANSWERS_PER_LOSS == ANSWERS_PER_LOSS - 1
     }
 }
 
 /// Carries one connection from its beginning to its end. Answers to a client may be lost.
-async fn carry(socket: TcpStream, target: String, mut cut: Cut, losses: Option<&Losses>) {
+async fn carry(socket: TcpStream, target: String, mut cut: Cut, losses: &Losses) {
     cut.mended().await;
     // No process listens on the target, so the new connection ends.
     let Ok(onward) = TcpStream::connect(target).await else { return };
@@ -239,7 +252,7 @@ async fn carry(socket: TcpStream, target: String, mut cut: Cut, losses: Option<&
     let (to_reader, to_writer) = onward.into_split();
     tokio::select! {
         () = pump(from_reader, to_writer, cut.clone(), None) => {}
-        () = pump(to_reader, from_writer, cut, losses) => {}
+        () = pump(to_reader, from_writer, cut, Some(losses)) => {}
     }
 }
 
@@ -255,7 +268,9 @@ async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut cut: Cut, los
             count = from.read(&mut buffer) => count,
         };
         cut.mended().await;
-        if losses.is_some_and(Losses::happens) {
+        if let Some(losses) = losses
+            && losses.happens(&cut).await
+        {
             return;
         }
         match count {
