@@ -29,6 +29,7 @@ fn version_of_put(cluster: &mut Cluster, key: &str) -> Option<ClusterVersion> {
 fn a_leader_writes_its_own_version_and_followers_take_any_that_they_know() {
     let [first, second, _] = STORES;
     let mut cluster = Cluster::with_stores(3);
+    cluster.grow_to_three_voters();
     assert_eq!(version_of_put(&mut cluster, "a"), Some(ClusterVersion::FIRST));
 
     cluster.store(first).raise_version(ClusterVersion::LATEST);
