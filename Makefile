@@ -57,7 +57,7 @@ compile:                      ## the binary and the tests, in the dev profile
 	cargo test --quiet $(ALL) --no-run --test processes
 
 unit:                         ## every crate, the layout and the simulator
-	cargo test --quiet $(ALL) --tests
+	cargo test --quiet $(ALL) --tests --no-fail-fast
 	cargo test --quiet $(ALL) --doc
 
 mixed:                        ## our Raft core and another implementation in one cluster
