@@ -307,3 +307,14 @@ async fn a_checksum_may_take_longer_than_other_calls() {
     let client = connect(&cluster, RetryPolicy { call_timeout, ..RetryPolicy::default() }).await;
     client.checksum(KeyRange::ALL).await.expect("a slow store is not a silent one");
 }
+
+/// The first value fills a call by itself, and the store refuses the first call once.
+#[tokio::test]
+async fn the_last_value_of_a_repeated_key_wins() {
+    let cluster = Cluster::start(1, &[""]).await;
+    let client = connect(&cluster, RetryPolicy::default()).await;
+    cluster.state().faults.push_back(Fault::Busy(1));
+    let pairs = [("k", Bytes::from(vec![b'1'; client::limits::BATCH_BYTES_MAX])), ("k", Bytes::from("last"))];
+    client.batch_put(pairs).await.expect("the fake cluster answers");
+    assert_eq!(cluster.state().pairs[&b"k"[..]].len(), "last".len());
+}

@@ -76,14 +76,19 @@ impl Work {
         !matches!(self, Work::CompareAndSwap(_))
     }
 
-    /// Sorts the keys, so that they can be divided into regions. Pairs with the same key keep their order.
+    /// Sorts the keys, so that they can be divided into regions. Of pairs with the same key only the last stays: a cut
+    /// between them would make two calls, which may take effect in any order.
     pub(super) fn sort(&mut self) {
         match self {
             Work::BatchGet { keys } | Work::BatchDelete { keys } => {
                 keys.sort_unstable();
                 keys.dedup();
             }
-            Work::BatchPut { pairs } => pairs.sort_by(|left, right| left.key.cmp(&right.key)),
+            Work::BatchPut { pairs } => {
+                pairs.reverse();
+                pairs.sort_by(|left, right| left.key.cmp(&right.key));
+                pairs.dedup_by(|earlier, later| earlier.key == later.key);
+            }
             Work::Get { .. }
             | Work::Scan(_)
             | Work::KeyTtl { .. }
