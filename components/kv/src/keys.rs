@@ -6,6 +6,7 @@
 //! | key | bytes | value |
 //! | --- | --- | --- |
 //! | session row | `63` region:8 client:8 sequence:8 | a region's: what it knows of a client's session, see [`crate::session`] |
+//! | absorbed region | `6c` `61` region:8 | the store's: the ranges that the region had before a neighbour absorbed it |
 //! | lifecycle mark | `6c` `6d` sequence:8 | the store's: the record with this sequence has taken effect (decision 0018) |
 //! | tombstone | `6c` `74` region:8 peer:8 | the store's: this peer was destroyed on this store and never returns |
 //! | apply state | `72` region:8 `61` | the store's: the position up to which the region's log is applied |
@@ -31,6 +32,7 @@ const KIND_SYSTEM: u8 = b's';
 /// Clients' pairs.
 const KIND_USER: u8 = b'u';
 
+const ROW_ABSORBED: u8 = b'a';
 const ROW_LIFECYCLE_MARK: u8 = b'm';
 const ROW_TOMBSTONE: u8 = b't';
 const ROW_APPLY_STATE: u8 = b'a';
@@ -50,6 +52,7 @@ const SESSION_LEN: usize = 25;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Key<'a> {
     Session(RegionId, SessionRow),
+    Absorbed(RegionId),
     /// The mark of the lifecycle record with this sequence.
     LifecycleMark(u64),
     Tombstone(RegionId, PeerId),
@@ -107,13 +110,16 @@ pub fn merge_key(region_id: RegionId) -> [u8; FIXED_LEN] {
     region_row(region_id, ROW_MERGE)
 }
 
+/// Returns the key of the row with the past ranges of a region that a neighbour has absorbed.
+#[must_use]
+pub fn absorbed_key(region_id: RegionId) -> [u8; FIXED_LEN] {
+    local_row(ROW_ABSORBED, region_id.0)
+}
+
 /// Returns the key of the mark of a lifecycle record.
 #[must_use]
 pub fn lifecycle_mark_key(sequence: u64) -> [u8; FIXED_LEN] {
-    let mut key = [0; FIXED_LEN];
-    key[..2].copy_from_slice(&[KIND_LOCAL, ROW_LIFECYCLE_MARK]);
-    key[2..].copy_from_slice(&sequence.to_be_bytes());
-    key
+    local_row(ROW_LIFECYCLE_MARK, sequence)
 }
 
 /// Returns the key of the tombstone of a peer that was destroyed on this store.
@@ -217,6 +223,7 @@ pub fn parse(key: &[u8]) -> Option<Key<'_>> {
             Some(Key::Session(RegionId(number(region_id)?), row))
         }
         KIND_LOCAL => match body.split_first()? {
+            (&ROW_ABSORBED, region_id) => Some(Key::Absorbed(RegionId(number(region_id)?))),
             (&ROW_LIFECYCLE_MARK, sequence) => Some(Key::LifecycleMark(number(sequence)?)),
             (&ROW_TOMBSTONE, ids) => {
                 let (region_id, peer_id) = ids.split_at_checked(8)?;
@@ -250,6 +257,13 @@ pub fn parse_user(key: &[u8]) -> Option<&[u8]> {
 #[must_use]
 pub fn parse_system(key: &[u8]) -> Option<&[u8]> {
     key.strip_prefix(&[KIND_SYSTEM])
+}
+
+fn local_row(row: u8, number: u64) -> [u8; FIXED_LEN] {
+    let mut key = [0; FIXED_LEN];
+    key[..2].copy_from_slice(&[KIND_LOCAL, row]);
+    key[2..].copy_from_slice(&number.to_be_bytes());
+    key
 }
 
 fn region_row(region_id: RegionId, row: u8) -> [u8; FIXED_LEN] {
@@ -301,6 +315,7 @@ mod tests {
         assert_eq!(parse(&apply_state_key(RegionId(u64::MAX))), Some(Key::ApplyState(RegionId(u64::MAX))));
         assert_eq!(parse(&merge_key(RegionId(7))), Some(Key::Merge(RegionId(7))));
         assert_eq!(parse(&region_state_key(RegionId(7))), Some(Key::RegionState(RegionId(7))));
+        assert_eq!(parse(&absorbed_key(RegionId(7))), Some(Key::Absorbed(RegionId(7))));
         assert_eq!(parse(&lifecycle_mark_key(9)), Some(Key::LifecycleMark(9)));
         let tombstone = tombstone_key(RegionId(7), PeerId(u64::MAX));
         assert_eq!(parse(&tombstone), Some(Key::Tombstone(RegionId(7), PeerId(u64::MAX))));

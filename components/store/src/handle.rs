@@ -8,12 +8,12 @@ use std::{
 use actor::{Clock, Now};
 use engine::{KvEngine, LogEngine, StoreIdent};
 use raft::MessageBody;
-use types::{Entry, EntryKind, Instant, KeyRange, Outcome, Query, Region, RegionId, StoreId};
+use types::{Entry, EntryKind, Instant, Outcome, Query, Region, RegionId, StoreId};
 
 use crate::{
     Error, LeaderPreference, Stages, StoreCondition,
     admin::{AdminRequest, Compaction, SplitKeys},
-    codec::{self, RegionRow},
+    codec,
     fence::Fence,
     ledger::{Account, Ledger},
     limits::PROPOSAL_OVERHEAD_BYTES,
@@ -290,22 +290,6 @@ impl Store {
     #[must_use]
     pub fn find_region(&self, key: &[u8]) -> Option<Arc<Region>> {
         self.inner.meta.find(key).and_then(|id| self.inner.views.find(id)).and_then(|view| view.region())
-    }
-
-    /// Returns the keys that a region with a peer here had at a version of its epoch; `None` if this peer does not know
-    /// them. It reads the engine.
-    #[must_use]
-    pub fn range_at(&self, region_id: RegionId, version: u64) -> Option<KeyRange> {
-        let row = RegionRow::read(region_id, |key| self.inner.kv.get(key));
-        let row = row.inspect_err(
-            |error| tracing::error!(region = region_id.0, %error, "cannot read the region's row"),
-        );
-        let RegionRow { region, last_split } = row.ok()??;
-        if region.epoch.version == version {
-            return Some(region.range);
-        }
-        let past = last_split?.past_ends.into_iter().find(|past| past.version == version)?;
-        Some(KeyRange { start_key: region.range.start_key, end_key: past.end_key })
     }
 
     /// Returns a region with a peer here.

@@ -40,6 +40,7 @@ mod meta;
 mod open;
 mod operation;
 mod outbox;
+mod past_ranges;
 pub mod past_scan;
 mod peer;
 mod ports;

@@ -1,9 +1,9 @@
 //! Scans of regions as they were.
 //!
-//! Clients know regions as they were a while ago. Most clients learn from a region error how a region has changed; some take the
-//! error for an answer without pairs. So a store answers a scan that it would refuse for an old epoch, if it has peers of every
-//! region that holds the keys now. The answer covers exactly the keys that the region had when the client learnt of it, because
-//! the client goes on behind them. Each part is a linearizable read of its own region.
+//! Clients know regions as they were a while ago. Most clients learn from a region error how a region has changed; one takes the
+//! error for an answer without pairs (decision 0012). For that client a store answers a scan that it would refuse after a split
+//! or a merge, if it has peers of every region that holds the keys now. The answer covers exactly the keys that the region had when
+//! the client learnt of it, because the client goes on behind them. Each part is a linearizable read of its own region.
 //!
 //! [`PastScan`] decides; it does not read. The caller carries out each [`Action`] and reports its [`Event`].
 
@@ -78,8 +78,7 @@ impl PastScan {
     /// Begins when the store has refused a scan. Returns the refusal if the scan cannot be answered in another way.
     pub fn new(now: Instant, context: &RequestContext, scan: Scan, refusal: Error) -> Result<PastScan> {
         let version = context.epoch.map(|epoch| epoch.version);
-        let is_passing = matches!(refusal, Error::EpochNotMatch { .. } | Error::NotLeader { .. });
-        let Some(version) = version.filter(|_| is_passing) else { return Err(refusal) };
+        let Some(version) = version.filter(|_| is_passing(&refusal)) else { return Err(refusal) };
         Ok(PastScan {
             scan,
             region_id: context.region_id,
@@ -102,13 +101,7 @@ impl PastScan {
                 self.pairs.extend(pairs);
                 if self.bytes > ANSWER_BYTES_MAX { self.refuse() } else { self.read() }
             }
-            Event::Read(Err(
-                Error::EpochNotMatch { .. }
-                | Error::NotLeader { .. }
-                | Error::ReadIndexNotReady(_)
-                | Error::NotInitialized(_)
-                | Error::RegionNotFound(_),
-            )) => self.try_again(now),
+            Event::Read(Err(error)) if is_passing(&error) => self.try_again(now),
             Event::Read(Ok(_) | Err(_)) => self.refuse(),
         }
     }
@@ -139,7 +132,8 @@ impl PastScan {
             return if is_behind { self.try_again(now) } else { self.refuse() };
         };
         let Some(mut parts) = parts_of(self.scan.range.intersection(&range), past.regions) else {
-            return self.refuse();
+            // Keys that pass from one region to another may be found in neither.
+            return self.try_again(now);
         };
         // The next part is taken from the end.
         if !self.scan.is_reverse {
@@ -181,6 +175,19 @@ impl ReadRequest {
         };
         ReadRequest { context, query: Query::Scan(part), responder }
     }
+}
+
+/// Returns whether a refusal concerns only the region or its peer, so that this store may still be able to read the keys.
+fn is_passing(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::EpochNotMatch { .. }
+            | Error::NotLeader { .. }
+            | Error::PeerMismatch { .. }
+            | Error::ReadIndexNotReady(_)
+            | Error::NotInitialized(_)
+            | Error::RegionNotFound(_)
+    )
 }
 
 /// Returns the parts of a range, in key order. `None` if the regions do not hold all of its keys.
@@ -319,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_is_refused_as_before_where_keys_are_elsewhere() {
+    fn a_scan_is_refused_where_keys_are_elsewhere() {
         let scan = Scan { range: KeyRange::ALL, limit: 10, is_key_only: false, is_reverse: false };
         let refusal = Error::NotLeader { region_id: RegionId(2), leader: None };
         let refused = Action::Finish(Err(refusal.clone()));
@@ -327,9 +334,10 @@ mod tests {
         let with_gap = [KeyRange::new("", "c"), KeyRange::new("d", "")];
         let regions: Vec<_> = with_gap.into_iter().map(|range| Arc::new(region(range))).collect();
         let past = Past { range: Some(KeyRange::ALL), version: Some(2), regions };
-        assert_eq!(past_scan.on(Instant::ZERO, Event::Looked(past.clone())), refused);
+        assert_eq!(past_scan.on(Instant::ZERO, Event::Looked(past.clone())), Action::Wait(PAUSE));
+        assert_eq!(past_scan.on(Instant::ZERO + PATIENCE, Event::Looked(past.clone())), refused);
         let without_end = Past { regions: past.regions[..1].to_vec(), ..past };
-        assert_eq!(past_scan.on(Instant::ZERO, Event::Looked(without_end)), refused);
+        assert_eq!(past_scan.on(Instant::ZERO + PATIENCE, Event::Looked(without_end)), refused);
         // This store has not applied the split that the client knows, and then never does.
         let behind = Past { version: Some(0), ..Past::default() };
         assert_eq!(past_scan.on(Instant::ZERO, Event::Looked(behind.clone())), Action::Wait(PAUSE));

@@ -17,6 +17,8 @@ pub struct ClusterVersion(pub u32);
 pub enum Feature {
     /// The local row in which a store keeps the active version.
     VersionRow,
+    /// The local row in which a store keeps the ranges of a region that a neighbour has absorbed.
+    AbsorbedRow,
 }
 
 impl Feature {
@@ -24,7 +26,7 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> ClusterVersion {
         match self {
-            Feature::VersionRow => ClusterVersion(2),
+            Feature::VersionRow | Feature::AbsorbedRow => ClusterVersion(2),
         }
     }
 }

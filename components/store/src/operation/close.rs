@@ -20,6 +20,7 @@ use super::{MergeStage, OperationMail, ReachedCommand, SnapshotStage, replay::de
 use crate::{
     Error,
     apply::{ApplyMail, ApplyWorker},
+    past_ranges,
     peer::{Peer, RoundOutput},
     round::RaftWorker,
     shared::Shared,
@@ -128,6 +129,10 @@ impl ApplyWorker {
             for read in applier.take_waiting().into_values().flatten() {
                 read.request.responder.reply(Err(Error::ReadIndexNotReady(region_id)));
             }
+        }
+        let kept = past_ranges::keep(&*self.shared.kv, self.shared.version.get(), region_id);
+        if self.shared.or_fatal("keep the ranges of an absorbed region", kept).is_none() {
+            return;
         }
         self.shared.router.send_operation(closed_by, OperationMail::Closed { closed: region_id });
     }

@@ -13,6 +13,7 @@ use crate::{
     apply::catch_up,
     codec::{self, ApplyState},
     limits::{PAST_ENDS_BYTES_MAX, PAST_ENDS_MAX},
+    past_ranges, version,
 };
 
 /// Repeats the records whose effects the flushed data lacks, in order. It needs no quorum.
@@ -36,6 +37,12 @@ pub(crate) fn replay(
         }
         if let LifecycleChange::Merge { source, frozen, .. } = &record.change {
             apply_up_to(source.region_id, frozen.index)?;
+            past_ranges::keep(kv, version::saved(log)?, source.region_id)?;
+        }
+        if let LifecycleChange::Snapshot { ended, .. } = &record.change {
+            ended
+                .iter()
+                .try_for_each(|ended| past_ranges::keep(kv, version::saved(log)?, ended.region_id))?;
         }
         snapshot::check_files(kv, &record.change)?;
         write_record(kv, cluster_id, record)?;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use store::{AdminAction, Error, StoreMessage};
-use types::{Epoch, Goal, KeyRange, Outcome, RegionId, StoreId};
+use types::{ClusterVersion, Epoch, Goal, KeyRange, Outcome, RegionId, StoreId};
 
 use crate::{
     CHILD, FIRST,
@@ -325,4 +325,37 @@ fn a_source_is_split_or_merged_but_not_both() {
         let count = if is_merged { 1 } else { 3 };
         assert!(STORES.iter().all(|store| cluster.ranges(*store).len() == count), "after {delay} ms");
     }
+}
+
+/// Merges two regions at a cluster version. Returns the version of the epoch that the absorbed one had.
+fn merged_at(cluster_version: ClusterVersion) -> (Cluster, u64) {
+    let mut cluster = two_regions(FIRST);
+    for store in STORES {
+        cluster.store(store).raise_version(cluster_version);
+    }
+    cluster.settle();
+    let version = cluster.region(FIRST).epoch.version;
+    assert_eq!(merge(&mut cluster, 8), Ok(()));
+    (cluster, version)
+}
+
+#[test]
+fn the_range_of_an_absorbed_region_outlasts_a_loss_of_power() {
+    for before_loss in [Duration::ZERO, Duration::from_secs(5)] {
+        let (mut cluster, version) = merged_at(ClusterVersion::LATEST);
+        cluster.advance(before_loss);
+        cluster.lose_power(&STORES, &STORES);
+        cluster.advance(Duration::from_secs(5));
+        for store in STORES {
+            assert!(cluster.picture(store, CHILD).is_none());
+            assert_eq!(cluster.store(store).range_at(CHILD, version), Some(KeyRange::new("m", "")));
+            assert_eq!(cluster.store(store).range_at(CHILD, version + 1), None);
+        }
+    }
+}
+
+#[test]
+fn the_first_cluster_version_has_no_row_for_an_absorbed_region() {
+    let (cluster, version) = merged_at(ClusterVersion::FIRST);
+    assert_eq!(cluster.store(FIRST).range_at(CHILD, version), None);
 }
