@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, env, error::Error, fmt::Write as _, fs, path::P
 
 use heck::{ToSnakeCase, ToUpperCamelCase};
 use prost_build::{Config, Service, ServiceGenerator};
-use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
+use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, prost::Message as _};
 
 const FILES: [&str; 16] = [
     "vocabulary.proto",
@@ -36,6 +36,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let pool = DescriptorPool::from_file_descriptor_set(files.clone())?;
     fs::write(Path::new(&env::var("OUT_DIR")?).join("sizes.rs"), sizes(&pool)?)?;
     fs::write(Path::new(&env::var("OUT_DIR")?).join("interface.txt"), interface(&pool)?)?;
+    let mut bare = files.clone();
+    bare.file.iter_mut().for_each(|file| file.source_code_info = None);
+    fs::write(Path::new(&env::var("OUT_DIR")?).join("descriptors.bin"), bare.encode_to_vec())?;
     let mut config = Config::new();
     if env::var_os("CARGO_FEATURE_GRPC").is_some() {
         config.service_generator(Box::new(Services));

@@ -16,6 +16,7 @@ use crate::{
     fields::{Value, next_field, take_number},
     size::{self, Excessive, Grows, REQUEST_ITEMS_BYTES_MAX, SMALL_REQUEST_BYTES},
     tikvpb::{BatchCommandsResponse, batch_commands_request::Request, batch_commands_response::Response},
+    trim::DROPPED_FIELD,
 };
 
 /// The most requests in one message: more would not fit into memory once they are decoded.
@@ -30,6 +31,15 @@ pub struct Requests {
     message: Bytes,
     /// The id of each request, and its place in the message.
     places: Vec<(u64, Range<usize>)>,
+    dropped: Vec<(u64, Dropped)>,
+}
+
+/// The remains of a request that a [`crate::trim::Trimmer`] has dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Dropped {
+    /// Its method. The region is unknown.
+    pub head: Head,
+    pub size_bytes: u64,
 }
 
 /// The reason why a message is no `BatchCommandsRequest`.
@@ -67,7 +77,7 @@ impl Requests {
             (items.len() < REQUESTS_MAX).then(|| items.push(item)).ok_or(Excessive)
         }
         let (mut places, mut ids) = (Vec::with_capacity(REQUESTS_USUAL), Vec::with_capacity(REQUESTS_USUAL));
-        let mut rest = &message[..];
+        let (mut rest, mut dropped) = (&message[..], Vec::new());
         while !rest.is_empty() {
             match next_field(&mut rest).ok_or(Unreadable::Malformed)? {
                 (1, Value::Bytes(request)) => {
@@ -80,6 +90,11 @@ impl Requests {
                         push(&mut ids, take_number(&mut packed).ok_or(Unreadable::Malformed)?)?;
                     }
                 }
+                (DROPPED_FIELD, Value::Bytes(remains)) => {
+                    // The empty place pairs it with its id. No request begins at zero.
+                    push(&mut places, 0..0)?;
+                    dropped.push(Dropped::parse(remains).ok_or(Unreadable::Malformed)?);
+                }
                 (0..=2, _) => return Err(Unreadable::Malformed),
                 (3.., _) => {}
             }
@@ -87,12 +102,20 @@ impl Requests {
         if places.len() != ids.len() {
             return Err(Unreadable::Unpaired { request_count: places.len(), id_count: ids.len() });
         }
-        Ok(Requests { message, places: ids.into_iter().zip(places).collect() })
+        let mut places: Vec<_> = ids.into_iter().zip(places).collect();
+        let paired = dropped.into_iter().zip(places.extract_if(.., |(_, place)| place.start == 0));
+        let dropped = paired.map(|(dropped, (id, _))| (id, dropped)).collect();
+        Ok(Requests { message, places, dropped })
     }
 
     #[must_use]
     pub fn count(&self) -> usize {
-        self.places.len()
+        self.places.len() + self.dropped.len()
+    }
+
+    /// Removes the requests that were dropped on arrival, and returns each behind its id.
+    pub fn take_dropped(&mut self) -> Vec<(u64, Dropped)> {
+        std::mem::take(&mut self.dropped)
     }
 
     /// Returns the head of the first request.
@@ -126,6 +149,17 @@ impl Requests {
 
     fn encoded(&self) -> impl Iterator<Item = &[u8]> {
         self.places.iter().map(|(_, place)| &self.message[place.clone()])
+    }
+}
+
+impl Dropped {
+    fn parse(mut remains: &[u8]) -> Option<Dropped> {
+        let method =
+            u32::try_from(take_number(&mut remains)?).ok().filter(|it| (MIN_TAG..=MAX_TAG).contains(it))?;
+        Some(Dropped {
+            head: Head { method, region_id: RegionId(0) },
+            size_bytes: take_number(&mut remains)?,
+        })
     }
 }
 

@@ -19,6 +19,7 @@ pub mod convert;
 mod fields;
 mod generated;
 pub mod size;
+pub mod trim;
 
 pub use generated::{
     errorpb,
@@ -32,6 +33,9 @@ pub use generated::{
 };
 
 pub use prost::Message;
+
+/// The .proto files as an encoded `FileDescriptorSet`, for gRPC's reflection.
+pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 /// The metadata key with which a store tells a client that its writes must carry no session.
 pub const NO_SESSIONS: &str = "sheaf-no-sessions";

@@ -86,8 +86,10 @@ fn methods_have_the_names_that_clients_call() {
         Pd, get_cluster_info => "/pdpb.PD/GetClusterInfo";
         Pd, split_regions => "/pdpb.PD/SplitRegions";
         Pd, scatter_region => "/pdpb.PD/ScatterRegion";
+        Pd, split_and_scatter_regions => "/pdpb.PD/SplitAndScatterRegions";
         Pd, get_operator => "/pdpb.PD/GetOperator";
         Keyspace, load_keyspace => "/keyspacepb.Keyspace/LoadKeyspace";
+        Keyspace, get_all_keyspaces => "/keyspacepb.Keyspace/GetAllKeyspaces";
         MetaStorage, get => "/meta_storagepb.MetaStorage/Get";
         Health, check => "/grpc.health.v1.Health/Check";
         Health, watch => "/grpc.health.v1.Health/Watch";

@@ -4,13 +4,18 @@
 /// several of them.
 pub const KEY_BYTES_MAX: usize = 8 << 10;
 
+/// The longest key as it is stored, in bytes. With keyspaces a key has four more bytes, and its memcomparable form takes
+/// nine bytes for each eight.
+pub const STORED_KEY_BYTES_MAX: usize = ((KEY_BYTES_MAX + 4) / 8 + 1) * 9;
+
 /// The largest command, in bytes. It has room for the largest value that a stock client writes (4 MiB), and does not
 /// delay its region for long.
 pub const COMMAND_BYTES_MAX: usize = 6 << 20;
 
 /// The largest answer, in bytes. An answer is whole or refused, never cut short: a client that gets fewer pairs than it
-/// asked for takes that for the end of the region. The limit equals that of a request to the server.
-pub const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// asked for takes that for the end of the region. Java's client sends no end key, and so asks for the rest of a region
+/// whatever its user wants. A whole region of the default size, 96 MiB, therefore fits.
+pub const ANSWER_BYTES_MAX: usize = 128 << 20;
 
 /// The bytes after which a page of placement's rows ends. The last row may exceed them, so that every row fits. One
 /// page holds tens of thousands of regions, and the read worker is free for others after some milliseconds.

@@ -70,6 +70,11 @@ impl Caller {
         !self.ranges.is_empty()
     }
 
+    /// Returns the keys that the caller may use. Empty: all keys.
+    pub(crate) fn ranges(&self) -> &[KeyRange] {
+        &self.ranges
+    }
+
     /// Returns when the caller would get other rights on a new connection.
     pub(crate) async fn rights_changed(&self) {
         let mut settings = self.access.settings.subscribe();

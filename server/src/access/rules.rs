@@ -29,8 +29,8 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     (TIKV, &["BatchCommands", "Raw*"], USE),
     (TIKV, &["SplitRegion"], OPERATE),
     (PD, &["Get*", "Tso", "ScanRegions", "BatchScanRegions", "QueryRegion"], USE),
-    (PD, &["SplitRegions", "ScatterRegion"], OPERATE),
-    ("/keyspacepb.Keyspace/", &["LoadKeyspace"], USE),
+    (PD, &["SplitRegions", "ScatterRegion", "SplitAndScatterRegions"], OPERATE),
+    ("/keyspacepb.Keyspace/", &["LoadKeyspace", "GetAllKeyspaces"], USE),
     ("/meta_storagepb.MetaStorage/", &["Get"], USE),
     ("/sheaf.raft.v1.StoreTransport/", &["Hello", "Lane"], Rule::For(&[Store])),
     (ADMIN, &["ClusterStatus", "ListStores", "ListRegions", "ListOperations"], LOOK),
@@ -55,6 +55,11 @@ const RULES: &[(&str, &[&str], Rule)] = &[
 ];
 
 impl Rule {
+    /// Returns whether a store has a gRPC service with this full name.
+    pub(crate) fn has_service(name: &str) -> bool {
+        name.contains('.') && RULES.iter().any(|(service, ..)| service.trim_matches('/') == name)
+    }
+
     pub(crate) fn of(path: &str) -> Option<Rule> {
         RULES.iter().find_map(|(service, methods, rule)| {
             let called = path.strip_prefix(service)?;

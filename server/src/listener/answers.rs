@@ -20,7 +20,7 @@ use http::HeaderMap;
 use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
 use store::Account;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::memory::{ConnectionMemory, HeldBytes};
 
@@ -181,7 +181,10 @@ impl HttpBody for LeavingBody {
         let bytes = match frame.into_data() {
             Ok(bytes) if !bytes.is_empty() => bytes,
             Ok(empty) => return Poll::Ready(Some(Ok(Frame::data(empty)))),
-            Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
+            Err(mut trailers) => {
+                trailers.trailers_mut().into_iter().for_each(correct_status);
+                return Poll::Ready(Some(Ok(trailers)));
+            }
         };
         match this.hold(bytes) {
             Some(bytes) => {
@@ -205,6 +208,15 @@ impl HttpBody for LeavingBody {
     fn size_hint(&self) -> SizeHint {
         // The server asks only before the first frame, for the header with the length.
         self.body.size_hint()
+    }
+}
+
+/// Gives a message that is too large the code that gRPC prescribes. tonic says `OUT_OF_RANGE`, which no service of ours does.
+pub(super) fn correct_status(headers: &mut HeaderMap) {
+    if let Some(code) = headers.get_mut(Status::GRPC_STATUS)
+        && Code::from_bytes(code.as_bytes()) == Code::OutOfRange
+    {
+        *code = (Code::ResourceExhausted as i32).into();
     }
 }
 

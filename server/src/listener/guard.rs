@@ -26,7 +26,7 @@ use tonic::Status;
 use tower::Service;
 
 use super::{
-    answers::{Admitted, LeavingBody, Unread},
+    answers::{Admitted, LeavingBody, Unread, correct_status},
     connections::{Asker, Connection},
     memory::ConnectionMemory,
     requests::{ArrivingBody, Messages},
@@ -161,6 +161,7 @@ where
         answering
             .map(move |answer| {
                 answer.map(|mut response: Response| {
+                    correct_status(response.headers_mut());
                     if let Some(change) = change {
                         change.end(
                             Status::from_header_map(response.headers())

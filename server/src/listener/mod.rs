@@ -152,7 +152,11 @@ async fn serve_connection(
         .max_send_buf_size(SEND_BUFFER_BYTES)
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT);
-    if !caller.is_welcome() {
+    if caller.is_welcome() {
+        // Calls that time out during a pause of the store arrive together with their cancellation. The default closes the
+        // connection after 20 of them, and so fails the calls that still wait.
+        builder.http2().max_pending_accept_reset_streams(STREAMS_MAX as usize);
+    } else {
         builder
             .http2()
             .max_concurrent_streams(STRANGER_STREAMS_MAX)

@@ -19,7 +19,7 @@ use std::{
 use futures::{Stream, future::BoxFuture};
 use metrics::{Counter, Gauge, counter, gauge};
 use proto::{
-    batch::{Answers, Head, Requests},
+    batch::{Answers, Dropped, Head, Requests},
     kvrpcpb::{GetHealthFeedbackResponse, HealthFeedback},
     tikvpb::{
         BatchCommandsEmptyRequest, BatchCommandsEmptyResponse, BatchCommandsResponse,
@@ -31,12 +31,13 @@ use store::{Proposal, ReadRequest, Responder, Store};
 use telemetry::names;
 use tokio::time::sleep;
 use tonic::{Status, Streaming};
+use transport::REQUEST_BYTES_MAX;
 use types::Token;
 
 use super::{
     calls::{Read, Response, Write, answer_bytes, answered, no_room, wants_token, written},
     gate::Gate,
-    limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, REQUESTS_PER_TURN},
+    limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, NO_ROOM_RETRY_AFTER, REQUESTS_PER_TURN},
     region_error::Refusal,
     sink::{Batch, Sink},
 };
@@ -205,7 +206,7 @@ impl BatchStream {
     }
 
     /// Hands the requests of a message to the store, or holds the message until there is room for its answers.
-    fn accept(&mut self, batch: Requests) {
+    fn accept(&mut self, mut batch: Requests) {
         self.gate.is_modest = self.sink.is_modest_with(batch.count());
         if !self.sink.expect(batch.count()) {
             if self.sink.waiting() > 0 {
@@ -218,6 +219,9 @@ impl BatchStream {
         }
         let mut work =
             Work { arrived: Instant::now(), proposals: Vec::new(), reads: Vec::new(), counts: Vec::new() };
+        for (id, dropped) in batch.take_dropped() {
+            self.on_dropped(id, dropped, &mut work);
+        }
         for (id, request) in batch.decode() {
             match request {
                 Ok(request) => self.on_request(id, request.cmd, &mut work),
@@ -236,6 +240,17 @@ impl BatchStream {
         if !work.reads.is_empty() {
             self.store.read(work.reads);
         }
+    }
+
+    /// Returns the response to a request that was dropped when its message arrived.
+    fn refuse_dropped<R: Response>(&self, Dropped { head, size_bytes }: Dropped) -> R {
+        let refusal = if size_bytes > REQUEST_BYTES_MAX as u64 {
+            Refusal::text(format!("the request has {size_bytes} bytes, and {REQUEST_BYTES_MAX} are allowed"))
+        } else {
+            let reason = "the store has no room for all requests of the message";
+            Refusal::of(store::Error::Busy { reason, retry_after: NO_ROOM_RETRY_AFTER }, head.region_id)
+        };
+        R::refused(self.gate.refusal(refusal))
     }
 
     fn answer_health(&self, id: u64) {
@@ -299,7 +314,7 @@ impl BatchStream {
                     let result = result
                         .inspect(|_| R::METHOD.record(arrived, region_id, bytes))
                         .map(|answer| gate.answer(answer))
-                        .map_err(|error| Refusal::of(error, region_id));
+                        .map_err(|error| gate.refusal(Refusal::of(error, region_id)));
                     let response = answered::<R>(result, sign(token));
                     sink.push_or(id, bytes, Some(wrap(response)), || {
                         Some(wrap(R::Response::refused(Refusal::of(no_room(), region_id))))
@@ -308,7 +323,7 @@ impl BatchStream {
                 let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
                 work.reads.push(ReadRequest { context, query, responder });
             }
-            Err(refusal) => self.sink.push(id, Some(wrap(R::Response::refused(refusal)))),
+            Err(refusal) => self.sink.push(id, Some(wrap(R::Response::refused(self.gate.refusal(refusal))))),
         }
     }
 
@@ -356,6 +371,16 @@ macro_rules! commands {
                     Some(Ask::GetHealthFeedback(_)) => self.answer_health(id),
                     Some(Ask::Empty(request)) => self.answer_empty(id, &request),
                     None => self.sink.push(id, None),
+                }
+            }
+
+            fn on_dropped(&self, id: u64, dropped: Dropped, work: &mut Work) {
+                match dropped.head.blank_request().cmd {
+                    $($(Some(Ask::$arm(_)) => {
+                        work.count(stringify!($method));
+                        self.sink.push(id, Some(Reply::$arm(self.refuse_dropped(dropped))));
+                    })?)*
+                    blank @ (Some(Ask::GetHealthFeedback(_) | Ask::Empty(_)) | None) => self.on_request(id, blank, work),
                 }
             }
 

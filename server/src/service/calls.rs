@@ -49,7 +49,9 @@ macro_rules! response {
                     Refusal::Region(error) => {
                         wire::$response { region_error: Some(error), ..Default::default() }
                     }
-                    Refusal::Text(error) => wire::$response { error, ..Default::default() },
+                    Refusal::Text(error) | Refusal::Final(error) => {
+                        wire::$response { error, ..Default::default() }
+                    }
                 }
             }
 

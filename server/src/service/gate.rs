@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use kv::command::{Invalid, KEY_BYTES_MAX};
 use proto::{
     convert::{self, ApiVersion},
     kvrpcpb,
@@ -10,7 +12,8 @@ use store::RequestContext;
 use types::{Answer, ClusterId, Command, KeyMode, Query, RegionId, ReplicaRead, Request, Token};
 
 use super::{
-    keyspace_codec::{decode_answer, encode_command, encode_query},
+    client_kind::ClientKind,
+    keyspace_codec::{PREFIX_BYTES, decode_answer, encode_command, encode_query},
     region_error::Refusal,
 };
 
@@ -19,6 +22,7 @@ use super::{
 pub(super) struct Gate {
     pub(super) cluster_id: ClusterId,
     pub(super) key_mode: KeyMode,
+    pub(super) client: ClientKind,
     /// The timeout of the client's call, if it names one. A request may name a shorter one.
     pub(super) patience: Option<Duration>,
     /// True if the client's connection has only a few requests pending.
@@ -33,7 +37,8 @@ impl Gate {
         command: impl FnOnce(bool) -> Result<Command, String>,
     ) -> Result<(RequestContext, Request), Refusal> {
         let context = self.context(context)?;
-        let command = command(context.session.is_some()).map_err(Refusal::text)?;
+        let mut command = command(context.session.is_some()).map_err(Refusal::text)?;
+        command.change_keys(|key| self.check_length(key), |_| {})?;
         let command = match self.key_mode {
             KeyMode::Raw | KeyMode::Txn => command,
             KeyMode::Keyspaces => encode_command(command).map_err(Refusal::text)?,
@@ -72,6 +77,14 @@ impl Gate {
         }
     }
 
+    /// Gives a refusal the form that the client acts on.
+    pub(super) fn refusal(self, refusal: Refusal) -> Refusal {
+        match refusal {
+            Refusal::Text(text) if self.client != ClientKind::Sheaf => Refusal::Final(text),
+            Refusal::Region(_) | Refusal::Text(_) | Refusal::Final(_) => refusal,
+        }
+    }
+
     /// Checks the region that a client names, and its right to name it.
     pub(super) fn context(
         self,
@@ -98,6 +111,18 @@ impl Gate {
         }
         self.check_api_version(context.api_version)?;
         Ok(context)
+    }
+
+    /// Checks the length that a key has for its user: without its keyspace, and before it is encoded.
+    fn check_length(self, key: &Bytes) -> Result<(), Refusal> {
+        let size_bytes = match self.key_mode {
+            KeyMode::Raw | KeyMode::Txn => key.len(),
+            KeyMode::Keyspaces => key.len().saturating_sub(PREFIX_BYTES),
+        };
+        if size_bytes > KEY_BYTES_MAX {
+            return Err(Refusal::text(Invalid::KeyTooLong { size_bytes }.to_string()));
+        }
+        Ok(())
     }
 
     fn check_api_version(self, version: ApiVersion) -> Result<(), Refusal> {
@@ -135,7 +160,6 @@ impl Gate {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
     use proto::metapb;
     use types::{Index, Term};
 
@@ -153,6 +177,7 @@ mod tests {
         let gate = Gate {
             cluster_id: ClusterId(7),
             key_mode,
+            client: ClientKind::Stock,
             patience: Some(Duration::from_millis(50)),
             is_modest: false,
         };

@@ -1,14 +1,17 @@
-//! The service `grpc.health.v1`, by which clients check whether a store lives. They ask on every address, for every service.
+//! The service `grpc.health.v1`, by which clients check whether a store lives. All services of a store have one status.
 
 use std::{pin::Pin, sync::Arc};
 
-use futures::{Stream, stream};
+use futures::{Stream, StreamExt, stream};
 use proto::health::{
     HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus, health_server,
 };
 use tonic::{Request, Response, Status};
 
-use crate::state::{Phase, State};
+use crate::{
+    access::Rule,
+    state::{Phase, State},
+};
 
 pub(super) struct Health {
     state: Arc<State>,
@@ -26,11 +29,24 @@ type Statuses = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> +
 impl health_server::Health for Health {
     type WatchStream = Statuses;
 
-    async fn check(&self, _: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
+    async fn check(
+        &self,
+        request: Request<HealthCheckRequest>,
+    ) -> Result<Response<HealthCheckResponse>, Status> {
+        let service = request.into_inner().service;
+        if !is_known(&service) {
+            let text = format!("there is no service {service:?}: leave the name empty to check the store");
+            return Err(Status::not_found(text));
+        }
         Ok(Response::new(answer(self.state.phase())))
     }
 
-    async fn watch(&self, _: Request<HealthCheckRequest>) -> Result<Response<Statuses>, Status> {
+    async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Statuses>, Status> {
+        if !is_known(&request.get_ref().service) {
+            // The protocol keeps the call open.
+            let unknown = HealthCheckResponse { status: ServingStatus::ServiceUnknown.into() };
+            return Ok(Response::new(Box::pin(stream::iter([Ok(unknown)]).chain(stream::pending()))));
+        }
         let phases = self.state.phases();
         let statuses = stream::unfold((phases, true), |(mut phases, is_first)| async move {
             if !is_first {
@@ -41,6 +57,10 @@ impl health_server::Health for Health {
         });
         Ok(Response::new(Box::pin(statuses)))
     }
+}
+
+fn is_known(service: &str) -> bool {
+    service.is_empty() || Rule::has_service(service)
 }
 
 fn answer(phase: Phase) -> HealthCheckResponse {

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use proto::{
-    keyspacepb::{KeyspaceMeta, KeyspaceState, LoadKeyspaceRequest, LoadKeyspaceResponse, keyspace_server},
+    keyspacepb::{
+        GetAllKeyspacesRequest, GetAllKeyspacesResponse, KeyspaceMeta, KeyspaceState, LoadKeyspaceRequest,
+        LoadKeyspaceResponse, keyspace_server,
+    },
     pdpb::{Error, ErrorType},
 };
 use tonic::{Request, Response, Status};
@@ -45,17 +48,36 @@ impl keyspace_server::Keyspace for Keyspace {
             }
         };
         let keyspace = match refusal {
-            None => Some(KeyspaceMeta {
-                id: 0,
-                name: DEFAULT_NAME.to_owned(),
-                state: KeyspaceState::Enabled.into(),
-                ..KeyspaceMeta::default()
-            }),
+            None => Some(default_keyspace()),
             Some(message) => {
                 header.error = Some(Error { r#type: ErrorType::Unknown.into(), message });
                 None
             }
         };
         Ok(Response::new(LoadKeyspaceResponse { header: Some(header), keyspace }))
+    }
+
+    async fn get_all_keyspaces(
+        &self,
+        request: Request<GetAllKeyspacesRequest>,
+    ) -> Result<Response<GetAllKeyspacesResponse>, Status> {
+        let running = self.state.started()?;
+        let request = request.into_inner();
+        check_cluster(running, request.header.as_ref())?;
+        let all = (running.key_mode == KeyMode::Keyspaces).then(default_keyspace);
+        let keyspaces = all.into_iter().filter(|keyspace| keyspace.id >= request.start_id).collect();
+        Ok(Response::new(GetAllKeyspacesResponse {
+            header: Some(header(running.ident.cluster_id)),
+            keyspaces,
+        }))
+    }
+}
+
+fn default_keyspace() -> KeyspaceMeta {
+    KeyspaceMeta {
+        id: 0,
+        name: DEFAULT_NAME.to_owned(),
+        state: KeyspaceState::Enabled.into(),
+        ..KeyspaceMeta::default()
     }
 }

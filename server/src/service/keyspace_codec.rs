@@ -11,7 +11,7 @@ use types::{
 const RAW_PREFIX: u8 = b'r';
 
 /// The kind byte and the keyspace's number.
-const PREFIX_BYTES: usize = 4;
+pub(super) const PREFIX_BYTES: usize = 4;
 
 /// Returns the command with keys as they are stored.
 pub(super) fn encode_command(mut command: Command) -> Result<Command, String> {

@@ -4,6 +4,7 @@ mod admin;
 mod admin_convert;
 mod batch;
 mod calls;
+mod client_kind;
 mod gate;
 mod health;
 mod inspect;

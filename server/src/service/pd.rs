@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, btree_map::Entry},
     pin::Pin,
     sync::Arc,
+    time::Instant,
 };
 
 use futures::{Stream, future::join_all, stream};
@@ -295,6 +296,31 @@ impl pd_server::Pd for Pd {
         };
         let finished_percentage = outcome.finished_percent;
         Ok(Response::new(pdpb::ScatterRegionResponse { header: Some(header), finished_percentage }))
+    }
+
+    async fn split_and_scatter_regions(
+        &self,
+        request: Request<pdpb::SplitAndScatterRegionsRequest>,
+    ) -> Result<Response<pdpb::SplitAndScatterRegionsResponse>, Status> {
+        let (time, began) = (time_of(request.metadata(), SPLIT_TIMEOUT), Instant::now());
+        let (request, _) = audited(request, |ask| format!("the regions at {} keys", ask.split_keys.len()));
+        let running = self.running(request.header.as_ref())?;
+        let split = divide(running, request.split_keys, request.retry_limit, time).await?;
+        let regions_id: Vec<u64> = split.born.into_iter().map(|id| id.0).collect();
+        let scatter_finished_percentage = if regions_id.is_empty() {
+            100
+        } else {
+            let time = time.saturating_sub(began.elapsed());
+            scatter(running, regions_id.clone(), request.group, request.retry_limit, time)
+                .await?
+                .finished_percent
+        };
+        Ok(Response::new(pdpb::SplitAndScatterRegionsResponse {
+            header: Some(header(running.ident.cluster_id)),
+            split_finished_percentage: split.finished_percent,
+            scatter_finished_percentage,
+            regions_id,
+        }))
     }
 
     async fn get_operator(

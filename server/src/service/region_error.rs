@@ -16,6 +16,8 @@ pub(super) enum Refusal {
     Region(Box<errorpb::Error>),
     /// The client's user must change something.
     Text(String),
+    /// The same, for a client that would repeat the request after a region error with a message alone.
+    Final(String),
 }
 
 impl Refusal {
@@ -57,6 +59,12 @@ impl Refusal {
         match self {
             Refusal::Region(error) => error,
             Refusal::Text(message) => Box::new(errorpb::Error { message, ..errorpb::Error::default() }),
+            // This is the one region error after which stock clients stop at once, and show the message.
+            Refusal::Final(message) => Box::new(errorpb::Error {
+                message,
+                raft_entry_too_large: Some(errorpb::RaftEntryTooLarge::default()),
+                ..errorpb::Error::default()
+            }),
         }
     }
 }
@@ -179,7 +187,7 @@ mod tests {
     fn reported(error: Error) -> errorpb::Error {
         match Refusal::of(error, RegionId(2)) {
             Refusal::Region(error) => *error,
-            Refusal::Text(text) => panic!("a text: {text}"),
+            Refusal::Text(text) | Refusal::Final(text) => panic!("a text: {text}"),
         }
     }
 

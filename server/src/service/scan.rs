@@ -1,13 +1,52 @@
-//! Scans of regions as clients know them from a while ago. [`store::past_scan`] decides; here the parts are read.
+//! The help that single `RawScan` calls of two stock clients need.
+//!
+//! Java's client sends no end key, which a caller with prefixes needs. PyPI's `tikv-client` ignores region errors, so it gets
+//! regions as it knows them ([`store::past_scan`] decides; here the parts are read), or else a failed call.
 
 use store::{
     Error, ReadRequest, RequestContext, Store,
     past_scan::{Action, Event, PastScan},
 };
 use tokio::time::sleep;
-use types::{Answer, Region, Scan};
+use tonic::Status;
+use types::{Answer, KeyMode, KeyRange, Query, Region, Scan};
 
-use super::patience::responder;
+use super::{keyspace_codec::PREFIX_BYTES, patience::responder, region_error::Refusal};
+
+/// Limits a forward scan without an end to the keys that its caller may use, if it begins among them. The answer may then
+/// have more pairs than the scan's limit. `own` is empty for a caller that may use all keys.
+pub(super) fn within_prefixes(scan: Scan, own: &[KeyRange], key_mode: KeyMode) -> Query {
+    let KeyRange { start_key, end_key } = &scan.range;
+    let keyspace = start_key.get(..PREFIX_BYTES).filter(|_| key_mode == KeyMode::Keyspaces);
+    let begins_within = own.iter().any(|range| range.contains_key(start_key));
+    let is_open =
+        || end_key.is_empty() || keyspace.is_some_and(|it| KeyRange::with_prefix(it).end_key == end_key);
+    if !begins_within || scan.is_reverse || !is_open() {
+        return Query::Scan(scan);
+    }
+    // A short answer tells the client that the region has no more pairs, so the later prefixes belong to it too.
+    let mut ranges: Vec<_> = own.iter().map(|range| range.intersection(&scan.range)).collect();
+    ranges.retain(|range| !range.is_empty());
+    ranges.sort_by(|left, right| left.start_key.cmp(&right.start_key).then(right.end().cmp(&left.end())));
+    ranges.dedup_by(|inner, outer| outer.contains_range(inner));
+    match <[KeyRange; 1]>::try_from(ranges) {
+        Ok([range]) => Query::Scan(Scan { range, ..scan }),
+        Err(ranges) => Query::BatchScan {
+            scans: ranges.into_iter().map(|range| Scan { range, ..scan.clone() }).collect(),
+        },
+    }
+}
+
+/// Converts the refusal of a scan to the failure of its call.
+pub(super) fn failure(refusal: Refusal) -> Status {
+    match refusal {
+        Refusal::Region(error) => Status::unavailable(format!(
+            "{}: get a key of the range, so that the client looks its region up again, and repeat the scan",
+            error.message
+        )),
+        Refusal::Text(text) | Refusal::Final(text) => Status::invalid_argument(text),
+    }
+}
 
 /// Answers a scan that this store has refused, if it can; else returns the refusal.
 pub(super) async fn follow(

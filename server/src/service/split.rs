@@ -77,7 +77,7 @@ pub(super) async fn split_for_client(
     mut request: kvrpcpb::SplitRegionRequest,
 ) -> Result<kvrpcpb::SplitRegionResponse, Status> {
     let refused = |refusal: Refusal| kvrpcpb::SplitRegionResponse {
-        region_error: Some(refusal.into_region_error()),
+        region_error: Some(gate.refusal(refusal).into_region_error()),
         ..kvrpcpb::SplitRegionResponse::default()
     };
     let context = match gate.context(request.context.take()) {

@@ -7,23 +7,28 @@ use proto::{kvrpcpb as wire, tikvpb};
 use store::{Account, Proposal, ReadRequest, Responder};
 use telemetry::names;
 use tokio::sync::oneshot;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 use types::{Answer, Query, Token};
 
 use super::{
     batch::BatchStream,
     calls::{Read, Response as _, Write, answer_bytes, answered, no_room, wants_token, written},
+    client_kind::ClientKind,
     gate::Gate,
     patience::{responder, timeout_of},
     region_error::Refusal,
-    scan::follow,
+    scan::{self, follow},
     split::split_for_client,
 };
 use crate::{
     access::{Caller, audited},
     listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests},
+    operator::Method,
     state::{Phase, Running, State},
 };
+
+/// The header with which a client asks a store to pass a call on to the store at this address.
+const FORWARDED_HOST: &str = "tikv-forwarded-host";
 
 pub(super) struct Tikv {
     state: Arc<State>,
@@ -34,15 +39,20 @@ impl Tikv {
         Tikv { state }
     }
 
-    fn running(&self) -> Result<(&Running, Gate), Status> {
+    fn running(&self, metadata: &MetadataMap) -> Result<(&Running, Gate), Status> {
         let running = self.state.started()?;
-        let (cluster_id, key_mode) = (running.ident.cluster_id, running.key_mode);
-        Ok((running, Gate { cluster_id, key_mode, patience: None, is_modest: false }))
+        // Clients take any response, even a region error, as proof that this store reaches the other one.
+        if metadata.get(FORWARDED_HOST).is_some_and(|host| !host.is_empty() && *host != *self.state.address) {
+            return Err(Status::unavailable("a store forwards no calls: ask the region's leader"));
+        }
+        let (cluster_id, key_mode, client) =
+            (running.ident.cluster_id, running.key_mode, ClientKind::of(metadata));
+        Ok((running, Gate { cluster_id, key_mode, client, patience: None, is_modest: false }))
     }
 
     /// Begins a call with a single request, which counts as pending until the last result is dropped.
     fn begin<T>(&self, request: &Request<T>) -> Result<(&Running, Gate, PendingRequests), Status> {
-        let (running, gate) = self.running()?;
+        let (running, gate) = self.running(request.metadata())?;
         let pending = memory_of(request).begin(1);
         let (patience, is_modest) = (timeout_of(request.metadata()), pending.is_modest_with(0));
         Ok((running, Gate { patience, is_modest, ..gate }, pending))
@@ -82,14 +92,28 @@ impl Tikv {
         let context = request.take_context();
         let wants_token = wants_token(context.as_ref());
         let sign = gate.signer(wants_token);
-        let (context, query) = match gate.read(context, || caller.permit_read(R::NAME, request.query())) {
+        let ignores_errors =
+            gate.client == ClientKind::EarlyRust && matches!(R::METHOD, Method::RawScanRequest);
+        let refuse = |refusal| {
+            if ignores_errors {
+                Err(scan::failure(refusal))
+            } else {
+                Ok(R::Response::refused(gate.refusal(refusal)))
+            }
+        };
+        let mut pairs_max = usize::MAX;
+        let query = request.query().map(|query| {
+            let Query::Scan(scan) = query else { return query };
+            pairs_max = scan.limit as usize;
+            scan::within_prefixes(scan, caller.ranges(), gate.key_mode)
+        });
+        let (context, query) = match gate.read(context, || caller.permit_read(R::NAME, query)) {
             Ok(taken) => taken,
-            Err(refusal) => return Ok(Response::new(R::Response::refused(refusal))),
+            Err(refusal) => return refuse(refusal).map(Response::new),
         };
         let region_id = context.region_id;
-        // Several regions have no common token.
-        let scan =
-            if let Query::Scan(scan) = &query { Some(scan.clone()).filter(|_| !wants_token) } else { None };
+        // Java's client goes on at the region's end as its cache has it after the answer, so it needs the refusal.
+        let scan = if let Query::Scan(scan) = &query { ignores_errors.then(|| scan.clone()) } else { None };
         let (sender, receiver) = oneshot::channel();
         let answer = move |sender: oneshot::Sender<_>, result, token: Option<Token>| {
             let result = keep(result, &mut held);
@@ -105,11 +129,16 @@ impl Tikv {
             }
             (result, _) => result,
         };
-        let result = result
-            .inspect(|answer| R::METHOD.record(arrived, region_id, answer_bytes(answer)))
-            .map(|answer| gate.answer(answer))
-            .map_err(|error| Refusal::of(error, region_id));
-        let mut response = Response::new(answered::<R>(result, sign(token)));
+        let mut response = Response::new(match result {
+            Ok(mut answer) => {
+                if let Answer::Pairs(pairs) = &mut answer {
+                    pairs.truncate(pairs_max);
+                }
+                R::METHOD.record(arrived, region_id, answer_bytes(&answer));
+                answered::<R>(Ok(gate.answer(answer)), sign(token))
+            }
+            Err(error) => refuse(Refusal::of(error, region_id))?,
+        });
         response.extensions_mut().insert(Admitted::room(held));
         Ok(response)
     }
@@ -137,7 +166,7 @@ macro_rules! unary {
                 &self,
                 request: Request<Streaming<proto::batch::Requests>>,
             ) -> Result<Response<BatchStream>, Status> {
-                let (running, gate) = self.running()?;
+                let (running, gate) = self.running(request.metadata())?;
                 let (memory, caller) = (memory_of(&request), Caller::of(&request));
                 let (requests, closing) = (request.into_inner(), Box::pin(self.state.reached(Phase::Closing)));
                 let stream = BatchStream::new(running.store.clone(), gate, caller, requests, &memory, closing);
@@ -150,7 +179,7 @@ macro_rules! unary {
                 &self,
                 request: Request<wire::SplitRegionRequest>,
             ) -> Result<Response<wire::SplitRegionResponse>, Status> {
-                let (running, gate) = self.running()?;
+                let (running, gate) = self.running(request.metadata())?;
                 counter!(names::SERVER_REQUESTS, "method" => "split_region").increment(1);
                 let (request, _) = audited(request, |ask| {
                     format!("region {}", ask.context.as_ref().map_or(0, |context| context.region_id))

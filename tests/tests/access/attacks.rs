@@ -93,7 +93,7 @@ async fn a_stranger_gets_no_memory_for_a_large_health_check() -> Result<()> {
     let refusal =
         tests::unfinished(&channel(&cluster, "nobody", 0)?, "/grpc.health.v1.Health/Check", 1 << 20, 16)
             .await?;
-    assert_eq!(refusal.code(), Code::OutOfRange);
+    assert_eq!(refusal.code(), Code::ResourceExhausted);
     Ok(())
 }
 

@@ -140,5 +140,6 @@ unused! {
     get_cluster_info(wire::GetClusterInfoRequest) -> wire::GetClusterInfoResponse;
     split_regions(wire::SplitRegionsRequest) -> wire::SplitRegionsResponse;
     scatter_region(wire::ScatterRegionRequest) -> wire::ScatterRegionResponse;
+    split_and_scatter_regions(wire::SplitAndScatterRegionsRequest) -> wire::SplitAndScatterRegionsResponse;
     get_operator(wire::GetOperatorRequest) -> wire::GetOperatorResponse;
 }

@@ -1,6 +1,6 @@
 //! The refusals of invalid commands.
 
-use crate::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX};
+use crate::limits::{COMMAND_BYTES_MAX, KEY_BYTES_MAX, STORED_KEY_BYTES_MAX};
 
 /// The reason to refuse a command before it is proposed. The text tells the sender what to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,11 +17,11 @@ pub enum Invalid {
     TooLarge { size_bytes: usize },
 }
 
-/// Checks that a key can be written.
+/// Checks that a key can be stored. The server has checked the length that it has for its user.
 pub(super) fn check_key(key: &[u8]) -> Result<(), Invalid> {
     match key.len() {
         0 => Err(Invalid::EmptyKey),
-        1..=KEY_BYTES_MAX => Ok(()),
+        1..=STORED_KEY_BYTES_MAX => Ok(()),
         size_bytes => Err(Invalid::KeyTooLong { size_bytes }),
     }
 }

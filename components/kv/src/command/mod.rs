@@ -152,11 +152,12 @@ mod tests {
 
     #[test]
     fn keys_have_a_length() {
+        let longest = types::memcomparable::encode_key(&[b'r'; 4 + KEY_BYTES_MAX]).len();
         for (key_bytes, expected) in [
             (0, Err(Invalid::EmptyKey)),
             (1, Ok(())),
-            (KEY_BYTES_MAX, Ok(())),
-            (KEY_BYTES_MAX + 1, Err(Invalid::KeyTooLong { size_bytes: KEY_BYTES_MAX + 1 })),
+            (longest, Ok(())),
+            (longest + 1, Err(Invalid::KeyTooLong { size_bytes: longest + 1 })),
         ] {
             for command in commands_with(key_bytes) {
                 assert_eq!(check(&command), expected, "a key of {key_bytes} bytes in {command:?}");
