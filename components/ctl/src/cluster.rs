@@ -18,6 +18,7 @@ use crate::{
     Code, Context, Failure, Result,
     context::Admin,
     escape::escape_status,
+    links::broken_links,
     moment::Moment,
     table::{
         Cell,
@@ -103,8 +104,10 @@ impl Context {
     pub(crate) async fn settled_status(&self, vitals: VitalsRequest) -> Result<ClusterStatusResponse> {
         let deadline = Instant::now() + SETTLE_MAX;
         loop {
-            let status = self.status_with(Some(vitals)).await?;
-            let is_settled = !status.is_from_memory && status.regions_without_leader_count == 0;
+            let status = self.status_across_links(vitals).await?;
+            let is_settled = !status.is_from_memory
+                && status.regions_without_leader_count == 0
+                && broken_links(&status).is_empty();
             if is_settled || Instant::now() >= deadline {
                 return Ok(status);
             }

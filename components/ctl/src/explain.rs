@@ -28,6 +28,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "Wait. If it lasts, look at the disk and the network of its store.",
     },
     Entry {
+        word: "broken-link",
+        meaning: "A store runs, but another store has had no message from it for seconds. Regions serve wherever a majority of their stores reach each other.",
+        remedy: "Check routes, firewalls and name servers from the sender to the receiver's address. For refused certificates: sheaf events --store ID",
+    },
+    Entry {
         word: "config",
         meaning: "A store's configuration differs from that of most stores. That is allowed, and often an oversight.",
         remedy: "To see the difference: sheaf store show ID",

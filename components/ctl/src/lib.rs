@@ -28,6 +28,7 @@ mod generate;
 mod init;
 mod key;
 mod keys;
+mod links;
 mod moment;
 mod op;
 mod output;

@@ -12,6 +12,7 @@ use crate::{
     escape::escape_strings,
     events,
     keys::KeyFormat,
+    links::broken_links,
     region::{show, top},
     status,
 };
@@ -26,14 +27,14 @@ pub fn overview(address: String, credentials: &Credentials) -> Result<String> {
     crate::block_on(async {
         let context = Context::new(&[address], credentials)?;
         let (status, found, reported) = tokio::join!(
-            context.status_with(Some(VitalsRequest { has_history: true, ..VitalsRequest::default() })),
+            context.status_across_links(VitalsRequest { has_history: true, ..VitalsRequest::default() }),
             context.regions(KeyRange::ALL, None),
             events::ask(&context, Duration::from_hours(1), false),
         );
         let status = status?;
-        // Only the status tells that the store lacks regions. To wait for it each time would delay every other answer.
-        let found = match status.has_only_own_regions {
-            true => context.known_regions(&status, KeyRange::ALL, None).await,
+        // Only the status tells that the store lacks regions or leaders. To wait for it each time would delay every other answer.
+        let found = match status.has_only_own_regions || !broken_links(&status).is_empty() {
+            true => context.regions_across_links(&status, KeyRange::ALL, None).await,
             false => found,
         };
         // A store without a cluster has a status and nothing else.

@@ -1,5 +1,6 @@
 //! `sheaf check`: everything that needs attention, each with its next step. `speed.rs` finds the limit of a slow cluster.
 
+mod links;
 mod speed;
 
 use proto::admin::{ClusterStatusResponse, Period, Vitals, VitalsRequest};
@@ -122,6 +123,7 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
                 .map(|finding| Finding { stores: vec![store.id], ..finding }),
         );
     }
+    found.extend(links::findings(status));
     found.extend(speed::limits(&status.vitals, status.region_count));
     found.sort_by_key(|finding| finding.severity);
     found
