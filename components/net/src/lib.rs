@@ -7,6 +7,7 @@
 mod certificate;
 mod flaw;
 mod pem;
+mod race;
 mod tls;
 
 use std::{
@@ -20,7 +21,6 @@ use std::{
 use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
     time::timeout,
 };
 use tonic::transport::{Channel, Endpoint};
@@ -91,7 +91,7 @@ impl DialError {
         matches!(self, DialError::Io { source, .. } if source.kind() == io::ErrorKind::InvalidData)
     }
 
-    /// Returns whether no process listens at the address.
+    /// Returns whether no process listens at any address of the name.
     #[must_use]
     pub fn is_refused(&self) -> bool {
         matches!(self, DialError::Io { source, .. } if source.kind() == io::ErrorKind::ConnectionRefused)
@@ -148,27 +148,11 @@ impl Credentials {
         }
     }
 
-    /// Connects to `host:port`, without delay for small writes.
+    /// Connects to the first address of `host:port` that answers, without delay for small writes.
     /// With TLS it also returns the certificate of the other side.
     pub async fn connect(&self, address: &str) -> io::Result<(Box<dyn Stream>, Option<Certificate>)> {
-        let mut last_error = io::Error::new(io::ErrorKind::NotFound, format!("{address} has no address"));
-        for resolved in tokio::net::lookup_host(address).await? {
-            if let Err(error) = self.check(resolved) {
-                last_error = io::Error::new(io::ErrorKind::PermissionDenied, error);
-                continue;
-            }
-            match TcpStream::connect(resolved).await {
-                Ok(stream) => {
-                    stream.set_nodelay(true)?;
-                    return match self.tls() {
-                        Some(tls) => Box::pin(tls.connect(address, stream)).await,
-                        None => Ok((Box::new(stream), None)),
-                    };
-                }
-                Err(error) => last_error = error,
-            }
-        }
-        Err(last_error)
+        let resolved = tokio::net::lookup_host(address).await?.collect();
+        race::connect(self, address, resolved).await
     }
 
     /// Opens one HTTP/2 connection to `host:port`. The channel ends with it.
