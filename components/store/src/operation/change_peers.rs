@@ -193,7 +193,10 @@ impl Peer {
                     && now.since(peer.heard_at) <= SILENT_AFTER
             })
         };
-        let step = SafeStep::towards(&change.goal, &current.peers, self.me.id, has_caught_up);
+        // The first voter of the goal that stays becomes the next leader.
+        let mut goal = change.goal.clone();
+        goal.sort_by_key(|peer| !self.can_reach(peer.store_id));
+        let step = SafeStep::towards(&goal, &current.peers, self.me.id, has_caught_up);
         self.take_step(now, &change, step);
     }
 

@@ -33,7 +33,7 @@ impl Peer {
             let is_fit = health.unfitness.is_fit();
             let follows = peer.replication == Replication::Replicate && now < peer.heard_at + SILENT_AFTER;
             let is_ready = is_asleep || follows;
-            let can_lead = !health.is_suspected && (is_stopping || (is_fit && is_ready));
+            let can_lead = !health.is_unreachable() && (is_stopping || (is_fit && is_ready));
             can_lead.then_some((is_fit, is_ready, peer.match_index, peer.heard_at, peer.id))
         };
         let status = self.group.status();

@@ -11,6 +11,7 @@ mod ready;
 mod report;
 mod start;
 mod strangers;
+mod transfer;
 mod write_queue;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -51,6 +52,8 @@ pub(crate) struct Peer {
     pub(crate) region: Option<Arc<Region>>,
     /// Peers that have shown a log in this run, so that messages to them need not name the region's range.
     answered: Vec<PeerId>,
+    /// The stores that get no leadership now. All peers of a raft worker share the list.
+    pub(crate) unreachable: Arc<[StoreId]>,
     pub(crate) hints: Option<Box<Hints>>,
     /// The term of the last applied entry.
     applied_term: Term,
@@ -131,6 +134,7 @@ impl Peer {
             view: start.view,
             region: start.region,
             answered: Vec::new(),
+            unreachable: Arc::default(),
             hints: hints.map(Box::new),
             applied_term: start.applied_term,
             written_index,
@@ -325,12 +329,6 @@ impl Peer {
             (None, Some(hints)) => hints.range.clone().unwrap_or_default(),
             (None, None) => KeyRange::default(),
         }
-    }
-
-    pub(crate) fn transfer_leader(&mut self, now: Instant, to: PeerId) -> raft::Result<()> {
-        self.group.transfer_leader(now, to)?;
-        metrics::counter!(names::RAFT_TRANSFERS).increment(1);
-        Ok(())
     }
 
     /// Returns the term in which this peer leads with every entry of earlier terms applied, if it does.

@@ -5,6 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -29,6 +30,8 @@ pub(crate) struct Sleepers {
     health_by_store: BTreeMap<StoreId, StoreHealth>,
     /// True if the disk of another store is full.
     has_full_store: bool,
+    /// The stores that get no leadership now.
+    pub(crate) unreachable: Arc<[StoreId]>,
     /// Idle leaders that will offer sleep together.
     candidates: BTreeSet<RegionId>,
     /// The time of their offers.
@@ -352,6 +355,9 @@ impl RaftWorker {
         let before = self.sleepers.health_by_store.insert(store, health).unwrap_or_default();
         let mut health_by_store = self.sleepers.health_by_store.values();
         self.sleepers.has_full_store = health_by_store.any(|other| other.unfitness.has(Reason::DiskFull));
+        if before.is_unreachable() != health.is_unreachable() {
+            self.share_unreachable();
+        }
         let is_restarted = before.incarnation.0 > 0 && before.incarnation != health.incarnation;
         if is_restarted || (health.is_suspected && !before.is_suspected) {
             self.suspect_leaders(now, store);
@@ -363,6 +369,14 @@ impl RaftWorker {
         if confirms(before) && !confirms(health) {
             self.end_unconfirmed(now);
         }
+    }
+
+    /// Tells every peer which stores get no leadership now.
+    fn share_unreachable(&mut self) {
+        let stores = self.sleepers.health_by_store.iter().filter(|(_, health)| health.is_unreachable());
+        let unreachable: Arc<[StoreId]> = stores.map(|(id, _)| *id).collect();
+        self.peers.values_mut().for_each(|peer| peer.unreachable = Arc::clone(&unreachable));
+        self.sleepers.unreachable = unreachable;
     }
 
     /// Lets the regions elect other leaders whose leaders were on a store that is down or has restarted.

@@ -27,6 +27,7 @@ mod snapshots;
 mod splits;
 mod steps;
 mod strangers;
+mod suspects;
 mod tokens;
 mod trash;
 mod versions;
