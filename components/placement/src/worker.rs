@@ -295,7 +295,10 @@ impl Worker for PlacementWorker {
     type Mail = PlacementMail;
 
     fn round(&mut self, now: Now, mail: &mut Vec<PlacementMail>) {
-        // 1. Take the mail.
+        // 1. Take the store's suspicions, and the mail.
+        let suspected = self.store.condition().suspected;
+        self.host.on_suspected(now, &suspected);
+        self.agent.on_suspected(suspected);
         for mail in mail.drain(..) {
             self.on_mail(now, mail);
         }

@@ -114,6 +114,13 @@ pub const REPORT_RESEND_AFTER: Duration = Duration::from_millis(300);
 /// Regions in one report, so that it does not hold up the liveness lane.
 pub const REPORT_REGIONS_MAX: usize = 512;
 
+/// A region of which no leader has been known for this time holds no election any more. If it has a leader, that is on a
+/// store whose reports do not arrive.
+pub const LEADER_HIDDEN_AFTER: Duration = Duration::from_secs(2);
+
+/// The time for which one of several possible leaders stands in. Clients repeat a request for several times as long.
+pub const STAND_IN_TURN: Duration = Duration::from_millis(200);
+
 /// A store that has been silent for this time gets no peers.
 pub const STORE_LIVE_WITHIN: Duration = Duration::from_secs(10);
 

@@ -33,6 +33,7 @@ mod registry;
 pub(crate) mod rows;
 pub mod scattering;
 mod scheduler;
+mod stand_in;
 mod tso;
 
 #[cfg(test)]

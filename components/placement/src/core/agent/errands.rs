@@ -8,7 +8,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use actor::Now;
 use telemetry::names;
-use types::{RegionId, StorePicture, StoreRecord};
+use types::{RegionId, RegionRoute, StorePicture, StoreRecord};
 
 use super::{Agent, routes, scan::ScanJob, splits::SplitJob, timing::Timing};
 use crate::core::{
@@ -23,6 +23,7 @@ use crate::core::{
         ID_LEASE_LOW, IDS_PER_CALL_MAX,
     },
     protocol::{Message, Request},
+    stand_in,
 };
 
 /// A question that has no answer yet.
@@ -258,7 +259,13 @@ impl Agent {
             ..StorePicture::default()
         };
         match job {
-            Job::Find(find) => self.routes.recall(find, &*self.locals).map(FindRegion::wrap),
+            Job::Find(find @ FindRegion::Awaited { .. }) => {
+                self.routes.recall(find, &*self.locals).map(FindRegion::wrap)
+            }
+            Job::Find(find) => {
+                let route = self.routes.recall(find, &*self.locals)?;
+                Some(FindRegion::wrap(route.map(|route| self.doubt_leader(route))))
+            }
             Job::Scan(scan) => {
                 self.routes.scan(&scan.asked, scan.limit, &*self.locals).map(ScanRegions::wrap)
             }
@@ -271,6 +278,18 @@ impl Agent {
             }
             Job::Pass(_) | Job::Split(_) => None,
         }
+    }
+
+    /// Lets the voters on other stores stand in for a remembered leader that neither the host nor a peer on this store has
+    /// confirmed of late. If this store is cut off, a former leader on its side would never have a hint.
+    fn doubt_leader(&self, route: RegionRoute) -> RegionRoute {
+        let is_confirmed =
+            || self.locals.find_by_id(route.region.id).is_some_and(|local| local.leader.is_some());
+        if !self.finder.is_long_silent(self.now) || is_confirmed() {
+            return route;
+        }
+        let stand_in = stand_in::in_turn(self.now, &route.region, |id| id != self.record.id);
+        RegionRoute { leader: None, stand_in, ..route }
     }
 
     /// Names a peer to ask for each region without a known leader.

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Instant, Region, StoreId, StoreRecord, Term};
 
-use crate::core::limits::{CALLS_WAITING_MAX, HOST_SILENT_AFTER, HOST_TERM_KEPT, HOST_TERMS_MAX};
+use crate::core::limits::{
+    CALLS_WAITING_MAX, HOST_SILENT_AFTER, HOST_TERM_KEPT, HOST_TERMS_MAX, LEADER_HIDDEN_AFTER,
+};
 
 /// Finds the host, and notices when it is silent.
 #[derive(Debug, Default)]
@@ -135,6 +137,11 @@ impl Finder {
     /// Returns whether the host has been silent long enough for answers from memory.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         self.silent_at().is_some_and(|silent_at| silent_at <= now)
+    }
+
+    /// Returns whether the host has been silent for so long that the leaders which it has named may be former ones.
+    pub(super) fn is_long_silent(&self, now: Instant) -> bool {
+        self.unanswered_since.is_some_and(|since| now.since(since) >= LEADER_HIDDEN_AFTER)
     }
 
     /// Decides whether a host of this term is believed. One of an earlier term, or of one that cannot have come so soon, is

@@ -104,6 +104,8 @@ pub(crate) struct Agent {
     settings: ClusterSettings,
     /// The address book.
     stores: BTreeMap<StoreId, StoreRecord>,
+    /// The stores that this one suspects to be down.
+    suspected: Vec<StoreId>,
     finder: Finder,
     heard_at: WallTime,
     /// By request id.
@@ -136,6 +138,7 @@ impl Agent {
         Agent {
             now: Instant::ZERO,
             locals,
+            suspected: Vec::new(),
             finder: Finder::new(record.id),
             heard_at: WallTime(0),
             settings,
@@ -161,6 +164,11 @@ impl Agent {
     pub(crate) fn on_leads(&mut self, leads: Vec<LeaderReport>, leads_no_longer: Vec<RegionId>) {
         leads.into_iter().for_each(|report| self.reports.add(report, &*self.locals));
         leads_no_longer.into_iter().for_each(|id| self.reports.remove(id));
+    }
+
+    /// Takes the stores that this one suspects to be down.
+    pub(crate) fn on_suspected(&mut self, suspected: Vec<StoreId>) {
+        self.suspected = suspected;
     }
 
     /// Takes the placement group's leader, as this store's own peer of the group knows it. `led_here` is the term in which this

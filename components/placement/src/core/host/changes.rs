@@ -109,6 +109,11 @@ impl Serving {
             }
             RegionChange::TransferLeader(id) => {
                 self.check_live(*id)?;
+                if self.soft.is_suspected(*id) {
+                    // The agent repeats the request, so a store that has just returned gets the region.
+                    let reason = format!("store {id} is suspected to be down: it gets no leadership");
+                    return Err(Error::Unavailable { reason });
+                }
                 return Ok((region, Goal::led_on(*id)));
             }
         }

@@ -155,6 +155,16 @@ impl Host {
         }
     }
 
+    /// Takes the stores that this one suspects to be down.
+    pub(crate) fn on_suspected(&mut self, now: Now, suspected: &[StoreId]) {
+        if let Phase::Serving(serving) = &mut self.phase
+            && serving.soft.suspected != suspected
+        {
+            serving.soft.suspected = suspected.to_vec();
+            serving.timers.schedule_soon(now);
+        }
+    }
+
     /// Takes a request of an agent, on this store or another.
     pub(crate) fn on_request(&mut self, now: Now, caller: Caller, request: Request) {
         match &mut self.phase {

@@ -168,7 +168,10 @@ impl Serving {
             }
             Some(region) => match operation.find_silent_store(region, is_live) {
                 Some(id) => format!("store {id} has not reported for a while"),
-                None => picture.reason,
+                None => match operation.goal.leader.filter(|id| self.soft.is_suspected(*id)) {
+                    Some(id) => format!("store {id} is suspected to be down"),
+                    None => picture.reason,
+                },
             },
         };
         picture
@@ -266,6 +269,7 @@ impl Serving {
         let summary = |record: &StoreRecord| StoreSummary {
             location: Location::of(record, &locations, &self.settings),
             is_live: self.soft.is_live(self.now, record.id),
+            is_suspected: self.soft.is_suspected(record.id),
             is_full: self.is_full(record.id),
             is_unfit: self.soft.load(record.id).is_unfit,
             state: record.state,

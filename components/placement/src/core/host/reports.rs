@@ -45,7 +45,7 @@ impl Serving {
         }
         metrics::counter!(names::PLACEMENT_REPORTS).increment(report.leads.len() as u64);
         if report.is_full {
-            self.soft.clear_leaders_on(from);
+            self.soft.clear_leaders_on(self.now, from);
         }
         // Do not repeat the request in reply to a report that merely answers it; repeat it on the next heartbeat.
         let is_answer = report.leads.is_empty() && !report.siblings.is_empty();
@@ -58,9 +58,10 @@ impl Serving {
         }
         let used = report.used_regions.into_iter().filter(|id| self.directory.find_by_id(*id).is_some());
         used.for_each(|id| self.soft.note_use(self.now, id));
-        report.leads_no_longer.into_iter().for_each(|id| self.soft.clear_leader(id, from));
+        report.leads_no_longer.into_iter().for_each(|id| self.soft.clear_leader(self.now, id, from));
         for region in report.siblings {
             is_complete &= self.take_descriptor(&region);
+            self.soft.note_sibling(self.now, region.id);
         }
         if !is_complete {
             self.soft.want_full_reports();

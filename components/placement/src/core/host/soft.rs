@@ -11,9 +11,10 @@ use types::{
 
 use crate::core::{
     api::{OperationPicture, OperationState, may_lead},
-    limits::{SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
+    limits::{LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
     operation::{Operation, Seen},
     registry::Registry,
+    stand_in,
 };
 
 /// The soft state of one leadership.
@@ -25,6 +26,10 @@ pub(super) struct Soft {
     pub(super) registered: BTreeMap<StoreId, Instant>,
     /// The last leader of each region. It is remembered while the region has none.
     leaders: BTreeMap<RegionId, LeaderSoft>,
+    /// The time since which a region has no known leader, if that began in this leadership.
+    unled_since: BTreeMap<RegionId, Instant>,
+    /// The stores whose beats do not reach the host's store.
+    pub(super) suspected: Vec<StoreId>,
     pub(super) placement_group: Option<Region>,
     /// The last time at which a store listed a region as used, or at which the region was split.
     used_at: BTreeMap<RegionId, Instant>,
@@ -72,10 +77,22 @@ struct LeaderSoft {
     size: RegionSize,
 }
 
+impl LeaderSoft {
+    /// Ends the leadership if it is this store's. Returns whether it was.
+    fn resign(&mut self, store_id: StoreId) -> bool {
+        self.peer.store_id == store_id && std::mem::take(&mut self.is_leading)
+    }
+}
+
 impl Soft {
     /// Returns whether a store has reported lately.
     pub(super) fn is_live(&self, now: Now, id: StoreId) -> bool {
         self.stores.get(&id).is_some_and(|it| now.monotonic.since(it.heard_at.monotonic) < STORE_LIVE_WITHIN)
+    }
+
+    /// Returns whether a store is suspected to be down. Beats show that long before the missing reports do.
+    pub(super) fn is_suspected(&self, id: StoreId) -> bool {
+        self.suspected.contains(&id)
     }
 
     /// Returns whether a store has reported lately, or may have reported to the leader before this one.
@@ -122,24 +139,37 @@ impl Soft {
         if self.leaders.get(&region.id).is_none_or(|known| !known.is_leading || known.term <= term) {
             let leader = LeaderSoft { peer, is_leading: true, term, down_peers, pending_peers, size };
             self.leaders.insert(region.id, leader);
+            self.unled_since.remove(&region.id);
+        }
+    }
+
+    /// Notes a region that a store has reported without its leader. It may be new.
+    pub(super) fn note_sibling(&mut self, now: Now, region_id: RegionId) {
+        if !self.leaders.contains_key(&region_id) {
+            self.unled_since.entry(region_id).or_insert(now.monotonic);
         }
     }
 
     /// Notes that a store does not lead a region any more.
-    pub(super) fn clear_leader(&mut self, region_id: RegionId, store_id: StoreId) {
-        if let Some(leader) = self.leaders.get_mut(&region_id) {
-            leader.is_leading &= leader.peer.store_id != store_id;
+    pub(super) fn clear_leader(&mut self, now: Now, region_id: RegionId, store_id: StoreId) {
+        if self.leaders.get_mut(&region_id).is_some_and(|leader| leader.resign(store_id)) {
+            self.unled_since.insert(region_id, now.monotonic);
         }
     }
 
     /// Notes that a store leads no region any more, until it reports one again.
-    pub(super) fn clear_leaders_on(&mut self, store_id: StoreId) {
-        self.leaders.values_mut().for_each(|leader| leader.is_leading &= leader.peer.store_id != store_id);
+    pub(super) fn clear_leaders_on(&mut self, now: Now, store_id: StoreId) {
+        for (region_id, leader) in &mut self.leaders {
+            if leader.resign(store_id) {
+                self.unled_since.insert(*region_id, now.monotonic);
+            }
+        }
     }
 
     /// Forgets a region that no longer exists.
     pub(super) fn forget_region(&mut self, region_id: RegionId) {
         self.leaders.remove(&region_id);
+        self.unled_since.remove(&region_id);
         self.used_at.remove(&region_id);
     }
 
@@ -239,13 +269,24 @@ impl Soft {
         self.stores.values_mut().for_each(|store| store.is_full_wanted = true);
     }
 
-    /// Returns a peer to ask while a region has no known leader: the last leader or, if its store is silent, a voter on a
-    /// live store.
+    /// Returns a voter that may lead a region without the host's knowledge, once an election would have been reported.
+    /// The other voters would not do: a voter that is cut off from the leader has no hint for a client.
+    fn find_hidden_leader(&self, now: Now, region: &Region) -> Option<Peer> {
+        let since = self.unled_since.get(&region.id).copied().unwrap_or(self.led_since);
+        if now.monotonic.since(since) < LEADER_HIDDEN_AFTER {
+            return None;
+        }
+        let is_reporting = |id| self.is_live(now, id) && !self.is_suspected(id) && self.has_all_of(id);
+        stand_in::in_turn(now.monotonic, region, |id| !is_reporting(id))
+    }
+
+    /// Returns a peer to ask while a region has no known leader. During an election that is the last leader or, if its
+    /// store is silent, a voter on a live store.
     fn stand_in(&self, now: Now, region: &Region) -> Option<Peer> {
         let last = self.leaders.get(&region.id).and_then(|last| region.find_peer(last.peer.id));
         let is_live = |peer: &Peer| self.is_live(now, peer.store_id);
         let live_voter = || region.peers.iter().copied().find(|peer| may_lead(*peer) && is_live(peer));
-        last.filter(is_live).or_else(live_voter).or(last)
+        self.find_hidden_leader(now, region).or(last.filter(is_live)).or_else(live_voter).or(last)
     }
 
     fn leader_of(&self, region: &Region) -> Option<&LeaderSoft> {

@@ -65,7 +65,9 @@ impl<'a> Led<'a> {
     fn new(picture: &Picture<'a>) -> Led<'a> {
         let mut by_store: BTreeMap<StoreId, Vec<RegionSummary<'a>>> = BTreeMap::new();
         for summary in &picture.regions {
-            if let Some(leader) = summary.leader.filter(|_| summary.is_plain(|_| true)) {
+            // A suspected store would not get its goal, and its regions are about to elect other leaders.
+            let leader = summary.leader.filter(|id| !picture.store(*id).is_suspected);
+            if let Some(leader) = leader.filter(|_| summary.is_plain(|_| true)) {
                 by_store.entry(leader).or_default().push(*summary);
             }
         }
@@ -77,7 +79,7 @@ impl<'a> Led<'a> {
         let mut heirs: BTreeMap<StoreId, (u64, RegionId)> = BTreeMap::new();
         let stays_preferred = picture.store(from).may_lead() && picture.store(from).location.is_preferred;
         let is_heir = |store: StoreSummary| {
-            store.is_live && store.may_lead() && (store.location.is_preferred || !stays_preferred)
+            store.is_heard() && store.may_lead() && (store.location.is_preferred || !stays_preferred)
         };
         for RegionSummary { region, .. } in self.0.get(&from).into_iter().flatten() {
             let others = region.peers.iter().map(|peer| peer.store_id).filter(|to| *to != from);
@@ -98,7 +100,7 @@ fn are_level(picture: &Picture<'_>) -> bool {
         let used =
             || stores().filter(|store| store.may_lead() && store.location.is_preferred == is_preferred);
         let most = used().map(|store| store.leader_count).max();
-        let fewest = used().filter(|store| store.is_live).map(|store| store.leader_count).min();
+        let fewest = used().filter(|store| store.is_heard()).map(|store| store.leader_count).min();
         most.zip(fewest).is_none_or(|(most, fewest)| most < fewest + 2)
     };
     stores().all(|store| store.may_lead() || store.leader_count == 0) && is_level(true) && is_level(false)

@@ -121,7 +121,7 @@ fn find_heir(picture: &Picture<'_>, summary: &RegionSummary<'_>) -> Option<Store
 }
 
 fn is_heir(store: &StoreSummary) -> bool {
-    store.location.is_preferred && store.is_live && store.may_lead()
+    store.location.is_preferred && store.is_heard() && store.may_lead()
 }
 
 /// Returns the voters after the one on `from` has moved to `to`.

@@ -74,6 +74,8 @@ pub(crate) struct RegionSummary<'a> {
 pub(crate) struct StoreSummary {
     /// True if the store has reported lately.
     pub is_live: bool,
+    /// True if the store's beats do not arrive. It gets no leadership.
+    pub is_suspected: bool,
     /// True if the store has no room for a peer.
     pub is_full: bool,
     /// True if the store should lead nothing now.
@@ -245,6 +247,11 @@ impl StoreSummary {
     /// Returns whether the store may give one more peer for levelling now.
     fn may_give(&self) -> bool {
         self.takes_part() && self.leaving_count < OPERATIONS_PER_SOURCE_MAX
+    }
+
+    /// Returns whether the store can take part in a transfer of leadership.
+    fn is_heard(&self) -> bool {
+        self.is_live && !self.is_suspected
     }
 
     fn may_lead(&self) -> bool {

@@ -135,7 +135,7 @@ impl Seat {
         voters.sort_unstable();
         let leader = voters.iter().copied().min_by_key(|id| {
             let store = picture.store(*id);
-            let fitness = (store.is_unfit, !store.location.is_preferred);
+            let fitness = (store.is_suspected, store.is_unfit, !store.location.is_preferred);
             (fitness, tally(id).leader_count, Some(*id) != self.leader, store.leader_count, tie(id), *id)
         });
         Seat { voters, leader }

@@ -190,7 +190,8 @@ impl Agent {
         };
         let ids_per_child = 1 + region.peers.len();
         let Some(first_id) = self.take_or_lease((keys.len() * ids_per_child) as u64) else { return };
-        let leader_stores = match (request.first_leader, &request.at) {
+        let first_leader = request.first_leader.filter(|id| !self.suspected.contains(id));
+        let leader_stores = match (first_leader, &request.at) {
             (Some(id), _) => vec![id],
             (None, SplitAt::Parts(_)) if keys.len() > 1 => self.turns(&region),
             (None, SplitAt::Keys(_) | SplitAt::Parts(_)) => vec![self.record.id],
@@ -231,6 +232,7 @@ impl Agent {
         let voters = region.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
         let voters = voters.filter(|peer| peer.store_id == own || self.reports.counts_on(region.id, peer.id));
         let mut store_ids: Vec<StoreId> = voters.map(|peer| peer.store_id).collect();
+        store_ids.retain(|id| !self.suspected.contains(id));
         store_ids.sort_unstable();
         let count = store_ids.partition_point(|id| *id <= own);
         store_ids.rotate_left(count);

@@ -406,6 +406,23 @@ fn voters_that_answer_take_turns_to_lead_several_parts() {
 }
 
 #[test]
+fn a_suspected_store_leads_no_new_region() {
+    for (first_leader, expected) in
+        [(None, &[3, 1][..]), (Some(StoreId(2)), &[3, 1]), (Some(StoreId(3)), &[3])]
+    {
+        let mut bench = bench();
+        let three = region_on(&[1, 2, 3]);
+        bench.regions.set(three.clone(), three.find_peer_on(StoreId(1)));
+        bench.agent.on_suspected(vec![StoreId(2)]);
+        bench.ask(SplitRequest { first_leader, ..evenly(SplitAt::Parts(4)) });
+        bench.round();
+        of_sizer(&mut bench, Ok(found(3, &["d", "g", "m"])));
+        let (_, split) = bench.splits.pop().expect("the agent proposes no split");
+        assert_eq!(split.leader_stores.iter().map(|id| id.0).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
 fn a_region_that_cannot_be_divided_is_reported_with_the_reason() {
     let none = |key_count| FoundKeys { key_count, ..found(3, &[]) };
     let unreadable = Error::Busy { reason: "it cannot be read".to_owned() };

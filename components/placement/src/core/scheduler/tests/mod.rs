@@ -2,8 +2,8 @@
 //!
 //! A line is a word with its arguments:
 //!
-//! - `stores 1 2! 3d 4x 5*8`: the stores. `!` is silent, `?` lost, `d` draining, `x` removed, `p` provisional, `f` full and `u`
-//!   unfit to lead. Store 5 has eight peers beside those in the picture.
+//! - `stores 1 2! 3d 4x 5*8`: the stores. `!` is silent, `?` lost, `d` draining, `x` removed, `p` provisional, `f` full, `s`
+//!   suspected and `u` unfit to lead. Store 5 has eight peers beside those in the picture.
 //! - `region 7: 1 2* 3l = 40`: a region of 40 MiB with peers on three stores; without `=` its size is unknown. `*` leads, else
 //!   the first one does; `l` is a learner, `w` a wanted learner, `i` a voter that joins and `o` one that leaves.
 //! - `at 1=a 2=b/r1 3=b/r2/h1 | a`: the zones, racks and hosts of stores; zone `a` should lead.
@@ -187,6 +187,7 @@ fn store(word: &str) -> (StoreId, StoreSummary) {
     };
     let summary = StoreSummary {
         is_live: !has('!') && !has('?') && !has('x'),
+        is_suspected: has('s'),
         is_full: has('f'),
         is_unfit: has('u'),
         is_lost: has('?'),
