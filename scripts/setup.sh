@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Installs clang and libclang, which RocksDB and its bindings need besides a Rust toolchain and a C++ compiler. Does nothing
-# if they are installed. Without apt, or without the permission to use it, prints the packages to install.
+# Installs clang and libclang, which RocksDB and its bindings need besides a Rust toolchain and a C++ compiler, and the
+# programs that the tests call. Does nothing if they are installed. Without apt, or without the permission to use it, prints
+# the packages to install.
 set -euo pipefail
 
 missing=()
@@ -8,6 +9,10 @@ command -v git >/dev/null || missing+=(git)
 command -v openssl >/dev/null || missing+=(openssl)
 command -v make >/dev/null || missing+=(make)
 command -v clang++ >/dev/null || missing+=(clang)
+if [ "$(uname)" = Linux ]; then
+    PATH="$PATH:/usr/sbin:/sbin" command -v ip >/dev/null || missing+=(iproute2)
+    command -v nsenter >/dev/null || missing+=(util-linux)
+fi
 if [ -z "$(find /usr/lib* -name 'libclang*.so*' -print -quit 2>/dev/null)" ]; then
     missing+=(libclang-dev)
 fi

@@ -17,6 +17,8 @@ mod golden;
 #[cfg(feature = "processes")]
 mod load;
 #[cfg(feature = "processes")]
+mod machines;
+#[cfg(feature = "processes")]
 mod observe;
 #[cfg(feature = "processes")]
 mod operate;
@@ -39,6 +41,8 @@ pub use cluster::{Cluster, Options, binary, eventually, free_address};
 pub use golden::{Golden, GoldenValue};
 #[cfg(feature = "processes")]
 pub use load::{Load, Tally};
+#[cfg(feature = "processes")]
+pub use machines::Machines;
 #[cfg(feature = "processes")]
 pub use observe::{cpu_time, own_cpu_time};
 #[cfg(feature = "processes")]

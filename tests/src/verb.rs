@@ -1,6 +1,6 @@
 //! Runs of `sheaf` that end by themselves.
 
-use std::{process::Stdio, time::Duration};
+use std::{net::SocketAddr, process::Stdio, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use tokio::{process::Command, time::timeout};
@@ -37,6 +37,8 @@ impl Cluster {
         let mut line = format!("{line} --addr {}", addresses.join(","));
         if self.certs(name).exists() {
             line += &format!(" --certs {}", self.certs(name).display());
+        } else if addresses.iter().any(|it| it.parse().is_ok_and(|it: SocketAddr| !it.ip().is_loopback())) {
+            line += " --insecure";
         }
         let ended = Verb::run(&line.split_whitespace().collect::<Vec<_>>()).await?;
         ensure!(ended.code == Some(code), "sheaf {line} should exit with {code}: {ended:?}");

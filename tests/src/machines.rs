@@ -1,0 +1,93 @@
+//! Machines in network namespaces, with links that a test can break one by one.
+//!
+//! The test runs itself once more in namespaces of its own, so it needs no privileges and changes nothing outside. It needs
+//! Linux with user namespaces, iproute2 and util-linux.
+
+use std::{env, process::Command, thread};
+
+use anyhow::{Context, Result, ensure};
+
+use crate::Options;
+
+/// The variable that tells a test that it runs in its namespaces.
+const INSIDE: &str = "TEST_IN_NAMESPACES";
+const PORT: u16 = 20160;
+
+/// One machine for each store, all on one bridge. The test reaches each of them at all times.
+pub struct Machines {
+    count: usize,
+}
+
+impl Machines {
+    /// Runs `test` with `count` machines. The caller is the thread of a test, and does nothing else.
+    pub fn run(count: usize, test: impl AsyncFnOnce(Machines) -> Result<()>) -> Result<()> {
+        if env::var_os(INSIDE).is_some() {
+            let machines = Machines::build(count)?;
+            let runtime =
+                tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+            return runtime.block_on(test(machines));
+        }
+        let name = thread::current().name().context("a test has a name")?.to_owned();
+        let mut command = Command::new("unshare");
+        command.args(["--user", "--map-root-user", "--net", "--mount"]).arg(env::current_exe()?);
+        let ended = command.args(["--exact", &name]).env(INSIDE, "1").output().context("run unshare")?;
+        let [output, error] = [&ended.stdout, &ended.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+        ensure!(output.contains("test result: ok. 1 passed"), "in its namespaces:\n{output}{error}");
+        Ok(())
+    }
+
+    fn build(count: usize) -> Result<Machines> {
+        shell("mount -t tmpfs none /run && ip link set lo up && ip link add name hub type bridge")?;
+        shell("ip address add 10.77.0.254/24 dev hub && ip link set hub up")?;
+        for number in 1..=count {
+            let name = format!("store-{number}");
+            shell(&format!(
+                "ip netns add {name} && ip link add name {name} type veth peer name wire netns {name}"
+            ))?;
+            shell(&format!("ip link set {name} master hub up"))?;
+            for words in [
+                "link set lo up",
+                &format!("address add {}/24 dev wire", host(number - 1)),
+                "link set wire up",
+            ] {
+                ip(number - 1, words)?;
+            }
+        }
+        Ok(Machines { count })
+    }
+
+    /// Returns the options of a cluster with a store on each machine.
+    #[must_use]
+    pub fn options(&self) -> Options {
+        let enter = r#"exec nsenter --net="/run/netns/$(basename "$DATA_DIR")" "$@""#;
+        Options {
+            stores: self.count,
+            addresses: (0..self.count).map(|at| format!("{}:{PORT}", host(at))).collect(),
+            launcher: ["sh", "-c", enter, "sh"].map(String::from).into(),
+            configuration: "insecure = true\n".to_owned(),
+            ..Options::default()
+        }
+    }
+
+    /// Drops the packets that one machine sends to the store on another one, or lets them pass again. Connections that the
+    /// other store opens go on working, as behind a firewall.
+    pub fn set_blocked(&self, from: usize, to: usize, is_blocked: bool) -> Result<()> {
+        let verb = if is_blocked { "add" } else { "delete" };
+        ip(from, &format!("rule {verb} to {} ipproto tcp dport {PORT} blackhole", host(to)))
+    }
+}
+
+fn host(at: usize) -> String {
+    format!("10.77.0.{}", at + 1)
+}
+
+fn ip(at: usize, words: &str) -> Result<()> {
+    shell(&format!("nsenter --net=/run/netns/store-{} ip {words}", at + 1))
+}
+
+fn shell(line: &str) -> Result<()> {
+    // Only root has `ip` in its path on some systems.
+    let ended = Command::new("sh").args(["-c", &format!("PATH=$PATH:/usr/sbin:/sbin; {line}")]).output()?;
+    ensure!(ended.status.success(), "{line}: {}", String::from_utf8_lossy(&ended.stderr));
+    Ok(())
+}
