@@ -60,7 +60,11 @@ async fn readyz(
     text.push_str(&match state.phase() {
         _ if is_ready => "ready\n".to_owned(),
         Phase::WaitingForInit => "not ready: waiting for `sheaf init`\n".to_owned(),
-        Phase::Serving => "not ready\n".to_owned(),
+        Phase::Serving => {
+            let failed: Vec<_> =
+                checks.iter().filter(|(_, is_passed)| !is_passed).map(|(name, _)| *name).collect();
+            format!("not ready: these checks fail: {}\n", failed.join(", "))
+        }
         phase @ (Phase::Opening | Phase::Starting | Phase::Draining | Phase::Closing) => {
             format!("not ready: the store {}\n", phase.text())
         }

@@ -23,6 +23,18 @@ tests:
       - { series: 'sheaf_process_cpu_wait_seconds_total{job="sheaf",instance="ill"}', values: 0+60x30 }
       - { series: 'sheaf_tls_expiry_timestamp_seconds{job="sheaf",instance="well"}', values: 9000000+0x30 }
       - { series: 'sheaf_tls_expiry_timestamp_seconds{job="sheaf",instance="ill"}', values: 90000+0x30 }
+      - { series: 'sheaf_store_serving{job="sheaf",instance="well"}', values: 1+0x30 }
+      - { series: 'sheaf_store_serving{job="sheaf",instance="ill"}', values: 0+0x30 }
+      - { series: 'sheaf_store_regions_without_writes{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_store_regions_without_writes{job="sheaf",instance="ill"}', values: 3+0x30 }
+      - { series: 'sheaf_store_regions_with_few_copies{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_store_regions_with_few_copies{job="sheaf",instance="ill"}', values: 3+0x30 }
+      - { series: 'sheaf_store_unfit{job="sheaf",instance="well",reason="damaged"}', values: 0+0x30 }
+      - { series: 'sheaf_store_unfit{job="sheaf",instance="ill",reason="damaged"}', values: 1+0x30 }
+      - { series: 'sheaf_server_overload_refusals_total{job="sheaf",instance="well"}', values: 0+600x30 }
+      - { series: 'sheaf_server_overload_refusals_total{job="sheaf",instance="ill"}', values: 0+600x30 }
+      - { series: 'sheaf_server_requests_total{job="sheaf",instance="well",method="raw_put"}', values: 0+60000x30 }
+      - { series: 'sheaf_server_requests_total{job="sheaf",instance="ill",method="raw_put"}', values: 0+6000x30 }
     alert_rule_test:
       - alertname: SheafStoreDown
         eval_time: 20m
@@ -64,3 +76,28 @@ tests:
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: warning }
             exp_annotations: { summary: "ill has a certificate that expires within 30 days: sheaf explain expires" }
+      - alertname: SheafStoreNotServing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+            exp_annotations: { summary: "ill runs, and does not serve: sheaf explain not-serving" }
+      - alertname: SheafRegionsRefuseWrites
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: critical }
+            exp_annotations: { summary: "ill has regions that take no writes: sheaf explain no-writes" }
+      - alertname: SheafFewCopies
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+            exp_annotations: { summary: "ill has regions with too few copies: sheaf explain few-copies" }
+      - alertname: SheafDataDamaged
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: critical }
+            exp_annotations: { summary: "ill has damaged data: sheaf explain damaged" }
+      - alertname: SheafStoreOverloaded
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+            exp_annotations: { summary: "ill refuses requests as busy: sheaf explain overloaded" }

@@ -1,6 +1,6 @@
 //! The cluster as its services describe it, for every noun.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use client::KeyRange;
 use proto::{
@@ -26,10 +26,11 @@ use crate::{
         Table,
     },
     units,
+    verdict::{Judgement, Verdict},
 };
 
-/// The time for which a status may be asked for again while something is unavailable: an election is over soon, and a new
-/// placement leader has soon heard every store.
+/// The time for which a status may be asked for again while something is unavailable: an election or a hand-over is over
+/// soon, and a new placement leader has soon heard every store.
 pub(crate) const SETTLE_MAX: Duration = Duration::from_secs(3);
 pub(crate) const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -48,7 +49,7 @@ pub(crate) struct StoreLine {
     pub(crate) free_bytes: Option<u64>,
     pub(crate) capacity_bytes: Option<u64>,
     /// True if the store should lead nothing now: its disk is full or stuck, its clock is off, or it is stopping.
-    is_unfit: bool,
+    pub(crate) is_unfit: bool,
     /// Regions whose log there differs from their leader's.
     pub(crate) diverged_regions: u64,
     /// The reason why regions stay on a store that drains.
@@ -85,6 +86,8 @@ pub(crate) struct Pace {
 pub(crate) struct Found {
     pub(crate) view: RegionView,
     pub(crate) problems: Vec<RegionProblem>,
+    /// The number of its copies that count. Absent: it has no problem, or the store does not say.
+    pub(crate) copy_count: Option<u32>,
 }
 
 impl Context {
@@ -105,9 +108,8 @@ impl Context {
         let deadline = Instant::now() + SETTLE_MAX;
         loop {
             let status = self.status_across_links(vitals).await?;
-            let is_settled = !status.is_from_memory
-                && status.regions_without_leader_count == 0
-                && broken_links(&status).is_empty();
+            let serves = Judgement::of(&status).verdict != Verdict::Unavailable;
+            let is_settled = (serves || status.settings.is_none()) && broken_links(&status).is_empty();
             if is_settled || Instant::now() >= deadline {
                 return Ok(status);
             }
@@ -170,7 +172,12 @@ impl Context {
 
     /// Returns one region, the placement group too.
     pub(crate) async fn region(&self, region_id: u64) -> Result<Found> {
-        let request = ListRegionsRequest { region_id, has_problems: true, ..ListRegionsRequest::default() };
+        let request = ListRegionsRequest {
+            region_id,
+            has_problems: true,
+            has_load: true,
+            ..ListRegionsRequest::default()
+        };
         let action = format!("ask for region {region_id}");
         let answer = self.ask(&action, async |mut admin| admin.list_regions(request.clone()).await).await?;
         found_in(answer).next().ok_or_else(|| {
@@ -199,7 +206,11 @@ fn found_in(answer: ListRegionsResponse) -> impl Iterator<Item = Found> {
         let region_id = view.region.as_ref().map_or(0, |region| region.id);
         let of_region = problems.iter().find(|problems| problems.region_id == region_id);
         let problems = of_region.map(|found| found.problems().collect());
-        Found { view, problems: problems.unwrap_or_default() }
+        Found {
+            view,
+            problems: problems.unwrap_or_default(),
+            copy_count: of_region.and_then(|found| found.copy_count),
+        }
     })
 }
 
@@ -221,12 +232,24 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
         (StoreState::Draining, true) => "draining",
         (StoreState::Up | StoreState::Unspecified, true) => "up",
     };
-    let used_bytes = view.stats.map(|_| status.used_bytes.get(&row.id).copied().unwrap_or_default());
+    // A store that has just joined has sent no report yet, and may have copies already.
+    let is_counted = view.stats.is_some() || (status.copies_wanted > 0 && !status.is_from_memory);
+    let of_store =
+        |sums: &BTreeMap<u64, u64>| is_counted.then(|| sums.get(&row.id).copied().unwrap_or_default());
     // Stores count the placement group among their regions, and no other number of an answer does.
     let is_in_group =
         status.placement_group.iter().flat_map(|group| &group.peers).any(|peer| peer.store_id == row.id);
     let leads_group = status.placement_leader_store_id == row.id;
     let leads = |count: u64| if view.is_alive { count.saturating_sub(leads_group.into()) } else { 0 };
+    // A store's own numbers reach placement a second after the directory has changed, by which other commands judge. Only a
+    // store of the first version does not count in the directory.
+    let (region_count, leader_count) = match view.stats.filter(|_| status.copies_wanted == 0) {
+        Some(stats) => {
+            (Some(stats.peer_count.saturating_sub(is_in_group.into())), Some(leads(stats.leader_count)))
+        }
+        None => (of_store(&status.region_counts), of_store(&status.leader_counts)),
+    };
+    let used_bytes = of_store(&status.used_bytes);
     // A placement leader of the first version keeps no commits in its rows.
     let own = vitals_of(status, row.id).and_then(|vitals| vitals.store.as_ref());
     let commit = own.unwrap_or(&row).commit.clone();
@@ -235,8 +258,8 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
         address: row.address,
         state,
         silent_seconds: is_silent.then(|| now_millis.saturating_sub(view.last_report_at_millis) / 1_000),
-        regions: view.stats.map(|stats| stats.peer_count.saturating_sub(is_in_group.into())),
-        leads: view.stats.map(|stats| leads(stats.leader_count)),
+        regions: region_count,
+        leads: leader_count,
         used_bytes,
         free_bytes: view.stats.map(|stats| stats.available_bytes),
         capacity_bytes: view.stats.map(|stats| stats.capacity_bytes),
@@ -284,7 +307,7 @@ pub(crate) fn store_table(lines: &[StoreLine]) -> Table {
             line.described_state().into(),
             line.regions.map(Cell::count).into(),
             line.leads.map(Cell::count).into(),
-            line.used_bytes.map(Cell::size).into(),
+            line.used_bytes.map(|bytes| Cell::size(bytes).estimated()).into(),
             line.free_bytes.map(Cell::size).into(),
             line.pace.map(|pace| Cell::count(pace.writes_per_second)).into(),
             line.pace.and_then(Pace::p99).into(),
@@ -363,6 +386,13 @@ impl StoreLine {
     /// Returns true if regions may move there.
     pub(crate) fn takes_regions(&self) -> bool {
         self.state == "up"
+    }
+}
+
+impl Found {
+    /// Returns the store that leads the region. The directory may still name one that is down, or has lost its majority.
+    pub(crate) fn leader(&self) -> Option<u64> {
+        leader_store(&self.view).filter(|_| !self.problems.contains(&RegionProblem::NoLeader))
     }
 }
 

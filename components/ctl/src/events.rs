@@ -24,6 +24,9 @@ use crate::{
 /// The time within which the same words from several stores are one event.
 const ECHO_MILLIS: u64 = 3_000;
 
+/// The longest gap within a run of events that differ only in their region.
+const RUN_GAP_MILLIS: u64 = 10_000;
+
 /// The flags of `events`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example: sheaf events --since 1h --region 2\nExample: sheaf events --audit")]
@@ -44,7 +47,7 @@ pub struct Args {
     reading: Reading,
 }
 
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(crate) struct Line {
     at: Moment,
     recorded_by: u64,
@@ -72,13 +75,16 @@ async fn answer(context: &Context, args: &Args) -> Result<Answer> {
     lines.retain(|line| line.names("store", args.store) && line.names("region", args.region));
     let head =
         format!("{} in the last {}", units::counted(lines.len() as u64, "event"), units::about(args.since));
-    let (schema, table) =
-        if args.audit { ("sheaf.audit/v1", audit_table(&lines)) } else { ("sheaf.events/v1", table(&lines)) };
+    let (schema, table) = if args.audit {
+        ("sheaf.audit/v1", audit_table(&lines))
+    } else {
+        ("sheaf.events/v1", table(&folded(&lines)))
+    };
     let is_partial = !silent_store_ids.is_empty();
     Ok(Answer::new(schema, json!({ "events": lines, "is_partial": is_partial }), head)
         .table("events", table)
         .foot((!args.audit).then_some("To see what needs attention now: sheaf check"))
-        .foot(
+        .lacking(
             is_partial
                 .then(|| format!("Those of {} are missing: sheaf status", units::stores(&silent_store_ids))),
         )
@@ -103,7 +109,7 @@ pub(crate) fn story(events: Vec<Event>) -> Vec<Line> {
     let (mut lines, mut versions) = (Vec::new(), BTreeSet::new());
     for mut line in events.into_iter().map(Line::new) {
         if line.is_warning {
-            line.text.extend(line.fields.iter().map(|(name, value)| format!(" {name}={value}")));
+            line.text = line.with_fields();
         }
         if !line.text.starts_with("store ") && !line.text.starts_with("region ") {
             line.text = format!("store {}: {}", line.recorded_by, line.text);
@@ -121,6 +127,32 @@ pub(crate) fn story(events: Vec<Event>) -> Vec<Line> {
         }
     }
     lines
+}
+
+/// Returns one line for each run of events that differ only in their region. Balancing and failovers make hundreds of them.
+pub(crate) fn folded(lines: &[Line]) -> Vec<Line> {
+    let mut runs: Vec<(&Line, BTreeSet<&str>)> = Vec::new();
+    // The place of the last run of each kind, and the time of its last event.
+    let mut last = BTreeMap::<String, (usize, u64)>::new();
+    for line in lines {
+        let region = line.field("region");
+        let kind = line.text.replacen(&format!("region {region}"), "region", 1);
+        let run = last.get(&kind).filter(|(_, at)| !region.is_empty() && line.at.0 <= at + RUN_GAP_MILLIS);
+        let place = run.map_or(runs.len(), |(place, _)| *place);
+        if place == runs.len() {
+            runs.push((line, BTreeSet::new()));
+        }
+        runs[place].1.insert(region);
+        last.insert(kind, (place, line.at.0));
+    }
+    let fold = |(first, regions): (&Line, BTreeSet<&str>)| match regions.len() as u64 - 1 {
+        0 => first.clone(),
+        more => Line {
+            text: format!("{}; the same for {}", first.text, units::counted(more, "more region")),
+            ..first.clone()
+        },
+    };
+    runs.into_iter().map(fold).collect()
 }
 
 fn table(lines: &[Line]) -> Table {
@@ -161,6 +193,24 @@ impl Line {
         }
     }
 
+    /// Returns the text with its fields in words: figures and names in parentheses, and sentences after a colon.
+    fn with_fields(&self) -> String {
+        let (mut facts, mut causes) = (Vec::new(), String::new());
+        for (name, value) in &self.fields {
+            let (name, value) = (name.replace('_', " "), value.trim_matches('"'));
+            match (name.rsplit_once(' '), value.parse()) {
+                _ if ["reason", "error"].contains(&name.as_str()) && value.contains(' ') => {
+                    causes += &format!(": {value}")
+                }
+                (Some((name, "bytes")), Ok(bytes)) => facts.push(format!("{name} {}", units::size(bytes))),
+                (Some((name, "ms")), _) => facts.push(format!("{name} {value} ms")),
+                _ => facts.push(format!("{name} {value}")),
+            }
+        }
+        let facts = if facts.is_empty() { String::new() } else { format!(" ({})", facts.join(", ")) };
+        format!("{}{facts}{causes}", self.text)
+    }
+
     fn field(&self, name: &str) -> &str {
         self.fields.get(name).map_or("", String::as_str)
     }
@@ -193,5 +243,37 @@ mod tests {
         assert_eq!(lines.iter().map(|line| line.at.0).collect::<Vec<_>>(), [0, 9, 9_000]);
         assert_eq!([1, 2, 3, 12].map(|id| lines[0].names("store", Some(id))), [true, false, true, false]);
         assert_eq!([1, 12].map(|id| lines[0].names("region", Some(id))), [false, true]);
+    }
+
+    fn event(at_millis: u64, text: &str, fields: &[(&str, &str)]) -> Event {
+        let fields = fields.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        Event { store_id: 1, at_millis, text: text.to_owned(), fields, ..Event::default() }
+    }
+
+    #[test]
+    fn events_that_differ_only_in_their_region_are_one_line() {
+        let leads = |(at, store, region): (u64, u64, u64)| {
+            event(at, &format!("store {store} leads region {region}"), &[("region", &region.to_string())])
+        };
+        let mut events =
+            Vec::from([(0, 1, 5), (1, 2, 6), (9_000, 1, 7), (18_000, 1, 50), (30_000, 1, 8)].map(leads));
+        events.extend([30_001, 30_002].map(|at| event(at, "store 2 is back", &[])));
+        let texts: Vec<_> = folded(&story(events)).into_iter().map(|line| line.text).collect();
+        let first = "store 1 leads region 5; the same for 2 more regions";
+        assert_eq!(
+            texts,
+            [first, "store 2 leads region 6", "store 1 leads region 8", "store 2 is back", "store 2 is back"]
+        );
+    }
+
+    #[test]
+    fn the_fields_of_a_warning_become_words() {
+        let told = |text, fields| story(vec![Event { is_warning: true, ..event(0, text, fields) }]).remove(0);
+        let stuck = told("peers stay on a store", &[("reason", "8 regions keep a peer"), ("store", "3")]);
+        assert_eq!(stuck.text, "store 1: peers stay on a store (store 3): 8 regions keep a peer");
+        assert!(stuck.names("store", Some(3)));
+        let full =
+            told("it is unfit", &[("free_bytes", "2048"), ("offset_ms", "-7"), ("reason", "\"disk_full\"")]);
+        assert_eq!(full.text, "store 1: it is unfit (free 2.0 KiB, offset -7 ms, reason disk_full)");
     }
 }

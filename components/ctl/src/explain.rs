@@ -38,6 +38,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "To see the difference: sheaf store show ID",
     },
     Entry {
+        word: "damaged",
+        meaning: "A read has met damaged data on a store. The store hands over the regions that it leads, and its copies no longer count.",
+        remedy: "Keep its data directory, and replace the store: sheaf store drain ID, then sheaf store forget ID",
+    },
+    Entry {
         word: "disk_full",
         meaning: "A store has less free space than its reserve. It leads nothing, and refuses writes if no other store has room.",
         remedy: "Make room outside of the data directory, or move regions away: sheaf store drain ID",
@@ -64,8 +69,8 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "few-copies",
-        meaning: "A region has fewer copies on live stores than wanted. It works, but may not survive the next loss.",
-        remedy: "Start the stores that are down, or add one. Missing copies are then made without a command.",
+        meaning: "A region has fewer copies than wanted that are up to date, on live stores without a fault. It may not survive the next loss.",
+        remedy: "Start the stores that are down, mend those that `sheaf check` names, or add one. Missing copies are then made without a command.",
     },
     Entry {
         word: "hot-region",
@@ -76,6 +81,11 @@ const ENTRIES: &[Entry] = &[
         word: "insecure",
         meaning: "A store accepts plaintext from the network. Anybody who reaches it can read, change and destroy all data.",
         remedy: "Make certificates with `sheaf cert`, and start all stores with --certs instead of --insecure.",
+    },
+    Entry {
+        word: "labels",
+        meaning: "Placement reads only the labels zone, rack and host, and compares them letter by letter. All stores without a zone share one.",
+        remedy: "To see the labels: sheaf store list -o wide. Correct --labels, and restart the store; copies then move to fit.",
     },
     Entry {
         word: "large",
@@ -92,6 +102,26 @@ const ENTRIES: &[Entry] = &[
         meaning: "Most copies of a region are on stores that are down. It can be neither read nor written.",
         remedy: "Start these stores with the data directories that they had. Erase nothing: their disks may hold the only copies. \
                  If the disks are lost for good, run `sheaf recover plan --out plan.json`.",
+    },
+    Entry {
+        word: "no-reads",
+        meaning: "The store that leads a region has damaged data, and no other store has taken over. Reads that meet the damage fail.",
+        remedy: "Keep the data directory. Start the stores that are down, so that a sound copy can lead: sheaf region show ID",
+    },
+    Entry {
+        word: "no-writes",
+        meaning: "The leader of a region, or most of its copies, take no writes: disks are full or hang, or the copies are far behind.",
+        remedy: "`sheaf check` names the stores and their faults. Make room, or repair the disks; the region then goes on by itself.",
+    },
+    Entry {
+        word: "not-serving",
+        meaning: "The process runs, and is opening its data, waits for its cluster, or is stopping.",
+        remedy: "Ask its page /readyz, which says which. A new cluster needs: sheaf init",
+    },
+    Entry {
+        word: "overloaded",
+        meaning: "A store refuses a twentieth of its requests or more, because its memory, a queue or its connections are at their limit.",
+        remedy: "Lower the load, or find the limit: sheaf check, sheaf top. Then split hot regions, add stores, or raise memory_limit.",
     },
     Entry {
         word: "processor",
@@ -125,13 +155,18 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "unfit",
-        meaning: "The store should lead nothing now: its disk is full or stuck, its clock is off, it is stopping, or its leaders are drained.",
+        meaning: "The store should lead nothing now: its disk is full, stuck or damaged, its clock is off, it is stopping, or its leaders are drained.",
         remedy: "Look for \"this store hands over the regions that it leads\" in its log, which names the reason.",
     },
     Entry {
         word: "unreadable-row",
         meaning: "The placement leader cannot read one of its rows, so it does not serve. Another binary wrote the row, or it is damaged.",
         remedy: "Keep all data directories. Start the binary that wrote them, or a newer one. For a report: sheaf debug bundle",
+    },
+    Entry {
+        word: "zones",
+        meaning: "One zone has most copies of a region, or of the placement group. The loss of that zone stops them.",
+        remedy: "Run stores in three zones or more. Copies then spread without a command: sheaf op list",
     },
 ];
 

@@ -2,14 +2,13 @@
 
 use clap::ValueEnum;
 use proto::{
-    admin::{InitRequest, InitResponse},
+    admin::{ClusterStatusResponse, InitRequest, InitResponse},
     placement::KeysMode,
 };
 
 use crate::{
-    Code, Context, Endpoints, Result, print_dry_run, print_line,
-    status::{Verdict, stores_that_may_fail, verdict_of},
-    units,
+    Code, Context, Endpoints, Result, print_dry_run, print_line, units,
+    verdict::{Judgement, Verdict, copies_wanted, stores_that_may_fail},
     wait::{Progress, WaitFlags, Waited},
 };
 
@@ -57,28 +56,41 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
     let look = async || {
         let status = context.status().await?;
         let up = status.stores.iter().filter(|store| store.is_alive).count();
-        let copies = status.settings.as_ref().map_or(0, |settings| settings.voter_count as usize).min(wanted);
-        let is_whole = up >= wanted
-            && verdict_of(&status).0 == Verdict::Healthy
-            && stores_that_may_fail(&status) >= copies.saturating_sub(1) / 2;
-        Ok(if is_whole {
-            Progress::Ended(up)
+        Ok(if up >= wanted && has_copies(&status, up) {
+            Progress::Ended((up as u64, u64::from(copies_wanted(&status))))
         } else {
             Progress::Running(format!("{up} of {wanted} stores are up"))
         })
     };
     match args.waiting.watch(look).await? {
-        Waited::Ended(up, _) => {
-            print_line(&format!("Every region has its copies, on {up} stores. Next: sheaf status"))
+        Waited::Ended((up, copies), _) => {
+            let has =
+                if up < copies { format!("{up} of its {copies} copies") } else { "its copies".to_owned() };
+            print_line(&format!(
+                "Every region has {has}, on {}. Next: sheaf status",
+                units::counted(up, "store")
+            ))
         }
         Waited::Left(code) => {
             print_line(&format!(
-                "The wait has ended before {wanted} stores had their copies. Stores may still join: sheaf status"
+                "The wait has ended before {} had their copies. Stores may still join: sheaf status",
+                units::counted(wanted as u64, "store")
             ));
             return Ok(code);
         }
     }
     Ok(Code::Done)
+}
+
+/// Returns whether every region serves, with as many of its copies as `up` stores can hold.
+fn has_copies(status: &ClusterStatusResponse, up: usize) -> bool {
+    let copies = up.min(copies_wanted(status) as usize);
+    let are_there = match Judgement::of(status).verdict {
+        Verdict::Healthy => true,
+        Verdict::Degraded => status.copy_count_min as usize >= copies,
+        Verdict::Unavailable => false,
+    };
+    are_there && stores_that_may_fail(status) >= copies.saturating_sub(1) / 2
 }
 
 /// Makes the stores a cluster. Returns its id, and true if it was one before.

@@ -1,8 +1,8 @@
 //! `sheaf key`: the data of clients.
 
 use client::{
-    Client, Error, KeyRange,
-    core::{Reply, Work},
+    Cause, Client, Error, KeyRange,
+    core::{RegionError, Reply, Work},
 };
 use serde::Serialize;
 use serde_json::json;
@@ -111,7 +111,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 
 async fn get(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
     let client = context.client().await?;
-    let value = client.get(bytes_of(key, format)?).await.map_err(|error| failure("read the key", &error))?;
+    let value = client.get(key_of(key, format)?).await.map_err(|error| failure("read the key", &error))?;
     let key = &input::escaped(key);
     let value = value.ok_or_else(|| Failure::new(Code::NotFound, format!("there is no key \"{key}\"")))?;
     let pair = Pair { key: key.to_owned(), value: format.show(&value) };
@@ -120,53 +120,52 @@ async fn get(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> 
 
 /// Sets a key, or deletes it if there is no value.
 async fn write(changing: &Changing, key: &str, value: Option<&str>, format: KeyFormat) -> Result<Code> {
-    let (bytes, key) = (bytes_of(key, format)?, input::escaped(key));
+    let (bytes, key) = (key_of(key, format)?, input::escaped(key));
     let new = value.map(|value| bytes_of(value, format)).transpose()?;
     let client = changing.endpoints.context()?.client().await?;
     let old = client.get(bytes.clone()).await.map_err(|error| failure("read the key", &error))?;
-    let old = old.map_or_else(
-        || "does not exist".to_owned(),
-        |old| format!("has a value of {}", units::size(old.len() as u64)),
-    );
-    let becomes = new.as_ref().map_or_else(
-        || "is deleted".to_owned(),
-        |new| format!("gets a value of {}", units::size(new.len() as u64)),
-    );
-    if !changing.is_agreed(&format!("key \"{key}\" {old}, and {becomes}"))? {
+    let size = |value: &[u8]| units::size(value.len() as u64);
+    let consequences = match (&old, &new) {
+        (None, None) => "does not exist, so there is nothing to delete".to_owned(),
+        (None, Some(new)) => format!("is new, and gets a value of {}", size(new)),
+        (Some(old), None) => format!("is deleted, with its value of {}", size(old)),
+        (Some(old), Some(new)) => format!("has a value of {}, and gets one of {}", size(old), size(new)),
+    };
+    if !changing.is_agreed(&format!("key \"{key}\" {consequences}"))? {
         return Ok(Code::Done);
     }
     let (done, result) = match new {
-        Some(new) => ("set", client.put(bytes, new).await),
-        None => ("deleted", client.delete(bytes).await),
+        Some(new) => ("is set", client.put(bytes, new).await),
+        // A client may have written the key while the operator read the question.
+        None => (if old.is_some() { "is deleted" } else { "does not exist" }, client.delete(bytes).await),
     };
     result.map_err(|error| failure("write the key", &error))?;
-    print_line(&format!("key \"{key}\" is {done}"));
+    print_line(&format!("key \"{key}\" {done}"));
     Ok(Code::Done)
 }
 
 async fn scan(context: &Context, range: &RangeArgs, limit: u32, format: KeyFormat) -> Result<Answer> {
     let range = range.range(format).map_err(|reason| Failure::new(Code::Usage, reason))?;
     let client = context.client().await?;
-    let found = client.scan(range.clone(), limit).await.map_err(|error| failure("scan the keys", &error))?;
-    let has_more = found.len() as u64 == u64::from(limit);
+    // One more key tells whether the limit has ended the scan.
+    let found = client.scan(range.clone(), limit.saturating_add(1)).await;
+    let mut found = found.map_err(|error| failure("scan the keys", &error))?;
+    let rest = found.get(limit as usize).map(|(key, _)| KeyRange::new(key.clone(), range.end_key));
+    found.truncate(limit as usize);
     let shown = found.iter().map(|(key, value)| Pair { key: format.show(key), value: format.show(value) });
     let pairs: Vec<Pair> = shown.collect();
     let table = Table::new(
         [Left("KEY"), Left("VALUE")],
         pairs.iter().map(|pair| [pair.key.clone().into(), pair.value.clone().into()]),
     );
-    let next = found.last().filter(|_| has_more).map(|(last, _)| [last.as_ref(), &[0]].concat());
-    let rest = next.filter(|key| range.contains_key(key)).map(|key| KeyRange::new(key, range.end_key));
     Ok(Answer::new(
         "sheaf.key.scan/v1",
-        json!({ "pairs": pairs, "has_more": has_more }),
+        json!({ "pairs": pairs, "has_more": rest.is_some() }),
         units::counted(pairs.len() as u64, "key"),
     )
     .table("pairs", table)
-    .foot(
-        rest.map(|rest| {
-            format!("There may be more: sheaf key scan {} --limit {limit}", format.flags_of(&rest))
-        }),
+    .lacking(
+        rest.map(|rest| format!("There are more: sheaf key scan {} --limit {limit}", format.flags_of(&rest))),
     ))
 }
 
@@ -232,7 +231,7 @@ pub fn restore_keys(
             let mut written = 0;
             for page in pages() {
                 written += put_absent(&client, page?).await.map_err(|error| {
-                    Failure::new(Code::Failed, "restore the keys").because(&error).hint(
+                    failure("restore the keys", &error).hint(
                         "check `sheaf status`, and repeat the command: it skips the keys that it has written",
                     )
                 })?;
@@ -261,11 +260,27 @@ fn bytes_of(text: &str, format: KeyFormat) -> Result<Vec<u8>> {
     format.parse(text).map_err(|reason| Failure::new(Code::Usage, reason))
 }
 
+fn key_of(text: &str, format: KeyFormat) -> Result<Vec<u8>> {
+    let key = Some(bytes_of(text, format)?).filter(|key| !key.is_empty());
+    key.ok_or_else(|| Failure::new(Code::Usage, "the key is empty: a key has at least one byte"))
+}
+
 fn failure(action: &str, error: &Error) -> Failure {
-    let failure = Failure::new(Code::Failed, action).because(error);
-    failure.hint(if error.is_undetermined() {
-        "look with `sheaf key get`"
-    } else {
-        "`sheaf status` says whether every region serves"
-    })
+    let action = format!("could not {action}");
+    if error.is_undetermined() {
+        return Failure::new(Code::Failed, action).because(error).hint("look with `sheaf key get`");
+    }
+    match error.cause() {
+        cause @ (Cause::Refused(_)
+        | Cause::Region(RegionError::EntryTooLarge { .. } | RegionError::Session(_))) => {
+            Failure::new(Code::Refused, action).because(cause)
+        }
+        // The client has repeated the request for as long as it may.
+        cause @ (Cause::Region(_) | Cause::NotSent(_) | Cause::Unanswered(_) | Cause::Placement(_)) => {
+            Failure::new(Code::Unavailable, action)
+                .because(cause)
+                .hint("`sheaf status` says whether every region serves")
+        }
+        cause @ Cause::Malformed(_) => Failure::new(Code::Failed, action).because(cause),
+    }
 }

@@ -45,7 +45,9 @@ mod table;
 mod top;
 mod units;
 mod upgrade;
+mod verdict;
 mod wait;
+mod zones;
 
 use clap::Subcommand;
 

@@ -64,6 +64,8 @@ pub(crate) struct Answer {
     table: Option<(&'static str, Table)>,
     /// Remarks, and the next command.
     foot: Vec<String>,
+    /// The remarks that say what the answer lacks. Bare rows have no place for them, so they go to standard error.
+    gaps: Vec<String>,
     code: Code,
 }
 
@@ -90,12 +92,16 @@ impl Output {
             let mut shown = String::new();
             loop {
                 match ask().await {
-                    Ok(answer) => {
+                    Ok(mut answer) => {
+                        let gaps = std::mem::take(&mut answer.gaps);
                         let (code, text) = (answer.code, self.text_of(answer)?);
                         let text = if self.is_json() { escaped_json(&text) } else { escaped_lines(&text) };
                         let gap = if shown.is_empty() || self.is_json() { "" } else { "\n" };
                         // The reader may have gone away (`| head`), which is no failure.
                         let is_read = text == shown || writeln!(stdout(), "{gap}{text}").is_ok();
+                        if text != shown && (self.output == Format::Jsonl || self.shape.no_header) {
+                            gaps.iter().for_each(|gap| print_error(gap));
+                        }
                         if !self.watch || !is_read {
                             return Ok(code);
                         }
@@ -147,7 +153,7 @@ impl Answer {
     pub(crate) fn new(schema: &str, data: impl Serialize, head: impl Into<String>) -> Answer {
         let mut data = json!(data);
         data["schema"] = schema.into();
-        Answer { data, head: head.into(), table: None, foot: Vec::new(), code: Code::Done }
+        Answer { data, head: head.into(), table: None, foot: Vec::new(), gaps: Vec::new(), code: Code::Done }
     }
 
     pub(crate) fn table(self, field: &'static str, table: Table) -> Answer {
@@ -159,12 +165,19 @@ impl Answer {
         self
     }
 
+    /// Adds the remark that a part of the answer is missing, if it is.
+    pub(crate) fn lacking(mut self, gap: Option<String>) -> Answer {
+        self.gaps.extend(gap.clone());
+        self.foot(gap)
+    }
+
     /// Adds the age of the answer, if it comes from the memory of a store.
     pub(crate) fn dated(mut self, status: &ClusterStatusResponse) -> Answer {
         self.data["is_partial"] = status.is_from_memory.into();
         if let Some(remark) = memory_remark(status) {
             let at = status.placement_heard_at_millis;
             self.data["placement_heard_at"] = json!((at > 0).then_some(Moment(at)));
+            self.gaps.push(remark.clone());
             self.foot.insert(0, remark);
         }
         self

@@ -50,7 +50,7 @@ pub fn overview(address: String, credentials: &Credentials) -> Result<String> {
             "regions": regions,
             "hottest": top::busiest(&found, top::Measure::Bytes, HOTTEST_COUNT, KeyFormat::Text),
             "vitals": vitals(&status),
-            "events": events::story(reported.events).iter().rev().take(EVENTS_MAX).collect::<Vec<_>>(),
+            "events": events::folded(&events::story(reported.events)).iter().rev().take(EVENTS_MAX).collect::<Vec<_>>(),
         });
         escape_strings(&mut overview);
         Ok(overview.to_string())

@@ -1,6 +1,11 @@
 //! `sheaf role`: the cluster's table of rights, which replace those that certificates name.
 
-use proto::placement::{ChangeSettings, Grant, rehearse::Change};
+use std::collections::BTreeSet;
+
+use proto::{
+    admin::VitalsRequest,
+    placement::{ChangeSettings, Grant, rehearse::Change},
+};
 use serde_json::json;
 use types::{AccessRole, Rights};
 
@@ -8,10 +13,13 @@ use crate::{
     Changing, Code, Context, Failure, Result,
     keys::KeyFormat,
     output::{Answer, Reading},
-    print_line,
+    print_error, print_line,
     table::{Column::Left, Table},
     units,
 };
+
+/// The most known names that a warning lists.
+const NAMED_MAX: usize = 10;
 
 #[derive(clap::Subcommand)]
 pub enum Verb {
@@ -96,6 +104,10 @@ async fn grant(changing: &Changing, name: &str, rights: Rights) -> Result<Code> 
     let request = ChangeSettings { grant: Some((name.clone(), rights).into()), ..ChangeSettings::default() };
     let action = "change the role";
     changing.rehearse(&context, action, Change::ChangeSettings(request.clone())).await?;
+    // A certificate may be new, or unused for long, so an unknown name is no error.
+    if let Some(warning) = unknown_name_warning(&context, &name).await {
+        print_error(&warning);
+    }
     if changing.is_agreed(&format!(
         "the role of {name} becomes {role}. Its connections with another role are closed"
     ))? {
@@ -103,6 +115,29 @@ async fn grant(changing: &Changing, name: &str, rights: Rights) -> Result<Code> 
         print_line(&format!("the role of {name} is {role}"));
     }
     Ok(Code::Done)
+}
+
+/// Returns a warning if no store has seen a certificate with this name. An entry in the table proves nothing: it may have the
+/// same mistake.
+async fn unknown_name_warning(context: &Context, name: &str) -> Option<String> {
+    let request = VitalsRequest { has_callers: true, ..VitalsRequest::default() };
+    // If the store does not answer, the change itself says so.
+    let vitals = context.status_with(Some(request)).await.ok()?.vitals;
+    let seen: BTreeSet<String> = vitals.into_iter().flat_map(|vitals| vitals.callers).collect();
+    if seen.contains(name) {
+        return None;
+    }
+    let mut names: Vec<_> =
+        seen.iter().filter(|seen| !seen.starts_with("serial:")).map(|seen| input::escaped(seen)).collect();
+    if names.len() > NAMED_MAX {
+        names.splice(NAMED_MAX.., ["…".to_owned()]);
+    }
+    let known = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+    Some(format!(
+        "warning: no store has seen a certificate named \"{}\" since its start, so this may change no caller's rights. Names \
+         that stores have seen: {known}",
+        input::escaped(name)
+    ))
 }
 
 pub(crate) fn described(rights: &Rights) -> String {

@@ -202,7 +202,7 @@ fn drain_consequences(status: &ClusterStatusResponse, store_id: u64, regions: &[
         "store {store_id}: {}{} ({}) must move to other stores. Those that take regions: {}",
         units::counted((regions.len() - usize::from(has_group)) as u64, "region"),
         if has_group { " and the placement group" } else { "" },
-        units::size(size),
+        units::estimated(&units::size(size)),
         units::listed(&others)
     );
     if others.len() < wanted {
@@ -262,7 +262,7 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
     let consequences = match regions.as_slice() {
         [] => format!("store {store_id} has no copy of any region. Its id is retired and never comes back"),
         regions => format!(
-            "{} still have a copy on store {store_id} (first: region {}). The cluster refuses to forget it while it needs one",
+            "Store {store_id} still has copies of {} (first: region {}). The cluster refuses to forget it while it needs one",
             units::counted(regions.len() as u64, "region"),
             region_of(&regions[0].view).id
         ),

@@ -152,6 +152,10 @@ impl Cell {
         Cell::new(bytes, units::size(bytes))
     }
 
+    pub(crate) fn estimated(self) -> Cell {
+        Cell { text: units::estimated(&self.text), ..self }
+    }
+
     pub(crate) fn percent(percent: u64) -> Cell {
         Cell::new(percent, format!("{percent} %"))
     }

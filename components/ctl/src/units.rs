@@ -52,9 +52,23 @@ pub(crate) fn count(number: u64) -> String {
     text
 }
 
-/// Returns a number with its noun: `1 region`, `2 regions`.
+/// Returns a number with its noun: `1 region`, `2 keys`, `2 entries`.
 pub(crate) fn counted(number: u64, noun: &str) -> String {
-    format!("{} {noun}{}", count(number), if number == 1 { "" } else { "s" })
+    match noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e', 'o', 'u'])) {
+        _ if number == 1 => format!("1 {noun}"),
+        Some(stem) => format!("{} {stem}ies", count(number)),
+        None => format!("{} {noun}s", count(number)),
+    }
+}
+
+/// Returns the form of "to have" for this number of things.
+pub(crate) fn have(number: u64) -> &'static str {
+    if number == 1 { "has" } else { "have" }
+}
+
+/// Marks a figure that comes from the estimates of regions' sizes.
+pub(crate) fn estimated(figure: &str) -> String {
+    format!("~{figure}")
 }
 
 /// Returns ids as a sentence names them: `1, 2 and 4`.
@@ -102,7 +116,11 @@ mod tests {
             ["0 B", "999 B", "1.0 KiB", "7.5 MiB", "70 GiB"]
         );
         assert_eq!([0, 999, 1_000, 1_234_567].map(count), ["0", "999", "1,000", "1,234,567"]);
-        assert_eq!(counted(1, "region"), "1 region");
+        assert_eq!(
+            [(1, "entry"), (2, "entry"), (1, "key"), (0, "key"), (1_000, "region")]
+                .map(|(number, noun)| counted(number, noun)),
+            ["1 entry", "2 entries", "1 key", "0 keys", "1,000 regions"]
+        );
         assert_eq!(
             (listed(&[]), listed(&[3]), listed(&[1, 2, 4])),
             ("none".into(), "3".into(), "1, 2 and 4".into())

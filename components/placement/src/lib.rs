@@ -47,7 +47,6 @@ pub use crate::core::{
     },
     division::Division,
     founding::Founding,
-    health::Health,
     limits,
     need::{has_live_majority, live_copy_count},
     scattering::Scattering,

@@ -13,6 +13,7 @@ mod relayed;
 mod rules;
 
 use std::{
+    collections::BTreeSet,
     path::Path,
     sync::{
         Arc,
@@ -21,6 +22,7 @@ use std::{
 };
 
 use net::Certificate;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::Status;
 use types::{AccessRole, ClusterSettings, Rights, StoreId};
@@ -35,6 +37,9 @@ pub(crate) use self::{
 };
 use crate::book::AddressBook;
 
+/// The most names and serial numbers of callers that a store remembers: some hundred kilobytes.
+const SEEN_NAMES_MAX: usize = 8_192;
+
 /// The knowledge with which this store judges its callers.
 pub(crate) struct Access {
     /// The newest settings that placement has sent. They are kept on disk, so that no restart undoes a revocation.
@@ -43,6 +48,7 @@ pub(crate) struct Access {
     has_settings: AtomicBool,
     pub(crate) audit: Audit,
     book: Arc<AddressBook>,
+    seen_names: Mutex<BTreeSet<String>>,
 }
 
 impl Access {
@@ -52,12 +58,25 @@ impl Access {
             has_settings: AtomicBool::new(false),
             audit: Audit::new(audit_folder),
             book,
+            seen_names: Mutex::default(),
         }
     }
 
     pub(crate) fn set_settings(&self, settings: ClusterSettings) {
         self.settings.send_if_modified(|known| std::mem::replace(known, settings) != *known);
         self.has_settings.store(true, Ordering::Release);
+    }
+
+    /// Remembers the names of a caller, so that `sheaf role` can warn of a mistyped one.
+    pub(crate) fn note(&self, certificate: &Certificate) {
+        let mut seen = self.seen_names.lock();
+        if seen.len() < SEEN_NAMES_MAX {
+            seen.extend([certificate.name.clone(), format!("serial:{}", certificate.serial)]);
+        }
+    }
+
+    pub(crate) fn seen_names(&self) -> Vec<String> {
+        self.seen_names.lock().iter().cloned().collect()
     }
 
     pub(crate) fn rights_of(&self, certificate: &Certificate) -> Rights {

@@ -9,6 +9,7 @@ const count = (number) => number?.toLocaleString("en") ?? "–";
 const millis = (seconds) => (seconds ? `${(seconds * 1e3).toFixed(seconds < 0.01 ? 1 : 0)} ms` : "–");
 const clock = (time) => new Date(time).toLocaleTimeString("en-GB");
 const quoted = (key) => `"${key.length > 16 ? key.slice(0, 15) + "…" : key}"`;
+const outage = (region) => region.problems.find((problem) => problem.startsWith("no-"));
 const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
 
 function size(bytes) {
@@ -46,7 +47,7 @@ function map({ status, regions }) {
   const line = (region) => {
     const operation = status.operations?.find((operation) => operation.region === region.id);
     const cells = status.stores.map((store) => cell(region, store.id, operation));
-    return row(region.problems.includes("no-majority") ? "unavailable" : "", [region.id, quoted(region.start_key), ...cells]);
+    return row(outage(region) ? "unavailable" : "", [region.id, quoted(region.start_key), ...cells]);
   };
   const hidden = status.regions.count - regions.length;
   return [
@@ -60,8 +61,10 @@ function cell(region, store, operation) {
   const show = (kind, text = kind) => html("span", `copy ${kind}`, text);
   if (!copy) return "";
   if (!copy.is_live) return show("down");
+  if (outage(region)) return show("stopped", outage(region).replace("-", " "));
   if (region.leader === store) return show("leader");
   if (copy.role === "learner") return show("copying", operation ? `copying ${operation.done_percent} %` : "learner");
+  if (copy.state.includes("unfit")) return show("behind", "unfit");
   return show(copy.is_behind ? "behind" : "follower");
 }
 
@@ -125,9 +128,9 @@ function hottest({ hottest }) {
 }
 
 function stores({ status, vitals }) {
-  const line = (it) => row(it.state === "down" ? "down" : "", [
-    it.id, it.address, it.silent_seconds ? `${it.state} for ${it.silent_seconds} s` : it.state, size(it.free_bytes),
-    count(it.writes_per_second), it.at ? `${it.cpu_wait_percent} %` : "–", it.at ? `${it.clock_offset_seconds} s` : "–",
+  const line = (it) => row(it.state === "down" ? "down" : it.is_unfit ? "degraded" : "", [
+    it.id, it.address, it.silent_seconds ? `${it.state} for ${it.silent_seconds} s` : it.state + (it.is_unfit ? ", unfit" : ""),
+    size(it.free_bytes), count(it.writes_per_second), it.at ? `${it.cpu_wait_percent} %` : "–", it.at ? `${it.clock_offset_seconds} s` : "–",
     vitals.find((other) => other.store === it.id)?.differing_settings.join(", ") ?? "",
   ]);
   const heads = ["store", "address", "state", "free", "writes/s", "CPU wait", "clock", "differs in"];

@@ -72,6 +72,7 @@ impl Connections {
 
     fn on_refused(&self) {
         counter!(names::SERVER_CONNECTIONS_REFUSED).increment(1);
+        crate::operator::overload::count_refusals(1);
         if !self.has_warned.swap(true, Ordering::AcqRel) {
             tracing::warn!(
                 connections_max = self.open_max,

@@ -36,7 +36,11 @@ pub(super) async fn greet(
     mut stream: TcpStream,
     address: SocketAddr,
 ) -> Option<Greeted> {
-    let caller = |proof| Arc::new(Caller::new(Arc::clone(&state.access), address, proof));
+    let caller = |proof| {
+        let caller = Caller::new(Arc::clone(&state.access), address, proof);
+        caller.certificate().into_iter().for_each(|certificate| state.access.note(certificate));
+        Arc::new(caller)
+    };
     let refuse = |flaw: Flaw| caller(Proof::Lacking(flaw.clone())).refuse("handshake", flaw.kind, flaw.text);
     let plain = |stream, proof| {
         Some(Greeted { stream: Box::new(stream), caller: caller(proof), chain: Chain::default() })

@@ -1,12 +1,16 @@
 //! The state of the cluster and of its stores.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use placement::{ClusterPicture, GetAllStores, GetCluster, Health, Result};
-use types::{KeyRange, RegionRoute, StoreId, StorePicture};
+use placement::{ClusterPicture, GetAllStores, GetCluster, Result};
+use store::StoreCondition;
+use types::{Epoch, KeyRange, Region, RegionId, RegionRoute, RegionSize, StoreId, StorePicture, StoreRecord};
 
-use super::{own_routes, visit_regions};
+use super::{
+    health::{Conditions, Health, LiveStore},
+    own_routes, route_of, visit_regions,
+};
 use crate::state::{Running, State};
 
 /// The stores of a cluster.
@@ -23,14 +27,18 @@ pub(crate) struct ClusterStatus {
     pub(crate) health: Health,
     /// True if this store does not remember all regions, and has counted those of which it has a copy.
     pub(crate) has_only_own_regions: bool,
-    /// Bytes of the regions that have a copy on a store.
-    pub(crate) used_bytes: BTreeMap<StoreId, u64>,
+    pub(crate) copies_wanted: usize,
     /// Problems for the operator, one sentence each.
     pub(crate) warnings: Vec<String>,
 }
 
-/// Returns the state of the cluster.
-pub(crate) async fn cluster_status(state: &State, running: &Running) -> Result<ClusterStatus> {
+/// Returns the state of the cluster. `sizes` are newer than those that placement has.
+pub(crate) async fn cluster_status(
+    state: &State,
+    running: &Running,
+    placement_group: Option<&Region>,
+    sizes: &BTreeMap<RegionId, RegionSize>,
+) -> Result<ClusterStatus> {
     let mut cluster = running.ask(GetCluster).await?;
     let kept = state.access.settings.borrow().clone();
     // Until placement answers for the first time, its agent assumes the defaults.
@@ -38,13 +46,11 @@ pub(crate) async fn cluster_status(state: &State, running: &Running) -> Result<C
         cluster.settings = kept;
     }
     let stores = Stores::ask(state, running).await?;
-    let (live, wanted_count) = (stores.live(), stores.wanted_copy_count(cluster.settings.voter_count));
-    let (mut health, mut used_bytes) = (Health::default(), BTreeMap::new());
-    let count = |route: &RegionRoute| {
-        health.add(route, wanted_count, |id| live.contains(&id));
-        for peer in &route.region.peers {
-            *used_bytes.entry(peer.store_id).or_default() += route.size.size_bytes;
-        }
+    let conditions = stores.conditions(state, running, cluster.settings.voter_count);
+    let mut health = Health::default();
+    let count = |mut route: RegionRoute| {
+        route.size = sizes.get(&route.region.id).copied().unwrap_or(route.size);
+        health.add(&route, &conditions);
     };
     let has_only_own_regions = match visit_regions(running, count).await {
         Err(_) if stores.is_from_memory => true,
@@ -52,12 +58,35 @@ pub(crate) async fn cluster_status(state: &State, running: &Running) -> Result<C
     };
     if has_only_own_regions {
         health = Health::default();
-        for route in own_routes(running, &KeyRange::ALL) {
-            health.add(&route, wanted_count, |id| live.contains(&id));
-        }
+        own_routes(running, &KeyRange::ALL).iter().for_each(|route| health.add(route, &conditions));
     }
-    let warnings = stores.warnings();
-    Ok(ClusterStatus { cluster, stores, health, has_only_own_regions, used_bytes, warnings })
+    if let Some(group) = placement_group {
+        let leader = cluster.placement_leader.and_then(|id| group.find_peer_on(id));
+        health.add(&route_of(group.clone(), leader), &conditions);
+    }
+    let (warnings, copies_wanted) = (stores.warnings(), conditions.copies_wanted);
+    Ok(ClusterStatus { cluster, stores, health, has_only_own_regions, copies_wanted, warnings })
+}
+
+/// Returns the number of copies that a region should have. `--single` chooses one, until another store joins: after that, a
+/// store that is alone is what a disaster has left.
+pub(super) fn copies_wanted(state: &State, running: &Running, voter_count: u32) -> usize {
+    // The first store that joins gets a peer of the placement group, which changes its epoch for good.
+    let group = running.store.region(RegionId::PLACEMENT).and_then(|here| here.region);
+    let has_been_alone =
+        group.is_some_and(|group| group.epoch == Epoch::FIRST) && state.book.records().len() <= 1;
+    if state.settings.is_single && has_been_alone { 1 } else { voter_count as usize }
+}
+
+/// Describes a live store by its last beat, which needs no placement.
+pub(super) fn live_store(record: &StoreRecord, own: StoreId, condition: &StoreCondition) -> LiveStore {
+    let [zone, ..] = record.location();
+    let mut unfit = condition.unfit_stores.iter().copied().chain([(own, condition.unfitness)]);
+    LiveStore {
+        unfitness: unfit.find(|(id, _)| *id == record.id).map(|(_, reasons)| reasons).unwrap_or_default(),
+        is_doubted: condition.suspected.contains(&record.id),
+        zone: zone.to_owned(),
+    }
 }
 
 impl Stores {
@@ -75,14 +104,15 @@ impl Stores {
         Ok(Stores { pictures, is_from_memory })
     }
 
-    /// Returns the live stores.
-    pub(crate) fn live(&self) -> BTreeSet<StoreId> {
-        self.pictures.iter().filter(|picture| picture.is_live).map(|picture| picture.record.id).collect()
-    }
-
-    /// Returns the number of copies that a region can have in this cluster.
-    pub(crate) fn wanted_copy_count(&self, voter_count: u32) -> usize {
-        self.pictures.len().min(voter_count as usize)
+    /// Returns the facts by which the regions of these stores are judged.
+    pub(super) fn conditions(&self, state: &State, running: &Running, voter_count: u32) -> Conditions {
+        let condition = running.store.condition();
+        let live = self.pictures.iter().filter(|picture| picture.is_live).map(|picture| {
+            let mut store = live_store(&picture.record, running.ident.store_id, &condition);
+            store.is_doubted |= picture.load.is_some_and(|load| load.diverged_region_count > 0);
+            (picture.record.id, store)
+        });
+        Conditions { live: live.collect(), copies_wanted: copies_wanted(state, running, voter_count) }
     }
 
     fn warnings(&self) -> Vec<String> {
@@ -100,7 +130,7 @@ impl Stores {
             let count = picture.load.map_or(0, |load| load.diverged_region_count);
             (count > 0).then(|| {
                 format!(
-                    "{count} regions on store {} have logs that differ from their leaders': a disk or memory is faulty; \
+                    "store {} has logs that differ from their leaders' ({count} in all): a disk or memory is faulty; \
                      the store's own log names the regions",
                     picture.record.id
                 )

@@ -1,15 +1,18 @@
 //! The metrics of this store, as Prometheus reads them.
 
 use metrics::gauge;
-use placement::{has_live_majority, live_copy_count};
-use store::Stages;
+use store::{RegionPicture, Stages};
 use telemetry::names;
-use types::{Region, StoreState};
+use types::StoreState;
 
-use super::requests;
+use super::{
+    cluster::{copies_wanted, live_store},
+    health::{Conditions, Problem},
+    requests, route_of,
+};
 use crate::{
     machine,
-    state::{Running, State, VERSION},
+    state::{Phase, Running, State, VERSION},
 };
 
 pub(crate) fn metrics_text(state: &State) -> String {
@@ -21,12 +24,13 @@ pub(crate) fn metrics_text(state: &State) -> String {
         gauge!(names::STORE_LEADERS).set(running.store.leader_count() as f64);
         gauge!(names::STORE_LEADERLESS)
             .set(regions.iter().filter(|region| region.leader.is_none()).count() as f64);
-        set_health(state, running, regions.iter().filter_map(|here| here.region.as_deref()));
+        set_health(state, running, &regions);
         let Stages { queue, log, replication, apply, .. } = running.store.stages();
         let stages = [("queue", queue), ("log", log), ("replication", replication), ("apply", apply)];
         latencies
             .push((names::WRITE_STAGE_SECONDS, stages.map(|(name, stage)| (name, stage.samples())).into()));
     }
+    gauge!(names::STORE_SERVING).set(u8::from(state.phase() == Phase::Serving));
     gauge!(names::PROCESS_START_SECONDS).set(state.started.0 as f64 / 1_000.0);
     gauge!(names::BUILD_INFO, "version" => VERSION).set(1.0);
     if let Some((count, limit)) = machine::open_files() {
@@ -42,16 +46,24 @@ pub(crate) fn metrics_text(state: &State) -> String {
 }
 
 /// Counts the regions in danger by this store's own knowledge, because a scrape must not wait for a placement that is down.
-fn set_health<'a>(state: &State, running: &Running, regions: impl Iterator<Item = &'a Region>) {
-    let suspected = running.store.condition().suspected;
-    let is_live = |id| !suspected.contains(&id);
-    let store_count = state.book.records().iter().filter(|store| store.state != StoreState::Removed).count();
-    let wanted_count = store_count.min(state.access.settings.borrow().voter_count as usize);
-    let (mut without_majority, mut with_few_copies) = (0_u32, 0_u32);
-    for region in regions {
-        without_majority += u32::from(!has_live_majority(region, is_live));
-        with_few_copies += u32::from(live_copy_count(region, is_live) < wanted_count);
+fn set_health(state: &State, running: &Running, regions: &[RegionPicture]) {
+    let (condition, records) = (running.store.condition(), state.book.records());
+    let live =
+        records.iter().filter(|it| it.state != StoreState::Removed && !condition.suspected.contains(&it.id));
+    let conditions = Conditions {
+        live: live
+            .map(|record| (record.id, live_store(record, running.ident.store_id, &condition)))
+            .collect(),
+        copies_wanted: copies_wanted(state, running, state.access.settings.borrow().voter_count),
+    };
+    let routes =
+        regions.iter().filter_map(|here| Some(route_of(here.region.as_deref()?.clone(), here.leader)));
+    let problems: Vec<_> = routes.flat_map(|route| conditions.judge(&route).problems).collect();
+    for (name, problem) in [
+        (names::STORE_WITHOUT_MAJORITY, Problem::NoMajority),
+        (names::STORE_WITHOUT_WRITES, Problem::NoWrites),
+        (names::STORE_FEW_COPIES, Problem::FewCopies),
+    ] {
+        gauge!(name).set(problems.iter().filter(|found| **found == problem).count() as f64);
     }
-    gauge!(names::STORE_WITHOUT_MAJORITY).set(without_majority);
-    gauge!(names::STORE_FEW_COPIES).set(with_few_copies);
 }

@@ -4,9 +4,11 @@
 
 mod cluster;
 pub(crate) mod drains;
+mod health;
 pub(crate) mod local_operations;
 mod metrics;
 mod operations;
+pub(crate) mod overload;
 mod readiness;
 mod regions;
 mod requests;
@@ -14,10 +16,11 @@ mod vitals;
 
 pub(crate) use self::{
     cluster::{ClusterStatus, cluster_status},
+    health::{Problem, RegionHealth, Share},
     metrics::metrics_text,
     operations::{OperationFilter, OperationList, OperationSummary, Subject, list_operations},
     readiness::readiness,
-    regions::{Problem, RegionFilter, own_routes, page_of_regions, problems, route_of, visit_regions},
+    regions::{RegionFilter, own_routes, page_of_regions, problems, route_of, visit_regions},
     requests::Method,
-    vitals::{Sampler, sample, sum_loads, vitals},
+    vitals::{Sampler, sample, sum_loads, take_sizes, vitals},
 };

@@ -1,23 +1,99 @@
-//! The checks that a store passes before it serves clients.
+//! The checks that a store passes before it serves clients (docs/health.md).
 
 use placement::GetCluster;
+use store::StoreCondition;
+use types::{RegionId, StoreState};
 
-use crate::state::{Phase, State};
+use super::health::Fault;
+use crate::state::{Phase, Running, State};
 
-/// Returns the name of each check, and true if this store passes it.
-pub(crate) async fn readiness(state: &State) -> [(&'static str, bool); 5] {
-    let phase = state.phase();
-    let is_leader_known = match state.running() {
-        Some(running) => {
-            running.ask(GetCluster).await.is_ok_and(|cluster| cluster.placement_leader.is_some())
-        }
-        None => false,
+/// The name of each check, and true if the store passes it.
+type Checks = [(&'static str, bool); 8];
+
+/// Returns the checks of this store.
+pub(crate) async fn readiness(state: &State) -> Checks {
+    let Some(running) = state.running() else {
+        return checks(state.phase(), &StoreCondition::default(), false);
     };
+    let mut condition = running.store.condition();
+    // The only store of a cluster waits for no other clock.
+    condition.is_time_doubted &=
+        state.book.records().iter().filter(|store| store.state != StoreState::Removed).count() > 1;
+    let is_leader_known = is_placement_leader_known(running, &condition).await;
+    checks(state.phase(), &condition, is_leader_known)
+}
+
+/// Returns false also if the store only remembers a leader: that one is suspected, or has lost its majority.
+async fn is_placement_leader_known(running: &Running, condition: &StoreCondition) -> bool {
+    let own_peer = running.store.region(RegionId::PLACEMENT).filter(|group| group.region.is_some());
+    let leader = running.ask(GetCluster).await.ok().and_then(|cluster| cluster.placement_leader);
+    leader.is_some_and(|id| !condition.suspected.contains(&id))
+        && own_peer.is_none_or(|group| group.leader.is_some())
+}
+
+fn checks(phase: Phase, condition: &StoreCondition, is_leader_known: bool) -> Checks {
+    let (mut is_leaving, mut is_stuck, mut is_damaged) = (phase >= Phase::Draining, false, false);
+    for fault in Fault::all(condition.unfitness) {
+        match fault {
+            Fault::Leaving => is_leaving = true,
+            Fault::Stuck => is_stuck = true,
+            Fault::Damaged => is_damaged = true,
+            // The reads and deletions that make room must reach the store.
+            Fault::Full => {}
+        }
+    }
     [
         ("engines-open", phase > Phase::Opening),
         ("in-cluster", phase > Phase::WaitingForInit),
         ("store-open", phase > Phase::Starting),
         ("placement-leader-known", is_leader_known),
-        ("not-draining", phase < Phase::Draining),
+        ("not-draining", !is_leaving),
+        ("clock-confirmed", !condition.is_time_doubted),
+        ("disk-responds", !is_stuck),
+        ("data-undamaged", !is_damaged),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use store::{Reason, Unfitness};
+
+    use super::*;
+    use crate::operator::health::tests::documented;
+
+    /// Returns the answer as docs/health.md writes it: the code, and the first check that fails.
+    fn answer(phase: Phase, condition: &StoreCondition) -> String {
+        let failed = checks(phase, condition, true).into_iter().find(|(_, is_passed)| !is_passed);
+        failed.map_or_else(|| "200".to_owned(), |(name, _)| format!("503: `{name}`"))
+    }
+
+    #[test]
+    fn every_reason_of_a_store_has_the_documented_answer() {
+        for reason in Reason::ALL {
+            let condition = StoreCondition {
+                unfitness: Unfitness::from_bits(reason as u32),
+                ..StoreCondition::default()
+            };
+            assert_eq!(answer(Phase::Serving, &condition), documented(reason.name())[4], "{reason:?}");
+        }
+        let doubted = StoreCondition { is_time_doubted: true, ..StoreCondition::default() };
+        assert_eq!(answer(Phase::Serving, &doubted), "503: `clock-confirmed`");
+    }
+
+    #[test]
+    fn every_phase_has_the_documented_answer() {
+        let mut next = Some(Phase::Opening);
+        while let Some(phase) = next {
+            let name;
+            (name, next) = match phase {
+                Phase::Opening => ("opening", Some(Phase::WaitingForInit)),
+                Phase::WaitingForInit => ("waiting for init", Some(Phase::Starting)),
+                Phase::Starting => ("starting", Some(Phase::Serving)),
+                Phase::Serving => ("serving", Some(Phase::Draining)),
+                Phase::Draining => ("draining", Some(Phase::Closing)),
+                Phase::Closing => ("closing", None),
+            };
+            assert_eq!(answer(phase, &StoreCondition::default()), documented(name)[3], "{phase:?}");
+        }
+    }
 }

@@ -1,24 +1,11 @@
 //! The regions of the cluster, and their problems.
 
 use bytes::Bytes;
-use placement::{GetCluster, Health, ScanRegions, limits::SCAN_REGIONS_MAX};
+use placement::{GetCluster, ScanRegions, limits::SCAN_REGIONS_MAX};
 use types::{KeyRange, Peer, Region, RegionId, RegionRoute, RegionSize, StoreId};
 
-use super::cluster::Stores;
+use super::{RegionHealth, cluster::Stores};
 use crate::state::{Running, State};
-
-/// A reason for an operator to look at a region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Problem {
-    /// No majority of its voters is on live stores: it can be neither read nor written.
-    NoMajority,
-    /// No peer on a live store is known to lead it.
-    NoLeader,
-    /// It has fewer copies on live stores than wanted.
-    FewCopies,
-    /// A peer lags too far behind to count on.
-    Behind,
-}
 
 /// The regions that a caller wants to see.
 pub(crate) struct RegionFilter {
@@ -57,49 +44,27 @@ pub(crate) async fn problems(
     state: &State,
     running: &Running,
     routes: &[RegionRoute],
-) -> placement::Result<Vec<(RegionId, Vec<Problem>)>> {
+) -> placement::Result<Vec<(RegionId, RegionHealth)>> {
     let cluster = running.ask(GetCluster).await?;
-    let stores = Stores::ask(state, running).await?;
-    let (live, wanted_count) = (stores.live(), stores.wanted_copy_count(cluster.settings.voter_count));
-    let all = routes
-        .iter()
-        .map(|route| (route.region.id, problems_of(route, wanted_count, |id| live.contains(&id))));
-    Ok(all.filter(|(_, problems)| !problems.is_empty()).collect())
-}
-
-/// Returns the problems of a region that shall have `wanted_count` copies, the worst one first.
-fn problems_of(
-    route: &RegionRoute,
-    wanted_count: usize,
-    is_live: impl Fn(StoreId) -> bool + Copy,
-) -> Vec<Problem> {
-    // `status` counts by the same rules, so its numbers and the lists of regions agree.
-    let mut health = Health::default();
-    health.add(route, wanted_count, is_live);
-    let problems = [
-        (Problem::NoMajority, health.without_majority_count > 0),
-        (Problem::NoLeader, health.without_leader_count > 0),
-        (Problem::FewCopies, health.few_copies_count > 0),
-        (Problem::Behind, !route.pending_peers.is_empty()),
-    ];
-    problems.into_iter().filter_map(|(problem, is_there)| is_there.then_some(problem)).collect()
+    let conditions =
+        Stores::ask(state, running).await?.conditions(state, running, cluster.settings.voter_count);
+    let all = routes.iter().map(|route| (route.region.id, conditions.judge(route)));
+    Ok(all.filter(|(_, health)| !health.problems.is_empty()).collect())
 }
 
 /// Shows every region, in the order of their keys.
 pub(crate) async fn visit_regions(
     running: &Running,
-    mut visit: impl FnMut(&RegionRoute),
+    mut visit: impl FnMut(RegionRoute),
 ) -> placement::Result<()> {
     let mut range = KeyRange::ALL;
     loop {
         let page = running.ask(ScanRegions::of(range.clone())).await?;
-        page.iter().for_each(&mut visit);
-        match page.last().map(|route| &route.region.range) {
-            Some(last) if last.end() < range.end() && page.len() >= SCAN_REGIONS_MAX => {
-                range.start_key = last.end_key.clone();
-            }
-            Some(_) | None => return Ok(()),
-        }
+        let last = page.last().map(|route| &route.region.range).filter(|_| page.len() >= SCAN_REGIONS_MAX);
+        let next_key = last.filter(|last| last.end() < range.end()).map(|last| last.end_key.clone());
+        page.into_iter().for_each(&mut visit);
+        let Some(next_key) = next_key else { return Ok(()) };
+        range.start_key = next_key;
     }
 }
 

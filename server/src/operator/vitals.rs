@@ -7,12 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::admin::{Period, RegionLoad, Requests, StoreCertificate, Vitals, VitalsRequest};
+use proto::admin::{Period, RegionEstimate, RegionLoad, Requests, StoreCertificate, Vitals, VitalsRequest};
 use store::{Reason, Stages};
 use telemetry::Samples;
-use types::RegionId;
+use types::{RegionId, RegionSize};
 
-use super::{metrics_text, requests};
+use super::{metrics_text, overload, requests};
 use crate::{
     clock::wall_now,
     machine,
@@ -43,6 +43,7 @@ struct Reading {
     /// Writes, reads, fsyncs, and the four stages.
     latencies: [Samples; 7],
     thread_times: [Duration; 2],
+    overload_refusal_count: u64,
     /// The counts since the reading before.
     loads: Vec<RegionLoad>,
 }
@@ -65,6 +66,7 @@ pub(crate) fn sample(state: &State, running: &Running) {
             apply.samples(),
         ],
         thread_times: machine::thread_times(),
+        overload_refusal_count: overload::refusal_count(),
         loads: requests::take_loads(),
     };
     let space = state.settings.data_dir.as_deref().map(machine::disk_space).unwrap_or_default();
@@ -91,6 +93,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         }
     });
     let metrics = if request.has_metrics { metrics_text(state) } else { String::new() };
+    let sizes = if request.has_sizes { estimates(running) } else { Vec::new() };
     let sampler = state.sampler.lock();
     Vitals {
         store_id: running.ident.store_id.0,
@@ -111,8 +114,33 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         store: Some(state.record(running.ident.store_id, running.ident.incarnation, 0).into()),
         cluster_version: running.store.cluster_version().0,
         unreadable_rows: state.unreadable_rows.lock().clone().unwrap_or_default(),
+        sizes,
+        callers: if request.has_callers { state.access.seen_names() } else { Vec::new() },
         ..Vitals::default()
     }
+}
+
+/// Returns the sizes of the regions that this store leads. Only a leader corrects its estimate by counting.
+fn estimates(running: &Running) -> Vec<RegionEstimate> {
+    let led = running
+        .store
+        .regions()
+        .into_iter()
+        .filter(|here| here.leader.is_some_and(|it| it.id == here.peer.id));
+    led.map(|here| RegionEstimate {
+        region_id: here.id.0,
+        size_bytes: here.size.size_bytes,
+        key_count: here.size.key_count,
+    })
+    .collect()
+}
+
+/// Takes the sizes out of the vitals of all stores. Placement's own figures may lag by a mebibyte for each region.
+pub(crate) fn take_sizes(all: &mut [Vitals]) -> BTreeMap<RegionId, RegionSize> {
+    let estimates = all.iter_mut().flat_map(|vitals| std::mem::take(&mut vitals.sizes));
+    estimates
+        .map(|it| (RegionId(it.region_id), RegionSize { size_bytes: it.size_bytes, key_count: it.key_count }))
+        .collect()
 }
 
 /// Adds up the loads of each region.
@@ -161,6 +189,8 @@ impl Sampler {
             apply_seconds: apply.mean_seconds(),
             running_threads,
             waiting_threads,
+            overload_refusals_per_second: (last.overload_refusal_count - first.overload_refusal_count) as f64
+                / seconds,
             ..present
         };
         // By the wall clock, so that the periods of all stores match and leave no gaps.
@@ -213,6 +243,7 @@ mod tests {
             at: Instant::now(),
             latencies: Default::default(),
             thread_times: Default::default(),
+            overload_refusal_count: 0,
             loads: loads.clone(),
         };
         let mut sampler = Sampler::default();

@@ -198,7 +198,6 @@ impl admin_server::Admin for Admin {
             return Ok(Response::new(admin::ClusterStatusResponse { warnings, ..Default::default() }));
         }
         let running = self.running()?;
-        let status = cluster_status(&self.state, running).await.map_err(status_of)?;
         let is_forwarded = request.metadata().contains_key(FORWARDED);
         let group = match own_placement_group(running) {
             Some((region, _)) => Some(region),
@@ -206,11 +205,17 @@ impl admin_server::Admin for Admin {
             // Without an answer about the group, the rest of the status is still useful.
             None => self.placement_group(running).await.ok().map(|(region, _)| region),
         };
+        let mut vitals = match request.into_inner().vitals {
+            Some(wanted) => {
+                all_vitals(&self.state, running, admin::VitalsRequest { has_sizes: true, ..wanted }).await
+            }
+            None => Vec::new(),
+        };
+        let sizes = operator::take_sizes(&mut vitals);
+        let status = cluster_status(&self.state, running, group.as_ref(), &sizes).await.map_err(status_of)?;
         let mut answer = status_response(status, group, running.ident.store_id);
         answer.is_insecure = self.state.settings.is_insecure;
-        if let Some(wanted) = request.into_inner().vitals {
-            add_vitals(&mut answer, all_vitals(&self.state, running, wanted).await);
-        }
+        add_vitals(&mut answer, vitals);
         Ok(Response::new(answer))
     }
 
@@ -245,11 +250,12 @@ impl admin_server::Admin for Admin {
             true => operator::problems(&self.state, running, &routes).await.map_err(status_of)?,
             false => Vec::new(),
         };
-        let problems = problems.iter().map(|(id, problems)| region_problems(*id, problems)).collect();
+        let problems = problems.iter().map(|(id, health)| region_problems(*id, health)).collect();
         let mut regions: Vec<_> = routes.into_iter().map(Into::into).collect();
         if request.has_load {
-            let wanted = admin::VitalsRequest { has_all_regions: true, ..Default::default() };
-            add_loads(&mut regions, &all_vitals(&self.state, running, wanted).await);
+            let wanted =
+                admin::VitalsRequest { has_all_regions: true, has_sizes: true, ..Default::default() };
+            add_loads(&mut regions, all_vitals(&self.state, running, wanted).await);
         }
         Ok(Response::new(admin::ListRegionsResponse { regions, next_key, problems }))
     }

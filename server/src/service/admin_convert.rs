@@ -6,7 +6,10 @@ use proto::{
 };
 use types::{Region, RegionId, StoreId};
 
-use crate::operator::{ClusterStatus, OperationList, OperationSummary, Problem, Subject, sum_loads};
+use crate::operator::{
+    ClusterStatus, OperationList, OperationSummary, Problem, RegionHealth, Share, Subject, sum_loads,
+    take_sizes,
+};
 
 /// Returns the state of the cluster as the store `own` answers it.
 pub(super) fn status_response(
@@ -14,37 +17,58 @@ pub(super) fn status_response(
     placement_group: Option<Region>,
     own: StoreId,
 ) -> admin::ClusterStatusResponse {
-    let ClusterStatus { cluster, stores, health, has_only_own_regions, used_bytes, warnings } = status;
+    let ClusterStatus { cluster, stores, health, has_only_own_regions, copies_wanted, warnings } = status;
+    let by_store =
+        |part: fn(&Share) -> u64| health.shares.iter().map(|(id, share)| (id.0, part(share))).collect();
     admin::ClusterStatusResponse {
         settings: Some(cluster.settings.into()),
         placement_group: placement_group.map(Into::into),
         placement_leader_store_id: cluster.placement_leader.map_or(0, |store| store.0),
-        region_count: health.region_count as u64,
-        regions_without_leader_count: health.without_leader_count as u64,
-        regions_without_majority_count: health.without_majority_count as u64,
-        regions_with_few_copies_count: health.few_copies_count as u64,
+        region_count: health.region_count,
+        regions_without_leader_count: health.count(Problem::NoLeader),
+        regions_without_majority_count: health.count(Problem::NoMajority),
+        regions_without_writes_count: health.count(Problem::NoWrites),
+        regions_without_reads_count: health.count(Problem::NoReads),
+        regions_with_few_copies_count: health.count(Problem::FewCopies),
+        copies_wanted: narrow(copies_wanted),
+        copy_count_min: narrow(health.copy_count_min.unwrap_or_default()),
+        placement_group_problems: numbers(&health.placement_group_problems),
+        vital_zones: health.vital_zones.iter().cloned().collect(),
         is_from_memory: stores.is_from_memory,
         stores: stores.pictures.into_iter().map(Into::into).collect(),
         warnings,
         has_only_own_regions,
         answered_by_store_id: own.0,
         placement_heard_at_millis: cluster.heard_at.0,
-        used_bytes: used_bytes.into_iter().map(|(id, bytes)| (id.0, bytes)).collect(),
+        used_bytes: by_store(|share| share.size_bytes),
+        region_counts: by_store(|share| share.region_count),
+        leader_counts: by_store(|share| share.leader_count),
         ..Default::default()
     }
 }
 
 /// Returns the problems of a region.
-pub(super) fn region_problems(region_id: RegionId, problems: &[Problem]) -> admin::RegionProblems {
+pub(super) fn region_problems(region_id: RegionId, health: &RegionHealth) -> admin::RegionProblems {
+    let (problems, copy_count) = (numbers(&health.problems), Some(narrow(health.copy_count)));
+    admin::RegionProblems { region_id: region_id.0, problems, copy_count }
+}
+
+fn narrow(count: usize) -> u32 {
+    count.try_into().unwrap_or(u32::MAX)
+}
+
+fn numbers(problems: &[Problem]) -> Vec<i32> {
     let number = |problem: &Problem| {
         i32::from(match problem {
             Problem::NoMajority => admin::RegionProblem::NoMajority,
+            Problem::NoWrites => admin::RegionProblem::NoWrites,
+            Problem::NoReads => admin::RegionProblem::NoReads,
             Problem::NoLeader => admin::RegionProblem::NoLeader,
             Problem::FewCopies => admin::RegionProblem::FewCopies,
             Problem::Behind => admin::RegionProblem::Behind,
         })
     };
-    admin::RegionProblems { region_id: region_id.0, problems: problems.iter().map(number).collect(), copy_count: None }
+    problems.iter().map(number).collect()
 }
 
 /// Returns the operations of a cluster, in order of id.
@@ -96,10 +120,14 @@ pub(super) fn add_vitals(status: &mut admin::ClusterStatusResponse, all: Vec<adm
     status.vitals = all;
 }
 
-/// Adds to each region its load on all stores.
-pub(super) fn add_loads(regions: &mut [RegionView], all: &[admin::Vitals]) {
+/// Adds to each region its load on all stores, and the size that its leader estimates now.
+pub(super) fn add_loads(regions: &mut [RegionView], mut all: Vec<admin::Vitals>) {
+    let sizes = take_sizes(&mut all);
     let loads = sum_loads(all.iter().flat_map(|vitals| &vitals.regions));
     for view in regions {
+        if let Some(size) = view.region.as_ref().and_then(|region| sizes.get(&RegionId(region.id))) {
+            (view.size_bytes, view.key_count) = (size.size_bytes, size.key_count);
+        }
         if let Some(load) = view.region.as_ref().and_then(|region| loads.get(&region.id)) {
             (view.write_count_per_second, view.write_bytes_per_second) = (load.writes, load.written_bytes);
             (view.read_count_per_second, view.read_bytes_per_second) = (load.reads, load.read_bytes);

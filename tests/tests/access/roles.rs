@@ -159,7 +159,7 @@ async fn a_limited_client_learns_nothing_of_other_keys() -> Result<()> {
 
     cluster.sheaf("role grant shop client --prefix bank/ --yes", 0).await?;
     cluster.sheaf_as("shop", "key get bank/there", 0).await?;
-    cluster.sheaf_as("shop", "key get shop/a", 1).await.map(drop)
+    cluster.sheaf_as("shop", "key get shop/a", 5).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -28,7 +28,7 @@ async fn lose_majority(cluster: &mut Cluster, folder: &Path) -> Result<()> {
 fn has_answered(noun: &str, ended: &Verb) -> bool {
     let has_answer = matches!(ended.code, Some(0 | 6 | 10)) && !ended.output.is_empty();
     match noun {
-        "key" => ended.code == Some(1) && ended.error.contains("sheaf status"),
+        "key" => ended.code == Some(10) && ended.error.contains("sheaf status"),
         "events" => has_answer && ended.output.contains("are missing"),
         // They read files, or ask the live stores themselves, so their answers have no age.
         "cert" | "recover" | "explain" | "version" => has_answer,

@@ -21,7 +21,7 @@ async fn the_next_command_of_a_scan_continues_it_to_the_end_of_its_range() -> Re
             let row = page.output.lines().skip_while(|line| !line.starts_with("KEY")).nth(1);
             keys.extend(row.and_then(|row| row.split(' ').next()).map(str::to_owned));
             let last = page.output.lines().last().context("an answer")?;
-            next = last.strip_prefix("There may be more: ").map(str::to_owned);
+            next = last.strip_prefix("There are more: ").map(str::to_owned);
         }
         assert_eq!(keys, wanted);
     }

@@ -13,13 +13,14 @@ use crate::{
     cluster::{StoreLine, store_lines, vitals_of},
     moment::Moment,
     output::{Answer, Reading},
-    status::{Verdict, unreadable_rows, verdict_of},
     table::{
         Cell,
         Column::{Left, Wide},
         Table,
     },
     units,
+    verdict::{Judgement, Verdict, refused_percent},
+    zones,
 };
 
 /// Keys of the configuration in which stores differ by nature.
@@ -112,8 +113,9 @@ fn answer(status: &ClusterStatusResponse, topics: &[Topic]) -> Answer {
 
 /// Returns everything that needs attention, the worst first.
 pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
-    let stores = store_lines(status);
-    let mut found = Vec::from_iter(of_regions(status, &stores));
+    let (stores, judgement) = (store_lines(status), Judgement::of(status));
+    let mut found = Vec::from_iter(of_regions(&judgement, &stores));
+    found.extend(of_zones(status, judgement.verdict));
     for store in &stores {
         let of_vitals = vitals_of(status, store.id).into_iter().flat_map(of_vitals);
         found.extend(
@@ -140,29 +142,33 @@ pub(crate) fn differing_settings(status: &ClusterStatusResponse, store_id: u64) 
     settings.filter(is_rare).map(|(key, value)| format!("{key} = {value}")).collect()
 }
 
-fn of_regions(status: &ClusterStatusResponse, stores: &[StoreLine]) -> Option<Finding> {
-    let (verdict, summary, next) = verdict_of(status);
-    let has_no_majority = status.regions_without_majority_count > 0 || status.is_from_memory;
-    let (code, severity, count) = match verdict {
-        Verdict::Healthy => return None,
-        Verdict::Degraded => ("few-copies", Severity::Wrong, status.regions_with_few_copies_count),
-        Verdict::Unavailable if unreadable_rows(status).is_some() => {
-            ("unreadable-row", Severity::Unavailable, 0)
-        }
-        Verdict::Unavailable if has_no_majority => {
-            ("no-majority", Severity::Unavailable, status.regions_without_majority_count)
-        }
-        Verdict::Unavailable => ("no-leader", Severity::Unavailable, status.regions_without_leader_count),
-    };
-    let (_, what) = summary.lines().next()?.split_once(' ')?;
+fn of_regions(judgement: &Judgement, stores: &[StoreLine]) -> Option<Finding> {
+    let ((code, count), what) = (judgement.problem?, judgement.text.lines().next()?);
+    let severity =
+        if judgement.verdict == Verdict::Unavailable { Severity::Unavailable } else { Severity::Wrong };
     let down = || stores.iter().filter(|store| store.state == "down");
-    let finding = Finding::new((code, Topic::Regions, severity), what.to_owned(), &next.concat());
+    let finding = Finding::new((code, Topic::Regions, severity), what.to_owned(), judgement.next?);
     Some(Finding {
         regions: Some(count),
         stores: down().map(|store| store.id).collect(),
         since: down().filter_map(silent_since).max(),
         ..finding
     })
+}
+
+fn of_zones(status: &ClusterStatusResponse, verdict: Verdict) -> impl Iterator<Item = Finding> {
+    let finding = |code, next: &'static str| {
+        move |(what, stores)| Finding {
+            stores,
+            ..Finding::new((code, Topic::Config, Severity::Wrong), what, next)
+        }
+    };
+    // While copies are missing, they are the cause, and the zones are not.
+    let vital = zones::vital(status).filter(|_| verdict == Verdict::Healthy);
+    let vital = vital.map(finding("zones", "give the cluster stores in three zones"));
+    vital
+        .into_iter()
+        .chain(zones::odd_labels(status).into_iter().map(finding("labels", "restart with other --labels")))
 }
 
 fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {
@@ -225,11 +231,21 @@ fn of_vitals(vitals: &Vitals) -> Vec<Finding> {
             }
             "disk_full" => unfit(Topic::Disk, "its disk is full", &drain),
             "apply_stuck" | "log_stuck" => unfit(Topic::Disk, "its disk does not finish a write", &drain),
+            "damaged" => {
+                let what = format!("store {id} has damaged data, and hands over the regions that it leads");
+                Finding::new(("damaged", Topic::Disk, Severity::Wrong), what, &drain)
+            }
+            "stopping" => unfit(Topic::Stores, "it is stopping", "start it again after its exit"),
             "resigned" => {
                 unfit(Topic::Stores, "an operator has drained its leaders", &format!("{drain} --undo"))
             }
             other => unfit(Topic::Stores, other, "sheaf status"),
         });
+    }
+    if let Some(percent) = refused_percent(&recent) {
+        let what = format!("store {id} refuses {percent:.0} % of its requests as busy");
+        let finding = Finding::new(("overloaded", Topic::Stores, Severity::Wrong), what, "sheaf top");
+        found.push(finding.since(since(vitals, |period| refused_percent(period).is_some())));
     }
     if let Some(began) = since(vitals, |period| period.free_bytes < RESERVES_AMPLE * vitals.reserve_bytes) {
         let what = format!(

@@ -9,11 +9,44 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer: sheaf explain down"
       - alert: SheafRegionsUnavailable
-        expr: sheaf_store_leaderless_regions > 0
+        expr: sheaf_store_leaderless_regions > 0 or sheaf_store_regions_without_majority > 0
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has regions without a leader: sheaf explain no-majority"
+      - alert: SheafStoreNotServing
+        expr: sheaf_store_serving == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} runs, and does not serve: sheaf explain not-serving"
+      - alert: SheafRegionsRefuseWrites
+        expr: sheaf_store_regions_without_writes > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has regions that take no writes: sheaf explain no-writes"
+      - alert: SheafFewCopies
+        expr: sheaf_store_regions_with_few_copies > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has regions with too few copies: sheaf explain few-copies"
+      - alert: SheafDataDamaged
+        expr: max without (reason) (sheaf_store_unfit{reason="damaged"}) > 0
+        for: 0m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has damaged data: sheaf explain damaged"
+      - alert: SheafStoreOverloaded
+        expr: >-
+          rate(sheaf_server_overload_refusals_total[5m]) >= 2
+          unless rate(sheaf_server_overload_refusals_total[5m])
+          < 0.05 * sum without (method) (rate(sheaf_server_requests_total[5m]))
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses requests as busy: sheaf explain overloaded"
       - alert: SheafLogsDiverged
         expr: sheaf_raft_logs_diverged_total > 0
         for: 0m
@@ -21,7 +54,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a log that differs from that of its leader: sheaf explain diverged"
       - alert: SheafStoreUnfit
-        expr: max without (reason) (sheaf_store_unfit{reason!="resigned"}) > 0
+        expr: max without (reason) (sheaf_store_unfit{reason!~"resigned|damaged"}) > 0
         for: 2m
         labels: { severity: warning }
         annotations:

@@ -217,9 +217,9 @@ pub(super) async fn compact(changing: &Changing, region_id: u64) -> Result<Code>
         let there = context.at(&store.address);
         match async { there?.ask("compact the log", question).await }.await {
             Ok(answer) => print_line(&format!(
-                "store {} has dropped {} log entries",
+                "store {} has dropped {}",
                 store.id,
-                units::count(answer.dropped_entry_count)
+                units::counted(answer.dropped_entry_count, "log entry")
             )),
             Err(failure) => {
                 print_error(&format!("store {} keeps its log\n{failure}", store.id));
@@ -262,6 +262,7 @@ fn no_copy(region_id: u64, store_id: u64, stores: &[u64]) -> Failure {
 }
 
 fn described(view: &RegionView) -> String {
-    let (size, keys) = (units::size(view.size_bytes), units::count(view.key_count));
-    format!("region {} ({size}, {keys} keys)", region_of(view).id)
+    let [size, keys] =
+        [units::size(view.size_bytes), units::counted(view.key_count, "key")].map(|it| units::estimated(&it));
+    format!("region {} ({size}, {keys})", region_of(view).id)
 }

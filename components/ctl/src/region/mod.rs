@@ -177,9 +177,13 @@ pub struct Id {
 pub(crate) enum Problem {
     /// Most copies are on stores that are down: it can be neither read nor written.
     NoMajority,
+    /// Its leader or most of its copies take no writes.
+    NoWrites,
     /// No copy leads it now.
     NoLeader,
-    /// It has fewer copies on live stores than wanted.
+    /// The store of its leader has damaged data.
+    NoReads,
+    /// It has fewer copies than wanted that are up to date, on live stores without a fault.
     FewCopies,
     /// A copy is not up to date yet.
     Behind,

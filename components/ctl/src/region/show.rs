@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{List, Problem};
 use crate::{
     Code, Context, Failure, Result,
-    cluster::{Found, StoreLine, leader_store, region_of, store_lines, vitals_of},
+    cluster::{Found, StoreLine, is_voter, region_of, store_lines, vitals_of},
     keys::KeyFormat,
     output::Answer,
     table::{
@@ -22,10 +22,14 @@ use crate::{
         Table,
     },
     units,
+    verdict::copies_wanted,
 };
 
 /// The longest key that a table shows whole, in characters.
 const KEY_WIDTH_MAX: usize = 24;
+
+const ESTIMATES: &str =
+    "~ marks estimates, which may include overwritten and deleted keys. Exact: sheaf key count";
 
 /// A region, as answers show it.
 #[derive(Debug, Serialize)]
@@ -39,6 +43,8 @@ pub(crate) struct Line {
     /// Absent: not known.
     leader: Option<u64>,
     copies: Vec<Copy>,
+    /// The copies that vote and are up to date, on live stores without a fault.
+    copies_counted: usize,
     copies_wanted: u32,
     pub(crate) problems: Vec<Problem>,
     /// The problems in words, with their cause.
@@ -66,13 +72,14 @@ pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
     regions.retain(|line| {
         args.problem.is_empty() || args.problem.iter().any(|wanted| line.problems.contains(wanted))
     });
-    let size = units::size(regions.iter().map(|region| region.size_bytes).sum());
+    let size = units::estimated(&units::size(regions.iter().map(|region| region.size_bytes).sum()));
     let head = format!("{}, {size}", units::counted(regions.len() as u64, "region"));
     let troubled = regions.iter().find(|region| !region.problems.is_empty());
     Ok(Answer::new("sheaf.region.list/v1", json!({ "regions": regions }), head)
         .table("regions", table(&regions))
         .dated(&status)
         .code_if(status.has_only_own_regions, Code::Partial)
+        .foot(regions.first().map(|_| ESTIMATES))
         .foot(troubled.map(|region| format!("To see the copies of one: sheaf region show {}", region.id))))
 }
 
@@ -92,14 +99,15 @@ pub(super) async fn show(context: &Context, found: &Found, format: KeyFormat) ->
     let line = Line::new(found, &status, &store_lines(&status), format);
     let leader = line.leader.map_or_else(|| "no leader".to_owned(), |store| format!("led by store {store}"));
     let end = if line.end_key.is_empty() { "the end".to_owned() } else { format!("\"{}\"", line.end_key) };
-    let (size, keys) = (units::size(line.size_bytes), units::counted(line.key_count, "key"));
+    let [size, keys] =
+        [units::size(line.size_bytes), units::counted(line.key_count, "key")].map(|it| units::estimated(&it));
     let head = format!("region {region_id}  \"{}\" to {end}  {size}  {keys}  {leader}", line.start_key);
     let row = |copy: &Copy| {
         [
             Cell::new(copy.store, format!("store {}", copy.store)),
             if line.leader == Some(copy.store) { "leader" } else { copy.role }.into(),
             copy.state.clone().into(),
-            copy.lag_entries.map(|lag| Cell::new(lag, format!("{} entries", units::count(lag)))).into(),
+            copy.lag_entries.map(|lag| Cell::new(lag, units::counted(lag, "entry"))).into(),
         ]
     };
     let table = Table::new(
@@ -131,15 +139,14 @@ fn table(lines: &[Line]) -> Table {
         Left("PROBLEM"),
     ];
     let row = |line: &Line| {
-        let live = line.copies.iter().filter(|copy| copy.is_live).count();
         let stores: Vec<_> = line.copies.iter().map(|copy| copy.store.to_string()).collect();
         [
             Cell::id(line.id),
             quoted(&line.start_key),
             quoted(&line.end_key),
-            Cell::size(line.size_bytes),
-            Cell::count(line.key_count),
-            format!("{live} of {}", line.copies_wanted).into(),
+            Cell::size(line.size_bytes).estimated(),
+            Cell::count(line.key_count).estimated(),
+            format!("{} of {}", line.copies_counted, line.copies_wanted).into(),
             stores.join(",").into(),
             line.leader.map(Cell::id).into(),
             line.explanation.clone().into(),
@@ -169,7 +176,9 @@ impl Line {
         let Region { id, range, mut peers, .. } = region_of(view);
         peers.sort_unstable_by_key(|peer| peer.store_id);
         let problems = found.problems.iter().filter_map(|problem| match problem {
-            RegionProblem::Unspecified | RegionProblem::NoWrites | RegionProblem::NoReads => None,
+            RegionProblem::Unspecified => None,
+            RegionProblem::NoWrites => Some(Problem::NoWrites),
+            RegionProblem::NoReads => Some(Problem::NoReads),
             RegionProblem::NoMajority => Some(Problem::NoMajority),
             RegionProblem::NoLeader => Some(Problem::NoLeader),
             RegionProblem::FewCopies => Some(Problem::FewCopies),
@@ -181,10 +190,11 @@ impl Line {
         let problems: Vec<_> = problems.chain(is_large.then_some(Problem::Large)).collect();
 
         let mut words: Vec<_> = problems.iter().copied().map(word_of).collect();
-        let down = stores
-            .iter()
-            .filter(|store| store.state == "down" && peers.iter().any(|peer| peer.store_id == store.id));
-        words.extend(down.clone().map(|store| format!("store {} is {}", store.id, store.described_state())));
+        let hosts = stores.iter().filter(|store| peers.iter().any(|peer| peer.store_id == store.id));
+        let down = hosts.clone().filter(|store| store.state == "down");
+        let causes =
+            hosts.filter(|store| store.state == "down" || (store.is_unfit && !found.problems.is_empty()));
+        words.extend(causes.map(|store| format!("store {} is {}", store.id, store.described_state())));
         let left = down
             .filter_map(|store| settings?.replace_after_millis.checked_sub(1_000 * store.silent_seconds?))
             .max();
@@ -194,15 +204,18 @@ impl Line {
             words.push(format!("replaced in {}", units::about(Duration::from_millis(left))));
         }
         let range = range.unwrap_or_default();
+        let copies: Vec<_> = peers.iter().map(|peer| Copy::new(peer, found, status, stores)).collect();
+        let live_voters = peers.iter().zip(&copies).filter(|(peer, copy)| is_voter(peer) && copy.is_live);
         Line {
             id,
             start_key: format.show(&range.start_key),
             end_key: format.show(&range.end_key),
             size_bytes: view.size_bytes,
             key_count: view.key_count,
-            leader: leader_store(view),
-            copies: peers.iter().map(|peer| Copy::new(peer, found, status, stores)).collect(),
-            copies_wanted: settings.map_or(0, |settings| settings.voter_count),
+            leader: found.leader(),
+            copies_counted: found.copy_count.map_or(live_voters.count(), |count| count as usize),
+            copies,
+            copies_wanted: copies_wanted(status),
             problems,
             explanation: words.join("; "),
         }

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::show::quoted;
 use crate::{
     Code, Context, Result,
-    cluster::{Found, leader_store, region_of},
+    cluster::{Found, region_of},
     keys::KeyFormat,
     output::Answer,
     table::{
@@ -72,20 +72,20 @@ pub(super) async fn answer(
 }
 
 pub(crate) fn busiest(regions: &[Found], measure: Measure, limit: usize, format: KeyFormat) -> Vec<Line> {
-    let mut views: Vec<_> = regions.iter().map(|found| &found.view).collect();
-    views.sort_by_key(|view| Reverse(measure.of(view)));
-    let total: u64 = views.iter().map(|view| measure.of(view)).sum();
-    let line = |view: &RegionView| Line {
+    let mut regions = Vec::from_iter(regions);
+    regions.sort_by_key(|found| Reverse(measure.of(&found.view)));
+    let total: u64 = regions.iter().map(|found| measure.of(&found.view)).sum();
+    let line = |found @ Found { view, .. }: &Found| Line {
         id: region_of(view).id,
         start_key: format.show(&region_of(view).range.unwrap_or_default().start_key),
-        leader: leader_store(view),
+        leader: found.leader(),
         writes_per_second: view.write_count_per_second,
         reads_per_second: view.read_count_per_second,
         bytes_per_second: Measure::Bytes.of(view),
         size_bytes: view.size_bytes,
         share_percent: (100 * measure.of(view)).div_ceil(total.max(1)),
     };
-    views.into_iter().take(limit).map(line).collect()
+    regions.into_iter().take(limit).map(line).collect()
 }
 
 pub(crate) fn table(lines: &[Line]) -> Table {
@@ -107,7 +107,7 @@ pub(crate) fn table(lines: &[Line]) -> Table {
             Cell::count(line.writes_per_second),
             Cell::count(line.reads_per_second),
             Cell::new(line.bytes_per_second, format!("{:.1}", line.bytes_per_second as f64 / 1e6)),
-            Cell::size(line.size_bytes),
+            Cell::size(line.size_bytes).estimated(),
             Cell::percent(line.share_percent),
         ]
     };

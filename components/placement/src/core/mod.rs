@@ -3,7 +3,6 @@
 //! - `ask`, `api`: the calls and their answers.
 //! - `host`: what happens where the placement group is led; `rows` are its truth, `registry`, `directory`, `learners`, `tso`,
 //!   `ids` and `operation` the parts of it, `scheduler` what it decides, `need` which stores it must not retire.
-//! - `health`: how many regions lack what.
 //! - `founding`: where a cluster begins, and how a process without an identity joins one.
 //! - `contact`: the stores to which a store says hello after its start, and the consequences of their answers.
 //! - `division`, `scattering`: the calls of clients that split at many keys, and spread many regions.
@@ -20,7 +19,6 @@ pub mod contact;
 mod directory;
 pub mod division;
 pub mod founding;
-pub mod health;
 pub(crate) mod host;
 mod ids;
 mod learners;
