@@ -79,12 +79,14 @@ enum Cut {
     IsolateLeader,
     /// A store without the leader is cut off for long, so that it needs a snapshot afterwards.
     Lag,
+    /// Single links fail, each in one direction or in both. Some stay so for longer than placement waits for a report.
+    Links,
     /// A client cannot send to a store, or cannot receive from it.
     Client,
 }
 
 /// The usual weight of each kind.
-const KINDS: [(Kind, u64); 27] = [
+const KINDS: [(Kind, u64); 28] = [
     (Kind::Crash, 10),
     (Kind::CrashLeader, 14),
     (Kind::PowerLoss, 10),
@@ -96,6 +98,7 @@ const KINDS: [(Kind, u64); 27] = [
     (Kind::Cut(Cut::OneWay), 8),
     (Kind::Cut(Cut::IsolateLeader), 8),
     (Kind::Cut(Cut::Lag), 8),
+    (Kind::Cut(Cut::Links), 10),
     (Kind::Cut(Cut::Client), 4),
     (Kind::JumpClock, 4),
     (Kind::LeapClock, 4),
@@ -309,6 +312,15 @@ impl Plan {
                     }
                 };
                 (without(one).map(link).collect(), Duration::from_secs(4))
+            }
+            Cut::Links => {
+                let mut links = Vec::new();
+                for _ in 0..=self.rng.place(hosts.len()) {
+                    let from = self.any(world);
+                    let to = self.rng.pick(&without(from).collect::<Vec<_>>());
+                    links.extend(both(from, to).into_iter().take(1 + self.rng.place(2)));
+                }
+                (links, Duration::from_secs(self.rng.pick(&[4, 30])))
             }
             Cut::Client => {
                 let (client, host) =

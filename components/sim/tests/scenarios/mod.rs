@@ -2,12 +2,14 @@
 //! is lost, no read is stale, and the cluster recovers.
 
 mod clocks;
+mod links;
 mod merges;
 mod recovery;
 mod repair;
 mod session_reads;
 mod sessions;
 mod slow_disks;
+mod suspects;
 mod upgrades;
 mod zones;
 
