@@ -122,9 +122,10 @@ pub fn run(commit: Option<&'static str>) -> ExitCode {
         Err(code) => return ExitCode::from(code.number()),
     };
     let result = match verb {
-        Verb::Start(args) => {
-            exit::at_once(exit_code(run_start(*args, commit.unwrap_or_default()).map(|()| Code::Done)))
-        }
+        Verb::Start(args) => match run_start(*args, commit.unwrap_or_default()) {
+            Ok(()) => exit::at_once(Code::Done.number()),
+            Err(failure) => start::end_with(telemetry::LogFormat::Text, &failure),
+        },
         Verb::Operate(verb) => verb.run(),
         Verb::Trash(verb) => trash::run(verb),
         Verb::Generate(verb) => ctl::generate(&verb, Cli::command()),

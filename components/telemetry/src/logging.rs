@@ -1,4 +1,4 @@
-//! Log lines on standard error, as text or JSON.
+//! Log lines, as text or JSON.
 
 use std::{io, str::FromStr};
 
@@ -38,12 +38,17 @@ impl FromStr for LogFormat {
     }
 }
 
-/// Writes the log lines that pass `filter` (`info`, `warn,store=debug`, …) to standard error, for the whole process.
-/// Returns the journal, which keeps the lines from `info` up whatever the filter is.
-pub fn start_logging(format: LogFormat, filter: &str) -> Result<Journal, LoggingError> {
+/// Writes the log lines that pass `filter` (`info`, `warn,store=debug`, …) to `output`, for the whole process. Each
+/// line is one write, on the thread that logs it. Returns the journal, which keeps the lines from `info` up whatever the
+/// filter is.
+pub fn start_logging<W: io::Write + 'static>(
+    format: LogFormat,
+    filter: &str,
+    output: fn() -> W,
+) -> Result<Journal, LoggingError> {
     let filter = EnvFilter::try_new(filter)
         .map_err(|source| LoggingError::Filter { filter: filter.to_owned(), source })?;
-    let lines = fmt::layer().with_writer(io::stderr);
+    let lines = fmt::layer().with_writer(output);
     let lines = match format {
         LogFormat::Text => lines.with_ansi(false).boxed(),
         LogFormat::Json => lines.json().flatten_event(true).boxed(),

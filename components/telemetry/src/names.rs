@@ -145,6 +145,7 @@ metrics! {
     TLS_HANDSHAKES = "sheaf_tls_handshakes_total", Counter, ["kind"], "Completed handshakes with callers: full or resumed.";
     TLS_RELOADS = "sheaf_tls_reloads_total", Counter, ["result"], "Changes of the certificate files, which this store accepted or refused.";
     TLS_EXPIRY_SECONDS = "sheaf_tls_expiry_timestamp_seconds", Gauge, ["certificate"], "End of the validity of this store's certificate (store) and of the first CA of its chain to expire (ca), in seconds since 1970.";
+    LOG_LINES_DROPPED = "sheaf_stderr_dropped_lines_total", Counter, [], "Log lines that were dropped because standard error was not read, or could not be written.";
     AUDIT_LOST = "sheaf_audit_lost_lines_total", Counter, [], "Lines of the audit trail that could not be written.";
     SERVER_STREAMS = "sheaf_server_streams", Gauge, [], "Open BatchCommands streams.";
     SERVER_BATCHES_RECEIVED = "sheaf_server_batches_received_total", Counter, [], "Batches of commands received.";

@@ -15,7 +15,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crossbeam_channel::{Receiver, Sender};
 use parking_lot::Mutex;
 use proto::admin::Event;
 use serde_json::{Value, json};
@@ -23,14 +22,14 @@ use telemetry::names;
 use tonic::Request;
 
 use super::Caller;
-use crate::clock::wall_now;
+use crate::{clock::wall_now, spool::Spool};
 
 /// The size at which a file is rotated: about 15,000 lines.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The number of files of a trail, the present one included.
 const FILE_COUNT: usize = 4;
-/// The most lines that wait for the disk. No request waits for it.
-const QUEUE_LINES_MAX: usize = 8_192;
+/// The most lines that share one fsync. No request waits for it.
+const BATCH_LINES_MAX: usize = 8_192;
 /// The most lines of each trail in one answer.
 const ANSWER_LINES_MAX: usize = 2_000;
 /// The most bytes of a field, some of which callers choose.
@@ -47,7 +46,7 @@ pub(crate) struct Audit {
 /// A file that rotates, with the thread that writes it. The first line starts the thread.
 struct Trail {
     path: PathBuf,
-    lines: OnceLock<Sender<String>>,
+    lines: OnceLock<Option<Arc<Spool>>>,
 }
 
 /// The sender of a call, as a line shows it.
@@ -146,29 +145,25 @@ impl Trail {
             "method": method, "target": target, "result": result,
         });
         let lines = self.lines.get_or_init(|| {
-            let ((sender, receiver), path) = (crossbeam_channel::bounded(QUEUE_LINES_MAX), self.path.clone());
-            // Without the thread the channel is closed, and every line counts as lost.
-            drop(std::thread::Builder::new().name("audit".to_owned()).spawn(move || write(&path, &receiver)));
-            sender
+            let path = self.path.clone();
+            // Without the thread every line counts as lost.
+            Spool::start("audit", BATCH_LINES_MAX, move |batch| write(&path, batch)).ok()
         });
-        if lines.try_send(format!("{line}\n")).is_err() {
+        if !lines.as_ref().is_some_and(|lines| lines.push(format!("{line}\n").into_bytes())) {
             metrics::counter!(names::AUDIT_LOST).increment(1);
         }
     }
 }
 
-fn write(path: &Path, lines: &Receiver<String>) {
-    for first in lines {
-        let batch: Vec<String> = [first].into_iter().chain(lines.try_iter().take(QUEUE_LINES_MAX)).collect();
-        if let Err(error) = append(path, &batch.concat()) {
-            metrics::counter!(names::AUDIT_LOST).increment(batch.len() as u64);
-            tracing::error!(%error, path = %path.display(), "lines of the audit trail are lost");
-            std::thread::sleep(Duration::from_secs(1));
-        }
+fn write(path: &Path, batch: &[Vec<u8>]) {
+    if let Err(error) = append(path, &batch.concat()) {
+        metrics::counter!(names::AUDIT_LOST).increment(batch.len() as u64);
+        tracing::error!(%error, path = %path.display(), "lines of the audit trail are lost");
+        std::thread::sleep(Duration::from_secs(1));
     }
 }
 
-fn append(path: &Path, text: &str) -> io::Result<()> {
+fn append(path: &Path, text: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     if fs::metadata(path).is_ok_and(|file| file.len() >= FILE_BYTES_MAX) {
         for age in (1..FILE_COUNT).rev().filter(|age| aged(path, age - 1).exists()) {
@@ -182,7 +177,7 @@ fn append(path: &Path, text: &str) -> io::Result<()> {
     if last != [b'\n'] {
         file.write_all(b"\n")?;
     }
-    file.write_all(text.as_bytes())?;
+    file.write_all(text)?;
     file.sync_data()
 }
 
@@ -219,7 +214,7 @@ mod tests {
         let path = folder.path().join("changes.jsonl");
         let torn = "x".repeat(usize::try_from(FILE_BYTES_MAX / 2).expect("small"));
         for at in 0..12 {
-            append(&path, &format!("{}\n{torn}", json!({ "at_millis": at }))).expect("written");
+            append(&path, format!("{}\n{torn}", json!({ "at_millis": at })).as_bytes()).expect("written");
         }
         assert_eq!(fs::read_dir(&folder).expect("listed").count(), FILE_COUNT);
         assert_eq!(read(&path).iter().map(|event| event.at_millis).collect::<Vec<_>>(), [8, 9, 10, 11]);

@@ -26,13 +26,13 @@ use transport::Credentials;
 
 use crate::{
     access,
-    cli::print_error,
     config::{Settings, misspelt_variables},
     data_dir::DataDir,
     exit,
     failure::{Code, Failure, Result},
     listener::{self, Connections},
-    operator, service,
+    log::{Log, last_words},
+    operator, service, spool,
     state::{Phase, State},
 };
 
@@ -41,7 +41,7 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a store until a signal stops it. With `ends_with_parent` it also stops when its standard input ends.
 pub(crate) fn start(settings: Settings, commit: &'static str, ends_with_parent: bool) -> Result<()> {
-    let journal = telemetry::start_logging(settings.log_format, &settings.log_filter)
+    let journal = telemetry::start_logging(settings.log_format, &settings.log_filter, || Log)
         .map_err(|error| Failure::new(Code::Usage, "start logging").because(&error))?;
     for (variable, nearest) in misspelt_variables() {
         tracing::warn!(variable, nearest, "ignoring an environment variable that is not a setting");
@@ -223,18 +223,20 @@ async fn upkeep(state: Arc<State>) {
 /// Ends the process on a panic of any thread: half a store is worse than none.
 fn abort_on_panic(format: LogFormat) {
     const MESSAGE: &str = "a panic is a defect of sheaf: the process ends";
-    let default = std::panic::take_hook();
+    // The default hook would wait for the reader of standard error.
     std::panic::set_hook(Box::new(move |panic| {
+        let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+        let account = format!("thread '{}' {panic}\n{backtrace}", thread.name().unwrap_or("<unnamed>"));
         match format {
             LogFormat::Text => {
-                default(panic);
+                last_words(&account);
                 tracing::error!(%panic, "{MESSAGE}");
             }
             LogFormat::Json => {
-                let message = format!("{MESSAGE}: {panic}\n{}", Backtrace::capture());
-                print_error(&Failure::new(Code::Failed, message).to_log_line());
+                last_words(&Failure::new(Code::Failed, format!("{MESSAGE}: {account}")).to_log_line())
             }
         }
+        spool::flush_all();
         std::process::abort();
     }));
 }
@@ -251,7 +253,7 @@ fn fatal(format: LogFormat, path: &Path, message: &str, hint: &str) {
 /// Ends the process with a failure, which passes no log filter. In a JSON log it is one line of JSON, or a collector would
 /// drop it.
 pub(crate) fn end_with(format: LogFormat, failure: &Failure) -> ! {
-    print_error(&match format {
+    last_words(&match format {
         LogFormat::Text => failure.to_string(),
         LogFormat::Json => failure.to_log_line(),
     });
