@@ -33,6 +33,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "Check routes, firewalls and name servers from the sender to the receiver's address. For refused certificates: sheaf events --store ID",
     },
     Entry {
+        word: "clock-ahead",
+        meaning: "Regions took writes while the clocks of most stores were ahead. Values that got a time to live then live longer by that error.",
+        remedy: "Write those values again. In cluster version 1 times to live also stand still there, until the upgrade is finalized.",
+    },
+    Entry {
         word: "config",
         meaning: "A store's configuration differs from that of most stores. That is allowed, and often an oversight.",
         remedy: "To see the difference: sheaf store show ID",
@@ -139,6 +144,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "To see the table: sheaf role list. To undo it: sheaf role grant NAME ROLE",
     },
     Entry {
+        word: "sessions-refused",
+        meaning: "A region has forgotten a session whose client id was made up, and refuses all lower ids. Writes without a session pass.",
+        remedy: "Finalize the upgrade to cluster version 2, in which the region corrects the id.",
+    },
+    Entry {
         word: "slow-disk",
         meaning: "The stores spend most of their time in fsync, and each one takes 10 ms or more. Every write waits for that.",
         remedy: "Use SSDs that no other program uses. More writes in flight raise the throughput, for they share an fsync.",
@@ -147,6 +157,11 @@ const ENTRIES: &[Entry] = &[
         word: "slow-store",
         meaning: "One store waits for its disk or its processor, and the others do not. The regions that it leads are slow.",
         remedy: "Let others lead while you look at the machine: sheaf store drain ID --leaders-only",
+    },
+    Entry {
+        word: "timestamps-ahead",
+        meaning: "Placement gave out timestamps while the clocks of most stores were ahead. They stay unique and ascending, so they cannot go back.",
+        remedy: "Do not read the time of day from them. In cluster version 1 a lead of over a year shuts out sessions, until the upgrade is finalized.",
     },
     Entry {
         word: "undetermined",

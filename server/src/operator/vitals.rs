@@ -113,6 +113,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         metrics,
         store: Some(state.record(running.ident.store_id, running.ident.incarnation, 0).into()),
         cluster_version: running.store.cluster_version().0,
+        clock_leads: None,
         unreadable_rows: state.unreadable_rows.lock().clone().unwrap_or_default(),
         sizes,
         callers: if request.has_callers { state.access.seen_names() } else { Vec::new() },

@@ -1,5 +1,6 @@
 //! `sheaf check`: everything that needs attention, each with its next step. `speed.rs` finds the limit of a slow cluster.
 
+mod clocks;
 mod links;
 mod speed;
 
@@ -126,6 +127,7 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
         );
     }
     found.extend(links::findings(status));
+    found.extend(clocks::leads(&status.vitals));
     found.extend(speed::limits(&status.vitals, status.region_count));
     found.sort_by_key(|finding| finding.severity);
     found
