@@ -16,6 +16,7 @@ pub(crate) enum Rule {
 const USE: Rule = Rule::For(&[Client, Operator]);
 /// Stores look at one another to answer readers.
 const LOOK: Rule = Rule::For(&[Reader, Operator, Store]);
+const READ: Rule = Rule::For(&[Reader, Client, Operator]);
 const OPERATE: Rule = Rule::Change(&[Operator]);
 
 const TIKV: &str = "/tikvpb.Tikv/";
@@ -48,10 +49,12 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     (RECOVERY, &["Advance"], OPERATE),
     (RECOVERY, &["Survey"], Rule::For(&[Store])),
     (RECOVERY, &["Order"], Rule::Change(&[Store])),
+    ("/grpc.reflection.v1.ServerReflection/", &["ServerReflectionInfo"], READ),
+    ("/grpc.reflection.v1alpha.ServerReflection/", &["ServerReflectionInfo"], READ),
     ("/grpc.health.v1.Health/", &["Check", "Watch"], Rule::Open),
     ("/", &["livez", "readyz"], Rule::Open),
     ("/", &["", "console/*", "metrics", "config"], LOOK),
-    ("/pd/api/v1/", &["regions"], Rule::For(&[Reader, Client, Operator])),
+    ("/pd/api/v1/", &["regions"], READ),
 ];
 
 impl Rule {

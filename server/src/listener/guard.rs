@@ -18,7 +18,7 @@ use axum::{
 };
 use futures::{FutureExt, future::BoxFuture};
 use http::{
-    HeaderMap, Method, Request, StatusCode, Version,
+    HeaderMap, HeaderValue, Method, Request, StatusCode, Version,
     header::{CONTENT_TYPE, ORIGIN},
 };
 use store::Account;
@@ -30,11 +30,24 @@ use super::{
     connections::{Asker, Connection},
     memory::ConnectionMemory,
     requests::{ArrivingBody, Messages},
+    rewrite::{Form, RewrittenBody, UNPACKER_BYTES},
 };
 use crate::access::{Caller, Change, Rule};
 
 /// The calls whose requests are streams of messages.
-const STREAMS: [&str; 3] = ["/tikvpb.Tikv/BatchCommands", "/pdpb.PD/Tso", "/pdpb.PD/QueryRegion"];
+const STREAMS: [&str; 5] = [
+    BATCH_COMMANDS,
+    "/pdpb.PD/Tso",
+    "/pdpb.PD/QueryRegion",
+    "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo",
+    "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo",
+];
+
+const BATCH_COMMANDS: &str = "/tikvpb.Tikv/BatchCommands";
+
+/// The headers that name the compression of a request, and the kinds of compression that a store accepts.
+const ENCODING: &str = "grpc-encoding";
+const ACCEPT_ENCODING: &str = "grpc-accept-encoding";
 
 /// The memory of a call before its first message: its task, its stream, and their buffers.
 const CALL_BYTES: usize = 17 << 10;
@@ -127,9 +140,23 @@ impl Guard {
             return Some(request.map(Body::new));
         }
         let messages = if STREAMS.contains(&path) { Messages::Many } else { Messages::One };
+        let is_gzip = request.headers().get(ENCODING).is_some_and(|encoding| encoding == "gzip");
+        let form = Form { is_gzip, is_batch: path == BATCH_COMMANDS };
         let mut held = self.memory.hold(Account::Requests);
         // A client can begin thousands of calls before it sends the first byte of a message.
-        held.grow(CALL_BYTES).then(|| request.map(|body| Body::new(ArrivingBody::new(body, messages, held))))
+        if !held.grow(CALL_BYTES + if form.is_gzip { UNPACKER_BYTES } else { 0 }) {
+            return None;
+        }
+        if form.is_gzip {
+            request.headers_mut().remove(ENCODING);
+        }
+        Some(request.map(|body| ArrivingBody::new(body, messages, held)).map(|body| {
+            if form.is_gzip || form.is_batch {
+                Body::new(RewrittenBody::new(body, form, Arc::clone(&self.memory)))
+            } else {
+                Body::new(body)
+            }
+        }))
     }
 }
 
@@ -162,6 +189,10 @@ where
             .map(move |answer| {
                 answer.map(|mut response: Response| {
                     correct_status(response.headers_mut());
+                    // The services list these when they refuse a compression, and know nothing of gzip.
+                    if let Some(accepted) = response.headers_mut().get_mut(ACCEPT_ENCODING) {
+                        *accepted = HeaderValue::from_static("gzip,identity");
+                    }
                     if let Some(change) = change {
                         change.end(
                             Status::from_header_map(response.headers())

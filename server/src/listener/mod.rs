@@ -7,6 +7,7 @@ mod guard;
 mod handshake;
 mod memory;
 mod requests;
+mod rewrite;
 
 use std::{io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 

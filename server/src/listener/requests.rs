@@ -24,7 +24,7 @@ const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const ROOM_PAUSE: Duration = Duration::from_millis(10);
 
 /// Bytes before each gRPC message: a flag for compression, and the length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 
 /// The number of messages in the body of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,10 +96,10 @@ where
             self.kept = Some(Kept::Last(bytes));
             return Ok(None);
         }
-        // The decoder refuses a message that is too large for any request, with a better text.
+        // A message that is compressed or too large is counted while it is rewritten. Else the decoder refuses it at once.
         let message_bytes = self.cursor.message_bytes;
-        let is_counted =
-            self.current_bytes > 0 || !self.cursor.is_inside() || message_bytes > REQUEST_BYTES_MAX;
+        let is_rewritten = self.cursor.prefix[0] != 0 || message_bytes > REQUEST_BYTES_MAX;
+        let is_counted = self.current_bytes > 0 || !self.cursor.is_inside() || is_rewritten;
         if is_counted || self.reserve(message_bytes) {
             return Ok(Some(bytes));
         }

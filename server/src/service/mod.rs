@@ -68,6 +68,10 @@ impl Services {
         let pd = PdServer::new(pd::Pd::new(state()))
             .max_decoding_message_size(REQUEST_BYTES_MAX)
             .max_encoding_message_size(usize::MAX);
+        let reflection = || {
+            tonic_reflection::server::Builder::configure()
+                .register_encoded_file_descriptor_set(proto::DESCRIPTORS)
+        };
         let routes = Routes::from(http::router(state()))
             .add_service(tikv)
             .add_service(pd)
@@ -82,6 +86,10 @@ impl Services {
             .add_service(
                 RecoveryServer::new(recovery::Recovery(state()))
                     .max_decoding_message_size(limits::SURVEY_BYTES_MAX),
+            )
+            .add_service(reflection().build_v1().expect("the descriptors were compiled with the program"))
+            .add_service(
+                reflection().build_v1alpha().expect("the descriptors were compiled with the program"),
             )
             .add_service(self.transport.clone().into_server());
         routes.into_axum_router()

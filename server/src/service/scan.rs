@@ -75,3 +75,26 @@ async fn read(store: &Store, region: &Region, scan: Scan) -> store::Result<Answe
     store.read(vec![ReadRequest::of_part(region, scan, responder)]);
     receiver.await.map_or(Err(Error::Stopping), |(result, _)| result)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_end_of_a_keyspace_is_no_end_of_a_scan() {
+        let own = [KeyRange::with_prefix(b"r\0\0\0shop/")];
+        let scan = |end_key: &'static str| Scan {
+            range: KeyRange::new("r\0\0\0shop/a", end_key),
+            limit: 9,
+            is_key_only: false,
+            is_reverse: false,
+        };
+        for (key_mode, end_key, expected) in [
+            (KeyMode::Keyspaces, "r\0\0\x01", "r\0\0\0shop0"),
+            (KeyMode::Keyspaces, "r\0\0\0z", "r\0\0\0z"),
+            (KeyMode::Raw, "r\0\0\x01", "r\0\0\x01"),
+        ] {
+            assert_eq!(within_prefixes(scan(end_key), &own, key_mode), Query::Scan(scan(expected)));
+        }
+    }
+}
