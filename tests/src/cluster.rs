@@ -39,6 +39,8 @@ pub struct Options {
     pub has_wires: bool,
     /// True if the stores speak TLS. Their names are `store-1` and so on, and the test acts as `operator`.
     pub has_tls: bool,
+    /// True if the cluster's keys have keyspaces (API V2).
+    pub has_keyspaces: bool,
     /// Lines for each store's configuration file.
     pub configuration: String,
     /// A command that starts each store, such as a shell that sets limits first. The variable `DATA_DIR` contains the
@@ -59,6 +61,7 @@ impl Default for Options {
             has_power_supply: false,
             has_wires: false,
             has_tls: false,
+            has_keyspaces: false,
             configuration: String::new(),
             launcher: Vec::new(),
             labels: Vec::new(),
@@ -305,7 +308,8 @@ impl Cluster {
     }
 
     async fn init(&self) -> Result<()> {
-        eventually("init the cluster", PATIENCE, async || self.sheaf("init", 0).await.map(drop)).await
+        let line = if self.options.has_keyspaces { "init --keys keyspaces" } else { "init" };
+        eventually("init the cluster", PATIENCE, async || self.sheaf(line, 0).await.map(drop)).await
     }
 
     /// Waits until the first region has this many voters.

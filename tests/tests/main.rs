@@ -14,6 +14,7 @@ mod demo;
 mod kills;
 mod overload;
 mod power;
+mod protocol;
 mod regions;
 mod released;
 mod restarts;

@@ -1,8 +1,13 @@
 //! The unmodified crate `tikv-client` against real stores.
 
+use std::cell::Cell;
+
 use anyhow::Result;
+use futures::FutureExt;
 use tests::{Cluster, Options};
 use tikv_client::{KvPair, RawClient};
+
+use crate::protocol::merge_at;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_raw_call_of_the_stock_client_works() -> Result<()> {
@@ -26,7 +31,7 @@ async fn the_stock_client_connects_with_tls() -> Result<()> {
 /// This client's scans over several regions are correct if they end before the last region, which here begins after the
 /// data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn scans_of_the_stock_client_span_regions_that_split() -> Result<()> {
+async fn scans_of_the_stock_client_span_regions_that_split_and_merge() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let client = RawClient::new(cluster.addresses()).await?;
     let key = |at: usize| format!("many-{at:03}");
@@ -35,9 +40,14 @@ async fn scans_of_the_stock_client_span_regions_that_split() -> Result<()> {
     client.batch_put(pairs.clone()).await?;
     for first in [500, 60, 10] {
         let keys: Vec<String> = (first..1_000).step_by(100).map(key).collect();
-        let splitting = cluster.split_at(&keys);
+        let has_changed = Cell::new(false);
+        let changing = async {
+            cluster.split_at(&keys).await?;
+            merge_at(&cluster, &keys[1..3]).await
+        };
         let scanning = async {
-            for _ in 0..10 {
+            let mut is_last = false;
+            while !std::mem::replace(&mut is_last, has_changed.get()) {
                 let found = client.scan("many-".to_owned().."many-~".to_owned(), 2_000).await?;
                 anyhow::ensure!(found == pairs, "{} of {} pairs", found.len(), pairs.len());
                 let mut found = client.batch_get((0..1_000).step_by(7).map(key).collect::<Vec<_>>()).await?;
@@ -46,8 +56,8 @@ async fn scans_of_the_stock_client_span_regions_that_split() -> Result<()> {
             }
             Ok(())
         };
-        let (split, scanned) = tokio::join!(splitting, scanning);
-        split?;
+        let (changed, scanned) = tokio::join!(changing.inspect(|_| has_changed.set(true)), scanning);
+        changed?;
         scanned?;
     }
     Ok(())
