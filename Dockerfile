@@ -8,7 +8,8 @@ RUN make build && make install DESTDIR=/image
 FROM debian:bookworm-slim
 COPY --from=build /image/usr/local /usr/local
 RUN useradd --system --uid 999 sheaf && install -d -o sheaf /var/lib/sheaf
-USER sheaf
+# Kubernetes' runAsNonRoot accepts only a number.
+USER 999
 VOLUME /var/lib/sheaf
 EXPOSE 20160
 # A store also needs --advertise-addr, --certs (or --insecure), and --join (or --single).

@@ -56,3 +56,22 @@ async fn an_installation_and_an_archive_have_the_program_and_its_files() -> Resu
         .await?;
     check_files(&dist.join(name), "/usr/local").await
 }
+
+#[tokio::test]
+async fn the_unit_stops_restarting_a_store_that_fails_a_minute_after_each_start() -> Result<()> {
+    let unit = tests::Verb::run(&["generate", "systemd"]).await?.output;
+    let number = |key: &str| -> Result<u64> {
+        Ok(unit.lines().find_map(|line| line.strip_prefix(key)).with_context(|| key.to_owned())?.parse()?)
+    };
+    let (starts, pause_seconds) = (number("StartLimitBurst=")?, number("RestartSec=")?);
+    ensure!(starts * (60 + pause_seconds) < number("StartLimitIntervalSec=")?, "{unit}");
+    Ok(())
+}
+
+#[test]
+fn the_image_names_its_user_by_number() -> Result<()> {
+    let recipe = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../Dockerfile"))?;
+    let id: u32 = recipe.lines().find_map(|line| line.strip_prefix("USER ")).context("a user")?.parse()?;
+    ensure!(id != 0 && recipe.contains(&format!("--uid {id} ")));
+    Ok(())
+}

@@ -10,13 +10,16 @@ use clap_complete::Shell;
 use crate::{Code, Failure, Result};
 
 /// A unit that starts a store with the machine, and only after its disk is mounted. Exit codes 2 and 5 need an operator, so
-/// the store is not started again after them.
+/// the store is not started again after them. Damage ends each start with code 1, so the starts are limited: systemd's own
+/// limit counts only those within ten seconds.
 const SYSTEMD_UNIT: &str = "\
 [Unit]
 Description=Sheaf store
 Wants=network-online.target
 After=network-online.target
 RequiresMountsFor=/var/lib/sheaf
+StartLimitIntervalSec=1800
+StartLimitBurst=20
 
 [Service]
 User=sheaf
