@@ -1,9 +1,9 @@
 // The unmodified stock Go client against real stores.
 //
 // The arguments are addresses of stores. The program tries every raw call. Then it writes and scans without pause until it
-// reads a line from standard input, and prints a line for each hundred writes. In the meantime the test splits regions, and
-// moves and kills leaders. Every scan must return each key once and in order, and in the end every acknowledged write must
-// be there.
+// reads a line from standard input, and prints a line for each hundred writes. In the meantime the test splits and merges
+// regions, and moves and kills leaders. Every scan must return each key once and in order, and in the end every acknowledged
+// write must be there.
 package main
 
 import (
@@ -12,6 +12,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,17 +24,23 @@ import (
 const writers = 4
 
 func main() {
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Minute)
 	defer cancel()
 	security := config.DefaultConfig().Security
 	if certs := os.Getenv("SHEAF_CERTS"); certs != "" {
 		security = config.NewSecurity(certs+"/ca.crt", certs+"/tls.crt", certs+"/tls.key", nil)
+	}
+	if compression := os.Getenv("COMPRESSION"); compression != "" {
+		config.UpdateGlobal(func(all *config.Config) { all.TiKVClient.GrpcCompressionType = compression })
 	}
 	client, err := rawkv.NewClient(ctx, os.Args[1:], security)
 	check(err)
 	points(ctx, client)
 	batchesAndScans(ctx, client)
 	swaps(ctx, client)
+	if os.Getenv("LARGE") != "" {
+		largeValues(ctx, client)
+	}
 	load(ctx, client)
 	check(client.Close())
 }
@@ -133,6 +140,27 @@ func swaps(ctx context.Context, client *rawkv.Client) {
 	value, err := client.Get(ctx, key)
 	check(err)
 	expect(string(value) == "2", "the key has %q", value)
+}
+
+// largeValues writes so much at once that the client's batches may exceed the limit of a message, and asks for an answer
+// above the limit.
+func largeValues(ctx context.Context, client *rawkv.Client) {
+	key, value := []byte("go/large"), make([]byte, 4<<20)
+	var group sync.WaitGroup
+	for at := 0; at < 24; at++ {
+		group.Add(1)
+		go func() {
+			defer group.Done()
+			check(client.Put(ctx, key, value))
+		}()
+	}
+	group.Wait()
+	var keys [][]byte
+	for at := 0; at < 40; at++ {
+		keys = append(keys, key)
+	}
+	_, err := client.BatchGet(ctx, keys)
+	expect(err != nil && strings.Contains(err.Error(), "ask for fewer keys"), "not refused with its reason: %v", err)
 }
 
 func load(ctx context.Context, client *rawkv.Client) {

@@ -1,17 +1,16 @@
 """PyPI's unmodified `tikv-client` against real stores.
 
 The arguments are addresses of stores. The program tries every raw call that the client has. Then it writes until it reads a
-line from standard input, and prints a line for each hundred writes. In the meantime the test splits regions, and moves and
-kills leaders. In the end every acknowledged write must be there.
+line from standard input, and prints a line for each hundred writes. In the meantime the test splits and merges regions,
+and moves and kills leaders. In the end every acknowledged write must be there.
 
-The program also scans all the time. If SCANS=whole is in the environment, each scan must be complete. It cannot be while stores
-are killed: in scans this client takes a region error for an answer without pairs, and it does not forget the region that it
-asked for. So the program reads the missing keys one by one, which updates the client's knowledge of the regions, and scans
-again. The pairs of each scan must be correct, in order and without repetition. Each missing key must be readable. When nothing
-changes any more, a scan after such reads must be complete.
+The program also scans all the time, and each scan must return each key once and in order. A scan may raise an exception
+instead, unless SCANS=whole is in the environment: this client's scans never look a region up again, so they fail while the
+store that they ask is down. The program then reads the keys, which updates the client's knowledge of the regions.
 """
 
 import asyncio
+import contextlib
 import os
 import sys
 
@@ -45,54 +44,35 @@ SPAN = {b"py/span-%04d" % at: b"value-%d" % at for at in range(1000)}
 
 
 async def scan_span(client):
-    """Returns the keys that a scan leaves out."""
-    found = await client.scan(b"py/span-", b"py/span-~", 2000)
-    keys = [key for key, _ in found]
-    assert keys == sorted(set(keys)), "a scan repeats keys or is out of order"
-    assert all(SPAN.get(key) == value for key, value in found), "a scan gives what was not written"
-    assert await client.scan_keys(b"py/span-", b"py/span-0000", 10) == [], "nothing lies there"
-    return sorted(SPAN.keys() - set(keys))
-
-
-async def learn(client, missing):
-    """Reads the missing keys one by one, which updates the client's knowledge of the regions."""
-    assert dict(await client.batch_get(missing)) == {key: SPAN[key] for key in missing}
+    """Returns whether the scan has succeeded."""
+    try:
+        found = await client.scan(b"py/span-", b"py/span-~", 2000)
+    except Exception as error:
+        print(error, file=sys.stderr)
+        with contextlib.suppress(Exception):
+            await client.batch_get(sorted(SPAN))
+        return False
+    assert found == sorted(SPAN.items()), f"a scan gives {len(found)} pairs"
+    return True
 
 
 async def scan_on(client, stopped):
-    whole = partial = failed = 0
+    results = []
     while not stopped.is_set():
-        try:
-            missing = await scan_span(client)
-            if missing:
-                partial += 1
-                await learn(client, missing)
-            else:
-                whole += 1
-        except AssertionError:
-            raise
-        except Exception as error:
-            print(error, file=sys.stderr)
-            failed += 1
+        results.append(await scan_span(client))
         await asyncio.sleep(0.01)
-    missing = sorted(SPAN)
+    # One of the stores may only just have started.
     for _ in range(100):
-        try:
-            missing = await scan_span(client)
-            if not missing:
-                break
-            await learn(client, missing)
-        except AssertionError:
-            raise
-        except Exception as error:
-            # One of the stores has only just started.
-            print(error, file=sys.stderr)
-            await asyncio.sleep(0.1)
-    assert not missing, "nothing changes any more, and a scan is not whole"
-    assert whole, "no scan was whole"
+        if await scan_span(client):
+            break
+        await asyncio.sleep(0.1)
+    else:
+        raise AssertionError("nothing changes any more, and scans fail")
+    assert await client.scan_keys(b"py/span-", b"py/span-0000", 10) == [], "nothing lies there"
+    assert any(results), "every scan failed"
     if os.environ.get("SCANS") == "whole":
-        assert partial == failed == 0, f"{partial} scans left keys out, {failed} failed"
-    print("end:", whole, "whole scans,", partial, "with keys left out,", failed, "failed")
+        assert all(results), f"{results.count(False)} scans failed"
+    print("end:", results.count(True), "scans,", results.count(False), "failed")
 
 
 async def load(client):

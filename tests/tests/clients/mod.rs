@@ -1,5 +1,5 @@
-//! Unmodified stock clients in other languages, while regions are split, and their leaders are moved and killed. `make
-//! clients` installs the clients, and the two other programs that talk to a store: Prometheus and a browser.
+//! Unmodified stock clients in other languages, while regions are split and merged, and their leaders are moved and
+//! killed. `make clients` installs the clients, and the two other programs that talk to a store: Prometheus and a browser.
 
 mod console;
 mod prometheus;
@@ -14,6 +14,8 @@ use tokio::{
     process::{Child, ChildStdout, Command},
     time::timeout,
 };
+
+use crate::protocol::merge_at;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -39,19 +41,31 @@ impl Program {
 
     /// Waits until the client has written some hundred more pairs.
     async fn go_on(&mut self) -> Result<()> {
-        let mut count = 0;
-        while count < 3 {
-            let line = timeout(PATIENCE, self.lines.next_line()).await.context("it does not go on")??;
-            // Some clients also write their log to standard output.
-            count += i32::from(line.context("it has ended")? == "a hundred more");
+        for _ in 0..3 {
+            self.wait_for("a hundred more").await?;
         }
         Ok(())
+    }
+
+    async fn wait_for(&mut self, wanted: &str) -> Result<()> {
+        // Some clients also write their log to standard output.
+        while timeout(PATIENCE, self.lines.next_line())
+            .await
+            .context("it does not go on")??
+            .context("it has ended")?
+            != wanted
+        {}
+        Ok(())
+    }
+
+    async fn tell(&mut self, line: &str) -> Result<()> {
+        Ok(self.child.stdin.as_mut().context("its input")?.write_all(format!("{line}\n").as_bytes()).await?)
     }
 
     /// Tells the client to end, and waits until it has checked everything. Returns its counts of calls.
     async fn finish(mut self) -> Result<Vec<String>> {
         let mut counts = Vec::new();
-        self.child.stdin.take().context("its input")?.write_all(b"end\n").await?;
+        self.tell("end").await?;
         while let Some(line) =
             timeout(PATIENCE, self.lines.next_line()).await.context("it does not end")??
         {
@@ -87,23 +101,24 @@ async fn transfer_leader(cluster: &Cluster) -> Result<()> {
 }
 
 /// Runs a client program through all faults. It scans the thousand keys `PREFIX/span-NNNN` all the time, while their
-/// regions are split.
+/// regions are split and merged.
 async fn work_through_failures(words: &[String], prefix: &str) -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let mut program = Program::start(words, cluster.addresses())?;
-    work_through_splits(&cluster, &mut program, prefix, 2).await?;
+    work_through_changes(&cluster, &mut program, prefix, 2).await?;
     for round in 2..4 {
         let leader = cluster.leader().await?;
         cluster.kill(leader)?;
         split(&cluster, prefix, round).await?;
         program.go_on().await?;
         cluster.spawn(leader)?;
+        merge(&cluster, prefix, round).await?;
         program.go_on().await?;
     }
     program.finish().await.map(drop)
 }
 
-async fn work_through_splits(
+async fn work_through_changes(
     cluster: &Cluster,
     program: &mut Program,
     prefix: &str,
@@ -114,20 +129,40 @@ async fn work_through_splits(
         transfer_leader(cluster).await?;
         split(cluster, prefix, round).await?;
         program.go_on().await?;
+        merge(cluster, prefix, round).await?;
+        program.go_on().await?;
     }
     Ok(())
 }
 
 /// Splits off ten more regions, among the scanned and the written keys.
 async fn split(cluster: &Cluster, prefix: &str, round: usize) -> Result<()> {
+    cluster.split_at(&boundaries(prefix, round)).await
+}
+
+/// Merges four of these with their left neighbours.
+async fn merge(cluster: &Cluster, prefix: &str, round: usize) -> Result<()> {
+    merge_at(cluster, &boundaries(prefix, round).into_iter().step_by(3).collect::<Vec<_>>()).await
+}
+
+fn boundaries(prefix: &str, round: usize) -> Vec<String> {
     let scanned = (0..8).map(|at| format!("{prefix}/span-{:04}", 120 * at + 20 * round + 10));
-    let written = [format!("{prefix}/load-{round}-"), format!("{prefix}/load-{round}-1")];
-    cluster.split_at(&scanned.chain(written).collect::<Vec<_>>()).await
+    scanned.chain([format!("{prefix}/load-{round}-"), format!("{prefix}/load-{round}-1")]).collect()
 }
 
 fn installed(name: &str) -> Result<String> {
     let folder = PathBuf::from(std::env::var_os("CLIENTS").context("run `make clients`")?);
     Ok(folder.join(name).display().to_string())
+}
+
+fn java() -> Result<Vec<String>> {
+    let folder = installed("java")?;
+    Ok(["java", "-cp", &format!("{folder}:{folder}/*"), "Main"].map(str::to_owned).to_vec())
+}
+
+/// Returns the command that runs a program with a variable in its environment.
+fn with(variable: &str, words: Vec<String>) -> Vec<String> {
+    [vec!["env".to_owned(), variable.to_owned()], words].concat()
 }
 
 fn python(script: &str) -> Result<Vec<String>> {
@@ -143,18 +178,53 @@ async fn client_go() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_go_newest() -> Result<()> {
+    work_through_failures(&[installed("go-client-newest")?], "go").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_java() -> Result<()> {
+    work_through_failures(&java()?, "java").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_java_scans_each_key_in_a_session_that_threads_share() -> Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    let mut program = Program::start(&java()?, cluster.addresses())?;
+    program.go_on().await?;
+    let middle = ["java/span-0500".to_owned()];
+    for round in 0..20 {
+        if round % 2 == 0 { cluster.split_at(&middle).await } else { merge_at(&cluster, &middle).await }?;
+        program.tell("scan").await?;
+        program.wait_for("scanned").await?;
+    }
+    program.finish().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn go_with_and_without_gzip_and_java_handle_large_values() -> Result<()> {
+    let go = vec![installed("go-client-newest")?];
+    for words in [go.clone(), with("COMPRESSION=gzip", go), java()?] {
+        let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+        let mut program = Program::start(&with("LARGE=1", words), cluster.addresses())?;
+        program.go_on().await?;
+        program.finish().await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn python_tikv_client() -> Result<()> {
     work_through_failures(&python("tikv_client_0_0_4.py")?, "py").await
 }
 
 /// This client takes a region error for an empty answer, so it must not get one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn python_tikv_client_scans_each_key_while_regions_split() -> Result<()> {
+async fn python_tikv_client_scans_each_key_while_regions_split_and_merge() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
-    let mut words = vec!["env".to_owned(), "SCANS=whole".to_owned()];
-    words.extend(python("tikv_client_0_0_4.py")?);
+    let words = with("SCANS=whole", python("tikv_client_0_0_4.py")?);
     let mut program = Program::start(&words, cluster.addresses())?;
-    work_through_splits(&cluster, &mut program, "py", 5).await?;
+    work_through_changes(&cluster, &mut program, "py", 5).await?;
     program.finish().await.map(drop)
 }
 
@@ -165,12 +235,16 @@ async fn python_tikv_python() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stock_clients_connect_with_tls() -> Result<()> {
-    for (words, prefix) in [(vec![installed("go-client")?], "go"), (python("tikv_python_0_1_1.py")?, "tp")] {
+    for (words, prefix, limit) in [
+        (vec![installed("go-client")?], "go", ""),
+        (python("tikv_python_0_1_1.py")?, "tp", ""),
+        (java()?, "java", " --prefix java/"),
+    ] {
         let cluster = Cluster::start(Options { has_tls: true, ..Options::default() }).await?;
-        cluster.cert("client app")?;
-        let with_certs = vec!["env".to_owned(), format!("SHEAF_CERTS={}", cluster.certs("app").display())];
-        let mut program = Program::start(&[with_certs, words].concat(), cluster.addresses())?;
-        work_through_splits(&cluster, &mut program, prefix, 1).await?;
+        cluster.cert(&format!("client app{limit}"))?;
+        let words = with(&format!("SHEAF_CERTS={}", cluster.certs("app").display()), words);
+        let mut program = Program::start(&words, cluster.addresses())?;
+        work_through_changes(&cluster, &mut program, prefix, 1).await?;
         program.finish().await?;
     }
     Ok(())
@@ -180,7 +254,7 @@ async fn stock_clients_connect_with_tls() -> Result<()> {
 async fn work_through_restarts(words: &[String], prefix: &str, kinds: &[&str]) -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let mut program = Program::start(words, cluster.addresses())?;
-    work_through_splits(&cluster, &mut program, prefix, 1).await?;
+    work_through_changes(&cluster, &mut program, prefix, 1).await?;
     for at in (0..3).cycle().take(9) {
         cluster.stop(at).await?;
         program.go_on().await?;
