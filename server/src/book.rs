@@ -29,7 +29,7 @@ const NONCE_ROW: &[u8] = b"registration-nonce";
 const HINTS_MAX: usize = 64;
 
 /// Starts of a store since the book last heard of it, up to which a new address is believed at once.
-const STARTS_MAX: u64 = 64;
+pub(crate) const STARTS_MAX: u64 = 64;
 
 #[derive(Default)]
 pub(crate) struct AddressBook {
@@ -122,6 +122,14 @@ impl AddressBook {
             entries.records = next;
         }
         self.changes.send_modify(|count| *count += 1);
+    }
+
+    /// Takes placement's records, and keeps those that placement lacks.
+    pub(crate) fn extend(&self, mut stores: Vec<StoreRecord>) {
+        let mut own = self.records();
+        own.retain(|known| stores.iter().all(|record| record.id != known.id));
+        stores.append(&mut own);
+        self.replace(stores);
     }
 
     /// Takes an address that a hello names for a store. It becomes a hint unless the book has it already, or the store has

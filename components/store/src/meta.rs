@@ -65,6 +65,14 @@ impl Meta {
         with_keys.for_each(|region| ranges.insert(region));
     }
 
+    /// Gives the keys of a source to its target at once, so that no snapshot finds them free.
+    pub(crate) fn absorb(&self, target: &Arc<Region>, source_id: RegionId) {
+        let mut ranges = self.ranges.write();
+        ranges.held.remove(source_id);
+        ranges.held.remove(target.id);
+        ranges.insert(target);
+    }
+
     /// Returns a region that keeps the snapshot of another one from being put in place.
     pub(crate) fn find_obstacle(&self, region: &Region) -> Option<RegionId> {
         self.ranges.read().find_obstacle(region)

@@ -42,7 +42,7 @@ pub use merge::{MergeCommand, MergeStep, RegionCommand};
 pub use random::Random;
 pub use range::{EndKey, KeyRange};
 pub use range_map::{RangeMap, Ranged};
-pub use recovery::{PeerSurvey, RecoveryOrder, RecoveryPlan, StoreSurvey, StrandedRegion};
+pub use recovery::{PeerSurvey, PlacementSurvey, RecoveryOrder, RecoveryPlan, StoreSurvey, StrandedRegion};
 pub use region::{Epoch, PastEnd, Peer, PeerRole, Region, RegionSize, Split, SplitChild, SplitTrace};
 pub use report::LeaderReport;
 pub use route::RegionRoute;

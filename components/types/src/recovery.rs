@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::{ClusterId, Index, KeyRange, Peer, PeerId, Region, RegionId, StoreId, Term, WallTime};
+use crate::{
+    ClusterId, Index, KeyRange, Peer, PeerId, Region, RegionId, StoreId, StoreRecord, Term, WallTime,
+};
 
 /// The report of one store to an operator who plans the recovery of lost majorities.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,6 +18,18 @@ pub struct StoreSurvey {
     /// The other stores that gave a sign of life a short while ago, or may have done so before this one was started.
     pub heard_stores: Vec<StoreId>,
     pub peers: Vec<PeerSurvey>,
+    /// The store's own row in its address book.
+    pub record: Option<StoreRecord>,
+    /// The answers of placement, if this store leads it and has got them.
+    pub placement: Option<PlacementSurvey>,
+}
+
+/// The stores and regions that placement knows. After its own recovery they may be older than those of the surveys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PlacementSurvey {
+    pub stores: Vec<StoreId>,
+    /// The rows of the directory, in the order of their keys.
+    pub regions: Vec<Region>,
 }
 
 /// The report of one peer.
@@ -35,6 +49,8 @@ pub struct PeerSurvey {
     pub is_serving: bool,
     /// True if the region takes part in a merge.
     pub is_merging: bool,
+    /// The descriptor after each merge that the log holds and the peer has not applied.
+    pub after_merges: Vec<Region>,
 }
 
 /// The losses to which an operator agrees. A plan without lost stores changes nothing.
@@ -72,4 +88,6 @@ pub enum RecoveryOrder {
     Discard(Vec<RegionId>),
     /// Begin these regions, empty.
     Found(Vec<Region>),
+    /// Give these survivors the rows that placement has lost. The store that leads placement gets this order.
+    Register(Vec<StoreRecord>),
 }

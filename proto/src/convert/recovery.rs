@@ -1,18 +1,19 @@
 //! Surveys, plans and orders of a recovery.
 
 use types::{
-    ClusterId, Index, PeerId, PeerSurvey, RecoveryOrder, RecoveryPlan, RegionId, StoreId, StoreSurvey,
-    StrandedRegion, Term, WallTime,
+    ClusterId, Index, PeerId, PeerSurvey, PlacementSurvey, RecoveryOrder, RecoveryPlan, RegionId, StoreId,
+    StoreSurvey, StrandedRegion, Term, WallTime,
 };
 
 use super::{Error, Field, Result, all, required};
 use crate::admin::{
     self as wire,
-    recovery_order::{Force, Ids, Order, Regions},
+    recovery_order::{Force, Ids, Order, Regions, Stores},
 };
 
 messages! {
     RecoveryPlan => wire::RecoveryPlan { cluster_id, lost_stores as lost_store_ids, regions, lost_ranges }
+    PlacementSurvey => wire::PlacementSurvey { stores as store_ids, regions }
 }
 
 message_fields! { StrandedRegion => wire::StrandedRegion }
@@ -30,6 +31,8 @@ impl From<StoreSurvey> for wire::StoreSurvey {
             lost_store_ids: survey.lost_stores.into_wire(),
             heard_store_ids: survey.heard_stores.into_wire(),
             peers: each(survey.peers, Into::into),
+            record: survey.record.map(Into::into),
+            placement: survey.placement.map(Into::into),
         }
     }
 }
@@ -45,6 +48,8 @@ impl TryFrom<wire::StoreSurvey> for StoreSurvey {
             lost_stores: each(survey.lost_store_ids, StoreId),
             heard_stores: each(survey.heard_store_ids, StoreId),
             peers: all(survey.peers)?,
+            record: survey.record.map(TryInto::try_into).transpose()?,
+            placement: survey.placement.map(TryInto::try_into).transpose()?,
         })
     }
 }
@@ -60,6 +65,7 @@ impl From<PeerSurvey> for wire::PeerSurvey {
             last_term,
             last_index,
             written_at_millis: peer.written_at.0,
+            after_merges: each(peer.after_merges, Into::into),
             is_serving: peer.is_serving,
             is_merging: peer.is_merging,
         }
@@ -77,6 +83,7 @@ impl TryFrom<wire::PeerSurvey> for PeerSurvey {
             peers: all(peer.peers)?,
             last: (Term(peer.last_term), Index(peer.last_index)),
             written_at: WallTime(peer.written_at_millis),
+            after_merges: all(peer.after_merges)?,
             is_serving: peer.is_serving,
             is_merging: peer.is_merging,
         })
@@ -121,6 +128,7 @@ impl From<RecoveryOrder> for Order {
             }
             RecoveryOrder::Discard(regions) => Order::Discard(Ids { ids: regions.into_wire() }),
             RecoveryOrder::Found(regions) => Order::Found(Regions { regions: each(regions, Into::into) }),
+            RecoveryOrder::Register(stores) => Order::Register(Stores { stores: each(stores, Into::into) }),
         }
     }
 }
@@ -139,6 +147,7 @@ impl TryFrom<wire::RecoveryOrder> for RecoveryOrder {
             }
             Order::Discard(regions) => RecoveryOrder::Discard(each(regions.ids, RegionId)),
             Order::Found(found) => RecoveryOrder::Found(all(found.regions)?),
+            Order::Register(unknown) => RecoveryOrder::Register(all(unknown.stores)?),
         })
     }
 }

@@ -8,17 +8,18 @@ use std::{
 
 use futures::future::{join_all, try_join_all};
 use placement::{
-    AllocateIds, RetireLostStore,
+    AllocateIds, GetAllStores, RegisterStore, RetireLostStore,
     core::recovery::{self, Step},
 };
 use proto::admin::{self, recovery_client::RecoveryClient, recovery_server};
 use tokio::{task::spawn_blocking, time::timeout};
 use tonic::{Request, Response, Status, transport::Channel};
-use types::{RecoveryOrder, RecoveryPlan, StoreId, StoreSurvey};
+use types::{PlacementSurvey, RecoveryOrder, RecoveryPlan, RegionId, StoreId, StoreSurvey};
 
 use super::limits::{FORWARD_TIMEOUT, SURVEY_BYTES_MAX};
 use crate::{
     access::audited,
+    operator::visit_regions,
     state::{Running, State},
 };
 
@@ -146,9 +147,16 @@ impl recovery_server::Recovery for Recovery {
     }
 
     async fn survey(&self, _: Request<admin::SurveyRequest>) -> Result<Response<admin::StoreSurvey>, Status> {
-        let (store, book) = (self.running()?.store.clone(), self.0.book.records());
+        let running = self.running()?;
+        let (store, book) = (running.store.clone(), self.0.book.records());
         let survey = spawn_blocking(move || store.survey(book)).await.map_err(unavailable)?;
-        Ok(Response::new(survey.map_err(unavailable)?.into()))
+        let mut survey = survey.map_err(unavailable)?;
+        if survey.peers.iter().any(|peer| peer.region_id == RegionId::PLACEMENT && peer.is_serving) {
+            // A leader that has just lost its majority does not answer, and the rest of the survey must still arrive.
+            let answers = timeout(FORWARD_TIMEOUT / 2, survey_placement(running)).await;
+            survey.placement = answers.ok().and_then(Result::ok);
+        }
+        Ok(Response::new(survey.into()))
     }
 
     async fn order(
@@ -156,14 +164,30 @@ impl recovery_server::Recovery for Recovery {
         request: Request<admin::RecoveryOrder>,
     ) -> Result<Response<admin::OrderResponse>, Status> {
         let (request, _) = audited(request, |order| format!("store {}", order.store_id));
-        let (order, Running { ident, store, .. }) = (request, self.running()?);
+        let (order, running @ Running { ident, store, .. }) = (request, self.running()?);
         if (order.cluster_id, order.store_id) != (ident.cluster_id.0, ident.store_id.0) {
             return Err(refused(format!("this is store {} of cluster {}", ident.store_id, ident.cluster_id)));
         }
         let (order, store) = (RecoveryOrder::try_from(order).map_err(refused)?, store.clone());
-        spawn_blocking(move || store.recover(order)).await.map_err(unavailable)?.map_err(refused)?;
+        if let RecoveryOrder::Register(records) = order {
+            for record in records {
+                // The next survey shows the result, and the order comes again.
+                if let Err(error) = running.ask(RegisterStore { record }).await {
+                    tracing::info!(%error, "a survivor is not registered yet");
+                }
+            }
+        } else {
+            spawn_blocking(move || store.recover(order)).await.map_err(unavailable)?.map_err(refused)?;
+        }
         Ok(Response::new(admin::OrderResponse {}))
     }
+}
+
+async fn survey_placement(running: &Running) -> placement::Result<PlacementSurvey> {
+    let stores = running.ask(GetAllStores { has_removed: true }).await?;
+    let mut regions = Vec::new();
+    visit_regions(running, |route| regions.push(route.region.clone())).await?;
+    Ok(PlacementSurvey { stores: stores.iter().map(|store| store.record.id).collect(), regions })
 }
 
 fn refused(reason: impl Display) -> Status {

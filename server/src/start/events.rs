@@ -11,7 +11,7 @@ use std::{
 use futures::future::BoxFuture;
 use net::Certificate;
 use parking_lot::Mutex;
-use placement::{DiskSpace, GetStore, PlacementEvents, RelayedChange};
+use placement::{DiskSpace, GetStore, PlacementEvents, RelayedChange, core::recovery};
 use tonic::Status;
 use transport::Membership;
 use types::{ClusterSettings, ClusterVersion, StoreId, StoreRecord, StoreState};
@@ -46,7 +46,12 @@ impl RemovalClaims {
 
 impl PlacementEvents for Events {
     fn on_stores(&self, stores: Vec<StoreRecord>) {
-        self.state.book.replace(stores);
+        let lost = self.state.running().map(|running| running.store.lost_stores()).unwrap_or_default();
+        if recovery::may_lack_survivors(&stores, &lost) {
+            self.state.book.extend(stores);
+        } else {
+            self.state.book.replace(stores);
+        }
     }
 
     fn on_settings(&self, settings: ClusterSettings) {

@@ -70,7 +70,9 @@ impl Serving {
                 self.check_settings(ask)?;
                 return self.enqueue(Some(caller), call).map(|()| None);
             }
-            HostCall::RegisterStore(ask) if ask.record.id != StoreId(0) => {
+            HostCall::RegisterStore(ask)
+                if ask.record.id != StoreId(0) && !self.registry.may_have_lost(ask.record.id) =>
+            {
                 let text = format!("store {} has an id and registers by its reports", ask.record.id);
                 return Err(Error::Invalid(text));
             }

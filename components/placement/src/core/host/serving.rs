@@ -157,6 +157,7 @@ impl Serving {
         let group = local_regions.iter().find(|region| region.id == RegionId::PLACEMENT);
         let recovery_count = group.map_or(0, |group| group.epoch.version / Epoch::RECOVERY_STEP);
         serving.ids.next_row = serving.ids.next_row.max(recovery_count * IDS_PER_RECOVERY);
+        serving.registry.set_recovery_count(recovery_count);
         if !is_founded {
             serving.found(&identity.record, local_regions);
         }

@@ -7,15 +7,16 @@
 //!
 //! - Every survivor has fenced the lost stores before any peer is forced, and no step follows while a lost store is heard.
 //! - Only keys that the plan names can lose writes.
-//! - No two regions serve one key: an outdated region is never forced.
+//! - No two regions serve one key: an outdated region is never forced. A region counts with the keys that its log leads to.
+//! - Every survivor is surveyed, and has a row in placement before a region of clients is forced.
 
 mod remains;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{
-    ClusterId, Epoch, KeyRange, Peer, PeerId, PeerRole, RecoveryOrder, RecoveryPlan, Region, RegionId,
-    StoreId, StoreSurvey,
+    ClusterId, Epoch, KeyRange, Peer, PeerId, PeerRole, PlacementSurvey, RecoveryOrder, RecoveryPlan, Region,
+    RegionId, StoreId, StoreRecord, StoreSurvey,
 };
 
 use self::remains::{Remains, Remnant};
@@ -61,6 +62,10 @@ pub enum Refusal {
     Heard(StoreId, StoreId),
     #[error("store {0} does not answer, and is not named as lost: start it, or make a plan that names it")]
     Silent(StoreId),
+    #[error(
+        "store {0} is alive, and the stores that were asked do not know its address: name it with --addr, and make a new plan"
+    )]
+    Unsurveyed(StoreId),
     #[error("there is no store {0}")]
     Unknown(StoreId),
     #[error(
@@ -122,36 +127,71 @@ pub fn next_step(plan: &RecoveryPlan, surveys: &[StoreSurvey]) -> Result<Step, R
     if !orders.is_empty() {
         return Ok(Step::Order { stage: "the survivors fence the lost stores".to_owned(), orders });
     }
-    // 3. The placement group gets a leader, and then the other regions.
+    // 3. The placement group gets a leader, and learns of the survivors that have joined behind its log.
     if !group.is_serving() {
         return Ok(Step::Order {
             stage: "the placement group has no leader yet".to_owned(),
             orders: force(plan, &[group]),
         });
     }
+    let Some((host, known)) = placement_of(surveys) else {
+        let stage =
+            "placement does not answer yet; if that lasts, run this version of sheaf on every survivor";
+        return Ok(Step::Order { stage: stage.to_owned(), orders: Vec::new() });
+    };
+    let unknown: Vec<_> = surveys.iter().filter(|survey| !known.stores.contains(&survey.store_id)).collect();
+    if let Some(first) = unknown.first() {
+        let records = unknown.iter().filter_map(|survey| survey.record.clone()).collect();
+        return Ok(Step::Order {
+            stage: format!("placement does not know store {} yet", first.store_id),
+            orders: vec![(host, RecoveryOrder::Register(records))],
+        });
+    }
+    // 4. The other regions get leaders.
     let unserved: Vec<_> = remains.current.iter().filter(|remnant| !remnant.is_serving()).collect();
     if let Some(first) = unserved.first() {
         let stage =
             format!("{} regions have no leader yet, such as region {}", unserved.len(), first.region.id);
         return Ok(Step::Order { stage, orders: force(plan, &unserved) });
     }
-    // 4. Keys without a copy begin again.
+    // 5. Keys without a copy begin again.
     if !remains.holes.is_empty() {
-        return Ok(fill_holes(plan, &remains, surveys));
+        return Ok(fill_holes(plan, &remains, surveys, known));
     }
-    // 5. Placement replaces the remaining peers of the lost stores.
+    // 6. Placement replaces the remaining peers of the lost stores.
     Ok(Step::Retire(plan.lost_stores.clone()))
 }
 
-/// Returns the regions and keys that the surveyed stores serve, or do not.
+/// Returns the regions and keys that clients can use, or cannot. Clients find a region only by placement's rows.
 #[must_use]
 pub fn coverage(surveys: &[StoreSurvey]) -> Coverage {
     let remains = Remains::of(surveys);
+    let known = placement_of(surveys).map(|(_, known)| known);
+    let rows: BTreeMap<_, _> =
+        known.iter().flat_map(|known| &known.regions).map(|row| (row.id, row)).collect();
+    let is_found = |remnant: &Remnant<'_>| {
+        let (region, stores) = (remnant.region, known.map_or(&[][..], |known| &known.stores));
+        let has_row = |row: &&Region| row.epoch.version == region.epoch.version;
+        (region.id == RegionId::PLACEMENT || rows.get(&region.id).is_some_and(has_row))
+            && remnant.peers.iter().any(|(id, peer)| peer.is_serving && stores.contains(id))
+    };
     let (serving, unserved): (Vec<_>, Vec<_>) =
-        remains.current.iter().partition(|remnant| remnant.is_serving());
+        remains.current.iter().partition(|remnant| remnant.is_serving() && is_found(remnant));
     let group = remains.placement_group().is_none().then_some(RegionId::PLACEMENT);
     let unserved = group.into_iter().chain(unserved.iter().map(|remnant| remnant.region.id)).collect();
     Coverage { serving_count: serving.len(), unserved, lost_ranges: remains.holes }
+}
+
+/// Returns whether placement's address book may lack survivors: it still has a store that the recovery has fenced. A store then
+/// keeps its own rows, by which the surveys find those survivors.
+#[must_use]
+pub fn may_lack_survivors(book: &[StoreRecord], lost: &[StoreId]) -> bool {
+    book.iter().any(|record| lost.contains(&record.id))
+}
+
+/// Returns the store that leads placement, and placement's answers.
+fn placement_of(surveys: &[StoreSurvey]) -> Option<(StoreId, &PlacementSurvey)> {
+    surveys.iter().find_map(|survey| Some((survey.store_id, survey.placement.as_ref()?)))
 }
 
 /// Returns the stores that an address book or a region names, and that have not answered.
@@ -174,6 +214,10 @@ fn check_stores(lost: &[StoreId], surveys: &[StoreSurvey]) -> Result<(), Refusal
         }
         if let Some(id) = survey.addresses.keys().find(|id| !answers(id) && !lost.contains(id)) {
             return Err(Refusal::Silent(*id));
+        }
+        let is_unsurveyed = |id: &&StoreId| !answers(id) && !survey.lost_stores.contains(id);
+        if let Some(id) = survey.heard_stores.iter().find(is_unsurveyed) {
+            return Err(Refusal::Unsurveyed(*id));
         }
     }
     Ok(())
@@ -226,7 +270,12 @@ fn force(plan: &RecoveryPlan, unserved: &[&Remnant<'_>]) -> Vec<(StoreId, Recove
 
 /// Returns the next step for keys without a region. No peer may claim them when a new region begins there: outdated peers
 /// are discarded, and a peer that only lags behind its region has to catch up, which may bring the missing region back.
-fn fill_holes(plan: &RecoveryPlan, remains: &Remains<'_>, surveys: &[StoreSurvey]) -> Step {
+fn fill_holes(
+    plan: &RecoveryPlan,
+    remains: &Remains<'_>,
+    surveys: &[StoreSurvey],
+    known: &PlacementSurvey,
+) -> Step {
     let order = |stage: &str, orders| Step::Order { stage: stage.to_owned(), orders };
     if !remains.holes.iter().all(|hole| plan.lost_ranges.iter().any(|lost| lost.contains_range(hole))) {
         // The survey may have fallen into a split.
@@ -246,7 +295,9 @@ fn fill_holes(plan: &RecoveryPlan, remains: &Remains<'_>, surveys: &[StoreSurvey
         });
         return order("outdated copies still claim some of the lost keys", orders.collect());
     }
-    let version = regions().map(|region| region.epoch.version).max().unwrap_or_default();
+    // The directory takes only a higher version, and an earlier recovery may have raised that of a lost region.
+    let version =
+        regions().chain(&known.regions).map(|region| region.epoch.version).max().unwrap_or_default();
     Step::Found(EmptyRegions {
         // Every attempt names the same store, which refuses a second region over the same keys.
         store_id: surveys.iter().map(|survey| survey.store_id).min().unwrap_or_default(),

@@ -13,7 +13,8 @@ use crate::core::need::has_live_majority;
 pub(super) struct Remains<'a> {
     /// The newest region for each key: the placement group first, then in the order of keys.
     pub(super) current: Vec<Remnant<'a>>,
-    /// Regions whose survivors have all missed a split or a merge: a newer region holds some of their keys.
+    /// Regions whose survivors have all missed a split or a merge: a newer region holds some of their keys, or keys that
+    /// their log would absorb.
     pub(super) outdated: Vec<Remnant<'a>>,
     /// Keys of no current region.
     pub(super) holes: Vec<KeyRange>,
@@ -41,7 +42,10 @@ impl<'a> Remains<'a> {
         remnants.sort_by_key(|remnant| Reverse(remnant.region.epoch.version));
         let mut taken: RangeMap<Region> = RangeMap::default();
         let (mut current, outdated): (Vec<_>, Vec<_>) = remnants.into_iter().partition(|remnant| {
-            let is_free = taken.overlapping(&remnant.region.range).next().is_none();
+            let is_free = taken.overlapping(&remnant.region.range).next().is_none()
+                && remnant.after_merges().all(|merged| {
+                    taken.overlapping(&merged.range).all(|other| other.epoch.version < merged.epoch.version)
+                });
             if is_free {
                 taken.insert(remnant.region.clone());
             }
@@ -88,6 +92,12 @@ impl<'a> Remnant<'a> {
     /// Returns the last configuration in the longest log.
     pub(super) fn members(&self) -> &'a [Peer] {
         &self.peers[&self.winner].peers
+    }
+
+    /// Returns the descriptors that the longest log leads to, by merges that no survivor has applied.
+    fn after_merges(&self) -> impl Iterator<Item = &'a Region> {
+        let version = self.region.epoch.version;
+        self.peers[&self.winner].after_merges.iter().filter(move |merged| merged.epoch.version > version)
     }
 
     /// Returns the members that no surviving store has.

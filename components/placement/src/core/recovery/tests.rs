@@ -19,6 +19,9 @@ impl Survivors {
             lost_stores: Vec::new(),
             heard_stores: Vec::new(),
             peers: Vec::new(),
+            record: Some(StoreRecord { id: StoreId(id), ..StoreRecord::default() }),
+            placement: (id == 1)
+                .then(|| PlacementSurvey { stores: (1..=5).map(StoreId).collect(), regions: Vec::new() }),
         };
         let mut survivors = Survivors(vec![survey(1), survey(2)]);
         survivors.hold(1, ("", ""), 1, &[1, 2, 3]);
@@ -50,12 +53,17 @@ impl Survivors {
                 written_at: WallTime(0),
                 is_serving: stores.len() == 1,
                 is_merging: false,
+                after_merges: Vec::new(),
             }));
         }
     }
 
     fn peer(&mut self, store: usize, region: u64) -> &mut PeerSurvey {
         self.0[store - 1].peers.iter_mut().find(|peer| peer.region_id.0 == region).unwrap()
+    }
+
+    fn known(&mut self) -> &mut PlacementSurvey {
+        self.0[0].placement.as_mut().unwrap()
     }
 
     fn plan(&self) -> Result<RecoveryPlan, Refusal> {
@@ -155,4 +163,37 @@ fn the_source_of_a_merge_waits_for_its_target() {
     assert_eq!(survivors.forced(&plan), [(1, 7)]);
     survivors.hold(7, ("", "m"), 2, &[1]);
     assert_eq!(survivors.forced(&plan), [(1, 8)]);
+}
+
+#[test]
+fn a_survivor_that_placement_does_not_know_is_registered_before_any_region_is_forced() {
+    let mut survivors = Survivors::new();
+    survivors.hold(7, ("", ""), 1, &[2, 3, 4]);
+    survivors.known().stores.retain(|id| *id != StoreId(2));
+    let plan = survivors.plan().unwrap();
+    survivors.fence();
+    let record = survivors.0[1].record.clone().unwrap();
+    assert_eq!(survivors.orders(&plan), [(StoreId(1), RecoveryOrder::Register(vec![record]))]);
+    survivors.known().stores.push(StoreId(2));
+    assert_eq!(survivors.forced(&plan), [(2, 7)]);
+}
+
+#[test]
+fn there_is_no_plan_while_a_store_is_heard_that_was_not_surveyed() {
+    let mut survivors = Survivors::new();
+    survivors.hold(7, ("", ""), 1, &[1, 3, 4]);
+    survivors.0[0].heard_stores = vec![StoreId(2), StoreId(6)];
+    assert_eq!(survivors.plan(), Err(Refusal::Unsurveyed(StoreId(6))));
+}
+
+#[test]
+fn a_region_serves_only_if_placement_sends_clients_to_it() {
+    let mut survivors = Survivors::new();
+    survivors.hold(7, ("", ""), 1, &[2]);
+    assert_eq!(coverage(&survivors.0).unserved, [RegionId(7)], "the directory lacks it");
+    let row = survivors.peer(2, 7).region.clone().unwrap();
+    survivors.known().regions.push(row);
+    assert_eq!(coverage(&survivors.0).unserved, []);
+    survivors.known().stores.retain(|id| *id != StoreId(2));
+    assert_eq!(coverage(&survivors.0).unserved, [RegionId(7)], "its store has no address");
 }

@@ -9,12 +9,17 @@ use super::{
     limits::{RECORD_LABELS_MAX, RECORD_TEXT_BYTES_MAX},
 };
 
+/// After the n-th recovery of the placement group, the ids of new stores begin behind n times this number. Operators type them.
+const STORE_IDS_PER_RECOVERY: u64 = 10_000;
+
 /// The store rows and the address index.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Registry {
     stores: BTreeMap<StoreId, StoreRecord>,
     /// The live store with each address.
     by_address: BTreeMap<String, StoreId>,
+    /// The highest id that a store may have without a row, because a recovery has lost it.
+    lost_id_max: StoreId,
 }
 
 /// New rows of stores and addresses. There are none if the rows are right already.
@@ -43,7 +48,17 @@ impl Registry {
 
     /// Returns an id that no store has had: rows of removed stores stay. It is small, because operators type it.
     pub(crate) fn next_id(&self) -> StoreId {
-        StoreId(self.stores.last_key_value().map_or(0, |(id, _)| id.0) + 1)
+        StoreId(self.stores.last_key_value().map_or(0, |(id, _)| id.0).max(self.lost_id_max.0) + 1)
+    }
+
+    /// Notes how often the placement group was recovered.
+    pub(crate) fn set_recovery_count(&mut self, count: u64) {
+        self.lost_id_max = StoreId(count * STORE_IDS_PER_RECOVERY);
+    }
+
+    /// Returns whether a recovery may have lost the row of a store.
+    pub(crate) fn may_have_lost(&self, id: StoreId) -> bool {
+        id != StoreId(0) && id <= self.lost_id_max && self.find(id).is_none()
     }
 
     /// Returns every row, in order of id.
@@ -75,6 +90,9 @@ impl Registry {
         is_live: impl Fn(StoreId) -> bool,
     ) -> Result<(StoreId, Change), Error> {
         check_texts(record)?;
+        if self.may_have_lost(record.id) {
+            return self.register_new(record.clone(), is_live);
+        }
         if record.id != StoreId(0) {
             return self.register_known(record, is_live);
         }
@@ -152,7 +170,7 @@ impl Registry {
         Ok((record.id, change))
     }
 
-    /// Registers a process without an id, which has an empty directory. If a silent store had its address, that store keeps
+    /// Registers a store without a row, usually one with an empty directory. If a silent store had its address, that store keeps
     /// its id and its peers: its disk may be mounted later, or return elsewhere.
     fn register_new(
         &self,

@@ -42,12 +42,17 @@ impl AbsorbDraft {
         change_id: u64,
         frozen: LogPosition,
     ) -> AbsorbDraft {
-        let mut region = target.clone();
-        region.range.end_key = source.range.end_key.clone();
-        // Of two regions that hold the same key one after the other, the later one has the higher version.
-        region.epoch.version = target.epoch.version.max(source.epoch.version) + 1;
-        AbsorbDraft { region, position, change_id, source, frozen }
+        AbsorbDraft { region: merged(target, &source), position, change_id, source, frozen }
     }
+}
+
+/// Returns the descriptor of a target that has absorbed its source.
+pub(in crate::operation) fn merged(target: &Region, source: &Region) -> Region {
+    let mut region = target.clone();
+    region.range.end_key = source.range.end_key.clone();
+    // Of two regions that hold the same key one after the other, the later one has the higher version.
+    region.epoch.version = target.epoch.version.max(source.epoch.version) + 1;
+    region
 }
 
 impl RaftWorker {
@@ -101,13 +106,13 @@ impl ApplyWorker {
         if self.shared.or_fatal("merge two regions", written).is_none() {
             return;
         }
+        self.shared.meta.absorb(&Arc::new(region.clone()), source_id);
         let region = target_id.0;
         tracing::info!(name: telemetry::EVENT, region, "region {region} has absorbed region {source_id}");
         let before = self.regions.remove(&target_id);
         let (paused, reads) =
             before.map(|mut applier| (applier.take_paused(), applier.take_waiting())).unzip();
         self.shared.views.remove(source_id);
-        self.shared.meta.remove(source_id);
         self.open(target_id);
         if let Some(applier) = self.regions.get_mut(&target_id) {
             applier.set_waiting(reads.unwrap_or_default());

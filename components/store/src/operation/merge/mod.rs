@@ -58,7 +58,7 @@ use types::{Epoch, Instant, RegionId};
 use self::drive::FreezeRequest;
 pub(crate) use self::part::MergePart;
 pub(super) use self::{
-    absorb::{AbsorbDraft, write_effect},
+    absorb::{AbsorbDraft, merged, write_effect},
     drive::MergeDrive,
     step::{changing, check},
 };

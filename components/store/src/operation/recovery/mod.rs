@@ -8,7 +8,7 @@ mod survey;
 use types::{RecoveryOrder, Region, RegionId};
 
 use super::OperationMail;
-use crate::{AdminAction, AdminRequest, Responder, Result, Store};
+use crate::{AdminAction, AdminRequest, Error, Responder, Result, Store};
 
 impl Store {
     /// Carries out a step of a recovery. Only the fence blocks, and is durable on return. The next [`Store::survey`] shows
@@ -23,6 +23,9 @@ impl Store {
                 }
             }
             RecoveryOrder::Discard(regions) => regions.into_iter().for_each(|id| self.discard(id)),
+            RecoveryOrder::Register(_) => {
+                return Err(Error::Invalid("placement registers stores".to_owned()));
+            }
             RecoveryOrder::Found(regions) => {
                 for region in regions {
                     router.send_operation(region.id, OperationMail::Found(Box::new(region)));

@@ -1,29 +1,40 @@
 //! The survey: everything that this store knows about its peers, for the plan of a recovery.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use types::{PeerSurvey, StoreRecord, StoreSurvey};
+use types::{EntryKind, Index, MergeStep, PeerSurvey, Region, RegionCommand, StoreRecord, StoreSurvey};
 
-use crate::{Store, codec::ApplyState, operation::MergePart};
+use crate::{
+    Store,
+    codec::{self, ApplyState, RegionRow},
+    limits::APPLY_BATCH_BYTES_MAX,
+    operation::{MergePart, merge::merged},
+};
 
 impl Store {
     /// Returns the report of this store, with the process's address book. It reads the engines, and so blocks.
     pub fn survey(&self, address_book: Vec<StoreRecord>) -> engine::Result<StoreSurvey> {
+        let record = address_book.iter().find(|store| store.id == self.ident().store_id).cloned();
         let addresses: BTreeMap<_, _> =
             address_book.into_iter().map(|store| (store.id, store.address)).collect();
+        // A store that has joined while this one was away is heard, and is in no book here.
+        let mut heard = BTreeSet::from_iter(self.inner.fence.heard_stores(self.inner.clock.monotonic()));
+        heard.extend(addresses.keys().copied().filter(|id| self.may_live(*id)));
         Ok(StoreSurvey {
             cluster_id: self.ident().cluster_id,
             store_id: self.ident().store_id,
             lost_stores: self.lost_stores(),
-            heard_stores: addresses.keys().copied().filter(|id| self.may_live(*id)).collect(),
+            heard_stores: heard.into_iter().collect(),
             addresses,
             peers: self.survey_peers()?,
+            record,
+            placement: None,
         })
     }
 
     fn survey_peers(&self) -> engine::Result<Vec<PeerSurvey>> {
         let mut states: BTreeMap<_, _> = self.inner.log.raft_states_with_ends()?.into_iter().collect();
-        let mut surveys = Vec::new();
+        let (snapshot, mut surveys) = (self.inner.kv.snapshot(), Vec::new());
         for picture in self.regions() {
             let region_id = picture.id;
             // A peer without data may have no state yet. Its answer to a vote request counts all the same.
@@ -32,7 +43,14 @@ impl Store {
                 let peers = state.configurations.into_iter().last().map(|(_, last)| last.peers);
                 ((state.last.term, state.last.index), peers.unwrap_or_default())
             });
-            let applied = ApplyState::read(region_id, |key| self.inner.kv.get(key))?;
+            let applied = ApplyState::read(region_id, |key| snapshot.get(key))?;
+            let part = MergePart::read(region_id, |key| snapshot.get(key))?;
+            let after_merges = match (RegionRow::read(region_id, |key| snapshot.get(key))?, &applied) {
+                (Some(row), Some(applied)) => {
+                    self.find_merges(row.region, part.as_ref(), applied.position.index, last.1)?
+                }
+                (None, _) | (_, None) => Vec::new(),
+            };
             let leads = picture.leader.is_some_and(|leader| leader.id == picture.peer.id);
             surveys.push(PeerSurvey {
                 region_id,
@@ -41,10 +59,44 @@ impl Store {
                 peers,
                 last,
                 written_at: applied.map(|state| state.region_clock).unwrap_or_default(),
-                is_merging: MergePart::read(region_id, |key| self.inner.kv.get(key))?.is_some(),
+                is_merging: part.is_some(),
+                after_merges,
                 is_serving: leads && picture.applied.term == picture.term,
             });
         }
         Ok(surveys)
+    }
+
+    /// Returns the descriptor after each `Absorb` in the log between `applied` and `last`. A forced leader commits them all.
+    fn find_merges(
+        &self,
+        region: Region,
+        part: Option<&MergePart>,
+        mut applied: Index,
+        last: Index,
+    ) -> engine::Result<Vec<Region>> {
+        let (mut held, mut absorbed) = (BTreeMap::new(), Vec::new());
+        if let Some(MergePart::Target { change_id, source }) = part {
+            held.insert(*change_id, merged(&region, source));
+        }
+        while applied < last {
+            let entries =
+                self.inner.log.read_entries(region.id, applied.next(), last, APPLY_BATCH_BYTES_MAX)?;
+            applied = entries.last().map_or(last, |entry| entry.index);
+            for entry in entries.into_iter().filter(|entry| entry.kind == EntryKind::Region) {
+                let Ok(RegionCommand::Merge(command)) = codec::decode_region_command(entry.payload) else {
+                    continue;
+                };
+                if let MergeStep::Hold { epoch, source } = &command.step {
+                    held.insert(
+                        command.change_id,
+                        merged(&Region { epoch: *epoch, ..region.clone() }, source),
+                    );
+                } else if let MergeStep::Absorb { .. } = command.step {
+                    absorbed.extend(held.remove(&command.change_id));
+                }
+            }
+        }
+        Ok(absorbed)
     }
 }
