@@ -193,8 +193,11 @@ impl Checks {
         Ok(())
     }
 
-    /// Checks every invariant on a full picture.
+    /// Checks every invariant on a full picture, unless a round is half done.
     pub fn look(&mut self, world: &World) -> Result<(), Violation> {
+        if world.has_stalled_round() {
+            return Ok(());
+        }
         let now = picture::instant(world.now());
         let picture = picture::of_cluster(world);
         let peer_count = picture.stores.iter().map(|store| store.peers.len() as u64).sum::<u64>();
@@ -256,6 +259,9 @@ impl Checks {
 /// Returns the reason why a cluster has not settled, or `None` if it has.
 #[must_use]
 pub fn unsettled(world: &World) -> Option<String> {
+    if world.has_stalled_round() {
+        return Some("a round stalls".to_owned());
+    }
     let picture = picture::of_cluster(world);
     if let Err(violation) = cluster::check_settled(picture::instant(world.now()), &picture) {
         return Some(violation.to_string());

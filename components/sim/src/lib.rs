@@ -13,7 +13,7 @@
 //! the end it checks for each key that some order of the operations explains the clients' answers. `cargo sim --seed N`
 //! repeats a run, event for event.
 //!
-//! Only [`runner`], which runs several seeds at once, knows threads, and all random numbers come from [`world::Rng`]. The
+//! Only [`runner`] runs threads at the same time, one for each seed, and all random numbers come from [`world::Rng`]. The
 //! simulator must not know the inside of a store: it assembles one from the same parts as `server`, and reaches it through
 //! the same ports.
 //!
@@ -21,8 +21,8 @@
 //!
 //! # Caveats
 //!
-//! All writes of a round happen at one moment, so a crash always falls between two rounds. [`engine::mem`] chooses the data
-//! that survive a loss of power. Threads and the bytes on the wire are not simulated; tests with real processes cover them.
+//! Actors interleave between rounds and at calls of the KV engine, and nowhere else. [`engine::mem`] chooses the data that
+//! survive a loss of power. Parallel threads and the bytes on the wire are not simulated; tests with real processes cover them.
 
 pub mod checks;
 pub mod clients;

@@ -139,6 +139,9 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     if rng.happens(200) {
         scene.operator.begin_upgrade(&mut scene.world, seed);
     }
+    if rng.happens(400) {
+        scene.world.stall_engine_calls();
+    }
     let mut time = Duration::ZERO;
     let outcome = play(&mut scene, goal, &mut time);
     let failure = outcome.err();

@@ -16,6 +16,7 @@ pub mod pool;
 mod process;
 mod rng;
 mod scans;
+mod stall;
 mod summary;
 mod time;
 mod trace;
@@ -52,6 +53,7 @@ use self::{
     network::{Fate, Network, Rates, Site},
     pool::{Next, Ticket, draw_mail_max, draw_wake_delay},
     process::{Birth, Process},
+    stall::StallingKv,
     summary::Summary,
 };
 
@@ -77,6 +79,8 @@ pub struct World {
     config: store::Config,
     rng: Rng,
     disk_rng: Rng,
+    /// Draws the rounds that stall inside engine calls, if any do.
+    stall_rng: Option<Rng>,
     seed: u64,
     last_call: CallId,
     trace: Trace,
@@ -127,6 +131,7 @@ impl World {
             config,
             rng,
             disk_rng: Rng::new(seed, "disk"),
+            stall_rng: None,
             seed,
             last_call: CallId(0),
             trace,
@@ -388,12 +393,19 @@ impl World {
             host.disk.background_flush(&mut |bound| self.rng.below(bound));
         }
         let before = host.disk.counters();
-        let Some(process) = host.process_of(generation) else { return };
-        self.trace.line(self.now, format_args!("host {} {}", id.0, process.pool.name(ticket.actor)));
-        if let Some(ticket) = process.pool.run(ticket) {
-            let at = self.now + host.draw_flush_time(&mut self.rng, before);
-            self.agenda.add(at, Event::Host(id, HostEvent::Look { generation, ticket }));
-        }
+        let Some(Process { pool, .. }) = host.process_of(generation) else { return };
+        self.trace.line(self.now, format_args!("host {} {}", id.0, pool.name(ticket.actor)));
+        let (is_stalled, work) = (pool.is_stalled(ticket.actor), pool.work(ticket.actor));
+        let stalls = is_stalled || self.draw_stall(id, work);
+        let host = &mut self.hosts[id.0];
+        let Some(Process { pool, .. }) = host.process_of(generation) else { return };
+        let ran = if stalls { pool.run_to_call(ticket) } else { pool.run(ticket).map(|next| (next, None)) };
+        let Some((ticket, call)) = ran else { return };
+        let (wait, event) = match call {
+            Some(call) => (call.draw_length(&mut self.rng), HostEvent::Round { generation, ticket }),
+            None => (host.draw_flush_time(&mut self.rng, before), HostEvent::Look { generation, ticket }),
+        };
+        self.agenda.add(self.now + wait, Event::Host(id, event));
     }
 
     fn frame(&mut self, id: HostId, generation: u64, from: StoreId, messages: Vec<StoreMessage>) {
@@ -515,7 +527,7 @@ impl World {
             config.election_timeout = self.rng.pick(&ELECTION_TIMEOUTS);
         }
         let (log, kv) = host.disk.open();
-        let kv = (self.open_data)(&log, kv);
+        let kv: Arc<dyn KvEngine> = Arc::new(StallingKv((self.open_data)(&log, kv)));
         let birth = |log| Birth {
             binary: host.binary,
             marker: Arc::clone(&host.marker),

@@ -11,7 +11,10 @@ use actor::{ActorId, Clock, Now, Runnable, Scheduler};
 use parking_lot::Mutex;
 use types::Instant;
 
-use super::Rng;
+use super::{
+    Rng,
+    stall::{EngineCall, Progress, StalledRound},
+};
 
 /// The wakes of one process. The world takes them after each event.
 #[derive(Default)]
@@ -52,7 +55,9 @@ pub enum Work {
 }
 
 struct Slot {
-    actor: Box<dyn Runnable>,
+    name: String,
+    /// The actor, unless its round stalls.
+    actor: Option<Box<dyn Runnable>>,
     state: SlotState,
     ticket_number: u64,
 }
@@ -64,6 +69,8 @@ enum SlotState {
     Woken,
     /// The actor has taken its mail at this time.
     Working(Now),
+    /// The actor waits inside an engine call.
+    Stalled(StalledRound),
 }
 
 impl Scheduler for Wakes {
@@ -76,7 +83,12 @@ impl SimPool {
     /// Returns a pool of actors; `actors[i]` has the id `i`.
     #[must_use]
     pub fn new(wakes: Arc<Wakes>, actors: Vec<Box<dyn Runnable>>) -> SimPool {
-        let slot = |actor| Slot { actor, state: SlotState::Asleep, ticket_number: 0 };
+        let slot = |actor: Box<dyn Runnable>| Slot {
+            name: actor.name().to_owned(),
+            actor: Some(actor),
+            state: SlotState::Asleep,
+            ticket_number: 0,
+        };
         SimPool { slots: actors.into_iter().map(slot).collect(), wakes }
     }
 
@@ -94,9 +106,10 @@ impl SimPool {
     /// Makes an actor look into its mailbox, if the ticket is its latest one.
     pub fn look(&mut self, ticket: Ticket, mail_max: usize, clock: &dyn Clock) -> Option<Next> {
         let slot = self.find(ticket)?;
-        let has_mail = slot.actor.take_mail(mail_max);
+        let actor = slot.actor.as_mut()?;
+        let has_mail = actor.take_mail(mail_max);
         let now = clock.now();
-        let deadline = slot.actor.deadline();
+        let deadline = actor.deadline();
         if has_mail || deadline.is_some_and(|deadline| deadline <= now.monotonic) {
             slot.state = SlotState::Working(now);
             return Some(Next::Works(slot.next_ticket(ticket.actor)));
@@ -109,14 +122,44 @@ impl SimPool {
     pub fn run(&mut self, ticket: Ticket) -> Option<Ticket> {
         let slot = self.find(ticket)?;
         let SlotState::Working(now) = slot.state else { return None };
-        slot.actor.run(now);
+        slot.actor.as_mut()?.run(now);
         slot.state = SlotState::Woken;
         Some(slot.next_ticket(ticket.actor))
     }
 
+    /// Runs the round of an actor up to its next engine call. Returns the ticket for the rest of the round and that call, or the
+    /// ticket for the next look if the round has ended.
+    pub(super) fn run_to_call(&mut self, ticket: Ticket) -> Option<(Ticket, Option<EngineCall>)> {
+        let slot = self.find(ticket)?;
+        let progress = match std::mem::replace(&mut slot.state, SlotState::Woken) {
+            SlotState::Working(now) => StalledRound::begin(slot.actor.take()?, now),
+            SlotState::Stalled(round) => round.resume(),
+            SlotState::Asleep | SlotState::Woken => unreachable!("only a round has a ticket to run"),
+        };
+        let call = match progress {
+            Progress::Stalls(round, call) => {
+                slot.state = SlotState::Stalled(round);
+                Some(call)
+            }
+            Progress::Ended(actor) => {
+                slot.actor = Some(actor);
+                None
+            }
+        };
+        Some((slot.next_ticket(ticket.actor), call))
+    }
+
+    pub(super) fn is_stalled(&self, actor: ActorId) -> bool {
+        self.slots[actor.0].actor.is_none()
+    }
+
+    pub(super) fn has_stalled(&self) -> bool {
+        self.slots.iter().any(|slot| slot.actor.is_none())
+    }
+
     #[must_use]
     pub fn name(&self, actor: ActorId) -> &str {
-        self.slots.get(actor.0).map_or("?", |slot| slot.actor.name())
+        self.slots.get(actor.0).map_or("?", |slot| &slot.name)
     }
 
     /// Returns the kind of an actor's work.
@@ -133,8 +176,11 @@ impl SimPool {
     /// the wakes were taken.
     #[must_use]
     pub fn find_forgotten(&self) -> Option<&str> {
-        let is_forgotten = |slot: &&Slot| matches!(slot.state, SlotState::Asleep) && slot.actor.has_mail();
-        self.slots.iter().find(is_forgotten).map(|slot| slot.actor.name())
+        let is_forgotten = |slot: &&Slot| {
+            matches!(slot.state, SlotState::Asleep)
+                && slot.actor.as_ref().is_some_and(|actor| actor.has_mail())
+        };
+        self.slots.iter().find(is_forgotten).map(|slot| slot.name.as_str())
     }
 
     fn wake(&mut self, actor: ActorId) -> Option<Ticket> {

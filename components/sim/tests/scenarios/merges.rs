@@ -1,6 +1,6 @@
-//! Merges that placement begins by itself.
+//! Merges that placement begins by itself, and merges on stores whose writes stall.
 
-use placement::{ChangeSettings, limits::MERGE_AFTER_MIN};
+use placement::{ChangeRequest, ChangeSettings, RegionChange, SplitRequest, limits::MERGE_AFTER_MIN};
 
 use super::*;
 
@@ -38,4 +38,31 @@ fn a_shorter_wait_also_applies_to_regions_that_are_waiting() -> Result<(), Viola
     scene.operator.request(&mut scene.world, merge_after(MERGE_AFTER_MIN));
     // The time that the regions have already waited counts.
     reach(&mut scene, MERGE_AFTER_MIN.as_secs() / 2, |scene| scene.world.client_regions().len() < count)
+}
+
+/// A follower's applier stalls inside the merge, while the leader splits the region again and sends the new one as a snapshot.
+#[test]
+fn a_boundary_moves_back_and_forth_while_writes_stall() -> Result<(), Violation> {
+    for seed in SEEDS {
+        let mut scene = begin(seed)?;
+        scene.world.stall_engine_calls();
+        let mut merge_count = 0;
+        for number in 0..20 {
+            let split = SplitRequest::new(RegionId::FIRST, vec![sim::clients::key(4 + number % 4)]);
+            let host = leader(&scene, RegionId::FIRST).unwrap_or(HostId(0));
+            scene.ask(host, CallBody::Placement(split.into()), Duration::from_secs(2))?;
+            pass(&mut scene, Duration::from_secs(1))?;
+            let Some(source) = scene.world.client_regions().get(1).copied() else { continue };
+            let merge = ChangeRequest::new(RegionId::FIRST, RegionChange::Merge(source));
+            scene.ask(host, CallBody::Placement(merge.into()), Duration::from_secs(2))?;
+            let is_merged = |scene: &Scene| {
+                let target = scene.world.leader_of(RegionId::FIRST).and_then(|(_, peer)| peer.region);
+                target.is_some_and(|region| region.range.end_key.is_empty())
+            };
+            merge_count += u32::from(scene.advance(scene.world.now() + Duration::from_secs(5), is_merged)?);
+        }
+        assert!(merge_count > 10, "seed {seed}: {merge_count} merges");
+        recover(&mut scene)?;
+    }
+    Ok(())
 }
