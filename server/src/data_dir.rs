@@ -27,6 +27,8 @@ pub(crate) struct DataDir {
     path: PathBuf,
     /// The format in the marker. A new directory has the first one, so that an older binary can take it over.
     format: Mutex<ClusterVersion>,
+    /// Held while the marker is written.
+    writing: Mutex<()>,
     /// The lock is released when this is dropped, and by the operating system when the process dies.
     _lock: File,
 }
@@ -42,10 +44,10 @@ impl DataDir {
         let failed = |error: &io::Error| {
             Failure::new(Code::Failed, format!("open data directory {}", path.display())).because(error)
         };
-        fs::create_dir_all(path).map_err(|error| failed(&error))?;
+        create_durably(path).map_err(|error| failed(&error))?;
         // This must happen before the lock file appears, which would make any directory look used.
         let is_new = is_unused(path).map_err(|error| failed(&error))?;
-        if !is_new && !path.join(MARKER).exists() {
+        if !is_new && !path.join(MARKER).exists() && !has_engines(path) {
             return Err(Failure::new(
                 Code::Refused,
                 format!("{} is not empty and not a data directory of sheaf", path.display()),
@@ -69,7 +71,12 @@ impl DataDir {
         if is_new {
             write_marker(path, ClusterVersion::FIRST).map_err(|error| failed(&error))?;
         }
-        Ok(DataDir { path: path.to_owned(), format: Mutex::new(read_marker(path)?), _lock: lock })
+        Ok(DataDir {
+            path: path.to_owned(),
+            format: Mutex::new(read_marker(path)?),
+            writing: Mutex::default(),
+            _lock: lock,
+        })
     }
 
     pub(crate) fn format(&self) -> ClusterVersion {
@@ -78,11 +85,20 @@ impl DataDir {
 
     /// Raises the format, durably. From then on a binary that does not know it refuses the directory.
     pub(crate) fn raise_format(&self, format: ClusterVersion) -> io::Result<()> {
+        let _writing = self.writing.lock();
         if format > self.format() {
             write_marker(&self.path, format)?;
             *self.format.lock() = format;
         }
         Ok(())
+    }
+
+    /// Writes the marker anew if it was deleted or changed. Returns that loss, once it is made up for.
+    pub(crate) fn restore_marker(&self) -> Option<String> {
+        let _writing = self.writing.lock();
+        let is_lost = read_marker(&self.path).ok() != Some(self.format());
+        (is_lost && write_marker(&self.path, self.format()).is_ok())
+            .then(|| format!("{} was deleted or changed", self.path.join(MARKER).display()))
     }
 
     pub(crate) fn log(&self) -> PathBuf {
@@ -100,6 +116,21 @@ impl DataDir {
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
+}
+
+/// Creates a directory and those above it. Their names survive a loss of power.
+fn create_durably(path: &Path) -> io::Result<()> {
+    let path = std::path::absolute(path)?;
+    let missing: Vec<_> = path.ancestors().take_while(|ancestor| !ancestor.exists()).collect();
+    fs::create_dir_all(&path)?;
+    missing
+        .iter()
+        .filter_map(|created| created.parent())
+        .try_for_each(|parent| File::open(parent)?.sync_all())
+}
+
+fn has_engines(path: &Path) -> bool {
+    path.join("log/CURRENT").exists() && path.join("kv/CURRENT").exists()
 }
 
 /// Returns whether a directory holds nothing but the entries of a new file system, and those of an interrupted first start.
@@ -124,8 +155,16 @@ fn write_marker(path: &Path, format: ClusterVersion) -> io::Result<()> {
 
 fn read_marker(path: &Path) -> Result<ClusterVersion> {
     let marker = path.join(MARKER);
-    let text = fs::read_to_string(&marker)
-        .map_err(|error| Failure::new(Code::Failed, format!("read {}", marker.display())).because(&error))?;
+    let hint = if has_engines(path) {
+        "keep this data directory, and copy the file SHEAF from another store of its cluster"
+    } else {
+        "name a directory that sheaf has made, or an empty one, with --data-dir"
+    };
+    let text = fs::read_to_string(&marker).map_err(|error| {
+        let is_lost = error.kind() == io::ErrorKind::NotFound && has_engines(path);
+        let code = if is_lost { Code::Refused } else { Code::Failed };
+        Failure::new(code, format!("read {}", marker.display())).because(&error).hint(hint)
+    })?;
     let format =
         text.trim().strip_prefix("sheaf data directory, format ").map(|it| it.parse().map(ClusterVersion));
     match format {
@@ -144,7 +183,7 @@ fn read_marker(path: &Path) -> Result<ClusterVersion> {
             Code::Refused,
             format!("{} does not say which format data directory {} has", marker.display(), path.display()),
         )
-        .hint("name a directory that sheaf has made, or an empty one, with --data-dir")),
+        .hint(hint)),
     }
 }
 

@@ -87,6 +87,11 @@ pub trait KvEngine: Send + Sync {
         self.unflushed_bytes()
     }
 
+    /// Returns the room on the disk that a compaction may still need before it frees its inputs.
+    fn compaction_room_bytes(&self) -> u64 {
+        0
+    }
+
     /// Creates an empty staged file, in place of any earlier one of the same name.
     fn stage_create(&self, name: &str) -> Result<()>;
 

@@ -4,12 +4,16 @@ use std::{
     ffi::OsStr,
     fs::{self, File, TryLockError},
     io,
-    path::Path,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
 };
 
 use engine::{DiskAction, Result};
 
 use crate::error;
+
+/// The unit in which the system counts the blocks of a file.
+const BLOCK_BYTES: u64 = 512;
 
 /// The lock of a folder, which this process alone uses until the lock is dropped. RocksDB locks its folder, too, but
 /// only after this crate has checked and repaired files in it.
@@ -21,7 +25,10 @@ impl FolderLock {
     /// Creates the folder if it is missing, and locks it.
     pub(crate) fn take(path: &Path) -> Result<FolderLock> {
         let open = || {
-            fs::create_dir_all(path)?;
+            if !path.exists() {
+                fs::create_dir_all(path)?;
+                sync_name(path)?;
+            }
             File::options().create(true).truncate(false).write(true).open(path.join("in-use"))
         };
         let file = open().map_err(|failure| error::of(DiskAction::Open, failure))?;
@@ -67,7 +74,7 @@ pub(crate) fn disk_bytes(path: &Path) -> u64 {
     let Ok(files) = fs::read_dir(path) else { return 0 };
     let sizes = files.flatten().map(|file| match file.metadata() {
         Ok(metadata) if metadata.is_dir() => disk_bytes(&file.path()),
-        Ok(metadata) => metadata.len(),
+        Ok(metadata) => metadata.blocks() * BLOCK_BYTES,
         Err(_) => 0,
     });
     sizes.sum()
@@ -82,6 +89,23 @@ pub(crate) fn free_bytes(path: &Path) -> u64 {
 /// Makes the names in a folder durable.
 pub(crate) fn sync_names(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
+}
+
+/// Makes the name of a file or folder durable.
+pub(crate) fn sync_name(path: &Path) -> io::Result<()> {
+    std::path::absolute(path)?.parent().map_or(Ok(()), sync_names)
+}
+
+/// Returns the files of a folder whose names are a number and this ending, in the order of their numbers.
+pub(crate) fn numbered_files(path: &Path, ending: &str) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for file in fs::read_dir(path)? {
+        let file = file?;
+        let number = strip_ending(&file.file_name(), ending).and_then(|number| number.parse::<u64>().ok());
+        files.extend(number.map(|number| (number, file.path())));
+    }
+    files.sort_unstable();
+    Ok(files.into_iter().map(|(_, path)| path).collect())
 }
 
 /// Returns the name without this ending, or `None` if it has another one.

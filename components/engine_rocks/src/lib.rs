@@ -26,18 +26,18 @@
 //!
 //! Each engine's folder is RocksDB's, with two additions: `in-use`, a file that is locked while the engine is open, and
 //! in the KV's folder `staged`, with a file `NAME.sst` for each synced staged file (empty if it has no pairs) and
-//! `NAME.part` for each that is being written.
+//! `NAME.part` for each that is being written. Beside each folder lies a file `FOLDER.synced`, which says how many writes
+//! the folder must hold.
 //!
 //! Start reading at [`RocksLog`].
 
 mod codec;
 mod error;
+mod files;
 mod folder;
 mod kv;
 mod log;
-mod log_files;
 mod options;
-mod records;
 
 pub use kv::RocksKv;
 pub use log::RocksLog;

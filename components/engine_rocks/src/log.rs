@@ -1,6 +1,6 @@
 //! The log: one database for all regions, with a write-ahead log (decision 0017).
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use bytes::Bytes;
 use engine::{
@@ -15,8 +15,8 @@ use crate::{
     Options,
     codec::{self, ENTRY, IDENT, LIFECYCLE, LOCAL, RAFT_STATE},
     error::{self, Health},
+    files::{self, Files, LogFile},
     folder::{self, FolderLock},
-    log_files,
 };
 
 /// The least number of entries for which one range deletion removes a prefix or a whole log. Fewer entries are deleted
@@ -39,7 +39,8 @@ const MEMTABLE_ROW_BYTES: usize = 48;
 /// Prefixes are removed by the number of their entries alone, because their bytes are not known without a read.
 pub struct RocksLog {
     db: DB,
-    path: PathBuf,
+    files: Files,
+    log_file: Mutex<LogFile>,
     health: Health,
     writer: Mutex<Writer>,
     memtable_max_bytes: usize,
@@ -71,18 +72,13 @@ impl RocksLog {
     /// since it was never acknowledged. Fails if the files are damaged.
     pub fn open(path: &Path, options: &Options) -> Result<RocksLog> {
         let lock = FolderLock::take(path)?;
-        let open = || {
-            folder::check_current(path)?;
-            log_files::mend_manifest(path)?;
-            log_files::mend_log(path)?;
-            DB::open(&options.log()?, path).map_err(|failure| error::of(DiskAction::Open, failure))
-        };
-        let db = open().map_err(error::while_opening)?;
+        let (db, files) = Files::open(path, &options.log()?, options)?;
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         Ok(RocksLog {
             db,
-            path: path.to_owned(),
+            log_file: Mutex::new(LogFile::of(&files)?),
+            files,
             health: Health::default(),
             writer: Mutex::default(),
             memtable_max_bytes: options.log_memtable_bytes,
@@ -90,6 +86,21 @@ impl RocksLog {
             unsynced: WriteOptions::default(),
             _lock: lock,
         })
+    }
+
+    /// Checks that the files in use are still in the folder. Returns the losses that it has made up for, and fails at any other.
+    pub fn inspect(&self) -> Result<Vec<String>> {
+        self.health.check()?;
+        let restored = self.files.inspect(&self.db)?;
+        let mut writer = self.writer.lock();
+        let loss = self.log_file.lock().find_loss(&self.files);
+        if loss.is_some() {
+            // The memtable has all writes of the lost file. Only one with a row is flushed, and no row has this key.
+            self.health.keep(DiskAction::Write, self.db.delete_opt([], &self.synced))?;
+            self.health.keep(DiskAction::Flush, self.db.flush())?;
+            *writer = Writer::default();
+        }
+        Ok(restored.into_iter().chain(loss).collect())
     }
 
     /// Returns all rows that the batch changes.
@@ -151,6 +162,7 @@ impl RocksLog {
     fn change_memtable(&self, writer: &mut Writer) -> Result<()> {
         if writer.has_unsynced {
             self.health.keep(DiskAction::Write, self.db.flush_wal(true))?;
+            self.files.note_synced(self.db.latest_sequence_number());
         }
         let mut options = FlushOptions::default();
         options.set_wait(false);
@@ -211,13 +223,17 @@ impl LogEngine for RocksLog {
         if rows.is_empty() {
             if is_synced && writer.has_unsynced {
                 self.health.keep(DiskAction::Write, self.db.flush_wal(true))?;
+                self.files.note_synced(self.db.latest_sequence_number());
                 writer.has_unsynced = false;
             }
             return Ok(());
         }
-        rows.put_log_data(log_files::END_MARK);
+        rows.put_log_data(files::END_MARK);
         let options = if is_synced { &self.synced } else { &self.unsynced };
         self.health.keep(DiskAction::Write, self.db.write_opt(rows, options))?;
+        if is_synced {
+            self.files.note_synced(self.db.latest_sequence_number());
+        }
         writer.has_unsynced = !is_synced;
         writer.memtable_bytes += bytes;
         writer.truncated_bytes += batch.writes.iter().map(|write| write.truncated_bytes).sum::<u64>();
@@ -307,7 +323,11 @@ impl LogEngine for RocksLog {
     }
 
     fn disk_bytes(&self) -> u64 {
-        folder::disk_bytes(&self.path)
+        folder::disk_bytes(self.files.path())
+    }
+
+    fn room_bytes(&self) -> u64 {
+        files::memtable_bytes(&self.db) + self.files.compaction_room_bytes(&self.db)
     }
 }
 

@@ -24,7 +24,20 @@ pub struct Options {
     pub kv_memtable_count: u8,
     /// The most files that each engine keeps open, apart from about a dozen of its own.
     pub open_files_max: u16,
+    /// The size at which a compaction begins a new table file. A compaction may need room for 25 of them.
+    pub table_bytes: u64,
+    /// True if a file beside each engine's folder notes its durable writes, so that the loss of any is found.
+    pub has_synced_file: bool,
 }
+
+/// The size of a table file on a device of usual size.
+const TABLE_BYTES: u64 = 64 << 20;
+/// The size of a table file on the smallest devices.
+const TABLE_BYTES_MIN: u64 = 1 << 20;
+/// The number of table files that fit on a small device. So a compaction needs a fifth of it at most.
+const TABLES_PER_DEVICE: u64 = 128;
+/// The most table files in one compaction behind the first level.
+const COMPACTION_TABLES_MAX: u64 = 25;
 
 impl BlockCache {
     /// Returns a cache of at most `capacity_bytes`.
@@ -44,11 +57,34 @@ impl Default for Options {
             kv_memtable_count: 4,
             // With this number, three stores of a demo in one process stay below the usual limit of 1,024.
             open_files_max: 100,
+            table_bytes: TABLE_BYTES,
+            has_synced_file: false,
         }
     }
 }
 
 impl Options {
+    /// Shrinks table files and memtables for a device of less than 8 GiB, so that flushes and compactions leave most of it to
+    /// the data. A capacity of zero is unknown.
+    #[must_use]
+    pub fn fit_to(self, capacity_bytes: u64) -> Options {
+        let table_bytes = (capacity_bytes / TABLES_PER_DEVICE).max(TABLE_BYTES_MIN);
+        if capacity_bytes == 0 || table_bytes >= self.table_bytes {
+            return self;
+        }
+        let tables = |count: u64| usize::try_from(count * table_bytes).unwrap_or(usize::MAX);
+        Options {
+            log_memtable_bytes: self.log_memtable_bytes.min(tables(4)),
+            kv_memtable_bytes: self.kv_memtable_bytes.min(tables(2)),
+            table_bytes,
+            ..self
+        }
+    }
+
+    pub(crate) fn compaction_bytes_max(&self) -> u64 {
+        COMPACTION_TABLES_MAX * self.table_bytes
+    }
+
     /// Returns the options of the log.
     pub(crate) fn log(&self) -> Result<rocksdb::Options> {
         // The search for a row's place in the memtable begins at the last row with the same nine bytes (kind and
@@ -98,11 +134,17 @@ impl Options {
     }
 
     fn shared(&self, extra: &str) -> Result<rocksdb::Options> {
+        // RocksDB would reserve more than two memtables for each write-ahead file, all at once.
         let mut options = rocksdb::Options::default()
-            .get_options_from_string(extra)
+            .get_options_from_string(format!("allow_fallocate=false;{extra}"))
             .map_err(|failure| error::of(DiskAction::Open, failure))?;
         options.create_if_missing(true);
         options.set_max_open_files(self.open_files_max.into());
+        options.set_target_file_size_base(self.table_bytes);
+        options.set_max_bytes_for_level_base(4 * self.table_bytes);
+        options.set_max_compaction_bytes(self.compaction_bytes_max());
+        // They begin once it is known that the device has room.
+        options.set_disable_auto_compactions(true);
         options.set_bytes_per_sync(1 << 20);
         options.set_stats_dump_period_sec(0);
         options.set_stats_persist_period_sec(0);

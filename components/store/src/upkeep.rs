@@ -34,13 +34,13 @@ pub(crate) enum Space {
 }
 
 impl Space {
-    /// Judges `free` bytes where `needed` are wanted, `reserve` included. Hysteresis: writes come back only when there
-    /// is clearly more room than when they were stopped.
-    fn judge(before: Space, free: u64, needed: u64, reserve: u64) -> Space {
+    /// Judges `free` bytes where `needed` are wanted, `reserve` included. Deletions may also use the room of a compaction,
+    /// which then waits. Hysteresis: writes come back only when there is clearly more room than when they were stopped.
+    fn judge(before: Space, free: u64, needed: u64, reserve: u64, compaction: u64) -> Space {
         let more = |was_less: bool| if was_less { reserve / 4 } else { 0 };
         if free < needed - reserve / 2 + more(before == Space::Out) {
             Space::Out
-        } else if free < needed.saturating_add(more(before != Space::Ample)) {
+        } else if free < needed.saturating_add(compaction + more(before != Space::Ample)) {
             Space::Scarce
         } else {
             Space::Ample
@@ -148,15 +148,17 @@ impl Upkeep {
 
     /// Returns the bytes that have to stay free. Data that is not flushed needs room as well as the reserve.
     fn needed_bytes(&self) -> u64 {
-        self.shared.config.reserve_bytes.saturating_add(self.shared.kv.flush_room_bytes())
+        let engines = self.shared.kv.flush_room_bytes().saturating_add(self.shared.log.room_bytes());
+        self.shared.config.reserve_bytes.saturating_add(engines)
     }
 
     /// Checks the free space. Returns the time until the next check.
     fn check_space(&mut self) -> Duration {
         let reserve = self.shared.config.reserve_bytes;
+        let compaction = self.shared.kv.compaction_room_bytes();
         let (free, needed) = (self.shared.kv.free_bytes(), self.needed_bytes());
         let before = self.space;
-        self.space = Space::judge(before, free, needed, reserve);
+        self.space = Space::judge(before, free, needed, reserve, compaction);
         if self.space != before {
             let space = self.space;
             self.shared.router.broadcast_raft(|| RaftMail::Space(space));
@@ -169,7 +171,7 @@ impl Upkeep {
             self.shared.router.liveness.send(LivenessMail::DiskFull(is_full));
             self.shared.router.snapshot.send(SnapshotMail::DiskFull(is_full));
         }
-        if free < needed.saturating_add(SPACE_AMPLE_BYTES) {
+        if free < needed.saturating_add(compaction + SPACE_AMPLE_BYTES) {
             DISK_CHECK_INTERVAL_LOW
         } else {
             DISK_CHECK_INTERVAL
@@ -196,7 +198,8 @@ impl Worker for Upkeep {
         }
         // The trash goes first, so that it yields its room before the disk counts as full.
         if !self.trash.is_empty() {
-            let spare_bytes = self.shared.kv.free_bytes().saturating_sub(self.needed_bytes());
+            let needed_bytes = self.needed_bytes().saturating_add(self.shared.kv.compaction_room_bytes());
+            let spare_bytes = self.shared.kv.free_bytes().saturating_sub(needed_bytes);
             self.trash.advance(now, spare_bytes, &self.shared);
         }
         let mut is_flush_due = !compactions.is_empty();

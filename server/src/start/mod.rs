@@ -1,6 +1,7 @@
 //! `sheaf start`: the run of a store, from its data directory and a few addresses to its orderly end.
 
 mod events;
+mod files;
 mod found;
 mod greet;
 mod open;
@@ -124,7 +125,8 @@ async fn run(
     tokio::spawn(upkeep(Arc::clone(&state)));
     tracing::info!(address = %state.address, data_dir = %path.display(), "listening");
 
-    let engines = open::engines(&state).await?;
+    let (engines, files) = open::engines(&state).await?;
+    tokio::spawn(files.clone().watch(Arc::clone(&state)));
     tokio::select! {
         result = found::identity(&state, &engines, requests) => result?,
         signal = stop.first() => {
@@ -151,7 +153,11 @@ async fn run(
     };
     tracing::info!(signal, "stopping");
     tokio::select! {
-        result = stop::drain_and_stop(&state, listening, threads) => result,
+        result = stop::drain_and_stop(&state, listening, threads) => {
+            // Memory is about to lose what the last second may have taken from the files.
+            files.look(&state).await;
+            result
+        }
         signal = stop.next() => Err(Failure::new(Code::Failed, format!("{signal} came twice: stopped at once"))),
     }
 }

@@ -15,11 +15,12 @@ use tokio::{runtime::Handle, task::spawn_blocking};
 use transport::{GrpcTransport, Identity, Membership};
 use types::ClusterSettings;
 
-use super::{events::Events, fatal, open_files};
+use super::{events::Events, fatal, files::Files, open_files};
 use crate::{
     book::LocalRows,
     config::EngineSettings,
-    failure::{Code, Failure, Result},
+    failure::{Code, Failure, KEEP_DATA, Result},
+    machine,
     random::random_number,
     service::Services,
     state::{Running, State},
@@ -39,9 +40,10 @@ pub(super) struct Threads {
 }
 
 /// Opens both engines, and reads the table of roles.
-pub(super) async fn engines(state: &State) -> Result<Engines> {
+pub(super) async fn engines(state: &State) -> Result<(Engines, Files)> {
     let data_dir = &state.data_dir;
-    let options = options(&state.settings.engines);
+    let options =
+        options(&state.settings.engines).fit_to(machine::disk_space(data_dir.path()).capacity_bytes);
     let (log_path, kv_path) = (data_dir.log(), data_dir.kv());
     let failed = |what: &str, error: &engine::Error| {
         Failure::new(Code::Failed, format!("open the {what} engine in {}", data_dir.path().display()))
@@ -57,7 +59,16 @@ pub(super) async fn engines(state: &State) -> Result<Engines> {
     let log = log.map_err(|error| failed("log", &error))?;
     state.access.set_settings(LocalRows::read(&log).map_err(|error| failed("log", &error))?.settings);
     let kv = kv.map_err(|error| failed("data", &error))?;
-    Ok(Engines { log: Arc::new(log), kv: Arc::new(kv) })
+    if !kv.is_new() && log.ident().map_err(|error| failed("log", &error))?.is_none() {
+        let text = format!(
+            "{} has data, and {} belongs to no store",
+            data_dir.kv().display(),
+            data_dir.log().display()
+        );
+        return Err(Failure::new(Code::Failed, text).hint(KEEP_DATA));
+    }
+    let files = Files { log: Arc::new(log), kv: Arc::new(kv) };
+    Ok((Engines { log: Arc::clone(&files.log) as _, kv: Arc::clone(&files.kv) as _ }, files))
 }
 
 /// Begins a run of the store: raises its incarnation, starts its actors and their threads, and accepts lanes of other stores.
@@ -130,6 +141,8 @@ impl Parts {
         };
         let (store, mut actors) =
             Store::open(config, ident, ports, ActorId(0)).map_err(|error| failed(&error))?;
+        // The marker may be an older copy.
+        self.state.data_dir.raise_format(store.cluster_version()).map_err(|error| failed(&error))?;
         let key_mode = rows.key_mode.unwrap_or_default();
         self.state.book.load(rows.records.clone());
 
@@ -197,6 +210,7 @@ fn options(settings: &EngineSettings) -> Options {
         log_memtable_bytes: settings.log_memtable_bytes,
         kv_memtable_bytes: settings.kv_memtable_bytes,
         open_files_max: settings.open_files_max,
+        has_synced_file: true,
         ..Options::default()
     }
 }

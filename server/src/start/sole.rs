@@ -3,23 +3,19 @@
 //!
 //! If the first one answers, the second one does not start. If both have started unseen, each other store accepts the lanes of one
 //! and refuses those of the other. Placement accepts reports of one of them, and writes its address into every store's book. The
-//! other one finds that address there, and ends.
+//! other one finds that address there, and ends. A copy from before the store's last start is refused too.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use engine::StoreIdent;
 use futures::future::join_all;
-use proto::raft::Hello;
+use proto::raft::{Hello, StoreAddress};
 use tokio::time::{sleep, timeout};
 
 use super::open::{Engines, blocking};
 use crate::{
-    book::LocalRows,
-    failure::{Code, Failure, Result},
+    book::{LocalRows, STARTS_MAX},
+    failure::{Code, Failure, KEEP_DATA, Result},
     state::State,
 };
 
@@ -38,10 +34,29 @@ pub(super) async fn check(state: &State, engines: &Engines) -> Result<()> {
     let Some(ident) = ident else { return Ok(()) };
     let (own, others): (Vec<_>, Vec<_>) =
         rows.records.into_iter().partition(|record| record.id == ident.store_id);
-    let others = others.into_iter().map(|record| record.address).collect();
-    let own = own.into_iter().map(|record| record.address);
-    let places = own.chain(known_elsewhere(state, ident, others).await).collect();
-    find_twin(state, ident, places).await.map_or(Ok(()), Err)
+    let others: BTreeSet<_> = others.into_iter().map(|record| record.address).collect();
+    let (other_count, entries) = (others.len(), entries_of(state, ident, others).await);
+    let places =
+        own.into_iter().map(|record| record.address).chain(known_elsewhere(&entries, other_count)).collect();
+    find_twin(state, ident, places)
+        .await
+        .or_else(|| find_later_start(state, ident, &entries))
+        .map_or(Ok(()), Err)
+}
+
+/// Returns the refusal of a directory that lacks a start of its store, as most of the stores that answer remember it.
+fn find_later_start(state: &State, own: StoreIdent, entries: &[StoreAddress]) -> Option<Failure> {
+    let is_later = |entry: &&StoreAddress| {
+        (1..=STARTS_MAX).contains(&entry.incarnation.saturating_sub(own.incarnation.0))
+    };
+    (2 * entries.iter().filter(is_later).count() > entries.len()).then(|| {
+        let text = format!(
+            "{} is an older copy: store {} has run since; writes that it acknowledged may be lost, so it must not vote again",
+            state.data_dir.path().display(),
+            own.store_id
+        );
+        Failure::new(Code::Refused, text).hint(KEEP_DATA)
+    })
 }
 
 /// Returns the reason why this process must end, once another one has taken its place. More than half of the other stores must know
@@ -51,8 +66,9 @@ pub(super) async fn watch(state: &State) -> Failure {
         state.twin_heard.notified().await;
         if let Some(ident) = state.ident() {
             let others = state.book.addresses().into_iter().filter(|(id, _)| *id != ident.store_id);
-            let others = others.map(|(_, address)| address).collect();
-            let places = known_elsewhere(state, ident, others).await.into_iter().collect();
+            let others: BTreeSet<_> = others.map(|(_, address)| address).collect();
+            let (other_count, entries) = (others.len(), entries_of(state, ident, others).await);
+            let places = known_elsewhere(&entries, other_count).into_iter().collect();
             if let Some(failure) = find_twin(state, ident, places).await {
                 return failure;
             }
@@ -61,15 +77,21 @@ pub(super) async fn watch(state: &State) -> Failure {
     }
 }
 
-/// Returns the address that more than half of the stores at `others` have for this one.
-async fn known_elsewhere(state: &State, own: StoreIdent, others: BTreeSet<String>) -> Option<String> {
-    let other_count = others.len();
-    let mut named: BTreeMap<String, usize> = BTreeMap::new();
-    for (_, answer) in ask_all(state, others).await {
-        let entry = answer.address_book.into_iter().find(|entry| entry.store_id == own.store_id.0);
-        *named.entry(entry.map(|entry| entry.address).unwrap_or_default()).or_default() += 1;
-    }
-    named.into_iter().find(|(_, count)| 2 * count > other_count).map(|(address, _)| address)
+/// Returns this store's entry in the address book of each store of its cluster that answers at one of these addresses.
+async fn entries_of(state: &State, own: StoreIdent, addresses: BTreeSet<String>) -> Vec<StoreAddress> {
+    let answers = ask_all(state, addresses)
+        .await
+        .into_iter()
+        .filter(|(_, answer)| answer.cluster_id == own.cluster_id.0);
+    let entry_of =
+        |answer: Hello| answer.address_book.into_iter().find(|entry| entry.store_id == own.store_id.0);
+    answers.map(|(_, answer)| entry_of(answer).unwrap_or_default()).collect()
+}
+
+/// Returns the address that more than half of the other stores have for this one.
+fn known_elsewhere(entries: &[StoreAddress], other_count: usize) -> Option<String> {
+    let count = |address: &str| entries.iter().filter(|entry| entry.address == address).count();
+    entries.iter().find(|entry| 2 * count(&entry.address) > other_count).map(|entry| entry.address.clone())
 }
 
 async fn find_twin(state: &State, own: StoreIdent, places: BTreeSet<String>) -> Option<Failure> {

@@ -161,6 +161,8 @@ async fn a_last_record_that_is_cut_short_opens() -> Result<()> {
         let path = log_files(&cluster, ".log")?.pop().context("a file")?;
         let file = File::options().write(true).open(&path)?;
         file.set_len(file.metadata()?.len() - cut)?;
+        // A loss of power cuts only a write that was not synced, and so not noted either.
+        fs::remove_file(cluster.data_dir(0).join("log.synced"))?;
         // The write before the last one is complete.
         if let Err(said) = start(&mut cluster, 48).await? {
             bail!("{cut} bytes were cut off: {said}");

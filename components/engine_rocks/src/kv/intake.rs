@@ -183,6 +183,8 @@ fn rows_of(batch: &KvBatch, deletes_range: bool) -> WriteBatch {
         match op {
             KvOp::Put { key, value } => rows.put(key, value),
             KvOp::Delete { key } => rows.delete(key),
+            // It would take a sequence number that no table shows, and so look like a lost write.
+            KvOp::DeleteRange { start_key, end_key } if start_key == end_key => {}
             KvOp::DeleteRange { start_key, end_key } => rows.delete_range(start_key, end_key),
         }
     }

@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use engine::{DiskAction, KvBatch, KvEngine, KvSnapshot, Result, StagedFile};
 use parking_lot::Mutex;
-use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties};
+use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
 
 use self::{
     intake::Intake,
@@ -26,8 +26,8 @@ use self::{
 use crate::{
     Options,
     error::{self, Health},
+    files::{self, Files},
     folder::{self, FolderLock},
-    log_files,
 };
 
 /// The number of buffers that fill a memtable. With fewer, sorted keys lie closer together, and the buffers take more memory.
@@ -39,7 +39,7 @@ const BUFFERS_PER_MEMTABLE: usize = 32;
 /// full.
 pub struct RocksKv {
     database: Arc<Database>,
-    path: PathBuf,
+    files: Files,
     health: Arc<Health>,
     staging: Mutex<Staging>,
     intake: Intake,
@@ -66,13 +66,7 @@ impl RocksKv {
     /// Opens the KV in this folder, or creates it. Fails if the files are damaged.
     pub fn open(path: &Path, options: &Options) -> Result<RocksKv> {
         let lock = FolderLock::take(path)?;
-        let rocks_options = options.kv()?;
-        let open = || {
-            folder::check_current(path)?;
-            log_files::mend_manifest(path)?;
-            DB::open(&rocks_options, path).map_err(|failure| error::of(DiskAction::Open, failure))
-        };
-        let db = open().map_err(error::while_opening)?;
+        let (db, files) = Files::open(path, &options.kv()?, options)?;
         let database = Arc::new(Database { db, _lock: lock });
         let health = Arc::new(Health::default());
         let staging = Staging::open(path, options.staged()?, Arc::clone(&health))?;
@@ -81,13 +75,25 @@ impl RocksKv {
             .map_err(|failure| error::of(DiskAction::Open, failure))?;
         Ok(RocksKv {
             database,
-            path: path.to_owned(),
+            files,
             health,
             staging: Mutex::new(staging),
             intake,
             written_bytes: AtomicU64::new(0),
             flushed_bytes: AtomicU64::new(0),
         })
+    }
+
+    /// Checks that the files in use are still in the folder. Returns the losses that it has made up for, and fails at any other.
+    pub fn inspect(&self) -> Result<Vec<String>> {
+        self.health.check()?;
+        Ok(Vec::from_iter(self.files.inspect(&self.database.db)?))
+    }
+
+    /// Returns whether no write has ever been flushed or made in this run.
+    #[must_use]
+    pub fn is_new(&self) -> bool {
+        self.database.db.latest_sequence_number() == 0
     }
 
     /// Adds the pairs of table files to the data, like [`KvEngine::ingest`]. The files may be staged files of another KV.
@@ -151,7 +157,9 @@ impl KvEngine for RocksKv {
     fn flush(&self) -> Result<()> {
         let written_bytes = self.written_bytes.load(Ordering::Relaxed);
         self.intake.drain()?;
+        let sequence = self.database.db.latest_sequence_number();
         self.health.keep(DiskAction::Flush, self.database.db.flush())?;
+        self.files.note_synced(sequence);
         self.flushed_bytes.fetch_max(written_bytes, Ordering::Relaxed);
         Ok(())
     }
@@ -162,11 +170,12 @@ impl KvEngine for RocksKv {
     }
 
     fn flush_room_bytes(&self) -> u64 {
-        let in_memtables =
-            self.database.db.property_int_value(properties::CUR_SIZE_ALL_MEM_TABLES).ok().flatten();
-        in_memtables
-            .map_or(u64::MAX, |bytes| bytes + self.intake.size_bytes() as u64)
-            .min(self.unflushed_bytes())
+        let in_memory = files::memtable_bytes(&self.database.db) + self.intake.size_bytes() as u64;
+        in_memory.min(self.unflushed_bytes())
+    }
+
+    fn compaction_room_bytes(&self) -> u64 {
+        self.files.compaction_room_bytes(&self.database.db)
     }
 
     fn stage_create(&self, name: &str) -> Result<()> {
@@ -190,14 +199,14 @@ impl KvEngine for RocksKv {
     }
 
     fn ingest(&self, names: &[String]) -> Result<()> {
-        self.ingest_files(synced_paths(&folder_in(&self.path), names)?)
+        self.ingest_files(synced_paths(&folder_in(self.files.path()), names)?)
     }
 
     fn disk_bytes(&self) -> u64 {
-        folder::disk_bytes(&self.path)
+        folder::disk_bytes(self.files.path())
     }
 
     fn free_bytes(&self) -> u64 {
-        folder::free_bytes(&self.path)
+        folder::free_bytes(self.files.path())
     }
 }

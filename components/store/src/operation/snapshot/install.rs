@@ -18,6 +18,9 @@ use crate::{
     upkeep::UpkeepMail,
 };
 
+/// The end of the name of a file that a record names only if it has pairs. Such a file is damaged if it is empty.
+pub(super) const WITH_PAIRS: &str = "-pairs";
+
 impl ApplyWorker {
     /// Puts the snapshot of a durable record in place.
     pub(in crate::operation) fn install_snapshot(&mut self, install: SnapshotInstall) {
@@ -101,11 +104,12 @@ pub(in crate::operation) fn check_files(
     change: &LifecycleChange,
 ) -> Result<(), OpenError> {
     let LifecycleChange::Snapshot { region, files, .. } = change else { return Ok(()) };
-    let staged = kv.stage_list()?;
+    let mut staged = kv.stage_list()?;
+    staged.retain(|file| file.size_bytes > 0 || !file.name.ends_with(WITH_PAIRS));
     let Some(missing) = files.iter().find(|name| staged.iter().all(|file| file.name != **name)) else {
         return Ok(());
     };
-    let message = format!("the file {missing} of a snapshot that was begun is missing");
+    let message = format!("the file {missing} of a snapshot that was begun is missing or empty");
     Err(OpenError::Corrupt { region_id: region.id, message })
 }
 
@@ -128,4 +132,41 @@ pub(crate) fn delete_stray_files(kv: &dyn KvEngine, records: &[LifecycleRecord])
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use engine::mem::MemDisk;
+    use types::{
+        ConfigurationChange, Epoch, Index, KeyRange, LogPosition, PeerId, Region, RegionId, WallTime,
+    };
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_had_pairs_and_is_empty_is_a_loss() {
+        let (_, kv) = MemDisk::new().open();
+        let check = |file: &str| {
+            kv.stage_create(file).and_then(|()| kv.stage_sync(file)).unwrap();
+            let change = LifecycleChange::Snapshot {
+                region: Region {
+                    id: RegionId::FIRST,
+                    range: KeyRange::ALL,
+                    epoch: Epoch::FIRST,
+                    peers: Vec::new(),
+                },
+                peer_id: PeerId(1_000),
+                position: LogPosition::default(),
+                configuration: (Index(2), ConfigurationChange { peers: Vec::new(), change_id: 0 }),
+                region_clock: WallTime(0),
+                files: vec![file.to_owned()],
+                replaced_range: None,
+                last_split: None,
+                ended: Vec::new(),
+            };
+            check_files(&*kv, &change).map_err(|error| error.to_string())
+        };
+        assert_eq!(check("snapshot-2-1-1"), Ok(()), "format 1 has empty files for empty regions");
+        assert!(check("snapshot-2-1-2-pairs").is_err_and(|text| text.contains("snapshot-2-1-2-pairs")));
+    }
 }

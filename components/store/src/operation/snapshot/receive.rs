@@ -5,7 +5,7 @@ use bytes::Bytes;
 use kv::keys::{self, EngineRange};
 use types::{Instant, RegionId, RegionSize, StoreId};
 
-use super::{SnapshotStage, SnapshotWorker};
+use super::{SnapshotStage, SnapshotWorker, install::WITH_PAIRS};
 use crate::{
     limits::{SNAPSHOT_STALL_MAX, SNAPSHOTS_MAX, SNAPSHOTS_REMEMBERED_MAX},
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
@@ -64,7 +64,7 @@ impl SnapshotWorker {
         if let Err(reason) = self.admit(&header) {
             return self.ack(from, id, SnapshotStatus::Refused(reason));
         }
-        let file = format!("snapshot-{}-{}-{}", header.region.id, from, id);
+        let file = format!("snapshot-{}-{from}-{id}{WITH_PAIRS}", header.region.id);
         let created = self.shared.kv.stage_create(&file);
         if let Err(error) = created {
             return self.ack(from, id, SnapshotStatus::Refused(error.to_string()));
@@ -186,8 +186,12 @@ impl SnapshotWorker {
         let Some(receiving) = self.receiving.remove(&key) else { return };
         metrics::counter!(telemetry::names::SNAPSHOTS_RECEIVED).increment(1);
         let region_id = receiving.header.region.id;
-        let Receiving { header, file, size, .. } = receiving;
-        let received = ReceivedSnapshot { header, files: vec![file], size, ended: Vec::new() };
+        let Receiving { header, file, size, last_key, .. } = receiving;
+        let mut files = vec![file];
+        if last_key.is_empty() {
+            self.delete_files(&std::mem::take(&mut files));
+        }
+        let received = ReceivedSnapshot { header, files, size, ended: Vec::new() };
         let mail = OperationMail::Snapshot(SnapshotStage::Received(Box::new(received)));
         self.shared.router.send_operation(region_id, mail);
         self.ack(key.0, key.1, SnapshotStatus::Done);

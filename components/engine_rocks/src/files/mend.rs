@@ -26,41 +26,62 @@ use std::{
 
 use engine::{DiskAction, Result};
 
-use crate::{
-    error, folder,
+use super::{
     records::{self, Flaw},
+    sequence::Reach,
 };
+use crate::{error, folder};
 
 /// The last byte of each write to the log.
 pub(crate) const END_MARK: [u8; 1] = [u8::MAX];
 
-/// Checks every file of the write-ahead log in a folder, and cuts an unfinished write off the last one.
-pub(crate) fn mend_log(path: &Path) -> Result<()> {
-    mend(&find_files(path).map_err(|failure| error::of(DiskAction::Open, failure))?)
+/// Checks the manifest and every file of the write-ahead log in a folder, and cuts off their unfinished writes. Returns how far
+/// their writes reach.
+pub(super) fn mend_folder(path: &Path) -> Result<Reach> {
+    let mut reach = Reach::default();
+    match manifest_of(path) {
+        Ok(manifest) => mend(&[manifest], |edit| reach.on_edit(edit))?,
+        // The folder is new.
+        Err(failure) if failure.kind() == io::ErrorKind::NotFound => {}
+        Err(failure) if failure.kind() == io::ErrorKind::InvalidData => {
+            return Err(error::corruption(DiskAction::Open, failure.to_string()));
+        }
+        Err(failure) => return Err(error::of(DiskAction::Open, failure)),
+    }
+    let logs =
+        folder::numbered_files(path, ".log").map_err(|failure| error::of(DiskAction::Open, failure))?;
+    mend(&logs, |batch| reach.on_batch(batch))?;
+    Ok(reach)
 }
 
-/// Checks the manifest in a folder, and cuts off an unfinished write.
-pub(crate) fn mend_manifest(path: &Path) -> Result<()> {
-    match fs::read(path.join("CURRENT")) {
-        Ok(name) => mend(&[path.join(OsStr::from_bytes(name.trim_ascii_end()))]),
-        // The folder is new.
-        Err(failure) if failure.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(failure) => Err(error::of(DiskAction::Open, failure)),
+/// Returns the manifest that the file `CURRENT` of a folder names.
+pub(super) fn manifest_of(path: &Path) -> io::Result<PathBuf> {
+    let current = path.join("CURRENT");
+    let name = fs::read(&current)?;
+    if !name.starts_with(b"MANIFEST-") {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!("{} names no manifest", current.display()),
+        ));
     }
+    let manifest = path.join(OsStr::from_bytes(name.trim_ascii_end()));
+    if !manifest.try_exists()? {
+        let text = format!("{} is missing, and {} names it", manifest.display(), current.display());
+        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+    }
+    Ok(manifest)
 }
 
 /// Checks files that were written one after the other.
-fn mend(files: &[PathBuf]) -> Result<()> {
+fn mend(files: &[PathBuf], mut on_write: impl FnMut(&[u8])) -> Result<()> {
     for (at, path) in files.iter().enumerate() {
         let refuse = |what: &str, offset: u64| {
             let message = format!("{what} at byte {offset} of {}", path.display());
             Err(error::corruption(DiskAction::Open, message))
         };
-        let ends = match File::open(path).map_err(Flaw::Unreadable).and_then(records::find_ends) {
+        let file = File::open(path).map_err(Flaw::Unreadable);
+        let ends = match file.and_then(|file| records::find_ends(file, &mut on_write)) {
             Ok(ends) => ends,
-            Err(Flaw::Unreadable(failure)) if failure.kind() == io::ErrorKind::NotFound => {
-                return Err(error::corruption(DiskAction::Open, format!("{} is missing", path.display())));
-            }
             Err(Flaw::Unreadable(failure)) => return Err(error::of(DiskAction::Open, failure)),
             Err(Flaw::Damaged(what, offset)) => return refuse(what, offset),
         };
@@ -73,19 +94,6 @@ fn mend(files: &[PathBuf]) -> Result<()> {
         cut(path, ends.whole_len).map_err(|failure| error::of(DiskAction::Open, failure))?;
     }
     Ok(())
-}
-
-/// Returns the files of the write-ahead log, oldest first.
-fn find_files(path: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    for file in fs::read_dir(path)? {
-        let file = file?;
-        let number =
-            folder::strip_ending(&file.file_name(), ".log").and_then(|number| number.parse::<u64>().ok());
-        files.extend(number.map(|number| (number, file.path())));
-    }
-    files.sort_unstable();
-    Ok(files.into_iter().map(|(_, path)| path).collect())
 }
 
 /// Truncates a file durably.

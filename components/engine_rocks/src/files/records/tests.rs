@@ -78,8 +78,8 @@ fn a_write_that_a_loss_of_power_left_unfinished_ends_the_file() {
         let lost_from = lost_from.clamp(synced, len);
         let mut bytes = written.bytes[..len].to_vec();
         bytes[lost_from..].fill(0);
-        let ends =
-            find_ends(&bytes[..]).unwrap_or_else(|flaw| panic!("{synced}, {lost_from} of {len}: {flaw:?}"));
+        let ends = find_ends(&bytes[..], |_| {})
+            .unwrap_or_else(|flaw| panic!("{synced}, {lost_from} of {len}: {flaw:?}"));
         // Zeros that were written cannot be told from missing blocks, and need not be.
         let is_whole = |end: &&usize| **end <= len && bytes[..**end] == written.bytes[..**end];
         let whole_len = written.ends.iter().rfind(is_whole).map_or(0, |end| *end as u64);
@@ -108,7 +108,7 @@ fn a_flipped_bit_is_damage_also_where_the_write_ends_in_zeros() {
         {
             let mut bytes = written.bytes.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            let result = find_ends(&bytes[..]);
+            let result = find_ends(&bytes[..], |_| {});
             assert!(matches!(result, Err(Flaw::Damaged(..))), "{zeros} zeros, bit {bit}: {result:?}");
         }
     }
@@ -124,7 +124,10 @@ fn more_damage_is_found_where_the_write_ends_in_another_byte() {
         let mut bytes = written.bytes.clone();
         let (start, len) = (written.ends[0] + draw(8_000), 2 + draw(500));
         bytes[start..start + len].iter_mut().for_each(|byte| *byte = !*byte);
-        assert!(matches!(find_ends(&bytes[..]), Err(Flaw::Damaged(..))), "{len} bytes from {start} on");
+        assert!(
+            matches!(find_ends(&bytes[..], |_| {}), Err(Flaw::Damaged(..))),
+            "{len} bytes from {start} on"
+        );
     }
 }
 
@@ -138,6 +141,6 @@ fn missing_blocks_are_damage_where_more_follows() {
         let start = draw(written.ends[1] / SECTOR_LEN) * SECTOR_LEN;
         let end = (start + (1 + draw(100)) * SECTOR_LEN).min(written.ends[1] - 1);
         bytes[start..end].fill(0);
-        assert!(matches!(find_ends(&bytes[..]), Err(Flaw::Damaged(..))), "{start}..{end}");
+        assert!(matches!(find_ends(&bytes[..], |_| {}), Err(Flaw::Damaged(..))), "{start}..{end}");
     }
 }

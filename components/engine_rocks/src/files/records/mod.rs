@@ -11,6 +11,8 @@ const BLOCK_LEN: usize = 32 << 10;
 /// The smallest unit that a disk writes atomically. The blocks of file systems are multiples of it.
 const SECTOR_LEN: usize = 512;
 const HEAD_LEN: usize = 7;
+/// The bytes at the beginning of a write that a scan shows: they hold its sequence numbers.
+const START_LEN: usize = 256;
 const WHOLE: u8 = 1;
 const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
@@ -32,14 +34,14 @@ pub(crate) enum Flaw {
     Damaged(&'static str, u64),
 }
 
-/// Reads a file from beginning to end.
-pub(crate) fn find_ends(mut file: impl Read) -> Result<Ends, Flaw> {
+/// Reads a file from beginning to end, and shows the beginning of each complete write to `on_write`.
+pub(crate) fn find_ends(mut file: impl Read, mut on_write: impl FnMut(&[u8])) -> Result<Ends, Flaw> {
     let mut scan = Scan::default();
     let mut block = Vec::with_capacity(BLOCK_LEN);
     loop {
         block.clear();
         file.by_ref().take(BLOCK_LEN as u64).read_to_end(&mut block).map_err(Flaw::Unreadable)?;
-        scan.take_block(&block)?;
+        scan.take_block(&block, &mut on_write)?;
         if block.len() < BLOCK_LEN {
             return Ok(scan.ends);
         }
@@ -50,25 +52,27 @@ pub(crate) fn find_ends(mut file: impl Read) -> Result<Ends, Flaw> {
 struct Scan {
     ends: Ends,
     is_within_write: bool,
+    /// The beginning of the present write.
+    start: Vec<u8>,
     /// The offset of the first incomplete record. After its block, the file may only contain zeros.
     unfinished: Option<u64>,
 }
 
 impl Scan {
     /// Reads the next block. Only the last block of a file may be shorter than others.
-    fn take_block(&mut self, block: &[u8]) -> Result<(), Flaw> {
+    fn take_block(&mut self, block: &[u8], on_write: &mut impl FnMut(&[u8])) -> Result<(), Flaw> {
         match self.unfinished {
             Some(offset) if block.iter().any(|byte| *byte != 0) => {
                 return Err(Flaw::Damaged("a record that is not whole is followed by others", offset));
             }
             Some(_) => {}
-            None => self.take_records(block)?,
+            None => self.take_records(block, on_write)?,
         }
         self.ends.file_len += block.len() as u64;
         Ok(())
     }
 
-    fn take_records(&mut self, block: &[u8]) -> Result<(), Flaw> {
+    fn take_records(&mut self, block: &[u8], on_write: &mut impl FnMut(&[u8])) -> Result<(), Flaw> {
         let mut at = 0;
         while block.len() - at >= HEAD_LEN {
             let offset = self.ends.file_len + at as u64;
@@ -85,6 +89,13 @@ impl Scan {
                 // Records that are not writes, such as options of the file, stand alone.
                 (_, within) => within,
             };
+            if matches!(record.kind, WHOLE..=LAST) {
+                self.start.extend(record.payload.iter().take(START_LEN - self.start.len()));
+                if !self.is_within_write {
+                    on_write(&self.start);
+                    self.start.clear();
+                }
+            }
             at += HEAD_LEN + record.payload.len();
             if !self.is_within_write {
                 self.ends.whole_len = self.ends.file_len + at as u64;

@@ -1,0 +1,136 @@
+//! The files of a database: their check before it opens, and their watch while it runs.
+//!
+//! # Invariants
+//!
+//! - A database opens only if its files hold every write that was reported durable ([`synced`]).
+//! - A refusal deletes nothing, so the database opens again when the right file is back.
+//! - A compaction begins only while the device has room for it ([`room`]).
+
+mod mend;
+mod records;
+mod room;
+mod sequence;
+mod synced;
+mod watch;
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use engine::{DiskAction, Result};
+use parking_lot::Mutex;
+use rocksdb::{DB, properties};
+
+pub(crate) use self::mend::END_MARK;
+use self::{room::CompactionRoom, sequence::Reach, synced::SyncedFile, watch::Appended};
+use crate::{Options, error, folder};
+
+/// The files of an open database.
+pub(crate) struct Files {
+    path: PathBuf,
+    synced: Option<Mutex<SyncedFile>>,
+    manifest: Mutex<Appended>,
+    room: Mutex<CompactionRoom>,
+    is_compacting: Mutex<bool>,
+}
+
+/// The newest file of a write-ahead log.
+pub(crate) struct LogFile(Appended);
+
+impl Files {
+    /// Checks the files of a locked folder, and opens its database.
+    pub(crate) fn open(path: &Path, rocks: &rocksdb::Options, options: &Options) -> Result<(DB, Files)> {
+        let failed = |failure: io::Error| error::of(DiskAction::Open, failure);
+        let synced_path = options.has_synced_file.then(|| SyncedFile::path_for(path));
+        let open = || {
+            folder::check_current(path)?;
+            let reach = mend::mend_folder(path)?;
+            synced_path.iter().try_for_each(|synced| check_reach(path, reach, synced))?;
+            DB::open(rocks, path).map_err(|failure| error::of(DiskAction::Open, failure))
+        };
+        let db = open().map_err(error::while_opening)?;
+        let synced = synced_path.map(|path| SyncedFile::create(path, db.latest_sequence_number()));
+        let files = Files {
+            path: path.to_owned(),
+            synced: synced.transpose().map_err(failed)?.map(Mutex::new),
+            manifest: Mutex::new(mend::manifest_of(path).and_then(Appended::open).map_err(failed)?),
+            room: Mutex::new(CompactionRoom::new(options.compaction_bytes_max())),
+            is_compacting: Mutex::new(false),
+        };
+        files.allow_compactions(&db);
+        Ok((db, files))
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Notes that all writes up to this sequence number are durable.
+    pub(crate) fn note_synced(&self, sequence: u64) {
+        if let Some(synced) = &self.synced {
+            synced.lock().note(sequence);
+        }
+    }
+
+    /// Fails if a file is lost for good. Otherwise returns the loss that it has made up for, if there was one. A file that cannot
+    /// be looked at counts as sound.
+    pub(crate) fn inspect(&self, db: &DB) -> Result<Option<String>> {
+        let find_loss = || {
+            let manifest = self.manifest.lock().follow_manifest(&self.path).ok().flatten();
+            manifest.or_else(|| watch::find_lost_table(db, &self.path))
+        };
+        // RocksDB may replace a file during one look.
+        if let Some(loss) = find_loss().filter(|loss| find_loss().as_ref() == Some(loss)) {
+            return Err(error::while_opening(error::corruption(DiskAction::Read, loss)));
+        }
+        self.allow_compactions(db);
+        Ok(self.synced.as_ref().and_then(|synced| synced.lock().restore().ok()?.map(watch::lost)))
+    }
+
+    pub(crate) fn compaction_room_bytes(&self, db: &DB) -> u64 {
+        self.room.lock().bytes(db, &self.path)
+    }
+
+    /// Lets compactions begin if the device has room for one beside a flush, and stops new ones otherwise.
+    fn allow_compactions(&self, db: &DB) {
+        let has_room = folder::free_bytes(&self.path) > self.compaction_room_bytes(db) + memtable_bytes(db);
+        let mut is_compacting = self.is_compacting.lock();
+        let option = [("disable_auto_compactions", if has_room { "false" } else { "true" })];
+        if has_room != *is_compacting && db.set_options(&option).is_ok() {
+            *is_compacting = has_room;
+        }
+    }
+}
+
+impl LogFile {
+    pub(crate) fn of(files: &Files) -> Result<LogFile> {
+        let newest = watch::newest_log(&files.path).and_then(Appended::open);
+        newest.map(LogFile).map_err(|failure| error::of(DiskAction::Open, failure))
+    }
+
+    /// Returns the loss of the newest file, if there is one. No write may run meanwhile.
+    pub(crate) fn find_loss(&mut self, files: &Files) -> Option<String> {
+        self.0.follow_log(&files.path).ok().flatten()
+    }
+}
+
+/// Returns the bytes of all memtables, which bound what their flushes write.
+pub(crate) fn memtable_bytes(db: &DB) -> u64 {
+    room::property(db, properties::CUR_SIZE_ALL_MEM_TABLES)
+}
+
+/// Fails if the files of a folder reach less far than the note beside it says.
+fn check_reach(path: &Path, Reach(reached): Reach, synced: &Path) -> Result<()> {
+    let noted = SyncedFile::read(synced).map_err(|failure| error::of(DiskAction::Open, failure))?;
+    if reached >= noted {
+        return Ok(());
+    }
+    let message = format!(
+        "{} holds {reached} writes, and {} counts {noted}: the folder, its file MANIFEST-* or a file *.log in it was deleted, \
+         cut or replaced by an older copy",
+        path.display(),
+        synced.display()
+    );
+    Err(error::corruption(DiskAction::Open, message))
+}
