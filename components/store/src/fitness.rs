@@ -22,6 +22,8 @@ pub enum Reason {
     LogStuck = 1 << 4,
     /// An operator has asked for it.
     Resigned = 1 << 5,
+    /// A read has met damaged data since the store was started.
+    Damaged = 1 << 6,
 }
 
 /// The reasons for which a store should lead nothing now. Without any, it is fit to lead.
@@ -30,13 +32,14 @@ pub struct Unfitness(u32);
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Reason; 6] = [
+    pub const ALL: [Reason; 7] = [
         Reason::Stopping,
         Reason::ClockOff,
         Reason::DiskFull,
         Reason::ApplyStuck,
         Reason::LogStuck,
         Reason::Resigned,
+        Reason::Damaged,
     ];
 
     /// Returns the label of its metric.
@@ -49,6 +52,7 @@ impl Reason {
             Reason::ApplyStuck => "apply_stuck",
             Reason::LogStuck => "log_stuck",
             Reason::Resigned => "resigned",
+            Reason::Damaged => "damaged",
         }
     }
 
@@ -65,6 +69,9 @@ impl Reason {
             }
             Reason::LogStuck => "its disk does not finish a write of the log: check the device",
             Reason::Resigned => "an operator has drained its leaders",
+            Reason::Damaged => {
+                "its data is damaged: check the device, and replace the store with `sheaf store drain`"
+            }
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::{
     ledger::Ledger,
     meta::Meta,
     ports::{PlacementClient, Transport},
+    read::Damage,
     router::Router,
     session::SessionLife,
     standing::Standing,
@@ -42,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) standing: Arc<Standing>,
     pub(crate) stages: Arc<Stages>,
     pub(crate) session_life: Arc<SessionLife>,
+    pub(crate) damage: Damage,
     pub(crate) fence: Arc<Fence>,
     pub(crate) version: Arc<ActiveVersion>,
     /// The sequence of the newest lifecycle record.

@@ -72,6 +72,7 @@ metrics! {
     READ_INDEX = "sheaf_read_index_total", Counter, [], "Reads answered after a majority confirmed the read index.";
     READ_APPLIED = "sheaf_read_applied_total", Counter, [], "Reads that a replica answered without its leader, because it had applied the state that the client named.";
 
+    KV_DAMAGED_READS = "sheaf_kv_damaged_reads_total", Counter, [], "Reads that have met damaged data on this store.";
     KV_FLUSHES = "sheaf_kv_flushes_total", Counter, [], "Flushes of the KV engine.";
     KV_FLUSH_SECONDS = "sheaf_kv_flush_seconds", Histogram, [], "Time of one flush of the KV engine.";
     KV_UNFLUSHED_BYTES = "sheaf_kv_unflushed_bytes", Gauge, [], "Applied bytes that are not flushed yet; a restart after a crash applies them again.";
@@ -92,7 +93,7 @@ metrics! {
     STORE_REGIONS = "sheaf_store_regions", Gauge, [], "Regions with a peer on this store.";
     STORE_LEADERS = "sheaf_store_leaders", Gauge, [], "Regions that this store leads.";
     STORE_SUSPECTED = "sheaf_store_suspected_stores", Gauge, [], "Stores that this store suspects to be down.";
-    STORE_UNFIT = "sheaf_store_unfit", Gauge, ["reason"], "Set to 1 while this store should lead no region, for this reason: stopping, clock_off, disk_full, apply_stuck, log_stuck, resigned.";
+    STORE_UNFIT = "sheaf_store_unfit", Gauge, ["reason"], "Set to 1 while this store should lead no region, for this reason: stopping, clock_off, disk_full, apply_stuck, log_stuck, damaged, resigned.";
     STORE_CLOCK_OFFSET_SECONDS = "sheaf_store_clock_offset_seconds", Gauge, [], "Seconds by which this store's wall clock is ahead of the clocks of a majority of stores; 0 if no majority disagrees with it.";
     STORE_BEATS_SENT = "sheaf_store_beats_sent_total", Counter, [], "Beats sent to other stores.";
     STORE_BEATS_RECEIVED = "sheaf_store_beats_received_total", Counter, [], "Beats received from other stores.";

@@ -287,6 +287,7 @@ impl Liveness {
         let unfitness = Unfitness::default()
             .and(Reason::Stopping, self.is_stopping)
             .and(Reason::Resigned, self.is_resigned)
+            .and(Reason::Damaged, self.shared.damage.is_found())
             .and(Reason::ClockOff, self.clock.is_off())
             .and(Reason::DiskFull, self.is_disk_full)
             .and(Reason::ApplyStuck, is_stuck(|actor| matches!(actor, WatchedActor::Apply(_))))

@@ -9,9 +9,9 @@ use engine::KvSnapshot;
 use kv::read::{Budget, ReadScope, Reading};
 use types::{Answer, Instant, Region, Token, WallTime};
 
+use super::Damage;
 use crate::{
     Error, Reservation, Responder, Result,
-    apply::from_kv,
     limits::{LONG_READS_MAX, READ_SLICE_BYTES},
     waiting::drop_request,
 };
@@ -58,7 +58,7 @@ impl LongReads {
     }
 
     /// Works for one slice.
-    pub(super) fn advance(&mut self, now: Instant) {
+    pub(super) fn advance(&mut self, now: Instant, damage: &Damage) {
         let mut budget = Budget::new(READ_SLICE_BYTES);
         while !budget.is_spent()
             && let Some(mut read) = self.reads.pop_front()
@@ -72,7 +72,7 @@ impl LongReads {
                 read.responder.reply(Err(error));
                 continue;
             }
-            match read.advance(&mut budget) {
+            match read.advance(&mut budget, damage) {
                 Ok(Some(answer)) => {
                     drop(read.room);
                     read.responder.reply_with(Ok(answer), read.token);
@@ -92,9 +92,9 @@ impl LongRead {
         self.room.grow(gathered_bytes.saturating_sub(reserved_bytes))
     }
 
-    fn advance(&mut self, budget: &mut Budget) -> Result<Option<Answer>> {
+    fn advance(&mut self, budget: &mut Budget, damage: &Damage) -> Result<Option<Answer>> {
         let region = &self.region;
         let scope = ReadScope { region_id: region.id, range: &region.range, wall: self.wall };
-        self.reading.advance(&scope, &*self.snapshot, budget).map_err(|error| from_kv(error, region))
+        self.reading.advance(&scope, &*self.snapshot, budget).map_err(|error| damage.answer(error, region))
     }
 }

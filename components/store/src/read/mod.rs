@@ -21,6 +21,7 @@
 //! leader writes, the region is divided, replaced or removed) changes neither the snapshot nor that moment. For the
 //! same reason the range of the region and the wall time by which values expire stay those of the first slice.
 
+mod damage;
 mod long;
 mod queue;
 mod replica;
@@ -34,6 +35,7 @@ use metrics::{Counter, counter};
 use telemetry::names;
 use types::{Index, Instant, Region, Term, Token};
 
+pub(crate) use self::damage::Damage;
 use self::{
     long::{LongRead, LongReads},
     queue::ReadQueue,
@@ -43,7 +45,6 @@ use self::{
 use crate::{
     Error, Result,
     apply::ApplyMail,
-    apply::from_kv,
     ledger::Account,
     limits::{
         LEASE_WALL_GAIN_MAX_MS, LONG_READ_TIME_MAX, READ_SLICE_BYTES, READS_PER_ROUND_MAX, SHORT_READ_BYTES,
@@ -138,7 +139,7 @@ impl Worker for ReadWorker {
         if !self.ready.is_empty() {
             self.answer_ready();
         }
-        self.long.advance(now.monotonic);
+        self.long.advance(now.monotonic, &self.shared.damage);
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -230,7 +231,7 @@ impl ReadWorker {
                 awaited_until: context.patience.map_or(Instant::MAX, |patience| arrived + patience),
                 ends_by: now.monotonic + LONG_READ_TIME_MAX,
             }),
-            Err(error) => responder.reply(Err(from_kv(error, &region))),
+            Err(error) => responder.reply(Err(self.shared.damage.answer(error, &region))),
         }
     }
 

@@ -188,21 +188,11 @@ impl Sizer {
 
     /// Ends a count that has found damaged data. A client that reads these keys gets an error as well.
     fn fail(&self, region_id: RegionId, purpose: Purpose, error: kv::Error) {
-        match error {
-            kv::Error::Engine(error) => {
-                (self.shared.fatal)(&format!("count region {region_id}: {error}"));
-            }
-            error @ (kv::Error::Corruption { .. }
-            | kv::Error::NotInRegion { .. }
-            | kv::Error::WrongGroup { .. }
-            | kv::Error::AnswerTooLarge { .. }
-            | kv::Error::TooManyAsked { .. }
-            | kv::Error::Session(_)) => {
-                tracing::warn!(region = region_id.0, %error, "cannot count the region: its data is damaged");
-                let error = Error::Refused(format!("region {region_id} cannot be read: {error}"));
-                self.end_without_result(region_id, purpose, error);
-            }
+        if !self.shared.damage.note(region_id, &error) {
+            tracing::warn!(region = region_id.0, %error, "cannot count the region");
         }
+        let error = Error::Refused(format!("region {region_id} cannot be read: {error}"));
+        self.end_without_result(region_id, purpose, error);
     }
 
     fn end_without_result(&self, region_id: RegionId, purpose: Purpose, error: Error) {

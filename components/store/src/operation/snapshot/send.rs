@@ -146,7 +146,8 @@ impl SnapshotWorker {
             }
             Ok(None) => self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed),
             Err(error) => {
-                (self.shared.fatal)(&format!("read region {} for a snapshot: {error}", wanted.region_id))
+                self.shared.damage.note(wanted.region_id, &error);
+                self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed);
             }
         }
     }
@@ -250,7 +251,8 @@ impl SnapshotWorker {
                 Some(chunk)
             }
             Err(error) => {
-                (self.shared.fatal)(&format!("read region {} for a snapshot: {error}", header.region.id));
+                self.shared.damage.note(header.region.id, &error);
+                self.fail(id, &error.to_string());
                 None
             }
         }
