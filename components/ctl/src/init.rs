@@ -57,15 +57,18 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
         let status = context.status().await?;
         let up = status.stores.iter().filter(|store| store.is_alive).count();
         Ok(if up >= wanted && has_copies(&status, up) {
-            Progress::Ended((up as u64, u64::from(copies_wanted(&status))))
+            Progress::Ended((up as u64, possible_copies(&status, up), copies_wanted(&status) as usize))
         } else {
             Progress::Running(format!("{up} of {wanted} stores are up"))
         })
     };
     match args.waiting.watch(look).await? {
-        Waited::Ended((up, copies), _) => {
-            let has =
-                if up < copies { format!("{up} of its {copies} copies") } else { "its copies".to_owned() };
+        Waited::Ended((up, copies, wanted), _) => {
+            let has = if copies < wanted {
+                format!("only {copies} of its {wanted} copies")
+            } else {
+                "its copies".to_owned()
+            };
             print_line(&format!(
                 "Every region has {has}, on {}. Next: sheaf status",
                 units::counted(up, "store")
@@ -84,13 +87,18 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
 
 /// Returns whether every region serves, with as many of its copies as `up` stores can hold.
 fn has_copies(status: &ClusterStatusResponse, up: usize) -> bool {
-    let copies = up.min(copies_wanted(status) as usize);
+    let copies = possible_copies(status, up);
     let are_there = match Judgement::of(status).verdict {
         Verdict::Healthy => true,
         Verdict::Degraded => status.copy_count_min as usize >= copies,
         Verdict::Unavailable => false,
     };
     are_there && stores_that_may_fail(status) >= copies.saturating_sub(1) / 2
+}
+
+/// Returns the number of copies that placement makes on `up` stores. It is odd.
+fn possible_copies(status: &ClusterStatusResponse, up: usize) -> usize {
+    up.min(copies_wanted(status) as usize).saturating_sub(1) | 1
 }
 
 /// Makes the stores a cluster. Returns its id, and true if it was one before.

@@ -11,6 +11,8 @@ use std::{
 use metrics::{counter, gauge};
 use telemetry::names;
 
+use crate::operator::refusals;
+
 /// The longest wait for the first bytes of a connection. Then it is closed.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -72,7 +74,7 @@ impl Connections {
 
     fn on_refused(&self) {
         counter!(names::SERVER_CONNECTIONS_REFUSED).increment(1);
-        crate::operator::overload::count_refusals(1);
+        refusals::count_overload(1);
         if !self.has_warned.swap(true, Ordering::AcqRel) {
             tracing::warn!(
                 connections_max = self.open_max,

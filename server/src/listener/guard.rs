@@ -179,6 +179,7 @@ where
             return std::future::ready(Ok(refusal)).boxed();
         }
         let Some(mut request) = self.count(request) else {
+            crate::operator::refusals::count_overload(1);
             let busy = Status::unavailable("the store is busy: too many calls wait for their messages");
             return std::future::ready(Ok(busy.into_http())).boxed();
         };

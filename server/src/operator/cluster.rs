@@ -71,7 +71,7 @@ pub(crate) async fn cluster_status(
 /// Returns the number of copies that a region should have. `--single` chooses one, until another store joins: after that, a
 /// store that is alone is what a disaster has left.
 pub(super) fn copies_wanted(state: &State, running: &Running, voter_count: u32) -> usize {
-    // The first store that joins gets a peer of the placement group, which changes its epoch for good.
+    // The book forgets lost stores, but their peers have changed the epoch of the placement group for good.
     let group = running.store.region(RegionId::PLACEMENT).and_then(|here| here.region);
     let has_been_alone =
         group.is_some_and(|group| group.epoch == Epoch::FIRST) && state.book.records().len() <= 1;

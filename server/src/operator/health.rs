@@ -120,12 +120,14 @@ impl Conditions {
         let commits = |leader| takes_writes(leader) && has_live_majority(region, |id| follows(route, id));
         let is_writable = has_live_majority(region, takes_writes) && leader.is_none_or(commits);
         let copy_count = live_copy_count(region, |id| self.counts(route, id));
+        // Each voter raises the majority, so a region with more of them than wanted needs those too.
+        let needed_count = self.copies_wanted.max(live_copy_count(region, |_| true));
         let problems = [
             (Problem::NoMajority, !has_majority),
             (Problem::NoWrites, has_majority && !is_writable),
             (Problem::NoLeader, leader.is_none()),
             (Problem::NoReads, leader.is_some_and(|id| self.faults(id).any(|fault| fault == Fault::Damaged))),
-            (Problem::FewCopies, copy_count < self.copies_wanted),
+            (Problem::FewCopies, copy_count < needed_count),
             (Problem::Behind, !route.pending_peers.is_empty()),
         ];
         let problems = problems.into_iter().filter_map(|(problem, is_there)| is_there.then_some(problem));
@@ -193,9 +195,11 @@ pub(super) mod tests {
     use super::{Problem::*, *};
     use crate::operator::route_of;
 
-    /// Returns the cells of the row of docs/health.md whose first cell has this word.
-    pub(in crate::operator) fn documented(word: &str) -> Vec<&'static str> {
-        let rows = include_str!("../../../docs/health.md").lines().filter_map(|line| line.strip_prefix("| "));
+    /// Returns the cells of the row in a section of docs/health.md whose first cell has this word.
+    pub(in crate::operator) fn documented(heading: &str, word: &str) -> Vec<&'static str> {
+        let mut sections = include_str!("../../../docs/health.md").split("\n## ");
+        let section = sections.find(|section| section.starts_with(heading)).expect("the heading is there");
+        let rows = section.lines().filter_map(|line| line.strip_prefix("| "));
         let mut rows = rows.map(|row| row.trim_end_matches(" |").split(" | ").collect::<Vec<_>>());
         rows.find(|cells| cells[0].contains(&format!("`{word}`")))
             .unwrap_or_else(|| panic!("docs/health.md has no row for {word}"))
@@ -226,7 +230,7 @@ pub(super) mod tests {
     #[test]
     fn every_reason_of_a_store_gives_regions_the_documented_problem() {
         for reason in Reason::ALL {
-            let row = documented(reason.name());
+            let row = documented("A store is unfit", reason.name());
             for (unfit, cell) in [(&[3][..], row[1]), (&[1, 2, 3], row[2])] {
                 let worst = match with(reason, unfit).judge(&route(2, &[1, 2, 3])).problems.first() {
                     None => "Healthy",
@@ -261,6 +265,12 @@ pub(super) mod tests {
         assert_eq!(problems(&[1, 2]), [FewCopies]);
         assert_eq!(problems(&[2, 3]), [NoLeader, FewCopies]);
         assert_eq!(problems(&[1]), [NoMajority, NoLeader, FewCopies], "a leader alone cannot commit");
+    }
+
+    #[test]
+    fn three_of_five_voters_are_too_few() {
+        let problems = with(Reason::Resigned, &[]).judge(&route(1, &[1, 2, 3, 4, 5])).problems;
+        assert_eq!(problems, [FewCopies], "no further store may fail");
     }
 
     #[test]

@@ -74,7 +74,11 @@ mod tests {
                 unfitness: Unfitness::from_bits(reason as u32),
                 ..StoreCondition::default()
             };
-            assert_eq!(answer(Phase::Serving, &condition), documented(reason.name())[4], "{reason:?}");
+            assert_eq!(
+                answer(Phase::Serving, &condition),
+                documented("A store is unfit", reason.name())[4],
+                "{reason:?}"
+            );
         }
         let doubted = StoreCondition { is_time_doubted: true, ..StoreCondition::default() };
         assert_eq!(answer(Phase::Serving, &doubted), "503: `clock-confirmed`");
@@ -93,7 +97,11 @@ mod tests {
                 Phase::Draining => ("draining", Some(Phase::Closing)),
                 Phase::Closing => ("closing", None),
             };
-            assert_eq!(answer(phase, &StoreCondition::default()), documented(name)[3], "{phase:?}");
+            assert_eq!(
+                answer(phase, &StoreCondition::default()),
+                documented("A store does not serve", name)[3],
+                "{phase:?}"
+            );
         }
     }
 }

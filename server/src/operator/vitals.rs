@@ -12,7 +12,7 @@ use store::{Reason, Stages};
 use telemetry::Samples;
 use types::{RegionId, RegionSize};
 
-use super::{metrics_text, overload, requests};
+use super::{metrics_text, refusals, requests};
 use crate::{
     clock::wall_now,
     machine,
@@ -66,7 +66,7 @@ pub(crate) fn sample(state: &State, running: &Running) {
             apply.samples(),
         ],
         thread_times: machine::thread_times(),
-        overload_refusal_count: overload::refusal_count(),
+        overload_refusal_count: refusals::overload_count(),
         loads: requests::take_loads(),
     };
     let space = state.settings.data_dir.as_deref().map(machine::disk_space).unwrap_or_default();

@@ -9,6 +9,8 @@ use store::Error;
 use telemetry::names;
 use types::{RegionId, SessionRefusal};
 
+use crate::operator::refusals;
+
 /// The reason why a request was refused, as its client gets it.
 #[derive(Debug)]
 pub(super) enum Refusal {
@@ -28,7 +30,7 @@ impl Refusal {
 
     /// Converts the error that `count` requests get.
     pub(super) fn of_many(error: Error, region_id: RegionId, count: u64) -> Refusal {
-        counter!(names::SERVER_REFUSED, "error" => label_of(&error)).increment(count);
+        refusals::count_error(&error, count);
         let message = error.to_string();
         if let Error::Invalid(text) = error {
             return Refusal::Text(text);
@@ -152,30 +154,6 @@ fn reason_of(refusal: SessionRefusal) -> Reason {
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-fn label_of(error: &Error) -> &'static str {
-    match error {
-        Error::StoreNotMatch { .. } => "store_not_match",
-        Error::RegionNotFound(_) => "region_not_found",
-        Error::PeerMismatch { .. } => "mismatch_peer_id",
-        Error::NotLeader { .. } => "not_leader",
-        Error::NotInitialized(_) => "region_not_initialized",
-        Error::StaleTerm => "stale_command",
-        Error::EpochNotMatch { .. } => "epoch_not_match",
-        Error::KeyNotInRegion { .. } => "key_not_in_region",
-        Error::Session(_) => "session",
-        Error::Invalid(_) => "invalid",
-        Error::EntryTooLarge { .. } => "raft_entry_too_large",
-        Error::Busy { .. } => "server_is_busy",
-        Error::DiskFull(_) => "disk_full",
-        Error::ReadIndexNotReady(_) => "read_index_not_ready",
-        Error::DataNotReady(_) => "data_is_not_ready",
-        Error::Refused(_) => "refused",
-        Error::Changing { .. } => "changing",
-        Error::Undetermined(_) => "undetermined_result",
-        Error::Stopping => "stopping",
-    }
 }
 
 #[cfg(test)]

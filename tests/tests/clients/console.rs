@@ -130,7 +130,8 @@ async fn the_console_shows_splits_moves_and_kills_also_without_a_majority() -> R
 
     (1..3).try_for_each(|at| cluster.kill(at))?;
     browser.shows("header.unavailable", "answers from memory").await?;
-    browser.shows("#map .unavailable", "").await?;
+    browser.shows("#map .unavailable .stopped", "no majority").await?;
+    browser.shows("#map:not(:has(.unavailable .leader, .unavailable .follower))", "").await?;
     browser.take_picture("console-unavailable.png").await?;
     cluster.kill(0)?;
     browser.shows(".stale", "does not answer").await

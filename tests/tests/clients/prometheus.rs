@@ -8,6 +8,8 @@ use tests::{Cluster, Options, Verb};
 
 use super::installed;
 
+const FIRING: &str = r#"count by (alertname) (ALERTS{alertstate="firing"})"#;
+
 /// Runs `promtool` in a directory with these files.
 fn promtool(arguments: &str, files: &[(&str, &str)]) -> Result<()> {
     let folder = tempfile::tempdir()?;
@@ -57,6 +59,37 @@ async fn every_alert_fires_when_it_should_and_every_query_is_valid() -> Result<(
             include_str!("../../../docs/metrics.md").contains(&format!("`{name}`")),
             "{name} is no metric"
         );
+    }
+    Ok(())
+}
+
+/// The server's tests ensure that this table has each reason for which a store is unfit.
+#[tokio::test]
+async fn every_reason_of_a_store_fires_the_documented_alert_and_no_other() -> Result<()> {
+    let (_, section) =
+        include_str!("../../../docs/health.md").split_once("## A store is unfit").context("a section")?;
+    let rows =
+        section.lines().take_while(|line| !line.starts_with("## ")).filter(|line| line.starts_with("| `"));
+    let case = |row: &str| {
+        let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
+        let fired = (cells[6] != "none")
+            .then(|| json!({ "labels": format!("{{alertname=\"{}\"}}", cells[6]), "value": 1 }));
+        json!({
+            "name": cells[1],
+            "interval": "1m",
+            "input_series": [{ "series": format!("sheaf_store_unfit{{reason=\"{}\"}}", cells[1]), "values": "1+0x30" }],
+            "promql_expr_test": [{ "expr": FIRING, "eval_time": "20m", "exp_samples": Vec::from_iter(fired) }],
+        })
+    };
+    let cases: Vec<_> = rows.map(case).collect();
+    assert!(cases.len() >= 7);
+    let alerts = Verb::run(&["generate", "alerts"]).await?.output;
+    let cases = json!({ "rule_files": ["alerts.yml"], "tests": cases }).to_string();
+    promtool("test rules cases.yml", &[("alerts.yml", &alerts), ("cases.yml", &cases)])?;
+
+    let page = include_str!("../../../docs/health.md");
+    for name in page.split('`').filter(|word| word.starts_with("Sheaf")) {
+        assert!(alerts.contains(&format!("- alert: {name}\n")), "{name} is no alert");
     }
     Ok(())
 }
