@@ -18,7 +18,7 @@ use tokio::{
     time::timeout,
 };
 use tonic::{Status, transport::Channel};
-use transport::{Credentials, HelloError};
+use transport::{Credentials, GrpcTransport, HelloError};
 use types::{ClusterId, ClusterVersion, Incarnation, KeyMode, StoreId, StoreRecord, WallTime};
 
 use crate::{
@@ -110,6 +110,7 @@ pub(crate) struct Running {
     pub(crate) ident: StoreIdent,
     pub(crate) store: Store,
     pub(crate) placement: placement::Client,
+    pub(crate) transport: GrpcTransport,
     pub(crate) key_mode: KeyMode,
 }
 

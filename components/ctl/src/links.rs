@@ -62,20 +62,12 @@ impl Context {
         {
             status = ClusterStatusResponse { vitals: status.vitals, ..better };
         }
-        for id in status.vitals.iter().map(|vitals| vitals.store_id) {
-            let views =
-                status.stores.iter_mut().filter(|view| view.store.as_ref().is_some_and(|row| row.id == id));
-            views.for_each(|view| view.is_alive = true);
-            let subject = format!("store {id} ");
-            status.warnings.retain(|text| !(text.starts_with(&subject) && text.ends_with("does not answer")));
-        }
+        correct_stores(&mut status);
         status.warnings.extend(broken.iter().map(BrokenLinks::to_string));
         if status.regions_without_leader_count > 0
             && let Ok(found) = self.regions_across_links(&status, KeyRange::ALL, None).await
         {
-            let count = |problem| found.iter().filter(|it| it.problems.contains(&problem)).count() as u64;
-            status.regions_without_majority_count = count(RegionProblem::NoMajority);
-            status.regions_without_leader_count = count(RegionProblem::NoLeader);
+            recount(&mut status, &found);
         }
         Ok(status)
     }
@@ -141,10 +133,8 @@ impl Context {
     /// within a second, so these regions serve.
     async fn leaders_on(&self, store_id: u64) -> Result<Vec<(u64, u64)>> {
         let own_leader = |view: &RegionView| {
-            let region = view.region.as_ref()?;
-            let is_own =
-                region.peers.iter().any(|it| it.id == view.leader_peer_id && it.store_id == store_id);
-            is_own.then_some((region.id, view.leader_peer_id))
+            let region = view.region.as_ref().filter(|_| leader_store(view) == Some(store_id))?;
+            Some((region.id, view.leader_peer_id))
         };
         let (mut leaders, mut next_key) = (Vec::new(), Some(KeyRange::ALL.start_key));
         while let Some(start_key) = next_key {
@@ -157,6 +147,37 @@ impl Context {
         }
         Ok(leaders)
     }
+}
+
+/// Takes back what a status says against the stores that have answered, and against a placement group that has.
+fn correct_stores(status: &mut ClusterStatusResponse) {
+    for id in status.vitals.iter().map(|vitals| vitals.store_id) {
+        let views =
+            status.stores.iter_mut().filter(|view| view.store.as_ref().is_some_and(|row| row.id == id));
+        views.for_each(|view| view.is_alive = true);
+        let subject = format!("store {id} ");
+        status.warnings.retain(|text| !(text.starts_with(&subject) && text.ends_with("does not answer")));
+    }
+    if !status.is_from_memory {
+        status.placement_group_problems.retain(|problem| *problem != i32::from(RegionProblem::NoMajority));
+    }
+}
+
+/// Counts the leaders of all regions, and the regions without one.
+fn recount(status: &mut ClusterStatusResponse, found: &[Found]) {
+    let count = |problem| found.iter().filter(|it| it.problems.contains(&problem)).count() as u64;
+    status.regions_without_majority_count = count(RegionProblem::NoMajority);
+    status.regions_without_leader_count = count(RegionProblem::NoLeader);
+    status.leader_counts.values_mut().for_each(|count| *count = 0);
+    let led = found.iter().filter(|it| !it.problems.contains(&RegionProblem::NoLeader));
+    for store_id in led.filter_map(|it| leader_store(&it.view)) {
+        *status.leader_counts.entry(store_id).or_default() += 1;
+    }
+}
+
+fn leader_store(view: &RegionView) -> Option<u64> {
+    let peers = &view.region.as_ref()?.peers;
+    peers.iter().find(|peer| peer.id == view.leader_peer_id).map(|peer| peer.store_id)
 }
 
 /// Takes back the problems that the stores themselves contradict. `leaders` has the peer ids by region.

@@ -45,6 +45,10 @@ pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 /// 200 ms.
 pub(crate) const RUN_SILENT_AFTER: Duration = Duration::from_secs(3);
 
+/// The time without a message after which operators are told that a store's messages do not arrive. It is several times the
+/// longest pause between two attempts.
+pub(crate) const UNHEARD_AFTER: Duration = Duration::from_secs(3);
+
 /// The time between two questions to placement about a store that sends frames and has no known address.
 pub(crate) const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -63,6 +63,11 @@ impl Runs {
         self.0.insert(from, (run, now));
         Ok(())
     }
+
+    /// Returns the time of the last accepted message of a store.
+    pub(crate) fn heard_at(&self, id: StoreId) -> Option<Instant> {
+        self.0.get(&id).map(|(_, heard_at)| *heard_at)
+    }
 }
 
 #[cfg(test)]

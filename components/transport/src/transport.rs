@@ -15,6 +15,7 @@ use types::{ClusterId, Incarnation, StoreId};
 use crate::{
     Membership,
     lane_metrics::{DropReason, LaneMetrics, place_of},
+    limits::UNHEARD_AFTER,
     link::Link,
     queue::LaneQueue,
     runs::{NotHeard, Run, Runs},
@@ -56,6 +57,7 @@ struct StoreLinks {
     /// Counts the signs that the store is alive. Each of them ends a pause between two attempts.
     signs: watch::Sender<u64>,
     queues: [Arc<LaneQueue>; Lane::ALL.len()],
+    known_since: Instant,
 }
 
 impl GrpcTransport {
@@ -111,6 +113,17 @@ impl GrpcTransport {
         }
     }
 
+    /// Returns the stores of which no message has arrived for seconds. They are down, or their link to this store is broken.
+    #[must_use]
+    pub fn unheard_stores(&self) -> Vec<StoreId> {
+        let known: Vec<_> =
+            self.shared.links.read().iter().map(|(id, links)| (*id, links.known_since)).collect();
+        let runs = self.shared.runs.lock();
+        let is_unheard =
+            |(id, since): &(StoreId, Instant)| runs.heard_at(*id).unwrap_or(*since).elapsed() > UNHEARD_AFTER;
+        known.into_iter().filter(is_unheard).map(|(id, _)| id).collect()
+    }
+
     fn start(&self, to: StoreId, address: String) -> StoreLinks {
         let (sender, receiver) = watch::channel(address);
         let signs = watch::Sender::new(0);
@@ -129,7 +142,7 @@ impl GrpcTransport {
             self.shared.runtime.spawn(link.run());
             queue
         });
-        StoreLinks { address: sender, signs, queues }
+        StoreLinks { address: sender, signs, queues, known_since: Instant::now() }
     }
 }
 

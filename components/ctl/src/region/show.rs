@@ -66,9 +66,9 @@ struct Copy {
 
 pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
     let range = args.range.range(args.key_format).map_err(|reason| Failure::new(Code::Usage, reason))?;
-    let status = context.status().await?;
+    let status = context.status_across_links(VitalsRequest::default()).await?;
     let mut regions =
-        lines(&context.known_regions(&status, range, args.store).await?, &status, args.key_format);
+        lines(&context.regions_across_links(&status, range, args.store).await?, &status, args.key_format);
     regions.retain(|line| {
         args.problem.is_empty() || args.problem.iter().any(|wanted| line.problems.contains(wanted))
     });
