@@ -1,5 +1,7 @@
 //! Conversions of the messages between stores. `proto` converts Raft messages; this module converts the others.
 
+#[cfg(test)]
+mod properties;
 mod sleep;
 
 use proto::{
@@ -20,7 +22,7 @@ const MESSAGE_OVERHEAD_BYTES: usize = 128;
 /// The bytes that an entry or a pair counts beside its payload.
 const ITEM_OVERHEAD_BYTES: usize = 24;
 
-/// Returns the approximate size of a message, in memory and in a frame. It is never less than the size in a frame.
+/// Returns the approximate size of a message, in memory and in a frame. A frame takes more only for huge ids and indexes.
 pub(crate) fn size_of(message: &StoreMessage) -> usize {
     let payload = match message {
         StoreMessage::Raft(envelope) => {
@@ -341,7 +343,7 @@ mod tests {
     use super::*;
     use crate::limits::FRAME_BYTES_MAX;
 
-    fn peer(id: u64) -> Peer {
+    pub(super) fn peer(id: u64) -> Peer {
         Peer { id: PeerId(id), store_id: StoreId(1000 + id), role: PeerRole::Voter }
     }
 
@@ -389,7 +391,7 @@ mod tests {
         }
     }
 
-    fn every_kind() -> Vec<StoreMessage> {
+    pub(super) fn every_kind() -> Vec<StoreMessage> {
         let pairs = vec![(Bytes::from_static(b"k"), Bytes::from_static(b"v"))];
         let checksum = SnapshotChunk::checksum_of(0, &pairs);
         let acks = [

@@ -226,4 +226,6 @@ fn unknown(message: &'static str, field: &'static str, number: i32) -> Error {
 }
 
 #[cfg(test)]
+mod properties;
+#[cfg(test)]
 mod tests;

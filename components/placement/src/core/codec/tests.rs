@@ -14,7 +14,7 @@ use crate::core::{
     rows::Row,
 };
 
-fn region(id: u64) -> Region {
+pub(super) fn region(id: u64) -> Region {
     let peer =
         |id: u64, store_id: u64, role: PeerRole| Peer { id: PeerId(id), store_id: StoreId(store_id), role };
     Region {
@@ -29,7 +29,7 @@ fn region(id: u64) -> Region {
     }
 }
 
-fn record(id: u64) -> StoreRecord {
+pub(super) fn record(id: u64) -> StoreRecord {
     StoreRecord {
         id: StoreId(id),
         address: "host:20160".to_owned(),
@@ -50,7 +50,7 @@ fn record(id: u64) -> StoreRecord {
     }
 }
 
-fn settings() -> ClusterSettings {
+pub(super) fn settings() -> ClusterSettings {
     ClusterSettings {
         leader_zones: vec!["a".to_owned()],
         grants: [(
@@ -73,7 +73,7 @@ fn settings() -> ClusterSettings {
     }
 }
 
-fn operation() -> Operation {
+pub(super) fn operation() -> Operation {
     Operation {
         author: "ada".to_owned(),
         id: 1_500,
@@ -85,11 +85,11 @@ fn operation() -> Operation {
     }
 }
 
-fn transfer() -> Operation {
+pub(super) fn transfer() -> Operation {
     Operation { goal: Goal::led_on(StoreId(1)), ..operation() }
 }
 
-fn scatter() -> Operation {
+pub(super) fn scatter() -> Operation {
     Operation {
         goal: Goal {
             absorbs: Some((RegionId(7), Epoch::FIRST)),
@@ -137,7 +137,7 @@ fn rows_come_back() {
     }
 }
 
-fn splits() -> Vec<Message> {
+pub(super) fn splits() -> Vec<Message> {
     let named = SplitRequest { change_id: 1_700, ..SplitRequest::new(RegionId(3), vec!["a".into()]) };
     let (epoch, first_leader) = (Some(Epoch { conf_version: 3, version: 4 }), Some(StoreId(5)));
     let full = SplitRequest { epoch, first_leader, ..named.clone() };
@@ -146,7 +146,7 @@ fn splits() -> Vec<Message> {
     [full, named].into_iter().chain(evenly).map(Message::Split).collect()
 }
 
-fn full_report() -> StoreReport {
+pub(super) fn full_report() -> StoreReport {
     let lead = LeaderReport {
         region: region(7),
         leader: region(7).peers[0],

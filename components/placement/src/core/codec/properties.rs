@@ -1,0 +1,94 @@
+//! Properties of placement's rows and messages.
+
+use bytes::Bytes;
+use proptest::{collection::vec, prelude::*, sample::select};
+use script::damaged;
+use types::{ClusterSettings, Epoch, KeyRange, Region, RegionId, StoreId, StoreRecord, WallTime};
+
+use super::{
+    Message, Request, decode_request, encode_request,
+    tests::{full_report, operation, record, region, scatter, settings, splits, transfer},
+};
+use crate::core::{
+    api::OperationPicture,
+    operation::{Operation, Seen},
+    rows::Row,
+};
+
+fn row() -> impl Strategy<Value = Row> {
+    let texts = (".{0,6}", vec((".{0,3}", ".{0,3}"), 0..3), vec(any::<u8>(), 0..4));
+    let operations = select(vec![operation(), transfer(), scatter()]);
+    (0..8, [1_u64.., 1_u64..], texts, operations).prop_map(
+        |(kind, [id, number], (text, labels, key), operation)| {
+            let epoch = Epoch { conf_version: id, version: number };
+            match kind {
+                0 => Row::Address(text, Some(StoreId(id))),
+                1 => Row::NextId(id),
+                2 => Row::Bound(number),
+                3 => Row::Learners(RegionId(id), vec![StoreId(number); 1 + key.len()]),
+                4 => Row::Region(
+                    RegionId(id),
+                    Some(Region { range: KeyRange::new(key, ""), epoch, ..region(id) }),
+                ),
+                5 => {
+                    Row::Store(StoreRecord { address: text, labels, started: WallTime(number), ..record(id) })
+                }
+                6 => Row::Settings(ClusterSettings {
+                    leader_zones: vec![text],
+                    revision: number,
+                    ..settings()
+                }),
+                _ => {
+                    let picture = operation.picture(WallTime(108), Some(&region(7)), Seen::default());
+                    let operation = Operation { id, author: text, epoch, ..operation };
+                    Row::Operation(id, Some(OperationPicture { operation, ..picture }))
+                }
+            }
+        },
+    )
+}
+
+fn encoded(row: &Row) -> (Bytes, Bytes) {
+    let (key, value) = row.encode();
+    (key, value.unwrap_or_default())
+}
+
+fn damaged_row() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
+    row().prop_flat_map(|row| {
+        let (key, value) = encoded(&row);
+        (
+            prop_oneof![4 => Just(key.to_vec()), 1 => damaged(Just(key.to_vec()))],
+            damaged(Just(value.to_vec())),
+        )
+    })
+}
+
+fn request() -> impl Strategy<Value = Vec<u8>> {
+    let messages = splits().into_iter().chain([Message::ToHost(Request::Report(Box::new(full_report())))]);
+    select(messages.map(|message| encode_request(message).to_vec()).collect::<Vec<_>>())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(2_000))]
+
+    #[test]
+    fn a_row_comes_back(row in row()) {
+        let (key, value) = encoded(&row);
+        prop_assert_eq!(Row::decode(&key, &value), Ok(row));
+    }
+
+    #[test]
+    fn any_bytes_are_refused_or_a_row((key, value) in damaged_row()) {
+        if let Ok(row) = Row::decode(&key.into(), &value.into()) {
+            let (key, value) = encoded(&row);
+            prop_assert_eq!(Row::decode(&key, &value), Ok(row));
+        }
+    }
+
+    #[test]
+    fn any_bytes_are_refused_or_a_request(bytes in damaged(request())) {
+        if let Ok(message) = decode_request(bytes.into()) {
+            prop_assert_eq!(decode_request(encode_request(message.clone())), Ok(message));
+        }
+    }
+}
