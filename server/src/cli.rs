@@ -2,7 +2,10 @@
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
-use clap::{Args, CommandFactory, Parser, Subcommand};
+use clap::{
+    Args, CommandFactory, Parser, Subcommand,
+    error::{ContextKind, ContextValue},
+};
 pub(crate) use ctl::{print_error, print_line};
 use serde_json::json;
 use types::ClusterVersion;
@@ -117,10 +120,7 @@ struct DemoArgs {
 /// Runs what the command line says. `commit` is the one from which the program was built.
 #[must_use]
 pub fn run(commit: Option<&'static str>) -> ExitCode {
-    let verb = match parse() {
-        Ok(cli) => cli.verb,
-        Err(code) => return ExitCode::from(code.number()),
-    };
+    let verb = Cli::try_parse().unwrap_or_else(|error| escaped(error).exit()).verb;
     let result = match verb {
         Verb::Start(args) => match run_start(*args, commit.unwrap_or_default()) {
             Ok(()) => exit::at_once(Code::Done.number()),
@@ -142,17 +142,18 @@ pub fn run(commit: Option<&'static str>) -> ExitCode {
     ExitCode::from(exit_code(result))
 }
 
-/// Reads the command line. The error is the exit code, after the help or the cause was printed.
-fn parse() -> std::result::Result<Cli, Code> {
-    Cli::try_parse().map_err(|error| {
-        // The error quotes the argument, and clap would send it to a terminal as it is.
-        let has_control = std::env::args_os().any(|it| it.to_string_lossy().contains(input::is_control));
-        if !has_control || !error.use_stderr() {
-            error.exit();
-        }
-        print_error(error.to_string().trim_end());
-        Code::Usage
-    })
+/// Escapes the arguments that an error quotes: clap would send them to a terminal as they are.
+fn escaped(mut error: clap::Error) -> clap::Error {
+    let quoted = error.context().filter_map(|(kind, value)| {
+        let ContextValue::String(text) = value else { return None };
+        text.contains(input::is_control).then(|| (kind, input::escaped(text)))
+    });
+    for (kind, text) in quoted.collect::<Vec<_>>() {
+        error.insert(kind, ContextValue::String(text));
+        // A tip may quote the argument again.
+        error.remove(ContextKind::Suggested);
+    }
+    error
 }
 
 fn print_version(output: &ctl::Output, commit: Option<&str>) -> Result<Code> {

@@ -187,7 +187,7 @@ pub fn delete_prefix(changing: &Changing, prefix: &str) -> Result<Code> {
         let (client, range) =
             (changing.endpoints.context()?.client().await?, KeyRange::with_prefix(prefix.as_bytes()));
         let sum = client.checksum(range.clone()).await.map_err(|error| failure("count the keys", &error))?;
-        let keys = format!("{} below \"{prefix}\"", units::counted(sum.total_pairs, "key"));
+        let keys = format!("{} below \"{}\"", units::counted(sum.total_pairs, "key"), input::escaped(prefix));
         if changing.is_agreed(&format!("This deletes {keys} ({})", units::size(sum.total_bytes)))? {
             client.delete_range(range).await.map_err(|error| failure("delete the keys", &error))?;
             print_line(&format!(

@@ -108,6 +108,7 @@ async fn grant(changing: &Changing, name: &str, rights: Rights) -> Result<Code> 
     if let Some(warning) = unknown_name_warning(&context, &name).await {
         print_error(&warning);
     }
+    let name = input::escaped(&name);
     if changing.is_agreed(&format!(
         "the role of {name} becomes {role}. Its connections with another role are closed"
     ))? {

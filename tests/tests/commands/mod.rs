@@ -6,6 +6,7 @@ mod documents;
 mod dry_runs;
 mod examples;
 mod help;
+mod input;
 mod minority;
 mod operations;
 mod outputs;

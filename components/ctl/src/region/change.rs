@@ -50,7 +50,7 @@ pub(super) async fn split(args: &Split) -> Result<Code> {
     let place = match (args.parts, args.at.as_slice()) {
         (Some(parts), _) => format!("into {parts} parts of about equal size"),
         (None, []) => "at the middle of its bytes".to_owned(),
-        (None, keys) => format!("at \"{}\"", keys.join("\", \"")),
+        (None, keys) => format!("at \"{}\"", input::escaped(&keys.join("\", \""))),
     };
     if !changing.is_agreed(&format!("{} is split {place}", described(&view)))? {
         return Ok(Code::Done);
