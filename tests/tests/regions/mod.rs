@@ -4,6 +4,7 @@ mod addresses;
 mod blow;
 mod faults;
 mod late_disks;
+mod links;
 mod merges;
 mod moves;
 mod recovery;
