@@ -8,6 +8,7 @@
 
 mod access;
 mod bad_input;
+mod blocked_log;
 mod clients;
 mod commands;
 mod demo;
