@@ -65,14 +65,20 @@ fn log_command() -> impl Strategy<Value = LogCommand> {
     );
     let request =
         (option::weighted(0.9, stamp), command()).prop_map(|(session, command)| Request { session, command });
-    (ClusterVersion::FIRST.0..=ClusterVersion::LATEST.0, number(), number(), vec(request, 0..8)).prop_map(
-        |(version, wall, horizon, requests)| LogCommand {
+    (
+        ClusterVersion::FIRST.0..=ClusterVersion::LATEST.0,
+        number(),
+        number(),
+        option::of((number(), number())),
+        vec(request, 0..8),
+    )
+        .prop_map(|(version, wall, horizon, forgotten_reset, requests)| LogCommand {
             version: ClusterVersion(version),
             wall: WallTime(wall),
             session_horizon: WallTime(horizon),
+            forgotten_reset,
             requests,
-        },
-    )
+        })
 }
 
 fn region_command() -> impl Strategy<Value = RegionCommand> {

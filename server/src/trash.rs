@@ -77,10 +77,11 @@ fn read_page(snapshot: &dyn KvSnapshot, start_key: &[u8], now: WallTime) -> anyh
 fn live_pair(key: &[u8], stored: &[u8], now: WallTime) -> anyhow::Result<Option<Pair>> {
     let (key, stored) =
         (keys::parse_user(key).context("a row has no key of a client")?, value::decode(stored)?);
-    if value::is_expired(stored.expiry, now) {
+    let time = kv::RegionTime::new(now, now);
+    if !time.is_live(&stored) {
         return Ok(None);
     }
-    let ttl_seconds = stored.expiry.map_or(0, |expiry| (expiry.0 - now.0).div_ceil(1_000));
+    let ttl_seconds = stored.expiry.map_or(0, |expiry| time.seconds_until(expiry));
     Ok(Some(Pair {
         key: Bytes::copy_from_slice(key),
         value: Bytes::copy_from_slice(stored.user_value),

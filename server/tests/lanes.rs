@@ -35,6 +35,8 @@ impl PlacementClient for Inbox {
 
     fn split_wanted(&self, _: OversizedRegion) {}
 
+    fn ask_timestamp(&self, _: store::Responder<u64>) {}
+
     fn receive(&self, from: StoreId, message: PlacementMessage) {
         self.0.lock().push((from, message.id));
     }

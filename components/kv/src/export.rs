@@ -5,10 +5,10 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use engine::{KvSnapshot, Visit};
-use types::{KeyRange, RegionId, WallTime};
+use types::{KeyRange, RegionId};
 
 use crate::{
-    Error, Result,
+    Error, RegionTime, Result,
     keys::{self, EngineRange},
     value,
 };
@@ -19,9 +19,8 @@ pub struct Extent<'a> {
     pub region_id: RegionId,
     /// The keys of the region. For the placement group it is ignored, and every row is visited.
     pub range: &'a KeyRange,
-    /// The region clock at the snapshot's index. Pairs that have expired by then are left out, because some peers may
-    /// already have dropped them.
-    pub clock: WallTime,
+    /// Pairs that have expired by this time are left out.
+    pub time: RegionTime,
 }
 
 /// Consecutive pairs of a region, as engine keys and engine values.
@@ -113,7 +112,7 @@ fn is_live(extent: &Extent<'_>, key: &[u8], bytes: &[u8]) -> Result<bool> {
     };
     let stored =
         value::decode(bytes).map_err(|malformed| Error::corruption(extent.region_id, user_key, malformed))?;
-    Ok(!value::is_expired(stored.expiry, extent.clock))
+    Ok(extent.time.is_live(&stored))
 }
 
 #[cfg(test)]
@@ -121,11 +120,16 @@ mod tests {
     use std::sync::Arc;
 
     use engine::KvEngine;
+    use types::WallTime;
 
     use super::*;
     use crate::testing::{engine_with, put};
 
     type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
+
+    fn at(millis: u64) -> RegionTime {
+        RegionTime::new(WallTime(millis), WallTime(millis))
+    }
 
     fn engine() -> Arc<dyn KvEngine> {
         engine_with([
@@ -144,7 +148,7 @@ mod tests {
     /// Returns all visited pairs if the visitor stops after every `count` pairs.
     fn visited(region_id: RegionId, range: &KeyRange, clock: u64, count: usize) -> Pairs {
         let snapshot = engine().snapshot();
-        let extent = Extent { region_id, range, clock: WallTime(clock) };
+        let extent = Extent { region_id, range, time: at(clock) };
         let mut pairs = Pairs::new();
         let mut resume_key = None;
         loop {
@@ -187,7 +191,7 @@ mod tests {
         let range =
             |start: &[u8], end: &[u8]| EngineRange { start_key: start.to_vec(), end_key: end.to_vec() };
         let ranges = [range(b"s1", b"s2"), range(b"t", b"t"), range(b"ub", b"ud")];
-        let extent = Extent { region_id: RegionId(2), range: &KeyRange::ALL, clock: WallTime(10) };
+        let extent = Extent { region_id: RegionId(2), range: &KeyRange::ALL, time: at(10) };
         let snapshot = engine().snapshot();
         let (mut visited, mut resume_key) = (Vec::new(), None);
         loop {
@@ -209,7 +213,7 @@ mod tests {
     fn a_damaged_value_is_reported() {
         let engine = engine();
         put(engine.as_ref(), b"ub", b"");
-        let extent = Extent { region_id: RegionId(2), range: &KeyRange::ALL, clock: WallTime(0) };
+        let extent = Extent { region_id: RegionId(2), range: &KeyRange::ALL, time: at(0) };
         let snapshot = engine.snapshot();
         let error =
             visit(&extent, None, snapshot.as_ref(), &mut |_, _| ControlFlow::Continue(())).unwrap_err();

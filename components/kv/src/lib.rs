@@ -23,6 +23,7 @@ pub mod limits;
 pub mod read;
 mod round;
 pub mod session;
+mod time;
 pub mod value;
 
 #[cfg(test)]
@@ -33,3 +34,4 @@ mod tests;
 pub use command::Invalid;
 pub use error::{Error, Result};
 pub use round::Round;
+pub use time::RegionTime;

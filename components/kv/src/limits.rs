@@ -39,8 +39,12 @@ pub const ANSWER_KEPT_BYTES_MAX: usize = 1 << 10;
 /// begin one every minute, for ten minutes. Beyond it the region forgets the oldest ones early.
 pub const SESSIONS_MAX: usize = 65_536;
 
-/// The time in milliseconds by which the client id of a session may be ahead of the region clock: a year. Placement's
-/// timestamps may run ahead, if its clock was wrong once. Higher ids were made up, and their sessions would never end.
+/// The time in milliseconds by which a region clock may be ahead of a request and still count as the present. Two stores
+/// that may lead differ by a second at most, and a change of the leader must not bring back a value that has expired.
+pub const CLOCK_SKEW_MAX_MS: u64 = 2_000;
+
+/// The time in milliseconds by which the client id of a session may be ahead of the region clock in an entry of version 1:
+/// a year. Its leader may not have checked the id.
 pub const SESSION_AHEAD_MAX_MS: u64 = 365 * 86_400_000;
 
 /// Parts of one divided write that one region takes. Only merges bring a second one; the bound keeps their row small.

@@ -2,7 +2,7 @@
 //!
 //! | bytes | what |
 //! | --- | --- |
-//! | flags:1 | bit 0: an expiry follows; the other bits are zero, and a reader refuses them |
+//! | flags:1 | bit 0: an expiry follows; bit 1, only with bit 0: it goes by the present time; the other bits are zero, and a reader refuses them |
 //! | expiry:8 | only with bit 0: milliseconds since 1970 UTC, big-endian; from this moment on the value does not exist |
 //! | the rest | the client's value |
 
@@ -10,7 +10,18 @@ use types::WallTime;
 
 /// The flag of a value with an expiry.
 const FLAG_EXPIRY: u8 = 1;
+/// The flags of a value whose expiry goes by the present time.
+const FLAGS_PRESENT_TIME: u8 = FLAG_EXPIRY | 2;
 const EXPIRY_LEN: usize = 8;
+
+/// The moment from which on a value does not exist, with the time of [`crate::RegionTime`] that decides about it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// Of an entry of version 1. Such a value must never come back, for a snapshot may have left it out.
+    ByRegionClock(WallTime),
+    /// The value comes back if it has only expired by a wrong time, so every peer keeps it.
+    ByPresentTime(WallTime),
+}
 
 /// The bytes before a client's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,8 +33,8 @@ pub struct Header {
 /// A parsed value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stored<'a> {
-    /// The time from which on the value does not exist, or `None` if it never expires.
-    pub expiry: Option<WallTime>,
+    /// `None` if the value never expires.
+    pub expiry: Option<Expiry>,
     pub user_value: &'a [u8],
 }
 
@@ -37,11 +48,15 @@ pub struct Malformed {
 /// Returns the bytes to write before a client's value: `batch.put(&user_key(key), &[header(expiry).as_slice(),
 /// value])`.
 #[must_use]
-pub fn header(expiry: Option<WallTime>) -> Header {
+pub fn header(expiry: Option<Expiry>) -> Header {
     let mut bytes = [0; 1 + EXPIRY_LEN];
     if let Some(expiry) = expiry {
-        bytes[0] = FLAG_EXPIRY;
-        bytes[1..].copy_from_slice(&expiry.0.to_be_bytes());
+        let (flags, end) = match expiry {
+            Expiry::ByRegionClock(end) => (FLAG_EXPIRY, end),
+            Expiry::ByPresentTime(end) => (FLAGS_PRESENT_TIME, end),
+        };
+        bytes[0] = flags;
+        bytes[1..].copy_from_slice(&end.0.to_be_bytes());
     }
     Header { bytes, has_expiry: expiry.is_some() }
 }
@@ -49,28 +64,15 @@ pub fn header(expiry: Option<WallTime>) -> Header {
 /// Parses a stored value.
 pub fn decode(bytes: &[u8]) -> Result<Stored<'_>, Malformed> {
     let (flags, rest) = bytes.split_first().ok_or(Malformed { reason: "no flags byte" })?;
-    match *flags {
-        0 => Ok(Stored { expiry: None, user_value: rest }),
-        FLAG_EXPIRY => {
-            let (expiry, user_value) =
-                rest.split_first_chunk::<EXPIRY_LEN>().ok_or(Malformed { reason: "expiry cut short" })?;
-            Ok(Stored { expiry: Some(WallTime(u64::from_be_bytes(*expiry))), user_value })
-        }
-        _ => Err(Malformed { reason: "unknown flags" }),
-    }
-}
-
-/// Returns whether a value with this expiry no longer exists at `clock`.
-#[must_use]
-pub fn is_expired(expiry: Option<WallTime>, clock: WallTime) -> bool {
-    expiry.is_some_and(|expiry| expiry <= clock)
-}
-
-/// Returns the expiry of a value that gets `ttl_seconds` at `clock`, or `None` if that is zero. A sum beyond the
-/// largest time becomes the largest time.
-#[must_use]
-pub fn expiry_after(clock: WallTime, ttl_seconds: u64) -> Option<WallTime> {
-    (ttl_seconds != 0).then(|| WallTime(clock.0.saturating_add(ttl_seconds.saturating_mul(1_000))))
+    let kind = match *flags {
+        0 => return Ok(Stored { expiry: None, user_value: rest }),
+        FLAG_EXPIRY => Expiry::ByRegionClock,
+        FLAGS_PRESENT_TIME => Expiry::ByPresentTime,
+        _ => return Err(Malformed { reason: "unknown flags" }),
+    };
+    let (end, user_value) =
+        rest.split_first_chunk::<EXPIRY_LEN>().ok_or(Malformed { reason: "expiry cut short" })?;
+    Ok(Stored { expiry: Some(kind(WallTime(u64::from_be_bytes(*end)))), user_value })
 }
 
 impl Header {
@@ -84,22 +86,31 @@ impl Header {
 mod tests {
     use super::*;
 
-    fn encoded(expiry: Option<u64>, user_value: &[u8]) -> Vec<u8> {
-        [header(expiry.map(WallTime)).as_slice(), user_value].concat()
+    fn encoded(expiry: Option<Expiry>, user_value: &[u8]) -> Vec<u8> {
+        [header(expiry).as_slice(), user_value].concat()
     }
 
     #[test]
     fn the_format_does_not_change() {
         assert_eq!(encoded(None, b"v"), b"\0v");
-        assert_eq!(encoded(Some(0x0102), b"v"), b"\x01\0\0\0\0\0\0\x01\x02v");
+        assert_eq!(
+            encoded(Some(Expiry::ByRegionClock(WallTime(0x0102))), b"v"),
+            b"\x01\0\0\0\0\0\0\x01\x02v"
+        );
+        assert_eq!(
+            encoded(Some(Expiry::ByPresentTime(WallTime(0x0102))), b"v"),
+            b"\x03\0\0\0\0\0\0\x01\x02v"
+        );
     }
 
     #[test]
     fn what_is_encoded_is_decoded() {
-        for expiry in [None, Some(0), Some(1), Some(u64::MAX)] {
+        let ends = [0, 1, u64::MAX].map(WallTime).into_iter();
+        let expiries = ends.flat_map(|end| [Expiry::ByRegionClock(end), Expiry::ByPresentTime(end)]);
+        for expiry in expiries.map(Some).chain([None]) {
             for user_value in [&b""[..], b"v", b"\x01\x02\x03\x04\x05\x06\x07\x08\x09"] {
                 let bytes = encoded(expiry, user_value);
-                assert_eq!(decode(&bytes), Ok(Stored { expiry: expiry.map(WallTime), user_value }));
+                assert_eq!(decode(&bytes), Ok(Stored { expiry, user_value }));
             }
         }
     }
@@ -108,19 +119,8 @@ mod tests {
     fn damage_is_noticed() {
         assert_eq!(decode(b""), Err(Malformed { reason: "no flags byte" }));
         assert_eq!(decode(b"\x01\0\0\0\0\0\0\0"), Err(Malformed { reason: "expiry cut short" }));
-        for flags in 2..=u8::MAX {
+        for flags in [2].into_iter().chain(4..=u8::MAX) {
             assert_eq!(decode(&[flags; 12]), Err(Malformed { reason: "unknown flags" }));
         }
-    }
-
-    #[test]
-    fn a_value_ends_at_its_expiry() {
-        let expiry = expiry_after(WallTime(500), 2);
-        assert_eq!(expiry, Some(WallTime(2_500)));
-        assert!(!is_expired(expiry, WallTime(2_499)));
-        assert!(is_expired(expiry, WallTime(2_500)));
-        assert!(!is_expired(None, WallTime(u64::MAX)));
-        assert_eq!(expiry_after(WallTime(500), 0), None);
-        assert_eq!(expiry_after(WallTime(500), u64::MAX), Some(WallTime(u64::MAX)));
     }
 }

@@ -67,8 +67,11 @@ proptest! {
     }
 
     #[test]
-    fn a_value_comes_back(expiry in any::<Option<u64>>(), user_value in bytes()) {
-        let expiry = expiry.map(WallTime);
+    fn a_value_comes_back(expiry in any::<Option<(u64, bool)>>(), user_value in bytes()) {
+        let expiry = expiry.map(|(end, is_present)| match is_present {
+            true => value::Expiry::ByPresentTime(WallTime(end)),
+            false => value::Expiry::ByRegionClock(WallTime(end)),
+        });
         let bytes = [value::header(expiry).as_slice(), &user_value].concat();
         prop_assert_eq!(value::decode(&bytes), Ok(value::Stored { expiry, user_value: &user_value }));
     }

@@ -18,13 +18,13 @@ use types::{
 use crate::{
     core::{
         agent::{Agent, Effect, FoundKeys, LocalRegion, Locals},
-        api::{Error, Responder, SplitRequest},
-        ask::{Answer, Ask, Call, RelayedChange},
+        api::{Error, Responder, SplitRequest, Timestamp},
+        ask::{AllocateTimestamps, Answer, Ask, Call, HostAnswer, HostCall, RelayedChange},
         bootstrap::Identity,
         codec,
         host::Host,
         limits::REGION_BYTES,
-        protocol::{Caller, Message, OrphanPeer, RegionGoal, Response},
+        protocol::{Caller, Message, OrphanPeer, RegionGoal, Request, Response},
     },
     host::HostMail,
 };
@@ -178,6 +178,11 @@ impl PlacementWorker {
 
     fn on_request(&mut self, now: Now, caller: Caller, message: Message) {
         match message {
+            Message::ToHost(Request::Call(HostCall::AllocateTimestamps(_)))
+                if let Err(error) = self.store.check_time_for_timestamps() =>
+            {
+                self.respond(now, caller, Response::Failed(Error::Busy { reason: error.to_string() }));
+            }
             Message::ToHost(request) => self.host.on_request(now, caller, request),
             Message::Split(request) => self.agent.on_split_request(now, caller, request),
         }
@@ -245,6 +250,9 @@ impl PlacementWorker {
 
     /// Sends a response, or hands it to the agent on this store.
     pub(crate) fn respond(&mut self, now: Now, caller: Caller, response: Response) {
+        if let Response::Answer(HostAnswer::AllocateTimestamps(timestamp)) = &response {
+            self.store.note_timestamp(timestamp.version());
+        }
         let Caller { store_id, request_id } = caller;
         if store_id == self.record.id {
             self.is_unsettled = true;
@@ -295,6 +303,8 @@ impl Worker for PlacementWorker {
     type Mail = PlacementMail;
 
     fn round(&mut self, now: Now, mail: &mut Vec<PlacementMail>) {
+        // One wrong wall clock must not move timestamps or deadlines.
+        let now = Now { wall: self.store.time(now.monotonic), ..now };
         // 1. Take the store's suspicions, and the mail.
         let suspected = self.store.condition().suspected;
         self.host.on_suspected(now, &suspected);
@@ -360,6 +370,14 @@ impl PlacementClient for Client {
 
     fn split_wanted(&self, region: OversizedRegion) {
         self.mailbox.send(PlacementMail::SplitWanted(region));
+    }
+
+    fn ask_timestamp(&self, responder: store::Responder<u64>) {
+        let answer = move |result: Result<Timestamp, Error>| {
+            let refused = |error: Error| store::Error::Refused(error.to_string());
+            responder.reply(result.map(|timestamp| timestamp.version()).map_err(refused));
+        };
+        self.ask(AllocateTimestamps { count: 1 }, Responder::new(answer));
     }
 
     fn receive(&self, from: StoreId, message: PlacementMessage) {

@@ -25,6 +25,7 @@
 mod admin;
 mod apply;
 pub mod bootstrap;
+mod client_ids;
 mod codec;
 mod config;
 mod error;
@@ -55,7 +56,7 @@ mod size;
 mod sleep;
 mod stages;
 mod standing;
-
+mod time;
 mod upkeep;
 pub mod version;
 mod view;
@@ -81,4 +82,5 @@ pub use request::{Proposal, ReadRequest, RequestContext, Responder};
 pub use shared::Fatal;
 pub use stages::Stages;
 pub use standing::StoreCondition;
+pub use time::ClockLeads;
 pub use view::RegionPicture;

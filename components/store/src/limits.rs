@@ -89,6 +89,17 @@ pub(crate) const CLOCK_START_OFFSET_MAX_MS: u64 = BEAT_LATE_MAX_MS.unsigned_abs(
 /// set a clock wrong and right again, and a store may be alone.
 pub(crate) const CLOCK_SETTLE: Duration = Duration::from_secs(10);
 
+/// The most by which a client id may be ahead of the store's time without a question to placement. Timestamps begin 3 s
+/// ahead when placement's leader changes. The time has passed such an id long before its session expires.
+pub(crate) const CLIENT_ID_AHEAD_MAX_MS: u64 = 5_000;
+
+/// The most writes of one raft worker that wait for the next question about their client ids: four full sessions.
+pub(crate) const ID_CHECK_WRITES_MAX: usize = 4_096;
+
+/// The least lead of a region clock, a timestamp or a client id that operators are told of. Smaller ones pass in
+/// seconds, and right clocks cause them too.
+pub(crate) const CLOCK_LEAD_REPORTED_MIN_MS: u64 = 10_000;
+
 /// The fastest beat of the last one or two windows of this length shows another store's clock. A window has several
 /// beats, and one of them was not delayed.
 pub(crate) const WALL_LEAD_WINDOW: Duration = Duration::from_secs(2);

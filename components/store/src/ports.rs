@@ -2,7 +2,7 @@
 
 use types::{StoreId, Term};
 
-use crate::{LeadChanges, OversizedRegion, PlacementMessage, StoreMessage};
+use crate::{LeadChanges, OversizedRegion, PlacementMessage, Responder, StoreMessage};
 
 /// The stream that a message takes. One lane never waits for another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,6 +39,9 @@ pub trait PlacementClient: Send + Sync {
 
     /// Takes a region that should be split. The store repeats the call after a while if the region is not split.
     fn split_wanted(&self, region: OversizedRegion);
+
+    /// Asks for a new timestamp of the cluster. The responder gets it as a client id, or an error within seconds.
+    fn ask_timestamp(&self, responder: Responder<u64>);
 
     /// Takes a message of placement's protocol from another store.
     fn receive(&self, from: StoreId, message: PlacementMessage);

@@ -14,6 +14,7 @@ use crate::{
     Error, LeaderPreference,
     admin::Compaction,
     apply::AppliedNotice,
+    client_ids::IdCheck,
     codec::ApplyState,
     fitness::{Reason, Unfitness},
     limits::{DRAIN_INTERVAL, HAND_OVER_INTERVAL, LOG_STORE_BYTES_MAX, TERM_WARNING_INTERVAL},
@@ -35,6 +36,8 @@ use crate::{
 pub(crate) enum RaftMail {
     /// Writes of clients, for any of the worker's regions.
     Propose(Vec<Admitted>),
+    /// The answer of placement for the writes whose client ids are checked.
+    Timestamp(Option<u64>),
     /// Messages from other stores, for any of the worker's regions.
     Messages(Vec<RaftEnvelope>),
     /// Log batches are durable: the newest Ready of each region in them.
@@ -91,6 +94,7 @@ pub(crate) struct RaftWorker {
     wall_leads: VecDeque<(Instant, i64)>,
     /// The store's time at the beginning of the round.
     time: StoreTime,
+    pub(crate) id_check: IdCheck,
     pub(crate) sleepers: Sleepers,
     space: Space,
     /// The reasons for which this store should lead nothing now.
@@ -160,6 +164,7 @@ impl RaftWorker {
             touched: Vec::new(),
             out: RoundOutput::default(),
             wall_leads: VecDeque::new(),
+            id_check: IdCheck::default(),
             sleepers: Sleepers::default(),
             space: Space::Ample,
             unfitness: Unfitness::default(),
@@ -182,6 +187,7 @@ impl RaftWorker {
             RaftMail::Propose(admitted) => {
                 admitted.into_iter().for_each(|admitted| self.on_proposal(admitted));
             }
+            RaftMail::Timestamp(timestamp) => self.on_timestamp(timestamp),
             RaftMail::Messages(envelopes) => {
                 metrics::counter!(names::RAFT_MESSAGES_RECEIVED).increment(envelopes.len() as u64);
                 envelopes.into_iter().for_each(|envelope| self.on_message(now.monotonic, envelope));
@@ -217,7 +223,7 @@ impl RaftWorker {
         }
     }
 
-    fn on_proposal(&mut self, admitted: Admitted) {
+    pub(crate) fn on_proposal(&mut self, admitted: Admitted) {
         let Admitted { proposal, arrived, size_bytes, reservation } = admitted;
         let region_id = proposal.context.region_id;
         let Some(peer) = self.peers.get_mut(&region_id) else {
@@ -235,7 +241,10 @@ impl RaftWorker {
         {
             return proposal.responder.reply(Err(Error::DiskFull(full)));
         }
-        peer.enqueue(Admitted { proposal, arrived, size_bytes, reservation });
+        let admitted = Admitted { proposal, arrived, size_bytes, reservation };
+        if let Some(admitted) = self.id_check.pass(admitted, peer, self.time.wall, self.at, &self.shared) {
+            peer.enqueue(admitted);
+        }
         peer.touch(&mut self.touched);
     }
 

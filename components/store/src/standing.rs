@@ -9,13 +9,15 @@ use types::{Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
 use crate::{Error, Result, Unfitness};
 
-/// The standing of a store. Its liveness worker changes all but the findings of the raft workers.
+/// The standing of a store. Its liveness worker changes all but the timestamp and the findings of the raft workers.
 #[derive(Debug)]
 pub(crate) struct Standing {
     /// The lead of wall time over the monotonic clock, in milliseconds.
     wall_lead_ms: AtomicI64,
     /// True until other stores have checked the time with which this one has started.
     is_time_doubted: AtomicBool,
+    /// The newest timestamp of placement that the store has seen, as a client id.
+    newest_timestamp: AtomicU64,
     /// A lease is trusted if the messages that won it were made at this instant or later.
     leases_from: AtomicU64,
     /// Placement may let the store lead from this instant on.
@@ -36,12 +38,16 @@ pub(crate) struct StoreTime {
 
 impl StoreTime {
     /// Refuses a request of a region while the time is doubted: a wrong time would hide values from a read, and would
-    /// stay in the region clock after a write. The only voter of a region is a majority of its clocks, and no row of
-    /// placement expires.
+    /// stay in the region clock after a write. No row of placement expires.
     pub(crate) fn check(self, store_id: StoreId, region: &Region) -> Result<()> {
+        if region.id == RegionId::PLACEMENT { Ok(()) } else { self.check_among(store_id, region) }
+    }
+
+    /// Refuses a time that is doubted. The only voter of a region is a majority of its clocks.
+    pub(crate) fn check_among(self, store_id: StoreId, region: &Region) -> Result<()> {
         let has_other_voters =
             || region.peers.iter().any(|peer| peer.store_id != store_id && peer.role != PeerRole::Learner);
-        if self.is_doubted && region.id != RegionId::PLACEMENT && has_other_voters() {
+        if self.is_doubted && has_other_voters() {
             return Err(Error::busy(
                 "this store has just started, and no other store has confirmed its clock yet",
             ));
@@ -77,6 +83,7 @@ impl Standing {
         Standing {
             wall_lead_ms: AtomicI64::new(wall_lead_ms(now)),
             is_time_doubted: AtomicBool::new(true),
+            newest_timestamp: AtomicU64::new(0),
             leases_from: AtomicU64::new(leases_from.0),
             leads_from: AtomicU64::new(Instant::ZERO.0),
             diverged_region_count: AtomicU64::new(0),
@@ -97,6 +104,14 @@ impl Standing {
     pub(crate) fn set_time(&self, lead_ms: i64, is_doubted: bool) {
         self.wall_lead_ms.store(lead_ms, Ordering::Relaxed);
         self.is_time_doubted.store(is_doubted, Ordering::Release);
+    }
+
+    pub(crate) fn note_timestamp(&self, timestamp: u64) {
+        self.newest_timestamp.fetch_max(timestamp, Ordering::Relaxed);
+    }
+
+    pub(crate) fn newest_timestamp(&self) -> u64 {
+        self.newest_timestamp.load(Ordering::Relaxed)
     }
 
     /// Trusts no lease that rests on messages made up to `now`.

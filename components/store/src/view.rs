@@ -7,7 +7,7 @@ use dashmap::DashMap;
 use parking_lot::Mutex;
 use types::{Index, Instant, LogPosition, Peer, Region, RegionId, RegionSize, Term};
 
-use crate::{operation::MergePart, peer::Crowding};
+use crate::{operation::MergePart, peer::Crowding, time::TimeView};
 
 /// Every region's view, by id.
 #[derive(Default)]
@@ -42,6 +42,7 @@ pub(crate) struct ViewState {
     pub(crate) last: LogPosition,
     /// The last applied position.
     pub(crate) applied: LogPosition,
+    pub(crate) time: TimeView,
     /// An estimate.
     pub(crate) size: RegionSize,
     /// No read is served under the lease until this index is applied: an entry up to it changes range, epoch or peers.
@@ -119,6 +120,7 @@ impl ViewState {
             commit_index: Index::default(),
             last: LogPosition::default(),
             applied: LogPosition::default(),
+            time: TimeView::default(),
             size: RegionSize::default(),
             lease_blocked_to: Index::default(),
             installing_to: Index::default(),

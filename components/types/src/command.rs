@@ -133,7 +133,13 @@ impl SessionStamp {
     /// Returns the time at which the session began.
     #[must_use]
     pub fn began(&self) -> WallTime {
-        WallTime(self.client_id >> SessionStamp::LOGICAL_BITS)
+        SessionStamp::time_of(self.client_id)
+    }
+
+    /// Returns the time in a client id.
+    #[must_use]
+    pub fn time_of(client_id: u64) -> WallTime {
+        WallTime(client_id >> SessionStamp::LOGICAL_BITS)
     }
 
     /// Checks that the sequence number lies in the window of its low-water mark.
@@ -223,6 +229,8 @@ pub struct LogCommand {
     pub wall: WallTime,
     /// Sessions without a write since this time are over. Zero if no request belongs to a session.
     pub session_horizon: WallTime,
+    /// A highest forgotten client id that placement has not given out, and the id that replaces it before the requests.
+    pub forgotten_reset: Option<(u64, u64)>,
     /// The requests are applied in order. Each gets an answer of its own.
     pub requests: Vec<Request>,
 }

@@ -17,6 +17,10 @@ pub struct ClusterVersion(pub u32);
 pub enum Feature {
     /// The local row in which a store keeps the active version.
     VersionRow,
+    /// Values and sessions that go by the present time, also while the region clock is ahead of it.
+    PresentTime,
+    /// Client ids that only the leader judges, and the reset of a region's highest forgotten id.
+    CheckedClientIds,
     /// The local row in which a store keeps the ranges of a region that a neighbour has absorbed.
     AbsorbedRow,
 }
@@ -26,7 +30,9 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> ClusterVersion {
         match self {
-            Feature::VersionRow | Feature::AbsorbedRow => ClusterVersion(2),
+            Feature::PresentTime | Feature::CheckedClientIds | Feature::VersionRow | Feature::AbsorbedRow => {
+                ClusterVersion(2)
+            }
         }
     }
 }

@@ -34,6 +34,9 @@ impl From<LogCommand> for wire::LogCommand {
             version: command.version.0,
             wall_millis: command.wall.0,
             session_horizon_millis: command.session_horizon.0,
+            forgotten_reset: command
+                .forgotten_reset
+                .map(|(wrong_id, new_id)| wire::ForgottenReset { wrong_id, new_id }),
             requests: command.requests.into_iter().map(encode).collect(),
         }
     }
@@ -56,6 +59,9 @@ impl TryFrom<wire::LogCommand> for LogCommand {
             version,
             wall: WallTime(command.wall_millis),
             session_horizon: WallTime(command.session_horizon_millis),
+            forgotten_reset: command
+                .forgotten_reset
+                .map(|wire::ForgottenReset { wrong_id, new_id }| (wrong_id, new_id)),
             requests,
         })
     }
@@ -224,6 +230,7 @@ mod tests {
             version: ClusterVersion::LATEST,
             wall: WallTime(1_700_000_000_000),
             session_horizon: WallTime(1_600_000_000_000),
+            forgotten_reset: Some((9, 8)),
             requests,
         }
     }
@@ -236,6 +243,7 @@ mod tests {
             version: ClusterVersion::FIRST,
             wall: WallTime(0),
             session_horizon: WallTime(0),
+            forgotten_reset: None,
             requests: Vec::new(),
         };
         assert_eq!(decode_command(encode_command(empty.clone())), Ok(empty));
@@ -248,6 +256,7 @@ mod tests {
             version: ClusterVersion::FIRST,
             wall: WallTime(0),
             session_horizon: WallTime(0),
+            forgotten_reset: None,
             requests,
         }
     }
@@ -287,6 +296,7 @@ mod tests {
             version: ClusterVersion::FIRST,
             wall: WallTime(300),
             session_horizon: WallTime(0),
+            forgotten_reset: None,
             requests,
         };
         let expected = [

@@ -94,6 +94,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
     });
     let metrics = if request.has_metrics { metrics_text(state) } else { String::new() };
     let sizes = if request.has_sizes { estimates(running) } else { Vec::new() };
+    let clock_leads = leads_of(running.store.clock_leads());
     let sampler = state.sampler.lock();
     Vitals {
         store_id: running.ident.store_id.0,
@@ -113,7 +114,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         metrics,
         store: Some(state.record(running.ident.store_id, running.ident.incarnation, 0).into()),
         cluster_version: running.store.cluster_version().0,
-        clock_leads: None,
+        clock_leads: Some(clock_leads),
         unreadable_rows: state.unreadable_rows.lock().clone().unwrap_or_default(),
         sizes,
         callers: if request.has_callers { state.access.seen_names() } else { Vec::new() },
@@ -142,6 +143,17 @@ pub(crate) fn take_sizes(all: &mut [Vitals]) -> BTreeMap<RegionId, RegionSize> {
     estimates
         .map(|it| (RegionId(it.region_id), RegionSize { size_bytes: it.size_bytes, key_count: it.key_count }))
         .collect()
+}
+
+fn leads_of(leads: store::ClockLeads) -> proto::admin::ClockLeads {
+    let (forgotten_millis, forgotten_region) = leads.forgotten.unwrap_or_default();
+    proto::admin::ClockLeads {
+        timestamp_millis: leads.timestamp_ms,
+        region_clock_millis: leads.region_clock_ms,
+        region_count: leads.region_count,
+        forgotten_millis,
+        forgotten_region_id: forgotten_region.0,
+    }
 }
 
 /// Adds up the loads of each region.

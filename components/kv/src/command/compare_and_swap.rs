@@ -41,7 +41,7 @@ impl<'a> Handler<'a> for Swap<'a> {
 }
 
 impl Swap<'_> {
-    /// Returns the present value of the key. Only the region clock decides whether it has expired, so that every peer
+    /// Returns the present value of the key. Only times from the log decide whether it has expired, so that every peer
     /// decides alike, also in a replay.
     fn current(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Option<Bytes>> {
         let Some(bytes) = round.get(engine, &keys::join(keys::user_key(&self.0.key)))? else {
@@ -49,14 +49,13 @@ impl Swap<'_> {
         };
         let stored = value::decode(&bytes)
             .map_err(|malformed| Error::corruption(scope.region_id, &self.0.key, malformed))?;
-        let is_live = !value::is_expired(stored.expiry, scope.clock);
-        Ok(is_live.then(|| bytes.slice_ref(stored.user_value)))
+        Ok(scope.time.is_live(&stored).then(|| bytes.slice_ref(stored.user_value)))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use types::{Command, KeyRange, RegionId, Term, WallTime};
+    use types::{Command, KeyRange, RegionId, Term};
 
     use super::*;
     use crate::{command, testing::engine_with};
@@ -69,7 +68,7 @@ mod tests {
             region_id: RegionId(2),
             range: &KeyRange::ALL,
             term: Term(1),
-            clock: WallTime(0),
+            time: crate::RegionTime::default(),
             version: types::ClusterVersion::LATEST,
         };
         let mut round = Round::new();

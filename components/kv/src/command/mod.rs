@@ -13,9 +13,9 @@ mod placement;
 mod put;
 
 use engine::KvEngine;
-use types::{ClusterVersion, Command, KeyRange, Outcome, RegionId, Term, WallTime};
+use types::{ClusterVersion, Command, Feature, KeyRange, Outcome, RegionId, Term, WallTime};
 
-use crate::{Result, Round};
+use crate::{RegionTime, Result, Round, value::Expiry};
 
 pub use crate::limits::{COMMAND_BYTES_MAX as SIZE_BYTES_MAX, KEY_BYTES_MAX};
 pub use bounds::Bounds;
@@ -29,10 +29,29 @@ pub struct Scope<'a> {
     pub range: &'a KeyRange,
     /// The term of the command's entry.
     pub term: Term,
-    /// The region clock, already raised to the wall time in the command's entry.
-    pub clock: WallTime,
+    /// The time that the region clock and the wall time in the command's entry make.
+    pub time: RegionTime,
     /// The version in the command's entry. A handler whose rule differs between versions asks this one, never the store's.
     pub version: ClusterVersion,
+}
+
+impl Scope<'_> {
+    /// Returns the time from which the lives of new values and sessions count.
+    pub(crate) fn now(&self) -> WallTime {
+        if self.version.has(Feature::PresentTime) { self.time.present } else { self.time.clock }
+    }
+
+    /// Returns the expiry of a value that gets `ttl_seconds` now, or `None` if that is zero. A sum beyond the largest
+    /// time becomes the largest time.
+    fn expiry_after(&self, ttl_seconds: u64) -> Option<Expiry> {
+        let kind = if self.version.has(Feature::PresentTime) {
+            Expiry::ByPresentTime
+        } else {
+            Expiry::ByRegionClock
+        };
+        let end = WallTime(self.now().0.saturating_add(ttl_seconds.saturating_mul(1_000)));
+        (ttl_seconds != 0).then_some(kind(end))
+    }
 }
 
 /// The behaviour of one kind of command.

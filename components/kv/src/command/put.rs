@@ -28,9 +28,9 @@ impl<'a> Handler<'a> for Put<'a> {
     }
 }
 
-/// Sets a key to a value that expires after `ttl_seconds` on the region clock, or never if that is zero.
+/// Sets a key to a value that expires after `ttl_seconds`, or never if that is zero.
 pub(super) fn write(scope: &Scope<'_>, round: &mut Round, key: &Bytes, user_value: &Bytes, ttl_seconds: u64) {
-    let header = value::header(value::expiry_after(scope.clock, ttl_seconds));
+    let header = value::header(scope.expiry_after(ttl_seconds));
     round.batch_mut().put(&keys::user_key(key), &[header.as_slice(), user_value]);
 }
 

@@ -33,7 +33,7 @@ pub(super) fn visit(
         let user_key = keys::parse_user(key).expect("the engine visits keys of the range that it was given");
         let stored = value::decode(bytes)
             .map_err(|malformed| Error::corruption(scope.region_id, user_key, malformed))?;
-        if !value::is_expired(stored.expiry, scope.wall) && visitor(user_key, stored.user_value)?.is_break() {
+        if scope.time.is_live(&stored) && visitor(user_key, stored.user_value)?.is_break() {
             return Ok(ControlFlow::Break(()));
         }
         if budget.is_spent() {
@@ -66,7 +66,7 @@ fn behind(key: &[u8], range: &KeyRange, is_reverse: bool) -> Option<KeyRange> {
 
 /// A value that has not expired.
 pub(super) struct LiveValue {
-    pub(super) expiry: Option<types::WallTime>,
+    pub(super) expiry: Option<value::Expiry>,
     pub(super) user_value: Bytes,
 }
 
@@ -88,6 +88,6 @@ pub(super) fn get(
     budget.spend_pair(key, &bytes);
     let stored =
         value::decode(&bytes).map_err(|malformed| Error::corruption(scope.region_id, key, malformed))?;
-    let is_live = !value::is_expired(stored.expiry, scope.wall);
+    let is_live = scope.time.is_live(&stored);
     Ok(is_live.then(|| LiveValue { expiry: stored.expiry, user_value: bytes.slice_ref(stored.user_value) }))
 }

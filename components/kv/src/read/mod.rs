@@ -1,6 +1,6 @@
 //! Queries and their answers. Each kind has a file of its own.
 //!
-//! The wall time of the scope decides about expiry, so expiry is as exact as the clocks of the stores (decision 0024).
+//! The time of the scope decides about expiry, by the same rule as for commands (decision 0024).
 //! Scans and checksums are cut to the region, because clients send a whole range to each region in it. An answer is
 //! whole or refused, never cut short (see [`crate::limits::ANSWER_BYTES_MAX`]).
 //!
@@ -21,12 +21,12 @@ mod point;
 mod scan;
 
 use engine::KvSnapshot;
-use types::{Answer, KeyRange, Query, RegionId, WallTime};
+use types::{Answer, KeyRange, Query, RegionId};
 
 pub use self::budget::Budget;
 use self::{checksum::Checksum, point::BatchGet, scan::Scans};
 use crate::{
-    Error, Result,
+    Error, RegionTime, Result,
     limits::{QUERY_PAIRS_MAX, QUERY_RANGES_MAX},
 };
 
@@ -37,7 +37,7 @@ pub struct ReadScope<'a> {
     /// The keys that the region holds in the snapshot. The placement group ignores it.
     pub range: &'a KeyRange,
     /// The time of the answer. Values that have expired by then do not exist.
-    pub wall: WallTime,
+    pub time: RegionTime,
 }
 
 /// A query that is being answered.

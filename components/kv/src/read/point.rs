@@ -4,7 +4,7 @@ use std::vec;
 
 use bytes::Bytes;
 use engine::KvSnapshot;
-use types::{Answer, WallTime};
+use types::Answer;
 
 use super::{Budget, ReadScope, answer_size::Allowance, live};
 use crate::Result;
@@ -65,6 +65,5 @@ pub(super) fn key_ttl(
     budget: &mut Budget,
 ) -> Result<Answer> {
     let value = live::get(key, scope, snapshot, budget)?;
-    let seconds_left = |expiry: WallTime| (expiry.0 - scope.wall.0).div_ceil(1_000);
-    Ok(Answer::Ttl(value.map(|value| value.expiry.map_or(0, seconds_left))))
+    Ok(Answer::Ttl(value.map(|value| value.expiry.map_or(0, |expiry| scope.time.seconds_until(expiry)))))
 }

@@ -19,6 +19,8 @@
 //! A session expires when the region has not received a write of it for long. Client ids are timestamps of the cluster, so
 //! each is higher than all before it. The region remembers the highest id that it has forgotten, and refuses lower ones that
 //! it does not know. So it recognises a late retry without a row, and takes every new session, whatever its clock shows.
+//! That needs ids that placement has given out. The leader checks them, and [resets](Sessions::reset_forgotten) a highest
+//! forgotten id that was made up.
 //!
 //! [`Sessions`] holds the rows of one region in memory. It depends on nothing but the rows, so it may be dropped after any
 //! round, and every peer decides alike.
@@ -36,7 +38,7 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine};
-use types::{Command, KeyRange, Outcome, RegionId, SessionRefusal, SessionStamp, WallTime};
+use types::{Command, Feature, KeyRange, Outcome, RegionId, SessionRefusal, SessionStamp, WallTime};
 
 use self::window::Window;
 use crate::{
@@ -57,17 +59,26 @@ pub struct Sessions {
     by_client: BTreeMap<u64, Session>,
     /// The highest client id among forgotten sessions. A session with a higher one was never forgotten.
     forgotten_id: u64,
-    /// Sessions that have been idle since this time were looked for and forgotten.
+    /// No session has been idle since before this time, so a horizon up to it needs no search.
     swept_until: WallTime,
     /// The clients whose rows the present entry changes.
     changed: Vec<u64>,
     buffer: Vec<u8>,
 }
 
+/// The correction of a region's highest forgotten client id, if placement has never given out that id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ForgottenReset {
+    /// The id that the leader has seen. A region that has another one by then keeps it.
+    pub wrong_id: u64,
+    /// A timestamp from after the leader saw that id, and so above every session that the region may have forgotten.
+    pub new_id: u64,
+}
+
 /// A session in one region.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Session {
-    /// The region clock at the last write.
+    /// The time of the last write.
     clock: WallTime,
     /// The writes from the low-water mark on that took effect.
     effective: Window,
@@ -140,7 +151,7 @@ impl Sessions {
     ) -> Result<Outcome> {
         stamp.check()?;
         let known = match self.by_client.get(&stamp.client_id) {
-            None => self.check_unknown(stamp, scope.clock).map(|()| None),
+            None => self.check_unknown(stamp, scope).map(|()| None),
             Some(session) => session.find_answer(stamp.sequence, command),
         };
         if let Some(known) = known.transpose() {
@@ -149,8 +160,22 @@ impl Sessions {
             return Ok(known?);
         }
         let outcome = command::apply(command, scope, engine, round)?;
-        self.record(stamp, command, &outcome, scope.clock, round);
+        self.record(stamp, command, &outcome, scope.now(), round);
         Ok(outcome)
+    }
+
+    /// Returns the highest client id among forgotten sessions. The region takes no new session up to it.
+    #[must_use]
+    pub fn forgotten_id(&self) -> u64 {
+        self.forgotten_id
+    }
+
+    /// Lowers the highest forgotten id, unless it has changed since the leader saw it.
+    pub fn reset_forgotten(&mut self, reset: ForgottenReset, round: &mut Round) {
+        if self.forgotten_id == reset.wrong_id {
+            self.forgotten_id = reset.new_id;
+            self.write_forgotten(round);
+        }
     }
 
     /// Returns whether the region has forgotten no answer of a session.
@@ -162,10 +187,11 @@ impl Sessions {
     fn check_unknown(
         &self,
         stamp: &SessionStamp,
-        clock: WallTime,
+        scope: &Scope<'_>,
     ) -> std::result::Result<(), SessionRefusal> {
         let is_new = stamp.client_id > self.forgotten_id;
-        let is_plausible = stamp.began().0 <= clock.0.saturating_add(SESSION_AHEAD_MAX_MS);
+        let is_plausible = scope.version.has(Feature::CheckedClientIds)
+            || stamp.began().0 <= scope.time.clock.0.saturating_add(SESSION_AHEAD_MAX_MS);
         if is_new && is_plausible { Ok(()) } else { Err(SessionRefusal::Expired) }
     }
 
@@ -179,6 +205,8 @@ impl Sessions {
     ) {
         let SessionStamp { client_id, sequence, low_water_mark, is_part } = *stamp;
         let region_id = self.region_id;
+        // The time may have gone back. A peer that has just loaded the rows must forget the same sessions.
+        self.swept_until = self.swept_until.min(clock);
         let session = self.by_client.entry(client_id).or_default();
         session.clock = clock;
         if !std::mem::replace(&mut session.is_changed, true) {
@@ -235,9 +263,13 @@ impl Sessions {
             }
         }
         if self.forgotten_id > known_id {
-            let key = keys::session_key(region_id, FORGOTTEN);
-            round.batch_mut().put(&[&key], &[&row::encode_forgotten(self.forgotten_id)]);
+            self.write_forgotten(round);
         }
+    }
+
+    fn write_forgotten(&self, round: &mut Round) {
+        let key = keys::session_key(self.region_id, FORGOTTEN);
+        round.batch_mut().put(&[&key], &[&row::encode_forgotten(self.forgotten_id)]);
     }
 }
 

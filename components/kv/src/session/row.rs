@@ -2,7 +2,7 @@
 //!
 //! | row | bytes |
 //! | --- | --- |
-//! | of a session | version:1 (`01`), the region clock at its last write:8, low-water mark:8, words:2, and eight bytes for each bit of `words`, lowest first |
+//! | of a session | version:1 (`01`), the time of its last write:8, low-water mark:8, words:2, and eight bytes for each bit of `words`, lowest first |
 //! | a kept answer | `00`: the key did not exist; `01` and the key's value; `02`: the value was too large; `03` and the start and end key of each part, each behind its length:4 |
 //! | of forgotten sessions | version:1 (`01`), the highest client id among them:8 |
 //!

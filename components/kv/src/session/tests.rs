@@ -32,7 +32,7 @@ fn scope(clock: u64) -> Scope<'static> {
         region_id: REGION_ID,
         range: &RANGE,
         term: Term(1),
-        clock: WallTime(clock),
+        time: crate::RegionTime::new(WallTime(clock), WallTime(clock)),
         version: types::ClusterVersion::LATEST,
     }
 }

@@ -8,7 +8,7 @@ use types::{
 };
 
 use crate::{
-    Error, Round,
+    Error, RegionTime, Round,
     command::{self, Scope},
     read::{self, ReadScope},
     testing::{byte_below, engine_with},
@@ -42,7 +42,7 @@ fn run(seed: u64) {
             region_id: REGION_ID,
             range: &range,
             term: Term(1),
-            clock: WallTime(clock),
+            time: RegionTime::new(WallTime(clock), WallTime(clock)),
             version: types::ClusterVersion::LATEST,
         };
         for _ in 0..random.below(6) {
@@ -68,8 +68,11 @@ fn run(seed: u64) {
         }
         engine.write(round.batch()).unwrap();
         round.clear();
-        let scope =
-            ReadScope { region_id: REGION_ID, range: &range, wall: WallTime(clock + random.below(900)) };
+        let scope = ReadScope {
+            region_id: REGION_ID,
+            range: &range,
+            time: RegionTime::new(WallTime(clock), WallTime(clock + random.below(900))),
+        };
         for _ in 0..4 {
             let query = any_query(&mut random);
             // The size of the slices must not change the answer.
@@ -146,7 +149,7 @@ impl Model {
 
     /// Returns the answer to a query, or `None` if it is refused because a key lies outside of the region.
     fn answer(&self, query: &Query, scope: &ReadScope<'_>) -> Option<Answer> {
-        let wall = scope.wall.0;
+        let wall = scope.time.present.0;
         match query {
             Query::Get { key } => scope.range.contains_key(key).then(|| Answer::Value(self.get(key, wall))),
             Query::BatchGet { keys } => keys.iter().all(|key| scope.range.contains_key(key)).then(|| {
@@ -171,7 +174,7 @@ impl Model {
         let keys =
             self.map.keys().filter(|key| scan.range.contains_key(key) && scope.range.contains_key(key));
         let mut pairs: Vec<_> =
-            keys.filter_map(|key| Some((key.clone(), self.get(key, scope.wall.0)?))).collect();
+            keys.filter_map(|key| Some((key.clone(), self.get(key, scope.time.present.0)?))).collect();
         if scan.is_reverse {
             pairs.reverse();
         }

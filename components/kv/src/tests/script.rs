@@ -5,21 +5,23 @@
 //! Words are separated by spaces. `\xNN` stands for a byte, `#N` as a value for a number of eight bytes, `a..b` for a
 //! range (either end may be empty), and `k=v@t` for a pair that expires after t seconds. `by S/N/M` before a command is its
 //! stamp: the birth of its session, its number, and the low-water mark. `reload` reads the sessions from their rows.
+//! `at` sets the region clock, the wall time of the following requests (by default the same), and the version of entries.
+//! `reset A B` lowers the highest forgotten session from the one born at A to the one born at B.
 
 use std::{fmt::Write as _, sync::Arc};
 
 use bytes::Bytes;
 use engine::KvEngine;
 use types::{
-    Answer, Command, CompareAndSwap, Condition, KeyRange, Outcome, Pair, PlacementTxn, Query, RegionId, Scan,
-    SessionStamp, Term, WallTime,
+    Answer, ClusterVersion, Command, CompareAndSwap, Condition, KeyRange, Outcome, Pair, PlacementTxn, Query,
+    RegionId, Scan, SessionStamp, Term, WallTime,
 };
 
 use crate::{
-    Error, Round,
+    Error, RegionTime, Round,
     command::{self, Scope},
     read::{self, ReadScope},
-    session::Sessions,
+    session::{ForgottenReset, Sessions},
     testing::engine_with,
 };
 
@@ -36,6 +38,7 @@ struct Machine {
     term: Term,
     clock: WallTime,
     wall: WallTime,
+    version: ClusterVersion,
     /// `None` until the first command with a stamp.
     sessions: Option<Sessions>,
     horizon: WallTime,
@@ -56,6 +59,7 @@ impl Machine {
             term: Term(1),
             clock: WallTime(0),
             wall: WallTime(0),
+            version: ClusterVersion::LATEST,
             sessions: None,
             horizon: WallTime(0),
         }
@@ -90,6 +94,13 @@ impl Machine {
                 self.horizon = WallTime(words.number("horizon")).max(self.horizon);
                 self.apply(&parse_command(command[0], &words).unwrap(), Some(session_stamp(stamp)))
             }
+            "reset" => {
+                let [wrong_id, new_id] = [0, 1].map(|at| words.words[at].parse::<u64>().unwrap() << 18);
+                let load = || Sessions::load(self.region_id, self.engine.as_ref()).unwrap();
+                let sessions = self.sessions.get_or_insert_with(load);
+                sessions.reset_forgotten(ForgottenReset { wrong_id, new_id }, &mut self.round);
+                String::new()
+            }
             "clip" => {
                 let mut command = Command::DeleteRange { range: range(words.words[0]) };
                 command::clip(&mut command, &self.range);
@@ -109,6 +120,7 @@ impl Machine {
         self.term = number("term").map_or(self.term, Term);
         self.clock = number("clock").map_or(self.clock, WallTime);
         self.wall = number("wall").or_else(|| number("clock")).map_or(self.wall, WallTime);
+        self.version = words.named("version").map_or(self.version, |it| ClusterVersion(it.parse().unwrap()));
         self.range = words.named("range").map_or_else(|| self.range.clone(), range);
         String::new()
     }
@@ -118,9 +130,10 @@ impl Machine {
             region_id: self.region_id,
             range: &self.range,
             term: self.term,
-            clock: self.clock,
-            version: types::ClusterVersion::LATEST,
+            time: RegionTime::new(self.clock, self.wall),
+            version: self.version,
         };
+        self.clock = scope.time.clock;
         let (count, engine) = (self.round.batch().len(), self.engine.as_ref());
         let result = match stamp {
             None => command::apply(command, &scope, engine, &mut self.round),
@@ -141,7 +154,11 @@ impl Machine {
 
     fn answer(&mut self, query: &Query) -> String {
         self.write_round();
-        let scope = ReadScope { region_id: self.region_id, range: &self.range, wall: self.wall };
+        let scope = ReadScope {
+            region_id: self.region_id,
+            range: &self.range,
+            time: RegionTime::new(self.clock, self.wall),
+        };
         match read::answer(query, &scope, self.engine.snapshot().as_ref(), usize::MAX) {
             Ok(answer) => show_answer(&answer),
             Err(error) => show_error(&error),

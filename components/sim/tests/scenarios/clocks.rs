@@ -62,6 +62,32 @@ fn values_expire_on_time_while_a_clock_leaps() -> Result<(), Violation> {
     Ok(())
 }
 
+/// A write takes the wrong time into the region clock, and a restart of all stores follows its correction.
+#[test]
+fn values_expire_on_time_after_all_clocks_have_leapt() -> Result<(), Violation> {
+    for seed in SEEDS {
+        let mut scene = begin(seed)?;
+        // The values of clients would be hidden during the leap.
+        scene.clients.stop();
+        pass(&mut scene, Duration::from_secs(2))?;
+        let (lock, short) = (Bytes::from("lock"), Bytes::from("short"));
+        put(&mut scene, &lock, 3_600)?;
+        scene.world.hosts().for_each(|host| scene.world.clock(host).jump_wall(LEAP_MS));
+        pass(&mut scene, Duration::from_secs(3))?;
+        put(&mut scene, &MEANWHILE, 0)?;
+        assert!(!has(&mut scene, &lock)?, "seed {seed}: the stores go by the wrong time");
+        scene.world.hosts().for_each(|host| scene.world.clock(host).jump_wall(-LEAP_MS));
+        scene.world.hosts().for_each(|host| scene.world.crash(host, Duration::from_secs(1)));
+        pass(&mut scene, Duration::from_secs(5))?;
+        assert!(has(&mut scene, &lock)?, "seed {seed}");
+        let began = scene.world.now();
+        put(&mut scene, &short, TIME_TO_LIVE.as_secs())?;
+        let written = (began, scene.world.now());
+        check_expiry(&mut scene, &[short], written, Duration::from_secs(9))?;
+    }
+    Ok(())
+}
+
 /// Reads keys for some time, and checks that they live as long as they should. They were written between two moments.
 fn check_expiry(
     scene: &mut Scene,

@@ -8,9 +8,9 @@ use std::{
 };
 
 use engine::KvEngine;
-use kv::{command::Scope, keys};
+use kv::{RegionTime, command::Scope, keys, session::ForgottenReset};
 use types::{
-    Entry, EntryKind, Index, Instant, LogPosition, Outcome, Region, RegionId, RegionSize, Token, WallTime,
+    Entry, EntryKind, Feature, Index, Instant, LogPosition, Outcome, Region, RegionId, RegionSize, Token,
 };
 
 use super::{
@@ -97,6 +97,8 @@ impl Applier {
         let row = RegionRow::read(region_id, |key| engine.get(key))?;
         let row = row.ok_or_else(|| missing("region"))?;
         let state = ApplyState::read(region_id, |key| engine.get(key))?;
+        let state = state.ok_or_else(|| missing("apply state"))?;
+        view.update(|view| view.set_region_clock(state.region_clock));
         // Peer, view and directory share one copy of the descriptor.
         let known = view.region().filter(|known| **known == row.region);
         Ok(Applier {
@@ -104,7 +106,7 @@ impl Applier {
             region: known.unwrap_or_else(|| Arc::new(row.region)),
             sizing: None,
             sessions: None,
-            state: state.ok_or_else(|| missing("apply state"))?,
+            state,
             view,
             is_region_changed: true,
             waiting: None,
@@ -184,8 +186,14 @@ impl Applier {
         let term = entry.term;
         let command = codec::decode_command(entry.payload)
             .map_err(|error| ApplyError::Corrupt(format!("entry {}: {error}", entry.index)))?;
-        // The region clock only moves forward, whatever the proposer's clock does.
-        self.state.region_clock = WallTime(self.state.region_clock.0.max(command.wall.0));
+        let time = RegionTime::new(self.state.region_clock, command.wall);
+        self.state.region_clock = time.clock;
+        if let Some((wrong_id, new_id)) =
+            command.forgotten_reset.filter(|_| command.version.has(Feature::CheckedClientIds))
+        {
+            OpenSessions::of(self.region.id, &mut self.sessions, engine, &mut effects.sessions)?
+                .reset_forgotten(ForgottenReset { wrong_id, new_id }, round);
+        }
         effects.request_count += command.requests.len() as u64;
         let mut responders = proposal.map_or_else(Vec::new, |proposal| {
             assert_eq!(proposal.term, term, "only the leader of the entry's term answers for it");
@@ -206,7 +214,7 @@ impl Applier {
                 region_id: self.region_id(),
                 range: &self.region.range,
                 term,
-                clock: self.state.region_clock,
+                time,
                 version: command.version,
             };
             let before = self.state.size.begin(round.batch());
@@ -312,6 +320,10 @@ impl Applier {
         }
         self.view.update(|view| {
             view.applied = self.state.position;
+            view.set_region_clock(self.state.region_clock);
+            if let Some(sessions) = &self.sessions {
+                view.set_forgotten_id(sessions.forgotten_id());
+            }
             view.size = self.state.size.estimate();
             if let Some(region) = &region {
                 view.region = Some(Arc::clone(region));

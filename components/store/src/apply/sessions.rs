@@ -44,6 +44,10 @@ impl OpenSessions {
         open.is_used = true;
         Ok(&mut open.table)
     }
+
+    pub(super) fn forgotten_id(&self) -> u64 {
+        self.table.forgotten_id()
+    }
 }
 
 impl SessionWatch {

@@ -5,8 +5,9 @@
 
 use std::{collections::VecDeque, iter::Peekable, vec};
 
+use kv::session::ForgottenReset;
 use raft::RaftGroup;
-use types::{Entry, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime};
+use types::{Command, Entry, Epoch, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime};
 
 use super::{
     Peer, Requests,
@@ -44,6 +45,8 @@ pub(crate) struct Proposals {
     orphans: Vec<InFlight>,
     /// The time at which the clients of the orphans get the answer "undetermined".
     settles_by: Option<Instant>,
+    /// For the next entry, if the region still has this epoch then: a merge brings other forgotten sessions.
+    forgotten_reset: Option<(ForgottenReset, Epoch)>,
 }
 
 /// Writes that share an entry.
@@ -158,6 +161,17 @@ impl Peer {
         self.requests.get_or_insert_default().proposals.waiting.push(admitted);
     }
 
+    /// Lets the next entry reset the highest forgotten client id, which the region had at `epoch`.
+    pub(crate) fn plan_forgotten_reset(&mut self, reset: ForgottenReset, epoch: Epoch) {
+        self.requests.get_or_insert_default().proposals.forgotten_reset = Some((reset, epoch));
+    }
+
+    /// Returns the reset that the next entry carries.
+    pub(crate) fn forgotten_reset(&self) -> Option<ForgottenReset> {
+        let (reset, epoch) = self.requests.as_ref()?.proposals.forgotten_reset?;
+        (self.region.as_ref()?.epoch == epoch).then_some(reset)
+    }
+
     /// Refuses a request that could not be applied, and cuts the range of a deletion to the region's. No later stage
     /// checks a command again.
     fn check_request(&self, request: &mut Request) -> Result<()> {
@@ -238,23 +252,24 @@ impl Peer {
 
     fn propose(&mut self, now: actor::Now, joined: Joined, shared: &Shared) {
         let Joined { requests, responders, mut reservation, arrived } = joined;
-        let has_session = requests.iter().any(|request| request.session.is_some());
-        let session_horizon = if has_session { shared.session_life.horizon(now.wall) } else { WallTime(0) };
-        let version = shared.version.get();
-        let payload =
-            codec::encode_command(LogCommand { version, wall: now.wall, session_horizon, requests });
+        let index = self.group.last().index.next();
+        let has_swap = requests.iter().any(|request| matches!(request.command, Command::CompareAndSwap(_)));
+        let swap = has_swap.then(|| (self.group.term(), index));
+        let (wall, has_replica_readers) =
+            self.view.update(|view| (view.time.begin_entry(now, swap), view.has_replica_readers));
+        let payload = codec::encode_command(self.command_of(requests, wall, shared));
         // The entry takes over the reservation of its requests, and keeps it as long as it is in memory. The
         // reservation is large enough, except for a batch of thousands of tiny pairs.
         let entry_bytes = (payload.len() + Entry::OVERHEAD_BYTES) as u64;
         let missing_bytes = entry_bytes.saturating_sub(reservation.bytes());
         if !reservation.grow(usize::try_from(missing_bytes).unwrap_or(usize::MAX)) {
             let error = Error::busy("too many bytes are under way on this store");
-            return responders.into_iter().for_each(|responder| responder.reply(Err(error.clone())));
+            return self.refuse_entry(index, responders, &error);
         }
         reservation.move_to(Account::Entries);
         reservation.shrink_to(entry_bytes);
         let payload = reservation.hold(payload);
-        let proposed = match self.view.read(|view| view.has_replica_readers) {
+        let proposed = match has_replica_readers {
             true => self.group.propose(now.monotonic, payload),
             false => self.group.propose_quietly(now.monotonic, payload),
         };
@@ -273,9 +288,23 @@ impl Peer {
                     | raft::Error::ForceRefused(_)
                     | raft::Error::Malformed(_) => self.not_leader(),
                 };
-                responders.into_iter().for_each(|responder| responder.reply(Err(error.clone())));
+                self.refuse_entry(index, responders, &error);
             }
         }
+    }
+
+    fn command_of(&mut self, requests: Vec<Request>, wall: WallTime, shared: &Shared) -> LogCommand {
+        let has_session = requests.iter().any(|request| request.session.is_some());
+        let session_horizon = if has_session { shared.session_life.horizon(wall) } else { WallTime(0) };
+        let forgotten_reset = self.forgotten_reset().map(|reset| (reset.wrong_id, reset.new_id));
+        self.requests.get_or_insert_default().proposals.forgotten_reset = None;
+        LogCommand { version: shared.version.get(), wall, session_horizon, forgotten_reset, requests }
+    }
+
+    /// Answers the writes of an entry that did not enter the log.
+    fn refuse_entry(&self, index: Index, responders: Vec<Responder<Outcome>>, error: &Error) {
+        self.view.update(|view| view.time.cancel_entry(index));
+        responders.into_iter().for_each(|responder| responder.reply(Err(error.clone())));
     }
 
     fn track(&mut self, proposal: InFlight) {

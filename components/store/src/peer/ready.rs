@@ -278,6 +278,9 @@ impl Peer {
             view.crowding = crowding;
             view.last = last;
             view.is_asleep = is_asleep;
+            if is_asleep {
+                view.time.on_sleep();
+            }
             view.has_replica_readers &= !is_asleep;
             view.leader = leader;
             view.term = term;

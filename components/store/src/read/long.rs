@@ -7,7 +7,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use engine::KvSnapshot;
 use kv::read::{Budget, ReadScope, Reading};
-use types::{Answer, Instant, Region, Token, WallTime};
+use types::{Answer, Instant, Region, Token};
 
 use super::Damage;
 use crate::{
@@ -34,7 +34,7 @@ pub(super) struct LongRead {
     /// Its state in the snapshot.
     pub(super) token: Option<Token>,
     /// The time at which it began.
-    pub(super) wall: WallTime,
+    pub(super) time: kv::RegionTime,
     /// The end of its client's time limit.
     pub(super) awaited_until: Instant,
     /// The time at which the snapshot is released, finished or not.
@@ -94,7 +94,7 @@ impl LongRead {
 
     fn advance(&mut self, budget: &mut Budget, damage: &Damage) -> Result<Option<Answer>> {
         let region = &self.region;
-        let scope = ReadScope { region_id: region.id, range: &region.range, wall: self.wall };
+        let scope = ReadScope { region_id: region.id, range: &region.range, time: self.time };
         self.reading.advance(&scope, &*self.snapshot, budget).map_err(|error| damage.answer(error, region))
     }
 }

@@ -19,7 +19,7 @@
 //! second proof. A read may take effect at any moment between its request and its answer; this one takes effect when
 //! its snapshot was taken, and the proof was checked for that moment. What happens afterwards (the lease ends, another
 //! leader writes, the region is divided, replaced or removed) changes neither the snapshot nor that moment. For the
-//! same reason the range of the region and the wall time by which values expire stay those of the first slice.
+//! same reason the range of the region and the time by which values expire stay those of the first slice.
 
 mod damage;
 mod long;
@@ -30,7 +30,10 @@ mod shown;
 use std::sync::{Arc, atomic::Ordering};
 
 use actor::{Now, Worker};
-use kv::read::{Budget, ReadScope, Reading};
+use kv::{
+    RegionTime,
+    read::{Budget, ReadScope, Reading},
+};
 use metrics::{Counter, counter};
 use telemetry::names;
 use types::{Index, Instant, Region, Term, Token};
@@ -107,6 +110,7 @@ struct Ready {
     view: Arc<RegionView>,
     /// The view's value before the engine snapshot was taken.
     installing_to: Index,
+    time: RegionTime,
 }
 
 /// The way of a client's read.
@@ -178,20 +182,14 @@ impl ReadWorker {
         let mut shown = Shown::new(self.shared.kv.snapshot().into());
         // The proof is checked after the snapshot, with a clock read of that moment.
         let now = self.shared.clock.now();
-        // Values expire by the store's time, whatever its wall clock shows.
-        let time = self.shared.standing.time(now.monotonic);
-        let by_store = Now { wall: time.wall, ..now };
         let mut slice_bytes = READ_SLICE_BYTES;
-        for Ready { read, view, installing_to } in std::mem::take(&mut self.ready) {
+        for Ready { read, view, installing_to, time } in std::mem::take(&mut self.ready) {
             let state = view.read(Clone::clone);
             match check_proof(&state, &read, installing_to, now, &self.shared.standing) {
-                Ok(Some(region)) if let Err(error) = time.check(self.shared.ident.store_id, &region) => {
-                    read.request.responder.reply(Err(error));
-                }
                 Ok(Some(region)) => {
                     self.counters.of(read.proof).increment(1);
                     let token = shown.token(&region, &state);
-                    self.begin(by_store, read, region, token, &shown, &mut slice_bytes);
+                    self.begin((now.monotonic, time), read, region, token, &shown, &mut slice_bytes);
                 }
                 // The lease has ended meanwhile.
                 Ok(None) => self.ask_quorum(PendingRead { request: read.request, arrived: read.arrived }),
@@ -203,7 +201,7 @@ impl ReadWorker {
     /// Answers a read from this snapshot, or queues it among the long reads.
     fn begin(
         &mut self,
-        now: Now,
+        (now, time): (Instant, RegionTime),
         read: ConfirmedRead,
         region: Arc<Region>,
         token: Option<Token>,
@@ -211,7 +209,7 @@ impl ReadWorker {
         slice_bytes: &mut usize,
     ) {
         let ConfirmedRead { request: ReadRequest { context, query, responder }, arrived, .. } = read;
-        let scope = ReadScope { region_id: region.id, range: &region.range, wall: now.wall };
+        let scope = ReadScope { region_id: region.id, range: &region.range, time };
         let mut budget = Budget::new(SHORT_READ_BYTES.min(*slice_bytes));
         let begun = Reading::new(query).and_then(|mut reading| {
             let answer = reading.advance(&scope, &*shown.snapshot, &mut budget)?;
@@ -227,9 +225,9 @@ impl ReadWorker {
                 snapshot: Arc::clone(&shown.snapshot),
                 token,
                 region,
-                wall: now.wall,
+                time,
                 awaited_until: context.patience.map_or(Instant::MAX, |patience| arrived + patience),
-                ends_by: now.monotonic + LONG_READ_TIME_MAX,
+                ends_by: now + LONG_READ_TIME_MAX,
             }),
             Err(error) => responder.reply(Err(self.shared.damage.answer(error, &region))),
         }
@@ -252,20 +250,14 @@ impl ReadWorker {
             state.was_read |= route.needs_lease();
             state.was_used = true;
             state.has_replica_readers |= request.context.replica_read.is_some();
-            Ok((route, state.installing_to))
+            Ok(route)
         });
-        let (route, installing_to) = match route {
-            Ok(found) => found,
+        let route = match route {
+            Ok(route) => route,
             Err(error) => return request.responder.reply(Err(error)),
         };
         match route {
-            Route::Now(proof) => {
-                self.ready.push(Ready {
-                    read: ConfirmedRead { request, arrived, proof },
-                    view,
-                    installing_to,
-                });
-            }
+            Route::Now(proof) => self.make_ready(now, ConfirmedRead { request, arrived, proof }, view),
             Route::Behind(index, proof) => {
                 let read = Box::new(ConfirmedRead { request, arrived, proof });
                 self.shared.router.send_apply(region_id, ApplyMail::Await { region_id, index, read });
@@ -284,11 +276,24 @@ impl ReadWorker {
         }
         let region_id = read.request.context.region_id;
         match self.shared.views.find(region_id) {
-            Some(view) => {
-                let installing_to = view.read(|state| state.installing_to);
-                self.ready.push(Ready { read, view, installing_to });
-            }
+            Some(view) => self.make_ready(now, read, view),
             None => read.request.responder.reply(Err(Error::RegionNotFound(region_id))),
+        }
+    }
+
+    /// Gives a read its time, and lets it wait for the round's engine snapshot.
+    fn make_ready(&mut self, now: Now, read: ConfirmedRead, view: Arc<RegionView>) {
+        // Values expire by the store's time, whatever its wall clock shows.
+        let by_store = self.shared.standing.time(now.monotonic);
+        let taken = view.update(|state| {
+            if let Some(region) = &state.region {
+                by_store.check(self.shared.ident.store_id, region)?;
+            }
+            Ok((state.installing_to, state.time_of_read(Now { wall: by_store.wall, ..now })))
+        });
+        match taken {
+            Ok((installing_to, time)) => self.ready.push(Ready { read, view, installing_to, time }),
+            Err(error) => read.request.responder.reply(Err(error)),
         }
     }
 

@@ -9,7 +9,7 @@ use kv::{
     keys,
 };
 use telemetry::names;
-use types::{Instant, LogPosition, Region, RegionId, SplitTrace, WallTime};
+use types::{Instant, LogPosition, Region, RegionId, SplitTrace};
 
 use super::{
     Counted, SizeEstimate,
@@ -65,7 +65,7 @@ struct Scan {
     region: Region,
     last_split: Option<SplitTrace>,
     position: LogPosition,
-    region_clock: WallTime,
+    time: kv::RegionTime,
     known: SizeEstimate,
     snapshot: Box<dyn KvSnapshot>,
     /// The engine key at which the next slice begins.
@@ -133,6 +133,7 @@ impl Sizer {
             }
         };
         metrics::counter!(names::SIZE_COUNTS).increment(1);
+        let wall = self.shared.standing.time(self.shared.clock.monotonic()).wall;
         let snapshot = self.shared.kv.snapshot();
         match read_rows(region_id, &*snapshot) {
             Ok(Some((RegionRow { region, last_split }, state))) => {
@@ -141,7 +142,7 @@ impl Sizer {
                     region,
                     last_split,
                     position: state.position,
-                    region_clock: state.region_clock,
+                    time: kv::RegionTime::new(state.region_clock, wall.min(state.region_clock)),
                     known: state.size,
                     snapshot,
                     resume_key: Vec::new(),
@@ -211,8 +212,7 @@ impl Sizer {
 impl Scan {
     /// Counts one slice. Returns whether the region is at its end.
     fn run_slice(&mut self) -> kv::Result<bool> {
-        let extent =
-            Extent { region_id: self.region.id, range: &self.region.range, clock: self.region_clock };
+        let extent = Extent { region_id: self.region.id, range: &self.region.range, time: self.time };
         let (mut bytes_left, mut pairs_left) = (COUNT_SLICE_BYTES, COUNT_SLICE_PAIRS);
         let cutter = &mut self.cutter;
         let resume_key =

@@ -1,4 +1,4 @@
-//! Clocks that the tests move.
+//! Clocks that the tests move, and the expiry of values when all of them are wrong.
 
 use std::{
     sync::{
@@ -9,7 +9,18 @@ use std::{
 };
 
 use actor::Clock;
-use types::{Instant, WallTime};
+use store::{Lane, RequestContext};
+use types::{
+    Answer, ClusterVersion, Command, CompareAndSwap, Instant, Outcome, Pair, Query, RegionId, SessionStamp,
+    StoreId, WallTime,
+};
+
+use crate::{
+    cluster::{Cluster, STORES, led_on},
+    get,
+};
+
+const DAY_MS: i64 = 86_400_000;
 
 /// The time that all clocks follow, in nanoseconds.
 #[derive(Default)]
@@ -61,5 +72,136 @@ impl Clock for MachineClock {
         // The clock begins so late that no test can set it below zero.
         let right_ms = 10_000_000_000 + self.monotonic().0 / 1_000_000;
         WallTime(right_ms.saturating_add_signed(self.wall_ahead_ms.load(Ordering::Relaxed)))
+    }
+}
+
+fn three_voters(version: ClusterVersion) -> Cluster {
+    let mut cluster = Cluster::with_stores(3);
+    cluster.grow_to_three_voters();
+    activate(&mut cluster, version);
+    cluster
+}
+
+pub(crate) fn activate(cluster: &mut Cluster, version: ClusterVersion) {
+    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(version));
+    cluster.settle();
+}
+
+/// Sets the error of all wall clocks, and waits until every store goes by it.
+fn set_all_ahead(cluster: &mut Cluster, millis: i64) {
+    STORES.into_iter().for_each(|id| cluster.parts(id).1.set_wall_ahead(millis));
+    cluster.pass(Duration::from_secs(15));
+}
+
+fn leader(cluster: &Cluster) -> StoreId {
+    cluster.leader(RegionId::FIRST).expect("a store leads")
+}
+
+fn submit(cluster: &mut Cluster, command: Command) -> Outcome {
+    let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
+    cluster.submit(leader(cluster), context, command).expect("the region takes writes")
+}
+
+fn put_for(cluster: &mut Cluster, key: &'static str, ttl_seconds: u64) {
+    submit(cluster, Command::Put(Pair { key: key.into(), value: "owner".into(), ttl_seconds }));
+}
+
+fn swap(key: &'static str, expected: &'static str, replacement: &'static str) -> Command {
+    let (expected, replacement) = (Some(expected.into()), Some(replacement.into()));
+    Command::CompareAndSwap(CompareAndSwap { key: key.into(), expected, replacement, ttl_seconds: 3_600 })
+}
+
+/// Returns whether a key exists, on which a get at each store and a compare-and-swap must agree.
+fn exists(cluster: &mut Cluster, key: &'static str) -> bool {
+    let reads = STORES.map(|id| cluster.read_replica(id, get(key)));
+    let Outcome::Swapped { previous, .. } = submit(cluster, swap(key, "nobody", "")) else {
+        panic!("no swap")
+    };
+    assert!(reads.iter().all(|read| *read == Ok(Answer::Value(previous.clone()))), "{reads:?}, {previous:?}");
+    previous.is_some()
+}
+
+fn assert_new_values_expire_on_time(cluster: &mut Cluster) {
+    put_for(cluster, "short", 3);
+    assert_eq!(
+        cluster.read(leader(cluster), Query::KeyTtl { key: "short".into() }),
+        Ok(Answer::Ttl(Some(3)))
+    );
+    cluster.pass(Duration::from_secs(2));
+    assert!(exists(cluster, "short"));
+    cluster.pass(Duration::from_secs(2));
+    assert!(!exists(cluster, "short"));
+}
+
+#[test]
+fn values_outlive_a_moment_in_which_all_clocks_are_wrong() {
+    for error_ms in [DAY_MS, -DAY_MS] {
+        let mut cluster = three_voters(ClusterVersion::LATEST);
+        put_for(&mut cluster, "lock", 3_600);
+        set_all_ahead(&mut cluster, error_ms);
+        assert_eq!(exists(&mut cluster, "lock"), error_ms < 0);
+        set_all_ahead(&mut cluster, 0);
+        assert!(exists(&mut cluster, "lock"));
+        assert_new_values_expire_on_time(&mut cluster);
+        let leads = cluster.store(leader(&cluster)).clock_leads();
+        let hours = (leads.region_clock_ms + 1_800_000) / 3_600_000;
+        assert_eq!((leads.region_count, hours), if error_ms > 0 { (1, 24) } else { (0, 0) });
+    }
+}
+
+#[test]
+fn in_version_1_all_requests_agree_on_the_wrong_time_until_the_upgrade() {
+    let mut cluster = three_voters(ClusterVersion::FIRST);
+    put_for(&mut cluster, "lock", 3_600);
+    set_all_ahead(&mut cluster, DAY_MS);
+    put_for(&mut cluster, "other", 0);
+    set_all_ahead(&mut cluster, 0);
+    assert!(!exists(&mut cluster, "lock"));
+    cluster.lose_power(&STORES, &STORES);
+    cluster.pass(Duration::from_secs(5));
+    assert!(!exists(&mut cluster, "lock"));
+    activate(&mut cluster, ClusterVersion::LATEST);
+    assert!(!exists(&mut cluster, "lock"), "a snapshot may have left it out");
+    assert_new_values_expire_on_time(&mut cluster);
+}
+
+#[test]
+fn a_snapshot_keeps_the_values_that_a_wrong_time_hides() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    put_for(&mut cluster, "lock", 3_600);
+    set_all_ahead(&mut cluster, DAY_MS);
+    let behind = STORES.into_iter().find(|id| *id != leader(&cluster)).expect("a follower");
+    cluster.cut(behind);
+    (0..200).for_each(|_| put_for(&mut cluster, "other", 0));
+    cluster.advance(Duration::from_secs(1));
+    cluster.sent.clear();
+    cluster.heal(behind);
+    cluster.advance(Duration::from_secs(3));
+    assert!(cluster.sent.iter().any(|(lane, _)| *lane == Lane::Snapshot), "the log did not help any more");
+    set_all_ahead(&mut cluster, 0);
+    if leader(&cluster) != behind {
+        assert_eq!(cluster.admin(leader(&cluster), led_on(behind)), Ok(()));
+        cluster.advance(Duration::from_secs(1));
+    }
+    assert!(exists(&mut cluster, "lock"));
+}
+
+#[test]
+fn a_get_does_not_miss_a_lock_whose_renewal_then_succeeds() {
+    for version in [ClusterVersion::FIRST, ClusterVersion::LATEST] {
+        let mut cluster = three_voters(version);
+        put_for(&mut cluster, "lock", 1);
+        cluster.advance(Duration::from_millis(900));
+        put_for(&mut cluster, "awake", 0);
+        cluster.advance(Duration::from_millis(50));
+        let first = leader(&cluster);
+        cluster.cut(first);
+        let stamp = SessionStamp { client_id: 1, sequence: 1, low_water_mark: 1, is_part: false };
+        let renewal = cluster.start_submit_as(RegionId::FIRST, stamp, swap("lock", "owner", "renewed"));
+        cluster.advance(Duration::from_millis(100));
+        assert_eq!(cluster.read(first, get("lock")), Ok(Answer::Value(Some("owner".into()))));
+        cluster.heal(first);
+        assert!(matches!(cluster.finish(renewal), Ok(Outcome::Swapped { is_swapped: true, .. })));
+        assert_new_values_expire_on_time(&mut cluster);
     }
 }

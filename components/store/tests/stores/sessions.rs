@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use store::{Error, Result, Store};
 use types::{
-    Answer, Command, CompareAndSwap, Outcome, Pair, Query, RegionId, SessionRefusal, SessionStamp, StoreId,
+    Answer, ClusterVersion, Command, CompareAndSwap, Outcome, Pair, Query, RegionId, SessionRefusal,
+    SessionStamp, StoreId,
 };
 
 use crate::{
     CHILD, FIRST,
+    clocks::activate,
     cluster::{Cluster, led_on},
     merges::{merge_of, two_regions},
 };
@@ -236,4 +238,77 @@ fn a_number_outside_of_the_window_is_refused() {
         assert_eq!(refused, Err(Error::Session(SessionRefusal::OutsideWindow)), "{stamp:?}");
     }
     assert_eq!(cluster.stored(FIRST, "z"), None);
+}
+
+const DAY_MS: u64 = 86_400_000;
+
+/// Returns the first stamp of a session whose id is ahead of the stores' time.
+fn stamp_ahead(cluster: &Cluster, lead_ms: u64) -> SessionStamp {
+    SessionStamp { client_id: client_id(cluster.store(FIRST).now().wall.0 + lead_ms), ..stamp(1) }
+}
+
+/// Answers the one question for a timestamp that is open.
+fn give_timestamp(cluster: &mut Cluster, timestamp: Result<u64>) {
+    let mut questions = std::mem::take(&mut *cluster.placement.timestamp_questions.lock().expect("no panic"));
+    assert_eq!(questions.len(), 1);
+    questions.remove(0).reply(timestamp);
+    cluster.settle();
+}
+
+#[test]
+fn an_id_ahead_of_the_time_is_taken_only_if_placement_has_given_it_out() {
+    let mut cluster = Cluster::with_stores(1);
+    let [given, made_up, newer] = [1, 30, 2].map(|days| stamp_ahead(&cluster, days * DAY_MS));
+    let unchecked = cluster.start_submit_as(RegionId::FIRST, given, put("1"));
+    let answers = [given, made_up].map(|stamp| cluster.start_submit_as(RegionId::FIRST, stamp, put("2")));
+    give_timestamp(&mut cluster, Err(Error::Stopping));
+    assert!(matches!(cluster.finish(unchecked), Err(Error::Busy { .. })));
+
+    // This id is newer than the answer to the open question, and waits for the next one.
+    let late = cluster.start_submit_as(RegionId::FIRST, newer, put("3"));
+    give_timestamp(&mut cluster, Ok(given.client_id));
+    let expected = [Ok(Outcome::Done), Err(Error::Session(SessionRefusal::Expired))];
+    assert_eq!(answers.map(|answer| cluster.finish(answer)), expected);
+    give_timestamp(&mut cluster, Ok(newer.client_id + 1));
+    assert_eq!(cluster.finish(late), Ok(Outcome::Done));
+
+    let next = SessionStamp { sequence: 2, ..newer };
+    assert_eq!(cluster.submit_as(RegionId::FIRST, next, put("4")), Ok(Outcome::Done), "it needs no question");
+    assert!(cluster.store(FIRST).clock_leads().timestamp_ms > DAY_MS);
+}
+
+#[test]
+fn a_region_that_has_forgotten_a_made_up_id_takes_sessions_again_in_version_2() {
+    let expired = Err(Error::Session(SessionRefusal::Expired));
+    let mut cluster = Cluster::with_stores(3);
+    cluster.grow_to_three_voters();
+    cluster.store(FIRST).set_session_life(Duration::from_secs(5));
+    let early = stamp_ahead(&cluster, 0);
+    assert_eq!(cluster.submit_as(RegionId::FIRST, early, put("early")), Ok(Outcome::Done));
+    // This leader takes the id as one without the check would, and its successor knows nothing of that.
+    let made_up = stamp_ahead(&cluster, 30 * DAY_MS);
+    cluster.store(FIRST).note_timestamp(made_up.client_id);
+    assert_eq!(cluster.submit_as(RegionId::FIRST, made_up, put("made up")), Ok(Outcome::Done));
+    cluster.pass(Duration::from_secs(7));
+    assert_eq!(cluster.submit_as(RegionId::FIRST, stamp_ahead(&cluster, 0), put("last")), Ok(Outcome::Done));
+    lead_on(&mut cluster, SECOND);
+    assert_eq!(cluster.submit_as(RegionId::FIRST, stamp_ahead(&cluster, 0), put("refused")), expired);
+    let forgotten = cluster.store(SECOND).clock_leads().forgotten;
+    assert!(matches!(forgotten, Some((lead_ms, RegionId::FIRST)) if lead_ms > 29 * DAY_MS), "{forgotten:?}");
+
+    activate(&mut cluster, ClusterVersion::LATEST);
+    let repeated = cluster.start_submit_as(RegionId::FIRST, early, put("early"));
+    let timestamp = stamp_ahead(&cluster, 0).client_id;
+    give_timestamp(&mut cluster, Ok(timestamp));
+    assert_eq!(cluster.finish(repeated), expired, "a forgotten session stays forgotten");
+    assert_eq!(cluster.store(SECOND).clock_leads().forgotten, None);
+    for (store, value) in [(SECOND, "second"), (THIRD, "third")] {
+        lead_on(&mut cluster, store);
+        assert_eq!(
+            cluster.submit_as(RegionId::FIRST, stamp_ahead(&cluster, 1), put(value)),
+            Ok(Outcome::Done)
+        );
+        cluster.advance(Duration::from_secs(1));
+        assert_eq!(cluster.stored(FIRST, "z").as_deref(), Some(value.as_bytes()));
+    }
 }

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 use engine::{KvEngine, KvSnapshot};
 use kv::export::{self, Extent};
-use types::{Instant, KeyRange, PeerId, RegionId, WallTime};
+use types::{Instant, KeyRange, PeerId, RegionId};
 
 use super::DestroyStage;
 use crate::{
@@ -181,7 +181,11 @@ impl Trash {
 impl Copying {
     /// Copies the next pairs, unless the file would exceed `bytes_max`.
     fn copy_slice(&mut self, kv: &dyn KvEngine, bytes_max: u64) -> Result<Progress, NoCopy> {
-        let extent = Extent { region_id: self.peer.region_id, range: &self.peer.range, clock: WallTime(0) };
+        let extent = Extent {
+            region_id: self.peer.region_id,
+            range: &self.peer.range,
+            time: kv::RegionTime::default(),
+        };
         let slice = export::read(&extent, self.resume_key.as_deref(), &*self.snapshot, TRASH_SLICE_BYTES)?;
         self.size_bytes += slice.size_bytes as u64;
         if self.size_bytes == 0 {

@@ -229,10 +229,11 @@ impl SnapshotWorker {
         }
         let resume = resume_key.take()?;
         let header = &sending.header;
-        // A value is left out only if it has expired by both clocks, for either may be ahead.
+        // A value is left out only if it has expired by both clocks, for either may be ahead. One that goes by the present
+        // time is never left out: that time may go back, and every peer must then have the value.
         let wall = self.shared.standing.time(self.shared.clock.monotonic()).wall;
-        let clock = header.region_clock.min(wall);
-        let extent = Extent { region_id: header.region.id, range: &header.region.range, clock };
+        let time = kv::RegionTime { clock: header.region_clock.min(wall), present: types::WallTime(0) };
+        let extent = Extent { region_id: header.region.id, range: &header.region.range, time };
         match export::read(&extent, Some(&resume), &*sending.snapshot, chunk_bytes) {
             Ok(Slice { pairs, resume_key: next_key, .. }) => {
                 let number = *next_chunk;

@@ -16,6 +16,8 @@ pub(crate) struct Placement {
     pub(crate) oversized: Mutex<Vec<OversizedRegion>>,
     /// The reports of stores about the regions that they lead.
     pub(crate) changes: Mutex<Vec<LeadChanges>>,
+    /// The open questions for a timestamp, which a test answers.
+    pub(crate) timestamp_questions: Mutex<Vec<store::Responder<u64>>>,
 }
 
 impl PlacementClient for Placement {
@@ -29,6 +31,10 @@ impl PlacementClient for Placement {
 
     fn split_wanted(&self, report: OversizedRegion) {
         self.oversized.lock().expect("no test panics here").push(report);
+    }
+
+    fn ask_timestamp(&self, responder: store::Responder<u64>) {
+        self.timestamp_questions.lock().expect("no test panics here").push(responder);
     }
 
     fn receive(&self, _: StoreId, _: PlacementMessage) {}
