@@ -11,7 +11,7 @@ PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
-        upgrade seeds model mutants fuzz deny power-loss bench bench-raft
+        ext4 upgrade seeds model mutants fuzz deny power-loss bench bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -40,7 +40,7 @@ test:                         ## every kind of test
 	@scripts/steps.sh setup lint compile unit mixed processes
 
 test-full:                    ## the same at full size on the optimised binary, and the long searches
-	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes upgrade clients seeds model mutants fuzz
+	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes ext4 upgrade clients seeds model mutants fuzz
 
 lint:                         ## format, clippy, documentation, and a program that uses the released client
 	cargo fmt --all --check
@@ -67,7 +67,7 @@ PROCESSES := cargo test $(ALL) --test processes --
 # These tests load every core, or ask a store what limits it.
 HEAVY     := overload:: commands::answers::
 # These need other programs, and have targets of their own.
-APART     := clients:: upgrades::rolling::
+APART     := clients:: upgrades::rolling:: disks::full::
 # Most process tests wait for stores, so a core serves several of them.
 JOBS      ?= $(shell echo $$((3 * $$(nproc))))
 
@@ -85,6 +85,9 @@ process-test: build           ## those with NAME in their names, at full size on
 clients: build                ## stock clients, promtool and a browser against real stores (needs python3, go, a JDK, mvn and chromium)
 	scripts/clients.sh $(abspath $(TARGET))/clients
 	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients $(PROCESSES) clients::
+
+ext4: build                   ## a store fills real file systems of 500 MiB to 4 GiB (needs root, and mkfs.ext4)
+	SHEAF_BIN=$(SHEAF) $(PROCESSES) --show-output disks::full::
 
 # The last release of format 1.
 OLD := 6edfa72

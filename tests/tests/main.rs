@@ -12,6 +12,7 @@ mod blocked_log;
 mod clients;
 mod commands;
 mod demo;
+mod disks;
 mod kills;
 mod overload;
 mod power;

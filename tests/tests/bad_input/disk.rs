@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The sizes of the small device, of the file that fills it at first, and of the space that the store keeps free.
 const DEVICE_MIB: usize = 512;
-const FILLER_MIB: usize = 192;
+const FILLER_MIB: usize = 320;
 const RESERVE_MIB: usize = 128;
 
 /// Returns a store on a small device of its own. Only the store's process sees the mounted device, which vanishes with

@@ -77,6 +77,47 @@ async fn one_store_recovers_a_thousand_regions() -> Result<()> {
     cluster.sheaf("recover verify", 0).await.map(drop)
 }
 
+/// One store fails, it is replaced, and then the other two fail. The first returns with the only copy of placement.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_survivor_that_placement_never_knew_keeps_its_writes_and_its_id() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.whole(3).await?;
+    cluster.set_balancing(false).await?;
+    let lost = [cluster.store_id(0).await?, cluster.store_id(1).await?];
+    cluster.client().await?.put("k", "old").await?;
+    cluster.kill(2)?;
+    let client = cluster.client().await?;
+    eventually("a write", PATIENCE, async || Ok(client.put("k", "new").await?)).await?;
+    let (fourth, mut fourth_id) = (cluster.add_store()?, 0);
+    eventually("the fourth store to have the region", PATIENCE, async || {
+        fourth_id = cluster.store_id(fourth).await?;
+        cluster.move_peers(2, &[lost[0], lost[1], fourth_id]).await.map(drop)
+    })
+    .await?;
+    eventually("the snapshot", PATIENCE, async || {
+        let peers = cluster.region(2).await?.0.peers;
+        ensure!(peers.len() == 3 && peers.iter().any(|peer| peer.store_id == fourth_id), "{peers:?}");
+        Ok(())
+    })
+    .await?;
+    cluster.kill(0)?;
+    cluster.kill(1)?;
+    cluster.spawn(2)?;
+
+    let (file, address) = (cluster.folder().join("plan.json").display().to_string(), &cluster.addresses()[2]);
+    let ask = |words: &[&str]| Cluster::run_well(&[&["recover"], words, &["--addr", address]].concat());
+    eventually("ten seconds of silence", PATIENCE, async || ask(&["plan", "--out", &file])).await?;
+    ask(&["apply", &file, "--yes"])?;
+    ask(&["verify"])?;
+    ensure!(cluster.client().await?.get("k").await?.is_some_and(|value| value == "new"));
+    let fifth = cluster.add_store()?;
+    eventually("a new id", PATIENCE, async || {
+        ensure!(cluster.store_id(fifth).await? > fourth_id && cluster.store_id(fourth).await? == fourth_id);
+        Ok(())
+    })
+    .await
+}
+
 /// Checks that `recover show` names the survivor of a region, the end of its log, and the writes that may be lost.
 fn check_shown(text: &str, survivor: u64) -> Result<()> {
     ensure!(text.contains("1,001 regions") && text.contains("even if they were acknowledged"), "{text}");

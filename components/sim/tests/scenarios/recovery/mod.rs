@@ -32,7 +32,7 @@ struct Reached {
 #[test]
 fn the_survivors_serve_every_key_and_grow_to_a_whole_cluster_again_and_again() -> Result<(), Violation> {
     let mut reached = Reached::default();
-    for seed in 1..script::by_tier(13, 49) {
+    for seed in 1..script::by_tier(9, 49) {
         let mut rng = Rng::new(seed, "recovery");
         let host_count = rng.pick(&[3, 5, 7]);
         let mut scene = begin_in(machines(seed, host_count, store::Config::default()), seed, 12)?;

@@ -1,0 +1,55 @@
+//! A bit flips in a table of the leader's store.
+
+use std::{
+    fs::{self, File},
+    os::unix::fs::FileExt,
+};
+
+use anyhow::{Context, Result, ensure};
+use tests::{Cluster, Options, eventually};
+
+use super::{PATIENCE, key, value};
+
+const REGION: u64 = 2;
+/// Together the values are larger than the cache.
+const KEY_COUNT: u64 = 64;
+const VALUE_BYTES: usize = 64 << 10;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_reports_damage_and_a_sound_copy_serves() -> Result<()> {
+    let configuration = "block_cache_size = \"1MiB\"\n".to_owned();
+    let mut cluster = Cluster::start(Options { configuration, ..Options::default() }).await?;
+    cluster.set_balancing(false).await?;
+    let client = cluster.client().await?;
+    client.batch_put((0..KEY_COUNT).map(|number| (key(number), value(number, VALUE_BYTES)))).await?;
+    let damaged = cluster.leader_of(REGION).await?;
+    cluster.restart(damaged).await?;
+    eventually("the store to lead again", PATIENCE, async || cluster.transfer_leader(REGION, damaged).await)
+        .await?;
+
+    let files = fs::read_dir(cluster.data_dir(damaged).join("kv"))?.flatten();
+    let tables = files.filter(|file| file.path().extension().is_some_and(|ending| ending == "sst"));
+    let (len, path) =
+        tables.flat_map(|file| file.metadata().map(|it| (it.len(), file.path()))).max().context("a table")?;
+    let (table, mut byte) = (File::options().read(true).write(true).open(path)?, [0]);
+    table.read_exact_at(&mut byte, len / 2)?;
+    table.write_all_at(&[byte[0] ^ 1], len / 2)?;
+
+    for number in 0..KEY_COUNT {
+        let mut found = None;
+        eventually("a sound copy to answer", PATIENCE, async || {
+            found = client.get(key(number)).await?;
+            Ok(())
+        })
+        .await?;
+        ensure!(found == Some(value(number, VALUE_BYTES)), "key {number} has another value");
+    }
+    ensure!(cluster.log(damaged).contains("the data of region 2 on this store is damaged"));
+    ensure!(cluster.metrics(damaged, ["sheaf_kv_damaged_reads_total"]).await?[0] >= 1.0);
+    eventually("`check` to name the damage", PATIENCE, async || {
+        let checked = tests::Verb::run(&["check", "--addr", &cluster.addresses().join(",")]).await?;
+        ensure!(checked.output.contains("damaged"), "{checked:?}");
+        Ok(())
+    })
+    .await
+}

@@ -1,0 +1,94 @@
+//! A store with the default settings fills a real ext4. Mounting an image needs root, so only `make ext4` runs these tests.
+
+use std::{fs::File, process::Command};
+
+use anyhow::{Result, bail, ensure};
+use client::{
+    Cause, Client, Error,
+    core::{RegionError, RetryPolicy},
+};
+use futures::future::try_join_all;
+use rustix::process::Signal;
+use tests::{Cluster, Options, eventually};
+
+use super::{PATIENCE, key, value};
+
+const VALUE_BYTES: usize = 64 << 10;
+const WRITER_COUNT: u64 = 8;
+/// The refusals in a row after which a writer takes the disk for full. A compaction may make room in between.
+const REFUSALS_MIN: u32 = 4;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disk_of_500_mib_fills_up() -> Result<()> {
+    fill(500).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disk_of_1400_mib_fills_up() -> Result<()> {
+    fill(1_400).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disk_of_4_gib_fills_up() -> Result<()> {
+    fill(4_096).await
+}
+
+async fn fill(size_mib: u64) -> Result<()> {
+    let image = tempfile::NamedTempFile::new()?;
+    File::create(image.path())?.set_len(size_mib << 20)?;
+    ensure!(Command::new("mkfs.ext4").args(["-qF", "-m0"]).arg(image.path()).status()?.success());
+    // Only the store's process sees the mount, which vanishes with it.
+    let mount = format!("mount -o loop {} \"$DATA_DIR\" && exec \"$@\"", image.path().display());
+    let launcher = ["unshare", "--mount", "--propagation", "private", "sh", "-c", &mount, "sh"];
+    let options = Options { stores: 1, launcher: launcher.map(str::to_owned).to_vec(), ..Options::default() };
+    let mut cluster = Cluster::start(options).await?;
+    let mounted = format!("/proc/{}/root{}", cluster.pid(0)?, cluster.data_dir(0).display());
+    let counted = String::from_utf8(Command::new("du").args(["-sB1", &mounted]).output()?.stdout)?;
+    let used_bytes: u64 = counted.split_whitespace().next().unwrap_or_default().parse()?;
+    ensure!(used_bytes < 8 << 20, "an empty store takes {used_bytes} bytes");
+
+    let client = cluster.client().await?;
+    let written =
+        try_join_all((0..WRITER_COUNT).map(|writer| write_until_full(&client, writer))).await?.concat();
+    let written_mib = (written.len() * VALUE_BYTES) as u64 >> 20;
+    println!("{written_mib} MiB of values on {size_mib} MiB");
+    ensure!(written_mib > (size_mib - 300) / 4, "only {written_mib} MiB fit");
+
+    let (before, after) = written.split_at(written.len() / 2);
+    read_and_delete(&cluster, before).await?;
+    cluster.kill(0)?;
+    cluster.spawn(0)?;
+    read_and_delete(&cluster, after).await?;
+    cluster.signal(0, Signal::TERM)?;
+    ensure!(cluster.wait(0)?.success());
+    ensure!(!cluster.log(0).contains("no space left"), "{}", cluster.log(0));
+    Ok(())
+}
+
+/// Returns the numbers of the keys that it has written. They lie all over the key space, so that compactions have work.
+async fn write_until_full(client: &Client, writer: u64) -> Result<Vec<u64>> {
+    let (mut written, mut refusal_count) = (Vec::new(), 0);
+    while refusal_count < REFUSALS_MIN {
+        let number = (written.len() as u64 * WRITER_COUNT + writer) * 7_919 % 1_000_000;
+        match client.put(key(number), value(number, VALUE_BYTES)).await {
+            Ok(()) => {
+                written.push(number);
+                refusal_count = 0;
+            }
+            Err(Error::Failed(Cause::Region(RegionError::DiskFull))) => refusal_count += 1,
+            Err(Error::Failed(Cause::Region(_))) => {}
+            Err(error) => bail!("after {} writes: {error}", written.len()),
+        }
+    }
+    Ok(written)
+}
+
+async fn read_and_delete(cluster: &Cluster, numbers: &[u64]) -> Result<()> {
+    let client = cluster.client_with(RetryPolicy { backoffs_max: 40, ..RetryPolicy::default() }).await?;
+    eventually("the store to serve", PATIENCE, async || Ok(client.get(key(0)).await.map(drop)?)).await?;
+    for number in numbers.iter().copied().step_by(20) {
+        ensure!(client.get(key(number)).await? == Some(value(number, VALUE_BYTES)), "key {number} is lost");
+        client.delete(key(number)).await?;
+    }
+    Ok(())
+}
