@@ -9,14 +9,14 @@ use tokio::process::{Child, Command};
 use super::{DONE, END_TIMEOUT, REFUSED};
 
 /// Starts a store, which ends when it is dropped.
-fn start(folder: &Path, address: &str, flag: &str) -> Result<Child> {
+pub(super) fn start(folder: &Path, address: &str, flag: &str) -> Result<Child> {
     let mut command = Command::new(tests::binary()?);
     command.args(["start", "--addr", address, flag, "--data-dir"]).arg(folder.join(address));
     Ok(command.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn()?)
 }
 
 /// Repeats a command until it exits with this code, and prints this text.
-async fn prints(line: &str, code: i32, text: &str) -> Result<()> {
+pub(super) async fn prints(line: &str, code: i32, text: &str) -> Result<()> {
     eventually(line, END_TIMEOUT, async || {
         let ended = Verb::run(&line.split(' ').collect::<Vec<_>>()).await?;
         ensure!(

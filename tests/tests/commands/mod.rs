@@ -5,6 +5,7 @@ mod classes;
 mod documents;
 mod dry_runs;
 mod examples;
+mod health;
 mod help;
 mod input;
 mod minority;
@@ -12,6 +13,7 @@ mod operations;
 mod outputs;
 mod packages;
 mod state;
+mod statements;
 
 use std::{fs, io, path::Path, process::Stdio, time::Duration};
 

@@ -1,0 +1,373 @@
+//! The four reports of a cluster's health, for each trouble that a test can bring about: `status` with the console, `check`,
+//! `/readyz`, and the metrics that the alert rules read. `clients/prometheus.rs` tests the rules themselves.
+
+use std::{
+    fs,
+    hash::{BuildHasher, RandomState},
+    os::unix::fs::FileExt,
+    time::Duration,
+};
+
+use anyhow::{Context, Result, ensure};
+use client::{
+    Cause, KeyRange,
+    core::{RegionError, RetryPolicy},
+};
+use rustix::process::Signal;
+use serde_json::Value;
+use tests::{Cluster, Fsync, Options, Verb, eventually};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+use super::{
+    END_TIMEOUT,
+    dry_runs::{prints, start},
+};
+
+/// The reports that one store should give.
+struct Reports {
+    verdict: &'static str,
+    /// Words of the summary.
+    words: &'static str,
+    /// Codes that `check` shows, among others.
+    codes: &'static [&'static str],
+    /// The check of `/readyz` that fails.
+    failed_check: Option<&'static str>,
+    /// Series that are above zero.
+    series: &'static [&'static str],
+}
+
+const HEALTHY: Reports = Reports {
+    verdict: "healthy",
+    words: "Healthy.",
+    codes: &[],
+    failed_check: None,
+    series: &["sheaf_store_serving"],
+};
+
+const FEW_COPIES: &str = "sheaf_store_regions_with_few_copies";
+const WITHOUT_WRITES: &str = "sheaf_store_regions_without_writes";
+
+impl Reports {
+    async fn wait(&self, cluster: &Cluster, at: usize) -> Result<()> {
+        eventually(self.words, END_TIMEOUT, async || self.compare(cluster, at).await).await
+    }
+
+    /// Asks for all reports at once, since some troubles pass soon.
+    async fn compare(&self, cluster: &Cluster, at: usize) -> Result<()> {
+        let address = &cluster.addresses()[at];
+        let run = async |verb| Verb::run(&[verb, "-o", "json", "--addr", address]).await;
+        let page = async |path| cluster.get_as("operator", at, path).await;
+        let (status, check, overview, ready, metrics) = tokio::try_join!(
+            run("status"),
+            run("check"),
+            page("/console/overview"),
+            page("/readyz"),
+            page("/metrics")
+        )?;
+
+        let is_unavailable = self.verdict == "unavailable";
+        ensure!(status.code == Some(if is_unavailable { 10 } else { 0 }), "{status:?}");
+        let overview: Value = serde_json::from_str(overview.split_once("\r\n\r\n").context("a body")?.1)?;
+        for status in [&serde_json::from_str(&status.output)?, &overview["status"]] {
+            let summary = status["summary"].as_str().context("a summary")?;
+            ensure!(status["verdict"] == self.verdict && summary.contains(self.words), "{summary}");
+        }
+        // A busy machine gives `check` something to say about any cluster.
+        ensure!(
+            self.codes.is_empty() || check.code == Some(if is_unavailable { 10 } else { 11 }),
+            "{check:?}"
+        );
+        for code in self.codes {
+            ensure!(check.output.contains(&format!("\"code\":\"{code}\"")), "{code}: {check:?}");
+        }
+        let (line, words) =
+            self.failed_check.map_or(("HTTP/1.1 200", "ready"), |name| ("HTTP/1.1 503", name));
+        ensure!(ready.starts_with(line) && ready.contains(words), "{ready}");
+        let is_set = |series: &str| {
+            metrics
+                .lines()
+                .any(|line| line.rsplit_once(' ').is_some_and(|(name, value)| name == series && value != "0"))
+        };
+        for series in self.series.iter().chain(&[FEW_COPIES, WITHOUT_WRITES]) {
+            ensure!(is_set(series) == self.series.contains(series), "{series} is wrong");
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn full_disks_degrade_a_cluster_and_then_stop_its_writes() -> Result<()> {
+    let script = r#"if [ -e "$DATA_DIR.reserve" ]; then export SHEAF_RESERVE_SPACE=$(cat "$DATA_DIR.reserve"); fi; exec "$@""#;
+    let launcher = ["sh", "-c", script, "sh"].map(str::to_owned).to_vec();
+    let mut cluster = Cluster::start(Options { launcher, ..Options::default() }).await?;
+    HEALTHY.wait(&cluster, 0).await?;
+    cluster.client().await?.put("key", "value").await?;
+    let free_bytes = cluster.json("store show 1", 0).await?["free_bytes"].as_u64().context("free bytes")?;
+    // The store has then used a third of its reserve.
+    let reserve = format!("{}MiB", (free_bytes + free_bytes / 2) >> 20);
+    let restart = |cluster: &mut Cluster, at: usize, is_full: bool| {
+        let file = cluster.data_dir(at).with_extension("reserve");
+        if is_full { fs::write(file, &reserve) } else { fs::remove_file(file) }?;
+        cluster.kill(at)?;
+        cluster.spawn(at)
+    };
+
+    restart(&mut cluster, 2, true)?;
+    let one = Reports {
+        verdict: "degraded",
+        words: "The disk is full on store ",
+        codes: &["few-copies", "unfit"],
+        failed_check: None,
+        series: &[FEW_COPIES, "sheaf_store_unfit{reason=\"disk_full\"}"],
+    };
+    one.wait(&cluster, 2).await?;
+    cluster.client().await?.put("key", "other").await?;
+
+    restart(&mut cluster, 1, true)?;
+    let most = Reports {
+        verdict: "unavailable",
+        words: "1 of 1 regions cannot be written. The disk is full on stores ",
+        codes: &["no-writes", "unfit"],
+        failed_check: None,
+        series: &[FEW_COPIES, WITHOUT_WRITES],
+    };
+    most.wait(&cluster, 0).await?;
+    assert!(cluster.sheaf("region list --problem no-writes", 0).await?.output.starts_with("1 region,"));
+    let client = cluster.client_with(RetryPolicy { backoffs_max: 3, ..RetryPolicy::default() }).await?;
+    eventually("a client to find the same", END_TIMEOUT, async || {
+        let error = client.put("key", "third").await.err().context("it is written")?;
+        ensure!(*error.cause() == Cause::Region(RegionError::DiskFull), "{error}");
+        Ok(())
+    })
+    .await?;
+
+    (1..3).try_for_each(|at| restart(&mut cluster, at, false))?;
+    HEALTHY.wait(&cluster, 0).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn hanging_disks_degrade_a_cluster_and_then_stop_its_writes() -> Result<()> {
+    let cluster = Cluster::start(Options { has_power_supply: true, ..Options::default() }).await?;
+    HEALTHY.wait(&cluster, 0).await?;
+    let client = cluster.client().await?;
+    cluster.set_fsync(2, Fsync::Hangs).await?;
+    client.put("key", "value").await?;
+    let one = Reports {
+        verdict: "degraded",
+        words: "The disk does not finish a write on store ",
+        codes: &["few-copies", "unfit"],
+        failed_check: Some("disk-responds"),
+        series: &[FEW_COPIES, "sheaf_store_unfit{reason=\"log_stuck\"}"],
+    };
+    one.wait(&cluster, 2).await?;
+
+    cluster.set_fsync(1, Fsync::Hangs).await?;
+    let pending = tokio::spawn(async move { client.put("key", "other").await });
+    let most = Reports {
+        verdict: "unavailable",
+        words: "1 of 1 regions cannot be written. The disk does not finish a write on stores ",
+        codes: &["no-writes", "unfit"],
+        failed_check: Some("disk-responds"),
+        series: &[FEW_COPIES, WITHOUT_WRITES],
+    };
+    most.wait(&cluster, 1).await?;
+    pending.abort();
+
+    for at in 1..3 {
+        cluster.set_fsync(at, Fsync::GoesOn).await?;
+    }
+    HEALTHY.wait(&cluster, 1).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damaged_data_degrades_a_cluster_and_fails_the_reads_of_a_lone_store() -> Result<()> {
+    for (stores, verdict, words, codes) in [
+        (3, "degraded", "fewer copies than wanted. Data is damaged on store ", &["few-copies", "damaged"]),
+        (
+            1,
+            "unavailable",
+            "1 of 1 regions may fail reads. Data is damaged on store 1.",
+            &["no-reads", "damaged"],
+        ),
+    ] {
+        let cluster = Cluster::start(Options { stores, ..Options::default() }).await?;
+        cluster.settle(stores).await?;
+        let client = cluster.client_with(RetryPolicy { backoffs_max: 3, ..RetryPolicy::default() }).await?;
+        let noise = |at: u64| {
+            (0..64).flat_map(|part| RandomState::new().hash_one((at, part)).to_le_bytes()).collect::<Vec<_>>()
+        };
+        cluster.client().await?.batch_put((0..1_000).map(|at| (format!("key-{at}"), noise(at)))).await?;
+        cluster.sheaf("region compact 2 --yes", 0).await?;
+        let at = cluster.leader_of(2).await?;
+        let files = fs::read_dir(cluster.data_dir(at).join("kv"))?.flatten().map(|file| file.path());
+        let tables = files.filter(|path| path.extension().is_some_and(|end| end == "sst"));
+        let (length, table) =
+            tables.filter_map(|path| Some((path.metadata().ok()?.len(), path))).max().context("a table")?;
+        fs::File::options().write(true).open(table)?.write_all_at(&[0; 64], length / 2)?;
+
+        let series = &[FEW_COPIES, "sheaf_store_unfit{reason=\"damaged\"}"];
+        let damaged = Reports { verdict, words, codes, failed_check: Some("data-undamaged"), series };
+        eventually("a read to meet the damage", END_TIMEOUT, async || {
+            drop(client.scan(KeyRange::ALL, 1_000).await);
+            damaged.compare(&cluster, at).await
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lost_stores_degrade_a_cluster_and_then_take_its_majority() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    // The last store then remembers itself as the leader of both.
+    for region_id in [1, 2] {
+        cluster.transfer_leader(region_id, 0).await?;
+    }
+    HEALTHY.wait(&cluster, 0).await?;
+    cluster.kill(2)?;
+    let one = Reports {
+        verdict: "degraded",
+        words: "1 of 1 has fewer copies than wanted",
+        codes: &["few-copies", "down"],
+        failed_check: None,
+        series: &[FEW_COPIES],
+    };
+    one.wait(&cluster, 0).await?;
+
+    cluster.kill(1)?;
+    let most = Reports {
+        verdict: "unavailable",
+        words: "1 of 1 regions can be neither read nor written",
+        codes: &["no-majority", "down"],
+        failed_check: Some("placement-leader-known"),
+        series: &[FEW_COPIES, "sheaf_store_regions_without_majority"],
+    };
+    most.wait(&cluster, 0).await?;
+    assert_eq!(
+        cluster.json("region show 2", 0).await?["leader"],
+        Value::Null,
+        "no copy leads without a majority"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stopping_store_degrades_a_cluster_and_is_not_ready() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let stopping = Reports {
+        verdict: "degraded",
+        words: "The process is stopping on store ",
+        codes: &["few-copies", "unfit"],
+        failed_check: Some("the store is stopping"),
+        series: &[FEW_COPIES, "sheaf_store_unfit{reason=\"stopping\"}"],
+    };
+    // A store is in this phase for about a second, which a busy machine may spend on other work.
+    eventually("a look at the store while it stops", END_TIMEOUT, async || {
+        HEALTHY.wait(&cluster, 2).await?;
+        cluster.signal(2, Signal::TERM)?;
+        let seen =
+            eventually("its reports", Duration::from_secs(3), async || stopping.compare(&cluster, 2).await)
+                .await;
+        cluster.wait(2)?;
+        cluster.spawn(2)?;
+        seen
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_whose_leaders_are_drained_leaves_a_cluster_healthy() -> Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    cluster.sheaf(&format!("store drain {} --leaders-only --yes", cluster.store_id(0).await?), 0).await?;
+    Reports { codes: &["unfit"], series: &["sheaf_store_unfit{reason=\"resigned\"}"], ..HEALTHY }
+        .wait(&cluster, 0)
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_that_refuses_connections_is_overloaded_and_stays_ready() -> Result<()> {
+    let launcher = ["sh", "-c", "ulimit -n 512 && exec \"$@\"", "sh"].map(str::to_owned).to_vec();
+    let cluster = Cluster::start(Options { launcher, ..Options::default() }).await?;
+    HEALTHY.wait(&cluster, 0).await?;
+    let overloaded = Reports {
+        verdict: "degraded",
+        words: "requests are refused as busy on store ",
+        codes: &["overloaded"],
+        failed_check: None,
+        series: &["sheaf_server_overload_refusals_total"],
+    };
+    eventually("the reports after a crowd", END_TIMEOUT, async || {
+        let mut crowd = Vec::new();
+        for _ in 0..250 {
+            crowd.push(TcpStream::connect(&cluster.addresses()[0]).await?);
+        }
+        // The store accepts connections in order, so it has met the whole crowd when it has refused or answered this one.
+        drop(cluster.get(0, "/livez").await);
+        drop(crowd);
+        let look = async || overloaded.compare(&cluster, 0).await;
+        eventually("its reports", Duration::from_secs(5), look).await
+    })
+    .await?;
+    HEALTHY.wait(&cluster, 0).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_store_that_waits_for_others_is_degraded() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    let alone = Reports {
+        verdict: "degraded",
+        words: "The cluster has 1 store for 3 copies: add 2 more.",
+        codes: &["few-copies"],
+        failed_check: None,
+        series: &[FEW_COPIES],
+    };
+    alone.wait(&cluster, 0).await?;
+    let listed = cluster.sheaf("region list --problem few-copies", 0).await?.output;
+    ensure!(listed.starts_with("1 region,") && listed.contains("1 of 3"), "{listed}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn one_copy_is_healthy_by_choice_but_not_after_a_recovery() -> Result<()> {
+    let (folder, first) = (tempfile::tempdir()?, tests::free_address()?);
+    let says = async |line: &str, code, text| prints(&format!("{line} --addr {first}"), code, text).await;
+    let _first = start(folder.path(), &first, "--single")?;
+    says("status", 10, "belongs to no cluster yet").await?;
+    says("check", 10, "sheaf init").await?;
+    for (path, words) in
+        [("/readyz", "not ready: waiting for `sheaf init`"), ("/metrics", "\nsheaf_store_serving 0\n")]
+    {
+        let (mut stream, mut page) = (TcpStream::connect(&first).await?, String::new());
+        stream
+            .write_all(
+                format!("GET {path} HTTP/1.1\r\nHost: {first}\r\nConnection: close\r\n\r\n").as_bytes(),
+            )
+            .await?;
+        stream.read_to_string(&mut page).await?;
+        ensure!(page.contains(words), "{page}");
+    }
+    says("init --wait-for 1", 0, "Every region has its copies, on 1 store.").await?;
+    says("status", 0, "Healthy. Every region can be read and written. No store may fail: --single").await?;
+    says("check --only regions", 0, "Nothing needs attention").await?;
+    says("region list", 0, "1 of 1").await?;
+
+    let mut joined = Vec::new();
+    for (count, words) in [(2, "only 1 of its 3 copies, on 2 stores."), (3, "its copies, on 3 stores.")] {
+        joined.push(start(folder.path(), &tests::free_address()?, &format!("--join={first}"))?);
+        says(&format!("init --wait-for {count}"), 0, words).await?;
+    }
+
+    for store in &mut joined {
+        store.kill().await?;
+    }
+    let plan = folder.path().join("plan.json").display().to_string();
+    says(&format!("recover plan --out {plan}"), 0, "").await?;
+    says(&format!("recover apply {plan} --yes"), 0, "").await?;
+    says("status", 0, "Degraded. Every region can be read and written, but 1 of 1 has fewer copies").await?;
+    says("status", 0, "1 store for 3 copies").await?;
+    says("check --only regions", 11, "fewer copies").await
+}
