@@ -213,7 +213,7 @@ impl Line {
             size_bytes: view.size_bytes,
             key_count: view.key_count,
             leader: found.leader(),
-            copies_counted: found.copy_count.map_or(live_voters.count(), |count| count as usize),
+            copies_counted: found.copy_count.map_or_else(|| live_voters.count(), |count| count as usize),
             copies,
             copies_wanted: copies_wanted(status),
             problems,
