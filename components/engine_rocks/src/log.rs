@@ -98,6 +98,7 @@ impl RocksLog {
             // The memtable has all writes of the lost file. Only one with a row is flushed, and no row has this key.
             self.health.keep(DiskAction::Write, self.db.delete_opt([], &self.synced))?;
             self.health.keep(DiskAction::Flush, self.db.flush())?;
+            *self.log_file.lock() = LogFile::of(&self.files)?;
             *writer = Writer::default();
         }
         Ok(restored.into_iter().chain(loss).collect())
@@ -229,6 +230,7 @@ impl LogEngine for RocksLog {
             return Ok(());
         }
         rows.put_log_data(files::END_MARK);
+        self.log_file.lock().before_write(&self.files, rows.size_in_bytes());
         let options = if is_synced { &self.synced } else { &self.unsynced };
         self.health.keep(DiskAction::Write, self.db.write_opt(rows, options))?;
         if is_synced {

@@ -36,7 +36,11 @@ pub(crate) struct Files {
 }
 
 /// The newest file of a write-ahead log.
-pub(crate) struct LogFile(Appended);
+pub(crate) struct LogFile {
+    newest: Appended,
+    /// A loss that a write has found.
+    loss: Option<String>,
+}
 
 impl Files {
     /// Checks the files of a locked folder, and opens its database.
@@ -73,6 +77,13 @@ impl Files {
         }
     }
 
+    /// Notes a flush of all writes up to this sequence number, and its edit of the manifest.
+    pub(crate) fn note_flushed(&self, sequence: u64) {
+        self.note_synced(sequence);
+        // The next inspection finds a loss again.
+        drop(self.manifest.lock().follow_manifest(&self.path));
+    }
+
     /// Fails if a file is lost for good. Otherwise returns the loss that it has made up for, if there was one. A file that cannot
     /// be looked at counts as sound.
     pub(crate) fn inspect(&self, db: &DB) -> Result<Option<String>> {
@@ -106,12 +117,23 @@ impl Files {
 impl LogFile {
     pub(crate) fn of(files: &Files) -> Result<LogFile> {
         let newest = watch::newest_log(&files.path).and_then(Appended::open);
-        newest.map(LogFile).map_err(|failure| error::of(DiskAction::Open, failure))
+        newest
+            .map(|newest| LogFile { newest, loss: None })
+            .map_err(|failure| error::of(DiskAction::Open, failure))
+    }
+
+    /// Checks the length of the newest file before a write.
+    pub(crate) fn before_write(&mut self, files: &Files, bytes: usize) {
+        // A file that seems short may only have a successor.
+        if !self.newest.expect(bytes as u64) {
+            self.loss = self.find_loss(files);
+            self.newest.expect(bytes as u64);
+        }
     }
 
     /// Returns the loss of the newest file, if there is one. No write may run meanwhile.
     pub(crate) fn find_loss(&mut self, files: &Files) -> Option<String> {
-        self.0.follow_log(&files.path).ok().flatten()
+        self.newest.follow_log(&files.path).ok().flatten().or(self.loss.take())
     }
 }
 

@@ -22,13 +22,26 @@ pub(super) struct Appended {
     file: File,
     len: u64,
     tail: Vec<u8>,
+    /// The length that the file has at least, with the writes since then.
+    len_min: u64,
 }
 
 impl Appended {
     pub(super) fn open(path: PathBuf) -> io::Result<Appended> {
         let file = File::open(&path)?;
         let len = file.metadata()?.len();
-        Ok(Appended { tail: tail_of(&file, len)?, path, file, len })
+        Ok(Appended { tail: tail_of(&file, len)?, path, file, len, len_min: len })
+    }
+
+    /// Announces a write of at least this many bytes. Returns `false` if the file lacks some of the earlier ones: the write would
+    /// hide that, because it restores the length.
+    pub(super) fn expect(&mut self, bytes: u64) -> bool {
+        let len = self.file.metadata().map_or(self.len_min, |metadata| metadata.len());
+        let is_whole = len >= self.len_min;
+        if is_whole {
+            self.len_min = len + bytes;
+        }
+        is_whole
     }
 
     /// Takes the file that is in use now, which is this one or a later one. Returns the loss, if there is one.
@@ -37,7 +50,7 @@ impl Appended {
         let order = |path: &Path| (path.as_os_str().len(), path.to_owned());
         let is_kept = || -> io::Result<bool> {
             Ok(is_same_file(&self.file, &self.path)?
-                && self.file.metadata()?.len() >= self.len
+                && self.file.metadata()?.len() >= self.len_min
                 && tail_of(&self.file, self.len)? == self.tail)
         };
         if order(&in_use) > order(&self.path) || (in_use == self.path && is_kept()?) {

@@ -159,7 +159,7 @@ impl KvEngine for RocksKv {
         self.intake.drain()?;
         let sequence = self.database.db.latest_sequence_number();
         self.health.keep(DiskAction::Flush, self.database.db.flush())?;
-        self.files.note_synced(sequence);
+        self.files.note_flushed(sequence);
         self.flushed_bytes.fetch_max(written_bytes, Ordering::Relaxed);
         Ok(())
     }
