@@ -28,6 +28,9 @@ pub(super) struct Finder {
     answering: BTreeSet<StoreId>,
     /// The time of the first request since the last answer of a leader.
     unanswered_since: Option<Instant>,
+    /// The time of the first request since the host last answered one. A host that does not hear this store may still send
+    /// messages unasked.
+    unreached_since: Option<Instant>,
     /// The highest term in which placement was led, as far as this store knows.
     term: Term,
     /// The time at which the host of that term was last heard.
@@ -56,6 +59,7 @@ impl Finder {
         let target = self.leader.unwrap_or_else(|| self.next_in_turn(group, stores));
         self.last_target = Some(target);
         self.unanswered_since.get_or_insert(now);
+        self.unreached_since.get_or_insert(now);
         target
     }
 
@@ -121,6 +125,11 @@ impl Finder {
         self.unanswered_since = has_unanswered.then_some(now);
     }
 
+    /// Notes that a request has reached the host.
+    pub(super) fn on_reached(&mut self) {
+        self.unreached_since = None;
+    }
+
     /// Turns to another store, because a request was not answered in time.
     pub(super) fn on_timeout(&mut self) {
         self.leader = None;
@@ -139,9 +148,9 @@ impl Finder {
         self.silent_at().is_some_and(|silent_at| silent_at <= now)
     }
 
-    /// Returns whether the host has been silent for so long that the leaders which it has named may be former ones.
+    /// Returns whether the host has answered no request for so long that the leaders which it has named may be former ones.
     pub(super) fn is_long_silent(&self, now: Instant) -> bool {
-        self.unanswered_since.is_some_and(|since| now.since(since) >= LEADER_HIDDEN_AFTER)
+        self.unreached_since.is_some_and(|since| now.since(since) >= LEADER_HIDDEN_AFTER)
     }
 
     /// Decides whether a host of this term is believed. One of an earlier term, or of one that cannot have come so soon, is

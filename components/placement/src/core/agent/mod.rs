@@ -215,6 +215,9 @@ impl Agent {
             Response::Failed(error) => self.on_host_answer(request_id, Err(error)),
             Response::Answer(answer) => self.on_host_answer(request_id, Ok(answer)),
         }
+        if request_id != 0 {
+            self.finder.on_reached();
+        }
         let has_unanswered = self.host_errands().any(|errand| errand.timing.is_sent());
         self.finder.on_answer(self.now, from, has_unanswered);
     }

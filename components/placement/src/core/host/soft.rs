@@ -286,7 +286,7 @@ impl Soft {
         let last = self.leaders.get(&region.id).and_then(|last| region.find_peer(last.peer.id));
         let is_live = |peer: &Peer| self.is_live(now, peer.store_id);
         let live_voter = || region.peers.iter().copied().find(|peer| may_lead(*peer) && is_live(peer));
-        self.find_hidden_leader(now, region).or(last.filter(is_live)).or_else(live_voter).or(last)
+        self.find_hidden_leader(now, region).or_else(|| last.filter(is_live)).or_else(live_voter).or(last)
     }
 
     fn leader_of(&self, region: &Region) -> Option<&LeaderSoft> {
