@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn status_says_whether_a_zone_may_fail_and_check_names_odd_labels() {
-        let cases: [([&str; 3], &[&str], &str, &[&str]); 8] = [
+        type Words = &'static [&'static str];
+        let cases: [([&str; 3], Words, &str, Words); 8] = [
             (["", "", "ozone=low"], &[""], "Any one store may fail.", &[]),
             (["zone=a", "zone=b", "zone=c"], &[], "Any one zone may fail.", &[]),
             (["zone=a", "zone=a", "zone=a"], &["a"], "the loss of zone a would stop regions.", &[]),
