@@ -314,5 +314,8 @@ pub const FOUNDED_REGIONS_MAX: usize = 1_024;
 /// of which the surviving rows know nothing.
 pub const IDS_PER_RECOVERY: u64 = 1_000_000_000;
 
+/// The same for the ids of stores. It is small, because operators type them.
+pub const STORE_IDS_PER_RECOVERY: u64 = 10_000;
+
 /// The most bytes of names and prefixes in the table of roles, which every store receives once a second.
 pub const GRANTS_BYTES_MAX: usize = 64 << 10;

@@ -6,11 +6,8 @@ use types::{StoreId, StoreRecord, StoreState};
 
 use super::{
     api::Error,
-    limits::{RECORD_LABELS_MAX, RECORD_TEXT_BYTES_MAX},
+    limits::{RECORD_LABELS_MAX, RECORD_TEXT_BYTES_MAX, STORE_IDS_PER_RECOVERY},
 };
-
-/// After the n-th recovery of the placement group, the ids of new stores begin behind n times this number. Operators type them.
-const STORE_IDS_PER_RECOVERY: u64 = 10_000;
 
 /// The store rows and the address index.
 #[derive(Clone, Debug, Default)]
