@@ -133,7 +133,8 @@ impl LogFile {
 
     /// Returns the loss of the newest file, if there is one. No write may run meanwhile.
     pub(crate) fn find_loss(&mut self, files: &Files) -> Option<String> {
-        self.newest.follow_log(&files.path).ok().flatten().or(self.loss.take())
+        let earlier = self.loss.take();
+        self.newest.follow_log(&files.path).ok().flatten().or(earlier)
     }
 }
 

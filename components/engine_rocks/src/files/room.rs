@@ -1,4 +1,5 @@
 //! The room that compactions need. One that fills the device would make the next write of the log fail.
+#![allow(clippy::disallowed_types, reason = "I/O shell: the estimate measures its own cost")]
 
 use std::{
     collections::BTreeMap,
