@@ -65,12 +65,13 @@ public final class Main {
     // The warm-up repeats a write of the empty key until its timeout.
     settings.setWarmUpEnable(false);
     // The defaults, such as 200 ms for a call, are too short for a busy machine.
-    settings.setTimeout(PATIENCE_MS);
     settings.setRawKVReadTimeoutInMS(PATIENCE_MS);
     settings.setRawKVWriteTimeoutInMS(PATIENCE_MS);
     settings.setRawKVBatchReadTimeoutInMS(PATIENCE_MS);
     settings.setRawKVBatchWriteTimeoutInMS(PATIENCE_MS);
     settings.setRawKVScanTimeoutInMS(PATIENCE_MS);
+    // The client retries a dead address of PD for twice this time before it asks the next one.
+    settings.setTimeout(3_000);
     String certs = System.getenv("SHEAF_CERTS");
     if (certs != null) {
       settings.setTlsEnable(true);
