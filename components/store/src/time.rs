@@ -11,7 +11,11 @@ use actor::Now;
 use kv::RegionTime;
 use types::{Index, Instant, RegionId, SessionStamp, Term, WallTime};
 
-use crate::{Result, Store, limits::CLOCK_LEAD_REPORTED_MIN_MS, view::ViewState};
+use crate::{
+    Result, Store,
+    limits::CLOCK_LEAD_REPORTED_MIN_MS,
+    view::{ConfirmedIndex, ViewState},
+};
 
 /// The times in a region's view.
 #[derive(Clone, Debug, Default)]
@@ -30,6 +34,8 @@ struct Recent {
     swaps: VecDeque<PendingSwap>,
     /// The highest client id that the region has forgotten; zero until this leader has applied a stamped write.
     forgotten_id: u64,
+    /// The last read index that was confirmed for a read with a bound on its staleness.
+    confirmed: Option<ConfirmedIndex>,
 }
 
 /// An entry with a compare-and-swap that this store has proposed and not applied.
@@ -102,10 +108,19 @@ impl TimeView {
         self.recent.as_ref().map_or(0, |recent| recent.forgotten_id)
     }
 
-    /// Frees the memory of a region that sleeps, unless its forgotten id is ahead: operators must still see that.
+    pub(crate) fn confirmed(&self) -> Option<ConfirmedIndex> {
+        self.recent.as_ref()?.confirmed
+    }
+
+    pub(crate) fn set_confirmed(&mut self, confirmed: ConfirmedIndex) {
+        self.recent.get_or_insert_default().confirmed = Some(confirmed);
+    }
+
+    /// Frees the memory of a region that sleeps, unless reads need it, or operators must see a forgotten id that is ahead.
     pub(crate) fn on_sleep(&mut self) {
         self.recent.take_if(|recent| {
-            recent.swaps.is_empty() && SessionStamp::time_of(recent.forgotten_id) <= recent.latest.0
+            let is_ahead = SessionStamp::time_of(recent.forgotten_id) > recent.latest.0;
+            recent.swaps.is_empty() && recent.confirmed.is_none() && !is_ahead
         });
     }
 }

@@ -49,8 +49,6 @@ pub(crate) struct ViewState {
     pub(crate) lease_blocked_to: Index,
     /// The data is between two states until this index is applied: a snapshot is being put in place.
     pub(crate) installing_to: Index,
-    /// The last read index that was confirmed for a read with a bound on its staleness.
-    pub(crate) confirmed: Option<Box<ConfirmedIndex>>,
     /// True if the region was read under the lease since its peer looked last. Such reads do not reach the raft worker,
     /// and have to keep the region awake.
     pub(crate) was_read: bool,
@@ -124,7 +122,6 @@ impl ViewState {
             size: RegionSize::default(),
             lease_blocked_to: Index::default(),
             installing_to: Index::default(),
-            confirmed: None,
             was_read: false,
             was_used: false,
             has_replica_readers: false,

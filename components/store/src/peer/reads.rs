@@ -72,7 +72,7 @@ impl Peer {
         {
             // The next reads with such a bound need no answer of the leader.
             let confirmed = ConfirmedIndex { asked_at: deadline - READ_INDEX_TIMEOUT, index };
-            self.view.update(|view| view.confirmed = Some(Box::new(confirmed)));
+            self.view.update(|view| view.time.set_confirmed(confirmed));
         }
         match state.index {
             Some(index) => Some((index, ConfirmedRead { request, arrived, proof: ReadProof::ReadIndex })),

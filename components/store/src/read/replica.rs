@@ -37,8 +37,7 @@ pub(super) fn find_own_route(
     }
     if let Some(staleness_max) = read.staleness_max {
         let is_recent = |asked_at| now.since(asked_at) <= staleness_max;
-        let Some(confirmed) = state.confirmed.as_ref().filter(|confirmed| is_recent(confirmed.asked_at))
-        else {
+        let Some(confirmed) = state.time.confirmed().filter(|confirmed| is_recent(confirmed.asked_at)) else {
             return Ok(None);
         };
         needed = needed.max(confirmed.index);
@@ -105,11 +104,12 @@ mod tests {
     fn a_bound_on_staleness_needs_an_index_that_was_asked_for_within_it() {
         let within = |millis| ReplicaRead { token: None, staleness_max: Some(Duration::from_millis(millis)) };
         assert_eq!(route(&follower(), within(500)), "ask the leader");
-        let confirmed = |index| Some(Box::new(ConfirmedIndex { asked_at: Instant::from_millis(500), index }));
-        let state = ViewState { confirmed: confirmed(Index(10)), ..follower() };
+        let confirmed = |index| ConfirmedIndex { asked_at: Instant::from_millis(500), index };
+        let mut state = follower();
+        state.time.set_confirmed(confirmed(Index(10)));
         assert_eq!(route(&state, within(500)), "now");
         assert_eq!(route(&state, within(499)), "ask the leader");
-        let state = ViewState { confirmed: confirmed(Index(12)), ..follower() };
+        state.time.set_confirmed(confirmed(Index(12)));
         assert_eq!(route(&state, within(500)), "behind 12");
         assert_eq!(route(&follower(), ReplicaRead::default()), "ask the leader");
     }
