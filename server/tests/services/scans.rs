@@ -1,11 +1,13 @@
-//! Scans by clients that do not know of a split yet.
+//! Scans by PyPI's client, which does not know of a split yet.
 
 use proto::{
     admin::{SplitRegionRequest, admin_client::AdminClient},
     kvrpcpb as kv, metapb, pdpb,
     placement::KeysMode,
+    tikvpb::tikv_client::TikvClient,
     vocabulary,
 };
+use tonic::{Response, Status, transport::Endpoint};
 
 use super::{FIRST_REGION, host::Host, put};
 
@@ -31,11 +33,15 @@ async fn split(host: &Host, region_id: u64, keys: &[&'static str]) -> Vec<vocabu
         .regions
 }
 
-async fn scan(host: &Host, request: kv::RawScanRequest) -> kv::RawScanResponse {
-    host.tikv().raw_scan(request).await.expect("answered").into_inner()
+async fn scan(host: &Host, request: kv::RawScanRequest) -> Result<kv::RawScanResponse, Status> {
+    let endpoint =
+        Endpoint::new(format!("http://{}", host.address)).and_then(|it| it.user_agent("tonic/0.10.2"));
+    let channel = endpoint.expect("an address").connect().await.expect("it listens");
+    TikvClient::new(channel).raw_scan(request).await.map(Response::into_inner)
 }
 
-fn keys_of(response: kv::RawScanResponse) -> String {
+fn keys_of(answer: Result<kv::RawScanResponse, Status>) -> String {
+    let response = answer.expect("answered");
     assert_eq!(response.region_error, None);
     let keys = response.kvs.into_iter().map(|pair| String::from_utf8(pair.key.into()).expect("a letter"));
     keys.collect::<Vec<_>>().concat()
@@ -68,11 +74,7 @@ async fn a_scan_is_whole_for_the_region_as_the_client_knows_it() {
         let mut context = first.clone().expect("a context");
         context.region_epoch = context.region_epoch.map(|epoch| metapb::RegionEpoch { version, ..epoch });
         let refused = scan(&host, kv::RawScanRequest { context: Some(context), ..all.clone() }).await;
-        assert!(
-            refused.region_error.is_some_and(|error| error.epoch_not_match.is_some()),
-            "version {version}"
-        );
-        assert!(refused.kvs.is_empty());
+        assert!(refused.is_err_and(|status| status.message().contains("epoch")), "version {version}");
     }
 }
 
