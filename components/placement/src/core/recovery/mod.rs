@@ -215,7 +215,11 @@ fn check_stores(lost: &[StoreId], surveys: &[StoreSurvey]) -> Result<(), Refusal
         if let Some(id) = survey.addresses.keys().find(|id| !answers(id) && !lost.contains(id)) {
             return Err(Refusal::Silent(*id));
         }
-        let is_unsurveyed = |id: &&StoreId| !answers(id) && !survey.lost_stores.contains(id);
+        // A store that placement knows and no book has was removed, and is about to end.
+        let is_removed =
+            |id: StoreId| placement_of(surveys).is_some_and(|(_, known)| known.stores.contains(&id));
+        let is_unsurveyed =
+            |id: &&StoreId| !answers(id) && !survey.lost_stores.contains(id) && !is_removed(**id);
         if let Some(id) = survey.heard_stores.iter().find(is_unsurveyed) {
             return Err(Refusal::Unsurveyed(*id));
         }

@@ -184,6 +184,8 @@ fn there_is_no_plan_while_a_store_is_heard_that_was_not_surveyed() {
     survivors.hold(7, ("", ""), 1, &[1, 3, 4]);
     survivors.0[0].heard_stores = vec![StoreId(2), StoreId(6)];
     assert_eq!(survivors.plan(), Err(Refusal::Unsurveyed(StoreId(6))));
+    survivors.known().stores.push(StoreId(6));
+    assert!(survivors.plan().is_ok(), "it was removed");
 }
 
 #[test]
