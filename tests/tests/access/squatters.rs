@@ -61,7 +61,14 @@ impl StoreTransport for Squatter {
 /// Listens at the third store's address with the certificate of `name`, if there is one, until the task is shut down.
 async fn squat(cluster: &Cluster, name: &str, hello: Hello) -> Result<(Arc<Squatter>, JoinSet<()>)> {
     let tls = cluster.certs(name).exists().then(|| acceptor(cluster, name)).transpose()?;
-    let listener = TcpListener::bind(&cluster.addresses()[2]).await?;
+    // A process that another test starts holds a copy of the last listener until its program runs.
+    let mut listener = None;
+    eventually("the port to be free", PATIENCE, async || {
+        listener = Some(TcpListener::bind(&cluster.addresses()[2]).await?);
+        Ok(())
+    })
+    .await?;
+    let listener = listener.expect("it is bound");
     let squatter = Arc::new(Squatter { hello, ..Squatter::default() });
     let (shared, mut task) = (Arc::clone(&squatter), JoinSet::new());
     task.spawn(async move {
