@@ -22,7 +22,7 @@ pub(super) struct Appended {
     file: File,
     len: u64,
     tail: Vec<u8>,
-    /// The length that the file has at least, with the writes since then.
+    /// The length that the file has at least, with the writes that were announced.
     len_min: u64,
 }
 
