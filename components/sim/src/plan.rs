@@ -320,7 +320,10 @@ impl Plan {
                     let to = self.rng.pick(&without(from).collect::<Vec<_>>());
                     links.extend(both(from, to).into_iter().take(1 + self.rng.place(2)));
                 }
-                (links, Duration::from_secs(self.rng.pick(&[4, 30])))
+                // Long cuts that pile up would leave the clients of a run no time to work.
+                let is_alone = !self.mends.values().any(|mend| matches!(mend, Mend::Links(_)));
+                let is_long = is_alone && self.rng.happens(500);
+                (links, Duration::from_secs(if is_long { 30 } else { 4 }))
             }
             Cut::Client => {
                 let (client, host) =

@@ -31,7 +31,9 @@ fn count_transfers_to(scene: &mut Scene, store_id: StoreId) -> Result<usize, Vio
 fn longest_write(scene: &mut Scene) -> Result<Duration, Violation> {
     let mut longest = Duration::ZERO;
     for id in scene.world.client_regions() {
-        let region = scene.world.leader_of(id).and_then(|(_, peer)| peer.region).expect("it is led");
+        // A region has no leader in the middle of a transfer between live stores.
+        let region = scene.world.hosts().find_map(|host| scene.world.store(host)?.region(id)?.region);
+        let region = region.expect("a store has it");
         let key = Bytes::from([&region.range.start_key[..], b"\0"].concat());
         let asked_at = scene.world.now();
         put(scene, &key, 0)?;
