@@ -275,11 +275,14 @@ mod tests {
         let words = words.iter().flat_map(clap::builder::PossibleValue::get_name_and_aliases);
         let mut traits: Vec<_> = words.map(|word| format!("takes {word}")).collect();
         let kind = format!("{:?}", argument.get_value_parser().type_id());
+        // An item of a list may be empty.
+        let kind =
+            kind.strip_prefix("core::option::Option<").map_or(&*kind, |item| item.trim_end_matches('>'));
         // The name of one of our own types is no part of the interface.
         let is_ours = ["ctl::", "bench::", "server::"].iter().any(|name| kind.starts_with(name));
         traits.push(format!(
             "{need} {}",
-            if is_ours { "value" } else { kind.rsplit("::").next().unwrap_or(&kind) }
+            if is_ours { "value" } else { kind.rsplit("::").next().unwrap_or(kind) }
         ));
         traits.extend(matches!(argument.get_action(), clap::ArgAction::Append).then(|| "repeats".to_owned()));
         traits.extend(argument.get_value_delimiter().map(|delimiter| format!("splits at {delimiter}")));

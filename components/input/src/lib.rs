@@ -15,7 +15,7 @@ use clap::builder::{BoolishValueParser, TypedValueParser};
 pub use self::{
     amount::{count, duration, in_seconds, size},
     escape::{escaped, escaped_json, escaped_lines, is_control},
-    list::{Address, addresses, items},
+    list::{Address, Item, addresses, items},
 };
 
 /// Parses `true`, `on`, `yes` or `1`, and their opposites, in any case.

@@ -43,6 +43,10 @@ async fn every_command_takes_the_same_spellings() -> Result<()> {
         assert_eq!(cluster.json(&format!("setting get {name}"), 0).await?["value"], shown);
     }
     sheaf("events --since 1h30m --addr", &[&list], 0).await?;
+    let listed = sheaf("region list --problem", &["large, few-copies,", "--addr", &list], 0).await?;
+    assert!(listed.output.starts_with("1 region,"), "{listed:?}");
+    let checked = sheaf("check --only", &[" security, regions ,", "--addr", &list], 11).await?;
+    assert!(checked.output.contains("fewer copies"), "{checked:?}");
     let bench = "bench put --keys 10 --rate 20 --warmup 0 --allow-debug --quiet -o json --errors-max 1";
     let report = sheaf(bench, &["--duration", "0.2 s", "--value-size", "1 kib", "--addr", &list], 0).await?;
     assert_eq!(serde_json::from_str::<serde_json::Value>(&report.output)?["meta"]["value_bytes"], 1_024);
@@ -51,6 +55,8 @@ async fn every_command_takes_the_same_spellings() -> Result<()> {
         ("status --addr localhost", "it has no port"),
         ("bench put --allow-debug --addr localhost", "it has no port"),
         ("start --check --join localhost", "it has no port"),
+        ("recover plan --out plan.json --lost ,", "names no store"),
+        ("recover plan --out plan.json --lost 2,x,", "invalid value 'x'"),
         ("events --since 1h30", "has no unit"),
         ("bench put --duration 1h30", "has no unit"),
         ("demo --exit-after 1h30", "has no unit"),

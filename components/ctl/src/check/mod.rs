@@ -34,8 +34,8 @@ const RESERVES_AMPLE: u64 = 4;
 #[command(after_help = "Example: sheaf check --only clock,config")]
 pub struct Args {
     /// Check only these topics.
-    #[arg(long, value_enum, value_delimiter = ',', value_name = "TOPIC,…")]
-    only: Vec<Topic>,
+    #[arg(long, value_parser = input::Item(clap::builder::EnumValueParser::<Topic>::new()), value_delimiter = ',', value_name = "TOPIC,…")]
+    only: Vec<Option<Topic>>,
     #[command(flatten)]
     reading: Reading,
 }
@@ -80,7 +80,8 @@ pub(crate) struct Finding {
 
 pub(crate) async fn run(args: Args) -> Result<Code> {
     let vitals = VitalsRequest { has_history: true, ..VitalsRequest::default() };
-    args.reading.show(async |context| Ok(answer(&context.settled_status(vitals).await?, &args.only))).await
+    let topics: Vec<_> = args.only.into_iter().flatten().collect();
+    args.reading.show(async |context| Ok(answer(&context.settled_status(vitals).await?, &topics))).await
 }
 
 fn answer(status: &ClusterStatusResponse, topics: &[Topic]) -> Answer {

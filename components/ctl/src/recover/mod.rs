@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 
 use self::plan::{Keys, Plan, SCHEMA};
 use crate::{
-    Code, Context, Result,
+    Code, Context, Failure, Result,
     change::Changing,
     cluster::{SETTLE_INTERVAL, SETTLE_MAX},
     output::{Answer, Reading},
@@ -38,8 +38,8 @@ pub enum Verb {
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
         /// The lost stores, separated by commas. Default: all that do not answer.
-        #[arg(long, value_name = "ID,…", value_delimiter = ',')]
-        lost: Vec<u64>,
+        #[arg(long, value_name = "ID,…", value_parser = input::Item(clap::value_parser!(u64)), value_delimiter = ',')]
+        lost: Vec<Option<u64>>,
         #[command(flatten)]
         reading: Reading,
     },
@@ -82,7 +82,11 @@ struct Verified {
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
         Verb::Plan { out, lost, reading } => {
-            reading.show(async |context| plan(context, lost.clone(), &out).await).await
+            let ids: Vec<_> = lost.iter().flatten().copied().collect();
+            if ids.is_empty() && !lost.is_empty() {
+                return Err(Failure::new(Code::Usage, "--lost names no store"));
+            }
+            reading.show(async |context| plan(context, ids.clone(), &out).await).await
         }
         Verb::Show { file, reading } => reading.output.show(async || show(&file)).await,
         Verb::Apply { file, waiting, changing } => apply(&changing, &waiting, &file).await,

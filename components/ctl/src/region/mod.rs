@@ -97,8 +97,8 @@ pub enum Verb {
 #[derive(clap::Args)]
 pub struct List {
     /// Only regions with one of these problems.
-    #[arg(long, value_enum, value_delimiter = ',')]
-    problem: Vec<Problem>,
+    #[arg(long, value_parser = input::Item(clap::builder::EnumValueParser::<Problem>::new()), value_delimiter = ',')]
+    problem: Vec<Option<Problem>>,
     /// Only regions with a copy on this store.
     #[arg(long, value_name = "ID")]
     store: Option<u64>,
