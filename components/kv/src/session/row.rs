@@ -119,6 +119,9 @@ fn versioned(bytes: &[u8]) -> Result<&[u8], Malformed> {
 
 #[cfg(test)]
 mod tests {
+    use proptest::{collection::vec, option, prelude::*};
+    use script::damaged;
+
     use super::*;
 
     fn session(numbers: &[u64]) -> Session {
@@ -145,17 +148,49 @@ mod tests {
         assert_eq!(&encode_forgotten(0x0102), b"\x01\0\0\0\0\0\0\x01\x02");
     }
 
-    #[test]
-    fn what_is_encoded_is_decoded() {
-        for numbers in [&[][..], &[5], &[5, 6, 1_028], &[1_028]] {
-            let session = session(numbers);
-            assert_eq!(decode_session(&encoded(&session)), Ok(session));
+    fn any_session() -> impl Strategy<Value = Session> {
+        let words = proptest::array::uniform(prop_oneof![Just(0), any::<u64>()]);
+        (any::<[u64; 2]>(), words).prop_map(|([clock, mark], words)| Session {
+            clock: WallTime(clock),
+            effective: Window::new(mark, words),
+            ..Session::default()
+        })
+    }
+
+    fn any_answer() -> impl Strategy<Value = Kept> {
+        let bytes = || vec(any::<u8>(), 0..6).prop_map(Bytes::from);
+        let part = (bytes(), bytes()).prop_map(|(start_key, end_key)| KeyRange { start_key, end_key });
+        prop_oneof![
+            option::of(bytes()).prop_map(Kept::Found),
+            Just(Kept::TooLarge),
+            vec(part, 0..4).prop_map(Kept::Parts)
+        ]
+    }
+
+    proptest! {
+        #[test]
+        fn every_row_comes_back(session in any_session(), answer in any_answer(), client_id: u64) {
+            prop_assert_eq!(decode_session(&encoded(&session)), Ok(session));
+            prop_assert_eq!(decode_answer(&encode_answer(&answer)), Ok(answer));
+            prop_assert_eq!(decode_forgotten(&encode_forgotten(client_id)), Ok(client_id));
         }
-        for found in [None, Some(""), Some("v")] {
-            let answer = Kept::Found(found.map(Bytes::from));
-            assert_eq!(decode_answer(&encode_answer(&answer)), Ok(answer));
+
+        #[test]
+        fn any_bytes_are_refused_or_a_row(
+            session in damaged(any_session().prop_map(|session| encoded(&session))),
+            answer in damaged(any_answer().prop_map(|answer| encode_answer(&answer))),
+            forgotten in damaged(any::<u64>().prop_map(|id| encode_forgotten(id).to_vec())),
+        ) {
+            if let Ok(session) = decode_session(&session) {
+                prop_assert_eq!(decode_session(&encoded(&session)), Ok(session));
+            }
+            if let Ok(kept) = decode_answer(&answer) {
+                prop_assert_eq!(encode_answer(&kept), answer);
+            }
+            if let Ok(client_id) = decode_forgotten(&forgotten) {
+                prop_assert_eq!(&encode_forgotten(client_id)[..], forgotten);
+            }
         }
-        assert_eq!(decode_forgotten(&encode_forgotten(7)), Ok(7));
     }
 
     #[test]

@@ -6,8 +6,8 @@ use script::damaged;
 use types::{ClusterSettings, Epoch, KeyRange, Region, RegionId, StoreId, StoreRecord, WallTime};
 
 use super::{
-    Message, Request, decode_request, encode_request,
-    tests::{full_report, operation, record, region, scatter, settings, splits, transfer},
+    Message, Request, decode_request, decode_response, encode_request, encode_response,
+    tests::{full_report, operation, record, region, responses, scatter, settings, splits, transfer},
 };
 use crate::core::{
     api::OperationPicture,
@@ -68,6 +68,10 @@ fn request() -> impl Strategy<Value = Vec<u8>> {
     select(messages.map(|message| encode_request(message).to_vec()).collect::<Vec<_>>())
 }
 
+fn response() -> impl Strategy<Value = Vec<u8>> {
+    select(responses().into_iter().map(|response| encode_response(response).to_vec()).collect::<Vec<_>>())
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
@@ -89,6 +93,13 @@ proptest! {
     fn any_bytes_are_refused_or_a_request(bytes in damaged(request())) {
         if let Ok(message) = decode_request(bytes.into()) {
             prop_assert_eq!(decode_request(encode_request(message.clone())), Ok(message));
+        }
+    }
+
+    #[test]
+    fn any_bytes_are_refused_or_a_response(bytes in damaged(response())) {
+        if let Ok(response) = decode_response(bytes.into()) {
+            prop_assert_eq!(decode_response(encode_response(response.clone())), Ok(response));
         }
     }
 }

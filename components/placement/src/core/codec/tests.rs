@@ -249,8 +249,8 @@ fn one_region_whose_leader_is_leaving_does_not_spoil_a_report() {
     assert_eq!(report.siblings, [region(7)], "the descriptor is valid without its leader");
 }
 
-#[test]
-fn responses_come_back() {
+/// Returns a response of each kind, except for errors.
+pub(super) fn responses() -> Vec<Response> {
     let picture = StorePicture {
         record: record(1),
         load: Some(StoreLoad { capacity_bytes: 1, available_bytes: 2, ..StoreLoad::default() }),
@@ -308,9 +308,12 @@ fn responses_come_back() {
         HostAnswer::ListOperations(vec![running, ended, scattered]),
     ];
     let split = Response::Split(SplitRegions { change_id: 7, regions: vec![region(7), region(8)] });
-    let responses =
-        answers.into_iter().map(Response::Answer).chain([split, Response::Report(Box::new(report))]);
-    for response in responses {
+    answers.into_iter().map(Response::Answer).chain([split, Response::Report(Box::new(report))]).collect()
+}
+
+#[test]
+fn responses_come_back() {
+    for response in responses() {
         assert_eq!(decode_response(encode_response(response.clone())), Ok(response));
     }
 }
