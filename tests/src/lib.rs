@@ -13,6 +13,8 @@ mod bystander;
 #[cfg(feature = "processes")]
 mod cluster;
 #[cfg(feature = "processes")]
+mod faulty;
+#[cfg(feature = "processes")]
 mod golden;
 #[cfg(feature = "processes")]
 mod load;
@@ -37,6 +39,8 @@ mod wires;
 pub use bystander::{Bystander, Waits};
 #[cfg(feature = "processes")]
 pub use cluster::{Cluster, Options, binary, eventually, free_address};
+#[cfg(feature = "processes")]
+pub use faulty::FaultyMachines;
 #[cfg(feature = "processes")]
 pub use golden::{Golden, GoldenValue};
 #[cfg(feature = "processes")]

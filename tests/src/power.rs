@@ -113,7 +113,7 @@ impl PowerSupply {
 }
 
 /// Compiles a source of `tests/power`.
-fn compile(source: &str, output: &Path, options: &[&str]) -> Result<()> {
+pub(crate) fn compile(source: &str, output: &Path, options: &[&str]) -> Result<()> {
     let compiler = std::env::var("CC").unwrap_or_else(|_| "cc".to_owned());
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("power").join(source);
     let status = Command::new(&compiler)

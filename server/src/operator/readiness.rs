@@ -97,11 +97,9 @@ mod tests {
                 Phase::Draining => ("draining", Some(Phase::Closing)),
                 Phase::Closing => ("closing", None),
             };
-            assert_eq!(
-                answer(phase, &StoreCondition::default()),
-                documented("A store does not serve", name)[3],
-                "{phase:?}"
-            );
+            let row = documented("A store does not serve", name);
+            assert_eq!(answer(phase, &StoreCondition::default()), row[3], "{phase:?}");
+            assert_eq!(row[1].ends_with(phase.text()), matches!(phase, Phase::Opening | Phase::Starting));
         }
     }
 }

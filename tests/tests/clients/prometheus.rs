@@ -63,26 +63,46 @@ async fn every_alert_fires_when_it_should_and_every_query_is_valid() -> Result<(
     Ok(())
 }
 
-/// The server's tests ensure that this table has each reason for which a store is unfit.
-#[tokio::test]
-async fn every_reason_of_a_store_fires_the_documented_alert_and_no_other() -> Result<()> {
-    let (_, section) =
-        include_str!("../../../docs/health.md").split_once("## A store is unfit").context("a section")?;
-    let rows =
-        section.lines().take_while(|line| !line.starts_with("## ")).filter(|line| line.starts_with("| `"));
-    let case = |row: &str| {
-        let cells: Vec<_> = row.split('|').map(|cell| cell.trim().trim_matches('`')).collect();
-        let fired = (cells[6] != "none")
-            .then(|| json!({ "labels": format!("{{alertname=\"{}\"}}", cells[6]), "value": 1 }));
-        json!({
-            "name": cells[1],
-            "interval": "1m",
-            "input_series": [{ "series": format!("sheaf_store_unfit{{reason=\"{}\"}}", cells[1]), "values": "1+0x30" }],
-            "promql_expr_test": [{ "expr": FIRING, "eval_time": "20m", "exp_samples": Vec::from_iter(fired) }],
-        })
+/// Returns the series that `commands/health.rs` finds in a store with this reason, phase or error, and its values.
+fn series_of(word: &str) -> (String, &'static str) {
+    let (series, values) = match word {
+        "opening" | "waiting for init" | "starting" | "draining" | "stopping error" => {
+            ("sheaf_store_serving", "0+0x30")
+        }
+        "serving" => ("sheaf_store_serving", "1+0x30"),
+        "closing" => ("up{job=\"sheaf\"}", "0+0x30"),
+        "server_is_busy error" => ("sheaf_server_overload_refusals_total", "0+600x30"),
+        "disk_full error" => ("sheaf_store_regions_without_writes", "1+0x30"),
+        "not_leader error" => ("sheaf_store_regions_without_majority", "1+0x30"),
+        _ => match word.strip_suffix(" error") {
+            Some(error) => return (format!("sheaf_server_refused_total{{error=\"{error}\"}}"), "0+600x30"),
+            None => return (format!("sheaf_store_unfit{{reason=\"{word}\"}}"), "1+0x30"),
+        },
     };
-    let cases: Vec<_> = rows.map(case).collect();
-    assert!(cases.len() >= 7);
+    (series.to_owned(), values)
+}
+
+/// The server's tests ensure that the tables have each reason, phase and error.
+#[tokio::test]
+async fn every_trouble_of_a_store_fires_the_documented_alert_and_no_other() -> Result<()> {
+    let mut cases = Vec::new();
+    for section in include_str!("../../../docs/health.md").split("\n## ") {
+        let kind = if section.starts_with("A store refuses") { " error" } else { "" };
+        for row in section.lines().filter(|line| line.starts_with("| `")) {
+            let word = row.split('`').nth(1).context("a word")?.to_owned() + kind;
+            let alert = row.rsplit('|').nth(1).context("an alert")?.trim().trim_matches('`');
+            let fired = (alert != "none")
+                .then(|| json!({ "labels": format!("{{alertname=\"{alert}\"}}"), "value": 1 }));
+            let (series, values) = series_of(&word);
+            cases.push(json!({
+                "name": word,
+                "interval": "1m",
+                "input_series": [{ "series": series, "values": values }],
+                "promql_expr_test": [{ "expr": FIRING, "eval_time": "20m", "exp_samples": Vec::from_iter(fired) }],
+            }));
+        }
+    }
+    assert!(cases.len() >= 19);
     let alerts = Verb::run(&["generate", "alerts"]).await?.output;
     let cases = json!({ "rule_files": ["alerts.yml"], "tests": cases }).to_string();
     promtool("test rules cases.yml", &[("alerts.yml", &alerts), ("cases.yml", &cases)])?;

@@ -13,9 +13,10 @@ use client::{
     Cause, KeyRange,
     core::{RegionError, RetryPolicy},
 };
+use proto::{kvrpcpb, tikvpb::tikv_client::TikvClient};
 use rustix::process::Signal;
 use serde_json::Value;
-use tests::{Cluster, Fsync, Options, Verb, eventually};
+use tests::{Cluster, FaultyMachines, Fsync, Options, Verb, eventually};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -180,6 +181,152 @@ async fn hanging_disks_degrade_a_cluster_and_then_stop_its_writes() -> Result<()
         cluster.set_fsync(at, Fsync::GoesOn).await?;
     }
     HEALTHY.wait(&cluster, 1).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_data_engine_that_stalls_degrades_a_cluster() -> Result<()> {
+    let configuration = "kv_memtable_size = '1MiB'".to_owned();
+    let machines = FaultyMachines::start(Options { configuration, ..Options::default() }).await?;
+    let (cluster, client) = (&machines.cluster, machines.cluster.client().await?);
+    cluster.transfer_leader(2, 0).await?;
+    machines.set_data_hangs(2, true)?;
+    let stuck = Reports {
+        verdict: "degraded",
+        words: "The data engine does not finish a write on store ",
+        codes: &["few-copies", "unfit"],
+        failed_check: Some("disk-responds"),
+        series: &[FEW_COPIES, "sheaf_store_unfit{reason=\"apply_stuck\"}"],
+    };
+    eventually("its memtables to fill", END_TIMEOUT, async || {
+        client.put("key", vec![7; 2 << 20]).await?;
+        stuck.compare(cluster, 2).await
+    })
+    .await?;
+    machines.set_data_hangs(2, false)?;
+    HEALTHY.wait(cluster, 2).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_wrong_clock_leaves_a_cluster_healthy() -> Result<()> {
+    let mut machines = FaultyMachines::start(Options::default()).await?;
+    machines.restart_ahead(2, 10)?;
+    Reports { codes: &["unfit"], series: &["sheaf_store_unfit{reason=\"clock_off\"}"], ..HEALTHY }
+        .wait(&machines.cluster, 2)
+        .await?;
+    Ok(machines.cluster.client().await?.put("key", "value").await?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_that_opens_or_closes_its_data_says_so_and_degrades_a_cluster() -> Result<()> {
+    let mut machines = FaultyMachines::start(Options::default()).await?;
+    let address = machines.cluster.addresses().remove(2);
+    let says = async |verb: &str, code, text| prints(&format!("{verb} --addr {address}"), code, text).await;
+    let absent = Reports {
+        verdict: "degraded",
+        words: "fewer copies",
+        codes: &["few-copies"],
+        failed_check: None,
+        series: &[FEW_COPIES],
+    };
+    machines.cluster.client().await?.put("key", "value").await?;
+    HEALTHY.wait(&machines.cluster, 0).await?;
+
+    // The last flush hangs, after the listener has closed.
+    machines.set_data_hangs(2, true)?;
+    machines.cluster.signal(2, Signal::TERM)?;
+    says("status", 3, "").await?;
+    says("check", 3, "").await?;
+    absent.wait(&machines.cluster, 0).await?;
+    assert!(machines.cluster.try_wait(2)?.is_none(), "the store is still closing");
+    assert!(machines.cluster.get(2, "/metrics").await.is_err(), "Prometheus finds it down");
+
+    machines.cluster.kill(2)?;
+    machines.cluster.spawn(2)?;
+    says("status", 10, "is opening its data").await?;
+    says("check", 10, "is opening its data").await?;
+    let ready = machines.cluster.get_as("operator", 2, "/readyz").await?;
+    assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("is opening its data"), "{ready}");
+    assert!(machines.cluster.get(2, "/metrics").await?.contains("\nsheaf_store_serving 0\n"));
+    absent.wait(&machines.cluster, 0).await?;
+
+    machines.set_data_hangs(2, false)?;
+    HEALTHY.wait(&machines.cluster, 2).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn outdated_routes_and_wrong_requests_leave_a_cluster_healthy() -> Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    cluster.transfer_leader(2, 0).await?;
+    let region = cluster.client().await?.find_region("key").await?;
+    let right =
+        kvrpcpb::Context { region_id: 2, region_epoch: Some(region.epoch.into()), ..Default::default() };
+    let elsewhere = proto::metapb::Peer { id: 4_711, store_id: 4_711, ..Default::default() };
+    let store = TikvClient::new(cluster.channel(0).await?);
+    let [overloaded] = cluster.metrics(0, ["sheaf_server_overload_refusals_total"]).await?;
+    for (error, context, value_bytes) in [
+        ("region_not_found", kvrpcpb::Context { region_id: 4_711, ..right.clone() }, 1),
+        ("epoch_not_match", kvrpcpb::Context { region_epoch: Some(Default::default()), ..right.clone() }, 1),
+        ("store_not_match", kvrpcpb::Context { peer: Some(elsewhere), ..right.clone() }, 1),
+        ("raft_entry_too_large", right, 7 << 20),
+    ] {
+        let value = vec![7; value_bytes].into();
+        let put =
+            kvrpcpb::RawPutRequest { context: Some(context), key: "key".into(), value, ..Default::default() };
+        for _ in 0..10 {
+            store.clone().raw_put(put.clone()).await?;
+        }
+        let series = format!("sheaf_server_refused_total{{error=\"{error}\"}} 10");
+        assert!(cluster.get(0, "/metrics").await?.contains(&series), "{series}");
+    }
+    assert_eq!(cluster.metrics(0, ["sheaf_server_overload_refusals_total"]).await?, [overloaded]);
+    HEALTHY.wait(&cluster, 0).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_that_answers_busy_is_overloaded_and_stays_ready() -> Result<()> {
+    let cluster = Cluster::start(Options { has_power_supply: true, ..Options::with_little_memory() }).await?;
+    cluster.settle(3).await?;
+    cluster.transfer_leader(2, 0).await?;
+    let region = cluster.client().await?.find_region("key").await?;
+    let context = Some(kvrpcpb::Context {
+        region_id: 2,
+        region_epoch: Some(region.epoch.into()),
+        ..Default::default()
+    });
+    let put = kvrpcpb::RawPutRequest {
+        context,
+        key: "key".into(),
+        value: vec![7; 256 << 10].into(),
+        ..Default::default()
+    };
+    let store = TikvClient::new(cluster.channel(0).await?);
+    for at in 0..3 {
+        cluster.set_fsync(at, Fsync::Slow).await?;
+    }
+    let mut flood = tokio::task::JoinSet::new();
+    for _ in 0..400 {
+        let (mut store, put) = (store.clone(), put.clone());
+        flood.spawn(async move {
+            loop {
+                drop(store.raw_put(put.clone()).await);
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        });
+    }
+    let series =
+        &["sheaf_server_overload_refusals_total", "sheaf_server_refused_total{error=\"server_is_busy\"}"];
+    Reports {
+        verdict: "degraded",
+        words: "requests are refused as busy on store ",
+        codes: &["overloaded"],
+        failed_check: None,
+        series,
+    }
+    .wait(&cluster, 0)
+    .await?;
+    flood.shutdown().await;
+    HEALTHY.wait(&cluster, 0).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

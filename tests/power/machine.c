@@ -1,0 +1,51 @@
+/* A machine with a wrong wall clock, or with a disk that hangs for some files only. The library is preloaded into a store.
+ *
+ *   $DATA_DIR.ahead  has the seconds by which the wall clock of a store that starts is ahead;
+ *   $DATA_DIR.hangs  has a pattern of paths. Their fsync waits until this file is emptied.
+ */
+#define _GNU_SOURCE
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+static long seconds_ahead;
+
+/* Reads a control file into `text`. Returns 0 if it is missing or empty. */
+static int read_control(const char *suffix, char text[PATH_MAX]) {
+    snprintf(text, PATH_MAX, "%s.%s", getenv("DATA_DIR"), suffix);
+    int fd = open(text, O_RDONLY);
+    if (fd < 0) return 0;
+    ssize_t length = read(fd, text, PATH_MAX - 1);
+    close(fd);
+    if (length <= 0) return 0;
+    text[length] = 0;
+    return 1;
+}
+
+__attribute__((constructor)) static void set_clock(void) {
+    char text[PATH_MAX];
+    if (read_control("ahead", text)) seconds_ahead = atol(text);
+}
+
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    int result = syscall(SYS_clock_gettime, clock, time);
+    if (result == 0 && clock == CLOCK_REALTIME) time->tv_sec += seconds_ahead;
+    return result;
+}
+
+static int sync_when_allowed(long call, int fd) {
+    char link[64], path[PATH_MAX] = {0}, pattern[PATH_MAX];
+    snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
+    if (readlink(link, path, sizeof path - 1) > 0)
+        while (read_control("hangs", pattern) && fnmatch(pattern, path, 0) == 0) usleep(10000);
+    return syscall(call, fd);
+}
+
+int fsync(int fd) { return sync_when_allowed(SYS_fsync, fd); }
+
+int fdatasync(int fd) { return sync_when_allowed(SYS_fdatasync, fd); }

@@ -1,0 +1,42 @@
+//! Machines with a wrong wall clock, or with a disk that hangs for the data engine only. They use the preload library
+//! `tests/power/machine.c`.
+
+use std::fs;
+
+use anyhow::Result;
+use tempfile::TempDir;
+
+use crate::{Cluster, Options, power::compile};
+
+/// Stores whose machines a test can make faulty.
+pub struct FaultyMachines {
+    pub cluster: Cluster,
+    _library: TempDir,
+}
+
+impl FaultyMachines {
+    /// Compiles the library, and starts a cluster on sound machines.
+    pub async fn start(options: Options) -> Result<FaultyMachines> {
+        let folder = TempDir::new()?;
+        let library = folder.path().join("machine.so");
+        compile("machine.c", &library, &["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror"])?;
+        let launcher = vec!["env".to_owned(), format!("LD_PRELOAD={}", library.display())];
+        Ok(FaultyMachines {
+            cluster: Cluster::start(Options { launcher, ..options }).await?,
+            _library: folder,
+        })
+    }
+
+    /// Restarts a store with its wall clock ahead.
+    pub fn restart_ahead(&mut self, at: usize, seconds: u32) -> Result<()> {
+        fs::write(self.cluster.data_dir(at).with_extension("ahead"), seconds.to_string())?;
+        self.cluster.kill(at)?;
+        self.cluster.spawn(at)
+    }
+
+    /// Lets the fsync of a store's data engine hang, or go on. The log is not concerned.
+    pub fn set_data_hangs(&self, at: usize, is_hanging: bool) -> Result<()> {
+        let pattern = if is_hanging { "*/kv/*" } else { "" };
+        Ok(fs::write(self.cluster.data_dir(at).with_extension("hangs"), pattern)?)
+    }
+}
