@@ -1,4 +1,4 @@
-//! The state of a cluster in one word and one sentence, for `status`, `check` and the console (docs/health.md).
+//! The state of a cluster in one word and one sentence, for `status`, `check` and the console (docs/reference/health.md).
 
 use std::collections::BTreeMap;
 
@@ -305,8 +305,9 @@ pub(crate) mod tests {
     /// The server's tests compare the same rows with the problems that it reports, and ensure that each reason has a row.
     #[test]
     fn every_reason_of_a_store_has_the_documented_verdict_and_finding() {
-        let (_, section) =
-            include_str!("../../../docs/health.md").split_once("## A store is unfit").expect("it is there");
+        let (_, section) = include_str!("../../../docs/reference/health.md")
+            .split_once("## A store is unfit")
+            .expect("it is there");
         let rows = section
             .lines()
             .take_while(|line| !line.starts_with("## "))

@@ -1,8 +1,8 @@
 //! Text that people type: one parser for each kind of value, and the escapes with which such text is shown again.
 //!
 //! The configuration, the environment, the cluster's settings and all flags use these parsers, so a spelling that one of them
-//! takes works in all. docs/input.md has the grammars. The crate knows no setting and no range. An error is a clause that
-//! names the cause; the caller puts the name of the setting and the text before it.
+//! takes works in all. docs/reference/input.md has the grammars. The crate knows no setting and no range. An error is a
+//! clause that names the cause; the caller puts the name of the setting and the text before it.
 //!
 //! Start with [`duration`], then [`escaped`].
 

@@ -12,7 +12,7 @@
 //! | apply state | `72` region:8 `61` | the store's: the position up to which the region's log is applied |
 //! | merge row | `72` region:8 `6d` | the region's part in a merge under way; every peer has the same row |
 //! | region state | `72` region:8 `73` | the store's: the region's descriptor and the state of its peer on this store |
-//! | placement row | `73` row key | placement's: the bytes of a row of `docs/placement.md` |
+//! | placement row | `73` row key | placement's: the bytes of a row of `docs/internals/placement.md` |
 //! | user pair | `75` user key | flags, expiry, user value: see [`crate::value`] |
 //!
 //! The kind bytes are the letters `c` (clients' sessions), `l` (store-local), `r` (region-local), `s` (system) and `u`

@@ -1,4 +1,4 @@
-//! The claims of a certificate: the name of its holder, a role, and its limits (docs/security.md).
+//! The claims of a certificate: the name of its holder, a role, and its limits (docs/manual/security.md).
 
 use std::{net::IpAddr, path::Path};
 

@@ -2,7 +2,7 @@
 //!
 //! Placement is data in a system region. Its rows are those of group 1, a Raft group like any other; whichever store
 //! leads group 1 is the *host*: it answers questions, gives out ids and timestamps, and decides about peers. Every change
-//! of truth is a conditional transaction fenced by the host's term. `docs/placement.md` has the table of rows.
+//! of truth is a conditional transaction fenced by the host's term. `docs/internals/placement.md` has the table of rows.
 //!
 //! ```text
 //!   server (PD service, admin)     store (leader reports)        other stores

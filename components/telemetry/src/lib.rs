@@ -8,7 +8,7 @@
 //! This crate must not know what is counted or why. It starts no thread and opens no socket: the server asks for the
 //! text.
 //!
-//! Start with [`names`]. `docs/metrics.md` has the same table, and a test keeps the two equal.
+//! Start with [`names`]. `docs/reference/metrics.md` has the same table, and a test keeps the two equal.
 
 #[cfg(feature = "exporter")]
 mod exporter;

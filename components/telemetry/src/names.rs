@@ -201,12 +201,12 @@ mod tests {
 
     #[test]
     fn the_documentation_has_the_same_table() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/metrics.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
         let wanted = document();
         if std::env::var_os("REWRITE").is_some() {
             fs::write(&path, &wanted).expect("docs can be written");
         }
-        let found = fs::read_to_string(&path).expect("docs/metrics.md is there");
+        let found = fs::read_to_string(&path).expect("docs/reference/metrics.md is there");
         assert_eq!(found, wanted, "run `REWRITE=1 cargo test -p telemetry`");
     }
 

@@ -14,7 +14,7 @@ pub struct LeaderReport {
     pub down_peers: Vec<PeerId>,
     /// Peers whose log is far behind, or which wait for a snapshot.
     pub pending_peers: Vec<PeerId>,
-    /// An estimate (see `docs/life-of-a-split.md`).
+    /// An estimate (see `docs/internals/life-of-a-split.md`).
     pub size: RegionSize,
 }
 

@@ -1,4 +1,4 @@
-//! Access control (docs/security.md).
+//! Access control (docs/manual/security.md).
 //!
 //! ```text
 //!   certificate + grants ──▶ Caller ── each request ──▶ rules ── change or refusal ──▶ audit

@@ -213,7 +213,7 @@ fn find_key(name: &str) -> Result<&'static str> {
         Some((distance, nearest)) if distance <= 1 + name.len() / 3 => {
             failure.hint(format!("did you mean {nearest}?"))
         }
-        Some(_) | None => failure.hint("docs/configuration.md has every setting"),
+        Some(_) | None => failure.hint("docs/reference/configuration.md has every setting"),
     })
 }
 
@@ -342,11 +342,11 @@ mod tests {
             writeln!(text, "| `{}` | {} | {} | {} |", key.name, key.default, key.range, key.doc)
                 .expect("a string takes all");
         }
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/configuration.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/configuration.md");
         if env::var_os("REWRITE").is_some() {
             fs::write(&path, &text).expect("docs can be written");
         }
-        let found = fs::read_to_string(&path).expect("docs/configuration.md is there");
+        let found = fs::read_to_string(&path).expect("docs/reference/configuration.md is there");
         assert_eq!(found, text, "run `REWRITE=1 cargo test -p server`");
     }
 }

@@ -1,5 +1,5 @@
-//! The problems of regions: the one place that says which copies count (docs/health.md). `status`, the lists of regions and
-//! the gauges all ask here, so they agree.
+//! The problems of regions: the one place that says which copies count (docs/reference/health.md). `status`, the lists of
+//! regions and the gauges all ask here, so they agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -195,14 +195,14 @@ pub(super) mod tests {
     use super::{Problem::*, *};
     use crate::operator::route_of;
 
-    /// Returns the cells of the row in a section of docs/health.md whose first cell has this word.
+    /// Returns the cells of the row in a section of docs/reference/health.md whose first cell has this word.
     pub(in crate::operator) fn documented(heading: &str, word: &str) -> Vec<&'static str> {
-        let mut sections = include_str!("../../../docs/health.md").split("\n## ");
+        let mut sections = include_str!("../../../docs/reference/health.md").split("\n## ");
         let section = sections.find(|section| section.starts_with(heading)).expect("the heading is there");
         let rows = section.lines().filter_map(|line| line.strip_prefix("| "));
         let mut rows = rows.map(|row| row.trim_end_matches(" |").split(" | ").collect::<Vec<_>>());
         rows.find(|cells| cells[0].contains(&format!("`{word}`")))
-            .unwrap_or_else(|| panic!("docs/health.md has no row for {word}"))
+            .unwrap_or_else(|| panic!("docs/reference/health.md has no row for {word}"))
     }
 
     /// Returns a region with voters on these stores, led by the first one.

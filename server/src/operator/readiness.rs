@@ -1,4 +1,4 @@
-//! The checks that a store passes before it serves clients (docs/health.md).
+//! The checks that a store passes before it serves clients (docs/reference/health.md).
 
 use placement::GetCluster;
 use store::StoreCondition;
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
     use crate::operator::health::tests::documented;
 
-    /// Returns the answer as docs/health.md writes it: the code, and the first check that fails.
+    /// Returns the answer as docs/reference/health.md writes it: the code, and the first check that fails.
     fn answer(phase: Phase, condition: &StoreCondition) -> String {
         let failed = checks(phase, condition, true).into_iter().find(|(_, is_passed)| !is_passed);
         failed.map_or_else(|| "200".to_owned(), |(name, _)| format!("503: `{name}`"))

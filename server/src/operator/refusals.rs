@@ -51,7 +51,7 @@ fn label_of(error: &Error) -> &'static str {
     }
 }
 
-/// Returns whether an error is a sign of overload. docs/health.md says how operators learn of each other one.
+/// Returns whether an error is a sign of overload. docs/reference/health.md says how operators learn of each other one.
 fn is_overload(error: &Error) -> bool {
     match error {
         Error::Busy { .. } => true,

@@ -8,7 +8,7 @@
 //! kill or a restart, and during an operator's changes. `sheaf bench` measures pure load.
 //!
 //! The program prints figures and does not judge them. It fails if something is wrong, such as a region that accepts no
-//! writes, or an operation that does not end. `docs/benchmarks.md` has the figures.
+//! writes, or an operation that does not end. `docs/reference/benchmarks.md` has the figures.
 
 mod background;
 mod change;

@@ -193,7 +193,7 @@ fn header(region: &Region, from: Peer, to: Peer) -> Message {
 }
 
 fn chunk(number: u64, keys: &[&str], is_last: bool) -> Message {
-    // docs/disk-format.md explains the first byte of keys and values.
+    // docs/internals/disk-format.md explains the first byte of keys and values.
     let pair = |key| SnapshotPair { key: format!("u{key}").into(), value: "\0forged".into() };
     let (pairs, mut hasher): (Vec<_>, _) = (keys.iter().map(pair).collect(), Xxh3::with_seed(number));
     for bytes in pairs.iter().flat_map(|pair| [&pair.key, &pair.value]) {

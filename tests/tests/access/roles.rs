@@ -29,7 +29,7 @@ const PAGES: [&str; 9] = [
     "/pd/api/v1/regions",
 ];
 
-/// Returns the callers that docs/security.md allows.
+/// Returns the callers that docs/manual/security.md allows.
 fn allowed(path: &str) -> &'static [&'static str] {
     let has = |words: &[&str]| words.iter().any(|word| path.contains(word));
     match path {

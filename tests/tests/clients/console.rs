@@ -1,4 +1,4 @@
-//! The console in headless Chromium. With `REWRITE=1` the test writes the pictures of docs/console.md.
+//! The console in headless Chromium. With `REWRITE=1` the test writes the pictures of docs/manual/monitor.md.
 
 use std::{path::Path, process::Stdio, time::Instant};
 

@@ -56,7 +56,7 @@ async fn every_alert_fires_when_it_should_and_every_query_is_valid() -> Result<(
     {
         let name = name.trim_end_matches("_bucket").trim_end_matches("_sum").trim_end_matches("_count");
         assert!(
-            include_str!("../../../docs/metrics.md").contains(&format!("`{name}`")),
+            include_str!("../../../docs/reference/metrics.md").contains(&format!("`{name}`")),
             "{name} is no metric"
         );
     }
@@ -86,7 +86,7 @@ fn series_of(word: &str) -> (String, &'static str) {
 #[tokio::test]
 async fn every_trouble_of_a_store_fires_the_documented_alert_and_no_other() -> Result<()> {
     let mut cases = Vec::new();
-    for section in include_str!("../../../docs/health.md").split("\n## ") {
+    for section in include_str!("../../../docs/reference/health.md").split("\n## ") {
         let kind = if section.starts_with("A store refuses") { " error" } else { "" };
         for row in section.lines().filter(|line| line.starts_with("| `")) {
             let word = row.split('`').nth(1).context("a word")?.to_owned() + kind;
@@ -107,7 +107,7 @@ async fn every_trouble_of_a_store_fires_the_documented_alert_and_no_other() -> R
     let cases = json!({ "rule_files": ["alerts.yml"], "tests": cases }).to_string();
     promtool("test rules cases.yml", &[("alerts.yml", &alerts), ("cases.yml", &cases)])?;
 
-    let page = include_str!("../../../docs/health.md");
+    let page = include_str!("../../../docs/reference/health.md");
     for name in page.split('`').filter(|word| word.starts_with("Sheaf")) {
         assert!(alerts.contains(&format!("- alert: {name}\n")), "{name} is no alert");
     }

@@ -13,11 +13,16 @@ use tests::{Cluster, Options, eventually};
 use super::{DONE, END_TIMEOUT, run};
 
 /// The documents whose examples need the cluster of the walk through all commands.
-pub(crate) const GUIDES: [&str; 5] =
-    ["README.md", "docs/security.md", "docs/troubleshooting.md", "docs/recovery.md", "docs/operations.md"];
+pub(crate) const GUIDES: [&str; 5] = [
+    "README.md",
+    "docs/manual/security.md",
+    "docs/manual/troubleshoot.md",
+    "docs/manual/recover.md",
+    "docs/manual/operate.md",
+];
 
 /// The documents whose examples need any three stores.
-const OTHERS: [&str; 3] = ["docs/zones.md", "docs/upgrading.md", "docs/benchmarks.md"];
+const OTHERS: [&str; 3] = ["docs/manual/zones.md", "docs/manual/upgrade.md", "docs/reference/benchmarks.md"];
 
 /// The flags that make a measurement long or large, and the ones that replace them.
 const LONG_FLAGS: [&str; 7] =

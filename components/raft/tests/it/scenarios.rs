@@ -120,8 +120,8 @@ fn who_is_removed_may_campaign_until_that_is_committed() {
     cluster.run_until(20_000, |cluster| cluster.is_settled(&[1, 4, 5]));
 }
 
-/// Defect D4 of `docs/raft-checklist.md`: a voter must not refuse its vote because the candidate is missing in its own
-/// configuration. Peer 3 does not know peer 4 and must elect it.
+/// Defect D4 of `components/raft/tests/checklist.md`: a voter must not refuse its vote because the candidate is missing in
+/// its own configuration. Peer 3 does not know peer 4 and must elect it.
 #[test]
 fn a_voter_elects_a_candidate_that_it_does_not_know() {
     let mut cluster = cluster(5, &[1, 2, 3]);

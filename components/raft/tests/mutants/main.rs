@@ -1,9 +1,9 @@
 //! Deliberate faults, and a check that the tests find them.
 //!
 //! Without arguments, this program checks that every fault in `mutations.txt` still fits the sources, and that
-//! `docs/raft-mutations.md` lists them all (`REWRITE=1` writes that page). With `--run`, and names to select some, it
-//! copies the crate out of the tree, makes one fault at a time there, and demands that the named test fails: `make
-//! mutants`.
+//! `components/raft/tests/mutants/README.md` lists them all (`REWRITE=1` writes that page). With `--run`, and names to
+//! select some, it copies the crate out of the tree, makes one fault at a time there, and demands that the named test
+//! fails: `make mutants`.
 #![allow(clippy::print_stdout, reason = "it tells how far it is")]
 
 use std::{
@@ -114,12 +114,12 @@ impl Mutation {
 fn check(mutations: &[Mutation]) -> Vec<String> {
     let fits = |mutation: &Mutation| mutation.apply(&read(&crate_folder().join(&mutation.file))).err();
     let mut failures: Vec<String> = mutations.iter().filter_map(fits).collect();
-    let page = root().join("docs/raft-mutations.md");
+    let page = root().join("components/raft/tests/mutants/README.md");
     let expected = document(mutations);
     if env::var_os("REWRITE").is_some() {
         write(&page, &expected);
     } else if fs::read_to_string(&page).ok().as_deref() != Some(expected.as_str()) {
-        failures.push("docs/raft-mutations.md is not what REWRITE=1 would write".to_owned());
+        failures.push("components/raft/tests/mutants/README.md is not what REWRITE=1 would write".to_owned());
     }
     failures
 }

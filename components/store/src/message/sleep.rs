@@ -1,4 +1,4 @@
-//! The messages between stores about regions that sleep (docs/life-of-a-sleep.md). Each message is about many regions:
+//! The messages between stores about regions that sleep (docs/internals/life-of-a-sleep.md). Each message is about many regions:
 //! a pair of stores never exchanges one message a region.
 
 use types::{Incarnation, Index, PeerId, RegionId, Term};

@@ -1,4 +1,4 @@
-//! The sleep of one peer (docs/life-of-a-sleep.md): its offer or its agreement, and the time of the next offer.
+//! The sleep of one peer (docs/internals/life-of-a-sleep.md): its offer or its agreement, and the time of the next offer.
 
 use std::time::Duration;
 

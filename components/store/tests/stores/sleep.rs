@@ -1,4 +1,4 @@
-//! Sleep: its costs, the events that end it, and those that no peer may miss while it sleeps (docs/life-of-a-sleep.md).
+//! Sleep: its costs, the events that end it, and those that no peer may miss while it sleeps (docs/internals/life-of-a-sleep.md).
 
 use std::{
     cell::{Cell, RefCell},
