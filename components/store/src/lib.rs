@@ -18,69 +18,60 @@
 //!
 //! It must not know the number of threads, nor that gRPC, RocksDB or tokio's runtime exist: the ports hide them.
 //!
-//! Start reading at `round.rs`, then `peer/ready.rs`, `log_writer.rs`, `apply/mod.rs`, `read/mod.rs`. These rooms know
+//! Start reading at `round/mod.rs`, then `peer/ready.rs`, `disk/log_writer.rs`, `apply/mod.rs`, `read/mod.rs`. These know
 //! no operation on regions by name: splits, changes of peers, snapshots and the end of peers are in `operation/`.
 //! `sleep/` makes idle regions free.
 
-mod admin;
+mod admission;
 mod apply;
-pub mod bootstrap;
-mod client_ids;
-mod codec;
 mod config;
+mod directory;
+mod disk;
 mod error;
-mod fence;
-mod fitness;
 mod handle;
-mod ledger;
+mod health;
 mod limits;
-mod liveness;
-mod log_writer;
 mod message;
-mod meta;
 mod open;
 mod operation;
-mod outbox;
-mod past_ranges;
-pub mod past_scan;
+mod past;
 mod peer;
 mod ports;
 mod read;
-mod report;
-mod request;
 mod round;
 mod router;
 mod session;
 mod shared;
 mod size;
 mod sleep;
-mod stages;
-mod standing;
 mod time;
-mod upkeep;
-pub mod version;
 mod view;
-mod waiting;
 
-pub use admin::{AdminAction, AdminRequest, LastSplit, SplitKeys};
+pub use admission::ledger::{Account, Ledger, Reservation};
 pub use config::Config;
+pub use disk::{bootstrap, version};
 pub use engine::StoreIdent;
 pub use error::{Error, Result};
-pub use fitness::{LeaderPreference, Reason, Unfitness};
-pub use handle::Store;
-pub use ledger::{Account, Ledger, Reservation};
-pub use liveness::Unreachable;
+pub use handle::{
+    Store,
+    admin::{AdminAction, AdminRequest, LastSplit, SplitKeys},
+    report::{LeadChanges, OversizedRegion},
+    request::{Proposal, ReadRequest, RequestContext, Responder},
+};
+pub use health::{
+    fitness::{LeaderPreference, Reason, Unfitness},
+    liveness::Unreachable,
+    own::StoreCondition,
+};
 pub use message::{
     Beat, MembershipMessage, PlacementMessage, RaftEnvelope, Section, SleepDigest, SleepMessage, SleepOffer,
     Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus,
     StoreMessage,
 };
 pub use open::{OpenError, Ports};
+pub use past::scan as past_scan;
 pub use ports::{Lane, PlacementClient, Transport};
-pub use report::{LeadChanges, OversizedRegion};
-pub use request::{Proposal, ReadRequest, RequestContext, Responder};
+pub use round::stages::Stages;
 pub use shared::Fatal;
-pub use stages::Stages;
-pub use standing::StoreCondition;
 pub use time::ClockLeads;
 pub use view::RegionPicture;

@@ -15,14 +15,17 @@ use types::{Peer as PeerIdentity, PeerId, PeerRole, RegionId};
 
 use crate::{
     Config, Store,
+    admission::ledger::Ledger,
     apply::{ApplyMail, ApplyWorker},
-    codec::{ApplyState, RegionRow},
-    fence::Fence,
+    directory::Meta,
+    disk::{
+        codec::{ApplyState, RegionRow},
+        log_writer::LogWriter,
+        upkeep::Upkeep,
+        version::ActiveVersion,
+    },
     handle::Inner,
-    ledger::Ledger,
-    liveness::Liveness,
-    log_writer::LogWriter,
-    meta::Meta,
+    health::{fence::Fence, liveness::Liveness, own::Standing},
     operation::{
         MergePart, Trash, delete_stray_files, ending_peers, last_sequence, replay, snapshot::SnapshotWorker,
     },
@@ -31,12 +34,9 @@ use crate::{
     read::{Damage, ReadWorker},
     round::RaftWorker,
     router::Router,
-    session::SessionLife,
+    session::life::SessionLife,
     shared::{Fatal, Shared},
     size::Sizer,
-    standing::Standing,
-    upkeep::Upkeep,
-    version::ActiveVersion,
     view::{RegionView, ViewState, Views},
 };
 
@@ -72,7 +72,7 @@ impl Store {
         config.raft_worker_count + config.apply_worker_count + config.read_worker_count + 5
     }
 
-    /// Opens a store whose engines are open and whose run has begun ([`crate::bootstrap::start`]). Its actors have the
+    /// Opens a store whose engines are open and whose run has begun ([`crate::disk::bootstrap::start`]). Its actors have the
     /// ids from `first_actor` on, in the order in which they are returned; nothing happens until they are run.
     pub fn open(
         config: Config,

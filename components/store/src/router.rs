@@ -8,14 +8,13 @@ use types::{RegionId, StoreId};
 
 use crate::{
     apply::ApplyMail,
-    liveness::LivenessMail,
-    log_writer::LogTask,
+    disk::{log_writer::LogTask, upkeep::UpkeepMail},
+    health::liveness::LivenessMail,
     message::{SleepMessage, SleepOffer, Sleeper},
     operation::snapshot::SnapshotMail,
     read::{ConfirmedRead, ReadMail},
     round::RaftMail,
     size::SizeMail,
-    upkeep::UpkeepMail,
 };
 
 /// The mailboxes of a store's actors.

@@ -11,15 +11,14 @@ use raft::Behaviour;
 
 use crate::{
     Config, Stages,
-    fence::Fence,
-    ledger::Ledger,
-    meta::Meta,
+    admission::ledger::Ledger,
+    directory::Meta,
+    disk::version::ActiveVersion,
+    health::{fence::Fence, own::Standing},
     ports::{PlacementClient, Transport},
     read::Damage,
     router::Router,
-    session::SessionLife,
-    standing::Standing,
-    version::ActiveVersion,
+    session::life::SessionLife,
     view::Views,
 };
 

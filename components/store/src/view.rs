@@ -7,7 +7,7 @@ use dashmap::DashMap;
 use parking_lot::Mutex;
 use types::{Index, Instant, LogPosition, Peer, Region, RegionId, RegionSize, Term};
 
-use crate::{operation::MergePart, peer::Crowding, time::TimeView};
+use crate::{admission::write_queue::Crowding, operation::MergePart, time::TimeView};
 
 /// Every region's view, by id.
 #[derive(Default)]

@@ -23,7 +23,7 @@ const SHELLS: &[&str] = &[
 ];
 
 /// The only files of deterministic crates that may know protobuf.
-const CODECS: &[&str] = &["components/store/src/codec.rs", "components/placement/src/core/codec"];
+const CODECS: &[&str] = &["components/store/src/disk/codec.rs", "components/placement/src/core/codec"];
 
 /// Words that name nothing in particular, or that have another meaning in other systems.
 const VAGUE: &[&str] = &["Manager", "Util", "Utils", "Helper", "Helpers", "Common", "Misc", "Shard"];

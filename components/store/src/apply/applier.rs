@@ -20,14 +20,14 @@ use super::{
 };
 use crate::{
     Error, Result,
-    codec::{self, ApplyState, RegionRow},
+    directory::Meta,
+    disk::codec::{self, ApplyState, RegionRow},
+    handle::request::Responder,
     limits::TOKEN_WAIT_MAX,
-    meta::Meta,
     operation::{self, AppliedOperations, ReachedCommand},
     read::{ConfirmedRead, ReadProof},
-    request::Responder,
+    round::stages::StageTimes,
     size::SizeEstimate,
-    stages::StageTimes,
     view::RegionView,
 };
 

@@ -18,15 +18,14 @@ pub(crate) use self::{
 };
 use crate::{
     Error,
+    handle::request::Responder,
+    health::liveness::{LivenessMail, WatchedActor},
     limits::APPLY_BATCH_BYTES_MAX,
-    liveness::{LivenessMail, WatchedActor},
     operation::{Effect, OperationMail, RemovedPeer},
     read::{ConfirmedRead, ReadProof},
-    request::Responder,
-    round::RaftMail,
+    round::{RaftMail, stages::StageTimes},
     shared::Shared,
     size::Measured,
-    stages::StageTimes,
 };
 
 /// Mail of an apply worker.

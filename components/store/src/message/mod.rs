@@ -12,7 +12,7 @@ pub use self::{
     sleep::{Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList},
     snapshot::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
 };
-use crate::fitness::Unfitness;
+use crate::health::fitness::Unfitness;
 
 /// A message from one store to another.
 #[derive(Clone, Debug, PartialEq)]

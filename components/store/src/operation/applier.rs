@@ -9,7 +9,7 @@ use types::Region;
 use super::MergePart;
 use crate::{
     apply::{Applier, ApplyError},
-    codec::{self, RegionRow},
+    disk::codec::{self, RegionRow},
     view::ViewState,
 };
 

@@ -20,7 +20,7 @@ use super::{MergeStage, OperationMail, ReachedCommand, SnapshotStage, replay::de
 use crate::{
     Error,
     apply::{ApplyMail, ApplyWorker},
-    past_ranges,
+    past,
     peer::{Peer, RoundOutput},
     round::RaftWorker,
     shared::Shared,
@@ -130,7 +130,7 @@ impl ApplyWorker {
                 read.request.responder.reply(Err(Error::ReadIndexNotReady(region_id)));
             }
         }
-        let kept = past_ranges::keep(&*self.shared.kv, self.shared.version.get(), region_id);
+        let kept = past::ranges::keep(&*self.shared.kv, self.shared.version.get(), region_id);
         if self.shared.or_fatal("keep the ranges of an absorbed region", kept).is_none() {
             return;
         }

@@ -8,8 +8,7 @@ use types::{ClusterId, Instant, KeyRange, Peer as PeerIdentity, Region, RegionId
 
 use super::replay::put_rows;
 use crate::{
-    bootstrap::first_position,
-    codec::ApplyState,
+    disk::{bootstrap::first_position, codec::ApplyState},
     limits::PEERS_WITHOUT_DATA_MAX,
     message::RaftEnvelope,
     peer::{Peer, PeerStart, options},

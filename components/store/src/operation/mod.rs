@@ -76,9 +76,9 @@ use self::{
 };
 use crate::{
     Error, Result,
-    admin::{AdminAction, AdminRequest},
     apply::{Applier, ApplyError, ApplyMail, ApplyWorker},
-    codec::{self, RegionRow},
+    disk::codec::{self, RegionRow},
+    handle::admin::{AdminAction, AdminRequest},
     round::{RaftMail, RaftWorker},
     router::Router,
 };

@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use types::{Entry, EntryKind, Index, Instant, MergeCommand, MergeStep, RegionCommand};
 
 use super::{change_id_of, check};
-use crate::{Error, Result, apply::AppliedNotice, codec, peer::Peer, request::Responder};
+use crate::{Error, Result, apply::AppliedNotice, disk::codec, handle::request::Responder, peer::Peer};
 
 /// A command that this leader has proposed.
 pub(super) struct ProposedCommand {

@@ -11,9 +11,12 @@ use super::{create, destroy, merge, snapshot, split};
 use crate::{
     OpenError,
     apply::catch_up,
-    codec::{self, ApplyState},
+    disk::{
+        codec::{self, ApplyState},
+        version,
+    },
     limits::{PAST_ENDS_BYTES_MAX, PAST_ENDS_MAX},
-    past_ranges, version,
+    past,
 };
 
 /// Repeats the records whose effects the flushed data lacks, in order. It needs no quorum.
@@ -37,12 +40,12 @@ pub(crate) fn replay(
         }
         if let LifecycleChange::Merge { source, frozen, .. } = &record.change {
             apply_up_to(source.region_id, frozen.index)?;
-            past_ranges::keep(kv, version::saved(log)?, source.region_id)?;
+            past::ranges::keep(kv, version::saved(log)?, source.region_id)?;
         }
         if let LifecycleChange::Snapshot { ended, .. } = &record.change {
             ended
                 .iter()
-                .try_for_each(|ended| past_ranges::keep(kv, version::saved(log)?, ended.region_id))?;
+                .try_for_each(|ended| past::ranges::keep(kv, version::saved(log)?, ended.region_id))?;
         }
         snapshot::check_files(kv, &record.change)?;
         write_record(kv, cluster_id, record)?;

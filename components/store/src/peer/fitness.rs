@@ -5,10 +5,12 @@ use types::{Command, Instant, RegionId, SizeEffect, StoreId};
 
 use super::Peer;
 use crate::{
-    fitness::{Reason, Unfitness},
+    disk::upkeep::Space,
+    health::{
+        fitness::{Reason, Unfitness},
+        liveness::StoreHealth,
+    },
     limits::SILENT_AFTER,
-    liveness::StoreHealth,
-    upkeep::Space,
 };
 
 impl Peer {

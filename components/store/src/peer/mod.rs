@@ -1,6 +1,6 @@
 //! One peer: a region's replica on this store, as its raft worker sees it.
 //!
-//! `proposals.rs` and `write_queue.rs` take writes, `reads.rs` takes reads, and `ready.rs` carries out what Raft
+//! `proposals.rs` takes writes, `reads.rs` takes reads, and `ready.rs` carries out what Raft
 //! decides. Operations on the region have a room of their own (`operation/`), and so has sleep (`sleep/`).
 
 mod compaction;
@@ -12,7 +12,6 @@ mod report;
 mod start;
 mod strangers;
 mod transfer;
-mod write_queue;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -26,15 +25,14 @@ pub(crate) use self::{
     proposals::ProposedCounts,
     ready::RoundOutput,
     start::{PeerStart, behaviour, options},
-    write_queue::Crowding,
 };
 use crate::{
     Error, Result,
     apply::AppliedNotice,
+    handle::request::RequestContext,
     limits::CONTACTS_MAX,
     message::RaftEnvelope,
     operation::{LastHeard, Operations},
-    request::RequestContext,
     sleep::{AwakeTimes, Sleep},
     view::RegionView,
 };

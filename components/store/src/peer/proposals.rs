@@ -9,20 +9,19 @@ use kv::session::ForgottenReset;
 use raft::RaftGroup;
 use types::{Command, Entry, Epoch, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime};
 
-use super::{
-    Peer, Requests,
-    write_queue::{Crowding, QueuedWrite, Turn, WriteQueue},
-};
+use super::{Peer, Requests};
 use crate::{
     Error, Result,
-    apply::InFlight,
-    apply::from_kv,
-    codec,
-    ledger::{Account, Reservation},
+    admission::{
+        ledger::{Account, Reservation},
+        write_queue::{Crowding, QueuedWrite, Turn, WriteQueue},
+    },
+    apply::{InFlight, from_kv},
+    disk::codec,
+    handle::request::{Admitted, Responder},
     limits::{ENTRY_JOINED_BYTES_MAX, LEDGER_PART, SETTLE_TIMEOUT},
-    request::{Admitted, Responder},
+    round::stages::StageTimes,
     shared::Shared,
-    stages::StageTimes,
 };
 
 /// The fates of proposals, as committed entries decide them.

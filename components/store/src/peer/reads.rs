@@ -8,9 +8,9 @@ use types::{Index, Instant, RegionId};
 use super::Peer;
 use crate::{
     Error,
+    handle::request::PendingRead,
     limits::{READ_INDEX_TIMEOUT, WAITING_READS_MAX},
     read::{ConfirmedRead, ReadProof},
-    request::PendingRead,
     view::ConfirmedIndex,
 };
 

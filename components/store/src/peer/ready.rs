@@ -7,12 +7,12 @@ use types::{Entry, Index, Instant, LogPosition, RegionId};
 
 use super::Peer;
 use crate::{
+    admission::ledger::Account,
     apply::{ApplyMail, CommittedEntries},
-    ledger::Account,
     limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX},
     message::RaftEnvelope,
     operation::OperationOutbox,
-    outbox::Outbox,
+    round::outbox::Outbox,
     shared::Shared,
     view::LeaseView,
 };

@@ -11,8 +11,8 @@ use types::{Epoch, Instant, LeaderReport, PeerId, Region, RegionSize, Term};
 
 use super::Peer;
 use crate::{
+    handle::report::LeadChanges,
     limits::{PEER_DOWN_AFTER, REPORT_LOOK_INTERVAL},
-    report::LeadChanges,
 };
 
 /// The last report of a leadership.

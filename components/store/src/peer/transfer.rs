@@ -7,7 +7,7 @@ use telemetry::names;
 use types::{Instant, PeerId, StoreId};
 
 use super::Peer;
-use crate::liveness::StoreHealth;
+use crate::health::liveness::StoreHealth;
 
 impl StoreHealth {
     /// Returns whether there is evidence that a message to the store would get no answer.

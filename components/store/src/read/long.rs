@@ -12,8 +12,8 @@ use types::{Answer, Instant, Region, Token};
 use super::Damage;
 use crate::{
     Error, Reservation, Responder, Result,
+    admission::waiting::drop_request,
     limits::{LONG_READS_MAX, READ_SLICE_BYTES},
-    waiting::drop_request,
 };
 
 /// The long reads of one worker, in the order of their turns.

@@ -23,7 +23,6 @@
 
 mod damage;
 mod long;
-mod queue;
 mod replica;
 mod shown;
 
@@ -41,24 +40,26 @@ use types::{Index, Instant, Region, Term, Token};
 pub(crate) use self::damage::Damage;
 use self::{
     long::{LongRead, LongReads},
-    queue::ReadQueue,
     replica::find_own_route,
     shown::Shown,
 };
 use crate::{
     Error, Result,
+    admission::{
+        ledger::Account,
+        read_queue::ReadQueue,
+        waiting::{drop_request, is_awaited},
+    },
     apply::ApplyMail,
-    ledger::Account,
+    handle::request::{PendingRead, ReadRequest, RequestContext},
+    health::own::{Standing, wall_lead_ms},
     limits::{
         LEASE_WALL_GAIN_MAX_MS, LONG_READ_TIME_MAX, READ_SLICE_BYTES, READS_PER_ROUND_MAX, SHORT_READ_BYTES,
     },
     peer::{check_peer, check_term_and_epoch, no_peer},
-    request::{PendingRead, ReadRequest, RequestContext},
     round::RaftMail,
     shared::Shared,
-    standing::{Standing, wall_lead_ms},
     view::{LeaseView, RegionView, ViewState},
-    waiting::{drop_request, is_awaited},
 };
 
 /// Mail of a read worker.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use engine::KvSnapshot;
 use types::{LogPosition, Region, RegionId, Token};
 
-use crate::{codec::ApplyState, view::ViewState};
+use crate::{disk::codec::ApplyState, view::ViewState};
 
 /// An engine snapshot that serves all reads of a round.
 pub(super) struct Shown {

@@ -17,11 +17,13 @@ use super::{
 };
 use crate::{
     Error, Result,
-    admin::{LastSplit, SplitKeys},
     apply::ApplyMail,
-    codec::{ApplyState, RegionRow},
+    disk::codec::{ApplyState, RegionRow},
+    handle::{
+        admin::{LastSplit, SplitKeys},
+        request::Responder,
+    },
     limits::{COUNT_PARTS_MAX, COUNT_RETRY_AFTER, COUNT_SLICE_BYTES, COUNT_SLICE_PAIRS, COUNTS_ASKED_MAX},
-    request::Responder,
     shared::Shared,
 };
 

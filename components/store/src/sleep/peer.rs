@@ -7,8 +7,8 @@ use types::{Incarnation, Instant, PeerId, StoreId};
 
 use crate::{
     Config,
+    health::liveness::StoreHealth,
     limits::{AWAKE_MIN, AWAKE_PEERS_AMPLE, OFFER_RETRY_MAX, OFFER_RETRY_MIN},
-    liveness::StoreHealth,
     message::{SleepOffer, Sleeper},
     peer::Peer,
 };

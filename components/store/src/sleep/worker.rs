@@ -15,9 +15,11 @@ use types::{Incarnation, Instant, RegionId, StoreId};
 
 use super::{AwakeTimes, Sleep, peer::SleepState};
 use crate::{
-    fitness::Reason,
+    health::{
+        fitness::Reason,
+        liveness::{LivenessMail, SleepChange, StoreHealth},
+    },
     limits::{OFFER_TIMEOUTS, SLEEP_ITEMS_MAX},
-    liveness::{LivenessMail, SleepChange, StoreHealth},
     message::{RaftEnvelope, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList, StoreMessage},
     peer::Peer,
     ports::Lane,

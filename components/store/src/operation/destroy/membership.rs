@@ -27,7 +27,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
     Error, Result,
-    fence::Fence,
+    health::fence::Fence,
     limits::{CONTACTS_MAX, MEMBERSHIP_ASK_INTERVAL, OTHER_STORES_ASKED_MAX},
     message::{MembershipMessage, StoreMessage},
     operation::{MergePart, close::parse_successor},

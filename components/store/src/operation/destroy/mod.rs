@@ -31,10 +31,10 @@ use super::{
 use crate::{
     Error,
     apply::{ApplyMail, ApplyWorker},
+    disk::upkeep::UpkeepMail,
+    handle::request::Responder,
     message::MembershipMessage,
-    request::Responder,
     round::RaftWorker,
-    upkeep::UpkeepMail,
 };
 
 /// The events that take the end of a peer on, in their order.

@@ -17,7 +17,7 @@ use types::{Instant, KeyRange, PeerId, RegionId};
 
 use super::DestroyStage;
 use crate::{
-    codec::ApplyState,
+    disk::codec::ApplyState,
     limits::{TRASH_DELETIONS_MAX, TRASH_KEPT, TRASH_ROOM_PART, TRASH_SLICE_BYTES},
     operation::OperationMail,
     shared::Shared,

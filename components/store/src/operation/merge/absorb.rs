@@ -12,14 +12,16 @@ use types::{LogPosition, PastEnd, Region, RegionId, SplitTrace};
 
 use crate::{
     apply::{ApplyMail, ApplyWorker},
-    codec::{self, ApplyState, RegionRow},
+    disk::{
+        codec::{self, ApplyState, RegionRow},
+        upkeep::UpkeepMail,
+    },
     operation::{
         Effect, ReachedCommand,
         close::{Closing, bury},
         replay::{keep_past_ends, put_rows, write_record},
     },
     round::RaftWorker,
-    upkeep::UpkeepMail,
 };
 
 /// A merge whose last command the target's applier has reached.

@@ -10,10 +10,10 @@ use super::{Merge, MergePart, MergeStage};
 use crate::{
     Error,
     apply::AppliedNotice,
+    handle::request::Responder,
     limits::{CAUGHT_UP_ENTRIES, MERGE_FROZEN_MAX, MERGE_INTERVAL, MERGE_WAIT_MAX, SILENT_AFTER},
     operation::OperationMail,
     peer::{Peer, RoundOutput},
-    request::Responder,
     shared::Shared,
 };
 

@@ -62,7 +62,7 @@ pub(super) use self::{
     drive::MergeDrive,
     step::{changing, check},
 };
-use crate::{request::Responder, round::RaftWorker};
+use crate::{handle::request::Responder, round::RaftWorker};
 
 /// A request for a merge, for the leader of the target. If either region has another epoch by then, nothing happens.
 pub(crate) struct Merge {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kv::keys;
 use types::{LogPosition, Region, RegionId};
 
-use crate::codec;
+use crate::disk::codec;
 
 /// The part of a region in a merge. Every peer of the region has it after the same entry.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,13 +8,13 @@ use types::Region;
 
 use crate::{
     apply::{ApplyMail, ApplyWorker},
+    disk::upkeep::UpkeepMail,
     operation::{
         Effect, OperationMail,
         replay::write_record,
         split::{Birth, SplitStage},
     },
     round::RaftWorker,
-    upkeep::UpkeepMail,
     view::{RegionView, ViewState},
 };
 

@@ -6,7 +6,7 @@ use types::{EntryKind, Index, MergeStep, PeerSurvey, Region, RegionCommand, Stor
 
 use crate::{
     Store,
-    codec::{self, ApplyState, RegionRow},
+    disk::codec::{self, ApplyState, RegionRow},
     limits::APPLY_BATCH_BYTES_MAX,
     operation::{MergePart, merge::merged},
 };

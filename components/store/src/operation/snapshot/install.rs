@@ -8,14 +8,13 @@ use super::SnapshotInstall;
 use crate::{
     OpenError,
     apply::ApplyWorker,
-    codec::ApplyState,
+    disk::{codec::ApplyState, upkeep::UpkeepMail},
     operation::{
         close::bury,
         destroy::is_trash,
         replay::{delete_data, delete_rows, put_rows, write_record},
     },
     size::SizeEstimate,
-    upkeep::UpkeepMail,
 };
 
 /// The end of the name of a file that a record names only if it has pairs. Such a file is damaged if it is empty.

@@ -37,12 +37,11 @@ pub(super) use self::{
 };
 use self::{rate::Rate, receive::Receiving, send::Sending};
 use crate::{
-    ledger::Reservation,
+    admission::ledger::Reservation,
     limits::SNAPSHOT_BYTES_PER_SECOND,
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, StoreMessage},
-    outbox::Outbox,
     ports::Lane,
-    round::RaftWorker,
+    round::{RaftWorker, outbox::Outbox},
     shared::Shared,
 };
 

@@ -10,8 +10,8 @@ use types::{ConfigurationChange, Index, Instant, Peer, RegionId, StoreId, Term};
 
 use super::{SnapshotStage, SnapshotWorker};
 use crate::{
-    codec::{ApplyState, RegionRow},
-    ledger::{Account, Reservation},
+    admission::ledger::{Account, Reservation},
+    disk::codec::{ApplyState, RegionRow},
     limits::{
         SNAPSHOT_CHUNK_BYTES, SNAPSHOT_LEDGER_PART, SNAPSHOT_RESEND_AFTER, SNAPSHOT_STALL_MAX,
         SNAPSHOT_WINDOW_CHUNKS, SNAPSHOTS_MAX,

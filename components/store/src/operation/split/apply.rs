@@ -9,13 +9,15 @@ use types::{PastEnd, Region, SplitTrace, WallTime};
 use super::{Birth, SplitStage, birth::first_position, sessions::copy_sessions};
 use crate::{
     apply::{ApplyMail, ApplyWorker},
-    codec::{self, ApplyState, RegionRow},
+    disk::{
+        codec::{self, ApplyState, RegionRow},
+        upkeep::UpkeepMail,
+    },
     operation::{
         OperationMail,
         replay::{delete_data, keep_past_ends, put_rows, write_record},
     },
     size::SizeEstimate,
-    upkeep::UpkeepMail,
     view::{RegionView, ViewState},
 };
 

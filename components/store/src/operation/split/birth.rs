@@ -54,7 +54,7 @@ impl Birth {
         region: &Region,
         me: PeerIdentity,
     ) -> Birth {
-        let first = crate::bootstrap::first_position(cluster_id, region.id);
+        let first = crate::disk::bootstrap::first_position(cluster_id, region.id);
         let hard_state = HardState { term: Term::FIRST, vote: Some(me.id), commit: first.index };
         let region = Arc::new(region.clone());
         Birth { region, me, hard_state, vote_not_before: Instant::ZERO, first, leads: true }

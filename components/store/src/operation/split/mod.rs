@@ -42,7 +42,7 @@ pub(super) use self::{
     oversized::Oversized,
     plan::{SplitDraft, check},
 };
-use crate::{request::Responder, round::RaftWorker};
+use crate::{handle::request::Responder, round::RaftWorker};
 
 /// The events that take a split on, in their order.
 pub(crate) enum SplitStage {

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use types::Instant;
 
 use crate::{
+    handle::report::OversizedRegion,
     limits::{SPLIT_REPORT_COUNT_MAX, SPLIT_REPORT_INTERVAL},
     peer::Peer,
     ports::PlacementClient,
-    report::OversizedRegion,
 };
 
 /// The keys at which a region should be divided, and the reports of them.

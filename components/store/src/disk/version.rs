@@ -6,7 +6,10 @@ use bytes::Bytes;
 use engine::{DiskAction, LogBatch, LogEngine};
 use types::{ClusterVersion, Entry, EntryKind, Feature};
 
-use crate::{Store, codec, upkeep::UpkeepMail};
+use crate::{
+    Store,
+    disk::{codec, upkeep::UpkeepMail},
+};
 
 /// The row in the log engine, with a number of 4 bytes. A store without it uses the first version.
 const ROW: &[u8] = b"cluster-version";

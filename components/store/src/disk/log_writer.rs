@@ -7,9 +7,8 @@ use engine::LogBatch;
 use types::{Instant, RegionId};
 
 use crate::{
-    liveness::{LivenessMail, WatchedActor},
-    outbox::Outbox,
-    round::RaftMail,
+    health::liveness::{LivenessMail, WatchedActor},
+    round::{RaftMail, outbox::Outbox},
     shared::Shared,
 };
 

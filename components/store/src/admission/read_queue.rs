@@ -1,6 +1,6 @@
 //! Reads that have not begun.
 //!
-//! As with writes (`peer/write_queue.rs`), a read worker that cannot keep up begins the newest reads first, so that
+//! As with writes (`write_queue.rs`), a read worker that cannot keep up begins the newest reads first, so that
 //! their answers come in time, and refuses reads that have waited for too long.
 
 use std::{collections::VecDeque, vec};
@@ -9,15 +9,15 @@ use types::{Instant, RegionId};
 
 use crate::{
     Error, ReadRequest,
+    admission::waiting::refuse_late,
+    handle::request::PendingRead,
     limits::{QUEUE_SLOW_AFTER, QUEUE_TIME_MAX, READS_PER_ROUND_MAX, READS_WAITING_AMPLE},
     read::ConfirmedRead,
-    request::PendingRead,
-    waiting::refuse_late,
 };
 
 /// The reads of one worker that wait for their turn.
 #[derive(Default)]
-pub(super) struct ReadQueue {
+pub(crate) struct ReadQueue {
     /// Reads of placement's rows. They go first and are not refused: an overloaded cluster needs them most.
     control: VecDeque<PendingRead>,
     /// Reads whose index is applied. A quorum or an applier has worked for them, so they go first and are not refused.
@@ -44,14 +44,14 @@ struct Batch {
 }
 
 impl ReadQueue {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.control.is_empty()
             && self.confirmed.is_empty()
             && self.modest.read_count + self.others.read_count == 0
     }
 
     /// Adds reads that came together, from one client or from the placement leader.
-    pub(super) fn push(&mut self, reads: Vec<ReadRequest>, arrived: Instant) {
+    pub(crate) fn push(&mut self, reads: Vec<ReadRequest>, arrived: Instant) {
         let Some(context) = reads.first().map(|read| read.context) else { return };
         if context.region_id == RegionId::PLACEMENT {
             let pending = reads.into_iter().map(|request| PendingRead { request, arrived });
@@ -67,7 +67,7 @@ impl ReadQueue {
     ///
     /// While an overload lasts, a line that is not slow has a bound too. Otherwise it would take every read for another
     /// [`QUEUE_SLOW_AFTER`] each time that it has drained.
-    pub(super) fn judge_crowding(&mut self, now: Instant) -> bool {
+    pub(crate) fn judge_crowding(&mut self, now: Instant) -> bool {
         let is_crowded = if self.others.is_slow(now) {
             self.others.read_count > READS_PER_ROUND_MAX
         } else {
@@ -79,22 +79,22 @@ impl ReadQueue {
         is_crowded
     }
 
-    pub(super) fn push_confirmed(&mut self, reads: Vec<ConfirmedRead>) {
+    pub(crate) fn push_confirmed(&mut self, reads: Vec<ConfirmedRead>) {
         self.confirmed.extend(reads);
     }
 
     /// Refuses the reads that have waited for too long.
-    pub(super) fn expire(&mut self, now: Instant) {
+    pub(crate) fn expire(&mut self, now: Instant) {
         self.modest.expire(now);
         self.others.expire(now);
     }
 
-    pub(super) fn pop_confirmed(&mut self) -> Option<ConfirmedRead> {
+    pub(crate) fn pop_confirmed(&mut self) -> Option<ConfirmedRead> {
         self.confirmed.pop_front()
     }
 
     /// Takes the read that is begun next.
-    pub(super) fn pop(&mut self, now: Instant) -> Option<PendingRead> {
+    pub(crate) fn pop(&mut self, now: Instant) -> Option<PendingRead> {
         if let Some(read) = self.control.pop_front() {
             return Some(read);
         }

@@ -12,9 +12,9 @@ use types::{Epoch, Feature, SessionRefusal, SessionStamp, WallTime};
 
 use crate::{
     Error, Responder,
+    handle::request::Admitted,
     limits::{CLIENT_ID_AHEAD_MAX_MS, ID_CHECK_WRITES_MAX},
     peer::Peer,
-    request::Admitted,
     round::{RaftMail, RaftWorker},
     shared::Shared,
 };

@@ -18,15 +18,16 @@ pub(crate) use self::{pair::StoreHealth, pulse::WatchedActor};
 use crate::{
     StoreCondition,
     apply::ApplyMail,
-    fitness::{Reason, Unfitness},
+    disk::log_writer::LogTask,
+    health::{
+        fitness::{Reason, Unfitness},
+        own,
+    },
     limits::{BEAT_INTERVAL_MAX, DIGEST_INTERVAL, LEADS_AGAIN_AFTER, STUCK_TIMEOUTS, WEDGED_AFTER},
-    log_writer::LogTask,
     message::{Beat, SleepDigest, SleepMessage, StoreMessage},
-    outbox::Outbox,
     ports::Lane,
-    round::RaftMail,
+    round::{RaftMail, outbox::Outbox},
     shared::Shared,
-    standing,
 };
 
 /// The way in which a connection to a store failed.
@@ -95,7 +96,7 @@ impl Liveness {
             stores: BTreeMap::new(),
             next_beat: Instant::ZERO,
             pulses: watched.map(|actor| (actor, Pulse::new(now.monotonic))).collect(),
-            clock: WallClock::new(now.monotonic, standing::wall_lead_ms(now)),
+            clock: WallClock::new(now.monotonic, own::wall_lead_ms(now)),
             is_disk_full: false,
             is_stopping: false,
             is_resigned: false,
@@ -272,7 +273,7 @@ impl Liveness {
     fn judge_clock(&mut self, now: Now) {
         let live = self.stores.values().filter(|store| store.is_live());
         let others_ms: Vec<i64> = live.filter_map(|store| store.clock.lead_ms()).collect();
-        self.clock.judge(now.monotonic, standing::wall_lead_ms(now), &others_ms);
+        self.clock.judge(now.monotonic, own::wall_lead_ms(now), &others_ms);
         self.shared.standing.set_time(self.clock.lead_ms(), self.clock.is_doubted(now.monotonic));
         metrics::gauge!(names::STORE_CLOCK_OFFSET_SECONDS).set(self.clock.offset_ms() as f64 / 1_000.0);
     }

@@ -1,5 +1,8 @@
 //! The raft worker: one round handles every region that has mail, and hands one batch to each of the next stages.
 
+pub(crate) mod outbox;
+pub(crate) mod stages;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
@@ -12,24 +15,26 @@ use types::{Index, Instant, LogPosition, RegionId, StoreId, Term};
 
 use crate::{
     Error, LeaderPreference,
-    admin::Compaction,
+    admission::waiting::{drop_request, is_awaited},
     apply::AppliedNotice,
-    client_ids::IdCheck,
-    codec::ApplyState,
-    fitness::{Reason, Unfitness},
+    disk::{codec::ApplyState, log_writer::LogTask, upkeep::Space},
+    handle::{
+        admin::Compaction,
+        report::LeadChanges,
+        request::{Admitted, PendingRead},
+    },
+    health::{
+        fitness::{Reason, Unfitness},
+        liveness::{LivenessMail, StoreHealth, WatchedActor},
+        own::{StoreTime, wall_lead_ms},
+    },
     limits::{DRAIN_INTERVAL, HAND_OVER_INTERVAL, LOG_STORE_BYTES_MAX, TERM_WARNING_INTERVAL},
-    liveness::{LivenessMail, StoreHealth, WatchedActor},
-    log_writer::LogTask,
     message::{RaftEnvelope, SleepMessage},
     operation::{Lifecycle, OperationMail},
     peer::{Peer, ProposedCounts, RoundOutput, no_peer},
-    report::LeadChanges,
-    request::{Admitted, PendingRead},
+    session::client_ids::IdCheck,
     shared::Shared,
     sleep::{AwakeTimes, Sleepers},
-    standing::{StoreTime, wall_lead_ms},
-    upkeep::Space,
-    waiting::{drop_request, is_awaited},
 };
 
 /// Mail of a raft worker.

@@ -1,5 +1,9 @@
 //! The store as the rest of the process sees it: a call enqueues, runs at most one short round, and returns.
 
+pub(crate) mod admin;
+pub(crate) mod report;
+pub(crate) mod request;
+
 use std::{
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -12,28 +16,32 @@ use types::{Entry, EntryKind, Instant, Outcome, Query, Region, RegionId, StoreId
 
 use crate::{
     Error, LeaderPreference, Stages, StoreCondition,
-    admin::{AdminRequest, Compaction, SplitKeys},
-    codec,
-    fence::Fence,
-    ledger::{Account, Ledger},
+    admission::{
+        ledger::{Account, Ledger},
+        waiting::refuse_late,
+        write_queue::Crowding,
+    },
+    directory::Meta,
+    disk::{codec, upkeep::UpkeepMail, version::ActiveVersion},
+    handle::{
+        admin::{AdminRequest, Compaction, SplitKeys},
+        request::{Admitted, Proposal, ReadRequest, Responder},
+    },
+    health::{
+        fence::Fence,
+        liveness::{LivenessMail, Unreachable},
+        own::Standing,
+    },
     limits::PROPOSAL_OVERHEAD_BYTES,
-    liveness::{LivenessMail, Unreachable},
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
-    meta::Meta,
     operation::{DestroyStage, OperationMail, snapshot::SnapshotMail},
-    peer::Crowding,
     ports::PlacementClient,
     read::ReadMail,
-    request::{Admitted, Proposal, ReadRequest, Responder},
     round::RaftMail,
     router::Router,
-    session::SessionLife,
+    session::life::SessionLife,
     size::SizeMail,
-    standing::Standing,
-    upkeep::UpkeepMail,
-    version::ActiveVersion,
     view::{RegionPicture, Views},
-    waiting::refuse_late,
 };
 
 // These texts are short, because an overloaded store sends each of them twice with most of its answers.

@@ -6,7 +6,7 @@ use types::{
     Answer, Epoch, Instant, Outcome, PeerId, Query, RegionId, ReplicaRead, Request, StoreId, Term, Token,
 };
 
-use crate::{Error, Result, ledger::Reservation};
+use crate::{Error, Result, admission::ledger::Reservation};
 
 /// The address of a request, checked in the order of [`Error`]'s variants, and the client's patience.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -22,22 +22,24 @@ use types::{Index, Instant, Outcome, RegionId, Request};
 
 use crate::{
     Error,
-    ledger::Reservation,
+    admission::{
+        ledger::Reservation,
+        waiting::{drop_request, is_awaited, refuse_late},
+    },
+    handle::request::{Admitted, Proposal, RequestContext, Responder},
     limits::{
         APPLY_SLOW_AFTER, QUEUE_SLOW_AFTER, QUEUE_TIME_MAX, SMALL_WRITE_BYTES_MAX, TURN_BYTES_MAX,
         TURN_WRITES_MAX, WAITING_BYTES_MAX,
     },
-    request::{Admitted, Proposal, RequestContext, Responder},
-    waiting::{drop_request, is_awaited, refuse_late},
 };
 
 /// A write that is not in the log yet.
-pub(super) struct QueuedWrite {
-    pub(super) request: Request,
-    pub(super) responder: Responder<Outcome>,
-    pub(super) reservation: Reservation,
-    pub(super) size_bytes: usize,
-    pub(super) arrived: Instant,
+pub(crate) struct QueuedWrite {
+    pub(crate) request: Request,
+    pub(crate) responder: Responder<Outcome>,
+    pub(crate) reservation: Reservation,
+    pub(crate) size_bytes: usize,
+    pub(crate) arrived: Instant,
     patience: Option<Duration>,
     is_modest: bool,
 }
@@ -87,7 +89,7 @@ impl Crowding {
 
 /// The writes of one region that wait, in the order in which they came.
 #[derive(Default)]
-pub(super) struct WriteQueue {
+pub(crate) struct WriteQueue {
     writes: VecDeque<QueuedWrite>,
     waiting_bytes: usize,
     /// The last time at which a hand-over of the leadership kept them waiting.
@@ -99,11 +101,11 @@ pub(super) struct WriteQueue {
 }
 
 /// Writes that were proposed together.
-pub(super) struct Turn {
-    pub(super) last_index: Index,
-    pub(super) proposed_at: Instant,
-    pub(super) write_count: usize,
-    pub(super) size_bytes: usize,
+pub(crate) struct Turn {
+    pub(crate) last_index: Index,
+    pub(crate) proposed_at: Instant,
+    pub(crate) write_count: usize,
+    pub(crate) size_bytes: usize,
 }
 
 /// The writes that a leader has proposed and not applied, as a bound on its next turn.
@@ -118,12 +120,12 @@ enum Backlog {
 }
 
 impl WriteQueue {
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
 
     /// Adds a write that has passed all checks, unless too many bytes wait.
-    pub(super) fn push(&mut self, admitted: Admitted) {
+    pub(crate) fn push(&mut self, admitted: Admitted) {
         let Admitted { proposal, arrived, size_bytes, reservation } = admitted;
         let Proposal { context, request, responder } = proposal;
         let room_for_small = if size_bytes <= SMALL_WRITE_BYTES_MAX { TURN_BYTES_MAX } else { 0 };
@@ -144,7 +146,7 @@ impl WriteQueue {
     }
 
     /// Returns the time at which the oldest write has waited for too long.
-    pub(super) fn deadline(&self, region_id: RegionId) -> Instant {
+    pub(crate) fn deadline(&self, region_id: RegionId) -> Instant {
         match self.writes.front() {
             Some(oldest) if region_id != RegionId::PLACEMENT => {
                 oldest.arrived.max(self.paused_at) + QUEUE_TIME_MAX
@@ -158,7 +160,7 @@ impl WriteQueue {
     ///
     /// While an overload lasts, the length alone decides. Otherwise the queue would take every write for another
     /// [`QUEUE_SLOW_AFTER`] each time that it has drained.
-    pub(super) fn judge_crowding(&mut self, now: Instant, region_id: RegionId) -> Crowding {
+    pub(crate) fn judge_crowding(&mut self, now: Instant, region_id: RegionId) -> Crowding {
         let is_slow =
             |oldest: &QueuedWrite| now.since(oldest.arrived.max(self.paused_at)) >= QUEUE_SLOW_AFTER;
         let is_slow = now < self.crowded_until || self.writes.front().is_some_and(is_slow);
@@ -179,12 +181,12 @@ impl WriteQueue {
 
     /// Notes that the leadership is being handed over. The time until its end, which is near, does not count as
     /// waiting.
-    pub(super) fn pause(&mut self, now: Instant) {
+    pub(crate) fn pause(&mut self, now: Instant) {
         self.paused_at = now;
     }
 
     /// Refuses the writes that have waited for too long.
-    pub(super) fn expire(&mut self, now: Instant, region_id: RegionId, error: &Error) {
+    pub(crate) fn expire(&mut self, now: Instant, region_id: RegionId, error: &Error) {
         let late = std::iter::from_fn(|| {
             let write = (self.deadline(region_id) <= now).then(|| self.writes.pop_front())??;
             self.waiting_bytes -= write.size_bytes;
@@ -194,7 +196,7 @@ impl WriteQueue {
     }
 
     /// Takes the writes to propose next, as far as the unapplied ones allow.
-    pub(super) fn take_turn(&mut self, now: Instant, region_id: RegionId) -> Vec<QueuedWrite> {
+    pub(crate) fn take_turn(&mut self, now: Instant, region_id: RegionId) -> Vec<QueuedWrite> {
         let is_exempt = region_id == RegionId::PLACEMENT;
         let backlog = if is_exempt { Backlog::Short } else { self.judge_backlog(now) };
         loop {
@@ -265,17 +267,17 @@ impl WriteQueue {
         passing
     }
 
-    pub(super) fn on_proposed(&mut self, turn: Turn) {
+    pub(crate) fn on_proposed(&mut self, turn: Turn) {
         self.turns.push_back(turn);
     }
 
     /// Notes that entries up to this one are applied.
-    pub(super) fn on_applied(&mut self, index: Index) {
+    pub(crate) fn on_applied(&mut self, index: Index) {
         while self.turns.pop_front_if(|turn| turn.last_index <= index).is_some() {}
     }
 
     /// Refuses every write: the leadership is lost.
-    pub(super) fn fail_all(&mut self, error: &Error) {
+    pub(crate) fn fail_all(&mut self, error: &Error) {
         self.turns.clear();
         self.waiting_bytes = 0;
         self.writes.drain(..).for_each(|write| write.responder.reply(Err(error.clone())));

@@ -1,4 +1,4 @@
-//! The ranges that regions had at earlier versions, for [`crate::past_scan`].
+//! The ranges that regions had at earlier versions, for [`crate::past::scan`].
 //!
 //! A region's row has the ends that it had before its last splits and merges; its start never changes. If a neighbour
 //! absorbs the region, the store keeps a copy of these.
@@ -9,7 +9,7 @@ use types::{ClusterVersion, Feature, KeyRange, RegionId, SplitTrace};
 
 use crate::{
     Store,
-    codec::{self, RegionRow},
+    disk::codec::{self, RegionRow},
 };
 
 impl Store {

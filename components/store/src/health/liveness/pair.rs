@@ -7,10 +7,9 @@ use types::{Incarnation, Instant, WallTime};
 
 use super::{SleepDigest, clock::HeardClock};
 use crate::{
-    fitness::Unfitness,
+    health::{fitness::Unfitness, own},
     limits::{BEATS_TO_TRUST_MAX, BEATS_TO_TRUST_MIN, SUSPECT_AFTER, TRUSTED_AFTER},
     message::Beat,
-    standing,
 };
 
 /// The health of another store: everything that regions need to know about it.
@@ -109,7 +108,7 @@ impl OtherStore {
             return false;
         }
         self.unfitness = beat.unfitness;
-        let lead_ms = standing::wall_lead_ms(Now { monotonic: now, wall: beat.wall });
+        let lead_ms = own::wall_lead_ms(Now { monotonic: now, wall: beat.wall });
         // Beats of earlier versions carry no wall time.
         let has_gained = beat.wall > WallTime(0) && self.clock.on_beat(now, lead_ms);
         let is_in_a_row = now.since(self.heard_at) <= SUSPECT_AFTER;

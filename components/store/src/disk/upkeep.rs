@@ -10,13 +10,12 @@ use telemetry::names;
 use types::{ClusterVersion, Instant};
 
 use crate::{
-    admin::Compaction,
-    ledger::Account,
+    admission::ledger::Account,
+    disk::log_writer::LogTask,
+    handle::admin::Compaction,
+    health::liveness::LivenessMail,
     limits::{DISK_CHECK_INTERVAL, DISK_CHECK_INTERVAL_LOW, FLUSH_INTERVAL, SPACE_AMPLE_BYTES},
-    liveness::LivenessMail,
-    log_writer::LogTask,
-    operation::snapshot::SnapshotMail,
-    operation::{RemovedPeer, Trash, finish_record, remove_record},
+    operation::{RemovedPeer, Trash, finish_record, remove_record, snapshot::SnapshotMail},
     round::RaftMail,
     shared::Shared,
 };

@@ -5,7 +5,7 @@
 //! dropped: it happens, and its answer says so.
 //!
 //! A request that waits for longer than [`crate::limits::QUEUE_TIME_MAX`] is refused, so that its client can ask again,
-//! or elsewhere, while it has time: see `peer/write_queue.rs` and `read/queue.rs`.
+//! or elsewhere, while it has time: see `write_queue.rs` and `read_queue.rs`.
 
 use std::time::Duration;
 

@@ -210,7 +210,8 @@ mod tests {
         }
     }
 
-    /// Of two stores none can tell whose clock is right. One that was a little off for long and then leaps is not believed sooner.
+    /// Of two stores none can tell whose clock is right. One that was a little off for long and then leaps is not believed
+    /// sooner.
     #[test]
     fn each_jump_that_nobody_confirms_has_to_last() {
         let mut clock = checked();
