@@ -1,22 +1,23 @@
 //! Placement: where every region lives, what time it is, which ids are free, and which region shall move where.
 //!
 //! Placement is data in a system region. Its rows are those of group 1, a Raft group like any other; whichever store
-//! leads group 1 is the *host*: it answers questions, gives out ids and timestamps, and decides about peers. Every change
-//! of truth is a conditional transaction fenced by the host's term. `docs/internals/placement.md` has the table of rows.
+//! leads group 1 is the *placement leader*: it answers questions, gives out ids and timestamps, and decides about peers.
+//! Every change of truth is a conditional transaction fenced by the placement leader's term. `docs/internals/placement.md`
+//! has the table of rows.
 //!
 //! ```text
 //!   server (PD service, admin)     store (leader reports)        other stores
 //!        │ Client::ask                  │ PlacementClient             │ PlacementMessage
 //!  ┌─────▼──────────────────────────────▼─────────────────────────────▼────┐
 //!  │ PlacementWorker: one actor a store                                     │
-//!  │  agent  (every store): passes calls on to the host, remembers routes,  │
+//!  │  agent  (every store): passes calls on to the placement leader, remembers routes,  │
 //!  │          lays this store's own newer descriptors over its answers      │
-//!  │  host   (acts only where group 1 is led): rows + soft state → effects  │
+//!  │  placement leader   (acts only where group 1 is led): rows + soft state → effects  │
 //!  └─────┬───────────────────────────────┬─────────────────────────────┬────┘
 //!        │ Store::submit, read, admin    │ Transport                   │ PlacementEvents
 //! ```
 //!
-//! `core` is pure: it knows no store, and not that its rows are replicated. `agent` and `host` are the shell that carries
+//! `core` is pure: it knows no store, and not that its rows are replicated. `agent` and `leader` are the shell that carries
 //! out what it asks for. Nothing here reads a clock, starts a thread or draws chance that is not seeded.
 //!
 //! How a process uses it: make the mailbox, `Store::open` with [`Client`] as its `PlacementClient` port, make the
@@ -25,13 +26,13 @@
 //! A process without a store id has neither store nor placement: it sends its record to any store of the cluster, which
 //! runs [`RegisterStore`] for it. [`Founding`] decides which process founds a cluster.
 //!
-//! Start reading with `core/ask.rs`, then `core/host/mod.rs`.
+//! Start reading with `core/ask.rs`, then `core/leader/mod.rs`.
 
 pub mod core;
-mod host;
+mod leader;
 mod worker;
 
-pub use host::HostMail;
+pub use leader::LeaderMail;
 pub use worker::{Client, DiskSpace, PlacementEvents, PlacementMail, PlacementSetup, PlacementWorker};
 
 pub use crate::core::{
@@ -41,9 +42,9 @@ pub use crate::core::{
     },
     ask::{
         AllocateIds, AllocateTimestamps, Answer, Ask, Call, CancelOperation, ChangeSettings, FinalizeUpgrade,
-        FindRegion, GetAllStores, GetCluster, GetStore, HostAnswer, HostCall, ListOperations, LocalAnswer,
-        LocalCall, RegisterStore, Registered, Rehearse, RelayedChange, RetireLostStore, ScanRegions,
-        Scattered, SetStoreState, SplitRegions,
+        FindRegion, GetAllStores, GetCluster, GetStore, LeaderAnswer, LeaderCall, ListOperations,
+        LocalAnswer, LocalCall, RegisterStore, Registered, Rehearse, RelayedChange, RetireLostStore,
+        ScanRegions, Scattered, SetStoreState, SplitRegions,
     },
     division::Division,
     founding::Founding,

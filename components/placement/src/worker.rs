@@ -1,7 +1,7 @@
 //! The actor of a store's placement, and the client through which the process reaches it.
 //!
-//! The worker passes mail to the pure agent and host, and carries out their effects: on the store here and in `host`, as
-//! messages to other stores, and as events for the process.
+//! The worker passes mail to the pure agent and placement leader, and carries out their effects: on the store here and in
+//! `leader`, as messages to other stores, and as events for the process.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,17 +19,17 @@ use crate::{
     core::{
         agent::{Agent, Effect, FoundKeys, LocalRegion, Locals},
         api::{Error, Responder, SplitRequest, Timestamp},
-        ask::{AllocateTimestamps, Answer, Ask, Call, HostAnswer, HostCall, RelayedChange},
+        ask::{AllocateTimestamps, Answer, Ask, Call, LeaderAnswer, LeaderCall, RelayedChange},
         bootstrap::Identity,
         codec,
-        host::Host,
+        leader::PlacementLeader,
         limits::REGION_BYTES,
         protocol::{Caller, Message, OrphanPeer, RegionGoal, Request, Response},
     },
-    host::HostMail,
+    leader::LeaderMail,
 };
 
-/// The most turns that agent and host of one store take in a round. The next round does the rest.
+/// The most turns that agent and placement leader of one store take in a round. The next round does the rest.
 const TURNS_MAX: usize = 8;
 
 /// Mail of a [`PlacementWorker`].
@@ -48,8 +48,8 @@ pub enum PlacementMail {
     },
     /// A message from the placement of another store.
     Message(StoreId, PlacementMessage),
-    /// This store's answer to the host.
-    Host(HostMail),
+    /// This store's answer to the placement leader.
+    Leader(LeaderMail),
     /// The result of a split, by change id.
     SplitEnded(u64, store::Result<()>),
     /// The keys at which this store can divide a region, for the split with this change id.
@@ -105,7 +105,7 @@ pub struct PlacementSetup {
     pub seed: u64,
 }
 
-/// The actor: an agent, and a host that acts only while the placement group is led here.
+/// The actor: an agent, and a placement leader that acts only while the placement group is led here.
 pub struct PlacementWorker {
     pub(crate) store: Store,
     mailbox: Arc<Mailbox<PlacementMail>>,
@@ -113,7 +113,7 @@ pub struct PlacementWorker {
     transport: Arc<dyn Transport>,
     pub(crate) events: Arc<dyn PlacementEvents>,
     agent: Agent,
-    pub(crate) host: Host,
+    pub(crate) placement_leader: PlacementLeader,
     /// Messages of this round, by receiver.
     outbox: BTreeMap<StoreId, Vec<StoreMessage>>,
     /// True if the agent has received a message from its own store since its last turn.
@@ -129,10 +129,20 @@ impl PlacementWorker {
         let record = self_record.clone();
         let (cluster_id, version) = (store.ident().cluster_id, store.cluster_version());
         let identity = Identity { cluster_id, key_mode, version, record: self_record, seed };
-        let host = Host::new(identity.clone(), store.ledger().limit_bytes());
+        let placement_leader = PlacementLeader::new(identity.clone(), store.ledger().limit_bytes());
         let agent = Agent::new(identity, known_stores, Box::new(Here(store.clone())));
         let (outbox, is_unsettled) = (BTreeMap::new(), false);
-        PlacementWorker { store, mailbox, record, transport, events, agent, host, outbox, is_unsettled }
+        PlacementWorker {
+            store,
+            mailbox,
+            record,
+            transport,
+            events,
+            agent,
+            placement_leader,
+            outbox,
+            is_unsettled,
+        }
     }
 
     fn on_mail(&mut self, now: Now, mail: PlacementMail) {
@@ -140,11 +150,11 @@ impl PlacementWorker {
             PlacementMail::Call(call, responder) => self.agent.on_call(now, call, responder),
             PlacementMail::Leads(changes) => self.agent.on_leads(changes.leads, changes.leads_no_longer),
             PlacementMail::PlacementLeader { leader, led_here } => {
-                self.host.on_leader(now, leader, led_here);
+                self.placement_leader.on_leader(now, leader, led_here);
                 self.agent.on_leader(now, leader, led_here);
             }
             PlacementMail::Message(from, message) => self.on_message(now, from, message),
-            PlacementMail::Host(mail) => self.on_host_mail(now, mail),
+            PlacementMail::Leader(mail) => self.on_placement_leader_mail(now, mail),
             PlacementMail::SplitEnded(change_id, result) => {
                 self.agent.on_split_ended(now, change_id, result.map_err(refusal_of_split));
             }
@@ -178,12 +188,12 @@ impl PlacementWorker {
 
     fn on_request(&mut self, now: Now, caller: Caller, message: Message) {
         match message {
-            Message::ToHost(Request::Call(HostCall::AllocateTimestamps(_)))
+            Message::ToLeader(Request::Call(LeaderCall::AllocateTimestamps(_)))
                 if let Err(error) = self.store.check_time_for_timestamps() =>
             {
                 self.respond(now, caller, Response::Failed(Error::Busy { reason: error.to_string() }));
             }
-            Message::ToHost(request) => self.host.on_request(now, caller, request),
+            Message::ToLeader(request) => self.placement_leader.on_request(now, caller, request),
             Message::Split(request) => self.agent.on_split_request(now, caller, request),
         }
     }
@@ -250,7 +260,7 @@ impl PlacementWorker {
 
     /// Sends a response, or hands it to the agent on this store.
     pub(crate) fn respond(&mut self, now: Now, caller: Caller, response: Response) {
-        if let Response::Answer(HostAnswer::AllocateTimestamps(timestamp)) = &response {
+        if let Response::Answer(LeaderAnswer::AllocateTimestamps(timestamp)) = &response {
             self.store.note_timestamp(timestamp.version());
         }
         let Caller { store_id, request_id } = caller;
@@ -267,8 +277,8 @@ impl PlacementWorker {
         self.outbox.entry(to).or_default().push(StoreMessage::Placement(message));
     }
 
-    /// Gives the region's leader, which is here, its goal. If the leader refuses, the host repeats the goal with the epoch that
-    /// the leader reports, as long as the goal holds.
+    /// Gives the region's leader, which is here, its goal. If the leader refuses, the placement leader repeats the goal
+    /// with the epoch that the leader reports, as long as the goal holds.
     fn carry_out(&self, RegionGoal { region_id, epoch, operation_id, goal }: RegionGoal) {
         let responder = store::Responder::new(move |result| {
             if let Err(error) = result {
@@ -279,7 +289,8 @@ impl PlacementWorker {
         self.store.admin(AdminRequest { region_id, action, responder });
     }
 
-    /// Ends this store's peer of a region. If that fails and the peer still knows no leader, the agent lists it again in a minute.
+    /// Ends this store's peer of a region. If that fails and the peer still knows no leader, the agent lists it again in a
+    /// minute.
     fn end_peer(&self, region_id: RegionId, action: AdminAction) {
         let responder = store::Responder::new(move |result| {
             if let Err(error) = result {
@@ -307,16 +318,16 @@ impl Worker for PlacementWorker {
         let now = Now { wall: self.store.time(now.monotonic), ..now };
         // 1. Take the store's suspicions, and the mail.
         let suspected = self.store.condition().suspected;
-        self.host.on_suspected(now, &suspected);
+        self.placement_leader.on_suspected(now, &suspected);
         self.agent.on_suspected(suspected);
         for mail in mail.drain(..) {
             self.on_mail(now, mail);
         }
-        // 2. Let agent and host take turns until neither has a message for the agent.
+        // 2. Let agent and placement leader take turns until neither has a message for the agent.
         for _ in 0..TURNS_MAX {
             self.is_unsettled = false;
             self.agent_turn(now);
-            self.host_turn(now);
+            self.placement_leader_turn(now);
             if !self.is_unsettled {
                 break;
             }
@@ -331,7 +342,7 @@ impl Worker for PlacementWorker {
         if self.is_unsettled {
             return Some(Instant::ZERO);
         }
-        self.agent.deadline().into_iter().chain(self.host.deadline()).min()
+        self.agent.deadline().into_iter().chain(self.placement_leader.deadline()).min()
     }
 }
 

@@ -15,7 +15,7 @@ use client::{
         RetryPolicy, Work,
     },
 };
-use placement::{AllocateTimestamps, FindRegion, HostAnswer, LocalAnswer};
+use placement::{AllocateTimestamps, FindRegion, LeaderAnswer, LocalAnswer};
 use store::RequestContext;
 use types::{Answer, CompareAndSwap, Instant, KeyRange, Outcome, Pair, Request, Scan};
 
@@ -588,7 +588,7 @@ fn can_learn_more(error: &client::Error) -> bool {
 
 /// Begins new sessions with placement's timestamps.
 fn renew_sessions(cache: &mut RegionCache, now: Instant, body: AnswerBody) -> Result<(), String> {
-    let AnswerBody::Placement(Ok(placement::Answer::Host(HostAnswer::AllocateTimestamps(last)))) = body
+    let AnswerBody::Placement(Ok(placement::Answer::Leader(LeaderAnswer::AllocateTimestamps(last)))) = body
     else {
         return Err("placement gave no timestamps".to_owned());
     };

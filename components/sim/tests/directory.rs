@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use placement::{
-    AllocateIds, Answer, Call, ChangeSettings, FindRegion, HostAnswer, LocalAnswer, ScanRegions,
+    AllocateIds, Answer, Call, ChangeSettings, FindRegion, LeaderAnswer, LocalAnswer, ScanRegions,
 };
 use sim::{
     operator::Operator,
@@ -388,7 +388,10 @@ impl Asker {
         let Some(question) = self.open.remove(&answered.id) else { return };
         let now = self.world.now();
         match (question, answered.body) {
-            (Question::Ids, AnswerBody::Placement(Ok(Answer::Host(HostAnswer::AllocateIds(first_id))))) => {
+            (
+                Question::Ids,
+                AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::AllocateIds(first_id)))),
+            ) => {
                 self.next_id = first_id;
             }
             (Question::Split(at), body) => self.on_split(at, &body),

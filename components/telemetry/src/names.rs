@@ -130,7 +130,7 @@ metrics! {
 
     PLACEMENT_CALLS = "sheaf_placement_calls_total", Counter, [], "Requests of this store to placement.";
     PLACEMENT_CALL_FAILURES = "sheaf_placement_call_failures_total", Counter, [], "Requests of this store to placement that timed out.";
-    PLACEMENT_REPORTS = "sheaf_placement_reports_total", Counter, [], "Region reports that the placement host accepted.";
+    PLACEMENT_REPORTS = "sheaf_placement_reports_total", Counter, [], "Region reports that the placement leader accepted.";
     PLACEMENT_TRANSACTIONS = "sheaf_placement_transactions_total", Counter, [], "Placement transactions proposed.";
     PLACEMENT_TIMESTAMPS = "sheaf_placement_timestamps_total", Counter, [], "Timestamps given out.";
     PLACEMENT_OPERATIONS = "sheaf_placement_operations_total", Counter, ["kind"], "Operations that placement started.";

@@ -63,7 +63,7 @@ pub struct CompareAndSwap {
 /// A transaction on placement's rows. If all conditions hold, all writes happen; otherwise none does (decision 0021).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PlacementTxn {
-    /// The term in which the host leads group 1. The transaction is refused if its entry has another term.
+    /// The term in which the placement leader leads group 1. The transaction is refused if its entry has another term.
     pub term: Term,
     pub conditions: Vec<Condition>,
     /// Rows to set (`Some`) or remove (`None`), keys without the kind byte.

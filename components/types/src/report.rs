@@ -19,8 +19,8 @@ pub struct LeaderReport {
 }
 
 impl LeaderReport {
-    /// Returns whether the host, which has received `known`, needs this report. A size that has moved by less than an eighth
-    /// or a mebibyte waits for another change.
+    /// Returns whether the placement leader, which has received `known`, needs this report. A size that has moved by less
+    /// than an eighth or a mebibyte waits for another change.
     #[must_use]
     pub fn is_news_after(&self, known: &LeaderReport) -> bool {
         self.size.has_moved_from(known.size) || LeaderReport { size: known.size, ..self.clone() } != *known

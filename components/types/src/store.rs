@@ -31,7 +31,7 @@ pub struct ClusterSettings {
     pub created: WallTime,
     /// The number of voters that a region of the client keyspace should have. It is odd.
     pub voter_count: u32,
-    /// Placement levels peers and leaders over the stores. Repair never stops.
+    /// Placement balances peers and leaders over the stores. Repair never stops.
     pub is_balancing: bool,
     /// Placement replaces the peers of a store that is silent for this long, until the store returns.
     pub replace_after: Duration,

@@ -3,7 +3,7 @@
 //! A store that takes an operator's call records it, and asks placement. A hostile store asks without a call and records
 //! nothing. So the store that carries out the change records it too, with the store that has asked.
 
-use placement::{Call, HostCall, LocalCall, RelayedChange};
+use placement::{Call, LeaderCall, LocalCall, RelayedChange};
 use proto::placement as wire;
 use types::AccessRole;
 
@@ -30,46 +30,46 @@ impl Access {
 fn describe(call: Call) -> (&'static str, String, String) {
     let unsigned = |method, target| (method, target, String::new());
     match call {
-        Call::Host(HostCall::ChangeSettings(ask)) => {
+        Call::Leader(LeaderCall::ChangeSettings(ask)) => {
             let change = wire::ChangeSettings::from(ask);
             ("ChangeSettings", settings_target(&change), change.author)
         }
-        Call::Host(HostCall::SetStoreState(ask)) => {
+        Call::Leader(LeaderCall::SetStoreState(ask)) => {
             ("SetStoreState", format!("store {} = {:?}", ask.store_id, ask.state), ask.author)
         }
-        Call::Host(HostCall::FinalizeUpgrade(ask)) => {
+        Call::Leader(LeaderCall::FinalizeUpgrade(ask)) => {
             ("FinalizeUpgrade", format!("version {}", ask.version), ask.author)
         }
-        Call::Host(HostCall::ChangeRegion(ask)) => {
+        Call::Leader(LeaderCall::ChangeRegion(ask)) => {
             ("ChangeRegion", format!("region {}: {:?}", ask.region_id, ask.change), ask.author)
         }
-        Call::Host(HostCall::RegisterStore(ask)) => {
+        Call::Leader(LeaderCall::RegisterStore(ask)) => {
             let target = format!("the store at {} as {:?}", ask.record.address, ask.record.certificate_name);
             unsigned("RegisterStore", target)
         }
-        Call::Host(HostCall::RetireLostStore(ask)) => {
+        Call::Leader(LeaderCall::RetireLostStore(ask)) => {
             unsigned("RetireLostStore", format!("store {}", ask.store_id))
         }
-        Call::Host(HostCall::CancelOperation(ask)) => {
+        Call::Leader(LeaderCall::CancelOperation(ask)) => {
             unsigned("CancelOperation", format!("operation {}", ask.operation_id))
         }
-        Call::Host(HostCall::ScatterRegions(ask)) => {
+        Call::Leader(LeaderCall::ScatterRegions(ask)) => {
             let ids: Vec<_> = ask.region_ids.iter().map(ToString::to_string).collect();
             unsigned("ScatterRegions", format!("regions {}", ids.join(", ")))
         }
-        Call::Host(HostCall::AllocateIds(ask)) => unsigned("AllocateIds", format!("{} ids", ask.count)),
+        Call::Leader(LeaderCall::AllocateIds(ask)) => unsigned("AllocateIds", format!("{} ids", ask.count)),
         Call::Local(LocalCall::SplitRegion(ask)) => {
             unsigned("SplitRegion", format!("region {}", ask.region_id))
         }
         Call::Local(LocalCall::GetCluster(_) | LocalCall::FindRegion(_) | LocalCall::ScanRegions(_))
-        | Call::Host(
-            HostCall::AllocateTimestamps(_)
-            | HostCall::LookUp(_)
-            | HostCall::ScanPage(_)
-            | HostCall::GetStore(_)
-            | HostCall::GetAllStores(_)
-            | HostCall::Rehearse(_)
-            | HostCall::ListOperations(_),
+        | Call::Leader(
+            LeaderCall::AllocateTimestamps(_)
+            | LeaderCall::LookUp(_)
+            | LeaderCall::ScanPage(_)
+            | LeaderCall::GetStore(_)
+            | LeaderCall::GetAllStores(_)
+            | LeaderCall::Rehearse(_)
+            | LeaderCall::ListOperations(_),
         ) => unsigned("Question", String::new()),
     }
 }

@@ -81,7 +81,7 @@ impl Program {
 }
 
 async fn transfer_leader(cluster: &Cluster) -> Result<()> {
-    // Levelling could hand the region back before the test has seen its new leader.
+    // Balancing could hand the region back before the test has seen its new leader.
     cluster.set_balancing(false).await?;
     let leader_at = cluster.leader().await?;
     let region = cluster.first_region().await?;

@@ -112,7 +112,7 @@ async fn a_dry_run_gets_the_refusal_of_the_real_run() -> Result<()> {
         ("role revoke operator", "the last operator"),
         ("store forget 1", "is alive and has peers"),
     ] {
-        // A new host needs the reports of all stores before it judges them.
+        // A new placement leader needs the reports of all stores before it judges them.
         eventually(line, END_TIMEOUT, async || {
             let foreseen = cluster.sheaf(&format!("{line} --dry-run"), 5).await?.error;
             let real = cluster.sheaf(&format!("{line} --yes"), 5).await?.error;

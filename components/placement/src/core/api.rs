@@ -103,7 +103,7 @@ pub struct ClusterPicture {
     /// The settings that this store received last. The cluster id and the key mode are always right.
     pub settings: ClusterSettings,
     pub this_store: StoreId,
-    /// The time of the host's last answer to a report of this store; zero: none has come since its start.
+    /// The time of the placement leader's last answer to a report of this store; zero: none has come since its start.
     pub heard_at: WallTime,
     /// The store on which the placement group is led, where known.
     pub placement_leader: Option<StoreId>,

@@ -1,7 +1,7 @@
 //! The calls that placement answers. The type of a request names the type of its answer.
 //!
-//! A new call is a struct, one line in a table below, a line in each table of `codec`, and its handler: in `agent` for a local call, in
-//! `host/calls.rs` for one that travels.
+//! A new call is a struct, one line in a table below, a line in each table of `codec`, and its handler: in `agent` for a
+//! local call, in `leader/calls.rs` for one that travels.
 
 use std::time::Duration;
 
@@ -32,14 +32,14 @@ pub enum Call {
     /// One that the agent of the asking store works on.
     Local(LocalCall),
     /// One that the placement leader answers.
-    Host(HostCall),
+    Leader(LeaderCall),
 }
 
 /// The answer to a [`Call`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Local(LocalAnswer),
-    Host(HostAnswer),
+    Leader(LeaderAnswer),
 }
 
 /// A change that a store has asked for, for the audit trail. Only that store has seen the certificate of the author.
@@ -99,7 +99,7 @@ macro_rules! calls {
                 fn unwrap(answer: Answer) -> Result<$answer> {
                     match answer {
                         Answer::$place($answers::$call(answer)) => Ok(answer),
-                        Answer::Local(_) | Answer::Host(_) => Err(mixed_up()),
+                        Answer::Local(_) | Answer::Leader(_) => Err(mixed_up()),
                     }
                 }
             }
@@ -117,7 +117,7 @@ calls! {
 }
 
 calls! {
-    Host: HostCall, HostAnswer {
+    Leader: LeaderCall, LeaderAnswer {
         AllocateTimestamps(AllocateTimestamps) => Timestamp,
         AllocateIds(AllocateIds) => u64,
         LookUp(LookUp) => Box<Found>,
@@ -137,26 +137,26 @@ calls! {
     }
 }
 
-impl HostCall {
+impl LeaderCall {
     /// Returns whether only a member of the cluster may make the call.
     pub(super) fn is_change(&self) -> bool {
         match self {
-            HostCall::AllocateTimestamps(_)
-            | HostCall::LookUp(_)
-            | HostCall::ScanPage(_)
-            | HostCall::GetStore(_)
-            | HostCall::GetAllStores(_)
-            | HostCall::Rehearse(_)
-            | HostCall::ListOperations(_) => false,
-            HostCall::AllocateIds(_)
-            | HostCall::RegisterStore(_)
-            | HostCall::ChangeRegion(_)
-            | HostCall::ScatterRegions(_)
-            | HostCall::SetStoreState(_)
-            | HostCall::RetireLostStore(_)
-            | HostCall::ChangeSettings(_)
-            | HostCall::FinalizeUpgrade(_)
-            | HostCall::CancelOperation(_) => true,
+            LeaderCall::AllocateTimestamps(_)
+            | LeaderCall::LookUp(_)
+            | LeaderCall::ScanPage(_)
+            | LeaderCall::GetStore(_)
+            | LeaderCall::GetAllStores(_)
+            | LeaderCall::Rehearse(_)
+            | LeaderCall::ListOperations(_) => false,
+            LeaderCall::AllocateIds(_)
+            | LeaderCall::RegisterStore(_)
+            | LeaderCall::ChangeRegion(_)
+            | LeaderCall::ScatterRegions(_)
+            | LeaderCall::SetStoreState(_)
+            | LeaderCall::RetireLostStore(_)
+            | LeaderCall::ChangeSettings(_)
+            | LeaderCall::FinalizeUpgrade(_)
+            | LeaderCall::CancelOperation(_) => true,
         }
     }
 }
@@ -173,8 +173,8 @@ pub enum FindRegion {
     /// The region before the one that holds a key.
     BeforeKey(Bytes),
     ById(RegionId),
-    /// A region by its id. The host delays the answer until it knows a leader and this epoch or a newer one, for at most
-    /// [`super::limits::REGION_AWAITED_MAX`].
+    /// A region by its id. The placement leader delays the answer until it knows a leader and this epoch or a newer one,
+    /// for at most [`super::limits::REGION_AWAITED_MAX`].
     Awaited {
         region_id: RegionId,
         epoch: Option<Epoch>,
@@ -222,7 +222,7 @@ pub struct AllocateIds {
     pub count: u64,
 }
 
-/// An agent's question to the host for one region. The agent replaces what its own store knows better.
+/// An agent's question to the placement leader for one region. The agent replaces what its own store knows better.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LookUp(pub FindRegion);
 
@@ -234,7 +234,7 @@ pub struct Found {
     pub next: Option<RegionRoute>,
 }
 
-/// An agent's question to the host for one page of a scan.
+/// An agent's question to the placement leader for one page of a scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanPage {
     pub range: KeyRange,
@@ -305,7 +305,7 @@ pub struct RetireLostStore {
 /// Changes settings of the cluster; `None` leaves one as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChangeSettings {
-    /// True if placement levels peers and leaders. Repair never stops.
+    /// True if placement balances peers and leaders. Repair never stops.
     pub is_balancing: Option<bool>,
     /// Placement replaces the peers of a store that has been silent for this long.
     pub replace_after: Option<Duration>,

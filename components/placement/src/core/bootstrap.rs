@@ -7,7 +7,7 @@ use super::limits::{FIRST_ID, REPLACE_AFTER, SESSION_LIFE};
 /// Voters of a region of a new cluster.
 const VOTER_COUNT: u32 = 3;
 
-/// The facts that the agent and the host of a store know without any row.
+/// The facts that the agent and the placement leader of a store know without any row.
 #[derive(Clone, Debug)]
 pub(crate) struct Identity {
     pub cluster_id: ClusterId,
@@ -21,7 +21,7 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
-    /// Returns the settings that an agent assumes until a host has answered.
+    /// Returns the settings that an agent assumes until a placement leader has answered.
     pub(crate) fn assumed_settings(&self) -> ClusterSettings {
         ClusterSettings {
             cluster_id: self.cluster_id,
@@ -35,7 +35,7 @@ impl Identity {
         }
     }
 
-    /// Returns the settings that the first host ever writes.
+    /// Returns the settings that the first placement leader ever writes.
     pub(crate) fn first_settings(&self, created: WallTime) -> ClusterSettings {
         ClusterSettings { created, voter_count: VOTER_COUNT, ..self.assumed_settings() }
     }

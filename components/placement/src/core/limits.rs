@@ -17,7 +17,7 @@ pub const TSO_AHEAD_MS: u64 = 100;
 /// block the others.
 pub const TSO_SMALL_COUNT: u32 = 1 << 12;
 
-/// The host raises the bound when fewer than this many milliseconds are left, so that no caller waits for it.
+/// The placement leader raises the bound when fewer than this many milliseconds are left, so that no caller waits for it.
 pub const TSO_WINDOW_LOW_MS: u64 = 1_500;
 
 /// The lowest id that placement gives out. Those below are reserved: group 1 and region 2 have one.
@@ -26,7 +26,7 @@ pub const FIRST_ID: u64 = 1_000;
 /// Ids of one call.
 pub const IDS_PER_CALL_MAX: u64 = 10_000;
 
-/// Ids that a store or the host leases at a time. A split takes a handful, so one lease serves hundreds of splits.
+/// Ids that a store or the placement leader leases at a time. A split takes a handful, so one lease serves hundreds of splits.
 pub const ID_LEASE_COUNT: u64 = 1_000;
 
 /// A new block is leased when fewer ids than this are left.
@@ -46,8 +46,9 @@ pub const REGION_BYTES: u64 = 5 << 10;
 /// read. The caller hears meanwhile that the search goes on.
 pub const SPLIT_FIND_DEADLINE: Duration = Duration::from_secs(60);
 
-/// The longest time that the host delays the answer about a region that it does not know: the region may be new, and its first
-/// report on its way. Shorter than [`HOST_SILENT_AFTER`], because a host that waits is not silent.
+/// The longest time that the placement leader delays the answer about a region that it does not know: the region may be
+/// new, and its first report on its way. Shorter than [`PLACEMENT_LEADER_SILENT_AFTER`], because a placement leader that
+/// waits is not silent.
 pub const REGION_AWAITED_MAX: Duration = Duration::from_millis(200);
 
 /// Splits that one store carries out at one time.
@@ -78,8 +79,8 @@ pub const SCAN_RANGES_MAX: usize = 1_024;
 /// Calls that wait on one store for an answer; beyond it they are answered `Busy`.
 pub const CALLS_WAITING_MAX: usize = 65_536;
 
-/// Requests that wait at the host, while it reads its rows or for its next transaction.
-pub const HOST_WAITING_MAX: usize = 16_384;
+/// Requests that wait at the placement leader, while it reads its rows or for its next transaction.
+pub const PLACEMENT_LEADER_WAITING_MAX: usize = 16_384;
 
 /// A call fails with `Unavailable` after this time: TiKV's clients wait two to three seconds themselves.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(3);
@@ -93,14 +94,17 @@ pub const CALL_ASK_NEXT_AFTER: Duration = Duration::from_millis(100);
 /// The agent repeats a request that found no leader after this time: an election takes about as long as a few of these.
 pub const CALL_RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// The host counts as silent when a request has had no answer for this time. The agent then answers from memory where it can.
-pub const HOST_SILENT_AFTER: Duration = Duration::from_millis(300);
+/// The placement leader counts as silent when a request has had no answer for this time. The agent then answers from memory
+/// where it can.
+pub const PLACEMENT_LEADER_SILENT_AFTER: Duration = Duration::from_millis(300);
 
-/// The term of a host that has been silent for this time no longer counts: a live host sends a message every second.
-pub const HOST_TERM_KEPT: Duration = Duration::from_secs(10);
+/// The term of a placement leader that has been silent for this time no longer counts: a live placement leader sends a
+/// message every second.
+pub const PLACEMENT_LEADER_TERM_KEPT: Duration = Duration::from_secs(10);
 
-/// The most terms by which the next host can be ahead of one that was heard a moment ago: elections take milliseconds.
-pub const HOST_TERMS_MAX: u64 = 1 << 16;
+/// The most terms by which the next placement leader can be ahead of one that was heard a moment ago: elections take
+/// milliseconds.
+pub const PLACEMENT_LEADER_TERMS_MAX: u64 = 1 << 16;
 
 /// The interval of the reports that carry a store's fresh load. While nothing changes they name no region.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
@@ -157,10 +161,10 @@ pub const STORE_UNHEARD_KEPT: Duration = Duration::from_secs(3_600);
 /// Stores that may have registered without a report. Each is in every address book, and the others look for it.
 pub const STORES_UNHEARD_MAX: usize = 32;
 
-/// Routes that a store remembers for the time when the host is silent.
+/// Routes that a store remembers for the time when the placement leader is silent.
 pub const CACHE_ROUTES_MAX: usize = 65_536;
 
-/// Descriptors that wait at the host because they do not tile with its rows. Stores repeat those that it drops.
+/// Descriptors that wait at the placement leader because they do not tile with its rows. Stores repeat those that it drops.
 pub const PENDING_DESCRIPTORS_MAX: usize = 16_384;
 
 /// The approximate bytes of a region's row without its keys.
@@ -174,17 +178,17 @@ pub const MESSAGE_KEY_BYTES_MAX: usize = 1 << 20;
 pub const TXN_BYTES_MAX: usize = 256 << 10;
 
 /// A transaction takes at most this part of the store's memory limit. The store would refuse one that can never fit, and
-/// the host would draft it again for ever.
+/// the placement leader would draft it again for ever.
 pub const TXN_MEMORY_PART: u64 = 4;
 
-/// The pause before the host reads its rows again, after a transaction whose outcome is unknown.
-pub const HOST_RELOAD_AFTER: Duration = Duration::from_millis(50);
+/// The pause before the placement leader reads its rows again, after a transaction whose outcome is unknown.
+pub const PLACEMENT_LEADER_RELOAD_AFTER: Duration = Duration::from_millis(50);
 
-/// The number of failures in a row from which the host warns, a power of two. It warns again whenever the number has doubled.
-/// The first warning comes after three seconds at the earliest, when an election is over.
-pub const HOST_FAILURES_QUIET: u32 = 64;
+/// The number of failures in a row from which the placement leader warns, a power of two. It warns again whenever the
+/// number has doubled. The first warning comes after three seconds at the earliest, when an election is over.
+pub const PLACEMENT_LEADER_FAILURES_QUIET: u32 = 64;
 
-/// The interval at which the host repeats the goals of running operations.
+/// The interval at which the placement leader repeats the goals of running operations.
 pub const GOAL_REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The interval of the scheduler's looks at the cluster while no event calls for one.
@@ -200,8 +204,8 @@ pub const SCHEDULE_FREE_REGIONS: usize = 64;
 /// The factor of the pause while there is no event; it is at least [`SCHEDULE_INTERVAL`].
 pub const SCHEDULE_PAUSES_IDLE: u32 = 25;
 
-/// The longest time that a new host waits for the reports of all stores before it schedules. A live store needs a round trip
-/// or two, and a dead one must not hold up the repair.
+/// The longest time that a new placement leader waits for the reports of all stores before it schedules. A live store needs
+/// a round trip or two, and a dead one must not hold up the repair.
 pub const SOFT_STATE_WAIT: Duration = Duration::from_secs(2);
 
 /// Operations that run at one time. The cluster can copy far fewer regions unnoticed, but most operations wait for one
@@ -211,27 +215,27 @@ pub const OPERATIONS_RUNNING_MAX: usize = 64;
 /// Operations that add a peer on one store at one time.
 pub const OPERATIONS_PER_TARGET_MAX: usize = 8;
 
-/// Operations that take a peer from one store at one time only to level the stores: each has to send a copy.
+/// Operations that take a peer from one store at one time only to balance the stores: each has to send a copy.
 pub const OPERATIONS_PER_SOURCE_MAX: usize = 8;
 
-/// Stores whose bytes differ by less than this, in per cent of what they have on average, are level.
-pub const LEVEL_TOLERANCE_PERCENT: u64 = 10;
+/// Stores whose bytes differ by less than this, in per cent of what they have on average, are balanced.
+pub const BALANCE_TOLERANCE_PERCENT: u64 = 10;
 
-/// Stores whose bytes differ by less than this are level, too: a disk does not feel it, and the error of reports may be as
+/// Stores whose bytes differ by less than this are balanced, too: a disk does not feel it, and the error of reports may be as
 /// large.
-pub const LEVEL_TOLERANCE_BYTES_MIN: u64 = 16 << 20;
+pub const BALANCE_TOLERANCE_BYTES_MIN: u64 = 16 << 20;
 
 /// Leaders report a size when it has changed by at least this many bytes.
 pub const SIZE_STEP_BYTES: u64 = 1 << 20;
 
-/// Two regions change places to level bytes only if they differ by at least this part, in per cent, of the copied bytes. It
-/// is half of the tolerance: stores whose regions all differ by less are level.
-pub const EXCHANGE_WORTH_PERCENT: u64 = LEVEL_TOLERANCE_PERCENT / 2;
+/// Two regions change places to balance bytes only if they differ by at least this part, in per cent, of the copied bytes. It
+/// is half of the tolerance: stores whose regions all differ by less are balanced.
+pub const EXCHANGE_WORTH_PERCENT: u64 = BALANCE_TOLERANCE_PERCENT / 2;
 
-/// Bytes are levelled only while at most this part of the regions, in per cent, is of unknown size.
+/// Bytes are balanced only while at most this part of the regions, in per cent, is of unknown size.
 pub const SIZES_UNKNOWN_PERCENT: usize = 5;
 
-/// Leaders that are handed over at one time only to level them. Each transfer costs its region an election's pause.
+/// Leaders that are handed over at one time only to balance them. Each transfer costs its region an election's pause.
 pub const TRANSFERS_RUNNING_MAX: usize = 8;
 
 /// Regions of one request to scatter: more could not begin to move soon.
@@ -252,14 +256,14 @@ pub const SCATTER_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Retries for a region that the directory does not know: within a second it knows every new one.
 pub const SCATTER_UNKNOWN_RETRIES: u32 = 10;
 
-/// Groups of regions that the host remembers for later requests to scatter.
+/// Groups of regions that the placement leader remembers for later requests to scatter.
 pub const SCATTER_GROUPS_MAX: usize = 64;
 
-/// Regions that the host remembers of one such group: 128 KiB.
+/// Regions that the placement leader remembers of one such group: 128 KiB.
 pub const SCATTER_GROUP_REGIONS_MAX: usize = 16_384;
 
-/// The time after the last request for which the host remembers a group. By then a client that scatters a table region by region
-/// has finished.
+/// The time after the last request for which the placement leader remembers a group. By then a client that scatters a table
+/// region by region has finished.
 pub const SCATTER_GROUP_KEPT: Duration = Duration::from_secs(600);
 
 /// Bytes of a group's name.
@@ -274,13 +278,13 @@ pub const TRANSFER_DEADLINE: Duration = Duration::from_secs(10);
 /// An operation without any progress fails after this time.
 pub const OPERATION_STALLED_AFTER: Duration = Duration::from_secs(180);
 
-/// After an operation has ended early, the host tells the region's leader for this time to stop.
+/// After an operation has ended early, the placement leader tells the region's leader for this time to stop.
 pub const STOP_REPEAT: Duration = Duration::from_secs(30);
 
 /// A store with less free space than this part of its device, in per cent, is full and gets no peers.
 pub const STORE_FULL_BELOW_PERCENT: u64 = 5;
 
-/// Ended operations that the host remembers, for callers that ask for the outcome.
+/// Ended operations that the placement leader remembers, for callers that ask for the outcome.
 pub const OPERATIONS_ENDED_KEPT: usize = 256;
 
 /// The time for which the other regions wait for the placement group's own change.

@@ -1,7 +1,7 @@
 //! Everything that placement decides, without store, clock, thread or chance that is not seeded.
 //!
 //! - `ask`, `api`: the calls and their answers.
-//! - `host`: what happens where the placement group is led; `rows` are its truth, `registry`, `directory`, `learners`, `tso`,
+//! - `leader`: what happens where the placement group is led; `rows` are its truth, `registry`, `directory`, `learners`, `tso`,
 //!   `ids` and `operation` the parts of it, `scheduler` what it decides, `need` which stores it must not retire.
 //! - `founding`: where a cluster begins, and how a process without an identity joins one.
 //! - `contact`: the stores to which a store says hello after its start, and the consequences of their answers.
@@ -19,8 +19,8 @@ pub mod contact;
 mod directory;
 pub mod division;
 pub mod founding;
-pub(crate) mod host;
 mod ids;
+pub(crate) mod leader;
 mod learners;
 pub mod limits;
 pub mod need;

@@ -1,4 +1,4 @@
-//! The messages between the stores' agents and the placement leader, the host. `codec` turns them into bytes.
+//! The messages between the stores' agents and the placement leader, the placement leader. `codec` turns them into bytes.
 
 use bytes::Bytes;
 use types::{
@@ -8,22 +8,22 @@ use types::{
 
 use super::{
     api::{Error, SplitRequest},
-    ask::{HostAnswer, HostCall, SplitRegions},
+    ask::{LeaderAnswer, LeaderCall, SplitRegions},
 };
 
 /// A request of one store's placement to another's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Message {
-    ToHost(Request),
+    ToLeader(Request),
     /// Asks the agent of the store that leads a region to split it.
     Split(SplitRequest),
 }
 
-/// A request to the host.
+/// A request to the placement leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     /// A call of a process on the sending store, or of its agent.
-    Call(HostCall),
+    Call(LeaderCall),
     /// Soft state of the sending store.
     Report(Box<StoreReport>),
 }
@@ -32,24 +32,24 @@ pub(crate) enum Request {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "most responses are answers, and a box would cost each")]
 pub(crate) enum Response {
-    Answer(HostAnswer),
+    Answer(LeaderAnswer),
     Split(SplitRegions),
-    /// The response to a report. The host also sends it without a request when it has goals for a store.
+    /// The response to a report. The placement leader also sends it without a request when it has goals for a store.
     Report(Box<ReportAnswer>),
     Failed(Error),
 }
 
-/// A store's report: the changes since the last report that this host acknowledged.
+/// A store's report: the changes since the last report that this placement leader acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StoreReport {
-    /// The store itself. The host updates the store's row if it differs.
+    /// The store itself. The placement leader updates the store's row if it differs.
     pub record: StoreRecord,
-    /// Counts the reports of this incarnation, so that the host can tell a late one.
+    /// Counts the reports of this incarnation, so that the placement leader can tell a late one.
     pub number: u64,
-    /// The last report that was acknowledged: this one has every change since. A host that lacks that report asks for a full
-    /// one.
+    /// The last report that was acknowledged: this one has every change since. A placement leader that lacks that report
+    /// asks for a full one.
     pub follows: u64,
-    /// True if the report replaces everything that the host knows of leaders on this store.
+    /// True if the report replaces everything that the placement leader knows of leaders on this store.
     pub is_full: bool,
     /// True if the report had no room for all changes. The rest follows at once.
     pub has_more: bool,
@@ -100,9 +100,9 @@ impl RegionGoal {
 /// The answer to a report.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReportAnswer {
-    /// The term in which the host leads.
+    /// The term in which the placement leader leads.
     pub placement_term: Term,
-    /// The report that the host acknowledges; zero: none.
+    /// The report that the placement leader acknowledges; zero: none.
     pub number: u64,
     /// True if the next report must be full.
     pub is_full_wanted: bool,
@@ -125,7 +125,7 @@ pub(crate) struct ReportAnswer {
 /// The sender of a request, which receives the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Caller {
-    /// The sending store, which may be the host's own.
+    /// The sending store, which may be the placement leader's own.
     pub store_id: StoreId,
     /// The id that the sender gave the request.
     pub request_id: u64,

@@ -13,7 +13,7 @@
 //!
 //! Keys are those behind the KV engine's kind byte; numbers are big-endian. Each transaction is conditional on the value
 //! that every key that it writes had (`Equals` or `Absent`); the timestamp bound alone has the condition `AtMost`. So a
-//! host whose mirror is not what the group holds can change nothing.
+//! placement leader whose mirror is not what the group holds can change nothing.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A placement group and the identities of stores, for the tests of host and agent.
+//! A placement group and the identities of stores, for the tests of placement leader and agent.
 
 use std::{collections::BTreeMap, ops::Bound};
 
@@ -22,7 +22,7 @@ pub(crate) fn identity(record: StoreRecord, seed: u64) -> Identity {
 pub(crate) struct Group {
     pub(crate) rows: BTreeMap<Bytes, Bytes>,
     pub(crate) term: Term,
-    /// True if the group applies transactions without telling their host.
+    /// True if the group applies transactions without telling their placement leader.
     pub(crate) is_silent: bool,
     /// True if reads and proofs of leadership fail.
     pub(crate) is_unconfirmed: bool,

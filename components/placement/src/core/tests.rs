@@ -1,5 +1,5 @@
-//! Agents and hosts of several stores. The network loses, delays and repeats messages. The leadership of the placement group
-//! moves, and sometimes no store has it.
+//! Agents and placement leaders of several stores. The network loses, delays and repeats messages. The leadership of the
+//! placement group moves, and sometimes no store has it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,11 +18,11 @@ use super::{
     agent::{self, Agent, LocalRegion, Locals},
     api::{Error, Responder, Result},
     ask::{
-        AllocateIds, AllocateTimestamps, Answer, Call, FindRegion, HostAnswer, HostCall, LocalAnswer,
+        AllocateIds, AllocateTimestamps, Answer, Call, FindRegion, LeaderAnswer, LeaderCall, LocalAnswer,
         LocalCall, RegisterStore, ScanRegions,
     },
     codec,
-    host::{self, Host, Tag},
+    leader::{self, PlacementLeader, Tag},
     limits::CALL_DEADLINE,
     protocol::{Caller, Message, OrphanPeer},
     rows::Row,
@@ -54,7 +54,7 @@ struct World {
 
 struct Process {
     agent: Agent,
-    host: Host,
+    placement_leader: PlacementLeader,
     /// The error of the wall clock.
     wall_skew_ms: u64,
 }
@@ -126,7 +126,7 @@ impl World {
                 known_stores.clone(),
                 Box::new(Here(id)),
             ),
-            host: Host::new(identity(record(id), seed), u64::MAX),
+            placement_leader: PlacementLeader::new(identity(record(id), seed), u64::MAX),
             wall_skew_ms: 60_000 * (id - 999),
         };
         World {
@@ -163,7 +163,7 @@ impl World {
         self.queue.insert((self.now + delay, self.sent_count), delivery);
     }
 
-    /// Lets the first store write the first rows, and adds those of the other stores. The next host reads them.
+    /// Lets the first store write the first rows, and adds those of the other stores. The next placement leader reads them.
     fn found(&mut self) {
         self.lead(STORES[0]);
         self.run(Duration::from_millis(50));
@@ -186,7 +186,7 @@ impl World {
             // A store without a peer of the group, or with a slow one, does not learn of it.
             if led_here.is_some() || id == STORES[0] || self.random.below(2) == 0 {
                 let process = self.stores.get_mut(&id).unwrap();
-                process.host.on_leader(now, self.leader.map(StoreId), led_here);
+                process.placement_leader.on_leader(now, self.leader.map(StoreId), led_here);
                 process.agent.on_leader(now, self.leader.map(StoreId), led_here);
             }
         }
@@ -200,7 +200,7 @@ impl World {
             let now = self.now_of(store);
             let led_here = (store == id).then_some(self.group.term);
             let process = self.stores.get_mut(&store).unwrap();
-            process.host.on_leader(now, Some(StoreId(id)), led_here);
+            process.placement_leader.on_leader(now, Some(StoreId(id)), led_here);
             // The other stores have no peer of the group.
             if store == id {
                 process.agent.on_leader(now, Some(StoreId(id)), led_here);
@@ -225,8 +225,10 @@ impl World {
         for id in STORES {
             self.settle(id);
         }
-        let deadlines =
-            self.stores.values().flat_map(|process| [process.agent.deadline(), process.host.deadline()]);
+        let deadlines = self
+            .stores
+            .values()
+            .flat_map(|process| [process.agent.deadline(), process.placement_leader.deadline()]);
         let due = deadlines.flatten().chain(self.queue.keys().map(|(at, _)| *at)).min();
         self.now = due.map_or(until, |due| due.max(self.now)).min(until);
         *self.clock.lock().unwrap() = self.now;
@@ -246,8 +248,8 @@ impl World {
             Delivery::Request { to, caller, body } => {
                 let now = self.now_of(to);
                 let message = codec::decode_request(body).unwrap();
-                let Message::ToHost(request) = message else { panic!("no test asks for a split") };
-                self.stores.get_mut(&to).unwrap().host.on_request(now, caller, request);
+                let Message::ToLeader(request) = message else { panic!("no test asks for a split") };
+                self.stores.get_mut(&to).unwrap().placement_leader.on_request(now, caller, request);
             }
             Delivery::Response { to, from, id, body } => {
                 let now = self.now_of(to);
@@ -260,15 +262,15 @@ impl World {
                 let page = if is_led { Ok(self.group.page(&after)) } else { Err("not led here".to_owned()) };
                 let now = self.now_of(to);
                 let local = [first(RegionId::PLACEMENT), first(RegionId::FIRST)];
-                self.stores.get_mut(&to).unwrap().host.on_rows(now, tag, page, &local);
+                self.stores.get_mut(&to).unwrap().placement_leader.on_rows(now, tag, page, &local);
             }
             Delivery::Proposed { to, tag, outcome } => {
                 let now = self.now_of(to);
-                self.stores.get_mut(&to).unwrap().host.on_proposed(now, tag, outcome);
+                self.stores.get_mut(&to).unwrap().placement_leader.on_proposed(now, tag, outcome);
             }
             Delivery::Confirmed { to, tag } => {
                 let is_led = self.is_led(to, tag.term);
-                self.stores.get_mut(&to).unwrap().host.on_confirmed(tag, is_led);
+                self.stores.get_mut(&to).unwrap().placement_leader.on_confirmed(tag, is_led);
             }
         }
     }
@@ -277,22 +279,22 @@ impl World {
         self.leader == Some(id) && self.group.term == term
     }
 
-    /// Runs rounds of one store until neither agent nor host has anything to do at this time.
+    /// Runs rounds of one store until neither agent nor placement leader has anything to do at this time.
     fn settle(&mut self, id: u64) {
         for _ in 0..20 {
             let now = self.now_of(id);
             let process = self.stores.get_mut(&id).unwrap();
             let asked = process.agent.end_round(now, StoreLoad::default);
-            let wanted = process.host.end_round(now);
-            process.host.check_invariants();
+            let wanted = process.placement_leader.end_round(now);
+            process.placement_leader.check_invariants();
             let is_due =
                 |deadline: Option<Instant>| deadline.is_some_and(|deadline| deadline <= now.monotonic);
             let is_quiet = asked.is_empty() && wanted.is_empty();
-            if is_quiet && !is_due(process.agent.deadline()) && !is_due(process.host.deadline()) {
+            if is_quiet && !is_due(process.agent.deadline()) && !is_due(process.placement_leader.deadline()) {
                 return;
             }
             asked.into_iter().for_each(|effect| self.agent_effect(id, effect));
-            wanted.into_iter().for_each(|effect| self.host_effect(id, effect));
+            wanted.into_iter().for_each(|effect| self.placement_leader_effect(id, effect));
         }
         panic!("store {id} does not come to rest");
     }
@@ -321,22 +323,22 @@ impl World {
         }
     }
 
-    fn host_effect(&mut self, id: u64, effect: host::Effect) {
+    fn placement_leader_effect(&mut self, id: u64, effect: leader::Effect) {
         let delay = Duration::from_micros(100 + self.random.below(2_000));
         match effect {
-            host::Effect::ReadRows { tag, after } => {
+            leader::Effect::ReadRows { tag, after } => {
                 self.deliver(delay, Delivery::Rows { to: id, tag, after });
             }
-            host::Effect::Confirm(tag) => self.deliver(delay, Delivery::Confirmed { to: id, tag }),
-            host::Effect::Propose(tag, txn) => {
+            leader::Effect::Confirm(tag) => self.deliver(delay, Delivery::Confirmed { to: id, tag }),
+            leader::Effect::Propose(tag, txn) => {
                 let unknown = || Err("leadership was lost".to_owned());
                 let outcome = if self.is_led(id, tag.term) { self.group.apply(&txn) } else { unknown() };
-                // The host may not learn of a transaction that the group has applied.
+                // The placement leader may not learn of a transaction that the group has applied.
                 let outcome = if self.random.below(20) == 0 { unknown() } else { outcome };
                 self.deliver(delay, Delivery::Proposed { to: id, tag, outcome });
             }
-            host::Effect::Record(_) | host::Effect::UnreadableRows(_) => {}
-            host::Effect::Respond(caller, response) => {
+            leader::Effect::Record(_) | leader::Effect::UnreadableRows(_) => {}
+            leader::Effect::Respond(caller, response) => {
                 let body = codec::encode_response(response);
                 let (to, id_of) = (caller.store_id.0, caller.request_id);
                 if to == id {
@@ -415,9 +417,9 @@ fn calls_are_answered_once_and_tell_the_truth() {
     }
 }
 
-/// A new host has all leaders and descriptors within half a second, also with many regions.
+/// A new placement leader has all leaders and descriptors within half a second, also with many regions.
 #[test]
-fn a_new_host_is_complete_within_500_ms() {
+fn a_new_placement_leader_is_complete_within_500_ms() {
     for seed in 1..3 {
         let mut world = World::new(seed);
         world.loss_percent = 0;
@@ -435,8 +437,8 @@ fn a_new_host_is_complete_within_500_ms() {
             let leads = leads.collect();
             world.stores.get_mut(&id).unwrap().agent.on_leads(leads, Vec::new());
         }
-        for host in [STORES[2], STORES[1]] {
-            world.lead(host);
+        for placement_leader in [STORES[2], STORES[1]] {
+            world.lead(placement_leader);
             world.run(Duration::from_millis(500));
             let first_call = world.calls.len();
             world.call(STORES[0], ScanRegions::of(KeyRange::ALL).into());
@@ -491,21 +493,21 @@ fn check_answers(seed: u64, world: &World, healed_at: Instant) {
         assert!(at.since(*asked) <= CALL_DEADLINE + Duration::from_millis(1), "seed {seed}: {call:?}");
         match (call, result) {
             (
-                Call::Host(HostCall::AllocateTimestamps(AllocateTimestamps { count })),
-                Ok(Answer::Host(HostAnswer::AllocateTimestamps(last))),
+                Call::Leader(LeaderCall::AllocateTimestamps(AllocateTimestamps { count })),
+                Ok(Answer::Leader(LeaderAnswer::AllocateTimestamps(last))),
             ) => {
                 timestamps.push((*asked, *at, last.version() + 1 - u64::from(*count), last.version()));
             }
             (
-                Call::Host(HostCall::AllocateIds(AllocateIds { count })),
-                Ok(Answer::Host(HostAnswer::AllocateIds(first_id))),
+                Call::Leader(LeaderCall::AllocateIds(AllocateIds { count })),
+                Ok(Answer::Leader(LeaderAnswer::AllocateIds(first_id))),
             ) => {
                 assert!(*first_id >= 1_003, "seed {seed}");
                 assert_eq!(ids.insert(*first_id, *count), None, "seed {seed}");
             }
             (
-                Call::Host(HostCall::RegisterStore(RegisterStore { record })),
-                Ok(Answer::Host(HostAnswer::RegisterStore(new))),
+                Call::Leader(LeaderCall::RegisterStore(RegisterStore { record })),
+                Ok(Answer::Leader(LeaderAnswer::RegisterStore(new))),
             ) => {
                 let known = registered.entry(record.address.clone()).or_insert(new.store_id);
                 assert_eq!(*known, new.store_id, "seed {seed}: one address has two ids");

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use placement::{
-    Answer, Founding, HostAnswer, RegisterStore, Registered,
+    Answer, Founding, LeaderAnswer, RegisterStore, Registered,
     core::founding::{Action, Event, Greeting, Greetings, Member, Registration},
 };
 use types::{ClusterId, KeyMode};
@@ -37,7 +37,7 @@ impl Joining {
 
     pub(super) fn on_answer(&mut self, world: &mut World, answered: Answered) {
         if let Some((host, member)) = self.0.remove(&answered.id)
-            && let AnswerBody::Placement(Ok(Answer::Host(HostAnswer::RegisterStore(registered)))) =
+            && let AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::RegisterStore(registered)))) =
                 answered.body
         {
             let Registered { store_id, settings, stores } = registered;

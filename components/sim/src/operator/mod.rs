@@ -9,7 +9,7 @@ mod upgrade;
 use std::{collections::BTreeMap, time::Duration};
 
 use placement::{
-    AllocateTimestamps, Answer, Ask, ChangeRequest, ChangeSettings, HostAnswer, RegionChange,
+    AllocateTimestamps, Answer, Ask, ChangeRequest, ChangeSettings, LeaderAnswer, RegionChange,
     limits::MERGE_AFTER_MIN,
 };
 use store::AdminAction;
@@ -293,8 +293,10 @@ impl Operator {
             return Ok(());
         }
         if let Some(change) = self.moves.remove(&answered.id) {
-            let is_begun =
-                matches!(answered.body, AnswerBody::Placement(Ok(Answer::Host(HostAnswer::ChangeRegion(_)))));
+            let is_begun = matches!(
+                answered.body,
+                AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::ChangeRegion(_))))
+            );
             self.move_count += u64::from(is_begun);
             let is_learner = matches!(change, RegionChange::AddLearner(_) | RegionChange::PromoteLearner(_));
             self.learner_count += u64::from(is_begun && is_learner);
@@ -311,7 +313,8 @@ impl Operator {
 
     /// Checks that a timestamp is higher than every one that was received before the request.
     fn on_timestamp(&mut self, before: u64, body: &AnswerBody) -> Result<(), Violation> {
-        let AnswerBody::Placement(Ok(Answer::Host(HostAnswer::AllocateTimestamps(timestamp)))) = body else {
+        let AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::AllocateTimestamps(timestamp)))) = body
+        else {
             return Ok(());
         };
         let after = timestamp.version();

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use placement::{AllocateIds, Answer, HostAnswer};
+use placement::{AllocateIds, Answer, LeaderAnswer};
 use store::AdminAction;
 use types::{Epoch, PeerId, Region, RegionId, Split, SplitChild};
 
@@ -174,7 +174,7 @@ impl Splits {
         body: &AnswerBody,
     ) -> Result<bool, Violation> {
         if let Some(children_count) = self.allocating.remove(&call) {
-            if let AnswerBody::Placement(Ok(Answer::Host(HostAnswer::AllocateIds(first_id)))) = body {
+            if let AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::AllocateIds(first_id)))) = body {
                 self.note_given(*first_id, first_id + id_count(children_count))?;
                 self.ask(world, *first_id, children_count);
             }

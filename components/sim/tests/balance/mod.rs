@@ -11,7 +11,7 @@ use std::{
 
 use bytes::Bytes;
 use placement::{
-    Answer, ChangeSettings, HostAnswer, ListOperations, LocalAnswer, OperationState, RegisterStore,
+    Answer, ChangeSettings, LeaderAnswer, ListOperations, LocalAnswer, OperationState, RegisterStore,
     Registered, Scattered, SplitRequest,
 };
 use sim::{
@@ -34,8 +34,8 @@ const SPLIT_KEYS: usize = 200;
 /// The time in which nothing may move at the end.
 const STILL: Duration = Duration::from_secs(60);
 
-/// The difference in bytes up to which stores count as level, as in placement's limits.
-const LEVEL_BYTES: u64 = 16 << 20;
+/// The difference in bytes up to which stores count as balanced, as in placement's limits.
+const BALANCED_BYTES: u64 = 16 << 20;
 
 /// The number of steps between two checks of all invariants.
 const CATALOGUE_STEPS: u64 = 10_000;
@@ -84,12 +84,12 @@ fn a_fourth_store_joins_three_hundred_regions() {
     cluster.found();
     let (began, written_count) = (cluster.world.now(), cluster.written_count);
     cluster.join(HostId(3));
-    cluster.advance(Duration::from_secs(120), "an even share", Cluster::is_level);
+    cluster.advance(Duration::from_secs(120), "an even share", Cluster::is_balanced);
     let (took, written_count) = (cluster.world.now().since(began), cluster.written_count - written_count);
     let operation_count = cluster.operations.len();
     cluster.be_still();
     println!(
-        "level after {took:?}, {operation_count} operations and {written_count} writes; later {} writes; {} refused in all",
+        "balanced after {took:?}, {operation_count} operations and {written_count} writes; later {} writes; {} refused in all",
         cluster.written_count - written_count,
         cluster.refused_count,
     );
@@ -97,13 +97,13 @@ fn a_fourth_store_joins_three_hundred_regions() {
     assert!(written_count >= 200, "{written_count} writes meanwhile");
 }
 
-/// The numbers of peers are level when clients begin to fill the regions that the fourth store does not have.
+/// The numbers of peers are balanced when clients begin to fill the regions that the fourth store does not have.
 #[test]
-fn regions_of_very_unequal_size_are_levelled_by_bytes() {
+fn regions_of_very_unequal_size_are_balanced_by_bytes() {
     let mut cluster = Cluster::new(12, 48);
     cluster.found();
     cluster.join(HostId(3));
-    cluster.advance(Duration::from_secs(60), "an even share", Cluster::is_level);
+    cluster.advance(Duration::from_secs(60), "an even share", Cluster::is_balanced);
     cluster.set_balancing(false);
     let fourth = cluster.store_id(HostId(3));
     let without = |region: &Region| region.find_peer_on(fourth).is_none();
@@ -117,9 +117,9 @@ fn regions_of_very_unequal_size_are_levelled_by_bytes() {
     cluster.advance(Duration::from_secs(60), "the large values", |cluster| cluster.backlog.is_empty());
     let before = cluster.bytes();
     let (most, fewest) = (before.values().max().unwrap(), before.values().min().unwrap());
-    assert!(most - fewest > 2 * LEVEL_BYTES, "{before:?}");
+    assert!(most - fewest > 2 * BALANCED_BYTES, "{before:?}");
     cluster.set_balancing(true);
-    cluster.advance(Duration::from_secs(120), "even bytes", Cluster::is_level);
+    cluster.advance(Duration::from_secs(120), "even bytes", Cluster::is_balanced);
     cluster.be_still();
     let still_there = large.iter().filter(|region| {
         cluster.leader(region.id).is_some_and(|picture| picture.region.is_some_and(|now| without(&now)))
@@ -249,7 +249,7 @@ impl Cluster {
 
     /// Returns whether the stores have the same numbers of peers and leaders, up to a difference of one, and the same
     /// bytes within the tolerance.
-    fn is_level(&self) -> bool {
+    fn is_balanced(&self) -> bool {
         let apart = |sums: BTreeMap<StoreId, u64>| {
             let (most, fewest) = (sums.values().max(), sums.values().min());
             most.zip(fewest).map_or(0, |(most, fewest)| most - fewest)
@@ -258,7 +258,7 @@ impl Cluster {
             && self.has_three_voters(self.region_count)
             && apart(self.peers()) <= 1
             && apart(self.leaders()) <= 1
-            && apart(self.bytes()) <= LEVEL_BYTES
+            && apart(self.bytes()) <= BALANCED_BYTES
             && !self.is_running
     }
 
@@ -268,14 +268,14 @@ impl Cluster {
     }
 
     /// Checks for a minute that no operation begins while clients write to a few regions, and that the stores stay
-    /// level.
+    /// balanced.
     fn be_still(&mut self) {
         (self.written_region_count, self.write_interval) = (20, Duration::from_millis(20));
         // Few operations are left at this point.
         self.advance(STILL + Duration::from_secs(5), "a minute without operations", |cluster| {
             cluster.world.now().since(cluster.still_since) >= STILL
         });
-        assert!(self.is_level(), "{:?} {:?} {:?}", self.peers(), self.leaders(), self.bytes());
+        assert!(self.is_balanced(), "{:?} {:?} {:?}", self.peers(), self.leaders(), self.bytes());
     }
 
     fn advance(&mut self, longest: Duration, what: &str, is_reached: impl Fn(&Cluster) -> bool) {
@@ -375,7 +375,7 @@ impl Cluster {
             }
             (
                 Question::Join(host),
-                AnswerBody::Placement(Ok(Answer::Host(HostAnswer::RegisterStore(Registered {
+                AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::RegisterStore(Registered {
                     store_id,
                     settings,
                     stores,
@@ -386,8 +386,10 @@ impl Cluster {
                 stores,
             ),
             (Question::Split, AnswerBody::Placement(Ok(Answer::Local(LocalAnswer::SplitRegion(_)))))
-            | (Question::Settings, AnswerBody::Placement(Ok(Answer::Host(HostAnswer::ChangeSettings(()))))) =>
-                {}
+            | (
+                Question::Settings,
+                AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::ChangeSettings(())))),
+            ) => {}
             // The operation that placed the third voter a moment ago has not noticed its end yet, so the split is
             // repeated.
             (Question::Split, AnswerBody::Placement(Err(placement::Error::Changing { .. }))) => {
@@ -395,7 +397,7 @@ impl Cluster {
             }
             (
                 Question::Operations,
-                AnswerBody::Placement(Ok(Answer::Host(HostAnswer::ListOperations(operations)))),
+                AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::ListOperations(operations)))),
             ) => {
                 self.is_running = operations.iter().any(|one| one.state == OperationState::Running);
                 let known_count = self.operations.len();
@@ -406,7 +408,7 @@ impl Cluster {
             }
             (
                 Question::Scatter,
-                AnswerBody::Placement(Ok(Answer::Host(HostAnswer::ScatterRegions(Scattered {
+                AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::ScatterRegions(Scattered {
                     begun,
                     missing,
                 })))),

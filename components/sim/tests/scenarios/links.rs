@@ -8,8 +8,8 @@ use super::*;
 /// Longer than placement believes the last report of a store.
 const LONG: Duration = Duration::from_secs(12);
 
-/// Returns stores that have levelled their regions, and remember all routes.
-fn begin_level(seed: u64, host_count: usize) -> Result<Scene, Violation> {
+/// Returns stores that have balanced their regions, and remember all routes.
+fn begin_balanced(seed: u64, host_count: usize) -> Result<Scene, Violation> {
     let mut scene = begin_in(machines(seed, host_count, store::Config::default()), seed, 20)?;
     pass(&mut scene, Duration::from_secs(5))?;
     check_routes(&mut scene, seed)?;
@@ -59,7 +59,7 @@ fn count_led_on(scene: &Scene, hosts: &[HostId]) -> usize {
 /// Cuts two of five stores off from the others. Regions with two voters there go on without placement.
 fn cut_two_of_five(is_mute: bool, is_deaf: bool) -> Result<(), Violation> {
     for seed in by_tier(1..2, SEEDS) {
-        let mut scene = begin_level(seed, 5)?;
+        let mut scene = begin_balanced(seed, 5)?;
         let all: Vec<_> = scene.world.hosts().collect();
         let (two, three) = all.split_at(2);
         let region_count = scene.world.client_regions().len();
@@ -97,7 +97,7 @@ fn routes_lead_to_both_parts_of_a_divided_cluster() -> Result<(), Violation> {
 #[test]
 fn leaders_stay_and_are_found_when_only_the_link_to_placement_fails() -> Result<(), Violation> {
     for seed in by_tier(1..2, SEEDS) {
-        let mut scene = begin_level(seed, 3)?;
+        let mut scene = begin_balanced(seed, 3)?;
         let host = [leader(&scene, RegionId::PLACEMENT).expect("placement is led")];
         let far = [HostId((host[0].0 + 1) % 3)];
         let led_count = count_led_on(&scene, &far);
@@ -120,7 +120,7 @@ fn leaders_stay_and_are_found_when_only_the_link_to_placement_fails() -> Result<
 #[test]
 fn routes_do_not_stay_with_a_dead_store_beside_one_that_is_cut_off() -> Result<(), Violation> {
     for seed in by_tier(1..2, SEEDS) {
-        let mut scene = begin_level(seed, 5)?;
+        let mut scene = begin_balanced(seed, 5)?;
         let host = leader(&scene, RegionId::PLACEMENT).expect("placement is led");
         let [far, dead] = [1, 2].map(|step| HostId((host.0 + step) % 5));
         cut(&mut scene, &[far], &[host]);

@@ -42,16 +42,16 @@ fn longest_write(scene: &mut Scene) -> Result<Duration, Violation> {
     Ok(longest)
 }
 
-/// Placement wants to give the store its leaders back: to level them, for its zone, or to scatter them. The store dies by
+/// Placement wants to give the store its leaders back: to balance them, for its zone, or to scatter them. The store dies by
 /// a kill, which its connections show at once, or by a loss of power, which only its silence shows.
 #[test]
 fn no_write_waits_for_a_dead_store_from_two_seconds_after_its_death() -> Result<(), Violation> {
-    for (seed, wish) in by_tier(1..4, 1..13).zip(["level", "zone", "scatter"].into_iter().cycle()) {
+    for (seed, wish) in by_tier(1..4, 1..13).zip(["balance", "zone", "scatter"].into_iter().cycle()) {
         let mut world = machines(seed, 3, store::Config::default());
         world.set_zone_count(3);
         let mut scene = begin_in(world, seed, 12)?;
         let leader_zones = scene.world.zone_of(VICTIM).filter(|_| wish == "zone").map(|zone| vec![zone]);
-        let is_balancing = Some(wish == "level");
+        let is_balancing = Some(wish == "balance");
         let settings = ChangeSettings { leader_zones, is_balancing, ..ChangeSettings::default() };
         ask(&mut scene, settings)?.expect("the settings are valid");
         pass(&mut scene, Duration::from_secs(3))?;

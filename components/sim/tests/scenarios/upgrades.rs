@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use check::cluster::Invariant;
 use engine::{KvBatch, KvEngine, KvOp, KvSnapshot, LogEngine, StagedFile};
-use placement::{Answer as PlacementAnswer, FinalizeUpgrade, HostAnswer, RegisterStore};
+use placement::{Answer as PlacementAnswer, FinalizeUpgrade, LeaderAnswer, RegisterStore};
 use sim::world::Origin;
 use types::{ClusterVersion, StoreRecord};
 
@@ -125,13 +125,15 @@ fn an_old_binary_does_not_join_and_the_checks_find_one_that_does() -> Result<(),
 
     let unchecked = StoreRecord { cluster_version_max: NEW, ..record };
     let answer = ask(&mut scene, RegisterStore { record: unchecked })?;
-    let Ok(PlacementAnswer::Host(HostAnswer::RegisterStore(given))) = answer else { panic!("{answer:?}") };
+    let Ok(PlacementAnswer::Leader(LeaderAnswer::RegisterStore(given))) = answer else {
+        panic!("{answer:?}")
+    };
     scene.world.found(LAST, Origin::Join(given.settings.cluster_id, given.store_id, OLD), given.stores);
     assert_early(pass(&mut scene, SECOND));
     Ok(())
 }
 
-/// An old host would drop a setting that is written so early, and an old follower would refuse the entry.
+/// An old placement leader would drop a setting that is written so early, and an old follower would refuse the entry.
 #[test]
 fn the_checks_find_a_store_that_uses_a_version_beside_an_old_binary() -> Result<(), Violation> {
     let mut scene = restarted(stores(1), 1)?;

@@ -5,7 +5,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
-use placement::{AllocateIds, Answer, ChangeSettings, HostAnswer};
+use placement::{AllocateIds, Answer, ChangeSettings, LeaderAnswer};
 use sim::world::{AnswerBody, CallBody, HostId};
 use store::{AdminAction, RegionPicture};
 use types::{Goal, PeerId, RegionId, Split, SplitChild};
@@ -92,7 +92,7 @@ impl Many {
             let children_count = children_max.min(count + 2 - self.regions.len());
             let call = AllocateIds { count: 4 * children_count as u64 + 1 };
             let body = self.cluster.ask(HostId(0), CallBody::Placement(call.into()));
-            let AnswerBody::Placement(Ok(Answer::Host(HostAnswer::AllocateIds(first_id)))) = body else {
+            let AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::AllocateIds(first_id)))) = body else {
                 panic!("no ids: {body:?}")
             };
             let mut ids = first_id..;
@@ -237,7 +237,7 @@ fn a_new_placement_leader_reads_many_pages_of_rows() {
     let allocate = || CallBody::Placement(AllocateIds { count: 1 }.into());
     while !matches!(
         many.cluster.ask(HostId(1), allocate()),
-        AnswerBody::Placement(Ok(Answer::Host(HostAnswer::AllocateIds(_))))
+        AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::AllocateIds(_))))
     ) {
         assert!(many.cluster.world.now() < end, "no ids ten seconds after placement has lost its leader");
         many.cluster.pass(LOOK_INTERVAL);

@@ -23,7 +23,7 @@ pub enum StoreMessage {
     Beat(Beat),
     /// A part of a snapshot transfer.
     Snapshot(SnapshotMessage),
-    /// Between placement's clients and its host; only placement reads it.
+    /// Between placement's clients and its placement leader; only placement reads it.
     Placement(PlacementMessage),
     /// Asks or tells whether a peer still belongs to its region.
     Membership(MembershipMessage),

@@ -1,17 +1,18 @@
-//! The host, as far as this store knows: where it is, whether it is silent, and which stores may speak for it.
+//! The placement leader, as far as this store knows: where it is, whether it is silent, and which stores may speak for it.
 //!
-//! Only a store that was asked may answer, and, unasked, only one that can be the host. Of two hosts the one of the later
-//! term counts. So one faulty store cannot pose as placement.
+//! Only a store that was asked may answer, and, unasked, only one that can be the placement leader. Of two placement
+//! leaders the one of the later term counts. So one faulty store cannot pose as placement.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Instant, Region, StoreId, StoreRecord, Term};
 
 use crate::core::limits::{
-    CALLS_WAITING_MAX, HOST_SILENT_AFTER, HOST_TERM_KEPT, HOST_TERMS_MAX, LEADER_HIDDEN_AFTER,
+    CALLS_WAITING_MAX, LEADER_HIDDEN_AFTER, PLACEMENT_LEADER_SILENT_AFTER, PLACEMENT_LEADER_TERM_KEPT,
+    PLACEMENT_LEADER_TERMS_MAX,
 };
 
-/// Finds the host, and notices when it is silent.
+/// Finds the placement leader, and notices when it is silent.
 #[derive(Debug, Default)]
 pub(super) struct Finder {
     this_store: StoreId,
@@ -22,18 +23,18 @@ pub(super) struct Finder {
     turn: usize,
     /// The newest requests, each with a store to which it was sent.
     asked: BTreeSet<(u64, StoreId)>,
-    /// The store to which the last request to the host went.
+    /// The store to which the last request to the placement leader went.
     last_target: Option<StoreId>,
     /// Stores that have answered, and not failed to since.
     answering: BTreeSet<StoreId>,
     /// The time of the first request since the last answer of a leader.
     unanswered_since: Option<Instant>,
-    /// The time of the first request since the host last answered one. A host that does not hear this store may still send
-    /// messages unasked.
+    /// The time of the first request since the placement leader last answered one. A placement leader that does not hear
+    /// this store may still send messages unasked.
     unreached_since: Option<Instant>,
     /// The highest term in which placement was led, as far as this store knows.
     term: Term,
-    /// The time at which the host of that term was last heard.
+    /// The time at which the placement leader of that term was last heard.
     heard_at: Instant,
 }
 
@@ -94,7 +95,7 @@ impl Finder {
         self.asked.contains(&(request_id, store_id))
     }
 
-    /// Notes that a store has answered, as the host or not.
+    /// Notes that a store has answered, as the placement leader or not.
     pub(super) fn on_heard(&mut self, from: StoreId) {
         self.answering.insert(from);
     }
@@ -119,13 +120,13 @@ impl Finder {
         }
     }
 
-    /// Notes that a store has answered as the host. `has_unanswered` is true if other requests still wait.
+    /// Notes that a store has answered as the placement leader. `has_unanswered` is true if other requests still wait.
     pub(super) fn on_answer(&mut self, now: Instant, from: StoreId, has_unanswered: bool) {
         self.leader = Some(from);
         self.unanswered_since = has_unanswered.then_some(now);
     }
 
-    /// Notes that a request has reached the host.
+    /// Notes that a request has reached the placement leader.
     pub(super) fn on_reached(&mut self) {
         self.unreached_since = None;
     }
@@ -138,26 +139,28 @@ impl Finder {
         }
     }
 
-    /// Returns the time at which the host counts as silent, if it does not answer until then.
+    /// Returns the time at which the placement leader counts as silent, if it does not answer until then.
     pub(super) fn silent_at(&self) -> Option<Instant> {
-        self.unanswered_since.map(|since| since + HOST_SILENT_AFTER)
+        self.unanswered_since.map(|since| since + PLACEMENT_LEADER_SILENT_AFTER)
     }
 
-    /// Returns whether the host has been silent long enough for answers from memory.
+    /// Returns whether the placement leader has been silent long enough for answers from memory.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         self.silent_at().is_some_and(|silent_at| silent_at <= now)
     }
 
-    /// Returns whether the host has answered no request for so long that the leaders which it has named may be former ones.
+    /// Returns whether the placement leader has answered no request for so long that the leaders which it has named may be
+    /// former ones.
     pub(super) fn is_long_silent(&self, now: Instant) -> bool {
         self.unreached_since.is_some_and(|since| now.since(since) >= LEADER_HIDDEN_AFTER)
     }
 
-    /// Decides whether a host of this term is believed. One of an earlier term, or of one that cannot have come so soon, is
-    /// believed only when the known one has been silent for long: so a term that was never true does no lasting harm.
-    pub(super) fn admit_host(&mut self, now: Instant, term: Term) -> bool {
-        let is_silent = now.since(self.heard_at) >= HOST_TERM_KEPT;
-        let is_plausible = term.0.checked_sub(self.term.0).is_some_and(|passed| passed <= HOST_TERMS_MAX);
+    /// Decides whether a placement leader of this term is believed. One of an earlier term, or of one that cannot have come
+    /// so soon, is believed only when the known one has been silent for long: so a term that was never true does no lasting harm.
+    pub(super) fn admit_placement_leader(&mut self, now: Instant, term: Term) -> bool {
+        let is_silent = now.since(self.heard_at) >= PLACEMENT_LEADER_TERM_KEPT;
+        let is_plausible =
+            term.0.checked_sub(self.term.0).is_some_and(|passed| passed <= PLACEMENT_LEADER_TERMS_MAX);
         let is_believed = self.term == Term(0) || is_plausible || is_silent;
         if is_believed {
             (self.term, self.heard_at) = (term, now);

@@ -2,17 +2,18 @@
 //!
 //! | file | subject |
 //! | --- | --- |
-//! | `errands` | questions of this store to others: sent, redirected, repeated, answered once |
+//! | `pending` | questions of this store to others: sent, redirected, repeated, answered once |
 //! | `splits` | splits: which store leads the region, and what its agent does then |
-//! | `reports` | this store's knowledge, for the host |
-//! | `finder` | the host: its store, its silence |
-//! | `routes` | answers of the host, corrected by this store's own regions, and remembered |
+//! | `reports` | this store's knowledge, for the placement leader |
+//! | `finder` | the placement leader: its store, its silence |
+//! | `routes` | answers of the placement leader, corrected by this store's own regions, and remembered |
 //!
-//! Every event comes with the time. The agent returns its actions as [`Effect`]s at the end of a round. It asks the host and
-//! the agent on its own store like those of other stores: the shell delivers these messages without the network.
+//! Every event comes with the time. The agent returns its actions as [`Effect`]s at the end of a round. It asks the
+//! placement leader and the agent on its own store like those of other stores: the shell delivers these messages without
+//! the network.
 
-mod errands;
 mod finder;
+mod pending;
 mod reports;
 mod routes;
 mod scan;
@@ -28,7 +29,7 @@ use types::{
 };
 
 pub(crate) use self::splits::FoundKeys;
-use self::{errands::Errand, finder::Finder, reports::Reports, routes::Routes, splits::Splits};
+use self::{finder::Finder, pending::PendingCall, reports::Reports, routes::Routes, splits::Splits};
 use super::{
     api::{ClusterPicture, Error, may_lead},
     ask::RelayedChange,
@@ -109,12 +110,12 @@ pub(crate) struct Agent {
     finder: Finder,
     heard_at: WallTime,
     /// By request id.
-    errands: BTreeMap<u64, Errand>,
+    pending_calls: BTreeMap<u64, PendingCall>,
     reports: Reports,
     routes: Routes,
     splits: Splits,
     ids: IdBlock,
-    /// True if an errand for more ids is under way.
+    /// True if a pending call for more ids is under way.
     is_leasing: bool,
     /// The last change of peers whose goal each region's leader here has received.
     last_changes: BTreeMap<RegionId, u64>,
@@ -144,7 +145,7 @@ impl Agent {
             settings,
             record,
             stores,
-            errands: BTreeMap::new(),
+            pending_calls: BTreeMap::new(),
             reports: Reports::default(),
             routes: Routes::default(),
             splits: Splits::default(),
@@ -176,16 +177,16 @@ impl Agent {
     pub(crate) fn on_leader(&mut self, now: Now, leader: Option<StoreId>, led_here: Option<Term>) {
         self.now = now.monotonic;
         if self.finder.on_local(self.now, leader, led_here) && leader.is_some() {
-            self.retry_host_errands();
+            self.retry_placement_leader_pending_calls();
             self.reports.retry(self.now);
         }
     }
 
-    /// Takes a response, or with `request_id` 0 a message that the host sends unasked.
+    /// Takes a response, or with `request_id` 0 a message that the placement leader sends unasked.
     pub(crate) fn on_response(&mut self, now: Now, from: StoreId, request_id: u64, response: Response) {
         self.now = now.monotonic;
         let is_source = match request_id {
-            0 => self.can_host(from),
+            0 => self.can_placement_leader(from),
             _ => self.finder.was_asked(request_id, from),
         };
         if !is_source {
@@ -199,11 +200,13 @@ impl Agent {
                 return self.on_split_answer(from, request_id, Err(error));
             }
             Response::Failed(Error::NotLeader { hint }) => {
-                return self.on_not_host(from, request_id, hint);
+                return self.on_not_placement_leader(from, request_id, hint);
             }
-            // This host does not know yet that another one has followed it.
-            Response::Report(answer) if !self.finder.admit_host(self.now, answer.placement_term) => {
-                return self.on_not_host(from, request_id, None);
+            // This placement leader does not know yet that another one has followed it.
+            Response::Report(answer)
+                if !self.finder.admit_placement_leader(self.now, answer.placement_term) =>
+            {
+                return self.on_not_placement_leader(from, request_id, None);
             }
             Response::Report(answer) => {
                 self.heard_at = now.wall;
@@ -212,38 +215,42 @@ impl Agent {
             Response::Failed(error) if self.reports.is_awaiting(request_id) => {
                 self.on_report_refused(request_id, &error);
             }
-            Response::Failed(error) => self.on_host_answer(request_id, Err(error)),
-            Response::Answer(answer) => self.on_host_answer(request_id, Ok(answer)),
+            Response::Failed(error) => self.on_placement_leader_answer(request_id, Err(error)),
+            Response::Answer(answer) => self.on_placement_leader_answer(request_id, Ok(answer)),
         }
         if request_id != 0 {
             self.finder.on_reached();
         }
-        let has_unanswered = self.host_errands().any(|errand| errand.timing.is_sent());
+        let has_unanswered =
+            self.placement_leader_pending_calls().any(|pending_call| pending_call.timing.is_sent());
         self.finder.on_answer(self.now, from, has_unanswered);
     }
 
-    /// Ends a round: ends the errands that are late and sends those that are due. Returns the actions for the shell.
+    /// Ends a round: ends the pending calls that are late and sends those that are due. Returns the actions for the shell.
     pub(crate) fn end_round(&mut self, now: Now, load: impl FnOnce() -> StoreLoad) -> Vec<Effect> {
         self.now = now.monotonic;
-        self.end_late_errands();
-        if self.host_errands().any(|errand| errand.timing.is_late(self.now)) || self.reports.is_late(self.now)
+        self.end_late_pending_calls();
+        if self.placement_leader_pending_calls().any(|pending_call| pending_call.timing.is_late(self.now))
+            || self.reports.is_late(self.now)
         {
             self.finder.on_timeout();
         }
         self.answer_from_memory();
-        // Splits first: they may need ids or a look-up from the host.
+        // Splits first: they may need ids or a look-up from the placement leader.
         self.drive_splits();
-        self.send_host_errands();
+        self.send_placement_leader_pending_calls();
         self.send_report(load);
         std::mem::take(&mut self.effects)
     }
 
     /// Returns the time at which the agent needs a round even without an event.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let errands_at = self.errands.values().map(|errand| errand.timing.wake_at());
-        let silent_at =
-            self.finder.silent_at().filter(|_| self.host_errands().any(|errand| !errand.is_recalled));
-        errands_at.chain(silent_at).chain([self.reports.deadline()]).chain(self.splits.deadline()).min()
+        let pending_calls_at = self.pending_calls.values().map(|pending_call| pending_call.timing.wake_at());
+        let silent_at = self
+            .finder
+            .silent_at()
+            .filter(|_| self.placement_leader_pending_calls().any(|pending_call| !pending_call.is_recalled));
+        pending_calls_at.chain(silent_at).chain([self.reports.deadline()]).chain(self.splits.deadline()).min()
     }
 
     fn cluster(&self) -> ClusterPicture {
@@ -261,8 +268,8 @@ impl Agent {
         self.next_request_id
     }
 
-    /// Returns the store to which the next requests for the host go.
-    fn find_host(&mut self) -> StoreId {
+    /// Returns the store to which the next requests for the placement leader go.
+    fn find_placement_leader(&mut self) -> StoreId {
         let group = self.locals.find_by_id(RegionId::PLACEMENT).map(|local| local.region);
         self.finder.target(self.now, group.as_deref(), &self.stores)
     }
@@ -272,10 +279,10 @@ impl Agent {
         self.effects.push(Effect::Send { to, request_id, message });
     }
 
-    /// Returns whether a store can be the host: it is the leader that this store's peer of the group follows. If the peer
-    /// knows none, any voter can; without a peer, any store of the address book. If this knowledge is old, the agent
-    /// believes the host once it has asked it.
-    fn can_host(&self, store_id: StoreId) -> bool {
+    /// Returns whether a store can be the placement leader: it is the leader that this store's peer of the group follows.
+    /// If the peer knows none, any voter can; without a peer, any store of the address book. If this knowledge is old, the agent
+    /// believes the placement leader once it has asked it.
+    fn can_placement_leader(&self, store_id: StoreId) -> bool {
         match self.locals.find_by_id(RegionId::PLACEMENT) {
             Some(LocalRegion { leader: Some(leader), .. }) => leader.store_id == store_id,
             Some(group) => group.region.find_peer_on(store_id).is_some_and(may_lead),
@@ -283,12 +290,12 @@ impl Agent {
         }
     }
 
-    /// Takes the response of a store that is not the host, and may know it.
-    fn on_not_host(&mut self, from: StoreId, request_id: u64, hint: Option<StoreId>) {
+    /// Takes the response of a store that is not the placement leader, and may know it.
+    fn on_not_placement_leader(&mut self, from: StoreId, request_id: u64, hint: Option<StoreId>) {
         self.finder.on_not_leader(from, hint);
         let has_other = self.finder.leader() != Some(from);
-        if let Some(errand) = self.errands.get_mut(&request_id) {
-            errand.timing.redirect(self.now, has_other, None);
+        if let Some(pending_call) = self.pending_calls.get_mut(&request_id) {
+            pending_call.timing.redirect(self.now, has_other, None);
         }
         self.reports.on_failed(self.now, request_id);
     }
@@ -314,9 +321,9 @@ impl Agent {
             self.usage_at = self.now + USAGE_INTERVAL;
             report.used_regions = self.locals.take_used_regions();
         }
-        let (to, request_id) = (self.find_host(), self.new_request_id());
+        let (to, request_id) = (self.find_placement_leader(), self.new_request_id());
         self.reports.complete(self.now, request_id, &mut report);
-        self.send(to, request_id, Message::ToHost(Request::Report(Box::new(report))));
+        self.send(to, request_id, Message::ToLeader(Request::Report(Box::new(report))));
     }
 
     fn on_report_answer(&mut self, request_id: u64, answer: ReportAnswer) {
@@ -330,7 +337,7 @@ impl Agent {
         self.effects.extend(answer.destroys.into_iter().map(Effect::Destroy));
         self.effects.extend(answer.absorbed.into_iter().map(Effect::ConfirmAbsorbed));
         // An unasked message must not undo a revocation. An answer may lower the revision: a recovery can lose changes,
-        // and a revision that was never true must not shut out the host for ever.
+        // and a revision that was never true must not shut out the placement leader for ever.
         let is_news = |settings: &ClusterSettings| {
             *settings != self.settings && (request_id != 0 || settings.revision >= self.settings.revision)
         };

@@ -1,4 +1,5 @@
-//! This store's reports to the host: changes of leaders at once, a heartbeat every second, and everything to a new host.
+//! This store's reports to the placement leader: changes of leaders at once, a heartbeat every second, and everything to a
+//! new placement leader.
 //!
 //! A report contains all changes since the last one that was acknowledged, so lost reports do no harm. One report waits for its
 //! acknowledgement at a time, and changes that come meanwhile join the next one. Its size follows from the number of changes,
@@ -18,21 +19,21 @@ use crate::core::{
     protocol::{ReportAnswer, StoreReport},
 };
 
-/// The regions that are led here, and the changes that the host has not acknowledged.
+/// The regions that are led here, and the changes that the placement leader has not acknowledged.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     leads: BTreeMap<RegionId, LeaderReport>,
-    /// Regions that are led here and that the host does not know as they are.
+    /// Regions that are led here and that the placement leader does not know as they are.
     changed: BTreeSet<RegionId>,
     /// Regions that were reported and are not led here any more.
     no_longer: BTreeSet<RegionId>,
-    /// Descriptors of other regions that the host needs, such as the parts of a split.
+    /// Descriptors of other regions that the placement leader needs, such as the parts of a split.
     siblings: BTreeMap<RegionId, Region>,
     /// The last report that was sent.
     number: u64,
     /// The last report that was acknowledged.
     acknowledged: u64,
-    /// The term of the host that acknowledged it. Zero: there was none, so the first report is a full one.
+    /// The term of the placement leader that acknowledged it. Zero: there was none, so the first report is a full one.
     placement_term: Term,
     is_full_wanted: bool,
     /// The report that waits for its acknowledgement, with its request id. Its changes are reported again if none comes.
@@ -54,7 +55,7 @@ impl Reports {
             self.siblings.extend(siblings.into_iter().filter(|(sibling, _)| *sibling != id));
         }
         match known {
-            // The size that the host knows stays, so that small changes add up until they are news.
+            // The size that the placement leader knows stays, so that small changes add up until they are news.
             Some(known) if !report.is_news_after(known) => report.size = known.size,
             Some(_) | None => drop(self.changed.insert(id)),
         }
@@ -80,7 +81,7 @@ impl Reports {
         self.leads.len()
     }
 
-    /// Adds this store's descriptors of a range in which the host lacks some.
+    /// Adds this store's descriptors of a range in which the placement leader lacks some.
     pub(super) fn add_siblings(&mut self, range: &KeyRange, locals: &dyn Locals) {
         self.siblings.extend(siblings_in(range, locals));
     }
@@ -97,7 +98,7 @@ impl Reports {
         self.heartbeat_at <= now
     }
 
-    /// Returns whether the host has not acknowledged a report in time.
+    /// Returns whether the placement leader has not acknowledged a report in time.
     pub(super) fn is_late(&self, now: Instant) -> bool {
         self.timing.is_late(now)
     }
@@ -145,18 +146,18 @@ impl Reports {
         let Some((_, report)) = self.outstanding.take() else { return };
         self.acknowledged = answer.number;
         self.timing.retry(now);
-        let is_new_host = answer.placement_term != self.placement_term && !report.is_full;
+        let is_new_placement_leader = answer.placement_term != self.placement_term && !report.is_full;
         self.placement_term = answer.placement_term;
-        self.is_full_wanted = answer.is_full_wanted || is_new_host;
+        self.is_full_wanted = answer.is_full_wanted || is_new_placement_leader;
     }
 
-    /// Makes a full report due, because a new host knows nothing of the earlier ones.
+    /// Makes a full report due, because a new placement leader knows nothing of the earlier ones.
     pub(super) fn want_full(&mut self, now: Instant) {
         self.is_full_wanted = true;
         self.retry(now);
     }
 
-    /// Notes that the host has not taken this report.
+    /// Notes that the placement leader has not taken this report.
     pub(super) fn on_failed(&mut self, now: Instant, request_id: u64) {
         if self.is_awaiting(request_id) {
             self.take_back();
@@ -164,7 +165,7 @@ impl Reports {
         }
     }
 
-    /// Makes a report due at once, because the host may be another one.
+    /// Makes a report due at once, because the placement leader may be another one.
     pub(super) fn retry(&mut self, now: Instant) {
         self.take_back();
         self.timing.retry(now);

@@ -1,5 +1,6 @@
-//! Routes to regions as this store knows them. The host's answers may be older than what this store's own regions have applied,
-//! so newer local descriptors take the place of rows. The agent remembers all routes for the time when the host is silent.
+//! Routes to regions as this store knows them. The placement leader's answers may be older than what this store's own
+//! regions have applied, so newer local descriptors take the place of rows. The agent remembers all routes for the time
+//! when the placement leader is silent.
 
 use std::sync::Arc;
 
@@ -35,7 +36,8 @@ impl Routes {
         self.0.insert(route);
     }
 
-    /// Remembers the host's answer about one region, and returns it with this store's own descriptor where that is newer.
+    /// Remembers the placement leader's answer about one region, and returns it with this store's own descriptor where that
+    /// is newer.
     pub(super) fn correct(
         &mut self,
         find: &FindRegion,
@@ -53,7 +55,8 @@ impl Routes {
                 let laid = lay_over_all(route.iter().cloned().chain(next).collect(), locals);
                 let at = laid.iter().position(|route| route.region.range.contains_key(key));
                 let before = at.and_then(|at| at.checked_sub(1)).and_then(|at| laid.get(at).cloned());
-                // If both have become one region, this store does not know the one before them: the host's answer stands.
+                // If both have become one region, this store does not know the one before them: the placement leader's
+                // answer stands.
                 let is_first = laid.first().is_some_and(|route| route.region.range.start_key.is_empty());
                 if before.is_none() && !is_first { route } else { before }
             }
@@ -114,8 +117,8 @@ impl Routes {
         Some(routes)
     }
 
-    /// Names a peer to ask if no leader is known: the leader that the peer on this store knows, else the last one that the host
-    /// or this store remembers, else the peer on this store, else any voter.
+    /// Names a peer to ask if no leader is known: the leader that the peer on this store knows, else the last one that the
+    /// placement leader or this store remembers, else the peer on this store, else any voter.
     pub(super) fn name_stand_in(&self, route: &mut RegionRoute, this_store: StoreId, locals: &dyn Locals) {
         if route.leader.is_some() {
             return;
@@ -138,7 +141,7 @@ impl Routes {
 }
 
 /// Returns a remembered route, or this store's own descriptor if that is newer or the only one. The leader is the one that this
-/// store's peer knows, because the peer has heard of it after the host fell silent.
+/// store's peer knows, because the peer has heard of it after the placement leader fell silent.
 fn recall(route: Option<&Arc<RegionRoute>>, local: Option<LocalRegion>) -> Option<RegionRoute> {
     let region_id = route.map(|route| route.region.id);
     let of_same = local.as_ref().filter(|local| Some(local.region.id) == region_id);

@@ -16,7 +16,7 @@ use super::{
     api::{self, ScatterRequest, Timestamp},
     ask::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, Found,
-        GetAllStores, GetStore, HostAnswer, HostCall, ListOperations, RegisterStore, Registered,
+        GetAllStores, GetStore, LeaderAnswer, LeaderCall, ListOperations, RegisterStore, Registered,
         RetireLostStore, ScanPage, Scattered, SetStoreState, SplitRegions,
     },
     protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport},
@@ -80,13 +80,13 @@ macro_rules! answer {
 }
 
 /// Declares the four conversions of messages and responses. A line is a call, its arm on the wire, and the form of its answer.
-macro_rules! host_calls {
+macro_rules! placement_leader_calls {
     ($($call:ident as $arm:ident $(=> $message:ident $fields:tt)?,)*) => {
         /// Returns the body of a message.
         pub(crate) fn encode_request(message: Message) -> Bytes {
             let request = match message {
-                $(Message::ToHost(Request::Call(HostCall::$call(ask))) => WireRequest::$arm(ask.into()),)*
-                Message::ToHost(Request::Report(report)) => WireRequest::StoreReport(report.into_wire()),
+                $(Message::ToLeader(Request::Call(LeaderCall::$call(ask))) => WireRequest::$arm(ask.into()),)*
+                Message::ToLeader(Request::Report(report)) => WireRequest::StoreReport(report.into_wire()),
                 Message::Split(request) => WireRequest::SplitRegion(request.into()),
             };
             wire::Request { request: Some(request) }.encode_to_vec().into()
@@ -95,8 +95,8 @@ macro_rules! host_calls {
         /// Reads the body of a message.
         pub(crate) fn decode_request(body: Bytes) -> Result<Message> {
             Ok(match required(wire::Request::decode(body)?.request, "Request", "request")? {
-                $(WireRequest::$arm(ask) => Message::ToHost(Request::Call(HostCall::$call(ask.try_into()?))),)*
-                WireRequest::StoreReport(report) => Message::ToHost(Request::Report(Box::new(report_from(report)?))),
+                $(WireRequest::$arm(ask) => Message::ToLeader(Request::Call(LeaderCall::$call(ask.try_into()?))),)*
+                WireRequest::StoreReport(report) => Message::ToLeader(Request::Report(Box::new(report_from(report)?))),
                 WireRequest::SplitRegion(split) => Message::Split(split.try_into()?),
             })
         }
@@ -105,7 +105,7 @@ macro_rules! host_calls {
         #[allow(clippy::needless_update, reason = "only some messages have further fields")]
         pub(crate) fn encode_response(response: Response) -> Bytes {
             let response = match response {
-                $(Response::Answer(HostAnswer::$call(it)) => WireResponse::$arm(answer!(it into $($message $fields)?)),)*
+                $(Response::Answer(LeaderAnswer::$call(it)) => WireResponse::$arm(answer!(it into $($message $fields)?)),)*
                 Response::Report(answer) => WireResponse::StoreReport(answer.into_wire()),
                 Response::Split(split) => WireResponse::SplitRegion(split.into()),
                 Response::Failed(error) => WireResponse::Error(error_to(error)),
@@ -119,7 +119,7 @@ macro_rules! host_calls {
                 WireResponse::AllocateIds(wire::AllocateIdsResponse { first_id: 0, .. }) => {
                     return Err(Error::Missing { message: "AllocateIdsResponse", field: "first_id" });
                 }
-                $(WireResponse::$arm(it) => Response::Answer(HostAnswer::$call(answer!(it from $($message $fields)?)?)),)*
+                $(WireResponse::$arm(it) => Response::Answer(LeaderAnswer::$call(answer!(it from $($message $fields)?)?)),)*
                 WireResponse::StoreReport(answer) => Response::Report(Box::new(answer.try_into()?)),
                 WireResponse::SplitRegion(split) => Response::Split(split.try_into()?),
                 WireResponse::Error(error) => Response::Failed(error_from(error)?),
@@ -128,7 +128,7 @@ macro_rules! host_calls {
     };
 }
 
-host_calls! {
+placement_leader_calls! {
     AllocateTimestamps as AllocateTimestamps,
     AllocateIds as AllocateIds => AllocateIdsResponse { first_id },
     LookUp as GetRegion,

@@ -64,7 +64,7 @@ fn damaged_row() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
 }
 
 fn request() -> impl Strategy<Value = Vec<u8>> {
-    let messages = splits().into_iter().chain([Message::ToHost(Request::Report(Box::new(full_report())))]);
+    let messages = splits().into_iter().chain([Message::ToLeader(Request::Report(Box::new(full_report())))]);
     select(messages.map(|message| encode_request(message).to_vec()).collect::<Vec<_>>())
 }
 

@@ -100,8 +100,8 @@ pub(super) fn scatter() -> Operation {
     }
 }
 
-fn change(change: RegionChange) -> HostCall {
-    HostCall::ChangeRegion(ChangeRequest {
+fn change(change: RegionChange) -> LeaderCall {
+    LeaderCall::ChangeRegion(ChangeRequest {
         author: "ada".to_owned(),
         epoch: Some(Epoch { conf_version: 3, version: 4 }),
         change_id: 1_700,
@@ -222,7 +222,7 @@ fn requests_come_back() {
         ScatterRequest { region_ids: vec![RegionId(3), RegionId(4)], group: "table".to_owned() }.into(),
     ];
     let requests = calls.into_iter().map(Request::Call).chain([Request::Report(Box::new(full_report()))]);
-    for message in requests.map(Message::ToHost).chain(splits()) {
+    for message in requests.map(Message::ToLeader).chain(splits()) {
         assert_eq!(decode_request(encode_request(message.clone())), Ok(message));
     }
 }
@@ -241,8 +241,8 @@ fn one_region_whose_leader_is_leaving_does_not_spoil_a_report() {
     let [leaving, leading] = [Peer { id: PeerId(99), ..region(7).peers[0] }, region(8).peers[0]];
     let leads = vec![lead(7, leaving), lead(8, leading)];
     let report = StoreReport { record: record(1), number: 3, leads, ..StoreReport::default() };
-    let message = Message::ToHost(Request::Report(Box::new(report)));
-    let Ok(Message::ToHost(Request::Report(report))) = decode_request(encode_request(message)) else {
+    let message = Message::ToLeader(Request::Report(Box::new(report)));
+    let Ok(Message::ToLeader(Request::Report(report))) = decode_request(encode_request(message)) else {
         panic!("the report was refused");
     };
     assert_eq!(report.leads, [lead(8, leading)]);
@@ -276,36 +276,36 @@ pub(super) fn responses() -> Vec<Response> {
     (ended.state, ended.reason) = (OperationState::Cancelled, "because".to_owned());
     let unled = RegionRoute { leader: None, stand_in: Some(region(2).peers[1]), ..route(2) };
     let answers = [
-        HostAnswer::AllocateTimestamps(Timestamp { physical_ms: 1 << 40, logical: 77 }),
-        HostAnswer::AllocateIds(1_003),
-        HostAnswer::LookUp(Box::new(Found { route: None, next: None })),
-        HostAnswer::LookUp(Box::new(Found { route: Some(route(2)), next: None })),
-        HostAnswer::LookUp(Box::new(Found {
+        LeaderAnswer::AllocateTimestamps(Timestamp { physical_ms: 1 << 40, logical: 77 }),
+        LeaderAnswer::AllocateIds(1_003),
+        LeaderAnswer::LookUp(Box::new(Found { route: None, next: None })),
+        LeaderAnswer::LookUp(Box::new(Found { route: Some(route(2)), next: None })),
+        LeaderAnswer::LookUp(Box::new(Found {
             route: None,
             next: Some(RegionRoute { leader: None, ..route(2) }),
         })),
-        HostAnswer::LookUp(Box::new(Found { route: Some(unled), next: Some(route(3)) })),
-        HostAnswer::ScanPage(vec![route(2), route(3)]),
-        HostAnswer::GetStore(None),
-        HostAnswer::GetStore(Some(picture.clone())),
-        HostAnswer::GetAllStores(vec![picture]),
-        HostAnswer::RegisterStore(Registered {
+        LeaderAnswer::LookUp(Box::new(Found { route: Some(unled), next: Some(route(3)) })),
+        LeaderAnswer::ScanPage(vec![route(2), route(3)]),
+        LeaderAnswer::GetStore(None),
+        LeaderAnswer::GetStore(Some(picture.clone())),
+        LeaderAnswer::GetAllStores(vec![picture]),
+        LeaderAnswer::RegisterStore(Registered {
             store_id: StoreId(4),
             settings: settings(),
             stores: vec![record(4)],
         }),
-        HostAnswer::ChangeRegion(5),
-        HostAnswer::ScatterRegions(Scattered {
+        LeaderAnswer::ChangeRegion(5),
+        LeaderAnswer::ScatterRegions(Scattered {
             begun: vec![RegionId(3)],
             missing: vec![RegionId(4), RegionId(5)],
         }),
-        HostAnswer::SetStoreState(()),
-        HostAnswer::ChangeSettings(()),
-        HostAnswer::Rehearse(()),
-        HostAnswer::CancelOperation(()),
-        HostAnswer::RetireLostStore(()),
-        HostAnswer::FinalizeUpgrade(()),
-        HostAnswer::ListOperations(vec![running, ended, scattered]),
+        LeaderAnswer::SetStoreState(()),
+        LeaderAnswer::ChangeSettings(()),
+        LeaderAnswer::Rehearse(()),
+        LeaderAnswer::CancelOperation(()),
+        LeaderAnswer::RetireLostStore(()),
+        LeaderAnswer::FinalizeUpgrade(()),
+        LeaderAnswer::ListOperations(vec![running, ended, scattered]),
     ];
     let split = Response::Split(SplitRegions { change_id: 7, regions: vec![region(7), region(8)] });
     answers.into_iter().map(Response::Answer).chain([split, Response::Report(Box::new(report))]).collect()
@@ -356,7 +356,7 @@ fn what_is_malformed_is_refused() {
     assert!(decode_request(Bytes::from_static(b"\xff\xff")).is_err());
     assert!(decode_request(Bytes::new()).is_err(), "an empty request");
     assert!(decode_response(Bytes::new()).is_err());
-    let no_id = encode_response(Response::Answer(HostAnswer::AllocateIds(0)));
+    let no_id = encode_response(Response::Answer(LeaderAnswer::AllocateIds(0)));
     assert!(decode_response(no_id).is_err(), "zero is no id");
     let row = wire::StoreRow { id: 1, state: 99, ..wire::StoreRow::default() };
     assert!(rows::store_from(row).is_err());
@@ -385,7 +385,7 @@ fn what_is_malformed_is_refused() {
     };
     assert!(OperationPicture::try_from(leaderless).is_err(), "a leader that is no peer of the region");
     // A real message with a byte cut or changed is an error or another message, never a panic.
-    let body = encode_response(Response::Answer(HostAnswer::ScanPage(vec![route(2)])));
+    let body = encode_response(Response::Answer(LeaderAnswer::ScanPage(vec![route(2)])));
     for at in 0..body.len() {
         drop(decode_response(body.slice(..at)));
         let mut changed = body.to_vec();

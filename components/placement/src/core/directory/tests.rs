@@ -17,7 +17,7 @@ fn first() -> Directory {
     Directory::new(vec![region(2, "", "", 1, 1)]).unwrap()
 }
 
-/// Plans and commits until nothing can be planned, as the host does.
+/// Plans and commits until nothing can be planned, as the placement leader does.
 fn settle(directory: &mut Directory) {
     loop {
         let planned = directory.plan(usize::MAX, STEP_BYTES);

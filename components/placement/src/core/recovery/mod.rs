@@ -134,7 +134,7 @@ pub fn next_step(plan: &RecoveryPlan, surveys: &[StoreSurvey]) -> Result<Step, R
             orders: force(plan, &[group]),
         });
     }
-    let Some((host, known)) = placement_of(surveys) else {
+    let Some((placement_leader, known)) = placement_of(surveys) else {
         let stage =
             "placement does not answer yet; if that lasts, run this version of sheaf on every survivor";
         return Ok(Step::Order { stage: stage.to_owned(), orders: Vec::new() });
@@ -144,7 +144,7 @@ pub fn next_step(plan: &RecoveryPlan, surveys: &[StoreSurvey]) -> Result<Step, R
         let records = unknown.iter().filter_map(|survey| survey.record.clone()).collect();
         return Ok(Step::Order {
             stage: format!("placement does not know store {} yet", first.store_id),
-            orders: vec![(host, RecoveryOrder::Register(records))],
+            orders: vec![(placement_leader, RecoveryOrder::Register(records))],
         });
     }
     // 4. The other regions get leaders.

@@ -1,4 +1,4 @@
-//! Levels the numbers of peers: a voter moves from a store that has at least two peers more than another one. Every move
+//! Balances the numbers of peers: a voter moves from a store that has at least two peers more than another one. Every move
 //! brings the two closer, and the moves end when no two stores differ by more than one.
 //!
 //! Voters that do not lead move first. Of those, the one moves whose size also brings the two stores' bytes closer, by this
@@ -30,7 +30,7 @@ fn find_move<'a>(picture: &Picture<'_>, movable: &Movable<'a>) -> Option<Move<'a
     let targets = picture.by_count(|store| store.takes_part() && store.may_get());
     for (more, from) in sources {
         for (fewer, to) in targets.iter().copied().take_while(|(fewer, _)| fewer + 2 <= more) {
-            // At this size, the moves that level the two stores' numbers would also level their bytes.
+            // At this size, the moves that balance the two stores' numbers would also balance their bytes.
             let apart_bytes = picture.store(from).size_bytes.saturating_sub(picture.store(to).size_bytes);
             let best_bytes = apart_bytes / (more - fewer) as u64;
             // Sizes are not known more exactly, and nothing depends on it.

@@ -1,18 +1,18 @@
-//! Levels the bytes of peers once their numbers are level: a store gives another one a voter of a large region for a voter of
-//! a smaller one, so no number changes. A store that has one peer more may give one for nothing.
+//! Balances the bytes of peers once their numbers are balanced: a store gives another one a voter of a large region for a
+//! voter of a smaller one, so no number changes. A store that has one peer more may give one for nothing.
 //!
-//! - Stores are level as soon as none has much more than another: a tenth of the average, or the error that reports allow. An
+//! - Stores are balanced as soon as none has much more than another: a tenth of the average, or the error that reports allow. An
 //!   exchange leaves at most half of that between its two stores, so that only much writing, and no mere drift of estimates,
 //!   calls for another one.
 //! - The gain has to be worth the copying.
-//! - If too many sizes are unknown, only numbers are levelled. A few regions of unknown size, which have no leader, count as
+//! - If too many sizes are unknown, only numbers are balanced. A few regions of unknown size, which have no leader, count as
 //!   empty and stay.
 
 use types::StoreId;
 
 use super::{
     Goals, Picture, RegionSummary,
-    movable::{Movable, Move, Potential, are_counts_level, by_bytes, tolerance_bytes},
+    movable::{Movable, Move, Potential, are_counts_balanced, by_bytes, tolerance_bytes},
     tie_break,
 };
 use crate::core::limits::{EXCHANGE_WORTH_PERCENT, SIZE_STEP_BYTES, SIZES_UNKNOWN_PERCENT};
@@ -21,7 +21,7 @@ use crate::core::limits::{EXCHANGE_WORTH_PERCENT, SIZE_STEP_BYTES, SIZES_UNKNOWN
 type Exchange<'a> = (Move<'a>, Option<Move<'a>>);
 
 pub(super) fn exchange<'a>(picture: &mut Picture<'a>, movable: &mut Movable<'a>, goals: &mut Goals) {
-    if !are_counts_level(picture) || !are_sizes_known(picture) {
+    if !are_counts_balanced(picture) || !are_sizes_known(picture) {
         return;
     }
     while picture.budget >= 2
@@ -33,7 +33,7 @@ pub(super) fn exchange<'a>(picture: &mut Picture<'a>, movable: &mut Movable<'a>,
             movable.add_move(picture, goals, small);
         }
         debug_assert!(Potential::of(picture) < before, "an exchange brings two stores closer");
-        debug_assert!(are_counts_level(picture), "an exchange changes no number");
+        debug_assert!(are_counts_balanced(picture), "an exchange changes no number");
     }
 }
 

@@ -1,10 +1,10 @@
-//! Levels the leaders: a store that leads at least two regions more than another voter's store hands one over, so every
+//! Balances the leaders: a store that leads at least two regions more than another voter's store hands one over, so every
 //! transfer brings the two closer. If the two stores have no suitable region in common, leadership goes by way of other
 //! stores, which lead as many regions as before. A store that drains, or reports that it should lead nothing now, hands over
 //! all regions that another store can lead.
 //!
 //! Only the number of leaders counts. A leader costs work, not room, and bytes say little about work. Besides, a region's
-//! size is its leader's estimate: a transfer would change the very measure, and levelling might never end.
+//! size is its leader's estimate: a transfer would change the very measure, and balancing might never end.
 
 use std::{cmp::Reverse, collections::BTreeMap, iter::successors};
 
@@ -13,8 +13,8 @@ use types::{Goal, RegionId, StoreId};
 use super::{Goals, Picture, RegionSummary, StoreSummary, tie_break};
 use crate::core::limits::TRANSFERS_RUNNING_MAX;
 
-pub(super) fn level(picture: &mut Picture<'_>, goals: &mut Goals) {
-    if are_level(picture) {
+pub(super) fn balance(picture: &mut Picture<'_>, goals: &mut Goals) {
+    if are_balanced(picture) {
         return;
     }
     let mut led = Led::new(picture);
@@ -30,7 +30,7 @@ pub(super) fn level(picture: &mut Picture<'_>, goals: &mut Goals) {
     }
 }
 
-/// The distance of the leaders from being level. Leaders on stores that should lead nothing come first. Every transfer lowers
+/// The distance of the leaders from being balanced. Leaders on stores that should lead nothing come first. Every transfer lowers
 /// it.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Potential {
@@ -93,17 +93,19 @@ impl<'a> Led<'a> {
     }
 }
 
-/// Returns whether the leaders are level, without a look at the regions.
-fn are_level(picture: &Picture<'_>) -> bool {
+/// Returns whether the leaders are balanced, without a look at the regions.
+fn are_balanced(picture: &Picture<'_>) -> bool {
     let stores = || picture.stores.values();
-    let is_level = |is_preferred| {
+    let is_balanced = |is_preferred| {
         let used =
             || stores().filter(|store| store.may_lead() && store.location.is_preferred == is_preferred);
         let most = used().map(|store| store.leader_count).max();
         let fewest = used().filter(|store| store.is_heard()).map(|store| store.leader_count).min();
         most.zip(fewest).is_none_or(|(most, fewest)| most < fewest + 2)
     };
-    stores().all(|store| store.may_lead() || store.leader_count == 0) && is_level(true) && is_level(false)
+    stores().all(|store| store.may_lead() || store.leader_count == 0)
+        && is_balanced(true)
+        && is_balanced(false)
 }
 
 /// Returns the next transfers, in order: from a store that should lead nothing or, if there is none, from the one that leads

@@ -15,7 +15,7 @@ pub(super) fn merge(picture: &mut Picture<'_>, goals: &mut Goals) {
     let mut steady_before: Option<&Region> = None;
     while let Some(left) = regions.next() {
         match regions.next_if(|right| picture.budget > 0 && may_merge(picture, &left, right)) {
-            // Levelling leaves the pair alone even if it has to wait.
+            // Balancing leaves the pair alone even if it has to wait.
             Some(right) => {
                 let goal = goal_of(picture, left, right);
                 picture.budget -= usize::from(goal.is_some());
@@ -32,7 +32,7 @@ pub(super) fn merge(picture: &mut Picture<'_>, goals: &mut Goals) {
 }
 
 /// Returns whether a region that could merge has a neighbour that is changing, and so is none of the `steady` regions. That
-/// neighbour may be on its way here. If levelling moved the region meanwhile, the neighbour would follow it for ever.
+/// neighbour may be on its way here. If balancing moved the region meanwhile, the neighbour would follow it for ever.
 fn awaits_neighbour(
     picture: &Picture<'_>,
     summary: &RegionSummary<'_>,

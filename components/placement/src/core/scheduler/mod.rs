@@ -1,5 +1,5 @@
 //! Scheduling: a pure, seeded function from a picture of the cluster to goals for its regions. Repair comes first, then
-//! locality, then the regions that operators scatter, then merges. The rest of the budget levels the stores: numbers of peers,
+//! locality, then the regions that operators scatter, then merges. The rest of the budget balances the stores: numbers of peers,
 //! then their bytes, then numbers of leaders.
 //!
 //! A scheduler sees no rows, terms or messages, and keeps no state. To add one, write a file here, a call in [`plan`] and a
@@ -45,7 +45,7 @@ pub(crate) struct Picture<'a> {
     pub voter_count: usize,
     /// The size of the largest region that a merge may make.
     pub merge_bytes_max: u64,
-    /// True if peers and leaders are levelled.
+    /// True if peers and leaders are balanced.
     pub is_balancing: bool,
     /// The number of operations that may begin.
     pub budget: usize,
@@ -131,15 +131,15 @@ pub(crate) fn plan(mut picture: Picture<'_>, scatters: Vec<Scatter>) -> Plan {
     }
     merge::merge(&mut picture, &mut plan.goals);
     if picture.is_balancing {
-        level_peers(&mut picture, &mut plan.goals);
-        leaders::level(&mut picture, &mut plan.goals);
+        balance_peers(&mut picture, &mut plan.goals);
+        leaders::balance(&mut picture, &mut plan.goals);
     }
     plan
 }
 
-fn level_peers(picture: &mut Picture<'_>, goals: &mut Goals) {
+fn balance_peers(picture: &mut Picture<'_>, goals: &mut Goals) {
     // While the placement group changes, the stores' counts include its peers, old and new.
-    if picture.placement_group_changing.is_some() || movable::are_level(picture) {
+    if picture.placement_group_changing.is_some() || movable::are_balanced(picture) {
         return;
     }
     let mut movable = Movable::new(picture);
@@ -228,7 +228,7 @@ impl StoreSummary {
         self.state == StoreState::Up && !self.is_lost
     }
 
-    /// Returns whether the store takes part in levelling. A provisional store does not: it may vanish, with all peers that were
+    /// Returns whether the store takes part in balancing. A provisional store does not: it may vanish, with all peers that were
     /// moved there.
     fn takes_part(&self) -> bool {
         self.is_up() && !self.is_provisional
@@ -244,7 +244,7 @@ impl StoreSummary {
         self.has_room() && self.arriving_count < OPERATIONS_PER_TARGET_MAX
     }
 
-    /// Returns whether the store may give one more peer for levelling now.
+    /// Returns whether the store may give one more peer for balancing now.
     fn may_give(&self) -> bool {
         self.takes_part() && self.leaving_count < OPERATIONS_PER_SOURCE_MAX
     }

@@ -1,15 +1,15 @@
-//! The common part of the schedulers that level peers: the regions that can spare a voter, the load of the stores, and the
-//! measure of how level they are.
+//! The common part of the schedulers that balance peers: the regions that can spare a voter, the load of the stores, and the
+//! measure of how balanced they are.
 //!
 //! - Only voters of healthy, complete regions move, because such a region can spare the work of sending one more copy.
-//! - The placement group's peers stay where they are and do not count: levelling does not make up for their places.
+//! - The placement group's peers stay where they are and do not count: balancing does not make up for their places.
 
 use std::collections::BTreeMap;
 
 use types::{Goal, StoreId};
 
 use super::{Goals, Picture, RegionSummary, StoreSummary, locality::exchanged, repair::voters_of};
-use crate::core::limits::{LEVEL_TOLERANCE_BYTES_MIN, LEVEL_TOLERANCE_PERCENT};
+use crate::core::limits::{BALANCE_TOLERANCE_BYTES_MIN, BALANCE_TOLERANCE_PERCENT};
 
 /// Regions that can spare a voter, for each store that has one, in the picture's order.
 pub(super) struct Movable<'a>(BTreeMap<StoreId, Vec<RegionSummary<'a>>>);
@@ -22,8 +22,8 @@ pub(super) struct Move<'a> {
     pub(super) to: StoreId,
 }
 
-/// The distance of the peers from being level, over the stores that take part. Every move lowers it. Numbers of peers come
-/// first, so levelling bytes never undoes the levelling of numbers. There are finitely many ways to place peers, so the moves
+/// The distance of the peers from being balanced, over the stores that take part. Every move lowers it. Numbers of peers come
+/// first, so balancing bytes never undoes the balancing of numbers. There are finitely many ways to place peers, so the moves
 /// end, whatever the sizes are, as long as they stay the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Potential {
@@ -88,16 +88,16 @@ impl Potential {
     }
 }
 
-/// Returns whether the stores are level, without a look at the regions.
-pub(super) fn are_level(picture: &Picture<'_>) -> bool {
+/// Returns whether the stores are balanced, without a look at the regions.
+pub(super) fn are_balanced(picture: &Picture<'_>) -> bool {
     let stores = by_bytes(picture);
     let bytes = |at: Option<&(u64, StoreId)>| at.map_or(0, |(size_bytes, _)| *size_bytes);
     let apart_bytes = bytes(stores.last()) - bytes(stores.first());
-    are_counts_level(picture) && apart_bytes <= tolerance_bytes(&stores)
+    are_counts_balanced(picture) && apart_bytes <= tolerance_bytes(&stores)
 }
 
 /// Returns whether no store that may receive peers has two fewer than another one, after all running operations.
-pub(super) fn are_counts_level(picture: &Picture<'_>) -> bool {
+pub(super) fn are_counts_balanced(picture: &Picture<'_>) -> bool {
     let most = picture.by_count(StoreSummary::takes_part).pop();
     let fewest = picture.by_count(|store| store.takes_part() && !store.is_full).into_iter().next();
     most.zip(fewest).is_none_or(|((most, _), (fewest, _))| most < fewest + 2)
@@ -111,11 +111,11 @@ pub(super) fn by_bytes(picture: &Picture<'_>) -> Vec<(u64, StoreId)> {
     stores
 }
 
-/// Returns the difference in bytes at which two stores count as level.
+/// Returns the difference in bytes at which two stores count as balanced.
 pub(super) fn tolerance_bytes(stores: &[(u64, StoreId)]) -> u64 {
     let sum: u128 = stores.iter().map(|(size_bytes, _)| u128::from(*size_bytes)).sum();
-    let part = sum * u128::from(LEVEL_TOLERANCE_PERCENT) / (100 * stores.len().max(1) as u128);
-    u64::try_from(part).unwrap_or(u64::MAX).max(LEVEL_TOLERANCE_BYTES_MIN)
+    let part = sum * u128::from(BALANCE_TOLERANCE_PERCENT) / (100 * stores.len().max(1) as u128);
+    u64::try_from(part).unwrap_or(u64::MAX).max(BALANCE_TOLERANCE_BYTES_MIN)
 }
 
 impl Picture<'_> {

@@ -4,7 +4,7 @@
 //! - Regions are looked at one after the other. A voter moves from the store with the most peers of the group to the one with
 //!   the fewest, if that brings the two closer, and leadership likewise. So a repeated request changes nothing.
 //! - Only healthy regions with voters on live stores move. Others are repaired first: they have to wait, as do regions for
-//!   which the limits of levelling leave no room.
+//!   which the limits of balancing leave no room.
 
 use std::collections::{BTreeMap, BTreeSet};
 

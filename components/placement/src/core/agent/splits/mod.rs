@@ -3,7 +3,7 @@
 //! ids from its leased block, has the store propose the split, and answers with the regions (`lead`).
 //!
 //! ```text
-//!   caller ──▶ agent ── where is it led? ──▶ host
+//!   caller ──▶ agent ── where is it led? ──▶ placement leader
 //!                └──── Message::Split ─────▶ agent of the leader's store ──▶ store: find keys
 //!                                                                        ──▶ store: propose, apply
 //!                ◀──── the regions ───────────────┘
@@ -18,7 +18,7 @@ pub(crate) use self::keys::FoundKeys;
 pub(super) use self::lead::Splits;
 use super::{
     Agent,
-    errands::{Asker, Errand, Job},
+    pending::{Asker, Job, PendingCall},
     timing::Timing,
 };
 use crate::core::{
@@ -33,7 +33,7 @@ use crate::core::{
 pub(super) struct SplitJob {
     /// The change id is zero until the agent has one.
     pub(super) request: SplitRequest,
-    /// True if the caller named the epoch, and not the host.
+    /// True if the caller named the epoch, and not the placement leader.
     is_epoch_asked: bool,
     /// True if the fate of an attempt is unknown.
     is_uncertain: bool,
@@ -53,19 +53,22 @@ impl SplitJob {
 impl Agent {
     /// Sends the requests that are due, and drives the splits of regions that are led here.
     pub(super) fn drive_splits(&mut self) {
-        let is_due = |errand: &Errand| matches!(errand.job, Job::Split(_)) && errand.timing.is_due(self.now);
-        let due: Vec<_> = self.errands.extract_if(.., |_, errand| is_due(errand)).collect();
-        for (id, mut errand) in due {
-            if let Job::Split(job) = &mut errand.job {
-                self.send_split(id, job, &mut errand.timing);
+        let is_due = |pending_call: &PendingCall| {
+            matches!(pending_call.job, Job::Split(_)) && pending_call.timing.is_due(self.now)
+        };
+        let due: Vec<_> = self.pending_calls.extract_if(.., |_, pending_call| is_due(pending_call)).collect();
+        for (id, mut pending_call) in due {
+            if let Job::Split(job) = &mut pending_call.job {
+                self.send_split(id, job, &mut pending_call.timing);
             }
-            self.errands.insert(id, errand);
+            self.pending_calls.insert(id, pending_call);
         }
         self.drive_led_splits();
     }
 
     /// Sends a request to the store that leads the region, which may be this one. If no leader is known, the agent asks the
-    /// host first. The host waits a moment for a region that it does not know: another split may just have made it.
+    /// placement leader first. The placement leader waits a moment for a region that it does not know: another split may
+    /// just have made it.
     fn send_split(&mut self, id: u64, job: &mut SplitJob, timing: &mut Timing) {
         let SplitJob { request, hint, .. } = job;
         if request.change_id == 0 {
@@ -96,24 +99,24 @@ impl Agent {
         }
     }
 
-    /// Returns the split errand with this request id.
+    /// Returns the split pending call with this request id.
     pub(super) fn find_split(&mut self, id: u64) -> Option<(&mut SplitJob, &mut Timing)> {
-        match self.errands.get_mut(&id) {
-            Some(Errand { job: Job::Split(job), timing, .. }) => Some((job, timing)),
+        match self.pending_calls.get_mut(&id) {
+            Some(PendingCall { job: Job::Split(job), timing, .. }) => Some((job, timing)),
             Some(_) | None => None,
         }
     }
 
     /// Makes the requests due that lack a change id, because there are ids now.
     pub(super) fn retry_unnamed_splits(&mut self) {
-        for errand in self.errands.values_mut() {
-            if matches!(&errand.job, Job::Split(job) if job.request.change_id == 0) {
-                errand.timing.retry(self.now);
+        for pending_call in self.pending_calls.values_mut() {
+            if matches!(&pending_call.job, Job::Split(job) if job.request.change_id == 0) {
+                pending_call.timing.retry(self.now);
             }
         }
     }
 
-    /// Takes the host's answer about the leader of a region that a caller wants to split.
+    /// Takes the placement leader's answer about the leader of a region that a caller wants to split.
     pub(super) fn on_split_route(&mut self, id: u64, result: Result<Option<RegionRoute>>) {
         let now = self.now;
         let Some((job, timing)) = self.find_split(id) else { return };
@@ -156,8 +159,8 @@ impl Agent {
                 *timing = Timing::new(now);
                 timing.on_sent(now + CALL_RESEND_AFTER);
             }
-            // The host named an old epoch, and no attempt can have split the region at it. If the leader names a newer one, the
-            // agent tries again at once; a leader that is behind the host needs a moment.
+            // The placement leader named an old epoch, and no attempt can have split the region at it. If the leader names
+            // a newer one, the agent tries again at once; a leader that is behind the placement leader needs a moment.
             Error::EpochNotMatch { current, .. } if !*is_epoch_asked && !*is_uncertain => {
                 timing.pause(now, Some(error));
                 if request.epoch.is_none_or(|found| current.is_after(found)) {

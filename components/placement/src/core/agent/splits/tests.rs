@@ -7,9 +7,9 @@ use types::{Epoch, KeyRange, LeaderReport, Peer, PeerId, Region, Term, memcompar
 
 use super::*;
 use crate::core::{
-    agent::tests::{Bench, calls_of, found as found_by_host, peer, region, route},
+    agent::tests::{Bench, calls_of, found as found_by_placement_leader, peer, region, route},
     api::SplitAt,
-    ask::{AllocateIds, HostAnswer, HostCall, LookUp},
+    ask::{AllocateIds, LeaderAnswer, LeaderCall, LookUp},
     limits::{CALL_DEADLINE, CALL_RETRY_AFTER, SPLIT_FIND_DEADLINE, SPLIT_KEYS_MAX, SPLIT_PARTS_MAX},
     protocol::{Caller, Request, Response},
 };
@@ -27,8 +27,8 @@ fn lease(bench: &mut Bench, first_id: u64) {
     let number = bench.ask(AllocateIds { count: 1 });
     let mut next_id = first_id;
     for (to, id, call) in calls_of(bench.round()) {
-        let HostCall::AllocateIds(AllocateIds { count }) = call else { panic!("{call:?}") };
-        bench.respond(to.0, id, Response::Answer(HostAnswer::AllocateIds(next_id)));
+        let LeaderCall::AllocateIds(AllocateIds { count }) = call else { panic!("{call:?}") };
+        bench.respond(to.0, id, Response::Answer(LeaderAnswer::AllocateIds(next_id)));
         next_id += count;
     }
     assert!(matches!(bench.answer_of(&number), Some(Ok(_))));
@@ -46,7 +46,7 @@ fn of_store(bench: &mut Bench, change_id: u64, result: Result<()>) {
 fn splits_of(sent: Vec<(StoreId, u64, Message)>) -> Vec<(StoreId, u64, SplitRequest)> {
     let split = |(to, id, request)| match request {
         Message::Split(split) => Some((to, id, split)),
-        Message::ToHost(Request::Call(_) | Request::Report(_)) => None,
+        Message::ToLeader(Request::Call(_) | Request::Report(_)) => None,
     };
     sent.into_iter().filter_map(split).collect()
 }
@@ -55,12 +55,12 @@ fn led_by(store: u64) -> Peer {
     Peer { store_id: StoreId(store), ..peer(2) }
 }
 
-/// Returns the host's answer about region 2.
+/// Returns the placement leader's answer about region 2.
 fn found_at(store: u64, version: u64) -> Response {
     let mut row = region(2, "b", "t", version);
     row.peers = vec![led_by(store)];
     let found = RegionRoute { leader: Some(led_by(store)), ..route(row) };
-    found_by_host(Some(found), None)
+    found_by_placement_leader(Some(found), None)
 }
 
 #[test]
@@ -173,12 +173,16 @@ fn a_region_that_is_led_elsewhere_is_split_there() {
     let mut bench = Bench::new();
     lease(&mut bench, 5_000);
     let number = bench.ask(split_at(&["g"]));
-    let (to, id, _) = calls_of(bench.round()).pop().expect("the agent does not ask the host");
+    let (to, id, _) = calls_of(bench.round()).pop().expect("the agent does not ask the placement leader");
     let sent = bench.respond(to.0, id, found_at(3, 4));
     let (to, id, request) = splits_of(sent).pop().expect("the agent does not pass the request on");
     assert_eq!(to, StoreId(3));
     assert_ne!(request.change_id, 0, "the agent has given it a change id");
-    assert_eq!(request.epoch, Some(Epoch { conf_version: 1, version: 4 }), "the epoch is the host's");
+    assert_eq!(
+        request.epoch,
+        Some(Epoch { conf_version: 1, version: 4 }),
+        "the epoch is the placement leader's"
+    );
 
     // The store does not lead the region. The agent follows its hint at once, with the same change id.
     let hint = Response::Failed(Error::NotLeader { hint: Some(StoreId(2)) });
@@ -186,7 +190,7 @@ fn a_region_that_is_led_elsewhere_is_split_there() {
     assert_eq!(sent, [(StoreId(2), id, request.clone())]);
     // Without an answer, the agent sends the same request to the present leader.
     let asked = calls_of(bench.pass(CALL_RESEND_AFTER));
-    let (to, lookup, _) = asked.last().cloned().expect("the agent does not ask the host again");
+    let (to, lookup, _) = asked.last().cloned().expect("the agent does not ask the placement leader again");
     let sent = splits_of(bench.respond(to.0, lookup, found_at(3, 9)));
     assert_eq!(sent, [(StoreId(3), id, request.clone())], "the epoch stays the same");
     let regions = vec![region(2, "b", "g", 5), region(7, "g", "t", 5)];
@@ -207,7 +211,7 @@ fn an_epoch_that_was_only_found_gives_way_to_the_current_one() {
     };
     let begin = |bench: &mut Bench, request: SplitRequest| {
         let number = bench.ask(request);
-        let (to, id, _) = calls_of(bench.round()).pop().expect("the agent does not ask the host");
+        let (to, id, _) = calls_of(bench.round()).pop().expect("the agent does not ask the placement leader");
         let sent = bench.respond(to.0, id, found_at(3, 4));
         (number, splits_of(sent).pop().expect("the agent does not pass the request on").1)
     };
@@ -242,10 +246,10 @@ fn an_unknown_region_and_one_without_a_leader_differ() {
     let mut bench = Bench::new();
     lease(&mut bench, 5_000);
     let number = bench.ask(split_at(&["g"]));
-    let (to, id, call) = calls_of(bench.round()).pop().expect("the agent does not ask the host");
-    // The region may be new, so the host waits for its first report.
+    let (to, id, call) = calls_of(bench.round()).pop().expect("the agent does not ask the placement leader");
+    // The region may be new, so the placement leader waits for its first report.
     assert_eq!(call, LookUp(FindRegion::Awaited { region_id: RegionId(2), epoch: None }).into());
-    bench.respond(to.0, id, found_by_host(None, None));
+    bench.respond(to.0, id, found_by_placement_leader(None, None));
     assert_eq!(bench.answer_of(&number), Some(Err(Error::RegionNotFound(RegionId(2)))));
 
     let mut bench = Bench::new();
@@ -255,7 +259,7 @@ fn an_unknown_region_and_one_without_a_leader_differ() {
     for _ in 0..CALL_DEADLINE.as_millis() / 50 {
         if let Some((to, id, _)) = asked.pop() {
             let row = route(region(2, "b", "t", 3));
-            bench.respond(to.0, id, found_by_host(Some(row), None));
+            bench.respond(to.0, id, found_by_placement_leader(Some(row), None));
         }
         asked = calls_of(bench.pass(Duration::from_millis(50)));
     }
@@ -273,8 +277,8 @@ fn a_split_waits_for_its_ids() {
     let number = bench.ask(request.clone());
     let (to, id, call) = calls_of(bench.round()).pop().expect("the agent leases no ids");
     assert!(bench.splits.is_empty());
-    let HostCall::AllocateIds(_) = call else { panic!("{call:?}") };
-    bench.respond(to.0, id, Response::Answer(HostAnswer::AllocateIds(9_000)));
+    let LeaderCall::AllocateIds(_) = call else { panic!("{call:?}") };
+    bench.respond(to.0, id, Response::Answer(LeaderAnswer::AllocateIds(9_000)));
     assert_eq!(bench.splits.len(), 1);
     assert_eq!(bench.answer_of(&number), None);
 
@@ -294,12 +298,12 @@ fn a_split_without_a_change_id_gets_one() {
     let mut bench = Bench::new();
     bench.ask(split_at(&["g"]));
     let (to, id, call) = calls_of(bench.round()).pop().expect("the agent leases no ids");
-    let HostCall::AllocateIds(_) = call else { panic!("{call:?}") };
-    let ids = HostAnswer::AllocateIds(9_000);
+    let LeaderCall::AllocateIds(_) = call else { panic!("{call:?}") };
+    let ids = LeaderAnswer::AllocateIds(9_000);
     let (to, id, call) =
         calls_of(bench.respond(to.0, id, Response::Answer(ids))).pop().expect("the agent does not go on");
     assert_eq!(call, LookUp(FindRegion::Awaited { region_id: RegionId(2), epoch: None }).into());
-    // Until the host answers, the agent needs no round.
+    // Until the placement leader answers, the agent needs no round.
     assert!(bench.agent.deadline() > Some(bench.now.monotonic), "{:?}", bench.agent.deadline());
     assert_eq!(splits_of(bench.respond(to.0, id, found_at(3, 4))).len(), 1);
 }
@@ -511,7 +515,7 @@ fn callers_learn_that_the_search_for_keys_goes_on() {
     let mut other = Bench::new();
     lease(&mut other, 5_000);
     let number = other.ask(evenly(SplitAt::Parts(2)));
-    let (to, id, _) = calls_of(other.round()).pop().expect("the agent does not ask the host");
+    let (to, id, _) = calls_of(other.round()).pop().expect("the agent does not ask the placement leader");
     other.respond(to.0, id, found_at(3, 4));
     for _ in 0..20 {
         let stage = "keys are being looked for".to_owned();

@@ -1,4 +1,4 @@
-//! Calls that the agent passes on to the host.
+//! Calls that the agent passes on to the placement leader.
 
 use super::*;
 
@@ -57,7 +57,7 @@ fn a_call_without_an_answer_fails_at_its_deadline() {
 }
 
 #[test]
-fn a_busy_host_is_asked_again() {
+fn a_busy_placement_leader_is_asked_again() {
     let mut bench = Bench::new();
     let (number, sent) = bench.call(TSO);
     let (_, id, _) = sent.unwrap();
@@ -92,10 +92,10 @@ fn ids_come_from_a_leased_block() {
     let sent = calls_of(bench.pass(CALL_RESEND_AFTER));
     assert_eq!(sent.len(), 2, "the call itself and a lease");
     for (to, id, call) in sent {
-        let HostCall::AllocateIds(AllocateIds { count }) = call else { panic!("{call:?}") };
+        let LeaderCall::AllocateIds(AllocateIds { count }) = call else { panic!("{call:?}") };
         leases += usize::from(count > 3);
         let first_id = if count > 3 { 5_000 } else { 4_000 };
-        bench.respond(to.0, id, Response::Answer(HostAnswer::AllocateIds(first_id)));
+        bench.respond(to.0, id, Response::Answer(LeaderAnswer::AllocateIds(first_id)));
     }
     assert_eq!(leases, 1);
     assert_eq!(bench.answer_of(&first), Some(Ok(4_000)));
@@ -115,7 +115,7 @@ fn clients_never_see_the_placement_group() {
     assert_eq!(bench.answer_of(&number), Some(Ok(None)));
 }
 
-/// The host may run the old binary, which does not know the call.
+/// The placement leader may run the old binary, which does not know the call.
 #[test]
 fn no_request_to_finalize_leaves_while_the_address_book_has_an_old_binary() {
     let mut bench = Bench::new();

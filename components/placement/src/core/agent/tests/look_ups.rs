@@ -1,9 +1,9 @@
-//! Look-ups and scans of the directory, with and without the host.
+//! Look-ups and scans of the directory, with and without the placement leader.
 
 use super::*;
 
 #[test]
-fn the_agent_answers_from_memory_while_the_host_is_silent() {
+fn the_agent_answers_from_memory_while_the_placement_leader_is_silent() {
     let mut bench = Bench::new();
     let row = route(region(2, "", "m", 2));
     bench.route("a", row.clone());
@@ -29,7 +29,7 @@ fn the_agent_answers_from_memory_while_the_host_is_silent() {
     assert_eq!(bench.answer_of(&none), Some(Ok(None)));
     let (store, _) = bench.call(GetStore { store_id: StoreId(3) });
     assert!(matches!(bench.answer_of(&store), Some(Ok(Some(_)))));
-    // The host answers again, so the agent asks it again.
+    // The placement leader answers again, so the agent asks it again.
     bench.respond(2, id, found(Some(row.clone()), None));
     for (to, id, call) in calls_of(bench.pass(CALL_RESEND_AFTER)) {
         assert_eq!(call, TSO.into());
@@ -54,10 +54,10 @@ fn a_route_without_a_leader_names_a_stand_in() {
         named(bench.route("a", RegionRoute { region: elsewhere, ..unled.clone() })),
         (None, Some(on(2)))
     );
-    // The host's memory has priority.
+    // The placement leader's memory has priority.
     let last = RegionRoute { stand_in: Some(on(3)), ..unled.clone() };
     assert_eq!(named(bench.route("a", last)), (None, Some(on(3))));
-    // The next host knows no leader yet. This store remembers the last one, as long as the region has that peer.
+    // The next placement leader knows no leader yet. This store remembers the last one, as long as the region has that peer.
     let led = RegionRoute { leader: Some(on(2)), ..unled.clone() };
     assert_eq!(named(bench.route("a", led)), (Some(on(2)), None));
     assert_eq!(named(bench.route("a", unled.clone())), (None, Some(on(2))));
@@ -65,12 +65,12 @@ fn a_route_without_a_leader_names_a_stand_in() {
     let epoch = Epoch { conf_version: 2, version: 2 };
     let moved = Region { peers: vec![on(1), on(3)], epoch, ..three.clone() };
     assert_eq!(named(bench.route("a", RegionRoute { region: moved.clone(), ..unled })), (None, Some(on(1))));
-    // This store's own peer knows the leader, also while the host is silent.
+    // This store's own peer knows the leader, also while the placement leader is silent.
     bench.regions.set(moved.clone(), Some(on(3)));
     let unled = RegionRoute { stand_in: Some(on(1)), ..route(moved.clone()) };
     assert_eq!(named(bench.route("a", unled.clone())), (None, Some(on(3))));
     let led = RegionRoute { leader: Some(on(1)), stand_in: None, ..unled };
-    assert_eq!(named(bench.route("a", led)), (Some(on(1)), None), "the host knows the leader");
+    assert_eq!(named(bench.route("a", led)), (Some(on(1)), None), "the placement leader knows the leader");
     let (number, _) = bench.call(ScanRegions::of(KeyRange::ALL));
     bench.pass(Duration::from_millis(300));
     match bench.answer_of(&number) {
@@ -105,7 +105,7 @@ fn newer_descriptors_of_this_store_are_laid_over() {
     assert_eq!(left.region, region(2, "", "m", 2));
     assert_eq!(left.leader, Some(peer(2)), "the old leader, as long as no other is known");
     assert_eq!(bench.route("z", old.clone()).region.id, RegionId(3));
-    // An older descriptor of this store does not replace the host's.
+    // An older descriptor of this store does not replace the placement leader's.
     let newer = route(region(9, "m", "", 3));
     assert_eq!(bench.route("z", newer.clone()), newer);
     // By id the agent also finds a region that the directory does not have yet.
@@ -152,12 +152,12 @@ fn a_scan_is_laid_over_where_it_tiles() {
             "2 3 5 4",
         ),
     ];
-    for (rows_of_host, own, expected) in cases {
+    for (rows_of_placement_leader, own, expected) in cases {
         let regions = Regions::new();
         own.iter().for_each(|region| regions.set(region.clone(), None));
-        let laid = routes::lay_over_all(rows(&rows_of_host), &regions);
+        let laid = routes::lay_over_all(rows(&rows_of_placement_leader), &regions);
         let ids: Vec<_> = laid.iter().map(|route| route.region.id.to_string()).collect();
-        assert_eq!(ids.join(" "), expected, "{rows_of_host:?} under {own:?}");
+        assert_eq!(ids.join(" "), expected, "{rows_of_placement_leader:?} under {own:?}");
         let is_gapless =
             laid.windows(2).all(|pair| pair[0].region.range.end_key == pair[1].region.range.start_key);
         assert!(is_gapless, "{laid:?}");
@@ -175,11 +175,11 @@ fn a_long_scan_comes_in_pages() {
         let (number, sent) = bench.call(ScanRegions { ranges: vec![KeyRange::ALL], limit });
         let mut next = sent;
         while let Some((to, id, call)) = next.take() {
-            let HostCall::ScanPage(ScanPage { range, limit }) = call else { panic!("{call:?}") };
+            let LeaderCall::ScanPage(ScanPage { range, limit }) = call else { panic!("{call:?}") };
             assert!(limit <= SCAN_PAGE_REGIONS);
             let found = rows.iter().filter(|route| route.region.range.overlaps(&range));
             let found = found.take(limit as usize).cloned().collect();
-            let answer = Response::Answer(HostAnswer::ScanPage(found));
+            let answer = Response::Answer(LeaderAnswer::ScanPage(found));
             next = calls_of(bench.respond(to.0, id, answer)).pop();
         }
         match bench.answer_of(&number) {
@@ -208,9 +208,9 @@ fn several_ranges_name_a_region_once() {
         while let Some((to, id, call)) = next.take() {
             steps += 1;
             assert!(steps < 10);
-            let HostCall::ScanPage(ScanPage { range, limit }) = call else { panic!("{call:?}") };
+            let LeaderCall::ScanPage(ScanPage { range, limit }) = call else { panic!("{call:?}") };
             let found = rows.iter().filter(|region| region.range.overlaps(&range)).take(limit as usize);
-            let answer = Response::Answer(HostAnswer::ScanPage(found.cloned().map(route).collect()));
+            let answer = Response::Answer(LeaderAnswer::ScanPage(found.cloned().map(route).collect()));
             next = calls_of(bench.respond(to.0, id, answer)).pop();
         }
         match bench.answer_of(&number) {

@@ -21,11 +21,11 @@ use super::*;
 use crate::core::{
     api::{Responder, Result, Timestamp},
     ask::{
-        AllocateIds, AllocateTimestamps, Answer, Ask, FindRegion, Found, GetCluster, GetStore, HostAnswer,
-        HostCall, ScanPage, ScanRegions,
+        AllocateIds, AllocateTimestamps, Answer, Ask, FindRegion, Found, GetCluster, GetStore, LeaderAnswer,
+        LeaderCall, ScanPage, ScanRegions,
     },
     limits::{
-        CALL_DEADLINE, CALL_RESEND_AFTER, HEARTBEAT_INTERVAL, HOST_TERM_KEPT, REPORT_REGIONS_MAX,
+        CALL_DEADLINE, CALL_RESEND_AFTER, HEARTBEAT_INTERVAL, PLACEMENT_LEADER_TERM_KEPT, REPORT_REGIONS_MAX,
         REPORT_RESEND_AFTER, SCAN_PAGE_REGIONS,
     },
     protocol::{OrphanPeer, StoreReport},
@@ -194,7 +194,7 @@ impl Bench {
     }
 
     /// Makes a call and runs a round. Returns the call and the message that was sent for it.
-    fn call<C: Ask>(&mut self, call: C) -> (Asked<C>, Option<(StoreId, u64, HostCall)>) {
+    fn call<C: Ask>(&mut self, call: C) -> (Asked<C>, Option<(StoreId, u64, LeaderCall)>) {
         let asked = self.ask(call);
         let sent = calls_of(self.round()).pop();
         (asked, sent)
@@ -227,10 +227,10 @@ impl Bench {
         first.map(|result| result.and_then(C::unwrap))
     }
 
-    /// Looks up a key, for which the host has this row. Returns the caller's answer.
+    /// Looks up a key, for which the placement leader has this row. Returns the caller's answer.
     fn route(&mut self, key: &'static str, row: RegionRoute) -> RegionRoute {
         let (asked, sent) = self.call(at(key));
-        let (to, id, _) = sent.expect("the agent does not ask the host");
+        let (to, id, _) = sent.expect("the agent does not ask the placement leader");
         self.respond(to.0, id, found(Some(row), None));
         self.answer_of(&asked).expect("the call has no answer").unwrap().expect("the key has no region")
     }
@@ -241,18 +241,18 @@ impl Bench {
     }
 }
 
-pub(super) fn calls_of(sent: Vec<(StoreId, u64, Message)>) -> Vec<(StoreId, u64, HostCall)> {
+pub(super) fn calls_of(sent: Vec<(StoreId, u64, Message)>) -> Vec<(StoreId, u64, LeaderCall)> {
     let call = |(to, id, request)| match request {
-        Message::ToHost(Request::Call(call)) => Some((to, id, call)),
-        Message::ToHost(Request::Report(_)) | Message::Split(_) => None,
+        Message::ToLeader(Request::Call(call)) => Some((to, id, call)),
+        Message::ToLeader(Request::Report(_)) | Message::Split(_) => None,
     };
     sent.into_iter().filter_map(call).collect()
 }
 
 fn reports_of(sent: Vec<(StoreId, u64, Message)>) -> Vec<(u64, StoreReport)> {
     let report = |(_, id, request)| match request {
-        Message::ToHost(Request::Call(_)) | Message::Split(_) => None,
-        Message::ToHost(Request::Report(report)) => Some((id, *report)),
+        Message::ToLeader(Request::Call(_)) | Message::Split(_) => None,
+        Message::ToLeader(Request::Report(report)) => Some((id, *report)),
     };
     sent.into_iter().filter_map(report).collect()
 }
@@ -309,9 +309,9 @@ fn before(key: &'static str) -> FindRegion {
     FindRegion::BeforeKey(Bytes::from(key))
 }
 
-/// Returns the host's answer to a look-up.
+/// Returns the placement leader's answer to a look-up.
 pub(super) fn found(route: Option<RegionRoute>, next: Option<RegionRoute>) -> Response {
-    Response::Answer(HostAnswer::LookUp(Box::new(Found { route, next })))
+    Response::Answer(LeaderAnswer::LookUp(Box::new(Found { route, next })))
 }
 
 fn timestamp(physical_ms: u64) -> Timestamp {
@@ -319,7 +319,7 @@ fn timestamp(physical_ms: u64) -> Timestamp {
 }
 
 fn given(physical_ms: u64) -> Response {
-    Response::Answer(HostAnswer::AllocateTimestamps(timestamp(physical_ms)))
+    Response::Answer(LeaderAnswer::AllocateTimestamps(timestamp(physical_ms)))
 }
 
 const TSO: AllocateTimestamps = AllocateTimestamps { count: 1 };

@@ -1,4 +1,4 @@
-//! Reports to the host, and the agent's treatment of the answers.
+//! Reports to the placement leader, and the agent's treatment of the answers.
 
 use super::*;
 
@@ -28,7 +28,7 @@ fn reports_are_changes_and_heartbeats() {
     assert_eq!(heartbeat.record, record(1));
 }
 
-/// Otherwise the host goes on giving leaderships to an unfit store, whose hand-overs are the next changes.
+/// Otherwise the placement leader goes on giving leaderships to an unfit store, whose hand-overs are the next changes.
 #[test]
 fn a_stream_of_changes_does_not_delay_the_load() {
     let mut bench = Bench::new();
@@ -62,7 +62,7 @@ fn a_lost_report_is_repeated() {
 }
 
 #[test]
-fn a_new_host_gets_a_full_report() {
+fn a_new_placement_leader_gets_a_full_report() {
     let mut bench = Bench::new();
     let count = REPORT_REGIONS_MAX + 10;
     let regions: Vec<_> = (0..count as u64)
@@ -74,7 +74,7 @@ fn a_new_host_gets_a_full_report() {
     let (id, report) = reports_of(bench.acknowledge(2, id, 2, 5)).pop().unwrap();
     assert_eq!((report.leads.len(), report.has_more), (10, false));
     bench.acknowledge(2, id, 3, 5);
-    // The next report meets the host of a later term.
+    // The next report meets the placement leader of a later term.
     bench.agent.on_leader(bench.now, Some(StoreId(3)), None);
     let (id, heartbeat) = reports_of(bench.round()).pop().unwrap();
     assert!(!heartbeat.is_full);
@@ -88,7 +88,7 @@ fn a_new_host_gets_a_full_report() {
 }
 
 #[test]
-fn a_host_that_announces_itself_gets_a_full_report_at_once() {
+fn a_placement_leader_that_announces_itself_gets_a_full_report_at_once() {
     let mut bench = Bench::new();
     bench.report(&[region(2, "", "m", 1), region(3, "m", "", 1)]);
     let (id, _) = reports_of(bench.round()).pop().unwrap();
@@ -96,7 +96,7 @@ fn a_host_that_announces_itself_gets_a_full_report_at_once() {
     let begins = ReportAnswer { placement_term: Term(6), is_full_wanted: true, ..ReportAnswer::default() };
     bench.agent.on_response(bench.now, StoreId(3), 0, Response::Report(Box::new(begins)));
     let sent = bench.round();
-    assert!(sent.iter().all(|(to, ..)| *to == StoreId(3)), "the agent knows the host: {sent:?}");
+    assert!(sent.iter().all(|(to, ..)| *to == StoreId(3)), "the agent knows the placement leader: {sent:?}");
     let (id, report) = reports_of(sent).pop().expect("the agent waits for a heartbeat");
     assert!(report.is_full);
     assert_eq!(report.leads.len(), 2);
@@ -130,9 +130,9 @@ fn a_split_is_reported_as_one_set() {
     assert_eq!(report.siblings, [region(3, "d", "m", 3), region(4, "m", "", 2)]);
 }
 
-/// A new leader reports the parent of a split, but not its children. The host asks for them.
+/// A new leader reports the parent of a split, but not its children. The placement leader asks for them.
 #[test]
-fn descriptors_that_the_host_lacks_are_reported() {
+fn descriptors_that_the_placement_leader_lacks_are_reported() {
     let mut bench = Bench::new();
     bench.regions.set(region(2, "", "g", 2), Some(peer(2)));
     bench.regions.set(region(7, "g", "m", 2), None);

@@ -1,4 +1,4 @@
-//! Messages from stores that are not the host.
+//! Messages from stores that are not the placement leader.
 
 use super::*;
 
@@ -24,7 +24,7 @@ fn a_store_reports_on_when_one_other_store_calls_it_removed() {
 }
 
 #[test]
-fn a_store_that_cannot_be_the_host_does_not_pose_as_one() {
+fn a_store_that_cannot_be_the_placement_leader_does_not_pose_as_one() {
     let mut bench = Bench::new();
     let push = |term: u64| {
         let stores = vec![record(1), record(9)];
@@ -49,7 +49,7 @@ fn a_store_that_cannot_be_the_host_does_not_pose_as_one() {
     assert_eq!(bench.stores, [vec![record(1), record(9)]]);
 }
 
-/// Returns a message of the host with settings of this revision.
+/// Returns a message of the placement leader with settings of this revision.
 fn with_revision(revision: u64, number: u64) -> Response {
     let settings = Some(ClusterSettings { revision, ..ClusterSettings::default() });
     let answer = ReportAnswer { placement_term: Term(5), number, settings, ..ReportAnswer::default() };
@@ -78,9 +78,9 @@ fn only_the_answer_to_a_report_brings_older_settings() {
     assert_eq!(bench.agent.settings.revision, 6);
 }
 
-/// The agent forgets a forged term after a while without a message from its host.
+/// The agent forgets a forged term after a while without a message from its placement leader.
 #[test]
-fn a_host_is_found_again_after_a_forged_term() {
+fn a_placement_leader_is_found_again_after_a_forged_term() {
     let mut bench = Bench::fresh();
     let forged = ReportAnswer { placement_term: Term(u64::MAX), ..ReportAnswer::default() };
     bench.respond(3, 0, Response::Report(Box::new(forged)));
@@ -88,7 +88,7 @@ fn a_host_is_found_again_after_a_forged_term() {
     let is_found = |bench: &mut Bench| {
         let sent = bench.pass(REPORT_RESEND_AFTER);
         for (to, id, request) in sent {
-            let Message::ToHost(Request::Report(report)) = request else { continue };
+            let Message::ToLeader(Request::Report(report)) = request else { continue };
             let answer = if to == StoreId(2) {
                 let (placement_term, number) = (Term(5), report.number);
                 Response::Report(Box::new(ReportAnswer { placement_term, number, ..ReportAnswer::default() }))
@@ -101,7 +101,10 @@ fn a_host_is_found_again_after_a_forged_term() {
             && reports_of(bench.pass(HEARTBEAT_INTERVAL)).iter().any(|(_, report)| report.follows > 0)
     };
     while !is_found(&mut bench) {
-        assert!(bench.now.monotonic.since(begun) < 2 * HOST_TERM_KEPT, "the agent never believes the host");
+        assert!(
+            bench.now.monotonic.since(begun) < 2 * PLACEMENT_LEADER_TERM_KEPT,
+            "the agent never believes the placement leader"
+        );
     }
 }
 
@@ -112,7 +115,7 @@ fn stores_that_answer_are_asked_first() {
     let stores: Vec<_> = (1..200).map(record).collect();
     let answer = ReportAnswer { placement_term: Term(5), stores, ..ReportAnswer::default() };
     bench.respond(2, 0, Response::Report(Box::new(answer)));
-    // The host has ended, and store 3 knows the next one.
+    // The placement leader has ended, and store 3 knows the next one.
     bench.agent.finder.on_heard(StoreId(3));
     bench.call(TSO);
     let mut asked = Vec::new();

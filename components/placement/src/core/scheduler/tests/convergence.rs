@@ -1,9 +1,9 @@
-//! Clusters in which every region reaches its goal at once. They come to rest, their stores are level, and no change costs more
-//! moves than necessary.
+//! Clusters in which every region reaches its goal at once. They come to rest, their stores are balanced, and no change
+//! costs more moves than necessary.
 
 use super::*;
 use crate::core::limits::{
-    LEVEL_TOLERANCE_BYTES_MIN, LEVEL_TOLERANCE_PERCENT, OPERATIONS_PER_SOURCE_MAX, TRANSFERS_RUNNING_MAX,
+    BALANCE_TOLERANCE_BYTES_MIN, BALANCE_TOLERANCE_PERCENT, OPERATIONS_PER_SOURCE_MAX, TRANSFERS_RUNNING_MAX,
 };
 
 const MIB: u64 = 1 << 20;
@@ -146,7 +146,7 @@ impl Cluster {
             of.clone().max().unwrap() - of.min().unwrap()
         }
         let sum: u64 = up().map(|store| store.size_bytes).sum();
-        let allowed = sum / up().count() as u64 * LEVEL_TOLERANCE_PERCENT / 100;
+        let allowed = sum / up().count() as u64 * BALANCE_TOLERANCE_PERCENT / 100;
         // An exchange halves a difference at best, so one region may be too large to move.
         let largest = self.sizes.values().max().unwrap_or(&0) * 4 / 3;
         let peers = up().map(|store| store.peer_count).collect::<Vec<_>>();
@@ -156,11 +156,11 @@ impl Cluster {
             apart(peers.into_iter()),
             apart(leaders.into_iter()),
             apart(bytes.into_iter()),
-            allowed.max(LEVEL_TOLERANCE_BYTES_MIN).max(largest),
+            allowed.max(BALANCE_TOLERANCE_BYTES_MIN).max(largest),
         )
     }
 
-    fn check_level(&mut self, context: &str) {
+    fn check_balance(&mut self, context: &str) {
         let (peers, leaders, bytes, allowed_bytes) = self.spread();
         assert!(peers <= 1, "{context}: {peers} peers apart");
         assert!(leaders <= 1, "{context}: {leaders} leaders apart");
@@ -219,13 +219,13 @@ fn a_retired_store_is_replaced() {
     assert_eq!(cluster.counts(|store| store.peer_count), [100, 100, 0, 100]);
 }
 
-/// The moves that level the numbers of peers also level the bytes, as far as possible.
+/// The moves that balance the numbers of peers also balance the bytes, as far as possible.
 #[test]
 fn an_empty_store_gets_its_share_of_bytes() {
     let mut draw = Draw(1);
     let mut cluster = Cluster::with_empty_stores(300, 4).with_sizes(|_| draw.size());
     let moved_count = cluster.settle();
-    cluster.check_level("a fourth store");
+    cluster.check_balance("a fourth store");
     assert!((225..250).contains(&moved_count), "{moved_count} voters for 225");
     let (sum, moved) = (cluster.sizes.values().sum::<u64>() * 3 / 4, cluster.moved.1);
     assert!(moved < sum * 5 / 4, "{moved} bytes for {sum}");
@@ -233,14 +233,14 @@ fn an_empty_store_gets_its_share_of_bytes() {
 
 /// The stores differ only by bytes: every large region is on stores 1 to 3.
 #[test]
-fn bytes_are_levelled_where_numbers_are_level() {
+fn bytes_are_balanced_where_numbers_are_balanced() {
     let mut cluster = Cluster::with_empty_stores(200, 6).with_sizes(|at| if at < 100 { 64 * MIB } else { 0 });
     for region in &mut cluster.regions[100..] {
         *region = super::region(&format!("{}: 4 5 6", region.id));
         cluster.leaders.insert(region.id, StoreId(4));
     }
     let moved_count = cluster.settle();
-    cluster.check_level("six stores");
+    cluster.check_balance("six stores");
     assert!(
         (270..=300).contains(&moved_count),
         "{moved_count}: half of the large regions change places with small ones"
@@ -249,7 +249,7 @@ fn bytes_are_levelled_where_numbers_are_level() {
 
 /// The stores differ although no region is much larger than another one.
 #[test]
-fn regions_that_differ_little_level_much() {
+fn regions_that_differ_little_balance_much() {
     let mut cluster =
         Cluster::with_empty_stores(200, 6).with_sizes(|at| if at < 100 { 12 * MIB } else { 9 * MIB });
     for region in &mut cluster.regions[100..] {
@@ -257,10 +257,10 @@ fn regions_that_differ_little_level_much() {
         cluster.leaders.insert(region.id, StoreId(4));
     }
     cluster.settle();
-    cluster.check_level("six stores");
+    cluster.check_balance("six stores");
 }
 
-/// A cluster of random sizes comes to rest with level stores, after any of them has come, drained, died or returned.
+/// A cluster of random sizes comes to rest with balanced stores, after any of them has come, drained, died or returned.
 #[test]
 fn whatever_happens_the_cluster_comes_to_rest() {
     for seed in 0..40 {
@@ -291,13 +291,13 @@ fn whatever_happens_the_cluster_comes_to_rest() {
             cluster.settle();
             let is_any_full = cluster.stores.values().any(|store| store.is_full);
             if !is_any_full {
-                cluster.check_level(&format!("seed {seed}, round {round}"));
+                cluster.check_balance(&format!("seed {seed}, round {round}"));
             }
         }
     }
 }
 
-/// Clients write, so sizes change by a few per cent at every look. Level stores keep their peers.
+/// Clients write, so sizes change by a few per cent at every look. Balanced stores keep their peers.
 #[test]
 fn sizes_that_drift_move_nothing() {
     for seed in 0..20 {
@@ -318,7 +318,7 @@ fn sizes_that_drift_move_nothing() {
     }
 }
 
-/// Without the sizes of all regions, or if all are zero, the scheduler levels numbers and exchanges no regions.
+/// Without the sizes of all regions, or if all are zero, the scheduler balances numbers and exchanges no regions.
 #[test]
 fn sizes_that_are_not_known_move_nothing() {
     for known_count in [0, 100, 180] {

@@ -10,7 +10,7 @@
 //! - `cold 7 8`: no client uses these regions. Regions with consecutive ids are neighbours.
 //! - `changing 200`: the placement group's operation is 200 ms old.
 //! - `scatter 7 8 | 9`: a request scatters regions 7 and 8, whose group also holds region 9.
-//! - `voters 3`, `budget 64`, and `off`, which stops levelling.
+//! - `voters 3`, `budget 64`, and `off`, which stops balancing.
 
 use types::{ClusterSettings, Epoch, KeyRange, Peer, PeerId, PeerRole, StoreRecord};
 

@@ -1,0 +1,115 @@
+//! Requests of agents. The placement leader answers a question from its rows at once. A write waits for a transaction, a
+//! timestamp for proof of leadership.
+
+use types::{RegionRoute, StoreId, StorePicture, StoreRecord};
+
+use super::{Effect, serving::Serving, writes::check_room};
+use crate::core::{
+    api::{Error, Result, check_count},
+    ask::{Call, FindRegion, Found, LeaderAnswer, LeaderCall, LookUp, RelayedChange, ScanPage},
+    directory::{first_page, key_bytes},
+    limits::{IDS_PER_CALL_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
+    protocol::{Caller, Request, Response},
+};
+
+impl Serving {
+    pub(super) fn on_request(&mut self, caller: Caller, request: Request) {
+        let response = match request {
+            // Any certificate of a store opens a lane, under any id that no member has.
+            Request::Call(call) if call.is_change() && self.registry.member(caller.store_id).is_err() => {
+                let (change, error) = RelayedChange::refused(caller.store_id, Call::Leader(call));
+                self.effects.push(Effect::Record(change));
+                Err(error)
+            }
+            Request::Call(call) => {
+                let Some(result) = self.on_call(caller, call).transpose() else { return };
+                result.map(Response::Answer)
+            }
+            Request::Report(report) => {
+                self.on_report(caller.store_id, *report).map(Box::new).map(Response::Report)
+            }
+        };
+        self.effects.push(Effect::Respond(caller, response.unwrap_or_else(Response::Failed)));
+    }
+
+    /// Returns the answer to a question, or `None` if the caller has to wait.
+    fn on_call(&mut self, caller: Caller, call: LeaderCall) -> Result<Option<LeaderAnswer>> {
+        let answer = match call {
+            LeaderCall::LookUp(LookUp(FindRegion::Awaited { region_id, epoch })) => {
+                return self.await_region(caller, region_id, epoch).map(|()| None);
+            }
+            LeaderCall::LookUp(LookUp(find)) => LeaderAnswer::LookUp(Box::new(self.look_up(&find))),
+            LeaderCall::ScanPage(page) => LeaderAnswer::ScanPage(self.scan(&page)),
+            LeaderCall::GetStore(ask) => {
+                LeaderAnswer::GetStore(self.registry.find(ask.store_id).map(|row| self.store_picture(row)))
+            }
+            LeaderCall::GetAllStores(ask) => {
+                let rows = self.registry.records().filter(|row| ask.includes(row));
+                LeaderAnswer::GetAllStores(rows.map(|row| self.store_picture(row)).collect())
+            }
+            LeaderCall::ListOperations(ask) => {
+                LeaderAnswer::ListOperations(self.list_operations(ask.region_id))
+            }
+            LeaderCall::Rehearse(ask) => LeaderAnswer::Rehearse(self.rehearse(ask)?),
+            LeaderCall::AllocateTimestamps(ask) => {
+                check_count(u64::from(ask.count), u64::from(TSO_BATCH_MAX), "timestamps")?;
+                check_room(self.timestamps.waiting.len())?;
+                self.timestamps.waiting.push((caller, ask.count));
+                self.timestamps.is_used = true;
+                return Ok(None);
+            }
+            LeaderCall::ScatterRegions(request) => {
+                self.scatters.add(self.now, caller, request.clone())?;
+                self.effects.push(Effect::Record(RelayedChange::begun(caller.store_id, request)));
+                self.timers.schedule_soon(self.now);
+                return Ok(None);
+            }
+            LeaderCall::AllocateIds(ask) => {
+                check_count(ask.count, IDS_PER_CALL_MAX, "ids")?;
+                return self.enqueue(Some(caller), call).map(|()| None);
+            }
+            LeaderCall::ChangeSettings(ref ask) => {
+                self.check_settings(ask)?;
+                return self.enqueue(Some(caller), call).map(|()| None);
+            }
+            LeaderCall::RegisterStore(ask)
+                if ask.record.id != StoreId(0) && !self.registry.may_have_lost(ask.record.id) =>
+            {
+                let text = format!("store {} has an id and registers by its reports", ask.record.id);
+                return Err(Error::Invalid(text));
+            }
+            LeaderCall::RegisterStore(_)
+            | LeaderCall::ChangeRegion(_)
+            | LeaderCall::SetStoreState(_)
+            | LeaderCall::RetireLostStore(_)
+            | LeaderCall::FinalizeUpgrade(_)
+            | LeaderCall::CancelOperation(_) => return self.enqueue(Some(caller), call).map(|()| None),
+        };
+        Ok(Some(answer))
+    }
+
+    /// Returns a region as the directory has it now.
+    fn look_up(&self, find: &FindRegion) -> Found {
+        let route = |region| self.soft.route(self.now, region);
+        match find {
+            FindRegion::ByKey(key) => Found { route: Some(route(self.directory.find(key))), next: None },
+            FindRegion::BeforeKey(key) => Found {
+                route: self.directory.find_previous(key).map(route),
+                next: Some(route(self.directory.find(key))),
+            },
+            FindRegion::ById(region_id) | FindRegion::Awaited { region_id, .. } => {
+                Found { route: self.directory.find_by_id(*region_id).map(route), next: None }
+            }
+        }
+    }
+
+    fn scan(&self, ScanPage { range, limit }: &ScanPage) -> Vec<RegionRoute> {
+        let limit = if *limit == 0 { SCAN_PAGE_REGIONS } else { SCAN_PAGE_REGIONS.min(*limit) };
+        let regions = first_page(self.directory.scan(range), limit as usize, |it| key_bytes(&it.range));
+        regions.map(|region| self.soft.route(self.now, region)).collect()
+    }
+
+    fn store_picture(&self, record: &StoreRecord) -> StorePicture {
+        self.soft.store_picture(self.now, record, self.stuck_stores.text(record.id))
+    }
+}

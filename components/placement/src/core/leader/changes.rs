@@ -1,0 +1,184 @@
+//! Changes that operators request: the placement leader checks them against the region as it is, and makes them operations.
+
+use types::{Goal, Peer, PeerRole, Region, StoreId, StoreState};
+
+use super::{serving::Serving, transact::Transaction};
+use crate::core::{
+    api::{ChangeRequest, Error, OperationState, RegionChange, Result},
+    ask::LeaderAnswer,
+    limits::OPERATIONS_RUNNING_MAX,
+    operation::Operation,
+    scheduler::{provisional_voters_max, voters_of},
+};
+
+impl Serving {
+    /// Begins the operation that an operator asks for. `None`: it waits for the transaction's rows or ids. A request with the id
+    /// of an operation that runs or has ended is that operation, whatever else it says.
+    pub(super) fn draft_change(
+        &mut self,
+        request: &ChangeRequest,
+        txn: &mut Transaction,
+    ) -> Result<Option<LeaderAnswer>> {
+        let ChangeRequest { region_id, change, change_id, deadline, author, .. } = request;
+        let is_named = |id| id == *region_id || *change == RegionChange::Merge(id);
+        if txn.changes_stores() || txn.operations().any(|it| it.operation.region_ids().any(is_named)) {
+            return Ok(None);
+        }
+        if *change_id != 0 && self.operations.is_known(*change_id) {
+            return Ok(Some(LeaderAnswer::ChangeRegion(*change_id)));
+        }
+        let (region, goal) = self.check_change(request, txn.begun().count())?;
+        let region = region.clone();
+        let Some(operation) = self.draft(&region, goal, *change_id, *deadline) else { return Ok(None) };
+        let operation_id = operation.id;
+        txn.begin(self.now, Operation { author: author.clone(), ..operation });
+        Ok(Some(LeaderAnswer::ChangeRegion(operation_id)))
+    }
+
+    /// Cancels an operation. `None`: it begins or ends with this transaction, so the request waits for the commit.
+    pub(super) fn draft_cancel(&self, id: u64, txn: &mut Transaction) -> Result<Option<LeaderAnswer>> {
+        if txn.operations().any(|picture| picture.operation.id == id) {
+            return Ok(None);
+        }
+        let operation = self.operations.find(id).ok_or(Error::OperationNotFound(id))?;
+        if operation.goal.absorbs.is_some() {
+            return Err(Error::Invalid("a merge cannot be cancelled: it ends within seconds".to_owned()));
+        }
+        self.draft_end(operation, OperationState::Cancelled, "an operator cancelled it".to_owned(), txn);
+        Ok(Some(LeaderAnswer::CancelOperation(())))
+    }
+
+    /// Returns the region that carries out a change, and its goal, if the change can begin beside `begun_count` operations
+    /// that are not committed yet.
+    pub(super) fn check_change(
+        &self,
+        request: &ChangeRequest,
+        begun_count: usize,
+    ) -> Result<(&Region, Goal)> {
+        let ChangeRequest { region_id, change, epoch, change_id, .. } = request;
+        let region = self.find_region(*region_id).ok_or(Error::RegionNotFound(*region_id))?;
+        if *change_id >= self.ids.next_row {
+            return Err(Error::Invalid(format!("{change_id} was never given out as an id: ask for one")));
+        }
+        if epoch.is_some_and(|epoch| epoch != region.epoch) {
+            return Err(Error::EpochNotMatch { region_id: *region_id, current: region.epoch });
+        }
+        self.check_free(region)?;
+        let (region, goal) = self.goal_of(region, change)?;
+        if self.operations.running().len() + begun_count >= OPERATIONS_RUNNING_MAX {
+            return Err(Error::Busy { reason: format!("{OPERATIONS_RUNNING_MAX} operations are running") });
+        }
+        Ok((region, goal))
+    }
+
+    /// Returns the region that carries out a change, and its goal, if the stores that the change names can take part. Only a
+    /// merge may fall to another region.
+    fn goal_of<'a>(&'a self, region: &'a Region, change: &RegionChange) -> Result<(&'a Region, Goal)> {
+        let no_peer = |id| Error::Invalid(format!("region {} has no peer on store {id}", region.id));
+        let find = |id: StoreId| region.find_peer_on(id).ok_or_else(|| no_peer(id));
+        let has_peer = |Peer { id, store_id, .. }| {
+            Error::Invalid(format!("region {} has peer {id} on store {store_id} already", region.id))
+        };
+        let check_none = |id| region.find_peer_on(id).map_or(Ok(()), |peer| Err(has_peer(peer)));
+        let mut voters: Vec<StoreId> = voters_of(region);
+        let mut learners: Vec<StoreId> = self.wanted_learners(region).map(|peer| peer.store_id).collect();
+        match change {
+            RegionChange::SetStores(wanted) => voters.clone_from(wanted),
+            RegionChange::AddPeer(id) => {
+                check_none(*id)?;
+                voters.push(*id);
+            }
+            RegionChange::RemovePeer(id) if find(*id)?.role == PeerRole::Learner => {
+                learners.retain(|other| other != id);
+                return Ok((region, Goal::on_stores(region, &voters, &learners)));
+            }
+            RegionChange::RemovePeer(id) => voters.retain(|other| other != id),
+            RegionChange::AddLearner(id) => {
+                check_none(*id)?;
+                self.check_stores(region, &[*id])?;
+                learners.push(*id);
+                return Ok((region, Goal::on_stores(region, &voters, &learners)));
+            }
+            RegionChange::PromoteLearner(id) if find(*id)?.role != PeerRole::Learner => {
+                return Err(Error::Invalid(format!("the peer on store {id} is no learner")));
+            }
+            RegionChange::PromoteLearner(id) => voters.push(*id),
+            RegionChange::Merge(other_id) => return self.merge_goal(region, *other_id),
+            RegionChange::TransferLeader(id) if find(*id)?.role != PeerRole::Voter => {
+                return Err(Error::Invalid(format!("the peer on store {id} does not vote")));
+            }
+            RegionChange::TransferLeader(id) => {
+                self.check_live(*id)?;
+                if self.soft.is_suspected(*id) {
+                    // The agent repeats the request, so a store that has just returned gets the region.
+                    let reason = format!("store {id} is suspected to be down: it gets no leadership");
+                    return Err(Error::Unavailable { reason });
+                }
+                return Ok((region, Goal::led_on(*id)));
+            }
+        }
+        voters.sort_unstable();
+        self.check_stores(region, &voters)?;
+        if matches!(change, RegionChange::SetStores(_)) {
+            self.check_copies(region, voters.len())?;
+        }
+        self.check_provisional(region, &voters)?;
+        // A change of voters does not wait for the learner of a silent store, but removes it.
+        learners.retain(|id| !voters.contains(id) && self.soft.is_live(self.now, *id));
+        Ok((region, Goal::on_stores(region, &voters, &learners)))
+    }
+
+    /// Refuses a goal with fewer copies than the region has and should have.
+    fn check_copies(&self, region: &Region, count: usize) -> Result<()> {
+        let wanted = self.voter_count();
+        if count >= wanted || count >= voters_of(region).len() {
+            return Ok(());
+        }
+        Err(Error::Invalid(format!(
+            "region {} should have {wanted} copies, not {count}: name {wanted} stores. To empty a store, drain it",
+            region.id
+        )))
+    }
+
+    /// Refuses to give provisional stores a majority of a region's voters.
+    fn check_provisional(&self, region: &Region, ids: &[StoreId]) -> Result<()> {
+        let provisional = || ids.iter().filter(|id| self.registry.is_provisional(**id));
+        let is_too_many = provisional().count() > provisional_voters_max(ids.len());
+        match provisional().find(|id| !voters_of(region).contains(id)) {
+            Some(id) if is_too_many => Err(Error::Invalid(format!(
+                "store {id} has the address of a silent store and may vanish when that one's disk is back: such stores \
+                 get no majority of a region. Start the silent store, or retire it with `sheaf store forget`"
+            ))),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn check_stores(&self, region: &Region, ids: &[StoreId]) -> Result<()> {
+        let has_twice = ids.windows(2).any(|pair| pair[0] == pair[1]);
+        if ids.is_empty() || has_twice {
+            let text = "a region needs at least one voter, and not two on one store";
+            return Err(Error::Invalid(text.to_owned()));
+        }
+        for id in ids {
+            self.check_live(*id)?;
+            if region.find_peer_on(*id).is_some() {
+                continue;
+            }
+            if self.registry.member(*id)?.state == StoreState::Draining {
+                return Err(Error::Invalid(format!("store {id} is being drained: it gets no peers")));
+            }
+            if self.is_full(*id) {
+                return Err(Error::Invalid(format!("store {id} is full: it gets no peers")));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_live(&self, id: StoreId) -> Result<()> {
+        self.registry.member(id)?;
+        if self.soft.may_be_live(self.now, id) {
+            return Ok(());
+        }
+        Err(Error::Invalid(format!("store {id} has not reported for a while: nothing can move there")))
+    }
+}

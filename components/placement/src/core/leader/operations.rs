@@ -1,0 +1,350 @@
+//! Operations at the placement leader. The scheduler or an operator begins them, the region's leader carries them out, and
+//! the placement leader ends them when a report shows that the region has reached its goal, or cannot reach it.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use actor::Now;
+use telemetry::names;
+use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, StoreLoad, StoreRecord, StoreState, WallTime};
+
+use super::{serving::Serving, soft::Soft, transact::Transaction};
+use crate::core::{
+    api::{Error, OperationPicture, OperationState},
+    limits::{
+        GOAL_REPEAT_INTERVAL, OPERATION_DEADLINE, OPERATION_STALLED_AFTER, OPERATIONS_RUNNING_MAX,
+        STORE_FULL_BELOW_PERCENT, TRANSFER_DEADLINE,
+    },
+    need::has_live_majority,
+    operation::Operation,
+    protocol::{RegionGoal, ReportAnswer},
+    registry::is_displaced,
+    rows::Row,
+    scheduler::{Location, Picture, RegionSummary, StoreSummary, plan},
+};
+
+impl Serving {
+    /// Begins the operations that the scheduler wants, if its next look is due.
+    pub(super) fn schedule(&mut self, txn: &mut Transaction) {
+        if !self.timers.is_schedule_due(self.now) {
+            return;
+        }
+        self.timers.on_scheduled(self.now, self.directory.regions().len());
+        if !self.soft.is_complete(self.now, &self.registry) {
+            // The next report makes the scheduler look again.
+            return;
+        }
+        let picture = self.picture();
+        if self.retire_displaced(&picture, txn) {
+            // The commit makes the scheduler look again.
+            return;
+        }
+        let mut plan = plan(picture, self.scatters());
+        self.stuck_stores.note(self.now, &plan);
+        for (region_id, goal) in std::mem::take(&mut plan.goals) {
+            let Some(region) = self.find_region(region_id).cloned() else { continue };
+            let drafted = if txn.has_room() { self.draft(&region, goal, 0, None) } else { None };
+            let Some(operation) = drafted else {
+                // The next transaction has room and ids.
+                self.timers.schedule_soon(self.now);
+                break;
+            };
+            txn.begin(self.now, operation);
+        }
+        self.answer_scatters(&plan, txn);
+    }
+
+    /// Ends the operations that have reached their goal, or cannot go on.
+    pub(super) fn end_operations(&mut self, txn: &mut Transaction) {
+        metrics::gauge!(names::PLACEMENT_OPERATIONS_RUNNING).set(self.operations.running().len() as f64);
+        for operation in self.operations.running() {
+            let ended = match self.find_region(operation.region_id).cloned() {
+                _ if operation.goal.absorbs.is_some() => self.merge_outcome(operation),
+                Some(region) => {
+                    let ended = how_ended(self.now, operation, &region, &mut self.soft);
+                    if ended.is_none() && self.soft.is_newly_stuck(self.now, operation.id) {
+                        let reason = self.picture_of(operation).reason;
+                        tracing::info!(operation = operation.id, region = %region.id, reason, "an operation makes no progress");
+                    }
+                    ended
+                }
+                // Its leader has not reported yet.
+                None if operation.region_id == RegionId::PLACEMENT => None,
+                None => Some((OperationState::Failed, "the region is gone".to_owned())),
+            };
+            // The next transaction ends the operations for which this one has no room.
+            if let Some((state, reason)) = ended
+                && txn.has_room()
+            {
+                self.draft_end(operation, state, reason, txn);
+            }
+        }
+    }
+
+    /// Ends an operation. If it has changed the region's peers, it has also decided which learners are wanted.
+    pub(super) fn draft_end(
+        &self,
+        operation: &Operation,
+        state: OperationState,
+        reason: String,
+        txn: &mut Transaction,
+    ) {
+        let Operation { id, region_id, goal, .. } = operation;
+        if state == OperationState::Done && !goal.peers.is_empty() {
+            let learners = goal.stores_with(PeerRole::Learner);
+            if self.learners.of(*region_id) != learners {
+                txn.add(Row::Learners(*region_id, learners));
+            }
+        }
+        let picture = self.picture_of(operation);
+        txn.add(Row::Operation(*id, Some(OperationPicture { state, reason, eta: None, ..picture })));
+    }
+
+    /// Repeats the goals of all running operations, and the order to stop where an operation has ended early. A message may
+    /// have been lost, or the region may have a new leader.
+    pub(super) fn repeat_goals(&mut self) {
+        if self.timers.repeat_goals_at > self.now.monotonic {
+            return;
+        }
+        self.timers.repeat_goals_at = self.now.monotonic + GOAL_REPEAT_INTERVAL;
+        self.announce();
+        let running = self.operations.running().map(|operation| operation.region_id);
+        let region_ids: Vec<RegionId> = running.chain(self.soft.stopped(self.now)).collect();
+        self.push_goals(&region_ids);
+    }
+
+    /// Sends the leaders of these regions their goals.
+    pub(super) fn push_goals(&mut self, region_ids: &[RegionId]) {
+        let mut by_store: BTreeMap<StoreId, Vec<RegionGoal>> = BTreeMap::new();
+        for (store_id, goal) in region_ids.iter().filter_map(|id| self.goal_for(*id)) {
+            by_store.entry(store_id).or_default().push(goal);
+        }
+        for (store_id, goals) in by_store {
+            self.push(store_id, ReportAnswer { placement_term: self.term, goals, ..ReportAnswer::default() });
+        }
+    }
+
+    /// Returns the next goal of a region, and the store that leads it. A joint configuration needs none: its leader leaves it
+    /// unasked. Nor does an operation that waits for a silent store. If an operation has ended early of late, the goal is to
+    /// stay as it is, under that operation's id.
+    pub(super) fn goal_for(&self, region_id: RegionId) -> Option<(StoreId, RegionGoal)> {
+        let region = self.find_region(region_id)?;
+        let store_id = self.soft.leader_store(region)?;
+        if is_joint(region) {
+            return None;
+        }
+        let Some(operation) = self.operations.find_by_region(region_id) else {
+            let operation_id = self.soft.stopped_change(self.now, region_id)?;
+            return Some((store_id, RegionGoal::stop(region, operation_id)));
+        };
+        let is_possible = operation.region_id == region_id
+            && !operation.is_done(region, self.soft.seen(region))
+            && !operation.is_overtaken(region)
+            && operation.find_silent_store(region, |id| self.soft.is_live(self.now, id)).is_none();
+        is_possible.then(|| (store_id, operation.next_goal(region)))
+    }
+
+    /// Returns the last operation of one region or, without a region, all operations in order of id.
+    pub(super) fn list_operations(&self, region_id: Option<RegionId>) -> Vec<OperationPicture> {
+        if let Some(id) = region_id {
+            let running = self.operations.find_by_region(id).map(|operation| self.picture_of(operation));
+            let ended = || self.operations.ended().rfind(|it| it.operation.region_id == id).cloned();
+            return running.or_else(ended).into_iter().collect();
+        }
+        let running = self.operations.running().map(|operation| self.picture_of(operation));
+        let mut all: Vec<_> = self.operations.ended().cloned().chain(running).collect();
+        all.sort_unstable_by_key(|picture| picture.operation.id);
+        all
+    }
+
+    fn picture_of(&self, operation: &Operation) -> OperationPicture {
+        let region = self.find_region(operation.region_id);
+        let seen = region.map(|region| self.soft.seen(region)).unwrap_or_default();
+        let mut picture = operation.picture(self.now.wall, region, seen);
+        let is_live = |id| self.soft.is_live(self.now, id);
+        picture.reason = match region {
+            None => "the region's leader has not reported yet".to_owned(),
+            Some(region) if !has_live_majority(region, is_live) => {
+                "most of the region's voters are on stores that have not reported for a while".to_owned()
+            }
+            Some(region) => match operation.find_silent_store(region, is_live) {
+                Some(id) => format!("store {id} has not reported for a while"),
+                None => match operation.goal.leader.filter(|id| self.soft.is_suspected(*id)) {
+                    Some(id) => format!("store {id} is suspected to be down"),
+                    None => picture.reason,
+                },
+            },
+        };
+        picture
+    }
+
+    /// Makes an operation of a goal. `None`: ids are missing, and come with the next transaction.
+    pub(super) fn draft(
+        &mut self,
+        region: &Region,
+        mut goal: Goal,
+        change_id: u64,
+        time: Option<Duration>,
+    ) -> Option<Operation> {
+        let own_count = u64::from(change_id == 0);
+        let first_id = self.ids.own.take(own_count + goal.unnamed_count() as u64);
+        self.ids.is_short |= first_id.is_none();
+        let first_id = first_id?;
+        goal.name_peers(first_id + own_count);
+        let default_time = if goal.peers.is_empty() { TRANSFER_DEADLINE } else { OPERATION_DEADLINE };
+        let time_ms = u64::try_from(time.unwrap_or(default_time).as_millis()).unwrap_or(u64::MAX);
+        Some(Operation {
+            id: if change_id == 0 { first_id } else { change_id },
+            region_id: region.id,
+            goal,
+            epoch: region.epoch,
+            created: self.now.wall,
+            author: String::new(),
+            deadline: WallTime(self.now.wall.0.saturating_add(time_ms)),
+        })
+    }
+
+    /// Returns the learners of a region that operators want, but those on stores that are being emptied.
+    pub(super) fn wanted_learners<'a>(&'a self, region: &'a Region) -> impl Iterator<Item = Peer> + 'a {
+        let is_up = |id: &StoreId| self.registry.find(*id).is_some_and(|row| row.state == StoreState::Up);
+        let peers = self.learners.of(region.id).iter().filter(move |id| is_up(id));
+        peers.filter_map(|id| region.find_peer_on(*id)).filter(|peer| peer.role == PeerRole::Learner)
+    }
+
+    /// Returns the stores on which a region should have a learner when its operation has ended.
+    pub(super) fn intended_learners(&self, region_id: RegionId) -> Vec<StoreId> {
+        match self.operations.find_by_region(region_id).map(|operation| &operation.goal) {
+            Some(goal) if !goal.peers.is_empty() => goal.stores_with(PeerRole::Learner),
+            Some(_) | None => self.learners.of(region_id).to_vec(),
+        }
+    }
+
+    /// Refuses a region that has an operation, or is in a joint configuration.
+    pub(super) fn check_free(&self, region: &Region) -> Result<(), Error> {
+        if let Some(operation) = self.operations.find_by_region(region.id) {
+            let stage = self.picture_of(operation).reason;
+            return Err(Error::Changing { region_id: region.id, operation_id: operation.id, stage });
+        }
+        if is_joint(region) {
+            let reason = format!("region {} is leaving a joint configuration", region.id);
+            return Err(Error::Busy { reason });
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_full(&self, id: StoreId) -> bool {
+        let StoreLoad { available_bytes, capacity_bytes, .. } = self.soft.load(id);
+        u128::from(available_bytes) * 100 < u128::from(capacity_bytes) * u128::from(STORE_FULL_BELOW_PERCENT)
+    }
+
+    /// Returns the peers and the leader that a region has after its operation. Without an operation it stays as it is.
+    pub(super) fn final_seats<'a>(&'a self, region: &'a Region) -> (&'a [Peer], Option<StoreId>) {
+        let goal = self.operations.find_by_region(region.id).map(|operation| &operation.goal);
+        let peers = goal.map(|goal| goal.peers.as_slice()).filter(|peers| !peers.is_empty());
+        let leader = goal.and_then(|goal| goal.leader).or_else(|| self.soft.leader_store(region));
+        (peers.unwrap_or(&region.peers), leader)
+    }
+
+    /// Counts a region for its stores in the state after its operation.
+    fn count_region(&self, region: &Region, stores: &mut BTreeMap<StoreId, StoreSummary>) {
+        let (peers, leader) = self.final_seats(region);
+        let mut size_bytes = 0;
+        if region.id != RegionId::PLACEMENT {
+            size_bytes = self.soft.size(region.id).map_or(0, |size| size.size_bytes);
+            leader.and_then(|id| stores.get_mut(&id)).into_iter().for_each(|store| store.leader_count += 1);
+        }
+        for peer in peers {
+            if let Some(store) = stores.get_mut(&peer.store_id) {
+                store.peer_count += 1;
+                store.size_bytes = store.size_bytes.saturating_add(size_bytes);
+                store.arriving_count += usize::from(!region.peers.contains(peer));
+            }
+        }
+        for peer in region.peers.iter().filter(|peer| peers.iter().all(|other| other.id != peer.id)) {
+            stores.get_mut(&peer.store_id).into_iter().for_each(|store| store.leaving_count += 1);
+        }
+    }
+
+    fn picture(&self) -> Picture<'_> {
+        let locations: Vec<_> = self.registry.records().map(StoreRecord::location).collect();
+        let summary = |record: &StoreRecord| StoreSummary {
+            location: Location::of(record, &locations, &self.settings),
+            is_live: self.soft.is_live(self.now, record.id),
+            is_suspected: self.soft.is_suspected(record.id),
+            is_full: self.is_full(record.id),
+            is_unfit: self.soft.load(record.id).is_unfit,
+            state: record.state,
+            is_lost: self.is_lost(record),
+            is_provisional: self.registry.is_provisional(record.id),
+            is_displaced: is_displaced(record),
+            ..StoreSummary::default()
+        };
+        let mut stores: BTreeMap<StoreId, StoreSummary> =
+            self.registry.records().map(|record| (record.id, summary(record))).collect();
+        for region in self.all_regions() {
+            self.count_region(region, &mut stores);
+        }
+        let group_operation = self.operations.find_by_region(RegionId::PLACEMENT);
+        let is_free = |region: &&Region| self.operations.find_by_region(region.id).is_none();
+        let is_transfer = |Operation { region_id, goal, .. }: &&Operation| {
+            let region = self.find_region(*region_id);
+            goal.leader.is_some() && region.is_some_and(|region| goal.has_peers_of(region))
+        };
+        let has_learners = |region: &&Region| region.peers.iter().any(|peer| peer.role == PeerRole::Learner);
+        let learners = self.all_regions().filter(has_learners).flat_map(|it| self.wanted_learners(it));
+        let region_summary = |region| RegionSummary {
+            region,
+            leader: self.soft.leader_store(region),
+            is_cold: self.is_cold(region.id),
+            troubled_peers: self.soft.troubled_peers(region),
+            size_bytes: self.soft.size(region.id).map(|size| size.size_bytes),
+        };
+        Picture {
+            stores,
+            placement_group: self.soft.placement_group.as_ref(),
+            placement_group_changing: group_operation.map(|operation| operation.age(self.now.wall)),
+            regions: self.directory.regions().filter(is_free).map(region_summary).collect(),
+            wanted_learners: learners.map(|peer| peer.id).collect(),
+            voter_count: self.voter_count(),
+            merge_bytes_max: self.merge_bytes_max(),
+            is_balancing: self.settings.is_balancing,
+            budget: OPERATIONS_RUNNING_MAX.saturating_sub(self.operations.running().len()),
+            transfers_running: self.operations.running().filter(is_transfer).count(),
+            seed: self.seed,
+        }
+    }
+}
+
+/// Returns the outcome of an operation, if it ends now.
+fn how_ended(
+    now: Now,
+    operation: &Operation,
+    region: &Region,
+    soft: &mut Soft,
+) -> Option<(OperationState, String)> {
+    let seen = soft.seen(region);
+    if operation.is_done(region, seen) {
+        return Some((OperationState::Done, String::new()));
+    }
+    let progress = (operation.progress_percent(Some(region), seen), region.epoch);
+    let stage = operation.stage(region, seen);
+    let since = soft.note_progress(now, operation.id, progress);
+    if is_joint(region) {
+        return None;
+    }
+    let reason = if operation.is_overtaken(region) {
+        "another request has changed the region's peers".to_owned()
+    } else if let Some(id) = operation.find_silent_store(region, |id| soft.may_be_live(now, id)) {
+        format!("store {id} has not reported for a while, or has no voter any more")
+    } else if now.wall >= operation.deadline {
+        format!("it has timed out: {stage}")
+    } else if now.monotonic.since(since) >= OPERATION_STALLED_AFTER {
+        format!("it has made no progress for {OPERATION_STALLED_AFTER:?}: {stage}")
+    } else {
+        return None;
+    };
+    Some((OperationState::Failed, reason))
+}
+
+fn is_joint(region: &Region) -> bool {
+    region.configuration().is_joint()
+}

@@ -1,0 +1,215 @@
+//! Reports of stores: the placement leader's soft state, and the source of every change of the directory.
+
+use actor::Now;
+use telemetry::names;
+use types::{Epoch, Region, RegionId, StoreId, StoreRecord};
+
+use super::{
+    serving::Serving,
+    soft::{Soft, StoreSoft},
+};
+use crate::core::{
+    api::Error,
+    ask::{LeaderCall, RegisterStore},
+    directory::{Offer, key_bytes},
+    limits::MESSAGE_KEY_BYTES_MAX,
+    protocol::{OrphanPeer, ReportAnswer, StoreReport},
+};
+
+/// The place of a report among those of its store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Sequence {
+    /// It continues a report that this placement leader has.
+    Next,
+    /// This placement leader has a later one.
+    Late,
+    /// It continues a report that this placement leader never had.
+    Gap,
+}
+
+impl Serving {
+    pub(super) fn on_report(&mut self, from: StoreId, report: StoreReport) -> Result<ReportAnswer, Error> {
+        self.check_reporter(from, &report.record)?;
+        let was_complete = self.soft.is_live(self.now, from) && self.soft.has_all_of(from);
+        self.refresh_row(&report.record);
+        let sequence = take_store_soft(self.now, from, &report, &mut self.soft);
+        if !was_complete {
+            // A region may wait for this store.
+            self.timers.schedule_soon(self.now);
+        }
+        match sequence {
+            Sequence::Next => {}
+            // Later reports have brought its changes. Of the answer only the address book is new.
+            Sequence::Late => return Ok(self.acknowledgement(from, report.number)),
+            Sequence::Gap => return Ok(ReportAnswer { number: report.number, ..self.news(true) }),
+        }
+        metrics::counter!(names::PLACEMENT_REPORTS).increment(report.leads.len() as u64);
+        if report.is_full {
+            self.soft.clear_leaders_on(self.now, from);
+        }
+        // Do not repeat the request in reply to a report that merely answers it; repeat it on the next heartbeat.
+        let is_answer = report.leads.is_empty() && !report.siblings.is_empty();
+        let mentioned: Vec<(RegionId, Epoch)> =
+            report.leads.iter().map(|lead| (lead.region.id, lead.region.epoch)).collect();
+        let mut is_complete = true;
+        for lead in report.leads {
+            is_complete &= self.take_descriptor(&lead.region);
+            self.soft.set_leader(lead);
+        }
+        let used = report.used_regions.into_iter().filter(|id| self.directory.find_by_id(*id).is_some());
+        used.for_each(|id| self.soft.note_use(self.now, id));
+        report.leads_no_longer.into_iter().for_each(|id| self.soft.clear_leader(self.now, id, from));
+        for region in report.siblings {
+            is_complete &= self.take_descriptor(&region);
+            self.soft.note_sibling(self.now, region.id);
+        }
+        if !is_complete {
+            self.soft.want_full_reports();
+        }
+        let goals = mentioned
+            .into_iter()
+            // The leader would refuse a goal for an epoch that is just being replaced. It receives the goal with the new
+            // row's commit.
+            .filter(|(id, epoch)| self.find_region(*id).is_some_and(|region| region.epoch == *epoch))
+            .filter_map(|(region_id, _)| self.goal_for(region_id))
+            .filter(|(store_id, _)| *store_id == from)
+            .map(|(_, goal)| goal)
+            .collect();
+        let is_led_there = |region: &Region| self.soft.leads(from, region.id);
+        let mut wanted = if is_answer { Vec::new() } else { self.directory.untiled(is_led_there) };
+        // The answer to the next heartbeat names the rest.
+        let mut bytes = 0;
+        wanted.retain(|range| {
+            bytes += key_bytes(range);
+            bytes <= MESSAGE_KEY_BYTES_MAX
+        });
+        let destroys = report.orphan_peers.iter().filter_map(|orphan| self.find_removal(orphan)).collect();
+        let absorbed = report.orphan_peers.iter().filter(|orphan| self.is_absorbed(orphan));
+        let absorbed = absorbed.map(|orphan| orphan.region_id).collect();
+        Ok(ReportAnswer { goals, destroys, absorbed, wanted, ..self.acknowledgement(from, report.number) })
+    }
+
+    fn acknowledgement(&self, to: StoreId, number: u64) -> ReportAnswer {
+        let is_full_wanted = self.soft.stores.get(&to).is_some_and(|store| store.is_full_wanted);
+        ReportAnswer { number, ..self.news(is_full_wanted) }
+    }
+
+    /// Returns the descriptor that proves the removal of a peer: it is newer than the peer's own and does not name the peer.
+    /// There is no proof against a peer that a running operation adds, because the row follows later.
+    fn find_removal(&self, orphan: &OrphanPeer) -> Option<Region> {
+        let region = self.find_region(orphan.region_id)?;
+        let mut wanted =
+            self.operations.find_by_region(region.id).into_iter().flat_map(|operation| &operation.goal.peers);
+        if orphan.epoch == Epoch::default() && wanted.any(|peer| peer.id == orphan.peer_id) {
+            return None;
+        }
+        let is_newer = region.epoch.conf_version > orphan.epoch.conf_version;
+        (is_newer && region.find_peer(orphan.peer_id).is_none()).then(|| region.clone())
+    }
+
+    /// Returns whether the region of a peer has ended. A missing row alone proves nothing: the region may be the new child of
+    /// a split.
+    fn is_absorbed(&self, orphan: &OrphanPeer) -> bool {
+        orphan.epoch != Epoch::default()
+            && self.find_region(orphan.region_id).is_none()
+            && self.directory.find(&orphan.start_key).has_absorbed(
+                orphan.region_id,
+                &orphan.start_key,
+                orphan.epoch,
+            )
+    }
+
+    /// Announces this placement leader to the stores that have not reported everything to it. They do so at once. The
+    /// announcement may be lost, so the placement leader repeats it.
+    pub(super) fn announce(&mut self) {
+        let news = self.news(true);
+        for StoreRecord { id, .. } in &news.stores {
+            if self.soft.stores.get(id).is_none_or(|store| store.is_full_wanted) {
+                self.push(*id, news.clone());
+            }
+        }
+    }
+
+    /// Sends every store the address book.
+    pub(super) fn push_address_book(&mut self) {
+        let news = self.news(false);
+        news.stores.iter().for_each(|record| self.push(record.id, news.clone()));
+    }
+
+    /// Returns the message that every store receives unasked.
+    fn news(&self, is_full_wanted: bool) -> ReportAnswer {
+        ReportAnswer {
+            placement_term: self.term,
+            is_full_wanted,
+            stores: self.registry.members().cloned().collect(),
+            settings: Some(self.settings.clone()),
+            ..ReportAnswer::default()
+        }
+    }
+
+    fn check_reporter(&self, from: StoreId, record: &StoreRecord) -> Result<(), Error> {
+        if record.id != from {
+            return Err(Error::Invalid(format!("store {from} reports as store {}", record.id)));
+        }
+        let row = self.registry.member(from)?;
+        let Some(heard) = self.soft.stores.get(&from).map(|store| store.run) else { return Ok(()) };
+        // A later start replaces the process before it. Any other process counts only once that one is silent: then it has
+        // ended, or its higher incarnation was never true.
+        let is_same = heard == (record.incarnation, record.started);
+        if is_same || record.incarnation > heard.0 || !self.soft.is_live(self.now, from) {
+            return Ok(());
+        }
+        // The report is late, or comes from a second process with a copy of the data directory. That process finds out by
+        // itself; this answer goes to the first one.
+        Err(Error::Invalid(format!("store {from} runs at {} and was started later", row.address)))
+    }
+
+    /// Enqueues a change of the store's row, if the report differs from it.
+    fn refresh_row(&mut self, record: &StoreRecord) {
+        let Some(row) = self.registry.find(record.id) else { return };
+        let is_same =
+            |write: &_| matches!(write, LeaderCall::RegisterStore(ask) if ask.record.id == record.id);
+        if row.refreshed(record) != *row
+            && !self.queue.iter().any(|(_, write)| is_same(write))
+            && let Err(error) = self.enqueue(None, RegisterStore { record: record.clone() }.into())
+        {
+            tracing::debug!(store = %record.id, %error, "the next report changes the store's row");
+        }
+    }
+
+    /// Takes a descriptor. Returns false if there was no room for it, so that every store has to report again.
+    fn take_descriptor(&mut self, region: &Region) -> bool {
+        if region.id == RegionId::PLACEMENT {
+            let known = self.soft.placement_group.as_ref();
+            if known.is_none_or(|known| region.epoch.covers(known.epoch) && region != known) {
+                self.soft.placement_group = Some(region.clone());
+                self.timers.schedule_soon(self.now);
+            }
+            return true;
+        }
+        let offer = self.directory.offer(region.clone());
+        self.is_directory_changed |= offer == Offer::Waiting;
+        offer != Offer::Overflow
+    }
+}
+
+/// Takes the store's part of a report, and returns the report's place.
+fn take_store_soft(now: Now, from: StoreId, report: &StoreReport, soft: &mut Soft) -> Sequence {
+    let run = (report.record.incarnation, report.record.started);
+    let known = soft.stores.get(&from).copied().filter(|known| known.run == run);
+    let sequence = match known {
+        Some(known) if report.number <= known.report_number => Sequence::Late,
+        Some(known) if report.follows <= known.report_number => Sequence::Next,
+        Some(_) | None if report.is_full => Sequence::Next,
+        Some(_) | None => Sequence::Gap,
+    };
+    let mut store = StoreSoft { heard_at: now, load: report.load, run, ..known.unwrap_or_default() };
+    if sequence == Sequence::Next {
+        store.report_number = report.number;
+        // Only a full report, which may come in parts, leaves the store incomplete.
+        store.is_complete = !report.has_more || (store.is_complete && !report.is_full);
+        store.is_full_wanted &= !report.is_full;
+    }
+    soft.stores.insert(from, store);
+    sequence
+}

@@ -1,0 +1,296 @@
+//! The knowledge of the placement leader that comes from reports. It ends with the leadership, and is complete again when
+//! every store has reported.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use actor::Now;
+use types::{
+    Epoch, Incarnation, Instant, LeaderReport, Peer, PeerId, Region, RegionId, RegionRoute, RegionSize,
+    StoreId, StoreLoad, StorePicture, StoreRecord, Term, WallTime,
+};
+
+use crate::core::{
+    api::{OperationPicture, OperationState, may_lead},
+    limits::{LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
+    operation::{Operation, Seen},
+    registry::Registry,
+    stand_in,
+};
+
+/// The soft state of one leadership.
+#[derive(Debug, Default)]
+pub(super) struct Soft {
+    pub(super) led_since: Instant,
+    pub(super) stores: BTreeMap<StoreId, StoreSoft>,
+    /// Stores that registered in this leadership, with the time: their first report is on its way.
+    pub(super) registered: BTreeMap<StoreId, Instant>,
+    /// The last leader of each region. It is remembered while the region has none.
+    leaders: BTreeMap<RegionId, LeaderSoft>,
+    /// The time since which a region has no known leader, if that began in this leadership.
+    unled_since: BTreeMap<RegionId, Instant>,
+    /// The stores whose beats do not reach the placement leader's store.
+    pub(super) suspected: Vec<StoreId>,
+    pub(super) placement_group: Option<Region>,
+    /// The last time at which a store listed a region as used, or at which the region was split.
+    used_at: BTreeMap<RegionId, Instant>,
+    /// The time at which the settings began to ask stores for such lists.
+    pub(super) usage_since: Instant,
+    /// By operation id.
+    steps: BTreeMap<u64, Step>,
+    /// Changes of peers that ended before their goal. The regions' leaders may still be at work on them.
+    stopped: BTreeMap<RegionId, (u64, Instant)>,
+}
+
+/// The state of a store by its last report.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct StoreSoft {
+    pub(super) heard_at: Now,
+    pub(super) load: StoreLoad,
+    /// The identity of the process: the number of starts, and the time of this one. Processes that run on copies of one data
+    /// directory may have the same number, but did not start at the same moment.
+    pub(super) run: (Incarnation, WallTime),
+    pub(super) report_number: u64,
+    /// True if all regions that it leads are known: not between the parts of a full report.
+    pub(super) is_complete: bool,
+    pub(super) is_full_wanted: bool,
+}
+
+/// The last step of a running operation.
+#[derive(Clone, Copy, Debug)]
+struct Step {
+    /// The operation's percentage and the region's epoch. A change of either is a step.
+    progress: (u32, Epoch),
+    at: Instant,
+    /// True if the log mentions that no further step follows.
+    is_logged: bool,
+}
+
+/// The report of a region's leader, without the descriptor.
+#[derive(Clone, Debug)]
+struct LeaderSoft {
+    peer: Peer,
+    /// False if the store no longer leads the region, or has to report everything again.
+    is_leading: bool,
+    term: Term,
+    down_peers: Vec<PeerId>,
+    pending_peers: Vec<PeerId>,
+    size: RegionSize,
+}
+
+impl LeaderSoft {
+    /// Ends the leadership if it is this store's. Returns whether it was.
+    fn resign(&mut self, store_id: StoreId) -> bool {
+        self.peer.store_id == store_id && std::mem::take(&mut self.is_leading)
+    }
+}
+
+impl Soft {
+    /// Returns whether a store has reported lately.
+    pub(super) fn is_live(&self, now: Now, id: StoreId) -> bool {
+        self.stores.get(&id).is_some_and(|it| now.monotonic.since(it.heard_at.monotonic) < STORE_LIVE_WITHIN)
+    }
+
+    /// Returns whether a store is suspected to be down. Beats show that long before the missing reports do.
+    pub(super) fn is_suspected(&self, id: StoreId) -> bool {
+        self.suspected.contains(&id)
+    }
+
+    /// Returns whether a store has reported lately, or may have reported to the leader before this one.
+    pub(super) fn may_be_live(&self, now: Now, id: StoreId) -> bool {
+        !self.is_silent_for(now, id, STORE_LIVE_WITHIN)
+    }
+
+    /// Returns whether a store has been silent for this time, of which the part before this leadership does not count: the
+    /// store may have reported to the leader before.
+    pub(super) fn is_silent_for(&self, now: Now, id: StoreId, time: Duration) -> bool {
+        let heard_at = self.stores.get(&id).map_or(self.led_since, |store| store.heard_at.monotonic);
+        now.monotonic.since(heard_at.max(self.led_since)) >= time
+    }
+
+    /// Returns whether the soft state is complete: every store has reported, or had time enough to.
+    pub(super) fn is_complete(&self, now: Now, registry: &Registry) -> bool {
+        let is_over = now.monotonic.since(self.led_since) >= SOFT_STATE_WAIT;
+        is_over || registry.members().all(|record| self.has_all_of(record.id))
+    }
+
+    /// Returns a store's last load; all zero if it has not reported.
+    pub(super) fn load(&self, id: StoreId) -> StoreLoad {
+        self.stores.get(&id).map(|store| store.load).unwrap_or_default()
+    }
+
+    /// Returns whether all regions that a store leads are known.
+    pub(super) fn has_all_of(&self, id: StoreId) -> bool {
+        self.stores.get(&id).is_some_and(|store| store.is_complete)
+    }
+
+    /// Returns the store that leads a region, if it is known.
+    pub(super) fn leader_store(&self, region: &Region) -> Option<StoreId> {
+        self.leader_of(region).map(|leader| leader.peer.store_id)
+    }
+
+    /// Returns whether a store has reported that it leads a region, and no other store has in a later term.
+    pub(super) fn leads(&self, store_id: StoreId, region_id: RegionId) -> bool {
+        self.leaders.get(&region_id).is_some_and(|it| it.is_leading && it.peer.store_id == store_id)
+    }
+
+    /// Takes the report of a leader. If two stores claim a region, the one with the higher term leads it.
+    pub(super) fn set_leader(&mut self, report: LeaderReport) {
+        let LeaderReport { region, leader: peer, term, down_peers, pending_peers, size } = report;
+        if self.leaders.get(&region.id).is_none_or(|known| !known.is_leading || known.term <= term) {
+            let leader = LeaderSoft { peer, is_leading: true, term, down_peers, pending_peers, size };
+            self.leaders.insert(region.id, leader);
+            self.unled_since.remove(&region.id);
+        }
+    }
+
+    /// Notes a region that a store has reported without its leader. It may be new.
+    pub(super) fn note_sibling(&mut self, now: Now, region_id: RegionId) {
+        if !self.leaders.contains_key(&region_id) {
+            self.unled_since.entry(region_id).or_insert(now.monotonic);
+        }
+    }
+
+    /// Notes that a store does not lead a region any more.
+    pub(super) fn clear_leader(&mut self, now: Now, region_id: RegionId, store_id: StoreId) {
+        if self.leaders.get_mut(&region_id).is_some_and(|leader| leader.resign(store_id)) {
+            self.unled_since.insert(region_id, now.monotonic);
+        }
+    }
+
+    /// Notes that a store leads no region any more, until it reports one again.
+    pub(super) fn clear_leaders_on(&mut self, now: Now, store_id: StoreId) {
+        for (region_id, leader) in &mut self.leaders {
+            if leader.resign(store_id) {
+                self.unled_since.insert(*region_id, now.monotonic);
+            }
+        }
+    }
+
+    /// Forgets a region that no longer exists.
+    pub(super) fn forget_region(&mut self, region_id: RegionId) {
+        self.leaders.remove(&region_id);
+        self.unled_since.remove(&region_id);
+        self.used_at.remove(&region_id);
+    }
+
+    pub(super) fn note_use(&mut self, now: Now, region_id: RegionId) {
+        self.used_at.insert(region_id, now.monotonic);
+    }
+
+    /// Returns the time for which this placement leader knows that a region was not used.
+    pub(super) fn unused_for(&self, now: Now, region_id: RegionId) -> Duration {
+        let used_at = self.used_at.get(&region_id).copied().unwrap_or_default();
+        now.monotonic.since(used_at.max(self.led_since).max(self.usage_since))
+    }
+
+    /// Returns the size of a region; `None`: no leader has reported it.
+    pub(super) fn size(&self, region_id: RegionId) -> Option<RegionSize> {
+        self.leaders.get(&region_id).map(|leader| leader.size)
+    }
+
+    /// Returns the reported state of a region, beside its descriptor.
+    pub(super) fn seen(&self, region: &Region) -> Seen<'_> {
+        match self.leader_of(region) {
+            Some(leader) => Seen { leader: Some(leader.peer.store_id), pending_peers: &leader.pending_peers },
+            None => Seen::default(),
+        }
+    }
+
+    /// Returns the peers of a region that are down, and those that are far behind.
+    pub(super) fn troubled_peers(&self, region: &Region) -> [&[PeerId]; 2] {
+        self.leader_of(region).map_or([&[], &[]], |leader| [&leader.down_peers, &leader.pending_peers])
+    }
+
+    /// Notes the progress of an operation, and returns the time of its last step.
+    pub(super) fn note_progress(&mut self, now: Now, id: u64, progress: (u32, Epoch)) -> Instant {
+        let new = Step { progress, at: now.monotonic, is_logged: false };
+        let step = self.steps.entry(id).or_insert(new);
+        if step.progress != progress {
+            *step = new;
+        }
+        step.at
+    }
+
+    /// Returns, once for each stop, whether an operation has made no progress for a while. The caller logs it.
+    pub(super) fn is_newly_stuck(&mut self, now: Now, id: u64) -> bool {
+        let step = self.steps.get_mut(&id).filter(|step| now.monotonic.since(step.at) >= STUCK_LOGGED_AFTER);
+        step.is_some_and(|step| !std::mem::replace(&mut step.is_logged, true))
+    }
+
+    pub(super) fn end_operation(&mut self, now: Now, picture: &OperationPicture) {
+        let Operation { id, region_id, goal, .. } = &picture.operation;
+        self.steps.remove(id);
+        if picture.state != OperationState::Done && !goal.peers.is_empty() {
+            self.stopped.insert(*region_id, (*id, now.monotonic));
+        }
+    }
+
+    /// Returns the regions whose change has ended early of late, and forgets the older ones.
+    pub(super) fn stopped(&mut self, now: Now) -> impl Iterator<Item = RegionId> {
+        self.stopped.retain(|_, (_, at)| now.monotonic.since(*at) < STOP_REPEAT);
+        self.stopped.keys().copied()
+    }
+
+    /// Returns the change of a region's peers that has ended early of late.
+    pub(super) fn stopped_change(&self, now: Now, region_id: RegionId) -> Option<u64> {
+        let (id, at) = self.stopped.get(&region_id)?;
+        (now.monotonic.since(*at) < STOP_REPEAT).then_some(*id)
+    }
+
+    /// Returns the route to a region: its row and its leader.
+    pub(super) fn route(&self, now: Now, region: &Region) -> RegionRoute {
+        // A silent store leads nothing any more, whatever its last report says.
+        let leader = self.leader_of(region).filter(|leader| self.is_live(now, leader.peer.store_id));
+        RegionRoute {
+            region: region.clone(),
+            leader: leader.and_then(|leader| region.find_peer(leader.peer.id)),
+            stand_in: if leader.is_none() { self.stand_in(now, region) } else { None },
+            down_peers: leader.map(|leader| leader.down_peers.clone()).unwrap_or_default(),
+            pending_peers: leader.map(|leader| leader.pending_peers.clone()).unwrap_or_default(),
+            size: self.size(region.id).unwrap_or_default(),
+        }
+    }
+
+    /// Returns a store's row with its present state.
+    pub(super) fn store_picture(&self, now: Now, record: &StoreRecord, obstacle: String) -> StorePicture {
+        let soft = self.stores.get(&record.id);
+        let is_new = |at: &Instant| now.monotonic.since(*at) < STORE_LIVE_WITHIN;
+        StorePicture {
+            record: record.clone(),
+            load: soft.map(|store| store.load),
+            last_heard: soft.map_or(WallTime(0), |store| store.heard_at.wall),
+            is_live: self.may_be_live(now, record.id) || self.registered.get(&record.id).is_some_and(is_new),
+            obstacle,
+        }
+    }
+
+    /// Asks every store for a full report.
+    pub(super) fn want_full_reports(&mut self) {
+        self.stores.values_mut().for_each(|store| store.is_full_wanted = true);
+    }
+
+    /// Returns a voter that may lead a region without the placement leader's knowledge, once an election would have been
+    /// reported. The other voters would not do: a voter that is cut off from the leader has no hint for a client.
+    fn find_hidden_leader(&self, now: Now, region: &Region) -> Option<Peer> {
+        let since = self.unled_since.get(&region.id).copied().unwrap_or(self.led_since);
+        if now.monotonic.since(since) < LEADER_HIDDEN_AFTER {
+            return None;
+        }
+        let is_reporting = |id| self.is_live(now, id) && !self.is_suspected(id) && self.has_all_of(id);
+        stand_in::in_turn(now.monotonic, region, |id| !is_reporting(id))
+    }
+
+    /// Returns a peer to ask while a region has no known leader. During an election that is the last leader or, if its
+    /// store is silent, a voter on a live store.
+    fn stand_in(&self, now: Now, region: &Region) -> Option<Peer> {
+        let last = self.leaders.get(&region.id).and_then(|last| region.find_peer(last.peer.id));
+        let is_live = |peer: &Peer| self.is_live(now, peer.store_id);
+        let live_voter = || region.peers.iter().copied().find(|peer| may_lead(*peer) && is_live(peer));
+        self.find_hidden_leader(now, region).or_else(|| last.filter(is_live)).or_else(live_voter).or(last)
+    }
+
+    fn leader_of(&self, region: &Region) -> Option<&LeaderSoft> {
+        let leader = self.leaders.get(&region.id).filter(|leader| leader.is_leading);
+        leader.filter(|leader| region.find_peer(leader.peer.id).is_some())
+    }
+}

@@ -1,0 +1,171 @@
+//! The finalizing of an upgrade, against the schedules that break simpler rules; and rows that a placement leader cannot read.
+
+use types::{ClusterSettings, ClusterVersion};
+
+use super::{cluster::Cluster, *};
+use crate::core::{ask::FinalizeUpgrade, rows::Row};
+
+const OLD: ClusterVersion = ClusterVersion(1);
+const NEW: ClusterVersion = ClusterVersion(2);
+
+impl Cluster {
+    /// Returns a cluster of the old version whose stores `a` to `d` all run the new binary.
+    fn restarted() -> Cluster {
+        let mut cluster = Cluster::founded();
+        cluster.run("cluster").unwrap();
+        cluster.install("a b c d", NEW);
+        cluster
+    }
+
+    fn install(&mut self, names: &str, binary: ClusterVersion) {
+        self.change(names, |record| record.cluster_version_max = binary);
+    }
+
+    fn raise_format(&mut self, names: &str) {
+        self.change(names, |record| record.data_format = NEW);
+    }
+
+    fn change(&mut self, names: &str, change: impl Fn(&mut StoreRecord)) {
+        for name in names.split(' ') {
+            let id = self.store_id(name);
+            change(&mut self.stores.get_mut(&id).unwrap().record);
+        }
+        self.report_all();
+    }
+
+    fn finalize(&mut self) -> Result<(), Error> {
+        self.call(FinalizeUpgrade { version: NEW, author: "ada".to_owned() })
+    }
+
+    fn settings(&self) -> ClusterSettings {
+        let key = RowKey::Settings.encode();
+        let Ok(Row::Settings(settings)) = Row::decode(&key, &self.group.rows[&key]) else { panic!("no row") };
+        settings
+    }
+
+    /// Returns the active version and the target.
+    fn versions(&self) -> (ClusterVersion, ClusterVersion) {
+        (self.settings().cluster_version, self.settings().target_version)
+    }
+
+    fn write(&mut self, row: &Row) {
+        let (key, value) = row.encode();
+        self.group.rows.insert(key, value.unwrap());
+    }
+}
+
+fn applicant(binary: ClusterVersion) -> RegisterStore {
+    let record = StoreRecord { address: "e:1".to_owned(), registration_nonce: 5, ..record(0) };
+    RegisterStore { record: StoreRecord { cluster_version_max: binary, ..record } }
+}
+
+fn refusal<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
+    result.unwrap_err().to_string()
+}
+
+#[test]
+fn a_version_becomes_active_with_the_last_format() {
+    let mut cluster = Cluster::restarted();
+    cluster.run("pass 60s").unwrap();
+    assert_eq!(cluster.versions(), (OLD, OLD), "no upgrade is finalized by itself");
+    assert_eq!(cluster.finalize(), Ok(()));
+    cluster.raise_format("a b c");
+    cluster.run("new-leader; report").unwrap();
+    assert_eq!(cluster.versions(), (OLD, NEW));
+    cluster.raise_format("d");
+    assert_eq!(cluster.versions(), (NEW, NEW));
+    let pushed = cluster.bench.pushes.last().and_then(|(_, push)| push.settings.clone());
+    assert_eq!(pushed, Some(cluster.settings()), "the stores hear of it at once");
+    cluster.run("silent d; pass 11s").unwrap();
+    assert_eq!(cluster.finalize(), Ok(()), "a repeated request succeeds");
+}
+
+#[test]
+fn an_old_or_silent_store_is_named_and_nothing_changes() {
+    let mut cluster = Cluster::restarted();
+    cluster.install("c", OLD);
+    let (c, d) = (cluster.store_id("c"), cluster.store_id("d"));
+    assert!(refusal(cluster.finalize()).contains(&format!("no report that store {c} supports version 2")));
+    cluster.install("c", NEW);
+    cluster.run("silent d; pass 11s").unwrap();
+    assert!(refusal(cluster.finalize()).contains(&format!("store {d} is silent")));
+    assert_eq!(cluster.versions(), (OLD, OLD));
+    cluster.run("forget d").unwrap();
+    cluster.finalize().unwrap();
+    cluster.raise_format("a b c");
+    assert_eq!(cluster.versions(), (NEW, NEW), "a retired store does not count");
+}
+
+#[test]
+fn a_store_that_returns_with_the_old_binary_holds_the_version_back() {
+    let mut cluster = Cluster::restarted();
+    cluster.run("silent d").unwrap();
+    cluster.finalize().unwrap();
+    cluster.raise_format("a b c");
+    assert_eq!(cluster.versions(), (OLD, NEW), "the row of the store still shows its support");
+    cluster.run("silent none").unwrap();
+    cluster.install("d", OLD);
+    assert_eq!(cluster.picture(cluster.store_id("d")).record.cluster_version_max, OLD);
+    assert_eq!(cluster.versions(), (OLD, NEW));
+}
+
+#[test]
+fn an_old_binary_that_joins_beside_the_request_is_refused_or_refuses_it() {
+    for is_join_first in [true, false] {
+        let mut cluster = Cluster::restarted();
+        let finalize = FinalizeUpgrade { version: NEW, author: String::new() };
+        let mut calls: [LeaderCall; 2] = [finalize.into(), applicant(OLD).into()];
+        calls.rotate_left(usize::from(is_join_first));
+        let ids = calls.map(|call| cluster.bench.send(FOUNDER, Request::Call(call)));
+        cluster.bench.settle(&mut cluster.group);
+        let answers = ids.map(|id| cluster.bench.take(id));
+        assert!(matches!(answers, [Some(Response::Answer(_)), Some(Response::Failed(_))]), "{answers:?}");
+    }
+}
+
+#[test]
+fn a_store_that_joins_beside_the_last_format_holds_the_version_back() {
+    let mut cluster = Cluster::restarted();
+    cluster.finalize().unwrap();
+    cluster.raise_format("a b c");
+    let last = StoreRecord { data_format: NEW, ..cluster.stores[&cluster.store_id("d")].record.clone() };
+    let report = StoreReport { record: last.clone(), number: 1_000, ..StoreReport::default() };
+    cluster.bench.send(last.id.0, Request::Report(Box::new(report)));
+    cluster.call(applicant(NEW)).unwrap();
+    assert_eq!(cluster.picture(last.id).record.data_format, NEW);
+    assert_eq!(cluster.versions(), (OLD, NEW));
+}
+
+#[test]
+fn a_target_that_an_old_placement_leader_drops_only_ends_the_attempt() {
+    let mut cluster = Cluster::restarted();
+    cluster.finalize().unwrap();
+    cluster.raise_format("a b c");
+    // Store `d` leads with the old binary, and writes the settings without the field that it does not know.
+    cluster.write(&Row::Settings(ClusterSettings { target_version: OLD, ..cluster.settings() }));
+    cluster.run("new-leader; report").unwrap();
+    assert_eq!(cluster.versions(), (OLD, OLD));
+    assert!(refusal(cluster.call(applicant(OLD))).contains("the cluster needs version 2"));
+    cluster.finalize().unwrap();
+    cluster.raise_format("d");
+    assert_eq!(cluster.versions(), (NEW, NEW));
+}
+
+#[test]
+fn a_binary_that_has_dropped_the_active_version_does_not_join() {
+    let mut ask = applicant(NEW);
+    ask.record.cluster_version_min = NEW;
+    assert!(refusal(Cluster::restarted().call(ask)).contains("the cluster needs version 1"));
+}
+
+#[test]
+fn a_placement_leader_names_the_row_that_it_cannot_read_until_it_no_longer_leads() {
+    let (mut bench, mut group) = begun();
+    group.rows.insert(RowKey::Operation(42).encode(), Bytes::from_static(b"\xff"));
+    bench.lead(&mut group);
+    let reason = bench.unreadable.clone().unwrap();
+    assert!(reason.starts_with("the row of operation 42 is malformed"), "{reason}");
+    bench.placement_leader.on_leader(bench.now, None, None);
+    bench.settle(&mut group);
+    assert_eq!(bench.unreadable, None);
+}
