@@ -21,7 +21,7 @@ use proto::{
 };
 use tests::{Cluster, Golden, GoldenValue, Options, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 #[derive(Parser)]
@@ -94,7 +94,7 @@ impl Writer {
         // This comes first, because a store flushes after a split while the writer waits here.
         let brief = format!("brief-{round}");
         self.client.put_with_ttl(brief.clone(), "brief", Duration::from_secs(1)).await?;
-        eventually("a value to expire", PATIENCE, async || {
+        eventually("a value to expire", TIMEOUT, async || {
             ensure!(self.client.ttl(brief.clone()).await? == Ttl::Absent);
             Ok(())
         })
@@ -128,7 +128,7 @@ impl Writer {
         cluster.ended(cluster.move_peers(2, &stores).await?).await?;
         // The oldest binary writes a row only for the transfers that placement begins.
         cluster.set_balancing(true).await?;
-        eventually("a transfer", PATIENCE, async || self.check_done(OperationKind::TransferLeader).await)
+        eventually("a transfer", TIMEOUT, async || self.check_done(OperationKind::TransferLeader).await)
             .await?;
         cluster.settle(3).await?;
         let regions = cluster.regions().await?.into_iter().filter_map(|view| view.region);
@@ -146,7 +146,7 @@ impl Writer {
         let drain = DrainRequest { store_id, is_undone: false };
         self.cluster.operate(async |mut admin| admin.drain(drain).await).await?;
         let forget = ForgetStoreRequest { store_id };
-        eventually("the store to be empty", PATIENCE, async || {
+        eventually("the store to be empty", TIMEOUT, async || {
             self.cluster.operate(async |mut admin| admin.forget_store(forget).await).await.map(drop)
         })
         .await?;
@@ -192,7 +192,7 @@ impl Writer {
         self.golden.outputs.push(("setting get balancing".to_owned(), vec!["off".to_owned()]));
         self.golden.pairs = self.pairs.into_iter().collect();
         for at in 0..3 {
-            eventually("unflushed data", PATIENCE, async || {
+            eventually("unflushed data", TIMEOUT, async || {
                 let [bytes] = self.cluster.metrics(at, ["sheaf_kv_unflushed_bytes"]).await?;
                 ensure!(bytes > 0.0, "store {at} has flushed everything");
                 Ok(())

@@ -25,7 +25,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::{Fsync, PowerSupply, Tail, wires::Wires};
 
 const FIRST_REGION: u64 = 2;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of lines of each store's log that are shown if a test fails.
 const LINES_SHOWN: usize = 40;
 
@@ -242,7 +242,7 @@ impl Cluster {
         let credentials = self.credentials("operator")?;
         let (options, mut client) =
             (client::Options { retry, credentials, ..client::Options::default() }, None);
-        eventually("a store to answer a new client", PATIENCE, async || {
+        eventually("a store to answer a new client", TIMEOUT, async || {
             client = Some(Client::connect_with(&self.addresses(), options.clone()).await?);
             Ok(())
         })
@@ -309,12 +309,12 @@ impl Cluster {
 
     async fn init(&self) -> Result<()> {
         let line = if self.options.has_keyspaces { "init --keys keyspaces" } else { "init" };
-        eventually("init the cluster", PATIENCE, async || self.sheaf(line, 0).await.map(drop)).await
+        eventually("init the cluster", TIMEOUT, async || self.sheaf(line, 0).await.map(drop)).await
     }
 
     /// Waits until the first region has this many voters.
     pub async fn wait_for_voters(&self, count: usize) -> Result<()> {
-        eventually("the first region to get its voters", PATIENCE, async || {
+        eventually("the first region to get its voters", TIMEOUT, async || {
             let region = self.first_region().await?.region.context("no region")?;
             let voters = region.peers.iter().filter(|peer| peer.role == 0).count();
             ensure!(
@@ -342,7 +342,7 @@ impl Cluster {
     /// Returns the store that leads the first region, once there is a running one.
     pub async fn leader(&self) -> Result<usize> {
         let mut found = None;
-        eventually("a leader", PATIENCE, async || {
+        eventually("a leader", TIMEOUT, async || {
             // If there is no leader, clients get the last one. Operators do not.
             let (_, leader) = self.region(FIRST_REGION).await?;
             ensure!(leader != 0, "no leader");
@@ -450,7 +450,7 @@ impl Cluster {
     /// Waits for a store to end.
     pub fn wait(&mut self, at: usize) -> Result<ExitStatus> {
         let mut child = self.stores[at].child.take().context("the store does not run")?;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while Instant::now() < deadline {
             if let Some(status) = child.try_wait()? {
                 self.lift_wire(at);
@@ -459,7 +459,7 @@ impl Cluster {
             std::thread::sleep(Duration::from_millis(5));
         }
         child.kill()?;
-        bail!("store {at} did not end in {PATIENCE:?}")
+        bail!("store {at} did not end in {TIMEOUT:?}")
     }
 
     fn lift_wire(&self, at: usize) {
@@ -586,10 +586,10 @@ pub fn free_address() -> Result<String> {
 /// Repeats an attempt until it succeeds or the time has passed. Then it fails with the last error.
 pub async fn eventually(
     what: &str,
-    patience: Duration,
+    timeout: Duration,
     mut attempt: impl AsyncFnMut() -> Result<()>,
 ) -> Result<()> {
-    let deadline = Instant::now() + patience;
+    let deadline = Instant::now() + timeout;
     loop {
         match attempt().await {
             Ok(()) => return Ok(()),

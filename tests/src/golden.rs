@@ -16,7 +16,7 @@ use crate::{Cluster, Options, eventually};
 
 const STORES: [&str; 3] = ["store-1", "store-2", "store-3"];
 const RECORD: &str = "golden.json";
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The contents of a golden cluster. Old archives have this form, so a new field needs a default.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -75,7 +75,7 @@ impl Golden {
     /// Creates [`Golden::SESSION_KEY`] if it is absent, as the first write of a session. Returns whether the answer is a success.
     pub async fn swap(cluster: &Cluster, client_id: u64) -> Result<bool> {
         let (client, mut is_swapped) = (cluster.client().await?, false);
-        eventually("an answer to the swap", PATIENCE, async || {
+        eventually("an answer to the swap", TIMEOUT, async || {
             let region = client.find_region(Golden::SESSION_KEY).await?;
             let context = kvrpcpb::Context {
                 region_id: region.id.0,

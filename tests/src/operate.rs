@@ -21,7 +21,7 @@ use crate::{Cluster, eventually};
 /// The time in which a store answers, if it answers at all.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time in which moves, elections and repairs end, even on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const PLACEMENT: u64 = 1;
 
 /// Returns the status with which a store refused a request. Passes on any other error.
@@ -115,7 +115,7 @@ impl Cluster {
     pub async fn store_id(&self, at: usize) -> Result<u64> {
         let address = self.addresses()[at].clone();
         let mut found = None;
-        eventually("the store to join", PATIENCE, async || {
+        eventually("the store to join", TIMEOUT, async || {
             let rows = self.stores().await?.into_iter().filter_map(|view| view.store);
             found = rows.filter(|row| row.address == address).map(|row| row.id).max();
             ensure!(found.is_some(), "no store has the address {address}");
@@ -136,7 +136,7 @@ impl Cluster {
     /// Returns the store that leads a region, once it is one that answers.
     pub async fn leader_of(&self, region_id: u64) -> Result<usize> {
         let mut found = 0;
-        eventually("a leader", PATIENCE, async || {
+        eventually("a leader", TIMEOUT, async || {
             let (_, store_id) = self.region(region_id).await?;
             found = self.find_store(store_id).await?;
             ensure!(self.answering().any(|at| at == found), "store {found} leads, and does not answer");
@@ -150,7 +150,7 @@ impl Cluster {
     pub async fn transfer_leader(&self, region_id: u64, to: usize) -> Result<()> {
         let to_store_id = self.store_id(to).await?;
         let request = TransferLeaderRequest { region_id, to_store_id };
-        eventually("the leader to move", PATIENCE, async || {
+        eventually("the leader to move", TIMEOUT, async || {
             let asked = self.operate(async |mut admin| admin.transfer_leader(request).await);
             let answer = asked.await;
             let leader = self.region(region_id).await?.1;
@@ -182,7 +182,7 @@ impl Cluster {
         let request = MovePeersRequest { region_id, store_ids: to.to_vec(), terms: None };
         let mut id = 0;
         // The leader of the placement group may be changing, or another change of the region may be running.
-        eventually("the move to begin", PATIENCE, async || {
+        eventually("the move to begin", TIMEOUT, async || {
             let started: OperationStarted =
                 self.operate(async |mut admin| admin.move_peers(request.clone()).await).await?;
             id = started.operation_id;
@@ -199,7 +199,7 @@ impl Cluster {
             split_keys: keys.iter().cloned().map(Into::into).collect(),
             retry_limit: 0,
         };
-        eventually("the regions to be split", PATIENCE, async || {
+        eventually("the regions to be split", TIMEOUT, async || {
             let starts: BTreeSet<_> = self
                 .regions()
                 .await?
@@ -212,7 +212,7 @@ impl Cluster {
             for at in self.answering() {
                 let mut placement = PdClient::new(self.channel(at).await?);
                 // The answer of a store that is just dying does not matter, because the directory shows the result.
-                if let Ok(Ok(_)) = timeout(PATIENCE, placement.split_regions(request.clone())).await {
+                if let Ok(Ok(_)) = timeout(TIMEOUT, placement.split_regions(request.clone())).await {
                     break;
                 }
             }
@@ -238,7 +238,7 @@ impl Cluster {
     /// Waits until an operation has ended, and returns it.
     pub async fn ended(&self, operation_id: u64) -> Result<OperationRow> {
         let mut found = None;
-        eventually("the operation to end", PATIENCE, async || {
+        eventually("the operation to end", TIMEOUT, async || {
             let rows = self.operations().await?;
             let row = rows.into_iter().find(|row| row.id == operation_id);
             let row = row.with_context(|| format!("no operation {operation_id}"))?;
@@ -253,7 +253,7 @@ impl Cluster {
     /// Waits until no operation runs, and every region, including the placement group, has a leader and this many
     /// peers, all of them voters on different live stores.
     pub async fn whole(&self, voters: usize) -> Result<()> {
-        eventually("every region to be whole", PATIENCE, async || {
+        eventually("every region to be whole", TIMEOUT, async || {
             // A store that has just started may not serve yet, but does not count as silent either.
             for at in self.answering() {
                 let header = Some(RequestHeader::default());

@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 
 /// The longest time until a command takes effect.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The behaviour of fsync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl PowerSupply {
         let count = || fs::read(&taken).map_or(0, |taken| taken.len());
         let before = count();
         self.command(data_dir, fsync.command())?;
-        crate::eventually("the disk to obey", PATIENCE, async || {
+        crate::eventually("the disk to obey", TIMEOUT, async || {
             ensure!(count() > before, "{fsync:?} is not in force");
             Ok(())
         })

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 
 use crate::{Cluster, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Cluster {
     /// Waits until a store may be stopped, and stops it.
@@ -22,7 +22,7 @@ impl Cluster {
     /// Starts a store, and waits until it is ready.
     pub async fn resume(&mut self, at: usize) -> Result<()> {
         self.spawn(at)?;
-        eventually("the store to be ready", PATIENCE, async || self.get(at, "/readyz").await.map(drop)).await
+        eventually("the store to be ready", TIMEOUT, async || self.get(at, "/readyz").await.map(drop)).await
     }
 
     pub async fn restart(&mut self, at: usize) -> Result<()> {

@@ -8,7 +8,7 @@ use tokio::{process::Command, time::timeout};
 use crate::Cluster;
 
 /// The longest time for a run. Even on a busy machine it needs only a small part of it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of a run of `sheaf`.
 #[derive(Debug)]
@@ -51,9 +51,9 @@ impl Verb {
     pub async fn run(arguments: &[&str]) -> Result<Verb> {
         let mut command = Command::new(crate::binary()?);
         command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
-        let output = timeout(PATIENCE, command.output())
+        let output = timeout(TIMEOUT, command.output())
             .await
-            .with_context(|| format!("sheaf {arguments:?} did not end within {PATIENCE:?}"))??;
+            .with_context(|| format!("sheaf {arguments:?} did not end within {TIMEOUT:?}"))??;
         Ok(Verb {
             code: output.status.code(),
             output: String::from_utf8(output.stdout)?,

@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use tests::{Cluster, Options, eventually};
 use tokio::{process::Command, time::timeout};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The store holds both ends of its pipe, so its writes block and do not fail.
 const INTO_PIPE: &str = r#"mkfifo "$DATA_DIR.pipe" && exec "$@" 2<>"$DATA_DIR.pipe""#;
@@ -28,7 +28,7 @@ async fn dropping_lines() -> Result<Cluster> {
     })
     .await?;
     let client = cluster.client().await?;
-    eventually("dropped lines", PATIENCE, async || {
+    eventually("dropped lines", TIMEOUT, async || {
         for _ in 0..20 {
             client.put("key", "1").await?;
         }
@@ -58,7 +58,7 @@ async fn a_reader_that_returns_learns_of_the_gap_and_gets_the_last_lines() -> Re
     std::thread::spawn(move || {
         BufReader::new(pipe).lines().map_while(Result::ok).try_for_each(|it| sender.send(it))
     });
-    eventually("the report of the gap", PATIENCE, async || {
+    eventually("the report of the gap", TIMEOUT, async || {
         ensure!(lines.try_iter().any(|line| line.contains("log lines were dropped")), "it has not come");
         Ok(())
     })
@@ -79,7 +79,7 @@ async fn a_store_that_cannot_start_exits_without_a_reader() -> Result<()> {
         full.set_nonblocking(false)?;
         let mut command = Command::new(tests::binary()?);
         let mut store = command.args(arguments).stderr(OwnedFd::from(full)).kill_on_drop(true).spawn()?;
-        let status = timeout(PATIENCE, store.wait()).await??;
+        let status = timeout(TIMEOUT, store.wait()).await??;
         ensure!(status.code() == Some(2), "{arguments:?}: {status}");
     }
     Ok(())

@@ -19,7 +19,7 @@ use tokio::{
     time::timeout,
 };
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts a demo whose temporary directory is `folder`.
 fn demo(folder: &Path, arguments: &[&str]) -> Result<Child> {
@@ -33,7 +33,7 @@ async fn read_to(demo: &mut Child, words: &str) -> Result<String> {
     let mut lines = BufReader::new(demo.stdout.as_mut().context("its output")?).lines();
     let mut text = String::new();
     loop {
-        let line = timeout(PATIENCE, lines.next_line()).await.context("it prints no more")??;
+        let line = timeout(TIMEOUT, lines.next_line()).await.context("it prints no more")??;
         let line = line.with_context(|| format!("no {words:?} in {text}"))?;
         text.push_str(&line);
         text.push('\n');
@@ -44,7 +44,7 @@ async fn read_to(demo: &mut Child, words: &str) -> Result<String> {
 }
 
 async fn ends_well(demo: &mut Child) -> Result<()> {
-    let status = timeout(PATIENCE, demo.wait()).await.context("it does not end")??;
+    let status = timeout(TIMEOUT, demo.wait()).await.context("it does not end")??;
     ensure!(status.success(), "{status}");
     Ok(())
 }
@@ -122,7 +122,7 @@ async fn what_a_killed_demo_leaves_the_next_one_removes() -> Result<()> {
     let mut killed = demo(folder.path(), &["--load-seconds", "60"])?;
     read_to(&mut killed, "writes/s").await?;
     killed.kill().await?;
-    eventually("the stores to end", PATIENCE, async || {
+    eventually("the stores to end", TIMEOUT, async || {
         let processes = processes_of(folder.path())?;
         ensure!(processes.is_empty(), "{processes:?}");
         Ok(())
@@ -145,7 +145,7 @@ async fn what_a_killed_demo_leaves_the_next_one_removes() -> Result<()> {
 /// Waits until the data of the console pass a check.
 async fn shows(address: &str, what: &str, is_so: impl Fn(&Value) -> bool) -> Result<()> {
     let began = Instant::now();
-    eventually(what, PATIENCE, async || {
+    eventually(what, TIMEOUT, async || {
         let (mut stream, mut text) = (TcpStream::connect(address).await?, String::new());
         stream.write_all(b"GET /console/overview HTTP/1.0\r\n\r\n").await?;
         stream.read_to_string(&mut text).await?;

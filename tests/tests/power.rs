@@ -9,7 +9,7 @@ use tests::{Cluster, Fsync, Load, Options, Tail, Verb, eventually};
 
 const KEYS: u64 = 12;
 const CLIENTS: u64 = 8;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn start() -> Result<Cluster> {
     Cluster::start(Options { has_power_supply: true, ..Options::default() }).await
@@ -43,7 +43,7 @@ async fn lose_power_under_load(fsync: Option<Fsync>) -> Result<Aftermath> {
     (0..3).try_for_each(|at| cluster.spawn(at))?;
     let goal = load.done() + 500;
     let mut refused = None;
-    eventually("the load to go on, or a store to end", PATIENCE, async || {
+    eventually("the load to go on, or a store to end", TIMEOUT, async || {
         for at in 0..3 {
             if refused.is_none() && cluster.try_wait(at)?.is_some() {
                 refused = Some(at);
@@ -106,7 +106,7 @@ async fn a_write_whose_last_blocks_read_as_zeros_keeps_no_store_from_starting() 
             cluster.set_fsync(at, Fsync::HangsAfterLargeWrite).await?;
         }
         let pending = client.put("unfinished", vec![0; VALUE_LEN]);
-        let is_written = eventually("the write to be on its way to every disk", PATIENCE, async || {
+        let is_written = eventually("the write to be on its way to every disk", TIMEOUT, async || {
             for (at, len) in before.iter().enumerate() {
                 let is_there = log_len(&cluster, at)? >= len + VALUE_LEN as u64;
                 ensure!(is_there, "store {at} has not written it");
@@ -119,7 +119,7 @@ async fn a_write_whose_last_blocks_read_as_zeros_keeps_no_store_from_starting() 
         }
         cluster.lose_power(Tail::Zeros)?;
         (0..3).try_for_each(|at| cluster.spawn(at))?;
-        eventually("the stores to serve what was acknowledged", PATIENCE, async || {
+        eventually("the stores to serve what was acknowledged", TIMEOUT, async || {
             let value = client.get("acknowledged").await?;
             ensure!(value.as_deref() == Some(&[round][..]), "{value:?} in round {round}");
             Ok(())
@@ -228,7 +228,7 @@ async fn an_entry_commits_while_the_leaders_fsync_hangs() -> Result<()> {
         ..kv::RawGetRequest::default()
     };
     let mut answered = 0;
-    eventually("the entry to commit", PATIENCE, async || {
+    eventually("the entry to commit", TIMEOUT, async || {
         for at in (0..3).filter(|at| *at != leader_at) {
             let mut client = TikvClient::new(cluster.channel(at).await?);
             let answer = client.raw_get(get.clone()).await?.into_inner();

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use tests::{Cluster, Load, Options, Verb, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 const QUESTIONS: [&str; 19] = [
     "status",
@@ -82,7 +82,7 @@ impl Fields {
         let flags =
             format!("--addr {} --certs {}", cluster.addresses()[0], cluster.certs("operator").display());
         let bundle = cluster.folder().join("bundle.json");
-        eventually("every released field", PATIENCE, async || {
+        eventually("every released field", TIMEOUT, async || {
             for question in QUESTIONS.iter().chain(more) {
                 self.run(&format!("{question} {flags}")).await?;
             }
@@ -147,7 +147,7 @@ async fn json_keeps_its_fields_and_their_types() -> Result<()> {
 
     cluster.kill(1)?;
     let plan = format!("recover plan --out {folder}/plan.json");
-    eventually("a plan", PATIENCE, async || cluster.sheaf(&plan, 0).await.map(drop)).await?;
+    eventually("a plan", TIMEOUT, async || cluster.sheaf(&plan, 0).await.map(drop)).await?;
     fields.run(&format!("recover show {folder}/plan.json")).await?;
     fields.ask(&cluster, &[], "json-lost").await
 }

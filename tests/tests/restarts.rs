@@ -13,7 +13,7 @@ use tokio::{
     net::TcpStream,
 };
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const REFUSED: i32 = 5;
 const TIMED_OUT: i32 = 7;
 
@@ -86,7 +86,7 @@ async fn an_opening_store_says_so_and_commands_ask_the_next_one() -> Result<()> 
     fs::remove_file(&lock)?;
     ensure!(Command::new("mkfifo").arg(&lock).status()?.success());
     cluster.spawn(0)?;
-    eventually("the store to listen", PATIENCE, async || cluster.get(0, "/livez").await.map(drop)).await?;
+    eventually("the store to listen", TIMEOUT, async || cluster.get(0, "/livez").await.map(drop)).await?;
 
     let ready = cluster.get_as("operator", 0, "/readyz").await?;
     ensure!(ready.starts_with("HTTP/1.1 503") && ready.contains("the store is opening its data"), "{ready}");
@@ -99,7 +99,7 @@ async fn an_opening_store_says_so_and_commands_ask_the_next_one() -> Result<()> 
         alone.code == Some(10) && alone.error.contains("is opening") && !alone.error.contains("init"),
         "{alone:?}"
     );
-    eventually("an answer of another store", PATIENCE, async || cluster.sheaf("status", 0).await.map(drop))
+    eventually("an answer of another store", TIMEOUT, async || cluster.sheaf("status", 0).await.map(drop))
         .await
 }
 

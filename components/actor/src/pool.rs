@@ -220,12 +220,12 @@ mod tests {
     }
 
     /// A worker that reports the thread of each round, and wants a second round after each piece of mail.
-    struct Witness {
+    struct Recorder {
         threads: std::sync::mpsc::Sender<thread::ThreadId>,
         is_due: bool,
     }
 
-    impl Worker for Witness {
+    impl Worker for Recorder {
         type Mail = ();
 
         fn round(&mut self, _: Now, mail: &mut Vec<()>) {
@@ -243,7 +243,7 @@ mod tests {
         let scheduler = ThreadScheduler::new(1);
         let mailbox = Mailbox::new(ActorId(0), Arc::clone(&scheduler) as Arc<dyn Scheduler>);
         let (threads, seen) = std::sync::mpsc::channel();
-        let actor = Actor::new("witness", Arc::clone(&mailbox), Witness { threads, is_due: false });
+        let actor = Actor::new("recorder", Arc::clone(&mailbox), Recorder { threads, is_due: false });
         let clock: Arc<dyn Clock> = Arc::new(Zero);
         let pool = Pool::start(Arc::clone(&scheduler), &clock, vec![Box::new(actor)]).expect("threads start");
         while scheduler.seats[0].idle.lock().is_none() {

@@ -59,7 +59,7 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "down",
-        meaning: "The store sends no beats and does not answer. After the time of the setting replace_after its copies are made elsewhere.",
+        meaning: "The store sends no heartbeats and does not answer. After the time of the setting replace_after its copies are made elsewhere.",
         remedy: "Start the store with its data directory. If its disk is lost: sheaf store drain ID, then sheaf store forget ID",
     },
     Entry {

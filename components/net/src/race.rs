@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     /// Far less than the minutes for which the system waits for a silent address.
-    const PATIENCE: Duration = Duration::from_secs(20);
+    const TIMEOUT: Duration = Duration::from_secs(20);
 
     /// The sockets behind the addresses of a name.
     #[derive(Default)]
@@ -170,7 +170,7 @@ mod tests {
             }
             let live = name.add_live(is_live_ipv6);
             let both = async { tokio::try_join!(name.connect(), live.accept()) };
-            assert!(timeout(PATIENCE, both).await.expect("a silent address holds up the others").is_ok());
+            assert!(timeout(TIMEOUT, both).await.expect("a silent address holds up the others").is_ok());
         }
     }
 
@@ -187,7 +187,7 @@ mod tests {
         assert!(timeout(2 * STARTS_WITHIN, &mut connecting).await.is_err(), "one address may still answer");
         // It does, when the system repeats its request.
         name.silent[0].0.accept().await.unwrap();
-        assert_eq!(kind_of(timeout(PATIENCE, connecting).await.unwrap()), None);
+        assert_eq!(kind_of(timeout(TIMEOUT, connecting).await.unwrap()), None);
     }
 
     #[tokio::test]

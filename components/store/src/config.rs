@@ -16,7 +16,7 @@ pub struct Config {
     /// The silence of a leader after which its followers elect another one, 500 ms (a promise) to 60 s. Stores may
     /// differ in it, for neither promises nor leases depend on it.
     pub election_timeout: Duration,
-    /// Time between two heartbeats of a leader, and between two beats of a store. 10 ms to 200 ms (half of a lease),
+    /// Time between two heartbeats of a leader, or of a store. 10 ms to 200 ms (half of a lease),
     /// and at most a third of the election timeout.
     pub heartbeat_interval: Duration,
     /// True if reads are answered under a lease; if not, each asks a quorum.

@@ -13,7 +13,7 @@
 //!   │ apply workers          ├─────────────▶│ read       │ lease, or read index
 //!   │ one batch a round      │              │ workers    │
 //!   └────────────────────────┘              └────────────┘
-//!   beside them: liveness (beats), snapshot (transfers), upkeep (flush, free space), sizer (counts regions)
+//!   beside them: liveness (store heartbeats), snapshot (transfers), upkeep (flush, free space), sizer (counts regions)
 //! ```
 //!
 //! It must not know the number of threads, nor that gRPC, RocksDB or tokio's runtime exist: the ports hide them.
@@ -64,9 +64,9 @@ pub use health::{
     own::StoreCondition,
 };
 pub use message::{
-    Beat, MembershipMessage, PlacementMessage, RaftEnvelope, Section, SleepDigest, SleepMessage, SleepOffer,
+    MembershipMessage, PlacementMessage, RaftEnvelope, Section, SleepDigest, SleepMessage, SleepOffer,
     Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus,
-    StoreMessage,
+    StoreHeartbeat, StoreMessage,
 };
 pub use open::{OpenError, Ports};
 pub use past::scan as past_scan;

@@ -78,12 +78,12 @@ pub(crate) const LEASE_WALL_GAIN_MAX_MS: u64 = 50;
 
 /// The greatest difference between a store's wall clock and that of a majority with which the store still leads. Times
 /// to live are whole seconds, so half a second is no harm to them; synchronised clocks differ by a few milliseconds,
-/// and a beat that crosses the earth takes 150 ms.
+/// and a store heartbeat that crosses the earth takes 150 ms.
 pub(crate) const CLOCK_OFFSET_MAX_MS: u64 = 500;
 
 /// The greatest difference with which the clock of one other store confirms that of a store that has just started. A
-/// first beat may be this late, and a smaller error is not worth refusing requests.
-pub(crate) const CLOCK_START_OFFSET_MAX_MS: u64 = BEAT_LATE_MAX_MS.unsigned_abs();
+/// first store heartbeat may be this late, and a smaller error is not worth refusing requests.
+pub(crate) const CLOCK_START_OFFSET_MAX_MS: u64 = STORE_HEARTBEAT_LATE_MAX_MS.unsigned_abs();
 
 /// The time after which a store accepts a jump of its wall clock that no majority of stores confirms. An operator may
 /// set a clock wrong and right again, and a store may be alone.
@@ -100,13 +100,13 @@ pub(crate) const ID_CHECK_WRITES_MAX: usize = 4_096;
 /// seconds, and right clocks cause them too.
 pub(crate) const CLOCK_LEAD_REPORTED_MIN_MS: u64 = 10_000;
 
-/// The fastest beat of the last one or two windows of this length shows another store's clock. A window has several
-/// beats, and one of them was not delayed.
+/// The fastest heartbeat of the last one or two windows of this length shows another store's clock. A window has several
+/// store heartbeats, and one of them was not delayed.
 pub(crate) const WALL_LEAD_WINDOW: Duration = Duration::from_secs(2);
 
-/// If a beat seems to be later than this, the other store's clock was set back: a connection that stalls for longer is
+/// If a store heartbeat seems to be later than this, the other store's clock was set back: a connection that stalls for longer is
 /// closed.
-pub(crate) const BEAT_LATE_MAX_MS: i64 = 5_000;
+pub(crate) const STORE_HEARTBEAT_LATE_MAX_MS: i64 = 5_000;
 
 /// Bytes of one snapshot chunk: large enough to amortise a frame, small enough not to delay others in its lane.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 512 << 10;
@@ -136,16 +136,16 @@ pub(crate) const SNAPSHOTS_REMEMBERED_MAX: usize = 64;
 /// Silence after which a store is suspected.
 pub(crate) const SUSPECT_AFTER: Duration = Duration::from_millis(600);
 
-/// The longest time between two beats of a store: three fit into [`SUSPECT_AFTER`]. A store beats at this interval
-/// while all its regions sleep and it suspects no other store; beats are then most of its work.
-pub(crate) const BEAT_INTERVAL_MAX: Duration = Duration::from_millis(200);
+/// The longest time between two heartbeats of a store: three fit into [`SUSPECT_AFTER`]. A store sends them at this interval
+/// while all its regions sleep and it suspects no other store; store heartbeats are then most of its work.
+pub(crate) const STORE_HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_millis(200);
 
-/// Beats in a row after which a suspected store counts as live again. The number doubles each time that the store is
+/// Store heartbeats in a row after which a suspected store counts as live again. The number doubles each time that the store is
 /// suspected …
-pub(crate) const BEATS_TO_TRUST_MIN: u32 = 2;
+pub(crate) const STORE_HEARTBEATS_TO_TRUST_MIN: u32 = 2;
 
-/// … up to this, so that a flapping link wakes the regions every few seconds, and not with every beat …
-pub(crate) const BEATS_TO_TRUST_MAX: u32 = 32;
+/// … up to this, so that a flapping link wakes the regions every few seconds, and not with every store heartbeat …
+pub(crate) const STORE_HEARTBEATS_TO_TRUST_MAX: u32 = 32;
 
 /// … and is reset once the store was live for this long.
 pub(crate) const TRUSTED_AFTER: Duration = Duration::from_secs(60);
@@ -154,7 +154,7 @@ pub(crate) const TRUSTED_AFTER: Duration = Duration::from_secs(60);
 /// idle store.
 pub(crate) const PULSE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A store stops its beats when one of its raft workers has not answered for this long: sleeping peers on other stores
+/// A store stops its heartbeats when one of its raft workers has not answered for this long: sleeping peers on other stores
 /// would rely on a leader that does nothing. Longer than any healthy round.
 pub(crate) const WEDGED_AFTER: Duration = Duration::from_secs(1);
 
@@ -285,7 +285,7 @@ pub(crate) const TRASH_SLICE_BYTES: usize = 256 << 10;
 pub(crate) const TRASH_DELETIONS_MAX: usize = 64;
 
 /// The time without a leader after which a peer asks the other stores whether the region still has it, and after which
-/// a blank peer ends. Elections take far less, so a healthy cluster never asks.
+/// an empty peer ends. Elections take far less, so a healthy cluster never asks.
 pub(crate) const MEMBERSHIP_ASK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The time without a leader after which a peer believes stores that its log does not name. An ordinary election ends sooner.
@@ -371,7 +371,7 @@ pub(crate) const SPLIT_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const SPLIT_REPORT_COUNT_MAX: u32 = 6;
 
 /// A store may be declared lost, and a leader be forced without it, after it has been silent for this long. A store that
-/// lives sends beats many times as often, and a promise to a leader has ended by then.
+/// lives sends store heartbeats many times as often, and a promise to a leader has ended by then.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(10);
 
 /// A raft worker warns of messages with implausible terms at most this often: one faulty store can send thousands a

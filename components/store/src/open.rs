@@ -25,7 +25,7 @@ use crate::{
         version::ActiveVersion,
     },
     handle::Inner,
-    health::{fence::Fence, liveness::Liveness, own::Standing},
+    health::{fence::Fence, liveness::Liveness, own::OwnHealth},
     operation::{
         MergePart, Trash, delete_stray_files, ending_peers, last_sequence, replay, snapshot::SnapshotWorker,
     },
@@ -101,7 +101,7 @@ impl Store {
                 log: Arc::clone(&shared.log),
                 kv: Arc::clone(&shared.kv),
                 ledger: Arc::clone(&shared.ledger),
-                standing: Arc::clone(&shared.standing),
+                health: Arc::clone(&shared.health),
                 stages: Arc::clone(&shared.stages),
                 session_life: Arc::clone(&shared.session_life),
                 fence: Arc::clone(&shared.fence),
@@ -141,7 +141,7 @@ fn share(
         sizer: Mailbox::new(id(), Arc::clone(scheduler)),
     });
     let ledger = Ledger::new(config.memory_limit_bytes);
-    let standing = Arc::new(Standing::new(ports.clock.now(), config.has_lease_reads));
+    let health = Arc::new(OwnHealth::new(ports.clock.now(), config.has_lease_reads));
     let shared = Shared {
         behaviour: Arc::new(behaviour(&config)),
         config,
@@ -156,7 +156,7 @@ fn share(
         views: Arc::new(Views::default()),
         meta: Arc::new(Meta::default()),
         ledger,
-        standing,
+        health,
         stages: Arc::default(),
         session_life: Arc::new(SessionLife::new()),
         damage: Damage::default(),

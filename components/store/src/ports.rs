@@ -7,7 +7,7 @@ use crate::{LeadChanges, OversizedRegion, PlacementMessage, Responder, StoreMess
 /// The stream that a message takes. One lane never waits for another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
-    /// Beats, heartbeats, votes, read indexes, placement: small, and must not wait.
+    /// Heartbeats of stores and of leaders, votes, read indexes, placement: small, and must not wait.
     Liveness,
     /// Appends and their answers.
     Append,

@@ -139,19 +139,19 @@ impl Store {
     /// Returns the store's time at an instant: its wall clock, or that of a majority of the stores if the two differ.
     #[must_use]
     pub fn time(&self, monotonic: Instant) -> WallTime {
-        self.inner.standing.time(monotonic).wall
+        self.inner.health.time(monotonic).wall
     }
 
     /// Refuses to give out timestamps while the store leads placement and doubts its time: they never go back.
     pub fn check_time_for_timestamps(&self) -> Result<()> {
         let led = self.inner.views.find(RegionId::PLACEMENT).filter(|view| view.is_leader());
         let Some(region) = led.and_then(|view| view.region()) else { return Ok(()) };
-        self.inner.standing.time(self.inner.clock.monotonic()).check_among(self.ident().store_id, &region)
+        self.inner.health.time(self.inner.clock.monotonic()).check_among(self.ident().store_id, &region)
     }
 
     /// Takes a timestamp that placement has given out.
     pub fn note_timestamp(&self, timestamp: u64) {
-        self.inner.standing.note_timestamp(timestamp);
+        self.inner.health.note_timestamp(timestamp);
     }
 
     /// Returns what a wrong clock or client id has left behind, as far as this store knows.
@@ -161,7 +161,7 @@ impl Store {
         let lead_of = |time: WallTime| {
             time.0.checked_sub(wall.0).filter(|lead_ms| *lead_ms >= CLOCK_LEAD_REPORTED_MIN_MS)
         };
-        let timestamp = SessionStamp::time_of(self.inner.standing.newest_timestamp());
+        let timestamp = SessionStamp::time_of(self.inner.health.newest_timestamp());
         let mut leads = ClockLeads { timestamp_ms: lead_of(timestamp).unwrap_or(0), ..ClockLeads::default() };
         for view in self.inner.views.all().into_iter().filter(|view| view.is_leader()) {
             let (region_id, region_clock, forgotten_id) =

@@ -95,8 +95,8 @@ metrics! {
     STORE_SUSPECTED = "sheaf_store_suspected_stores", Gauge, [], "Stores that this store suspects to be down.";
     STORE_UNFIT = "sheaf_store_unfit", Gauge, ["reason"], "Set to 1 while this store should lead no region, for this reason: stopping, clock_off, disk_full, apply_stuck, log_stuck, damaged, resigned.";
     STORE_CLOCK_OFFSET_SECONDS = "sheaf_store_clock_offset_seconds", Gauge, [], "Seconds by which this store's wall clock is ahead of the clocks of a majority of stores; 0 if no majority disagrees with it.";
-    STORE_BEATS_SENT = "sheaf_store_beats_sent_total", Counter, [], "Beats sent to other stores.";
-    STORE_BEATS_RECEIVED = "sheaf_store_beats_received_total", Counter, [], "Beats received from other stores.";
+    STORE_HEARTBEATS_SENT = "sheaf_store_beats_sent_total", Counter, [], "Store heartbeats sent to other stores.";
+    STORE_HEARTBEATS_RECEIVED = "sheaf_store_beats_received_total", Counter, [], "Store heartbeats received from other stores.";
     SLEEPING_PEERS = "sheaf_store_sleeping_peers", Gauge, [], "Peers of this store that sleep, so they have no timer and send nothing.";
     SLEEPS = "sheaf_store_sleeps_total", Counter, [], "Number of times that a peer of this store fell asleep.";
     WAKES = "sheaf_store_wakes_total", Counter, [], "Number of times that a peer of this store woke.";

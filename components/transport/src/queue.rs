@@ -172,7 +172,7 @@ mod tests {
         let id_of = |message| match message {
             StoreMessage::Placement(message) => message.id,
             other @ (StoreMessage::Raft(_)
-            | StoreMessage::Beat(_)
+            | StoreMessage::Heartbeat(_)
             | StoreMessage::Snapshot(_)
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)) => {

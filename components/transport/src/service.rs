@@ -262,11 +262,11 @@ fn run_of(open: &LaneOpen) -> Run {
     Run { incarnation: Incarnation(open.from_incarnation), nonce: open.from_run }
 }
 
-/// Returns whether a message belongs to the run that has opened its lane. Beats and messages about sleep name their
+/// Returns whether a message belongs to the run that has opened its lane. Store heartbeats and messages about sleep name their
 /// run.
 fn is_of(message: &StoreMessage, run: Run) -> bool {
     match message {
-        StoreMessage::Beat(beat) => beat.incarnation == run.incarnation,
+        StoreMessage::Heartbeat(heartbeat) => heartbeat.incarnation == run.incarnation,
         StoreMessage::Sleep(SleepMessage::Offer { incarnation, .. }) => *incarnation == run.incarnation,
         StoreMessage::Sleep(SleepMessage::Agreed { follower_incarnation, .. }) => {
             *follower_incarnation == run.incarnation

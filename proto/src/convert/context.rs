@@ -35,7 +35,7 @@ pub struct RequestContext {
     /// The session of the request, and its number in it.
     pub session: Option<SessionStamp>,
     /// The time for which the client waits for an answer, in whole milliseconds.
-    pub patience: Option<Duration>,
+    pub timeout: Option<Duration>,
 }
 
 /// The form of a client's keys.
@@ -67,7 +67,7 @@ impl From<RequestContext> for wire::Context {
             api_version: api_version.into(),
             replica_read: context.is_replica_read,
             stale_read: context.is_stale_read,
-            max_execution_duration_ms: context.patience.map_or(0, millis),
+            max_execution_duration_ms: context.timeout.map_or(0, millis),
             sheaf_client_id: session.client_id,
             sheaf_sequence: session.sequence,
             sheaf_low_water_mark: session.low_water_mark,
@@ -112,7 +112,7 @@ impl TryFrom<wire::Context> for RequestContext {
             staleness_max: duration(context.sheaf_staleness_max_ms),
             is_stale_read: context.stale_read,
             session: (session.client_id != 0).then_some(session),
-            patience: duration(context.max_execution_duration_ms),
+            timeout: duration(context.max_execution_duration_ms),
         })
     }
 }
@@ -178,7 +178,7 @@ mod tests {
             staleness_max: None,
             is_stale_read: false,
             session: None,
-            patience: None,
+            timeout: None,
         };
         let full = RequestContext {
             peer: Some(Peer { id: PeerId(3), store_id: StoreId(4), role: PeerRole::Learner }),
@@ -196,7 +196,7 @@ mod tests {
             staleness_max: Some(Duration::from_millis(14)),
             is_stale_read: true,
             session: Some(SessionStamp { client_id: 7, sequence: 8, low_water_mark: 9, is_part: false }),
-            patience: Some(Duration::from_millis(10)),
+            timeout: Some(Duration::from_millis(10)),
             ..sparse.clone()
         };
         for context in [sparse, full] {

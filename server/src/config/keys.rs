@@ -162,7 +162,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "heartbeat_interval",
         default: "100ms",
         range: "10ms to 200ms, at most a third of election_timeout",
-        doc: "Time between two heartbeats of a leader, and between two beats of this store.",
+        doc: "Time between two heartbeats of a leader, or of this store.",
         set: |settings, text| {
             duration(text, 10, 200).map(|interval| settings.store.heartbeat_interval = interval)
         },

@@ -78,7 +78,7 @@ pub(super) fn copies_wanted(state: &State, running: &Running, voter_count: u32) 
     if state.settings.is_single && has_been_alone { 1 } else { voter_count as usize }
 }
 
-/// Describes a live store by its last beat, which needs no placement.
+/// Describes a live store by its last store heartbeat, which needs no placement.
 pub(super) fn live_store(record: &StoreRecord, own: StoreId, condition: &StoreCondition) -> LiveStore {
     let [zone, ..] = record.location();
     let mut unfit = condition.unfit_stores.iter().copied().chain([(own, condition.unfitness)]);
@@ -95,7 +95,7 @@ impl Stores {
         let mut pictures = running.ask(GetAllStores { has_removed: false }).await?;
         // The placement leader has at least heard itself.
         let is_from_memory = pictures.iter().all(|picture| picture.load.is_none());
-        // Placement calls a store down after ten seconds. Its beats and a hello tell within two.
+        // Placement calls a store down after ten seconds. Its heartbeats and a hello tell within two.
         let suspected = running.store.condition().suspected;
         let is_doubtful = |picture: &&mut StorePicture| {
             is_from_memory || (picture.is_live && suspected.contains(&picture.record.id))

@@ -49,7 +49,7 @@ pub(super) enum Fault {
 #[derive(Clone, Debug, Default)]
 pub(super) struct LiveStore {
     pub(super) unfitness: Unfitness,
-    /// True if its beats are missing although it answers, as while it opens its data, or if it has a diverged log.
+    /// True if its heartbeats are missing although it answers, as while it opens its data, or if it has a diverged log.
     pub(super) is_doubted: bool,
     /// Empty if it has no such label.
     pub(super) zone: String,

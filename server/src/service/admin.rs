@@ -19,10 +19,10 @@ use types::{
 
 use super::{
     admin_convert::{add_loads, add_vitals, operations_response, region_problems, status_response},
+    deadline::responder,
     inspect::all_vitals,
     introduce::introduce,
     limits::{FORWARD_TIMEOUT, INTRODUCED_MAX},
-    patience::responder,
     pd::status_of,
     pd_convert::first_page,
     settings,
@@ -87,8 +87,8 @@ impl Admin {
         route.ok_or_else(|| Status::not_found(format!("there is no region {region_id}")))
     }
 
-    /// Checks that a registering process listens at the address that it names. Otherwise a single call could take over the address
-    /// of a store that restarts, and the cluster would look for stores at addresses where there is none.
+    /// Checks that a registering process listens at the address that it names. Otherwise a single call could take over the
+    /// address of a store that restarts, and the cluster would look for stores at addresses where there is none.
     async fn call_back(&self, record: &StoreRecord) -> Result<(), Status> {
         let refuse = |text: String| Err(Status::failed_precondition(text));
         let address = &record.address;

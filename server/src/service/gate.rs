@@ -24,7 +24,7 @@ pub(super) struct Gate {
     pub(super) key_mode: KeyMode,
     pub(super) client: ClientKind,
     /// The timeout of the client's call, if it names one. A request may name a shorter one.
-    pub(super) patience: Option<Duration>,
+    pub(super) timeout: Option<Duration>,
     /// True if the client's connection has only a few requests pending.
     pub(super) is_modest: bool,
 }
@@ -151,7 +151,7 @@ impl Gate {
             replica_read: context
                 .is_replica_read
                 .then_some(ReplicaRead { token: context.token, staleness_max: context.staleness_max }),
-            patience: [self.patience, context.patience].into_iter().flatten().min(),
+            timeout: [self.timeout, context.timeout].into_iter().flatten().min(),
             wants_token: context.token.is_some(),
             is_modest: self.is_modest,
         }
@@ -178,7 +178,7 @@ mod tests {
             cluster_id: ClusterId(7),
             key_mode,
             client: ClientKind::Stock,
-            patience: Some(Duration::from_millis(50)),
+            timeout: Some(Duration::from_millis(50)),
             is_modest: false,
         };
         let query = Query::Get { key: Bytes::from_static(b"r\0\0\x01k") };
@@ -218,10 +218,10 @@ mod tests {
 
     #[test]
     fn a_client_waits_for_the_shorter_of_the_times_that_its_call_and_its_request_name() {
-        for (max_execution_duration_ms, patience_ms) in [(0, 50), (20, 20), (80, 50)] {
+        for (max_execution_duration_ms, timeout_ms) in [(0, 50), (20, 20), (80, 50)] {
             let context = kvrpcpb::Context { max_execution_duration_ms, ..context() };
             let (context, _) = read(KeyMode::Raw, context).expect("taken");
-            assert_eq!(context.patience, Some(Duration::from_millis(patience_ms)));
+            assert_eq!(context.timeout, Some(Duration::from_millis(timeout_ms)));
         }
     }
 

@@ -128,7 +128,7 @@ pub(super) async fn all_vitals(state: &State, running: &Running, request: Vitals
     all
 }
 
-/// Asks all other stores at once. It does not wait long for one whose beats have stopped.
+/// Asks all other stores at once. It does not wait long for one whose heartbeats have stopped.
 async fn gather<T, F: Future<Output = Result<Response<T>, Status>>>(
     state: &State,
     running: &Running,
@@ -147,8 +147,8 @@ async fn gather<T, F: Future<Output = Result<Response<T>, Status>>>(
                     .into_inner(),
             )
         };
-        let patience = if suspected.contains(&id) { GATHER_TIMEOUT / 10 } else { GATHER_TIMEOUT };
-        (id, timeout(patience, answer).await.ok().flatten())
+        let time_max = if suspected.contains(&id) { GATHER_TIMEOUT / 10 } else { GATHER_TIMEOUT };
+        (id, timeout(time_max, answer).await.ok().flatten())
     });
     join_all(answers).await
 }

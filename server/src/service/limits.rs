@@ -14,7 +14,7 @@ pub(super) const BATCH_BYTES_MAX: usize = 2 << 20;
 pub(super) const STREAM_WAITING_MAX: usize = 16_384;
 
 /// The number of requests after which a stream yields its thread: about a millisecond of work. The same threads carry
-/// the beats and acknowledgements of other stores.
+/// the store heartbeats and acknowledgements of other stores.
 pub(super) const REQUESTS_PER_TURN: usize = 256;
 
 /// The most bytes of answers that wait in one stream; then the store reads no further requests from it.
@@ -41,8 +41,8 @@ pub(super) const QUERY_ROUNDS_MAX: usize = 8;
 /// Concurrent splits of one `SplitRegions`: each is an entry, and an fsync on every store.
 pub(super) const SPLIT_REQUESTS_AT_ONCE: usize = 8;
 
-/// The longest time that a `SplitRegions` takes; then its answer reports what has been done. It is shorter if the client times out
-/// sooner.
+/// The longest time that a `SplitRegions` takes; then its answer reports what has been done. It is shorter if the client
+/// times out sooner.
 pub(super) const SPLIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same for a `ScatterRegion`.

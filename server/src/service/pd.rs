@@ -16,8 +16,8 @@ use tonic::{Request, Response, Status, Streaming};
 use types::{KeyRange, Region, RegionId, RegionRoute, StoreId};
 
 use super::{
+    deadline::time_of,
     limits::{QUERY_ROUNDS_MAX, REGION_QUERIES_MAX, SCATTER_TIMEOUT, SPLIT_TIMEOUT},
-    patience::time_of,
     pd_convert::{
         first_page, header, member, operator, queried_region, refusal, region, region_response, stats, store,
     },

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 use tonic::Status;
 use types::{Answer, KeyMode, KeyRange, Query, Region, Scan};
 
-use super::{keyspace_codec::PREFIX_BYTES, patience::responder, region_error::Refusal};
+use super::{deadline::responder, keyspace_codec::PREFIX_BYTES, region_error::Refusal};
 
 /// Limits a forward scan without an end to the keys that its caller may use, if it begins among them. The answer may then
 /// have more pairs than the scan's limit. `own` is empty for a caller that may use all keys.

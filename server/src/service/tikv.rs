@@ -14,8 +14,8 @@ use super::{
     batch::BatchStream,
     calls::{Read, Response as _, Write, answer_bytes, answered, no_room, wants_token, written},
     client_kind::ClientKind,
+    deadline::{responder, timeout_of},
     gate::Gate,
-    patience::{responder, timeout_of},
     region_error::Refusal,
     scan::{self, follow},
     split::split_for_client,
@@ -47,15 +47,15 @@ impl Tikv {
         }
         let (cluster_id, key_mode, client) =
             (running.ident.cluster_id, running.key_mode, ClientKind::of(metadata));
-        Ok((running, Gate { cluster_id, key_mode, client, patience: None, is_modest: false }))
+        Ok((running, Gate { cluster_id, key_mode, client, timeout: None, is_modest: false }))
     }
 
     /// Begins a call with a single request, which counts as pending until the last result is dropped.
     fn begin<T>(&self, request: &Request<T>) -> Result<(&Running, Gate, PendingRequests), Status> {
         let (running, gate) = self.running(request.metadata())?;
         let pending = memory_of(request).begin(1);
-        let (patience, is_modest) = (timeout_of(request.metadata()), pending.is_modest_with(0));
-        Ok((running, Gate { patience, is_modest, ..gate }, pending))
+        let (timeout, is_modest) = (timeout_of(request.metadata()), pending.is_modest_with(0));
+        Ok((running, Gate { timeout, is_modest, ..gate }, pending))
     }
 
     async fn write<W: Write>(&self, request: Request<W>) -> Result<Response<W::Response>, Status> {

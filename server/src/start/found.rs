@@ -38,13 +38,13 @@ use crate::{
 const DISCOVERY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time for which `init` waits for stores that are still starting.
-const INIT_PATIENCE: Duration = Duration::from_secs(3);
+const INIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The log names the stores of `--join` that do not answer after this time, and then at each interval: an address may be wrong.
 const SILENCE_FIRST: Duration = Duration::from_secs(3);
 const SILENCE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The time that a registration or a forwarded `init` may take: an election, or [`INIT_PATIENCE`], may lie in between.
+/// The time that a registration or a forwarded `init` may take: an election, or [`INIT_TIMEOUT`], may lie in between.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The store that founds a cluster. Those that join are counted on from it.
@@ -78,7 +78,7 @@ pub(super) async fn identity(
     loop {
         tokio::select! {
             Some(request) = requests.recv(), if pending.is_none() => {
-                pending = Some(Pending { request, deadline: Instant::now() + INIT_PATIENCE });
+                pending = Some(Pending { request, deadline: Instant::now() + INIT_TIMEOUT });
             }
             () = next_look(&mut ticks, &state.cluster_seen) => {}
             _ = silence_ticks.tick() => {

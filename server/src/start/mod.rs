@@ -1,12 +1,12 @@
 //! `sheaf start`: the run of a store, from its data directory and a few addresses to its orderly end.
 
+mod duplicate;
 mod events;
 mod files;
 mod found;
 mod greet;
 mod open;
 mod open_files;
-mod sole;
 mod stop;
 
 use std::{
@@ -134,7 +134,7 @@ async fn run(
             return Ok(());
         }
     };
-    sole::check(&state, &engines).await?;
+    duplicate::check(&state, &engines).await?;
     state.enter(Phase::Starting);
     let threads = open::store(&state, &engines, &stores).await?;
     state.enter(Phase::Serving);
@@ -143,7 +143,7 @@ async fn run(
     tracing::info!(name: telemetry::EVENT, store, elapsed_ms, "store {store} is serving");
     let greeting = tokio::spawn(greet::greet(Arc::clone(&state), threads.ident));
     let watched = Arc::clone(&state);
-    let watching = tokio::spawn(async move { sole::watch(&watched).await });
+    let watching = tokio::spawn(async move { duplicate::watch(&watched).await });
 
     let signal = tokio::select! {
         signal = stop.first() => signal,

@@ -20,7 +20,7 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::{free_addresses, wait_for_voters};
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the binary under test: `SHEAF_BIN`, or the one of this build.
 pub(crate) fn binary() -> OsString {
@@ -108,7 +108,7 @@ impl Host {
             if answer.is_ok_and(|answer| is_led(answer.into_inner())) {
                 return;
             }
-            assert!(began.elapsed() < PATIENCE, "the store does not serve in time");
+            assert!(began.elapsed() < TIMEOUT, "the store does not serve in time");
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }

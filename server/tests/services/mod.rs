@@ -23,7 +23,7 @@ use proto::{
 };
 use tonic::{Code, Request};
 
-use self::host::{Host, PATIENCE};
+use self::host::{Host, TIMEOUT};
 
 pub(crate) const FIRST_REGION: u64 = 2;
 
@@ -385,7 +385,7 @@ async fn three_stores_found_one_cluster_and_hand_leaders_about() {
                 println!("store {to_store_id} leads after {:?}", began.elapsed());
                 break;
             }
-            assert!(began.elapsed() < PATIENCE, "store {to_store_id} does not lead: {result:?}");
+            assert!(began.elapsed() < TIMEOUT, "store {to_store_id} does not lead: {result:?}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     }
@@ -419,7 +419,7 @@ pub(crate) async fn wait_for_voters(host: &Host) -> Vec<u64> {
         if peers.len() == 3 && peers.iter().all(|peer| peer.role == 0) {
             return peers.iter().map(|peer| peer.store_id).collect();
         }
-        assert!(began.elapsed() < PATIENCE, "the region has no three voters: {peers:?}");
+        assert!(began.elapsed() < TIMEOUT, "the region has no three voters: {peers:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

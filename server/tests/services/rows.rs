@@ -6,7 +6,7 @@ use engine::{KvBatch, KvEngine};
 use engine_rocks::{Options, RocksKv};
 use proto::placement::KeysMode;
 
-use super::host::{Host, PATIENCE, binary};
+use super::host::{Host, TIMEOUT, binary};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_and_check_name_a_row_that_placement_cannot_read() {
@@ -35,7 +35,7 @@ async fn status_and_check_name_a_row_that_placement_cannot_read() {
                 assert!(!output.contains("that are down"), "{output}");
                 break;
             }
-            assert!(began.elapsed() < PATIENCE, "{ended:?}");
+            assert!(began.elapsed() < TIMEOUT, "{ended:?}");
         }
     }
 }

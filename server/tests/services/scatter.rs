@@ -14,7 +14,7 @@ use tonic::Code;
 
 use super::{
     FIRST_REGION,
-    host::{Host, PATIENCE},
+    host::{Host, TIMEOUT},
 };
 
 async fn scatter(host: &Host, regions_id: &[u64]) -> Result<pdpb::ScatterRegionResponse, tonic::Status> {
@@ -42,7 +42,7 @@ async fn wait_until_scattered(host: &Host, region_id: u64) {
         if operator.desc.as_ref() != b"scatter-region" || !is_running {
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "{operator:?}");
+        assert!(began.elapsed() < TIMEOUT, "{operator:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -85,7 +85,7 @@ async fn regions_are_spread_over_four_stores() {
         if counts.len() == 4 && counts.values().all(|count| *count == (9, 3)) {
             break;
         }
-        assert!(began.elapsed() < PATIENCE, "{counts:?}");
+        assert!(began.elapsed() < TIMEOUT, "{counts:?}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let mut operators = Vec::new();

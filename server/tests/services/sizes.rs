@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use proto::{kvrpcpb as kv, metapb, pdpb, placement::KeysMode};
 use types::memcomparable;
 
-use super::host::{Host, PATIENCE};
+use super::host::{Host, TIMEOUT};
 
 /// Returns a key as requests contain it.
 fn user_key(number: u32) -> Vec<u8> {
@@ -50,7 +50,7 @@ async fn put(host: &Host, keys: KeysMode, number: u32) {
             assert_eq!(done.error, "");
             return;
         }
-        assert!(began.elapsed() < PATIENCE, "{done:?}");
+        assert!(began.elapsed() < TIMEOUT, "{done:?}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -72,7 +72,7 @@ async fn grow(keys: KeysMode, setting: &str, count: u32, least: usize) {
         if regions.len() >= least {
             break regions;
         }
-        assert!(began.elapsed() < PATIENCE, "{} regions", regions.len());
+        assert!(began.elapsed() < TIMEOUT, "{} regions", regions.len());
         tokio::time::sleep(Duration::from_millis(20)).await;
     };
     // Each region begins at the end of the previous one, and that key is a valid boundary in this cluster.

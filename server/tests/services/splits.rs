@@ -13,7 +13,7 @@ use types::memcomparable;
 
 use super::{
     FIRST_REGION, get,
-    host::{Host, PATIENCE},
+    host::{Host, TIMEOUT},
     put,
 };
 
@@ -80,7 +80,7 @@ async fn context_of(host: &Host, key: &'static str) -> kv::Context {
                 ..kv::Context::default()
             };
         }
-        assert!(began.elapsed() < PATIENCE, "region {} is not led", region.id);
+        assert!(began.elapsed() < TIMEOUT, "region {} is not led", region.id);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -231,7 +231,7 @@ async fn even_parts_are_led_by_every_store_whichever_is_asked() {
         if scan.regions.len() == 30 && led == [10, 10, 10] {
             break;
         }
-        assert!(began.elapsed() < PATIENCE, "{} regions, led by {led:?}", scan.regions.len());
+        assert!(began.elapsed() < TIMEOUT, "{} regions, led by {led:?}", scan.regions.len());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -320,7 +320,7 @@ async fn many_keys_become_regions_on_three_stores_that_all_lead() {
         if is_led && stores.len() == 3 && scan_counts.iter().all(|count| *count > 50) {
             break;
         }
-        assert!(began.elapsed() < PATIENCE, "{} regions, led by {scan_counts:?}", scan.regions.len());
+        assert!(began.elapsed() < TIMEOUT, "{} regions, led by {scan_counts:?}", scan.regions.len());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

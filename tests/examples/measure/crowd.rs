@@ -11,7 +11,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use tests::{Cluster, Options, eventually};
 use types::{Peer, Region};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The least share of regions that each store must lead, in per cent of an even share. The load generator uses the
 /// same.
 const SHARE_PERCENT_MIN: usize = 80;
@@ -96,7 +96,7 @@ impl Crowd {
     pub(crate) async fn wait_until_spread(&self) -> Result<BTreeMap<u64, Vec<String>>> {
         let stores = self.cluster.addresses().len().min(self.region_count);
         let mut led = BTreeMap::new();
-        eventually("every store to lead its share", PATIENCE, async || {
+        eventually("every store to lead its share", TIMEOUT, async || {
             led = self.led().await?;
             let counts: Vec<_> = led.values().map(Vec::len).collect();
             let share = self.region_count / stores * SHARE_PERCENT_MIN / 100;
@@ -117,7 +117,7 @@ impl Crowd {
 
     /// Waits until every peer sleeps, except for those of the placement group, which never do.
     pub(crate) async fn wait_until_asleep(&self) -> Result<()> {
-        eventually("every peer to sleep", PATIENCE, async || {
+        eventually("every peer to sleep", TIMEOUT, async || {
             for at in self.cluster.answering() {
                 let [asleep] = self.cluster.metrics(at, ["sheaf_store_sleeping_peers"]).await?;
                 ensure!(
@@ -139,7 +139,7 @@ impl Crowd {
     /// Waits until the stores use hardly any CPU.
     pub(crate) async fn wait_until_still(&self) -> Result<()> {
         let mut before: Duration = self.cpu_times()?.iter().sum();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             tokio::time::sleep(STILL_FOR).await;
             let after: Duration = self.cpu_times()?.iter().sum();

@@ -60,7 +60,7 @@ pub(crate) struct Options {
     seconds: u64,
     /// Milliseconds after which an answer is late.
     #[arg(long, default_value_t = 2_000)]
-    patience_ms: u64,
+    timeout_ms: u64,
     /// Send gets instead of puts.
     #[arg(long)]
     gets: bool,
@@ -86,7 +86,7 @@ struct Load {
     /// The time between two requests.
     spacing: Duration,
     count: u64,
-    patience: Duration,
+    timeout: Duration,
     /// Differs between the streams, so that they use different keys at a time.
     seed: u64,
 }
@@ -159,7 +159,7 @@ impl Target {
                 requests: Arc::clone(&self.requests),
                 spacing: Duration::from_secs(options.streams).div_f64(rate as f64),
                 count: rate * options.seconds / options.streams,
-                patience: Duration::from_millis(options.patience_ms),
+                timeout: Duration::from_millis(options.timeout_ms),
                 seed,
             };
             streams.spawn(load.run(self.cluster.channel(self.at).await?));
@@ -219,7 +219,7 @@ impl Load {
             }
         });
         let mut responses = streamed(&channel, "/tikvpb.Tikv/BatchCommands", requests).await?;
-        let end = began + self.spacing.mul_f64(self.count as f64) + self.patience;
+        let end = began + self.spacing.mul_f64(self.count as f64) + self.timeout;
         let mut answers = Answers::default();
         while let Ok(Some(response)) = timeout_at(end.into(), responses.next()).await {
             let (EncodedBatch { items, request_ids }, elapsed) =
@@ -229,7 +229,7 @@ impl Load {
                 let verdict = Verdict::of(&equal[0]);
                 for number in numbers.by_ref().take(equal.len()) {
                     let due = self.spacing * u32::try_from(number)?;
-                    answers.note(due, elapsed, &verdict, self.patience);
+                    answers.note(due, elapsed, &verdict, self.timeout);
                 }
             }
         }
@@ -280,10 +280,10 @@ impl Verdict {
 }
 
 impl Answers {
-    fn note(&mut self, due: Duration, elapsed: Duration, verdict: &Verdict, patience: Duration) {
+    fn note(&mut self, due: Duration, elapsed: Duration, verdict: &Verdict, timeout: Duration) {
         let after = elapsed.saturating_sub(due);
         match verdict {
-            Verdict::Done | Verdict::Busy if after > patience => {}
+            Verdict::Done | Verdict::Busy if after > timeout => {}
             Verdict::Done => {
                 self.done.push(after);
                 self.elapsed = elapsed;

@@ -19,7 +19,7 @@ use tonic::transport::{Channel, Endpoint};
 
 const KEY_COUNT: u64 = 20_000;
 const PAIR_BYTES: f64 = 16.0 + 256.0;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -110,7 +110,7 @@ async fn etcd(length: Duration, rows: &mut Vec<Value>) -> Result<()> {
         );
     }
     let target = Target::Etcd(Endpoint::new(urls[3].clone())?.connect_lazy());
-    eventually("etcd", PATIENCE, async || target.call(key(0), "first".into()).await).await?;
+    eventually("etcd", TIMEOUT, async || target.call(key(0), "first".into()).await).await?;
     Bench {
         name: "etcd",
         target,

@@ -28,7 +28,7 @@ use tokio_rustls::{
 };
 use tonic::Code;
 
-use super::{PATIENCE, audited, channel, noted, start};
+use super::{TIMEOUT, audited, channel, noted, start};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_cannot_speak_for_another() -> Result<()> {
@@ -80,7 +80,7 @@ async fn the_certificate_of_a_running_store_can_be_revoked_once_it_drains() -> R
     let drained = cluster.store_id(2).await?;
     cluster.sheaf(&format!("store drain {drained} --detach --yes"), 0).await?;
     cluster.sheaf("role revoke store-3 --yes", 0).await?;
-    eventually("the others to go on without it", PATIENCE, async || {
+    eventually("the others to go on without it", TIMEOUT, async || {
         ensure!(cluster.json(&format!("store show {drained}"), 0).await?["state"] == "down");
         Ok(cluster.client().await?.put("a", "1").await?)
     })

@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Result, ensure};
 use tests::{Cluster, Load, Options, Verb, eventually};
 
-use super::{PATIENCE, noted, start};
+use super::{TIMEOUT, noted, start};
 
 /// Makes a certificate as a company would: by another tool, with RSA, and with the subject alone.
 fn openssl(cluster: &Cluster, name: &str, subject: &str, signer: &str) -> Result<()> {
@@ -43,7 +43,7 @@ async fn both_sides_name_the_flaw_of_a_connection() -> Result<()> {
         ("foreign", "foreign", "of another CA"),
         ("nobody", "plaintext", "the store speaks TLS"),
     ] {
-        eventually(name, PATIENCE, async || {
+        eventually(name, TIMEOUT, async || {
             let refused = cluster.sheaf_as(name, "status", 5).await?;
             ensure!(refused.error.contains(words), "{refused:?}");
             Ok(())
@@ -64,7 +64,7 @@ async fn both_sides_name_the_flaw_of_a_connection() -> Result<()> {
     // Once the store trusts the company's CA, its certificates work: with a role in the subject, or with a granted one.
     let cas = [cluster.certs("ca.crt"), cluster.certs("self-signed/tls.crt")].map(fs::read_to_string);
     fs::write(cluster.certs("store-1/ca.crt"), cas.into_iter().collect::<Result<String, _>>()?)?;
-    eventually("the new CA", PATIENCE, async || cluster.sheaf_as("foreign", "status", 0).await.map(drop))
+    eventually("the new CA", TIMEOUT, async || cluster.sheaf_as("foreign", "status", 0).await.map(drop))
         .await?;
     openssl(&cluster, "carol", "/CN=carol", by_company)?;
     assert!(cluster.sheaf_as("carol", "status", 5).await?.error.contains("has no role"));
@@ -103,7 +103,7 @@ async fn unusable_files_start_no_store_and_stop_no_running_one() -> Result<()> {
     fs::copy(cluster.certs("client/tls.key"), &key)?;
     fails_with(&start("store-1"), 2, "does not fit").await?;
     let is_kept = async |words: &str| {
-        eventually("the running store to refuse the files", PATIENCE, async || {
+        eventually("the running store to refuse the files", TIMEOUT, async || {
             ensure!(cluster.sheaf("events", 0).await?.output.contains(words), "no event says {words:?}");
             ensure!(
                 cluster.get(0, "/metrics").await?.contains("sheaf_tls_reloads_total{result=\"refused\"}")
@@ -121,7 +121,7 @@ async fn unusable_files_start_no_store_and_stop_no_running_one() -> Result<()> {
     cluster.sheaf("check --only security", 0).await?;
     cluster.cert("store store-1 --renew --hosts 127.0.0.1 --valid-for 29d")?;
     fails_with(&format!("cert check --dir {}", cluster.certs("").display()), 11, "expires soon").await?;
-    eventually("the warning", PATIENCE, async || cluster.sheaf("check --only security", 11).await.map(drop))
+    eventually("the warning", TIMEOUT, async || cluster.sheaf("check --only security", 11).await.map(drop))
         .await
 }
 
@@ -149,7 +149,7 @@ async fn the_earliest_expiry_of_a_companys_chain_is_reported() -> Result<()> {
             fs::write(cluster.certs(holder).join("ca.crt"), joined(&["next", "root", "earlier"])?)?;
         }
         cluster.spawn(0)?;
-        eventually("the store to serve", PATIENCE, async || {
+        eventually("the store to serve", TIMEOUT, async || {
             cluster.sheaf_as("ada", "key put a 1 --yes", 0).await?;
             cluster.sheaf_as("ada", "check --only security", code).await.map(drop)
         })
@@ -166,7 +166,7 @@ async fn no_operation_fails_while_the_ca_and_all_certificates_are_replaced() -> 
     let cluster = start(3).await?;
     let load = Load::start(cluster.client_as("client").await?, 4, 64);
     let answers_everywhere = async |name, code: &str| {
-        eventually("all stores to read their files", PATIENCE, async || {
+        eventually("all stores to read their files", TIMEOUT, async || {
             for at in 0..3 {
                 ensure!(cluster.get_as(name, at, "/config").await?.starts_with(code));
             }

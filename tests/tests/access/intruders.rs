@@ -16,7 +16,7 @@ use tests::{Cluster, eventually, refusal};
 use tonic::Code;
 
 use super::{
-    PATIENCE, audited, channel,
+    TIMEOUT, audited, channel,
     forgeries::{Forgery, NOWHERE, grant},
     start, words,
 };
@@ -99,7 +99,7 @@ impl Target {
 
     /// Checks that the stores run and know one another, and that the region has its peers and its data.
     pub(crate) async fn check_unharmed(&self) -> Result<()> {
-        eventually("the cluster to be as before", PATIENCE, async || {
+        eventually("the cluster to be as before", TIMEOUT, async || {
             let client = self.cluster.client().await?;
             client.put("b", "later").await?;
             ensure!(client.get("a").await?.context("the key is lost")? == "true");
@@ -183,7 +183,7 @@ async fn the_stolen_key_of_a_member_leaves_a_trace_and_a_new_ca_ends_its_power()
     target.cluster.kill(2)?;
     let (cluster, stolen) = (&target.cluster, target.peer(2));
     let revoke = async |name, at| target.send(name, stolen, at, vec![grant("operator", "none")]).await;
-    eventually("the thief to lock out the operator", PATIENCE, async || {
+    eventually("the thief to lock out the operator", TIMEOUT, async || {
         revoke("store-3", 0).await?;
         revoke("store-3", 1).await?;
         cluster.sheaf("status", 5).await.map(drop)
@@ -197,7 +197,7 @@ async fn the_stolen_key_of_a_member_leaves_a_trace_and_a_new_ca_ends_its_power()
     for line in ["store store-1 --renew", "store store-2 --renew", "operator heir", "ca --retire"] {
         cluster.cert(line)?;
     }
-    eventually("the stores to refuse the thief", PATIENCE, async || {
+    eventually("the stores to refuse the thief", TIMEOUT, async || {
         for at in 0..2 {
             ensure!(refusal(revoke("../old-store-3", at).await)?.message().contains("of another CA"));
         }
@@ -211,7 +211,7 @@ async fn the_stolen_key_of_a_member_leaves_a_trace_and_a_new_ca_ends_its_power()
     audited(cluster, "heir", &[&line]).await?;
     assert!(words(&cluster.sheaf_as("heir", "role list", 0).await?.output).contains("operator none"));
     cluster.cert("operator operator")?;
-    eventually("the operator to return", PATIENCE, async || {
+    eventually("the operator to return", TIMEOUT, async || {
         cluster.sheaf_as("heir", "role grant operator operator --yes", 0).await?;
         Ok(cluster.client().await?.put("b", "later").await?)
     })
@@ -224,7 +224,7 @@ async fn a_revoked_store_opens_no_lane() -> Result<()> {
     let open = async || target.send("intruder", INTRUDER, 0, Vec::new()).await;
     open().await?;
     target.cluster.sheaf("role revoke intruder --yes", 0).await?;
-    eventually("the refusal", PATIENCE, async || {
+    eventually("the refusal", TIMEOUT, async || {
         ensure!(refusal(open().await)?.message().contains("is revoked"));
         Ok(())
     })

@@ -13,7 +13,7 @@ use anyhow::{Result, ensure};
 use tests::{Cluster, Options, eventually};
 use tonic::transport::Channel;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The exit code of an answer that lacks a part.
 const PARTIAL: i32 = 6;
 
@@ -31,7 +31,7 @@ fn channel(cluster: &Cluster, name: &str, at: usize) -> Result<Channel> {
 
 /// Waits until the first store has counted and logged a refusal.
 async fn noted(cluster: &Cluster, reason: &str, words: &str) -> Result<()> {
-    eventually(reason, PATIENCE, async || {
+    eventually(reason, TIMEOUT, async || {
         ensure!(
             cluster
                 .get(0, "/metrics")
@@ -49,7 +49,7 @@ async fn audited(cluster: &Cluster, operator: &str, lines: &[&str]) -> Result<()
     let command = "events --audit --columns name,role,method,target,result,address";
     // The trail of a store that is down is missing, which the exit code reports.
     let code = if cluster.answering().count() < cluster.addresses().len() { PARTIAL } else { 0 };
-    eventually("the lines to be written", PATIENCE, async || {
+    eventually("the lines to be written", TIMEOUT, async || {
         let trail = words(&cluster.sheaf_as(operator, command, code).await?.output);
         for line in lines {
             ensure!(trail.contains(line), "{line} is not in {trail}");

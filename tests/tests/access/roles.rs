@@ -13,7 +13,7 @@ use tokio::{io::copy_bidirectional, net::TcpListener, task::JoinSet};
 use tokio_rustls::rustls::version::TLS13;
 use tonic::{Code, transport::Endpoint};
 
-use super::{PATIENCE, attacks, audited, channel, noted, start, words};
+use super::{TIMEOUT, attacks, audited, channel, noted, start, words};
 
 /// One caller for each role, one whose role is revoked, and one without a certificate.
 const CALLERS: [&str; 6] = ["store-1", "client", "operator", "reader", "revoked", "nobody"];
@@ -180,7 +180,7 @@ async fn a_revocation_ends_open_streams_on_all_stores_and_outlasts_placement() -
     let began = Instant::now();
     cluster.sheaf("role revoke client --yes", 0).await?;
     for stream in &mut streams {
-        assert!(tokio::time::timeout(PATIENCE, stream.message()).await?.is_err());
+        assert!(tokio::time::timeout(TIMEOUT, stream.message()).await?.is_err());
     }
     println!("all streams have ended {:?} after the command began", began.elapsed());
 
@@ -191,7 +191,7 @@ async fn a_revocation_ends_open_streams_on_all_stores_and_outlasts_placement() -
     cluster.wait(0)?;
     (1..3).try_for_each(|at| cluster.kill(at))?;
     cluster.spawn(0)?;
-    eventually("the lone store to serve", PATIENCE, async || {
+    eventually("the lone store to serve", TIMEOUT, async || {
         cluster.sheaf("status --local", 0).await.map(drop)
     })
     .await?;
@@ -228,14 +228,13 @@ async fn a_revoked_serial_number_ends_one_certificate_of_a_name_on_all_stores() 
 
     let began = Instant::now();
     cluster.sheaf(&format!("role revoke serial:{} --yes", serial.to_uppercase()), 0).await?;
-    eventually("the revocation", PATIENCE, async || answer_everywhere("stolen", "HTTP/1.1 403").await)
-        .await?;
+    eventually("the revocation", TIMEOUT, async || answer_everywhere("stolen", "HTTP/1.1 403").await).await?;
     println!("all stores refuse the certificate {:?} after the command began", began.elapsed());
     answer_everywhere("shop", "HTTP/1.1 200").await?;
 
     // A grant to the name does not bring the certificate back.
     cluster.sheaf("role grant shop client --prefix bill/ --yes", 0).await?;
-    eventually("the table", PATIENCE, async || {
+    eventually("the table", TIMEOUT, async || {
         let table = words(&cluster.sheaf("role list", 0).await?.output);
         ensure!(table.contains(&format!("NAME ROLE serial:{serial} none shop client \"bill/…\"")), "{table}");
         Ok(())

@@ -30,7 +30,7 @@ use tokio_rustls::{
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{
-    PATIENCE,
+    TIMEOUT,
     intruders::{ATTACKERS, Target},
 };
 
@@ -63,7 +63,7 @@ async fn squat(cluster: &Cluster, name: &str, hello: Hello) -> Result<(Arc<Squat
     let tls = cluster.certs(name).exists().then(|| acceptor(cluster, name)).transpose()?;
     // A process that another test starts holds a copy of the last listener until its program runs.
     let mut listener = None;
-    eventually("the port to be free", PATIENCE, async || {
+    eventually("the port to be free", TIMEOUT, async || {
         listener = Some(TcpListener::bind(&cluster.addresses()[2]).await?);
         Ok(())
     })
@@ -108,7 +108,7 @@ async fn a_squatter_ends_no_store() -> Result<()> {
     for (name, _) in ATTACKERS {
         let hello = Hello { lost_store_ids: vec![1, 2, 3], ..target.hellos[2].clone() };
         let (squatter, mut task) = squat(&target.cluster, name, hello).await?;
-        eventually("the others to try the address", PATIENCE, async || {
+        eventually("the others to try the address", TIMEOUT, async || {
             ensure!(squatter.visit_count.load(SeqCst) >= 12);
             Ok(())
         })
@@ -118,7 +118,7 @@ async fn a_squatter_ends_no_store() -> Result<()> {
     }
     // With the store's own certificate the claim arrives, and lacks a majority.
     let (_, mut task) = squat(&target.cluster, "store-3", target.hellos[2].clone()).await?;
-    eventually("the claim to arrive", PATIENCE, async || {
+    eventually("the claim to arrive", TIMEOUT, async || {
         ensure!(target.cluster.log(0).contains("a store says that this one was removed"));
         Ok(())
     })
@@ -139,7 +139,7 @@ async fn a_store_returns_although_a_squatter_has_registered_its_address() -> Res
         assert_eq!(refusal(target.register(name, &address, 1).await)?.code(), *code);
     }
     // The role of a store allows this: a machine with a new disk does the same.
-    eventually("the address to be free", PATIENCE, async || target.register("intruder", &address, 1).await)
+    eventually("the address to be free", TIMEOUT, async || target.register("intruder", &address, 1).await)
         .await?;
     task.shutdown().await;
     target.cluster.spawn(2)?;

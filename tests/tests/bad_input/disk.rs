@@ -14,7 +14,7 @@ use tests::{Cluster, Options, eventually};
 
 use super::requests;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The sizes of the small device, of the file that fills it at first, and of the space that the store keeps free.
 const DEVICE_MIB: usize = 512;
@@ -86,7 +86,7 @@ async fn a_disk_that_fills_up_refuses_writes_and_heals() -> Result<()> {
     assert!(cluster.log(0).contains("the disk is full"), "{}", cluster.log(0));
 
     fs::remove_file(&filler)?;
-    eventually("writes to be taken again", PATIENCE, async || {
+    eventually("writes to be taken again", TIMEOUT, async || {
         let answer = client.raw_put(put("healed".to_owned(), 10)).await?.into_inner();
         ensure!(answer.region_error.is_none(), "{answer:?}");
         Ok(())
@@ -132,7 +132,7 @@ async fn start(cluster: &mut Cluster, count: u64) -> Result<std::result::Result<
     let before = cluster.log(0).len();
     cluster.spawn(0)?;
     let mut ended = None;
-    eventually("the store to serve or to end", PATIENCE, async || {
+    eventually("the store to serve or to end", TIMEOUT, async || {
         if let Some(status) = cluster.try_wait(0)? {
             ended = Some(status);
             return Ok(());

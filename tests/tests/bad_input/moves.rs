@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use tests::{Cluster, Options, eventually, refusal};
 use tonic::Code;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const REGION: u64 = 2;
 
 /// The size of the device of the fourth store, and the space that stays free when the test fills it.
@@ -47,7 +47,7 @@ async fn check_refused(
 ) -> Result<()> {
     let mut found = None;
     // The leader of the placement group may be changing.
-    eventually("a refusal", PATIENCE, async || {
+    eventually("a refusal", TIMEOUT, async || {
         let asked = cluster.operate(async |mut admin| admin.move_peers(request.clone()).await).await;
         found = Some(refusal(asked).with_context(|| format!("{request:?}"))?);
         ensure!(found.as_ref().is_some_and(|status| status.code() == code), "{request:?}: {found:?}");
@@ -114,7 +114,7 @@ async fn changes_of_peers_that_cannot_be_are_refused() -> Result<()> {
 async fn is_refused_to_a_silent_store(mut cluster: Cluster, request: MovePeersRequest) -> Result<()> {
     let silent = *request.store_ids.last().context("a store")?;
     cluster.kill(cluster.find_store(silent).await?)?;
-    eventually("the store to count as silent", PATIENCE, async || {
+    eventually("the store to count as silent", TIMEOUT, async || {
         let stores = cluster.stores().await?;
         let is_alive = |id| {
             let view = stores.iter().find(|view| view.store.as_ref().is_some_and(|row| row.id == id));
@@ -140,7 +140,7 @@ async fn a_change_happens_once_and_alone() -> Result<()> {
     let terms = ChangeTerms { epoch: Some(epoch), change_id, ..ChangeTerms::default() };
     let request = move_to(&[with[0], with[1], without], terms);
     let ask = async || {
-        eventually("placement to know the change", PATIENCE, async || {
+        eventually("placement to know the change", TIMEOUT, async || {
             let asked = cluster.operate(async |mut admin| admin.move_peers(request.clone()).await).await?;
             ensure!(asked.operation_id == change_id, "{asked:?} instead of {change_id}");
             Ok(())
@@ -204,7 +204,7 @@ async fn a_full_store_gets_no_peers() -> Result<()> {
         filler.write_all(&[1; 1 << 20])?;
     }
     let request = move_to(&[with[0], with[1], full_id], ChangeTerms::default());
-    eventually("placement to hear of the full device", PATIENCE, async || {
+    eventually("placement to hear of the full device", TIMEOUT, async || {
         let stores = cluster.stores().await?;
         let view = stores.into_iter().find(|view| view.store.as_ref().is_some_and(|row| row.id == full_id));
         let stats = view.and_then(|view| view.stats).context("no load is known")?;

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use tests::{Cluster, Options, eventually, refusal};
 use tonic::{Code, Status};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const REGION: u64 = 2;
 
 fn at_key(key: &'static str) -> SplitRegionRequest {
@@ -54,7 +54,7 @@ async fn a_region_whose_peers_change_is_not_split() -> Result<()> {
     let target = cluster.find_store(without).await?;
     cluster.signal(target, Signal::STOP)?;
     let operation = cluster.move_peers(REGION, &[with[0], with[1], without]).await?;
-    eventually("the change to be under way", PATIENCE, async || {
+    eventually("the change to be under way", TIMEOUT, async || {
         let peers = cluster.region(REGION).await?.0.peers;
         ensure!(peers.iter().any(|peer| peer.store_id == without), "{peers:?}");
         Ok(())

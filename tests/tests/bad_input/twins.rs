@@ -11,7 +11,7 @@ use tonic::transport::Channel;
 
 use super::messages::HELLO;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::create_dir(to)?;
@@ -53,7 +53,7 @@ async fn start_copy(folder: &TempDir, address: &str, join: &str) -> Result<Verb>
 async fn a_copy_of_a_store_that_runs_does_not_start() -> Result<()> {
     let (mut cluster, folder, address) = copied().await?;
     cluster.spawn(2)?;
-    eventually("the store to run again", PATIENCE, async || {
+    eventually("the store to run again", TIMEOUT, async || {
         ensure!(who_is(&cluster.channel(2).await?).await?.store_id != 0);
         Ok(())
     })
@@ -79,7 +79,7 @@ async fn of_two_copies_that_start_together_one_goes_on() -> Result<()> {
     let copy = tokio::spawn(async move { start_copy(&folder, &copy_address, &join).await });
     cluster.spawn(2)?;
     let mut has_original_ended = false;
-    eventually("one of the two to end", PATIENCE, async || {
+    eventually("one of the two to end", TIMEOUT, async || {
         has_original_ended = has_original_ended || cluster.try_wait(2)?.is_some();
         ensure!(has_original_ended || copy.is_finished());
         Ok(())

@@ -12,7 +12,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 /// A browser with one page, which takes commands of the DevTools protocol through a pipe.
 struct Browser {
@@ -56,7 +56,7 @@ impl Browser {
         self.child.stdin.as_mut().context("its input")?.write_all(format!("{request}\0").as_bytes()).await?;
         loop {
             let mut bytes = Vec::new();
-            timeout(PATIENCE, self.answers.read_until(0, &mut bytes)).await??;
+            timeout(TIMEOUT, self.answers.read_until(0, &mut bytes)).await??;
             let mut answer: Value =
                 serde_json::from_slice(bytes.split_last().context("chromium has ended")?.1)?;
             if answer["id"] == 1 {
@@ -72,7 +72,7 @@ impl Browser {
             "[...document.querySelectorAll({selector:?})].some(it => it.textContent.includes({words:?}))"
         );
         let began = Instant::now();
-        eventually(&expression, PATIENCE, async || {
+        eventually(&expression, TIMEOUT, async || {
             ensure!(
                 self.call("Runtime.evaluate", json!({ "expression": expression })).await?["result"]["value"]
                     == true

@@ -17,7 +17,7 @@ use tokio::{
 
 use crate::protocol::merge_at;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 struct Program {
     child: Child,
@@ -49,7 +49,7 @@ impl Program {
 
     async fn wait_for(&mut self, wanted: &str) -> Result<()> {
         // Some clients also write their log to standard output.
-        while timeout(PATIENCE, self.lines.next_line())
+        while timeout(TIMEOUT, self.lines.next_line())
             .await
             .context("it does not go on")??
             .context("it has ended")?
@@ -66,9 +66,7 @@ impl Program {
     async fn finish(mut self) -> Result<Vec<String>> {
         let mut counts = Vec::new();
         self.tell("end").await?;
-        while let Some(line) =
-            timeout(PATIENCE, self.lines.next_line()).await.context("it does not end")??
-        {
+        while let Some(line) = timeout(TIMEOUT, self.lines.next_line()).await.context("it does not end")?? {
             if line.starts_with("end: ") {
                 println!("{line}");
                 counts.push(line);
@@ -91,7 +89,7 @@ async fn transfer_leader(cluster: &Cluster) -> Result<()> {
     let mut admin = AdminClient::new(cluster.channel(leader_at).await?);
     let request = TransferLeaderRequest { region_id: region.id, to_store_id: to.store_id };
     admin.transfer_leader(request).await?;
-    eventually("the leader to move", PATIENCE, async || {
+    eventually("the leader to move", TIMEOUT, async || {
         let leader = cluster.first_region().await?.leader.context("a leader")?;
         ensure!(leader.store_id != old);
         Ok(())

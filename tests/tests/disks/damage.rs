@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use tests::{Cluster, Options, eventually};
 
-use super::{PATIENCE, key, value};
+use super::{TIMEOUT, key, value};
 
 const REGION: u64 = 2;
 /// Together the values are larger than the cache.
@@ -24,7 +24,7 @@ async fn a_store_reports_damage_and_a_sound_copy_serves() -> Result<()> {
     client.batch_put((0..KEY_COUNT).map(|number| (key(number), value(number, VALUE_BYTES)))).await?;
     let damaged = cluster.leader_of(REGION).await?;
     cluster.restart(damaged).await?;
-    eventually("the store to lead again", PATIENCE, async || cluster.transfer_leader(REGION, damaged).await)
+    eventually("the store to lead again", TIMEOUT, async || cluster.transfer_leader(REGION, damaged).await)
         .await?;
 
     let files = fs::read_dir(cluster.data_dir(damaged).join("kv"))?.flatten();
@@ -37,7 +37,7 @@ async fn a_store_reports_damage_and_a_sound_copy_serves() -> Result<()> {
 
     for number in 0..KEY_COUNT {
         let mut found = None;
-        eventually("a sound copy to answer", PATIENCE, async || {
+        eventually("a sound copy to answer", TIMEOUT, async || {
             found = client.get(key(number)).await?;
             Ok(())
         })
@@ -46,7 +46,7 @@ async fn a_store_reports_damage_and_a_sound_copy_serves() -> Result<()> {
     }
     ensure!(cluster.log(damaged).contains("the data of region 2 on this store is damaged"));
     ensure!(cluster.metrics(damaged, ["sheaf_kv_damaged_reads_total"]).await?[0] >= 1.0);
-    eventually("`check` to name the damage", PATIENCE, async || {
+    eventually("`check` to name the damage", TIMEOUT, async || {
         let checked = tests::Verb::run(&["check", "--addr", &cluster.addresses().join(",")]).await?;
         ensure!(checked.output.contains("damaged"), "{checked:?}");
         Ok(())

@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use tests::{Cluster, Options, eventually};
 
-use super::{PATIENCE, key, value};
+use super::{TIMEOUT, key, value};
 
 /// Files by their folder and a part of their name, which a message must have too.
 #[derive(Clone, Copy, Debug)]
@@ -83,7 +83,7 @@ async fn a_running_store_notices_a_lost_file() -> Result<()> {
         if let Some(Kind(folder, name)) =
             kind.filter(|kind| harm == Harm::Delete || !kind.1.ends_with("synced"))
         {
-            eventually(&format!("a word on {kind:?} after {harm:?}"), PATIENCE, async || {
+            eventually(&format!("a word on {kind:?} after {harm:?}"), TIMEOUT, async || {
                 let said = lone.cluster.log(0).split_off(said_before);
                 let is_named = |line: &&str| line.contains(&format!("/{folder}")) && line.contains(name);
                 said.lines().find(is_named).map(drop).context(said.clone())
@@ -117,7 +117,7 @@ async fn a_directory_from_before_the_last_start_is_refused() -> Result<()> {
     cluster.stop(0).await?;
     copy(&older, &data_dir)?;
     cluster.spawn(0)?;
-    eventually("the store to end", PATIENCE, async || cluster.try_wait(0)?.map(drop).context("it runs"))
+    eventually("the store to end", TIMEOUT, async || cluster.try_wait(0)?.map(drop).context("it runs"))
         .await?;
     ensure!(cluster.log(0).contains("is an older copy"), "{}", cluster.log(0));
     Ok(())
@@ -223,7 +223,7 @@ impl Lone {
         let said_before = self.cluster.log(0).len();
         self.cluster.spawn(0)?;
         let mut has_ended = false;
-        eventually("the store to serve or to end", PATIENCE, async || {
+        eventually("the store to serve or to end", TIMEOUT, async || {
             has_ended = self.cluster.try_wait(0)?.is_some();
             ensure!(has_ended || self.cluster.log(0)[said_before..].contains("is serving"));
             Ok(())
@@ -233,7 +233,7 @@ impl Lone {
             return Ok(Some(self.cluster.log(0).split_off(said_before)));
         }
         let (client, mut found) = (self.cluster.client().await?, Vec::new());
-        eventually("an answer", PATIENCE, async || {
+        eventually("an answer", TIMEOUT, async || {
             found = client.batch_get((0..self.key_count).map(key)).await?;
             Ok(())
         })

@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use rustix::process::Signal;
 use tests::{Cluster, Options, eventually};
 
-use super::{PATIENCE, key, value};
+use super::{TIMEOUT, key, value};
 
 const VALUE_BYTES: usize = 64 << 10;
 const WRITER_COUNT: u64 = 8;
@@ -85,7 +85,7 @@ async fn write_until_full(client: &Client, writer: u64) -> Result<Vec<u64>> {
 
 async fn read_and_delete(cluster: &Cluster, numbers: &[u64]) -> Result<()> {
     let client = cluster.client_with(RetryPolicy { backoffs_max: 40, ..RetryPolicy::default() }).await?;
-    eventually("the store to serve", PATIENCE, async || Ok(client.get(key(0)).await.map(drop)?)).await?;
+    eventually("the store to serve", TIMEOUT, async || Ok(client.get(key(0)).await.map(drop)?)).await?;
     for number in numbers.iter().copied().step_by(20) {
         ensure!(client.get(key(number)).await? == Some(value(number, VALUE_BYTES)), "key {number} is lost");
         client.delete(key(number)).await?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 fn key(number: u64) -> Bytes {
     format!("key-{number:06}").into()

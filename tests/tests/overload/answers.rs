@@ -20,7 +20,7 @@ use super::watch::{Watch, small_stores};
 /// The `memory_limit` of the stores.
 const LIMIT_BYTES: u32 = 256 << 20;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends a message with `count` copies of a command. Its stream stays open until the store has refused all answers that do not
 /// fit into its memory.
@@ -36,7 +36,7 @@ async fn ask_and_never_read(cluster: &Cluster, command: Cmd, count: u32, answer_
     let [before] = cluster.metrics(leader, ["sheaf_server_refused_total"]).await?;
     let requests = stream::iter([bytes]).chain(stream::pending());
     let answers = streamed(&channel, "/tikvpb.Tikv/BatchCommands", requests).await?;
-    eventually("the store to refuse the answers", PATIENCE, async || {
+    eventually("the store to refuse the answers", TIMEOUT, async || {
         let [refused] = cluster.metrics(leader, ["sheaf_server_refused_total"]).await?;
         ensure!(refused - before >= f64::from(count - LIMIT_BYTES / answer_bytes), "{refused} are refused");
         Ok(())

@@ -20,7 +20,7 @@ use tonic_reflection::pb::v1::{
     server_reflection_request::MessageRequest, server_reflection_response::MessageResponse,
 };
 
-use super::{PATIENCE, alone, context_of, put};
+use super::{TIMEOUT, alone, context_of, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_for_another_store_is_not_answered() -> Result<()> {
@@ -69,7 +69,7 @@ async fn the_health_check_knows_the_names_of_the_services() -> Result<()> {
     let mut health = HealthClient::new(cluster.channel(0).await?);
     let request = |service: &str| HealthCheckRequest { service: service.to_owned() };
     for service in ["", "tikvpb.Tikv", "pdpb.PD", "sheaf.admin.v1.Admin"] {
-        eventually("the store to serve", PATIENCE, async || {
+        eventually("the store to serve", TIMEOUT, async || {
             anyhow::ensure!(
                 health.check(request(service)).await?.get_ref().status() == ServingStatus::Serving
             );
@@ -115,7 +115,7 @@ async fn one_call_splits_regions_and_scatters_the_new_ones() -> Result<()> {
     let done = placement.split_and_scatter_regions(request.clone()).await?.into_inner();
     assert_eq!((done.split_finished_percentage, done.scatter_finished_percentage), (100, 100));
     assert_eq!(done.regions_id.len(), 6);
-    eventually("each store to lead two of them", PATIENCE, async || {
+    eventually("each store to lead two of them", TIMEOUT, async || {
         let mut counts = [0; 3];
         for id in &done.regions_id {
             counts[cluster.leader_of(*id).await?] += 1;
@@ -150,7 +150,7 @@ async fn the_keyspace_is_listed_and_its_keys_have_the_full_length() -> Result<()
     };
     let key = |bytes| [&b"r\0\0\0"[..], &vec![b'k'; bytes]].concat();
     let mut store = TikvClient::new(cluster.channel(0).await?);
-    eventually("the longest key to be written", PATIENCE, async || {
+    eventually("the longest key to be written", TIMEOUT, async || {
         let answer = store.raw_put(put(Some(&context), key(8_192), "1")).await?.into_inner();
         assert_eq!(answer.error, "");
         anyhow::ensure!(answer.region_error.is_none(), "{answer:?}");

@@ -13,7 +13,7 @@ use proto::{kvrpcpb as kv, vocabulary::Region};
 use tests::{Cluster, Options, eventually};
 use tonic::transport::{Channel, Endpoint};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The user agents of Java's client, and of PyPI's `tikv-client` and the crate of that name.
 const JAVA: &str = "grpc-java-netty/1.48.0";
@@ -54,7 +54,7 @@ fn put(context: Option<&kv::Context>, key: impl Into<Bytes>, value: impl Into<By
 /// Merges regions until none begins at one of these keys.
 pub(crate) async fn merge_at(cluster: &Cluster, keys: &[String]) -> Result<()> {
     for key in keys {
-        eventually("two regions to be merged", PATIENCE, async || {
+        eventually("two regions to be merged", TIMEOUT, async || {
             let regions: Vec<_> =
                 cluster.regions().await?.into_iter().filter_map(|view| view.region).collect();
             let begins_there =

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tests::{Cluster, Options, Verb, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PARTIAL: i32 = 6;
 const UNAVAILABLE: i32 = 10;
 
@@ -17,13 +17,13 @@ async fn an_operator_introduces_stores_that_have_lost_one_another() -> Result<()
     (0..3).try_for_each(|at| cluster.kill(at))?;
     (0..3).try_for_each(|at| cluster.readdress(at))?;
     (0..2).try_for_each(|at| cluster.spawn(at))?;
-    eventually("the stores to start alone", PATIENCE, async || {
+    eventually("the stores to start alone", TIMEOUT, async || {
         cluster.sheaf("status", UNAVAILABLE).await.map(drop)
     })
     .await?;
 
     // The command names the store that it cannot find, and repairs the books of the others.
-    eventually("both stores to answer", PATIENCE, async || {
+    eventually("both stores to answer", TIMEOUT, async || {
         let error = cluster.sheaf("store introduce --yes", PARTIAL).await?.error;
         ensure!(error.contains("add its address to --addr"), "{error}");
         Ok(())
@@ -32,7 +32,7 @@ async fn an_operator_introduces_stores_that_have_lost_one_another() -> Result<()
     serves(&cluster).await?;
 
     cluster.spawn(2)?;
-    eventually("all stores to answer", PATIENCE, async || {
+    eventually("all stores to answer", TIMEOUT, async || {
         cluster.sheaf("store introduce --yes", 0).await.map(drop)
     })
     .await?;
@@ -54,7 +54,7 @@ async fn a_store_of_another_cluster_enters_no_address_book() -> Result<()> {
 }
 
 async fn serves(cluster: &Cluster) -> Result<()> {
-    eventually("the cluster to serve", PATIENCE, async || {
+    eventually("the cluster to serve", TIMEOUT, async || {
         let client = cluster.client().await?;
         client.put("other", "value").await?;
         ensure!(client.get("key").await?.as_deref() == Some(b"value".as_slice()));

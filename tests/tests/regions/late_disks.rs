@@ -7,7 +7,7 @@ use client::Client;
 use futures::future::try_join_all;
 use tests::{Cluster, Options, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// The time after the return of the disks in which everything is served again.
 const BACK_WITHIN: Duration = Duration::from_secs(30);
 const STORES: usize = 4;
@@ -76,7 +76,7 @@ async fn mount_late(late: [usize; 2]) -> Result<()> {
     // Without a majority of the placement group, the stores get no id. Otherwise both get ids, and the peers that
     // regions lack.
     let words = if lost_voters == 2 { "not registered yet" } else { "joined a cluster" };
-    eventually("the stores without disks", PATIENCE, async || {
+    eventually("the stores without disks", TIMEOUT, async || {
         late.iter().try_for_each(|at| {
             ensure!(cluster.log(*at).contains(words), "store {at} has not {words}");
             Ok(())
@@ -84,7 +84,7 @@ async fn mount_late(late: [usize; 2]) -> Result<()> {
     })
     .await?;
     if lost_voters < 2 {
-        eventually("copies on them", PATIENCE, async || {
+        eventually("copies on them", TIMEOUT, async || {
             let stores = cluster.stores().await?.into_iter().filter_map(|view| view.store);
             let new_ids: Vec<u64> =
                 stores.filter(|row| row.replaces_store_id != 0).map(|row| row.id).collect();
@@ -101,7 +101,7 @@ async fn mount_late(late: [usize; 2]) -> Result<()> {
     }
     check_keys(&cluster).await?;
     for (at, old_id) in late.into_iter().zip(old_ids) {
-        eventually("the old id at its address", PATIENCE, async || {
+        eventually("the old id at its address", TIMEOUT, async || {
             ensure!(cluster.store_id(at).await? == old_id, "store {at} has another id than {old_id}");
             Ok(())
         })
@@ -142,7 +142,7 @@ async fn stores_that_regions_need_cannot_be_forgotten() -> Result<()> {
     }
     let address = cluster.addresses()[cluster.answering().next().context("a store")?].clone();
     for (_, id) in down {
-        eventually("the verb to be refused", PATIENCE, async || {
+        eventually("the verb to be refused", TIMEOUT, async || {
             let output = Cluster::run(&["store", "forget", &id.to_string(), "--yes", "--addr", &address])?;
             let said = String::from_utf8(output.stderr)?;
             ensure!(output.status.code() == Some(5), "it is not refused: {said}");

@@ -11,7 +11,7 @@ use proto::{
 use serde_json::{Value, json};
 use tests::{Cluster, Machines, Verb, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const PLACEMENT: u64 = 1;
 const REGION: u64 = 2;
 
@@ -24,7 +24,7 @@ fn routes_and_status_stay_true_while_links_are_broken() -> Result<()> {
             ids.push(cluster.store_id(at).await?);
         }
         cluster.set_balancing(false).await?;
-        eventually("placement to have a voter on each store", PATIENCE, async || {
+        eventually("placement to have a voter on each store", TIMEOUT, async || {
             ensure!(cluster.region(PLACEMENT).await?.0.peers.len() == 5);
             Ok(())
         })
@@ -41,18 +41,18 @@ fn routes_and_status_stay_true_while_links_are_broken() -> Result<()> {
             let mut broken: Vec<_> = links.iter().map(|(from, to)| (ids[*from], ids[*to])).collect();
             broken.sort_unstable();
             for asked in [0, 1, 4] {
-                eventually("a true status", PATIENCE, async || check_status(&cluster, asked, &broken).await)
+                eventually("a true status", TIMEOUT, async || check_status(&cluster, asked, &broken).await)
                     .await?;
             }
             for asked in 0..5 {
-                eventually("a route", PATIENCE, async || write_by_route(&cluster, asked, &ids).await).await?;
+                eventually("a route", TIMEOUT, async || write_by_route(&cluster, asked, &ids).await).await?;
             }
             let found = ask(&cluster, 0, "check --only stores").await?;
             ensure!(links_in(&found)? == broken, "{found}");
             let listed = ask(&cluster, 4, "region list --problem no-leader").await?;
             ensure!(listed["regions"] == json!([]), "{listed}");
             links.iter().try_for_each(|(from, to)| machines.set_blocked(*from, *to, false))?;
-            eventually("the links to work again", PATIENCE, async || {
+            eventually("the links to work again", TIMEOUT, async || {
                 let status = ask(&cluster, 0, "status").await?;
                 ensure!(status["verdict"] == "healthy" && links_in(&status)?.is_empty(), "{status}");
                 Ok(())

@@ -13,7 +13,7 @@ use tests::{Cluster, Load, Options, eventually, refusal};
 
 use super::blow::Blow;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const KEYS: u64 = 12;
 const CLIENTS: u64 = 8;
 const REGION: u64 = 2;
@@ -105,7 +105,7 @@ async fn peers_come_and_go_and_stores_are_drained_under_load() -> Result<()> {
         let to = cluster.find_store(without).await?;
         cluster.transfer_leader(REGION, to).await?;
         let remove = RemovePeerRequest { region_id: REGION, store_id: with[0], terms: None };
-        eventually("the region to be free for a removal", PATIENCE, async || {
+        eventually("the region to be free for a removal", TIMEOUT, async || {
             let started = cluster.operate(async |mut admin| admin.remove_peer(remove).await).await?;
             ensure_done(&cluster, started.operation_id).await
         })
@@ -169,7 +169,7 @@ async fn a_learner_stays_and_is_promoted(cluster: &Cluster, load: &Load) -> Resu
 /// Repeats a request until it is accepted: the region may be leaving a joint configuration, or have no leader.
 async fn eventually_started(ask: impl AsyncFn() -> Result<OperationStarted>) -> Result<u64> {
     let mut id = 0;
-    eventually("a change to begin", PATIENCE, async || {
+    eventually("a change to begin", TIMEOUT, async || {
         id = ask().await?.operation_id;
         Ok(())
     })
@@ -186,7 +186,7 @@ async fn drain_and_fill(cluster: &Cluster, load: &Load) -> Result<()> {
         Cluster::run_well(&[&["store", "drain", &id, "--yes", "--addr", address], more].concat())
     };
     drain(&["--detach"])?;
-    eventually("the store to be empty", PATIENCE, async || {
+    eventually("the store to be empty", TIMEOUT, async || {
         for region_id in [PLACEMENT, REGION] {
             let (region, _) = cluster.region(region_id).await?;
             ensure!(region.peers.iter().all(|peer| peer.store_id != store_id), "{region:?}");

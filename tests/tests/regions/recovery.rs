@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use tests::{Cluster, Options, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The longest time for the recovery of 1,000 regions. It usually takes a second.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
@@ -41,7 +41,7 @@ async fn one_store_recovers_a_thousand_regions() -> Result<()> {
     }
     cluster.kill(1)?;
     cluster.sheaf("recover verify", UNAVAILABLE).await?;
-    eventually("ten seconds of silence", PATIENCE, async || cluster.sheaf(&plan, 0).await.map(drop)).await?;
+    eventually("ten seconds of silence", TIMEOUT, async || cluster.sheaf(&plan, 0).await.map(drop)).await?;
     let shown = cluster.sheaf(&format!("recover show {file}"), 0).await?;
     check_shown(&shown.output, survivor)?;
 
@@ -69,7 +69,7 @@ async fn one_store_recovers_a_thousand_regions() -> Result<()> {
     cluster.spawn(0)?;
     cluster.spawn(1)?;
     for at in [0, 1] {
-        eventually("a lost store to end", PATIENCE, async || {
+        eventually("a lost store to end", TIMEOUT, async || {
             cluster.try_wait(at)?.map(drop).context("it runs")
         })
         .await?;
@@ -87,14 +87,14 @@ async fn a_survivor_that_placement_never_knew_keeps_its_writes_and_its_id() -> R
     cluster.client().await?.put("k", "old").await?;
     cluster.kill(2)?;
     let client = cluster.client().await?;
-    eventually("a write", PATIENCE, async || Ok(client.put("k", "new").await?)).await?;
+    eventually("a write", TIMEOUT, async || Ok(client.put("k", "new").await?)).await?;
     let (fourth, mut fourth_id) = (cluster.add_store()?, 0);
-    eventually("the fourth store to have the region", PATIENCE, async || {
+    eventually("the fourth store to have the region", TIMEOUT, async || {
         fourth_id = cluster.store_id(fourth).await?;
         cluster.move_peers(2, &[lost[0], lost[1], fourth_id]).await.map(drop)
     })
     .await?;
-    eventually("the snapshot", PATIENCE, async || {
+    eventually("the snapshot", TIMEOUT, async || {
         let peers = cluster.region(2).await?.0.peers;
         ensure!(peers.len() == 3 && peers.iter().any(|peer| peer.store_id == fourth_id), "{peers:?}");
         Ok(())
@@ -106,12 +106,12 @@ async fn a_survivor_that_placement_never_knew_keeps_its_writes_and_its_id() -> R
 
     let (file, address) = (cluster.folder().join("plan.json").display().to_string(), &cluster.addresses()[2]);
     let ask = |words: &[&str]| Cluster::run_well(&[&["recover"], words, &["--addr", address]].concat());
-    eventually("ten seconds of silence", PATIENCE, async || ask(&["plan", "--out", &file])).await?;
+    eventually("ten seconds of silence", TIMEOUT, async || ask(&["plan", "--out", &file])).await?;
     ask(&["apply", &file, "--yes"])?;
     ask(&["verify"])?;
     ensure!(cluster.client().await?.get("k").await?.is_some_and(|value| value == "new"));
     let fifth = cluster.add_store()?;
-    eventually("a new id", PATIENCE, async || {
+    eventually("a new id", TIMEOUT, async || {
         ensure!(cluster.store_id(fifth).await? > fourth_id && cluster.store_id(fourth).await? == fourth_id);
         Ok(())
     })
@@ -139,7 +139,7 @@ fn check_shown(text: &str, survivor: u64) -> Result<()> {
 
 /// Waits until a command is refused for this reason. Another one may come first, for ten seconds after a store's death.
 async fn refused(cluster: &Cluster, line: &str, reason: &str) -> Result<()> {
-    eventually(line, PATIENCE, async || {
+    eventually(line, TIMEOUT, async || {
         let ended = cluster.sheaf(line, REFUSED).await?;
         ensure!(ended.error.contains(reason), "{ended:?}");
         Ok(())

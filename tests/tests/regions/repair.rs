@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use tests::{Cluster, Load, Options, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const KEYS: u64 = 12;
 const CLIENTS: u64 = 8;
 
@@ -22,7 +22,7 @@ async fn a_store_that_lost_its_disk_is_filled_again() -> Result<()> {
     cluster.wipe(lost)?;
     load.run_for(300).await?;
     cluster.spawn(lost)?;
-    eventually("a new store id", PATIENCE, async || {
+    eventually("a new store id", TIMEOUT, async || {
         let id = cluster.store_id(lost).await?;
         ensure!(id != old_id, "it is still store {id}");
         Ok(())
@@ -75,12 +75,12 @@ async fn a_dead_store_is_drained_and_forgotten() -> Result<()> {
     refused(id, &other, "is alive and has peers")?;
 
     cluster.kill(dead)?;
-    eventually("the store to count as silent", PATIENCE, async || {
+    eventually("the store to count as silent", TIMEOUT, async || {
         refused(id, &other, "their copies are not replaced yet")
     })
     .await?;
     drain(id, &other)?;
-    eventually("the store to be empty and forgotten", PATIENCE, async || forget(id, &other)).await?;
+    eventually("the store to be empty and forgotten", TIMEOUT, async || forget(id, &other)).await?;
     forget(id, &other).context("it is so already")?;
     cluster.whole(3).await?;
     load.run_for(300).await?;
@@ -104,7 +104,7 @@ async fn an_empty_store_that_is_forgotten_ends() -> Result<()> {
     let id = cluster.store_id(leaving).await?;
     let other = cluster.addresses()[(leaving + 1) % 4].clone();
     drain(id, &other)?;
-    eventually("the store to be empty and forgotten", PATIENCE, async || forget(id, &other)).await?;
+    eventually("the store to be empty and forgotten", TIMEOUT, async || forget(id, &other)).await?;
     ends_as_removed(&mut cluster, leaving)?;
     cluster.whole(3).await?;
     cluster.client().await?.put("after", "all").await?;

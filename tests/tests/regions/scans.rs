@@ -23,7 +23,7 @@ use tests::{Cluster, Options, eventually};
 use tokio::task::JoinHandle;
 use tonic::transport::Channel;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const KEYS: usize = 3_000;
 
 fn key(at: usize) -> Bytes {
@@ -65,7 +65,7 @@ impl Beside {
     /// Waits until the action was repeated some more times, or has failed.
     async fn go_on(&self) -> Result<()> {
         let goal = self.rounds.load(Ordering::Relaxed) + 3;
-        eventually("what is done beside to go on", PATIENCE, async || {
+        eventually("what is done beside to go on", TIMEOUT, async || {
             ensure!(self.task.is_finished() || self.rounds.load(Ordering::Relaxed) >= goal, "it does not");
             Ok(())
         })

@@ -25,7 +25,7 @@ const ROUNDS: usize = 3;
 const INCREMENTS: u64 = 1_500;
 /// The puts of which one must lose its answer. About one in sixty does.
 const PUTS_MAX: usize = 5_000;
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_counter_is_exact() -> Result<()> {
@@ -98,7 +98,7 @@ async fn count(has_sessions: bool) -> Result<(Vec<u64>, Vec<u64>)> {
     for round in 1..=ROUNDS {
         counts.wait_for(INCREMENTS).await?;
         let splitter = cluster.client().await?;
-        eventually("a split", PATIENCE, async || {
+        eventually("a split", TIMEOUT, async || {
             let split = splitter.split([key(round * SHARED_COUNTERS / (ROUNDS + 1))]).await?;
             ensure!(split.finished_percent == 100, "{split:?}");
             Ok(())
@@ -128,7 +128,7 @@ impl Counts {
     async fn wait_for(&self, count: u64) -> Result<()> {
         let sum = || self.counters.iter().map(|counter| counter.load(Ordering::Relaxed)).sum::<u64>();
         let goal = sum() + count;
-        eventually("the clients to go on", PATIENCE, async || {
+        eventually("the clients to go on", TIMEOUT, async || {
             ensure!(sum() >= goal, "{} increments are missing", goal - sum());
             Ok(())
         })

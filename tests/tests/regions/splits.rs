@@ -9,7 +9,7 @@ use tests::{Cluster, Load, Options, Tail, eventually};
 
 use super::blow::Blow;
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const CLIENTS: u64 = 8;
 const KEYS: usize = 48;
 const REGION: u64 = 2;
@@ -25,7 +25,7 @@ async fn load(cluster: &Cluster, keys: usize) -> Result<Load> {
 /// Returns the region that holds a key, and the store that leads it.
 async fn find(cluster: &Cluster, key: &str) -> Result<(u64, usize)> {
     let mut found = None;
-    eventually("a region with a leader", PATIENCE, async || {
+    eventually("a region with a leader", TIMEOUT, async || {
         let regions = cluster.regions().await?;
         let holds = |range: &proto::vocabulary::KeyRange| {
             range.start_key <= key.as_bytes() && (range.end_key.is_empty() || range.end_key > key.as_bytes())
@@ -45,7 +45,7 @@ async fn find(cluster: &Cluster, key: &str) -> Result<(u64, usize)> {
 async fn move_off_its_leader(cluster: &Cluster, key: &str) -> Result<(u64, usize, Vec<u64>)> {
     let mut found = None;
     // Balancing may be moving the region, which then has a peer on every store for a while.
-    eventually("a region that could move", PATIENCE, async || {
+    eventually("a region that could move", TIMEOUT, async || {
         let (region_id, leader) = find(cluster, key).await?;
         let peers = cluster.region(region_id).await?.0.peers;
         let with: Vec<u64> = peers.iter().map(|peer| peer.store_id).collect();
@@ -112,7 +112,7 @@ async fn a_split_at_the_middle_has_one_outcome_if_a_store_is_killed() -> Result<
     let start = done[1].1.as_ref().map(|range| range.start_key.clone());
     ensure!(start.as_deref() == Some(key(KEYS / 2).as_bytes()), "{start:?}");
     let again = async |cluster: &Cluster| {
-        eventually("the split to be known", PATIENCE, async || {
+        eventually("the split to be known", TIMEOUT, async || {
             let again = ask(cluster).await?;
             ensure!(again == done, "{again:?} instead of {done:?}");
             Ok(())
@@ -197,7 +197,7 @@ async fn an_empty_store_gets_its_share_of_many_regions() -> Result<()> {
     cluster.split_at(&(1..region_count).map(key).collect::<Vec<_>>()).await?;
     load.run_for(300).await?;
     cluster.add_store()?;
-    eventually("an even share for every store", 3 * PATIENCE, async || {
+    eventually("an even share for every store", 3 * TIMEOUT, async || {
         let shares = shares(&cluster).await?;
         ensure!(shares.len() == 4, "{shares:?}");
         check_even(&shares)

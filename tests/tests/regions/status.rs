@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tests::{Cluster, Options, Verb, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Asks a store for the status, and checks that it calls none of the running stores silent.
 async fn ask(cluster: &Cluster, at: usize, running: &[usize]) -> Result<Verb> {
@@ -31,7 +31,7 @@ async fn status_fails_while_regions_have_no_majority() -> Result<()> {
 
     // The first store has founded the cluster, and leads placement as long as it lives.
     cluster.kill(0)?;
-    eventually("the others to go on", PATIENCE, async || {
+    eventually("the others to go on", TIMEOUT, async || {
         let status = ask(&cluster, 1, &[1, 2]).await?;
         ensure!(status.code == Some(0), "{status:?}");
         Ok(())
@@ -39,7 +39,7 @@ async fn status_fails_while_regions_have_no_majority() -> Result<()> {
     .await?;
 
     cluster.kill(1)?;
-    eventually("the status to show the loss", PATIENCE, async || {
+    eventually("the status to show the loss", TIMEOUT, async || {
         let lost = ask(&cluster, 2, &[2]).await?;
         ensure!(lost.code == Some(10), "{lost:?}");
         ensure!(lost.output.contains("1 of 1 regions can be neither read nor written"), "{lost:?}");
@@ -48,7 +48,7 @@ async fn status_fails_while_regions_have_no_majority() -> Result<()> {
     .await?;
 
     cluster.spawn(0)?;
-    eventually("a majority to be there again", PATIENCE, async || {
+    eventually("a majority to be there again", TIMEOUT, async || {
         let status = ask(&cluster, 0, &[0, 2]).await?;
         ensure!(status.code == Some(0), "{status:?}");
         Ok(())

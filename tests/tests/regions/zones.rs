@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use tests::{Cluster, Load, Options, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 const LABELS: [&str; 6] = ["zone=a", "zone=a", "zone=b", "zone=b", "zone=c", "zone=c"];
 
@@ -51,7 +51,7 @@ async fn every_region_outlives_a_zone_which_leads_again_when_it_returns() -> Res
 
 /// Waits until nothing moves, and every region has a copy in each zone and its leader in zone a.
 async fn wait_for_zones(cluster: &Cluster, zones: &BTreeMap<u64, &str>) -> Result<()> {
-    eventually("the regions to follow the zones", PATIENCE, async || {
+    eventually("the regions to follow the zones", TIMEOUT, async || {
         ensure!(cluster.sheaf("op list", 0).await?.output.starts_with("No operation"), "regions move");
         for view in cluster.regions().await? {
             let peers = view.region.context("a region")?.peers;

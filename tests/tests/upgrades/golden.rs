@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use client::{KeyRange, Ttl};
 use tests::{Cluster, Golden, GoldenValue, Load, eventually};
 
-use super::{PATIENCE, finalize_with_kills};
+use super::{TIMEOUT, finalize_with_kills};
 
 /// The seconds by which an expiry may differ from the record. Neither the writer nor this test reads the clock of the store.
 const EXPIRY_ERROR_MAX: u64 = 30;
@@ -77,7 +77,7 @@ async fn compare_placement(cluster: &Cluster, golden: &Golden) -> Result<()> {
     ensure!(!golden.leaders.is_empty());
     ensure!(golden.leaders.iter().all(|(id, store)| leaders.get(id) == Some(store)), "{leaders:?}");
     // A store that has just started may not have heard the settings.
-    eventually("the settings and the roles", PATIENCE, async || {
+    eventually("the settings and the roles", TIMEOUT, async || {
         for (line, words) in &golden.outputs {
             let output = cluster.sheaf(line, 0).await?.output;
             ensure!(words.iter().all(|word| output.contains(word)), "{line}: {output}");

@@ -8,7 +8,7 @@ use std::{fs, time::Duration};
 use anyhow::{Result, ensure};
 use tests::{Cluster, eventually};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const REFUSED: i32 = 5;
 
 /// Returns the format that the directory of a store names.
@@ -25,7 +25,7 @@ fn hold_format(cluster: &Cluster, at: usize, is_held: bool) -> Result<()> {
 
 /// Waits until `upgrade status` has all these words.
 async fn status_says(cluster: &Cluster, words: &[&str]) -> Result<()> {
-    eventually("the status of the upgrade", PATIENCE, async || {
+    eventually("the status of the upgrade", TIMEOUT, async || {
         let output = cluster.sheaf("upgrade status", 0).await?.output;
         ensure!(words.iter().all(|words| output.contains(words)), "{words:?} are not in {output}");
         Ok(())
@@ -71,7 +71,7 @@ async fn a_new_cluster_and_a_store_that_joins_it_begin_at_the_latest_version() -
     status_says(&cluster, &["Cluster version 2. No store knows a newer one."]).await?;
     let commit = tests::Verb::run(&["version", "-o", "json"]).await?.output;
     let commit = serde_json::from_str::<serde_json::Value>(&commit)?["commit"].take();
-    eventually("every store to show its version and its commit", PATIENCE, async || {
+    eventually("every store to show its version and its commit", TIMEOUT, async || {
         let (upgrade, list) =
             (cluster.json("upgrade status", 0).await?, cluster.json("store list", 0).await?);
         for at in 0..4 {

@@ -5,7 +5,7 @@ use std::{env, path::PathBuf};
 use anyhow::{Context, Result, ensure};
 use tests::{Cluster, Load, Options, binary, eventually};
 
-use super::{PATIENCE, REFUSED, finalize_with_kills, format_of, hold_format, status_says};
+use super::{REFUSED, TIMEOUT, finalize_with_kills, format_of, hold_format, status_says};
 
 const KEYS: u64 = 24;
 
@@ -84,7 +84,7 @@ async fn check_old_newcomer(cluster: &mut Cluster) -> Result<()> {
     let at = cluster.prepare_store()?;
     cluster.install(at, &old()?);
     cluster.spawn(at)?;
-    eventually("the refusal", PATIENCE, async || {
+    eventually("the refusal", TIMEOUT, async || {
         ensure!(cluster.log(at).contains("the cluster needs version 2"), "{}", cluster.log(at));
         Ok(())
     })

@@ -124,7 +124,7 @@ fn context(
         staleness_max: demands.staleness_max,
         is_stale_read: false,
         session: call.stamp,
-        patience: Some(timeout),
+        timeout: Some(timeout),
     }
     .into()
 }

@@ -241,7 +241,7 @@ impl Placement {
     /// Asks the endpoints in turn until one answers, beginning with the one that answered last.
     async fn ask<T, F>(
         &self,
-        patience: Duration,
+        time_max: Duration,
         question: impl Fn(PdClient<Channel>) -> F,
     ) -> Result<T, String>
     where
@@ -260,7 +260,7 @@ impl Placement {
                 }
             };
             let client = PdClient::new(channel).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
-            match timeout(patience, question(client)).await {
+            match timeout(time_max, question(client)).await {
                 Ok(Ok(response)) => {
                     self.current.store(at, Ordering::Relaxed);
                     return Ok(response.into_inner());

@@ -57,9 +57,9 @@ impl RaftGroup {
 
     /// Returns the time at which the disk counts as hanging, or [`Instant::MAX`] if nothing is being written.
     pub(super) fn disk_deadline(&self, leader: &Leader) -> Instant {
-        let patience = self.options.behaviour.election_timeout * DISK_HANG_TIMEOUTS;
+        let timeout = self.options.behaviour.election_timeout * DISK_HANG_TIMEOUTS;
         let oldest = self.persistence.in_flight.first();
-        let hangs_at = oldest.map_or(Instant::MAX, |ready| ready.offered_at + patience);
+        let hangs_at = oldest.map_or(Instant::MAX, |ready| ready.offered_at + timeout);
         hangs_at.max(leader.disk_check_at)
     }
 

@@ -49,7 +49,7 @@ pub struct Rates {
     /// Batches that overtake others, in thousandths.
     pub overtake_permille: u64,
     /// Batches that are late by up to two seconds, in thousandths. They delay all later ones of the same lane, as with
-    /// a full window or lost packets. Other lanes are not affected, and beats are too small to be delayed.
+    /// a full window or lost packets. Other lanes are not affected, and store heartbeats are too small to be delayed.
     pub stall_permille: u64,
     pub delay_min: Duration,
     pub delay_max: Duration,

@@ -16,7 +16,9 @@ impl fmt::Display for Summary<'_> {
             }
             match message {
                 StoreMessage::Raft(envelope) => raft(f, envelope)?,
-                StoreMessage::Beat(beat) => write!(f, "beat {}/{}", beat.incarnation, beat.number)?,
+                StoreMessage::Heartbeat(heartbeat) => {
+                    write!(f, "store heartbeat {}/{}", heartbeat.incarnation, heartbeat.number)?
+                }
                 StoreMessage::Snapshot(message) => snapshot(f, message)?,
                 StoreMessage::Membership(message) => write!(f, "{message:?}")?,
                 StoreMessage::Sleep(message) => write!(f, "sleep {message:?}")?,

@@ -130,7 +130,7 @@ fn a_leader_stands_still_with_both_clocks() -> Result<(), Violation> {
 /// The old leader cannot know of the pause until it hears another store. If it hears none, it may answer stale reads for
 /// the rest of its lease. So machines that can stand still need `lease_reads = false`.
 #[test]
-fn a_lease_that_stood_still_ends_with_the_next_beat_or_with_its_time() -> Result<(), Violation> {
+fn a_lease_that_stood_still_ends_with_the_next_heartbeat_or_with_its_time() -> Result<(), Violation> {
     for (seed, is_cut_off) in SEEDS.flat_map(|seed| [(seed, false), (seed, true)]) {
         let mut scene = begin(seed)?;
         scene.clients.stop();

@@ -16,11 +16,11 @@ use crate::{Error, Responder};
 /// Returns whether the client of a request that came at `arrived` still waits at `now`.
 pub(crate) fn is_awaited<T>(
     responder: &Responder<T>,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
     arrived: Instant,
     now: Instant,
 ) -> bool {
-    !responder.has_left() && patience.is_none_or(|patience| now.since(arrived) < patience)
+    !responder.has_left() && timeout.is_none_or(|timeout| now.since(arrived) < timeout)
 }
 
 /// Refuses requests that have waited for too long, or would. Nothing was done for them.

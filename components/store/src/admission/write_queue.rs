@@ -6,7 +6,7 @@
 //! - *Writes wait here, and not behind the log.* A write in the log has to be carried out, however late. So a leader
 //!   proposes only a part of a long queue at a time, and holds writes back while its unapplied ones are many or old.
 //! - *The newest go first once the queue is slow.* If the oldest went first, each write would be proposed just before
-//!   its time is up, and clients with less patience would all be answered too late.
+//!   its time is up, and clients with shorter timeouts would all be answered too late.
 //! - *Small writes pass large ones.* They hardly lengthen a turn, so a client with large values shuts out no other.
 //! - *Small writes of modest clients pass a crowd.* A client with a few pending requests would else compete with thousands
 //!   for each free place, and lose for seconds.
@@ -40,7 +40,7 @@ pub(crate) struct QueuedWrite {
     pub(crate) reservation: Reservation,
     pub(crate) size_bytes: usize,
     pub(crate) arrived: Instant,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
     is_modest: bool,
 }
 
@@ -133,14 +133,14 @@ impl WriteQueue {
             return responder.reply(Err(Error::busy("too many bytes wait to be proposed")));
         }
         self.waiting_bytes += size_bytes;
-        let RequestContext { patience, is_modest, .. } = context;
+        let RequestContext { timeout, is_modest, .. } = context;
         self.writes.push_back(QueuedWrite {
             request,
             responder,
             reservation,
             size_bytes,
             arrived,
-            patience,
+            timeout,
             is_modest,
         });
     }
@@ -211,7 +211,7 @@ impl WriteQueue {
             }
             self.waiting_bytes -= turn.iter().map(|write| write.size_bytes).sum::<usize>();
             let is_useless =
-                |write: &mut QueuedWrite| !is_awaited(&write.responder, write.patience, write.arrived, now);
+                |write: &mut QueuedWrite| !is_awaited(&write.responder, write.timeout, write.arrived, now);
             turn.extract_if(.., is_useless).for_each(|write| drop_request(write.responder));
             if !turn.is_empty() {
                 return turn;

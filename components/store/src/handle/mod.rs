@@ -30,7 +30,7 @@ use crate::{
     health::{
         fence::Fence,
         liveness::{LivenessMail, Unreachable},
-        own::Standing,
+        own::OwnHealth,
     },
     limits::PROPOSAL_OVERHEAD_BYTES,
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
@@ -65,7 +65,7 @@ pub(crate) struct Inner {
     pub(crate) log: Arc<dyn LogEngine>,
     pub(crate) kv: Arc<dyn KvEngine>,
     pub(crate) ledger: Arc<Ledger>,
-    pub(crate) standing: Arc<Standing>,
+    pub(crate) health: Arc<OwnHealth>,
     pub(crate) stages: Arc<Stages>,
     pub(crate) session_life: Arc<SessionLife>,
     pub(crate) fence: Arc<Fence>,
@@ -205,7 +205,9 @@ impl Store {
             }
             match message {
                 StoreMessage::Raft(envelope) => envelopes.extend(self.take_in(envelope)),
-                StoreMessage::Beat(beat) => router.liveness.send(LivenessMail::Beat { from, beat }),
+                StoreMessage::Heartbeat(heartbeat) => {
+                    router.liveness.send(LivenessMail::Heartbeat { from, heartbeat })
+                }
                 StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) => self.take_chunk(from, chunk),
                 StoreMessage::Snapshot(SnapshotMessage::Header(header)) => {
                     router.snapshot.send(SnapshotMail::Header(from, header));
@@ -277,7 +279,8 @@ impl Store {
         self.inner.router.liveness.send(LivenessMail::Unreachable { store, how });
     }
 
-    /// Sets the stores of the cluster, with which this one exchanges beats. The list may name this store, and lost ones.
+    /// Sets the stores of the cluster, with which this one exchanges store heartbeats. The list may name this store, and
+    /// lost ones.
     pub fn set_stores(&self, mut stores: Vec<StoreId>) {
         stores.retain(|store| !self.inner.fence.is_lost(*store));
         self.inner.router.liveness.send(LivenessMail::Stores(stores));
@@ -353,7 +356,7 @@ impl Store {
 
     #[must_use]
     pub fn condition(&self) -> StoreCondition {
-        self.inner.standing.condition.lock().clone()
+        self.inner.health.condition.lock().clone()
     }
 
     #[must_use]
@@ -365,20 +368,20 @@ impl Store {
     /// [`crate::Reason`]).
     #[must_use]
     pub fn may_lead(&self) -> bool {
-        self.inner.standing.may_lead(self.inner.clock.monotonic())
+        self.inner.health.may_lead(self.inner.clock.monotonic())
     }
 
     /// Returns the number of regions whose log here was found to differ from their leader's since the store has
     /// started.
     #[must_use]
     pub fn diverged_region_count(&self) -> u64 {
-        self.inner.standing.diverged_region_count()
+        self.inner.health.diverged_region_count()
     }
 
     /// Returns whether a peer has heard of its removal since the last call, but from too few stores to believe it.
     #[must_use]
     pub fn take_unconfirmed_removal(&self) -> bool {
-        self.inner.standing.take_unconfirmed_removal()
+        self.inner.health.take_unconfirmed_removal()
     }
 
     /// Returns the number of regions that this store leads.

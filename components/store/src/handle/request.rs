@@ -8,7 +8,7 @@ use types::{
 
 use crate::{Error, Result, admission::ledger::Reservation};
 
-/// The address of a request, checked in the order of [`Error`]'s variants, and the client's patience.
+/// The address of a request, checked in the order of [`Error`]'s variants, and the client's timeout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestContext {
     pub region_id: RegionId,
@@ -21,7 +21,7 @@ pub struct RequestContext {
     /// The demands of a read that any replica may answer. `None`: only the leader may.
     pub replica_read: Option<ReplicaRead>,
     /// The time for which the client waits, from when the store gets the request; `None`: it does not say.
-    pub patience: Option<Duration>,
+    pub timeout: Option<Duration>,
     /// True if the client may next read the state that the answer shows from another replica.
     pub wants_token: bool,
     /// True if the client has only a few requests pending. Such a client causes no overload, so it passes a crowd.

@@ -1,7 +1,7 @@
 //! The reasons for which this store should lead nothing now.
 //!
 //! The liveness worker judges it. An unfit store hands its leaderships to fit stores that answer, and waits longer than
-//! others before it campaigns. It tells the other stores with every beat, and placement with every heartbeat, so that
+//! others before it campaigns. It tells the other stores with every heartbeat, and placement with every report, so that
 //! none of them gives it a leadership. If no other store can lead a region, the unfit one goes on.
 
 use crate::limits::{NOT_PREFERRED_PRIORITY, PREFERRED_PRIORITY, UNFIT_PRIORITY};

@@ -9,9 +9,9 @@ use types::{Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
 use crate::{Error, Result, Unfitness};
 
-/// The standing of a store. Its liveness worker changes all but the timestamp and the findings of the raft workers.
+/// The health of a store. Its liveness worker changes all but the timestamp and the findings of the raft workers.
 #[derive(Debug)]
-pub(crate) struct Standing {
+pub(crate) struct OwnHealth {
     /// The lead of wall time over the monotonic clock, in milliseconds.
     wall_lead_ms: AtomicI64,
     /// True until other stores have checked the time with which this one has started.
@@ -56,15 +56,15 @@ impl StoreTime {
     }
 }
 
-/// The liveness worker's judgement at its last beat, for operators.
+/// The liveness worker's judgement at its last heartbeat, for operators.
 #[derive(Clone, Debug, Default)]
 pub struct StoreCondition {
     pub unfitness: Unfitness,
     /// The lead of this store's wall clock over those of a majority.
     pub clock_offset_ms: i64,
-    /// The other stores whose beats do not arrive.
+    /// The other stores whose heartbeats do not arrive.
     pub suspected: Vec<StoreId>,
-    /// The other stores whose last beat has named reasons to lead nothing.
+    /// The other stores whose last heartbeat has named reasons to lead nothing.
     pub unfit_stores: Vec<(StoreId, Unfitness)>,
     /// True while the store refuses requests because no other store has confirmed its clock.
     pub is_time_doubted: bool,
@@ -76,11 +76,11 @@ pub(crate) fn wall_lead_ms(now: Now) -> i64 {
     i64::try_from(now.wall.0).unwrap_or(i64::MAX).saturating_sub(monotonic_ms)
 }
 
-impl Standing {
-    /// Returns the standing of a store that starts. Without `has_lease_reads` no lease is ever trusted.
-    pub(crate) fn new(now: Now, has_lease_reads: bool) -> Standing {
+impl OwnHealth {
+    /// Returns the health of a store that starts. Without `has_lease_reads` no lease is ever trusted.
+    pub(crate) fn new(now: Now, has_lease_reads: bool) -> OwnHealth {
         let leases_from = if has_lease_reads { Instant::ZERO } else { Instant::MAX };
-        Standing {
+        OwnHealth {
             wall_lead_ms: AtomicI64::new(wall_lead_ms(now)),
             is_time_doubted: AtomicBool::new(true),
             newest_timestamp: AtomicU64::new(0),

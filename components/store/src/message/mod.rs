@@ -20,7 +20,7 @@ pub enum StoreMessage {
     /// Between two peers of a region.
     Raft(RaftEnvelope),
     /// Shows that the sending store lives.
-    Beat(Beat),
+    Heartbeat(StoreHeartbeat),
     /// A part of a snapshot transfer.
     Snapshot(SnapshotMessage),
     /// Between placement's clients and its placement leader; only placement reads it.
@@ -43,16 +43,16 @@ pub struct RaftEnvelope {
     pub message: raft::Message,
 }
 
-/// The sign of life that each store sends to each other one. The two stores of a pair number their beats independently.
+/// The sign of life that each store sends to each other one. The two stores of a pair number their heartbeats independently.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Beat {
+pub struct StoreHeartbeat {
     /// The sender's.
     pub incarnation: Incarnation,
-    /// Counts the sender's beats to this receiver.
+    /// Counts the sender's store heartbeats to this receiver.
     pub number: u64,
-    /// The newest beat that the sender has received from the receiver; zero if none.
+    /// The newest store heartbeat that the sender has received from the receiver; zero if none.
     pub heard_number: u64,
-    /// The incarnation of the receiver in that beat.
+    /// The incarnation of the receiver in that store heartbeat.
     pub heard_incarnation: Incarnation,
     /// The sender's wall clock.
     pub wall: WallTime,
@@ -104,7 +104,7 @@ impl StoreMessage {
             StoreMessage::Raft(envelope) => Some(envelope.from.store_id),
             StoreMessage::Snapshot(SnapshotMessage::Header(header)) => Some(header.from.store_id),
             StoreMessage::Snapshot(SnapshotMessage::Chunk(_) | SnapshotMessage::Ack(_))
-            | StoreMessage::Beat(_)
+            | StoreMessage::Heartbeat(_)
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)
             | StoreMessage::Placement(_) => None,

@@ -19,7 +19,7 @@ use crate::{Error, ReadRequest, RequestContext, Responder, Result, Store};
 const PARTS_MAX: usize = 1_024;
 
 /// The time for which a scan is tried again while its regions are changing or have no leader ...
-const PATIENCE: Duration = Duration::from_millis(500);
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// ... and the pause before each attempt.
 const PAUSE: Duration = Duration::from_millis(10);
@@ -84,7 +84,7 @@ impl PastScan {
             region_id: context.region_id,
             version,
             refusal,
-            deadline: now + PATIENCE,
+            deadline: now + TIMEOUT,
             parts: Vec::new(),
             pairs: Vec::new(),
             bytes: 0,
@@ -335,13 +335,13 @@ mod tests {
         let regions: Vec<_> = with_gap.into_iter().map(|range| Arc::new(region(range))).collect();
         let past = Past { range: Some(KeyRange::ALL), version: Some(2), regions };
         assert_eq!(past_scan.on(Instant::ZERO, Event::Looked(past.clone())), Action::Wait(PAUSE));
-        assert_eq!(past_scan.on(Instant::ZERO + PATIENCE, Event::Looked(past.clone())), refused);
+        assert_eq!(past_scan.on(Instant::ZERO + TIMEOUT, Event::Looked(past.clone())), refused);
         let without_end = Past { regions: past.regions[..1].to_vec(), ..past };
-        assert_eq!(past_scan.on(Instant::ZERO + PATIENCE, Event::Looked(without_end)), refused);
+        assert_eq!(past_scan.on(Instant::ZERO + TIMEOUT, Event::Looked(without_end)), refused);
         // This store has not applied the split that the client knows, and then never does.
         let behind = Past { version: Some(0), ..Past::default() };
         assert_eq!(past_scan.on(Instant::ZERO, Event::Looked(behind.clone())), Action::Wait(PAUSE));
-        assert_eq!(past_scan.on(Instant::ZERO + PATIENCE, Event::Looked(behind)), refused);
+        assert_eq!(past_scan.on(Instant::ZERO + TIMEOUT, Event::Looked(behind)), refused);
         assert!(begin(scan, Error::StaleTerm).is_err(), "another refusal stays");
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     disk::upkeep::Space,
     health::{
         fitness::{Reason, Unfitness},
-        liveness::StoreHealth,
+        liveness::OtherHealth,
     },
     limits::SILENT_AFTER,
 };
@@ -20,7 +20,7 @@ impl Peer {
     pub(crate) fn hand_over(
         &mut self,
         now: Instant,
-        health_of: impl Fn(StoreId) -> StoreHealth,
+        health_of: impl Fn(StoreId) -> OtherHealth,
         is_stopping: bool,
     ) -> bool {
         if !self.is_leader() || self.group.is_transferring() {

@@ -79,7 +79,7 @@ pub(crate) struct Hints {
     /// stores.
     pub(crate) contacts: BTreeMap<StoreId, PeerIdentity>,
     /// Stores that say that they have applied a configuration without this peer.
-    pub(crate) removal_witnesses: Vec<StoreId>,
+    pub(crate) removal_confirmations: Vec<StoreId>,
     /// True if placement has said that the region has ended in a merge.
     pub(crate) is_absorbed: bool,
     /// The keys of the region, as the messages that created this peer named them; used until the peer has a descriptor.
@@ -311,7 +311,7 @@ impl Peer {
             hints.range.take_if(|_| self.region.is_some());
             hints.contacts.retain(|_, known| !is_named(known.id));
             // The leader that sleeps counts on this peer.
-            hints.removal_witnesses = Vec::new();
+            hints.removal_confirmations = Vec::new();
         }
         self.hints.take_if(|hints| hints.range.is_none() && hints.contacts.is_empty());
     }

@@ -41,8 +41,8 @@ pub(crate) struct Proposals {
     in_flight: VecDeque<InFlight>,
     /// Of a leadership that is lost. The next leader commits them or others in their place, and this peer mostly sees
     /// it soon.
-    orphans: Vec<InFlight>,
-    /// The time at which the clients of the orphans get the answer "undetermined".
+    stale: Vec<InFlight>,
+    /// The time at which the clients of the stale proposals get the answer "undetermined".
     settles_by: Option<Instant>,
     /// For the next entry, if the region still has this epoch then: a merge brings other forgotten sessions.
     forgotten_reset: Option<(ForgottenReset, Epoch)>,
@@ -75,7 +75,7 @@ impl ProposedCounts {
 
 impl Proposals {
     pub(crate) fn has_any(&self) -> bool {
-        !self.waiting.is_empty() || !self.in_flight.is_empty() || !self.orphans.is_empty()
+        !self.waiting.is_empty() || !self.in_flight.is_empty() || !self.stale.is_empty()
     }
 
     /// Takes the proposals that these committed entries decide. Only a committed entry in its place proves that a proposal
@@ -83,12 +83,13 @@ impl Proposals {
     /// by peers that have neither, and commit it.
     fn take_committed(&mut self, entries: &[Entry]) -> Fates {
         let Some((first, last)) = entries.first().zip(entries.last()) else { return Fates::default() };
-        let mut decided: Vec<_> = self.orphans.extract_if(.., |orphan| orphan.index <= last.index).collect();
-        decided.sort_by_key(|orphan| orphan.index);
-        let is_there = |orphan: &InFlight| {
-            assert!(orphan.index >= first.index, "an orphan's index is not passed over");
-            let at = usize::try_from(orphan.index.0 - first.index.0).unwrap_or(usize::MAX);
-            entries.get(at).is_some_and(|entry| entry.term == orphan.term)
+        let mut decided: Vec<_> =
+            self.stale.extract_if(.., |proposal| proposal.index <= last.index).collect();
+        decided.sort_by_key(|proposal| proposal.index);
+        let is_there = |proposal: &InFlight| {
+            assert!(proposal.index >= first.index, "a stale proposal's index is not passed over");
+            let at = usize::try_from(proposal.index.0 - first.index.0).unwrap_or(usize::MAX);
+            entries.get(at).is_some_and(|entry| entry.term == proposal.term)
         };
         let (mut committed, replaced): (Vec<_>, _) = decided.into_iter().partition(is_there);
         // An earlier leadership's entries lie below this one's.
@@ -108,7 +109,7 @@ impl Proposals {
     pub(crate) fn on_leadership_lost(&mut self, now: Instant, not_leader: &Error) {
         self.waiting.fail_all(not_leader);
         if !self.in_flight.is_empty() {
-            self.orphans.extend(self.in_flight.drain(..));
+            self.stale.extend(self.in_flight.drain(..));
             self.settles_by.get_or_insert(now + SETTLE_TIMEOUT);
         }
     }
@@ -116,34 +117,34 @@ impl Proposals {
     /// Answers every proposal of a peer that was removed.
     pub(crate) fn fail_all(&mut self, error: &Error) {
         self.waiting.fail_all(error);
-        self.orphans.extend(self.in_flight.drain(..));
-        self.abandon_orphans();
+        self.stale.extend(self.in_flight.drain(..));
+        self.abandon_stale();
     }
 
     /// Answers every proposal of a region that ends, of which no further entry has an effect.
     pub(crate) fn refuse_all(&mut self, error: &Error) {
         self.waiting.fail_all(error);
         self.settles_by = None;
-        self.in_flight.drain(..).chain(self.orphans.drain(..)).for_each(|proposal| proposal.answer(error));
+        self.in_flight.drain(..).chain(self.stale.drain(..)).for_each(|proposal| proposal.answer(error));
     }
 
-    /// Returns the time at which a write has waited for too long, or the wait for the orphans' fate ends.
+    /// Returns the time at which a write has waited for too long, or the wait for the stale proposals' fate ends.
     pub(crate) fn deadline(&self, region_id: RegionId) -> Instant {
         self.waiting.deadline(region_id).min(self.settles_by.unwrap_or(Instant::MAX))
     }
 
-    /// Ends the wait for the fate of the orphans, if it is time.
+    /// Ends the wait for the fate of the stale proposals, if it is time.
     pub(crate) fn expire(&mut self, now: Instant) {
         if self.settles_by.is_some_and(|settles_by| settles_by <= now) {
-            self.abandon_orphans();
+            self.abandon_stale();
         }
     }
 
-    /// Answers the clients of the orphans that the fate of their writes is unknown.
-    pub(crate) fn abandon_orphans(&mut self) {
+    /// Answers the clients of the stale proposals that the fate of their writes is unknown.
+    pub(crate) fn abandon_stale(&mut self) {
         self.settles_by = None;
-        for orphan in self.orphans.drain(..) {
-            orphan.answer(&Error::Undetermined("leadership was lost before the write was applied"));
+        for proposal in self.stale.drain(..) {
+            proposal.answer(&Error::Undetermined("leadership was lost before the write was applied"));
         }
     }
 }
@@ -245,7 +246,7 @@ impl Peer {
         let Some(requests) = self.requests.as_deref_mut() else { return Vec::new() };
         let Fates { mut committed, replaced } = requests.proposals.take_committed(entries);
         committed.iter_mut().for_each(|proposal| proposal.times.committed = now);
-        replaced.into_iter().for_each(|orphan| orphan.answer(&self.not_leader()));
+        replaced.into_iter().for_each(|proposal| proposal.answer(&self.not_leader()));
         committed
     }
 
@@ -419,7 +420,7 @@ mod tests {
     }
 
     #[test]
-    fn orphans_time_out_and_present_proposals_do_not() {
+    fn stale_proposals_time_out_and_present_ones_do_not() {
         let (mut proposals, answers) = led_twice();
         proposals.expire(Instant::from_millis(999));
         assert!(answers.iter().all(|answer| answer.lock().unwrap().is_none()));

@@ -137,7 +137,7 @@ impl Peer {
         }
         if let Some(leader) = ready.diverged_from {
             metrics::counter!(telemetry::names::RAFT_LOGS_DIVERGED).increment(1);
-            shared.standing.on_diverged_region();
+            shared.health.on_diverged_region();
             tracing::error!(
                 region = self.region_id.0,
                 leader = leader.0,
@@ -167,7 +167,7 @@ impl Peer {
                 self.written_index = meta.position.index;
                 self.log_age.on_truncated(Index(u64::MAX));
                 if let Some(requests) = &mut self.requests {
-                    requests.proposals.abandon_orphans();
+                    requests.proposals.abandon_stale();
                 }
             }
             self.log_age.on_written(now, &ready.entries);

@@ -7,9 +7,9 @@ use telemetry::names;
 use types::{Instant, PeerId, StoreId};
 
 use super::Peer;
-use crate::health::liveness::StoreHealth;
+use crate::health::liveness::OtherHealth;
 
-impl StoreHealth {
+impl OtherHealth {
     /// Returns whether there is evidence that a message to the store would get no answer.
     pub(crate) fn is_unreachable(self) -> bool {
         self.is_suspected || (self.is_live && !self.is_confirming)

@@ -52,7 +52,7 @@ use crate::{
     },
     apply::ApplyMail,
     handle::request::{PendingRead, ReadRequest, RequestContext},
-    health::own::{Standing, wall_lead_ms},
+    health::own::{OwnHealth, wall_lead_ms},
     limits::{
         LEASE_WALL_GAIN_MAX_MS, LONG_READ_TIME_MAX, READ_SLICE_BYTES, READS_PER_ROUND_MAX, SHORT_READ_BYTES,
     },
@@ -186,7 +186,7 @@ impl ReadWorker {
         let mut slice_bytes = READ_SLICE_BYTES;
         for Ready { read, view, installing_to, time } in std::mem::take(&mut self.ready) {
             let state = view.read(Clone::clone);
-            match check_proof(&state, &read, installing_to, now, &self.shared.standing) {
+            match check_proof(&state, &read, installing_to, now, &self.shared.health) {
                 Ok(Some(region)) => {
                     self.counters.of(read.proof).increment(1);
                     let token = shown.token(&region, &state);
@@ -227,7 +227,7 @@ impl ReadWorker {
                 token,
                 region,
                 time,
-                awaited_until: context.patience.map_or(Instant::MAX, |patience| arrived + patience),
+                awaited_until: context.timeout.map_or(Instant::MAX, |timeout| arrived + timeout),
                 ends_by: now + LONG_READ_TIME_MAX,
             }),
             Err(error) => responder.reply(Err(self.shared.damage.answer(error, &region))),
@@ -236,7 +236,7 @@ impl ReadWorker {
 
     fn route(&mut self, now: Now, read: PendingRead) {
         let PendingRead { request, arrived } = read;
-        if !is_awaited(&request.responder, request.context.patience, arrived, now.monotonic) {
+        if !is_awaited(&request.responder, request.context.timeout, arrived, now.monotonic) {
             return drop_request(request.responder);
         }
         let region_id = request.context.region_id;
@@ -247,7 +247,7 @@ impl ReadWorker {
         };
         let route = view.update(|state| {
             check_peer(store_id, state.peer, &request.context)?;
-            let route = find_route(state, &request.context, now, &self.shared.standing)?;
+            let route = find_route(state, &request.context, now, &self.shared.health)?;
             state.was_read |= route.needs_lease();
             state.was_used = true;
             state.has_replica_readers |= request.context.replica_read.is_some();
@@ -272,7 +272,7 @@ impl ReadWorker {
             // The region's range may have changed while the read waited.
             return self.route(now, PendingRead { request: read.request, arrived: read.arrived });
         }
-        if !is_awaited(&read.request.responder, read.request.context.patience, read.arrived, now.monotonic) {
+        if !is_awaited(&read.request.responder, read.request.context.timeout, read.arrived, now.monotonic) {
             return drop_request(read.request.responder);
         }
         let region_id = read.request.context.region_id;
@@ -285,7 +285,7 @@ impl ReadWorker {
     /// Gives a read its time, and lets it wait for the round's engine snapshot.
     fn make_ready(&mut self, now: Now, read: ConfirmedRead, view: Arc<RegionView>) {
         // Values expire by the store's time, whatever its wall clock shows.
-        let by_store = self.shared.standing.time(now.monotonic);
+        let by_store = self.shared.health.time(now.monotonic);
         let taken = view.update(|state| {
             if let Some(region) = &state.region {
                 by_store.check(self.shared.ident.store_id, region)?;
@@ -310,7 +310,7 @@ impl Route {
     }
 }
 
-fn find_route(state: &ViewState, context: &RequestContext, now: Now, standing: &Standing) -> Result<Route> {
+fn find_route(state: &ViewState, context: &RequestContext, now: Now, health: &OwnHealth) -> Result<Route> {
     if let Some(read) = &context.replica_read
         && let Some(route) = find_own_route(state, context, read, now.monotonic)?
     {
@@ -326,7 +326,7 @@ fn find_route(state: &ViewState, context: &RequestContext, now: Now, standing: &
     if state.is_frozen() {
         return Err(Error::ReadIndexNotReady(state.region_id));
     }
-    Ok(match valid_lease(state, now, standing) {
+    Ok(match valid_lease(state, now, health) {
         None => Route::ReadIndex,
         Some(lease) if state.applied.index >= state.commit_index => Route::Now(ReadProof::Lease(lease.term)),
         Some(lease) => Route::Behind(state.commit_index, ReadProof::Lease(lease.term)),
@@ -334,13 +334,13 @@ fn find_route(state: &ViewState, context: &RequestContext, now: Now, standing: &
 }
 
 /// Returns the lease, if it allows a read at `now`.
-fn valid_lease(state: &ViewState, now: Now, standing: &Standing) -> Option<LeaseView> {
+fn valid_lease(state: &ViewState, now: Now, health: &OwnHealth) -> Option<LeaseView> {
     let lease = state.lease?;
     // If the monotonic clock missed time (a suspended machine), the wall clock has gained on it.
     let wall_gain_ms = u64::try_from(wall_lead_ms(now) - lease.wall_lead_ms).unwrap_or(0);
     let is_valid = now.monotonic < lease.until
         && wall_gain_ms <= LEASE_WALL_GAIN_MAX_MS
-        && standing.trusts_lease(lease.until)
+        && health.trusts_lease(lease.until)
         && lease.term == state.term
         && state.applied.index >= state.lease_blocked_to
         && !state.is_installing();
@@ -354,7 +354,7 @@ fn check_proof(
     read: &ConfirmedRead,
     installing_to: Index,
     now: Now,
-    standing: &Standing,
+    health: &OwnHealth,
 ) -> Result<Option<Arc<Region>>> {
     // The neighbour that absorbs a frozen region may have taken writes that this data lacks.
     if state.is_installing() || state.installing_to != installing_to || state.is_frozen() {
@@ -366,7 +366,7 @@ fn check_proof(
     check_term_and_epoch(state.term, region, &context)?;
     let is_proven = match read.proof {
         ReadProof::ReadIndex | ReadProof::Applied => true,
-        ReadProof::Lease(term) => valid_lease(state, now, standing).is_some_and(|lease| lease.term == term),
+        ReadProof::Lease(term) => valid_lease(state, now, health).is_some_and(|lease| lease.term == term),
     };
     Ok(is_proven.then(|| Arc::clone(region)))
 }
@@ -391,8 +391,8 @@ mod tests {
         Now { monotonic: Instant::from_millis(monotonic_ms), wall: WallTime(wall_ms) }
     }
 
-    fn trusting() -> Standing {
-        Standing::new(at(0, 1_000), true)
+    fn trusting() -> OwnHealth {
+        OwnHealth::new(at(0, 1_000), true)
     }
 
     fn leader() -> ViewState {
@@ -425,13 +425,13 @@ mod tests {
 
     #[test]
     fn a_lease_is_trusted_if_it_rests_on_messages_made_since_the_clocks_missed_time() {
-        let standing = trusting();
-        standing.distrust_leases(Instant::from_millis(0));
-        assert!(valid_lease(&leader(), at(1, 1_001), &standing).is_none());
+        let health = trusting();
+        health.distrust_leases(Instant::from_millis(0));
+        assert!(valid_lease(&leader(), at(1, 1_001), &health).is_none());
         let lease = LeaseView { term: Term(3), until: Instant::from_millis(401), wall_lead_ms: 1_000 };
         let state = ViewState { lease: Some(lease), ..leader() };
-        assert!(valid_lease(&state, at(2, 1_002), &standing).is_some());
-        let without_lease_reads = Standing::new(at(0, 1_000), false);
+        assert!(valid_lease(&state, at(2, 1_002), &health).is_some());
+        let without_lease_reads = OwnHealth::new(at(0, 1_000), false);
         assert!(valid_lease(&state, at(2, 1_002), &without_lease_reads).is_none());
     }
 

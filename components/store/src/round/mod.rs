@@ -25,7 +25,7 @@ use crate::{
     },
     health::{
         fitness::{Reason, Unfitness},
-        liveness::{LivenessMail, StoreHealth, WatchedActor},
+        liveness::{LivenessMail, OtherHealth, WatchedActor},
         own::{StoreTime, wall_lead_ms},
     },
     limits::{DRAIN_INTERVAL, HAND_OVER_INTERVAL, LOG_STORE_BYTES_MAX, TERM_WARNING_INTERVAL},
@@ -56,7 +56,7 @@ pub(crate) enum RaftMail {
     /// A step of an operation.
     Operation(RegionId, OperationMail),
     /// Another store has become live, suspected, fit or unfit.
-    StoreHealth(StoreId, StoreHealth),
+    OtherHealth(StoreId, OtherHealth),
     /// This store has become fit or unfit to lead.
     OwnFitness(Unfitness),
     /// The zones that should lead have changed.
@@ -121,7 +121,7 @@ impl Worker for RaftWorker {
     /// One round: every peer that has mail or is due, one log batch, one hand-over to apply.
     fn round(&mut self, now: Now, mail: &mut Vec<RaftMail>) {
         self.note_wall_lead(now);
-        self.time = self.shared.standing.time(now.monotonic);
+        self.time = self.shared.health.time(now.monotonic);
         let now = Now { wall: self.time.wall, ..now };
         self.awake_count = u32::try_from(self.timers.len()).unwrap_or(u32::MAX);
         // 1. Messages, proposals, completions, timers.
@@ -159,7 +159,7 @@ impl RaftWorker {
     pub(crate) fn new(at: usize, shared: Arc<Shared>, peers: Vec<Peer>) -> RaftWorker {
         let mut worker = RaftWorker {
             at,
-            time: shared.standing.time(shared.clock.monotonic()),
+            time: shared.health.time(shared.clock.monotonic()),
             shared,
             peers: BTreeMap::new(),
             lifecycle: Lifecycle::default(),
@@ -206,7 +206,7 @@ impl RaftWorker {
             RaftMail::Applied(notices) => notices.into_iter().for_each(|notice| self.on_applied(now, notice)),
             RaftMail::ReadIndex(read) => self.on_read(now.monotonic, read),
             RaftMail::Operation(region_id, mail) => self.on_operation(now, region_id, mail),
-            RaftMail::StoreHealth(store, health) => self.on_store_health(now.monotonic, store, health),
+            RaftMail::OtherHealth(store, health) => self.on_store_health(now.monotonic, store, health),
             RaftMail::OwnFitness(unfitness) => self.on_own_fitness(now.monotonic, unfitness),
             RaftMail::Preference(preference) => {
                 self.preference = preference;
@@ -318,7 +318,7 @@ impl RaftWorker {
 
     fn on_read(&mut self, now: Instant, read: PendingRead) {
         let PendingRead { request, arrived } = &read;
-        if !is_awaited(&request.responder, request.context.patience, *arrived, now) {
+        if !is_awaited(&request.responder, request.context.timeout, *arrived, now) {
             return drop_request(read.request.responder);
         }
         let region_id = request.context.region_id;

@@ -47,7 +47,7 @@ impl IdCheck {
         let Some(stamp) = admitted.proposal.request.session else { return Some(admitted) };
         let is_plausible = |id| {
             SessionStamp::time_of(id).0 <= wall.0.saturating_add(CLIENT_ID_AHEAD_MAX_MS)
-                || id <= shared.standing.newest_timestamp()
+                || id <= shared.health.newest_timestamp()
         };
         let forgotten_id = peer.view.read(|view| view.time.forgotten_id());
         let may_need_reset = !is_plausible(forgotten_id)
@@ -86,7 +86,7 @@ impl RaftWorker {
                 admitted.proposal.responder.reply(Err(error));
                 continue;
             };
-            self.shared.standing.note_timestamp(new_id);
+            self.shared.health.note_timestamp(new_id);
             if admitted.proposal.request.session.is_some_and(|stamp| stamp.client_id > new_id) {
                 admitted.proposal.responder.reply(Err(Error::Session(SessionRefusal::Expired)));
                 continue;

@@ -135,7 +135,7 @@ impl Sizer {
             }
         };
         metrics::counter!(names::SIZE_COUNTS).increment(1);
-        let wall = self.shared.standing.time(self.shared.clock.monotonic()).wall;
+        let wall = self.shared.health.time(self.shared.clock.monotonic()).wall;
         let snapshot = self.shared.kv.snapshot();
         match read_rows(region_id, &*snapshot) {
             Ok(Some((RegionRow { region, last_split }, state))) => {

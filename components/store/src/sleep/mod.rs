@@ -1,7 +1,7 @@
-//! Sleep: the peers of a region without work neither beat nor tick, so that an idle region costs nothing
+//! Sleep: the peers of a region without work send no heartbeats and do not tick, so that an idle region costs nothing
 //! (docs/internals/life-of-a-sleep.md).
 //!
-//! The leader offers sleep, every other peer agrees, and then all of them sleep under the beats of their stores.
+//! The leader offers sleep, every other peer agrees, and then all of them sleep under the heartbeats of their stores.
 //! `peer.rs` is one peer's part in this, `worker.rs` that of a raft worker, and `message/sleep.rs` has the messages
 //! between stores.
 //!

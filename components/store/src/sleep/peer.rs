@@ -7,7 +7,7 @@ use types::{Incarnation, Instant, PeerId, StoreId};
 
 use crate::{
     Config,
-    health::liveness::StoreHealth,
+    health::liveness::OtherHealth,
     limits::{AWAKE_MIN, AWAKE_PEERS_AMPLE, OFFER_RETRY_MAX, OFFER_RETRY_MIN},
     message::{SleepOffer, Sleeper},
     peer::Peer,
@@ -209,7 +209,7 @@ impl Peer {
         &mut self,
         number: u64,
         until: Instant,
-        health_of: impl Fn(StoreId) -> StoreHealth,
+        health_of: impl Fn(StoreId) -> OtherHealth,
     ) -> Vec<(StoreId, SleepOffer)> {
         if !matches!(self.sleep.state, SleepState::Awake) {
             return Vec::new();
@@ -238,7 +238,7 @@ impl Peer {
         &self,
         number: u64,
         until: Instant,
-        health_of: impl Fn(StoreId) -> StoreHealth,
+        health_of: impl Fn(StoreId) -> OtherHealth,
     ) -> Option<Offered> {
         if !self.is_leader() || self.has_work() {
             return None;
@@ -279,7 +279,7 @@ impl Peer {
     }
 
     /// Ends the pending offer if all peers have agreed or its time is over. Returns whether this leader sleeps now.
-    pub(super) fn settle_offer(&mut self, now: Instant, health_of: impl Fn(StoreId) -> StoreHealth) -> bool {
+    pub(super) fn settle_offer(&mut self, now: Instant, health_of: impl Fn(StoreId) -> OtherHealth) -> bool {
         let SleepState::Offered(offered) = &self.sleep.state else { return false };
         let is_unchanged = self.is_leader()
             && !self.has_work()
@@ -370,7 +370,7 @@ impl Peer {
     }
 
     /// Returns whether a quorum of the region's stores confirms that it hears this one.
-    pub(super) fn has_quorum_of(&self, health_of: impl Fn(StoreId) -> StoreHealth) -> bool {
+    pub(super) fn has_quorum_of(&self, health_of: impl Fn(StoreId) -> OtherHealth) -> bool {
         raft::quorum::joint(self.group.configuration(), |id| {
             let confirms = |store| health_of(store).is_live && health_of(store).is_confirming;
             id == self.me.id || self.find_store(id).is_some_and(confirms)

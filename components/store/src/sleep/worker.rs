@@ -17,7 +17,7 @@ use super::{AwakeTimes, Sleep, peer::SleepState};
 use crate::{
     health::{
         fitness::Reason,
-        liveness::{LivenessMail, SleepChange, StoreHealth},
+        liveness::{LivenessMail, OtherHealth, SleepChange},
     },
     limits::{OFFER_TIMEOUTS, SLEEP_ITEMS_MAX},
     message::{RaftEnvelope, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList, StoreMessage},
@@ -29,7 +29,7 @@ use crate::{
 /// A raft worker's state for all its sleeping peers together.
 #[derive(Default)]
 pub(crate) struct Sleepers {
-    health_by_store: BTreeMap<StoreId, StoreHealth>,
+    health_by_store: BTreeMap<StoreId, OtherHealth>,
     /// True if the disk of another store is full.
     has_full_store: bool,
     /// The stores that get no leadership now.
@@ -66,7 +66,7 @@ impl Sleepers {
         [self.offer_at, self.wakes_at].into_iter().flatten().min()
     }
 
-    pub(crate) fn health_of(&self, store: StoreId) -> StoreHealth {
+    pub(crate) fn health_of(&self, store: StoreId) -> OtherHealth {
         self.health_by_store.get(&store).copied().unwrap_or_default()
     }
 
@@ -92,7 +92,13 @@ impl Sleepers {
     }
 
     /// Settles the sleep of a peer after its round: it may have fallen asleep, have woken, or be idle.
-    pub(crate) fn settle(&mut self, now: Instant, beat: Duration, awake_times: AwakeTimes, peer: &mut Peer) {
+    pub(crate) fn settle(
+        &mut self,
+        now: Instant,
+        heartbeat_interval: Duration,
+        awake_times: AwakeTimes,
+        peer: &mut Peer,
+    ) {
         if peer.sleep.is_asleep() && peer.group.is_asleep() && peer.has_work() {
             peer.group.wake(now);
         }
@@ -100,7 +106,7 @@ impl Sleepers {
             SleepState::Awake => {
                 if peer.may_offer_sleep(now, awake_times) {
                     self.candidates.insert(peer.region_id);
-                    self.offer_at.get_or_insert(now + beat);
+                    self.offer_at.get_or_insert(now + heartbeat_interval);
                 }
             }
             SleepState::Offered(_) => {
@@ -112,7 +118,7 @@ impl Sleepers {
                 if !peer.group.is_asleep() {
                     self.remove(&peer.sleep);
                     if matches!(peer.sleep.state, SleepState::Following(_)) {
-                        self.request_wake(now, beat, peer);
+                        self.request_wake(now, heartbeat_interval, peer);
                     }
                     peer.sleep.wake(now);
                 }
@@ -122,8 +128,8 @@ impl Sleepers {
 
     /// Requests that the leader of a follower that has woken wakes as well, unless the leader sends heartbeats by
     /// itself. Without this request the follower would campaign against a leader that merely sleeps.
-    fn request_wake(&mut self, now: Instant, beat: Duration, peer: &Peer) {
-        let due = if peer.leader_heard_at() >= now { now + 2 * beat } else { now };
+    fn request_wake(&mut self, now: Instant, heartbeat_interval: Duration, peer: &Peer) {
+        let due = if peer.leader_heard_at() >= now { now + 2 * heartbeat_interval } else { now };
         self.wakes.insert(peer.region_id, WakeRequest { since: now, due });
         let at = self.wakes_at.get_or_insert(due);
         *at = due.min(*at);
@@ -353,7 +359,7 @@ impl RaftWorker {
     }
 
     /// Takes the new health of another store.
-    pub(crate) fn on_store_health(&mut self, now: Instant, store: StoreId, health: StoreHealth) {
+    pub(crate) fn on_store_health(&mut self, now: Instant, store: StoreId, health: OtherHealth) {
         let before = self.sleepers.health_by_store.insert(store, health).unwrap_or_default();
         let mut health_by_store = self.sleepers.health_by_store.values();
         self.sleepers.has_full_store = health_by_store.any(|other| other.unfitness.has(Reason::DiskFull));
@@ -367,7 +373,7 @@ impl RaftWorker {
         if health.is_live && (is_restarted || !before.is_live) {
             self.wake_leaders(now, store, is_restarted);
         }
-        let confirms = |health: StoreHealth| health.is_live && health.is_confirming;
+        let confirms = |health: OtherHealth| health.is_live && health.is_confirming;
         if confirms(before) && !confirms(health) {
             self.end_unconfirmed(now);
         }

@@ -197,7 +197,7 @@ fn a_value_that_is_written_after_a_long_silence_lives_as_long_as_it_should() {
     assert_eq!(cluster.read(leader, get("brief")), Ok(Answer::Value(None)));
 }
 
-/// A hypervisor pauses the machine. None of the machine's clocks shows the pause, but the beats of other stores do.
+/// A hypervisor pauses the machine. None of the machine's clocks shows the pause, but the heartbeats of other stores do.
 #[test]
 fn a_lease_ends_with_a_pause_that_no_clock_of_the_machine_shows() {
     let mut cluster = three_voters();

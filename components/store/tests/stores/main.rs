@@ -1,10 +1,10 @@
 //! The behaviour and the exact costs of a few stores in one process. Their disks are in memory, their network loses
 //! nothing unless a test asks for it, and the test moves their clocks. (The simulator tests random faults.)
 
-mod blank;
 mod clocks;
 mod cluster;
 mod crashes;
+mod empty_peers;
 mod faulty;
 mod fitness;
 mod handovers;

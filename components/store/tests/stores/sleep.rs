@@ -67,30 +67,30 @@ fn idle_regions_say_nothing_and_stores_say_no_more_for_many_than_for_one() {
         assert_eq!(raft_count(&cluster), 0, "a sleeping peer sends nothing");
         message_counts.push(cluster.sent.len());
     }
-    assert_eq!(message_counts[0], message_counts[1], "beats and digests are of stores");
+    assert_eq!(message_counts[0], message_counts[1], "store heartbeats and digests are of stores");
 }
 
 #[test]
-fn a_store_at_rest_beats_half_as_often() {
+fn a_store_at_rest_sends_heartbeats_half_as_often() {
     let (mut cluster, regions) = sleeping(1);
-    let beats_in_two_seconds = |cluster: &mut Cluster| {
+    let heartbeats_in_two_seconds = |cluster: &mut Cluster| {
         cluster.sent.clear();
         cluster.advance(Duration::from_secs(2));
-        cluster.sent.iter().filter(|(_, message)| matches!(message, StoreMessage::Beat(_))).count()
+        cluster.sent.iter().filter(|(_, message)| matches!(message, StoreMessage::Heartbeat(_))).count()
     };
-    let at_rest = beats_in_two_seconds(&mut cluster);
+    let at_rest = heartbeats_in_two_seconds(&mut cluster);
     cluster.put_to_each(&regions);
     // The liveness actor asks the raft workers for their work twice a second.
     cluster.advance(Duration::from_millis(700));
-    let at_work = beats_in_two_seconds(&mut cluster);
-    assert!((57..=63).contains(&at_rest), "{at_rest} beats of three stores to two others each");
-    assert!((117..=123).contains(&at_work), "{at_work} beats of three stores to two others each");
+    let at_work = heartbeats_in_two_seconds(&mut cluster);
+    assert!((57..=63).contains(&at_rest), "{at_rest} heartbeats of three stores to two others each");
+    assert!((117..=123).contains(&at_work), "{at_work} heartbeats of three stores to two others each");
     // A store does not rest either while it waits for the return of another one.
     cluster.kill(THIRD);
     cluster.advance(Duration::from_secs(8));
     assert_ne!(cluster.asleep_count(FIRST), 0);
-    let with_debt = beats_in_two_seconds(&mut cluster);
-    assert!((77..=83).contains(&with_debt), "{with_debt} beats of two stores to two others each");
+    let with_debt = heartbeats_in_two_seconds(&mut cluster);
+    assert!((77..=83).contains(&with_debt), "{with_debt} heartbeats of two stores to two others each");
 }
 
 #[test]
@@ -371,10 +371,10 @@ fn a_leader_that_fell_asleep_while_a_heartbeat_was_under_way_is_woken_and_not_de
 }
 
 #[test]
-fn nobody_sleeps_by_the_word_of_a_leader_that_is_gone_behind_a_healthy_beat() {
+fn nobody_sleeps_by_the_word_of_a_leader_that_is_gone_behind_a_healthy_heartbeat() {
     let (mut cluster, _) = sleeping(2);
     // The leader's peer steps down without a message to its followers, as a defect could cause, while its store goes on
-    // to beat. Only the stores' comparison of their sleeping regions can reveal it.
+    // to send heartbeats. Only the stores' comparison of their sleeping regions can reveal it.
     cluster.lose(|from, _, message| from == FIRST && matches!(message, StoreMessage::Raft(_)));
     cluster.admin(FIRST, led_on(StoreId(1_001))).expect("it is begun");
     cluster.advance(Duration::from_secs(1));
@@ -447,7 +447,7 @@ fn a_flapping_link_does_not_wake_regions_with_every_flap() {
 #[test]
 fn a_store_that_comes_back_while_sleep_is_offered_is_not_slept_without() {
     let mut cluster = with_learner();
-    // After a long time without a failure, two beats suffice to trust a store again.
+    // After a long time without a failure, two store heartbeats suffice to trust a store again.
     cluster.pass(Duration::from_secs(70));
     cluster.cut(THIRD);
     cluster.advance(Duration::from_secs(1));

@@ -274,7 +274,7 @@ fn chunks_and_answers(cluster: &Cluster) -> (BTreeMap<u64, usize>, BTreeMap<u64,
             }
             StoreMessage::Snapshot(SnapshotMessage::Header(_))
             | StoreMessage::Raft(_)
-            | StoreMessage::Beat(_)
+            | StoreMessage::Heartbeat(_)
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)
             | StoreMessage::Placement(_) => {}

@@ -64,9 +64,9 @@ fn strangers_that_agree_end_no_peer() {
         let peers = vec![STRANGER, Peer { id: PeerId(9_002), store_id: StoreId(77), ..STRANGER }];
         let mut region = Region { peers, ..Region::clone(&cluster.region(FIRST)) };
         region.epoch.conf_version += 1;
-        for witness in &region.peers {
+        for member in &region.peers {
             let removed = MembershipMessage::Removed { peer_id: victim.id, region: region.clone() };
-            cluster.receive(victim.store_id, witness.store_id, StoreMessage::Membership(removed));
+            cluster.receive(victim.store_id, member.store_id, StoreMessage::Membership(removed));
         }
     });
 }

@@ -26,7 +26,7 @@ const TURN_WRITES: usize = 4_096;
 #[derive(Clone, Default)]
 struct Client {
     has_left: Arc<AtomicBool>,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
     is_modest: bool,
 }
 
@@ -38,7 +38,7 @@ impl Client {
     fn context(&self) -> RequestContext {
         RequestContext {
             region_id: RegionId::FIRST,
-            patience: self.patience,
+            timeout: self.timeout,
             is_modest: self.is_modest,
             ..RequestContext::default()
         }
@@ -102,7 +102,7 @@ fn a_request_whose_client_has_left_is_dropped_before_it_is_begun() {
 #[test]
 fn a_request_that_waited_for_as_long_as_its_client_does_is_dropped() {
     let mut cluster = Cluster::with_stores(1);
-    let client = Client { patience: Some(Duration::from_millis(100)), ..Client::default() };
+    let client = Client { timeout: Some(Duration::from_millis(100)), ..Client::default() };
     for (wait_ms, is_done) in [(99, true), (100, false)] {
         ["raft-0", "read-0"].iter().for_each(|actor| cluster.hang(FIRST, actor));
         let (put, get) = (client.put(&cluster, "a"), client.get(&cluster, "a"));
@@ -116,7 +116,7 @@ fn a_request_that_waited_for_as_long_as_its_client_does_is_dropped() {
 #[test]
 fn a_write_in_the_log_is_done_though_its_client_has_left() {
     let mut cluster = Cluster::with_stores(1);
-    let client = Client { patience: Some(Duration::from_millis(10)), ..Client::default() };
+    let client = Client { timeout: Some(Duration::from_millis(10)), ..Client::default() };
     cluster.hang(FIRST, "log-writer");
     let put = client.put(&cluster, "a");
     cluster.settle();

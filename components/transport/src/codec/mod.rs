@@ -10,8 +10,8 @@ use proto::{
 };
 use raft::MessageBody;
 use store::{
-    Beat, Lane, MembershipMessage, PlacementMessage, RaftEnvelope, SleepMessage, SnapshotAck, SnapshotChunk,
-    SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreMessage, Unfitness,
+    Lane, MembershipMessage, PlacementMessage, RaftEnvelope, SleepMessage, SnapshotAck, SnapshotChunk,
+    SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, Unfitness,
 };
 use types::{Entry, Incarnation, Peer, PeerId, Region, RegionId, SplitTrace, Term, WallTime};
 use wire::store_message::Message as Body;
@@ -42,7 +42,7 @@ pub(crate) fn size_of(message: &StoreMessage) -> usize {
                 | MessageBody::ReadIndexResponse { .. } => range,
             }
         }
-        StoreMessage::Beat(_) => 0,
+        StoreMessage::Heartbeat(_) => 0,
         StoreMessage::Snapshot(SnapshotMessage::Header(header)) => {
             let size_of_split = |split: &SplitTrace| {
                 let ends = split.past_ends.iter().map(|past| past.end_key.len() + ITEM_OVERHEAD_BYTES);
@@ -84,7 +84,7 @@ pub(crate) fn own_size_of(message: &StoreMessage) -> usize {
             | MessageBody::ReadIndexRequest { .. }
             | MessageBody::ReadIndexResponse { .. } => 0,
         },
-        StoreMessage::Beat(_)
+        StoreMessage::Heartbeat(_)
         | StoreMessage::Snapshot(_)
         | StoreMessage::Placement(_)
         | StoreMessage::Sleep(_)
@@ -106,7 +106,7 @@ fn entry_size(entry: &Entry) -> usize {
 pub(crate) fn encode(message: StoreMessage) -> Result<wire::StoreMessage> {
     let body = match message {
         StoreMessage::Raft(envelope) => Body::Raft(encode_raft(envelope)?),
-        StoreMessage::Beat(beat) => Body::Beat(encode_beat(beat)),
+        StoreMessage::Heartbeat(heartbeat) => Body::Beat(encode_heartbeat(heartbeat)),
         StoreMessage::Snapshot(SnapshotMessage::Header(header)) => {
             Body::SnapshotHeader(encode_header(*header))
         }
@@ -149,7 +149,7 @@ pub(crate) fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {
     let body = required(message.message, "StoreMessage", "a known message")?;
     Ok(match body {
         Body::Raft(message) => StoreMessage::Raft(decode_raft(message)?),
-        Body::Beat(beat) => StoreMessage::Beat(decode_beat(beat)),
+        Body::Beat(heartbeat) => StoreMessage::Heartbeat(decode_heartbeat(heartbeat)),
         Body::SnapshotHeader(header) => {
             StoreMessage::Snapshot(SnapshotMessage::Header(Box::new(decode_header(header)?)))
         }
@@ -225,25 +225,25 @@ fn decode_raft(message: wire::RaftMessage) -> Result<RaftEnvelope> {
     Ok(RaftEnvelope { region_id, from, to, range, message })
 }
 
-fn encode_beat(beat: Beat) -> wire::Beat {
+fn encode_heartbeat(heartbeat: StoreHeartbeat) -> wire::Beat {
     wire::Beat {
-        incarnation: beat.incarnation.0,
-        number: beat.number,
-        heard_incarnation: beat.heard_incarnation.0,
-        heard_number: beat.heard_number,
-        wall_millis: beat.wall.0,
-        unfitness: beat.unfitness.bits(),
+        incarnation: heartbeat.incarnation.0,
+        number: heartbeat.number,
+        heard_incarnation: heartbeat.heard_incarnation.0,
+        heard_number: heartbeat.heard_number,
+        wall_millis: heartbeat.wall.0,
+        unfitness: heartbeat.unfitness.bits(),
     }
 }
 
-fn decode_beat(beat: wire::Beat) -> Beat {
-    Beat {
-        incarnation: Incarnation(beat.incarnation),
-        number: beat.number,
-        heard_number: beat.heard_number,
-        heard_incarnation: Incarnation(beat.heard_incarnation),
-        wall: WallTime(beat.wall_millis),
-        unfitness: Unfitness::from_bits(beat.unfitness),
+fn decode_heartbeat(heartbeat: wire::Beat) -> StoreHeartbeat {
+    StoreHeartbeat {
+        incarnation: Incarnation(heartbeat.incarnation),
+        number: heartbeat.number,
+        heard_number: heartbeat.heard_number,
+        heard_incarnation: Incarnation(heartbeat.heard_incarnation),
+        wall: WallTime(heartbeat.wall_millis),
+        unfitness: Unfitness::from_bits(heartbeat.unfitness),
     }
 }
 
@@ -401,7 +401,7 @@ mod tests {
         ];
         let mut messages = vec![
             append(),
-            StoreMessage::Beat(Beat {
+            StoreMessage::Heartbeat(StoreHeartbeat {
                 incarnation: Incarnation(2),
                 number: 9,
                 heard_number: 8,

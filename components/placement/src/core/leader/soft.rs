@@ -28,7 +28,7 @@ pub(super) struct Soft {
     leaders: BTreeMap<RegionId, LeaderSoft>,
     /// The time since which a region has no known leader, if that began in this leadership.
     unled_since: BTreeMap<RegionId, Instant>,
-    /// The stores whose beats do not reach the placement leader's store.
+    /// The stores whose heartbeats do not reach the placement leader's store.
     pub(super) suspected: Vec<StoreId>,
     pub(super) placement_group: Option<Region>,
     /// The last time at which a store listed a region as used, or at which the region was split.
@@ -90,7 +90,7 @@ impl Soft {
         self.stores.get(&id).is_some_and(|it| now.monotonic.since(it.heard_at.monotonic) < STORE_LIVE_WITHIN)
     }
 
-    /// Returns whether a store is suspected to be down. Beats show that long before the missing reports do.
+    /// Returns whether a store is suspected to be down. Store heartbeats show that long before the missing reports do.
     pub(super) fn is_suspected(&self, id: StoreId) -> bool {
         self.suspected.contains(&id)
     }

@@ -74,7 +74,7 @@ pub(crate) struct RegionSummary<'a> {
 pub(crate) struct StoreSummary {
     /// True if the store has reported lately.
     pub is_live: bool,
-    /// True if the store's beats do not arrive. It gets no leadership.
+    /// True if the store's heartbeats do not arrive. It gets no leadership.
     pub is_suspected: bool,
     /// True if the store has no room for a peer.
     pub is_full: bool,

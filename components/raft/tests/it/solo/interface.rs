@@ -159,15 +159,15 @@ fn a_leader_that_waits_for_agreement_wakes_nobody_who_has_agreed() {
     leader.wait(100);
     assert!(offers(&leader.tick()).iter().all(|offers_sleep| !offers_sleep), "its log ends elsewhere now");
 
-    let beat = |commit| MessageBody::Heartbeat { commit, stamp: Stamp::default(), offers_sleep: true };
+    let heartbeat = |commit| MessageBody::Heartbeat { commit, stamp: Stamp::default(), offers_sleep: true };
     let mut follower = sleeping(idle_follower());
-    let answered = follower.step(2, 1, beat(follower.group.commit_index()));
+    let answered = follower.step(2, 1, heartbeat(follower.group.commit_index()));
     assert!(matches!(answered[..], [raft::Message { body: MessageBody::HeartbeatResponse { .. }, .. }]));
     assert!(follower.group.is_asleep(), "it has agreed");
     let last = follower.group.last();
     assert_eq!(granted(&follower.step(3, 2, vote_request(false, false, last))), None, "it has promised");
     let mut follower = sleeping(idle_follower());
-    follower.step(2, 2, beat(follower.group.commit_index()));
+    follower.step(2, 2, heartbeat(follower.group.commit_index()));
     assert!(!follower.group.is_asleep(), "a later term is another leader's");
 }
 

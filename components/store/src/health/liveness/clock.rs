@@ -1,8 +1,8 @@
-//! The wall clocks of all stores, compared by their beats: they determine this store's time, and show whether its own
+//! The wall clocks of all stores, compared by their heartbeats: they determine this store's time, and show whether its own
 //! clock is wrong.
 //!
 //! A clock is a *lead* here: its lead over this store's monotonic clock, in milliseconds. The leads of correct clocks
-//! differ only by the time that a beat takes. If a majority of the live stores, this one included, agrees on another
+//! differ only by the time that a heartbeat takes. If a majority of the live stores, this one included, agrees on another
 //! time, this store uses that time.
 //!
 //! A machine may also start with a wrong clock. So a store doubts its time until other stores have confirmed or
@@ -11,8 +11,8 @@
 use types::Instant;
 
 use crate::limits::{
-    BEAT_LATE_MAX_MS, CLOCK_OFFSET_MAX_MS, CLOCK_SETTLE, CLOCK_START_OFFSET_MAX_MS, LEASE_WALL_GAIN_MAX_MS,
-    WALL_LEAD_WINDOW,
+    CLOCK_OFFSET_MAX_MS, CLOCK_SETTLE, CLOCK_START_OFFSET_MAX_MS, LEASE_WALL_GAIN_MAX_MS,
+    STORE_HEARTBEAT_LATE_MAX_MS, WALL_LEAD_WINDOW,
 };
 
 /// This store's judgement of its own wall clock.
@@ -69,7 +69,7 @@ impl WallClock {
     /// Compares the store's own clock with those of the live stores.
     pub(super) fn judge(&mut self, now: Instant, own_ms: i64, others_ms: &[i64]) {
         self.offset_ms = offset_from_majority(own_ms, others_ms);
-        // Hysteresis: a clock at the bound does not change sides with every beat.
+        // Hysteresis: a clock at the bound does not change sides with every heartbeat.
         let bound_ms = if self.is_off { CLOCK_OFFSET_MAX_MS / 2 } else { CLOCK_OFFSET_MAX_MS };
         self.is_off = self.offset_ms.unsigned_abs() > bound_ms;
         let lead_ms = if self.is_off { own_ms - self.offset_ms } else { own_ms };
@@ -112,11 +112,11 @@ fn offset_from_majority(own_ms: i64, others_ms: &[i64]) -> i64 {
     own_ms - own_ms.clamp(low, high)
 }
 
-/// Another store's clock, by its beats. A beat loses time on its way, so the highest lead of the last beats is the most
-/// exact.
+/// Another store's clock, by its heartbeats. A heartbeat loses time on its way, so the highest lead of the last heartbeats
+/// is the most exact.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct HeardClock {
-    /// The highest leads of this window of time and of the one before it; `None`: no beat came.
+    /// The highest leads of this window of time and of the one before it; `None`: no heartbeat came.
     highest_ms: [Option<i64>; 2],
     window_at: Instant,
 }
@@ -126,11 +126,14 @@ impl HeardClock {
         self.highest_ms.into_iter().max().flatten()
     }
 
-    /// Takes the lead that a beat shows. Returns whether the other clock has gained on this store's monotonic clock:
+    /// Takes the lead that a heartbeat shows. Returns whether the other clock has gained on this store's monotonic clock:
     /// then the other one was set, or this one has missed time.
-    pub(super) fn on_beat(&mut self, now: Instant, lead_ms: i64) -> bool {
-        // No beat is delayed for so long: the other clock was set back.
-        if self.lead_ms().is_some_and(|known_ms| known_ms.saturating_sub(lead_ms) > BEAT_LATE_MAX_MS) {
+    pub(super) fn on_heartbeat(&mut self, now: Instant, lead_ms: i64) -> bool {
+        // No heartbeat is delayed for so long: the other clock was set back.
+        if self
+            .lead_ms()
+            .is_some_and(|known_ms| known_ms.saturating_sub(lead_ms) > STORE_HEARTBEAT_LATE_MAX_MS)
+        {
             self.highest_ms = [None, None];
         }
         let known_ms = self.lead_ms();
@@ -257,26 +260,26 @@ mod tests {
     }
 
     #[test]
-    fn beats_that_are_late_say_nothing_and_those_that_gain_do() {
+    fn heartbeats_that_are_late_say_nothing_and_those_that_gain_do() {
         let mut heard = HeardClock::default();
-        assert!(!heard.on_beat(at(100), 1_000));
-        assert!(!heard.on_beat(at(200), 700), "it was late");
-        assert!(!heard.on_beat(at(300), 1_050));
+        assert!(!heard.on_heartbeat(at(100), 1_000));
+        assert!(!heard.on_heartbeat(at(200), 700), "it was late");
+        assert!(!heard.on_heartbeat(at(300), 1_050));
         assert_eq!(heard.lead_ms(), Some(1_050));
-        assert!(heard.on_beat(at(400), 1_101));
+        assert!(heard.on_heartbeat(at(400), 1_101));
         // A clock that was set back is believed when nothing else was heard for a while.
         for second in 1..6 {
-            heard.on_beat(at(second * 1_000), 200);
+            heard.on_heartbeat(at(second * 1_000), 200);
         }
         assert_eq!(heard.lead_ms(), Some(200));
     }
 
     /// Two clocks that are wrong one after the other must not confirm each other.
     #[test]
-    fn a_clock_that_is_right_again_is_believed_with_its_next_beat() {
+    fn a_clock_that_is_right_again_is_believed_with_its_next_heartbeat() {
         let mut heard = HeardClock::default();
-        heard.on_beat(at(100), DAY_MS);
-        heard.on_beat(at(200), 3);
+        heard.on_heartbeat(at(100), DAY_MS);
+        heard.on_heartbeat(at(200), 3);
         assert_eq!(heard.lead_ms(), Some(3));
     }
 }

@@ -1,4 +1,4 @@
-//! Liveness: every pair of stores exchanges beats, so that their regions need none while they sleep (decision 0020).
+//! Liveness: every pair of stores exchanges store heartbeats, so that their regions need none while they sleep (decision 0020).
 //!
 //! A store that is silent is suspected. A suspicion starts elections, and never releases a promise. So neither safety
 //! nor leases depend on it (decision 0023).
@@ -14,7 +14,7 @@ use telemetry::names;
 use types::{Instant, StoreId};
 
 use self::{clock::WallClock, pair::OtherStore, pulse::Pulse};
-pub(crate) use self::{pair::StoreHealth, pulse::WatchedActor};
+pub(crate) use self::{pair::OtherHealth, pulse::WatchedActor};
 use crate::{
     StoreCondition,
     apply::ApplyMail,
@@ -23,8 +23,10 @@ use crate::{
         fitness::{Reason, Unfitness},
         own,
     },
-    limits::{BEAT_INTERVAL_MAX, DIGEST_INTERVAL, LEADS_AGAIN_AFTER, STUCK_TIMEOUTS, WEDGED_AFTER},
-    message::{Beat, SleepDigest, SleepMessage, StoreMessage},
+    limits::{
+        DIGEST_INTERVAL, LEADS_AGAIN_AFTER, STORE_HEARTBEAT_INTERVAL_MAX, STUCK_TIMEOUTS, WEDGED_AFTER,
+    },
+    message::{SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage},
     ports::Lane,
     round::{RaftMail, outbox::Outbox},
     shared::Shared,
@@ -42,7 +44,7 @@ pub enum Unreachable {
 /// Mail of the liveness worker.
 pub(crate) enum LivenessMail {
     /// From another store.
-    Beat { from: StoreId, beat: Beat },
+    Heartbeat { from: StoreId, heartbeat: StoreHeartbeat },
     /// The transport could not deliver.
     Unreachable { store: StoreId, how: Unreachable },
     /// The stores of the cluster.
@@ -72,17 +74,17 @@ pub(crate) struct SleepChange {
     pub(crate) following: SleepDigest,
 }
 
-/// The actor that sends beats, and judges the other stores and this one.
+/// The actor that sends heartbeats, and judges the other stores and this one.
 pub(crate) struct Liveness {
     shared: Arc<Shared>,
     stores: BTreeMap<StoreId, OtherStore>,
-    next_beat: Instant,
+    next_heartbeat: Instant,
     pulses: Vec<(WatchedActor, Pulse)>,
     clock: WallClock,
     is_disk_full: bool,
     is_stopping: bool,
     is_resigned: bool,
-    /// The reasons for which this store should lead nothing now, as its beats report them.
+    /// The reasons for which this store should lead nothing now, as its heartbeats report them.
     unfitness: Unfitness,
 }
 
@@ -94,7 +96,7 @@ impl Liveness {
         let watched = raft.chain(apply).chain([WatchedActor::Log]);
         Liveness {
             stores: BTreeMap::new(),
-            next_beat: Instant::ZERO,
+            next_heartbeat: Instant::ZERO,
             pulses: watched.map(|actor| (actor, Pulse::new(now.monotonic))).collect(),
             clock: WallClock::new(now.monotonic, own::wall_lead_ms(now)),
             is_disk_full: false,
@@ -107,7 +109,7 @@ impl Liveness {
 
     fn on_mail(&mut self, now: Instant, mail: LivenessMail) {
         match mail {
-            LivenessMail::Beat { from, beat } => self.on_beat(now, from, beat),
+            LivenessMail::Heartbeat { from, heartbeat } => self.on_heartbeat(now, from, heartbeat),
             LivenessMail::Unreachable { store, how: Unreachable::Refused } => self.suspect(now, store),
             // The transport reconnects first. Only a refusal shows that no process is there.
             LivenessMail::Unreachable { how: Unreachable::Broken, .. } => {}
@@ -139,7 +141,7 @@ impl Liveness {
     fn on_stores(&mut self, now: Instant, stores: &[StoreId]) {
         let gone: Vec<_> = self.stores.keys().filter(|id| !stores.contains(id)).copied().collect();
         for id in gone {
-            // No peer may sleep by an agreement with a store whose beats are ignored.
+            // No peer may sleep by an agreement with a store whose heartbeats are ignored.
             if let Some(store) = self.stores.get_mut(&id) {
                 store.suspect(now);
             }
@@ -151,18 +153,18 @@ impl Liveness {
         }
     }
 
-    fn on_beat(&mut self, now: Instant, from: StoreId, beat: Beat) {
+    fn on_heartbeat(&mut self, now: Instant, from: StoreId, heartbeat: StoreHeartbeat) {
         let Some(store) = self.stores.get_mut(&from) else { return };
-        metrics::counter!(names::STORE_BEATS_RECEIVED).increment(1);
+        metrics::counter!(names::STORE_HEARTBEATS_RECEIVED).increment(1);
         let was_suspected = store.is_suspected();
-        if store.on_beat(now, self.shared.ident.incarnation, beat) {
+        if store.on_heartbeat(now, self.shared.ident.incarnation, heartbeat) {
             // Both clocks of this machine may have stood still, as in a hypervisor's pause: leases may have ended
             // meanwhile.
             tracing::debug!(
                 store = from.0,
                 "the wall clock of another store has gained on this one's clocks"
             );
-            self.shared.standing.distrust_leases(now);
+            self.shared.health.distrust_leases(now);
         }
         if was_suspected && store.is_live() {
             tracing::info!(name: telemetry::EVENT, store = from.0, "store {from} is back");
@@ -183,7 +185,7 @@ impl Liveness {
     fn tell(&mut self, now: Instant, id: StoreId) {
         let health = self.stores.get_mut(&id).and_then(|store| store.judge(now));
         if let Some(health) = health {
-            self.shared.router.broadcast_raft(|| RaftMail::StoreHealth(id, health));
+            self.shared.router.broadcast_raft(|| RaftMail::OtherHealth(id, health));
         }
     }
 
@@ -201,14 +203,18 @@ impl Liveness {
         outbox.send(&*self.shared.transport);
     }
 
-    fn beat(&mut self, now: Now) {
+    fn send_heartbeats(&mut self, now: Now) {
         let (wall, now) = (now.wall, now.monotonic);
         let own = self.shared.ident.incarnation;
         let mut outbox = Outbox::default();
         let is_wedged = self.is_wedged(now);
         for (id, store) in self.stores.iter_mut().filter(|_| !is_wedged) {
-            outbox.push(*id, Lane::Liveness, StoreMessage::Beat(store.next_beat(own, wall, self.unfitness)));
-            metrics::counter!(names::STORE_BEATS_SENT).increment(1);
+            outbox.push(
+                *id,
+                Lane::Liveness,
+                StoreMessage::Heartbeat(store.next_heartbeat(own, wall, self.unfitness)),
+            );
+            metrics::counter!(names::STORE_HEARTBEATS_SENT).increment(1);
             if store.next_digest <= now {
                 store.next_digest = now + DIGEST_INTERVAL;
                 let digest = SleepMessage::Digest(store.leading);
@@ -221,7 +227,7 @@ impl Liveness {
             self.stores.iter().filter(|(_, store)| store.is_suspected()).map(|(id, _)| *id).collect();
         metrics::gauge!(names::STORE_SUSPECTED).set(suspected.len() as f64);
         let others = self.stores.iter().map(|(id, store)| (*id, store.unfitness));
-        *self.shared.standing.condition.lock() = StoreCondition {
+        *self.shared.health.condition.lock() = StoreCondition {
             unfitness: self.unfitness,
             clock_offset_ms: self.clock.offset_ms(),
             suspected,
@@ -261,7 +267,7 @@ impl Liveness {
         self.pulses.iter().all(|(actor, pulse)| !matches!(actor, WatchedActor::Raft(_)) || pulse.is_at_rest)
     }
 
-    /// Returns whether a raft worker hangs. Then this store must not seem alive: followers that sleep under its beats
+    /// Returns whether a raft worker hangs. Then this store must not seem alive: followers that sleep under its heartbeats
     /// would rely on a leader that does not answer.
     fn is_wedged(&self, now: Instant) -> bool {
         let is_silent = |pulse: &Pulse| pulse.is_silent(now, WEDGED_AFTER);
@@ -274,16 +280,16 @@ impl Liveness {
         let live = self.stores.values().filter(|store| store.is_live());
         let others_ms: Vec<i64> = live.filter_map(|store| store.clock.lead_ms()).collect();
         self.clock.judge(now.monotonic, own::wall_lead_ms(now), &others_ms);
-        self.shared.standing.set_time(self.clock.lead_ms(), self.clock.is_doubted(now.monotonic));
+        self.shared.health.set_time(self.clock.lead_ms(), self.clock.is_doubted(now.monotonic));
         metrics::gauge!(names::STORE_CLOCK_OFFSET_SECONDS).set(self.clock.offset_ms() as f64 / 1_000.0);
     }
 
     /// Judges whether this store should lead. The raft workers get a change at once, and other stores get it with the
-    /// next beat.
+    /// next heartbeat.
     fn judge_self(&mut self, now: Instant) {
-        let patience = self.shared.config.election_timeout * STUCK_TIMEOUTS;
+        let timeout = self.shared.config.election_timeout * STUCK_TIMEOUTS;
         let is_stuck = |is_meant: fn(&WatchedActor) -> bool| {
-            self.pulses.iter().any(|(actor, pulse)| is_meant(actor) && pulse.is_silent(now, patience))
+            self.pulses.iter().any(|(actor, pulse)| is_meant(actor) && pulse.is_silent(now, timeout))
         };
         let unfitness = Unfitness::default()
             .and(Reason::Stopping, self.is_stopping)
@@ -301,7 +307,7 @@ impl Liveness {
             self.log_news(reason, unfitness.has(reason));
         }
         let leads_from = if unfitness.is_fit() { now + LEADS_AGAIN_AFTER } else { Instant::MAX };
-        self.shared.standing.set_leads_from(leads_from);
+        self.shared.health.set_leads_from(leads_from);
         self.shared.router.broadcast_raft(|| RaftMail::OwnFitness(unfitness));
     }
 
@@ -330,12 +336,12 @@ impl Liveness {
         }
     }
 
-    /// Returns the time between two beats.
+    /// Returns the time between two heartbeats.
     fn interval(&self) -> Duration {
         if self.is_at_rest() && self.stores.values().all(OtherStore::is_live) {
-            BEAT_INTERVAL_MAX
+            STORE_HEARTBEAT_INTERVAL_MAX
         } else {
-            self.shared.config.heartbeat_interval.min(BEAT_INTERVAL_MAX)
+            self.shared.config.heartbeat_interval.min(STORE_HEARTBEAT_INTERVAL_MAX)
         }
     }
 
@@ -346,17 +352,17 @@ impl Liveness {
         self.pulses.iter_mut().for_each(|(_, pulse)| pulse.forgive(lateness));
     }
 
-    /// Does the work that is due with each beat.
+    /// Does the work that is due with each heartbeat.
     fn tick(&mut self, clocks: Now) {
         let now = clocks.monotonic;
         // 1. If this store was stalled, that does not count as silence of the others.
         let interval = self.interval();
-        if self.next_beat != Instant::ZERO && now.since(self.next_beat) > interval {
-            self.forgive(now.since(self.next_beat));
+        if self.next_heartbeat != Instant::ZERO && now.since(self.next_heartbeat) > interval {
+            self.forgive(now.since(self.next_heartbeat));
         }
-        // 2. Beat.
-        self.next_beat = now + interval;
-        self.beat(clocks);
+        // 2. Send the heartbeats.
+        self.next_heartbeat = now + interval;
+        self.send_heartbeats(clocks);
         // 3. Judge silence.
         let ids: Vec<_> = self.stores.keys().copied().collect();
         for id in ids {
@@ -373,11 +379,11 @@ impl Worker for Liveness {
     type Mail = LivenessMail;
 
     fn round(&mut self, now: Now, mail: &mut Vec<LivenessMail>) {
-        // Mail first: beats that came while this store was stalled count.
+        // Mail first: heartbeats that came while this store was stalled count.
         for mail in mail.drain(..) {
             self.on_mail(now.monotonic, mail);
         }
-        if now.monotonic >= self.next_beat {
+        if now.monotonic >= self.next_heartbeat {
             self.tick(now);
         } else if self.clock.is_doubted(now.monotonic) {
             // Clients wait for this judgement, so it does not wait for the next tick.
@@ -387,6 +393,6 @@ impl Worker for Liveness {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        Some(self.next_beat)
+        Some(self.next_heartbeat)
     }
 }

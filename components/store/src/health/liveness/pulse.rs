@@ -47,8 +47,8 @@ impl Pulse {
     }
 
     /// Returns whether the last question has waited for longer than this.
-    pub(super) fn is_silent(&self, now: Instant, patience: Duration) -> bool {
-        self.answered_number < self.asked_number && now.since(self.asked_at) > patience
+    pub(super) fn is_silent(&self, now: Instant, timeout: Duration) -> bool {
+        self.answered_number < self.asked_number && now.since(self.asked_at) > timeout
     }
 
     /// Excuses a delay of the whole store, which is no evidence against one of its actors.

@@ -15,7 +15,7 @@
 //! or one store and placement.
 //!
 //! Deleted data does not come back, and one store may be wrong. So a peer believes placement, but of the region's other
-//! peers only a majority, and at least two stores. A *blank* peer (without data, log or vote) has nothing to lose: it
+//! peers only a majority, and at least two stores. An *empty* peer (without data, log or vote) has nothing to lose: it
 //! believes any store, and ends by itself when it hears no leader. A leader that still wants it creates it again.
 
 use std::{ops::ControlFlow, time::Duration};
@@ -81,7 +81,7 @@ impl RaftWorker {
             }
             return;
         };
-        let lacks_witness = match message {
+        let lacks_confirmation = match message {
             MembershipMessage::Question { peer_id, epoch, .. } => {
                 if let Some(answer) = peer.answer_question(peer_id, epoch) {
                     self.out.messages.push(from, Lane::Liveness, StoreMessage::Membership(answer));
@@ -105,9 +105,9 @@ impl RaftWorker {
                     && peer.on_absorbed(from, peer_id, view.and_then(|view| view.region()).as_deref())
             }
         };
-        if lacks_witness && peer.contact.is_leaderless {
-            // The region may have no second witness, and this peer blocks its successor on this store.
-            self.shared.standing.on_unconfirmed_removal();
+        if lacks_confirmation && peer.contact.is_leaderless {
+            // The region may have no second store to confirm it, and this peer blocks its successor on this store.
+            self.shared.health.on_unconfirmed_removal();
         }
         self.touch(region_id);
     }
@@ -139,9 +139,9 @@ impl Peer {
         self.operations.is_removed && self.operations.reached.is_none() && !self.is_installing()
     }
 
-    /// Returns whether this peer is blank: it has no data, no log and no vote, and none of them is under way. No other
+    /// Returns whether this peer is empty: it has no data, no log and no vote, and none of them is under way. No other
     /// peer can rely on it.
-    pub(crate) fn is_blank(&self) -> bool {
+    pub(crate) fn is_empty_peer(&self) -> bool {
         let has_voted = self.group.hard_state().vote.is_some();
         let has_data = self.region.is_some() || self.has_undecided_snapshot();
         !has_data && self.group.last().index == Index(0) && !has_voted
@@ -223,7 +223,7 @@ impl Peer {
         }
         let is_repeated = self.contact.is_leaderless;
         self.contact = LastHeard { at: now, is_leaderless: true, ..self.contact };
-        if self.is_blank() {
+        if self.is_empty_peer() {
             // It ends in this round or stays: a leader may give it data in the next. Nothing bars the region behind it,
             // so the completion of a write that is under way would reach the region's next peer here.
             self.operations.is_removed = !self.group.is_persisting();
@@ -272,7 +272,7 @@ impl Peer {
             tracing::debug!(region = self.region_id.0, %error, "the peer stays: this descriptor does not show its removal");
             return false;
         }
-        if self.is_blank() {
+        if self.is_empty_peer() {
             // It ends as if its leader had been silent for long, unless that leader sends a message in this round.
             self.contact.at = now - MEMBERSHIP_ASK_INTERVAL;
             false
@@ -292,18 +292,18 @@ impl Peer {
     }
 
     /// Takes another store's word that this peer's region was absorbed. A `successor` here that is past the merge makes this
-    /// store a second witness: with one of three stores down, the keys would otherwise stay blocked for their new region.
-    /// Returns whether the peer stays until a second witness says so.
+    /// store a second confirmation: with one of three stores down, the keys would otherwise stay blocked for their new region.
+    /// Returns whether the peer stays until a second store confirms that.
     fn on_absorbed(&mut self, from: StoreId, peer_id: PeerId, successor: Option<&Region>) -> bool {
         let Some(region) = self.region.clone().filter(|_| peer_id == self.me.id) else { return false };
         let fits = |successor: &Region| {
             successor.range.start_key < region.range.start_key
                 && successor.epoch.version > region.epoch.version
         };
-        let has_other_witness = (self.contact.is_leaderless && successor.is_some_and(fits))
+        let has_other_confirmation = (self.contact.is_leaderless && successor.is_some_and(fits))
             || self.hints.as_ref().is_some_and(|hints| hints.is_absorbed);
         // Any two stores count: this peer may not know the region's last voters.
-        let is_confirmed = self.note_witness(from).len() > 1 || has_other_witness;
+        let is_confirmed = self.note_confirmation(from).len() > 1 || has_other_confirmation;
         if !self.operations.is_removed && is_confirmed {
             tracing::info!(
                 region = self.region_id.0,
@@ -315,7 +315,7 @@ impl Peer {
         !self.operations.is_removed
     }
 
-    /// Takes placement as a witness of the merge. The peer asks the stores again, because only their answer names the region
+    /// Takes placement's confirmation of the merge. The peer asks the stores again, because only their answer names the region
     /// that may still need its data.
     pub(in crate::operation) fn on_absorption_confirmed(&mut self, now: Instant) {
         self.hints.get_or_insert_default().is_absorbed = true;
@@ -329,18 +329,19 @@ impl Peer {
             return false;
         }
         region.peers.iter().for_each(|peer| self.note_sender(*peer));
-        let witnesses = self.note_witness(from);
-        let is_witness = |id| region.find_peer(id).is_some_and(|peer| witnesses.contains(&peer.store_id));
-        witnesses.len() > 1 && raft::quorum::joint(&region.configuration(), is_witness)
+        let confirmations = self.note_confirmation(from);
+        let has_confirmed =
+            |id| region.find_peer(id).is_some_and(|peer| confirmations.contains(&peer.store_id));
+        confirmations.len() > 1 && raft::quorum::joint(&region.configuration(), has_confirmed)
     }
 
-    fn note_witness(&mut self, from: StoreId) -> &[StoreId] {
-        let witnesses = &mut self.hints.get_or_insert_default().removal_witnesses;
-        if !witnesses.contains(&from) {
-            witnesses.truncate(CONTACTS_MAX - 1);
-            witnesses.push(from);
+    fn note_confirmation(&mut self, from: StoreId) -> &[StoreId] {
+        let confirmations = &mut self.hints.get_or_insert_default().removal_confirmations;
+        if !confirmations.contains(&from) {
+            confirmations.truncate(CONTACTS_MAX - 1);
+            confirmations.push(from);
         }
-        witnesses
+        confirmations
     }
 
     /// Ends this peer on the order of placement, which shows the directory's descriptor without it.

@@ -7,7 +7,7 @@
 //! Until the last stage the worker drops messages for the region, for a new peer's data could fall to the deletion of
 //! the old one's. Raft repeats the messages that matter.
 //!
-//! A blank peer, without data, log or vote, leaves no tombstone. A leader may have added it and lost that entry; the
+//! An empty peer, without data, log or vote, leaves no tombstone. A leader may have added it and lost that entry; the
 //! next leader adds it again under the same id, which placement's operation has fixed.
 
 mod membership;
@@ -82,7 +82,7 @@ impl RaftWorker {
         if let Some(closing) = peer.operations.closing.take() {
             return self.close(peer, &closing);
         }
-        if !peer.is_blank() && !self.shared.meta.begin_change(region_id) {
+        if !peer.is_empty_peer() && !self.shared.meta.begin_change(region_id) {
             // The snapshot of a neighbour is about to end this peer, unless Raft refuses it in this round.
             self.peers.insert(region_id, peer);
             return self.touch(region_id);
@@ -92,7 +92,7 @@ impl RaftWorker {
         self.sleepers.remove(&peer.sleep);
         self.lifecycle.without_data.remove(&region_id);
         let peer_id = peer.me.id;
-        if peer.is_blank() {
+        if peer.is_empty_peer() {
             tracing::info!(
                 region = region_id.0,
                 peer = peer_id.0,

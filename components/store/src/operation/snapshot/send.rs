@@ -231,7 +231,7 @@ impl SnapshotWorker {
         let header = &sending.header;
         // A value is left out only if it has expired by both clocks, for either may be ahead. One that goes by the present
         // time is never left out: that time may go back, and every peer must then have the value.
-        let wall = self.shared.standing.time(self.shared.clock.monotonic()).wall;
+        let wall = self.shared.health.time(self.shared.clock.monotonic()).wall;
         let time = kv::RegionTime { clock: header.region_clock.min(wall), present: types::WallTime(0) };
         let extent = Extent { region_id: header.region.id, range: &header.region.range, time };
         match export::read(&extent, Some(&resume), &*sending.snapshot, chunk_bytes) {

@@ -1,9 +1,9 @@
-//! The check that only one process runs as a store. Two processes with copies of one data directory would vote twice, and acknowledge
-//! writes that only one of them has.
+//! The check that only one process runs as a store. Two processes with copies of one data directory would vote twice, and
+//! acknowledge writes that only one of them has.
 //!
-//! If the first one answers, the second one does not start. If both have started unseen, each other store accepts the lanes of one
-//! and refuses those of the other. Placement accepts reports of one of them, and writes its address into every store's book. The
-//! other one finds that address there, and ends. A copy from before the store's last start is refused too.
+//! If the first one answers, the second one does not start. If both have started unseen, each other store accepts the lanes
+//! of one and refuses those of the other. Placement accepts reports of one of them, and writes its address into every
+//! store's book. The other one finds that address there, and ends. A copy from before the store's last start is refused too.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -59,8 +59,8 @@ fn find_later_start(state: &State, own: StoreIdent, entries: &[StoreAddress]) ->
     })
 }
 
-/// Returns the reason why this process must end, once another one has taken its place. More than half of the other stores must know
-/// this store at another address, and it must answer there.
+/// Returns the reason why this process must end, once another one has taken its place. More than half of the other stores
+/// must know this store at another address, and it must answer there.
 pub(super) async fn watch(state: &State) -> Failure {
     loop {
         state.twin_heard.notified().await;

@@ -1,4 +1,4 @@
-//! Blank peers. A leader's message has created such a peer, which has no data, no log and no vote yet.
+//! Empty peers. A leader's message has created such a peer, which has no data, no log and no vote yet.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn heartbeat(region_id: RegionId, to: Peer, term: u64) -> StoreMessage {
 
 /// The peer learns of its removal while its term is being written to disk. Then its leader calls for it again.
 #[test]
-fn a_blank_peer_comes_back_while_what_it_wrote_is_under_way() {
+fn an_empty_peer_comes_back_while_what_it_wrote_is_under_way() {
     let mut cluster = Cluster::with_stores(2);
     let me = Peer { id: PeerId(9_002), store_id: SECOND, role: PeerRole::Learner };
     cluster.hang(SECOND, "log-writer");
@@ -56,7 +56,7 @@ fn a_blank_peer_comes_back_while_what_it_wrote_is_under_way() {
 /// A learner was added and removed again before the leader's first message to it arrived. Since then another peer
 /// leads, and knows nothing of the learner.
 #[test]
-fn a_blank_peer_that_no_leader_knows_ends() {
+fn an_empty_peer_that_no_leader_knows_ends() {
     let mut cluster = Cluster::with_stores(4);
     cluster.grow_to_three_voters();
     let fourth = StoreId(1_003);
@@ -74,7 +74,7 @@ fn a_blank_peer_that_no_leader_knows_ends() {
 /// A store calls for peers of regions that do not exist. The number of such peers is limited, and they end by
 /// themselves.
 #[test]
-fn blank_peers_are_bounded_and_do_not_stay() {
+fn empty_peers_are_bounded_and_do_not_stay() {
     let mut cluster = Cluster::with_stores(2);
     let before = cluster.peer_count(SECOND);
     let calls = (100_000..105_000).map(|id| {
