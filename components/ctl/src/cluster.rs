@@ -60,7 +60,7 @@ pub(crate) struct StoreLine {
     pub(crate) labels: Vec<String>,
     zone: String,
     pub(crate) started: Moment,
-    /// Absent: the store has sent no vitals.
+    /// Absent: the store has sent no stats.
     #[serde(flatten)]
     pub(crate) pace: Option<Pace>,
 }
@@ -96,7 +96,7 @@ impl Context {
         self.status_with(None).await
     }
 
-    /// Asks for the state of the cluster, and for these vitals of each store.
+    /// Asks for the state of the cluster, and for these stats of each store.
     pub(crate) async fn status_with(&self, vitals: Option<VitalsRequest>) -> Result<ClusterStatusResponse> {
         let request = ClusterStatusRequest { vitals };
         let question = async |mut admin: Admin| admin.cluster_status(request).await;
@@ -251,7 +251,7 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
     };
     let used_bytes = of_store(&status.used_bytes);
     // A placement leader of the first version keeps no commits in its rows.
-    let own = vitals_of(status, row.id).and_then(|vitals| vitals.store.as_ref());
+    let own = stats_of(status, row.id).and_then(|vitals| vitals.store.as_ref());
     let commit = own.unwrap_or(&row).commit.clone();
     StoreLine {
         id: row.id,
@@ -275,7 +275,7 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
             .map(|label| label.value.as_str())
             .collect(),
         started: Moment(row.started_at_millis),
-        pace: vitals_of(status, row.id).and_then(|vitals| vitals.recent.as_ref()).map(Pace::new),
+        pace: stats_of(status, row.id).and_then(|vitals| vitals.recent.as_ref()).map(Pace::new),
         labels: row.labels.iter().map(|label| format!("{}={}", label.key, label.value)).collect(),
     }
 }
@@ -321,7 +321,7 @@ pub(crate) fn store_table(lines: &[StoreLine]) -> Table {
     Table::new(columns, lines.iter().map(row))
 }
 
-pub(crate) fn vitals_of(status: &ClusterStatusResponse, store_id: u64) -> Option<&Vitals> {
+pub(crate) fn stats_of(status: &ClusterStatusResponse, store_id: u64) -> Option<&Vitals> {
     status.vitals.iter().find(|vitals| vitals.store_id == store_id)
 }
 

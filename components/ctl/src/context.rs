@@ -35,7 +35,7 @@ const CODES: [(tonic::Code, Code); 7] = [
 /// The operators' service of a store.
 pub(crate) type Admin = AdminClient<Channel>;
 
-/// The service of a store for its vitals and events.
+/// The service of a store for its stats and events.
 pub(crate) type Inspect = InspectClient<Channel>;
 
 /// Flags that every command of a cluster has.
@@ -114,7 +114,7 @@ impl Context {
         connected.map_err(|error| Failure::new(Code::Unreachable, "no store answers").because(&error))
     }
 
-    /// Asks like [`Context::ask`], but the service for vitals and events.
+    /// Asks like [`Context::ask`], but the service for stats and events.
     pub(crate) async fn inspect<T>(
         &self,
         action: &str,

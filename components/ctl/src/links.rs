@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::{
     Context, Result,
-    cluster::{Found, vitals_of},
+    cluster::{Found, stats_of},
     context::Admin,
     escape::escape_status,
 };
@@ -39,7 +39,7 @@ impl fmt::Display for BrokenLinks {
     }
 }
 
-/// Returns the broken links between the stores that have sent their vitals. A store that is down has none.
+/// Returns the broken links between the stores that have sent their stats. A store that is down has none.
 pub(crate) fn broken_links(status: &ClusterStatusResponse) -> Vec<BrokenLinks> {
     let of = |sender: &Vitals| {
         let receivers = status.vitals.iter().filter(|it| it.unheard_store_ids.contains(&sender.store_id));
@@ -52,7 +52,7 @@ impl Context {
     /// Asks like [`Context::status_with`]. If links are broken, the answer is true of all stores that this command reaches.
     pub(crate) async fn status_across_links(&self, request: VitalsRequest) -> Result<ClusterStatusResponse> {
         let mut status = self.status_with(Some(request)).await?;
-        self.add_missing_vitals(&mut status, request).await;
+        self.add_missing_stats(&mut status, request).await;
         let broken = broken_links(&status);
         if broken.is_empty() {
             return Ok(status);
@@ -83,7 +83,7 @@ impl Context {
         if broken_links(status).is_empty() {
             return self.known_regions(status, range, store_id).await;
         }
-        let stores = self.stores_of(status, |id| vitals_of(status, id).is_some());
+        let stores = self.stores_of(status, |id| stats_of(status, id).is_some());
         let asked = stores.get(&status.answered_by_store_id).unwrap_or(self);
         let led = join_all(stores.iter().map(|(id, store)| store.leaders_on(*id)));
         let (found, led) = tokio::join!(asked.known_regions(status, range, store_id), led);
@@ -102,12 +102,12 @@ impl Context {
         rows.filter_map(|row| Some((row.id, self.at(&row.address).ok()?))).collect()
     }
 
-    /// Asks the stores whose vitals the asked store could not get.
-    async fn add_missing_vitals(&self, status: &mut ClusterStatusResponse, request: VitalsRequest) {
-        let stores = self.stores_of(status, |id| vitals_of(status, id).is_none());
+    /// Asks the stores whose stats the asked store could not get.
+    async fn add_missing_stats(&self, status: &mut ClusterStatusResponse, request: VitalsRequest) {
+        let stores = self.stores_of(status, |id| stats_of(status, id).is_none());
         let answers = stores.iter().map(|(id, store)| async move {
             let answer =
-                store.inspect("ask for the vitals", async |mut store| store.get_vitals(request).await);
+                store.inspect("ask for the stats", async |mut store| store.get_vitals(request).await);
             // Another store may have taken the address.
             timeout(PROBE_TIMEOUT, answer).await.ok()?.ok().filter(|vitals| vitals.store_id == *id)
         });
@@ -118,7 +118,7 @@ impl Context {
 
     /// Returns the status from another store, which placement answers.
     async fn find_placement(&self, status: &ClusterStatusResponse) -> Option<ClusterStatusResponse> {
-        let is_other = |id| id != status.answered_by_store_id && vitals_of(status, id).is_some();
+        let is_other = |id| id != status.answered_by_store_id && stats_of(status, id).is_some();
         let stores = self.stores_of(status, is_other);
         let mut answers: FuturesUnordered<_> = stores.values().map(Context::status).collect();
         while let Some(answer) = answers.next().await {

@@ -15,7 +15,7 @@ use types::RegionId;
 
 use crate::{
     Code, Context, Result,
-    cluster::{leader_store, no_store, region_of, vitals_of},
+    cluster::{leader_store, no_store, region_of, stats_of},
     output::{Answer, Reading},
     print_error, units,
     wait::{Progress, WaitFlags, Waited},
@@ -164,7 +164,7 @@ fn placement_view(status: &ClusterStatusResponse) -> Option<RegionView> {
     let group = status.placement_group.clone()?;
     let newest = status.vitals.iter().filter_map(|vitals| vitals.applied_index).max().unwrap_or_default();
     let lags = |peer: &&Peer| {
-        let applied = vitals_of(status, peer.store_id).and_then(|it| it.applied_index);
+        let applied = stats_of(status, peer.store_id).and_then(|it| it.applied_index);
         applied.is_none_or(|applied| newest - applied > PLACEMENT_LAG_MAX)
     };
     let leader = group.peers.iter().find(|peer| peer.store_id == status.placement_leader_store_id);

@@ -100,7 +100,7 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
 
 async fn local(context: &Context) -> Result<Answer> {
     let vitals = context
-        .inspect("ask for the vitals", async |mut store| store.get_vitals(VitalsRequest::default()).await)
+        .inspect("ask for the stats", async |mut store| store.get_vitals(VitalsRequest::default()).await)
         .await?;
     let (id, pace) = (vitals.store_id, Pace::new(&vitals.recent.unwrap_or_default()));
     let head = match vitals.unfit_reasons.as_slice() {

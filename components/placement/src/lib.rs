@@ -37,7 +37,7 @@ pub use worker::{Client, DiskSpace, PlacementEvents, PlacementMail, PlacementSet
 
 pub use crate::core::{
     api::{
-        ChangeRequest, ClusterPicture, Error, OperationKind, OperationPicture, OperationState, RegionChange,
+        ChangeRequest, ClusterStatus, Error, OperationKind, OperationState, OperationStatus, RegionChange,
         Responder, Result, ScatterRequest, SplitAt, SplitRequest, Timestamp,
     },
     ask::{

@@ -402,23 +402,23 @@ struct Here(Store);
 impl Locals for Here {
     fn find(&self, key: &[u8]) -> Option<LocalRegion> {
         let region = self.0.find_region(key)?;
-        let leader = self.0.region(region.id).and_then(|picture| picture.leader);
+        let leader = self.0.region(region.id).and_then(|status| status.leader);
         Some(LocalRegion { region, leader })
     }
 
     fn find_by_id(&self, id: RegionId) -> Option<LocalRegion> {
-        let picture = self.0.region(id)?;
-        Some(LocalRegion { region: picture.region?, leader: picture.leader })
+        let status = self.0.region(id)?;
+        Some(LocalRegion { region: status.region?, leader: status.leader })
     }
 
     fn orphan_peers(&self) -> Vec<OrphanPeer> {
-        let orphan = self.0.regions().into_iter().filter(|picture| picture.leader.is_none());
-        let peer_of = |picture: store::RegionPicture| {
+        let orphan = self.0.regions().into_iter().filter(|status| status.leader.is_none());
+        let peer_of = |status: store::RegionStatus| {
             // A descriptor that does not name the peer may be older than its addition.
-            let joined = picture.region.filter(|region| region.find_peer(picture.peer.id).is_some());
+            let joined = status.region.filter(|region| region.find_peer(status.peer.id).is_some());
             let (epoch, start_key) =
                 joined.map(|region| (region.epoch, region.range.start_key.clone())).unwrap_or_default();
-            OrphanPeer { region_id: picture.id, peer_id: picture.peer.id, epoch, start_key }
+            OrphanPeer { region_id: status.id, peer_id: status.peer.id, epoch, start_key }
         };
         orphan.map(peer_of).collect()
     }

@@ -57,7 +57,7 @@ pub use error::{Error, Result};
 pub use group::RaftGroup;
 pub use limits::{LEASE, PROMISE};
 pub use log_reader::{LogReader, NoLog, NotInMemory};
-pub use message::{Message, MessageBody, SnapshotMeta, Stamp};
+pub use message::{Echo, Message, MessageBody, SnapshotMeta};
 use options::OwnOptions;
 pub use options::{Behaviour, InitialState, Options};
 pub use ready::{ReadState, Ready, RoleChange};

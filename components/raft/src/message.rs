@@ -18,7 +18,7 @@ pub struct Message {
 /// moment extends the lease. The nonce tells which read-index attempts the answer confirms: only those that began
 /// before the leader made the message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Stamp {
+pub struct Echo {
     /// The newest read-index attempt when the message was made. The leader numbers its attempts from 1 in each term.
     pub nonce: u64,
     /// The time at which the leader made the message, on the leader's clock.
@@ -36,13 +36,13 @@ pub enum MessageBody {
         /// The leader's commit index.
         commit: Index,
         /// The peer returns it in its answer.
-        stamp: Stamp,
+        echo: Echo,
     },
     /// Peer to leader: the peer's log matches the leader's up to `match_index`, and is durable up to there.
     AppendAccepted {
         match_index: Index,
-        /// The stamp of the newest append that this answers.
-        stamp: Stamp,
+        /// The echo of the newest append that this answers.
+        echo: Echo,
     },
     /// Peer to leader: the peer's log has no entry at `prev`, or a different one.
     AppendRejected {
@@ -53,22 +53,22 @@ pub enum MessageBody {
         /// A hint: no index above this position can match. Its term is the newest one that is not above the term of
         /// `prev`.
         hint: LogPosition,
-        /// The stamp of the rejected append.
-        stamp: Stamp,
+        /// The echo of the rejected append.
+        echo: Echo,
     },
     /// Leader to peer: the leader still leads.
     Heartbeat {
         /// The leader's commit index, but at most the index up to which the peer's log is known to match.
         commit: Index,
         /// The peer returns it in its answer.
-        stamp: Stamp,
+        echo: Echo,
         /// True if the leader has offered sleep and waits for other peers to agree. A peer that has agreed keeps
         /// sleeping.
         offers_sleep: bool,
     },
     /// Peer to leader: the peer recognises the leader.
     HeartbeatResponse {
-        stamp: Stamp,
+        echo: Echo,
         /// The last index of the peer's log. If it is lower than the leader believes, the leader probes.
         last_index: Index,
     },

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, time::Duration};
 use types::{Index, Instant, LogPosition, PeerId, Term};
 
 use crate::{
-    PeerStatus, Replication, Stamp,
+    Echo, PeerStatus, Replication,
     limits::{INFLIGHT_APPENDS_MAX, PROBE_BYTES_MAX},
 };
 
@@ -73,8 +73,8 @@ pub(crate) struct Progress {
     /// The time at which the leader made the message whose answer showed that the peer had lost acknowledged entries.
     /// Zero if there was none.
     forgot_at: Instant,
-    /// The newest stamp that the peer has returned.
-    pub(crate) stamp: Stamp,
+    /// The newest echo that the peer has returned.
+    pub(crate) echo: Echo,
 }
 
 impl From<&Progress> for PeerStatus {
@@ -128,7 +128,7 @@ impl Progress {
             matched_at: now,
             installing_until: Instant::ZERO,
             forgot_at: Instant::ZERO,
-            stamp: Stamp::default(),
+            echo: Echo::default(),
         }
     }
 
@@ -195,11 +195,11 @@ impl Progress {
         (self.sent_at + interval).min(self.heard_at.max(self.heartbeat_at) + interval)
     }
 
-    /// Records an answer in the leader's term: the peer is alive and has recognised the leader after `stamp.sent_at`.
-    pub(crate) fn on_heard(&mut self, now: Instant, stamp: Stamp) {
+    /// Records an answer in the leader's term: the peer is alive and has recognised the leader after `echo.sent_at`.
+    pub(crate) fn on_heard(&mut self, now: Instant, echo: Echo) {
         self.heard_at = now;
-        self.stamp.nonce = self.stamp.nonce.max(stamp.nonce);
-        self.stamp.sent_at = self.stamp.sent_at.max(stamp.sent_at);
+        self.echo.nonce = self.echo.nonce.max(echo.nonce);
+        self.echo.sent_at = self.echo.sent_at.max(echo.sent_at);
     }
 
     /// Records that the peer's log matches up to `match_index`. Returns whether that index has risen.
@@ -235,11 +235,11 @@ impl Progress {
         prev_index: Index,
         last_index: Index,
         hint: LogPosition,
-        stamp: Stamp,
+        echo: Echo,
         truncated: Index,
     ) -> Rejected {
-        if self.shows_loss(stamp, last_index) {
-            self.forget(stamp, last_index);
+        if self.shows_loss(echo, last_index) {
+            self.forget(echo, last_index);
             return Rejected::Forgotten;
         }
         let is_stale = match self.state {
@@ -263,23 +263,23 @@ impl Progress {
 
     /// Returns whether the answer proves that the peer has lost acknowledged entries. Only an answer to a message that
     /// the leader made after the acknowledgement proves it; a delayed one does not.
-    fn shows_loss(&self, stamp: Stamp, last_index: Index) -> bool {
-        last_index < self.match_index && stamp.sent_at > self.matched_at
+    fn shows_loss(&self, echo: Echo, last_index: Index) -> bool {
+        last_index < self.match_index && echo.sent_at > self.matched_at
     }
 
     /// Forgets all acknowledgements of the peer.
-    fn forget(&mut self, stamp: Stamp, last_index: Index) {
+    fn forget(&mut self, echo: Echo, last_index: Index) {
         self.match_index = Index(0);
         self.commit_sent = Index(0);
-        self.forgot_at = stamp.sent_at;
+        self.forgot_at = echo.sent_at;
         if !self.is_in_snapshot() {
             self.become_probe(last_index.next());
         }
     }
 
-    /// Returns whether the peer has lost entries after it answered a message with this stamp.
-    pub(crate) fn has_forgotten_since(&self, stamp: Stamp) -> bool {
-        stamp.sent_at < self.forgot_at
+    /// Returns whether the peer has lost entries after it answered a message with this echo.
+    pub(crate) fn has_forgotten_since(&self, echo: Echo) -> bool {
+        echo.sent_at < self.forgot_at
     }
 
     /// Records the answer to a heartbeat, with the end of the peer's log. Returns whether the peer has lost
@@ -287,12 +287,12 @@ impl Progress {
     pub(crate) fn on_heartbeat_answered(
         &mut self,
         now: Instant,
-        stamp: Stamp,
+        echo: Echo,
         last_index: Index,
         interval: Duration,
     ) -> bool {
-        if self.shows_loss(stamp, last_index) {
-            self.forget(stamp, last_index);
+        if self.shows_loss(echo, last_index) {
+            self.forget(echo, last_index);
             return true;
         }
         match &mut self.state {
@@ -304,7 +304,7 @@ impl Progress {
                 }
             }
             ProgressState::Replicate => {
-                if self.inflight.front().is_some_and(|front| front.sent_at + interval <= stamp.sent_at) {
+                if self.inflight.front().is_some_and(|front| front.sent_at + interval <= echo.sent_at) {
                     self.wants_nudge = true;
                 }
             }
@@ -367,7 +367,7 @@ impl Progress {
         self.matched_at = moment + Duration::from_secs(1);
         self.inflight.iter_mut().for_each(|inflight| inflight.sent_at = moment);
         self.installing_until = Instant::ZERO;
-        self.stamp.sent_at = Instant::ZERO;
+        self.echo.sent_at = Instant::ZERO;
     }
 
     /// Checks the invariants.

@@ -1,8 +1,8 @@
 //! The invariants of a run: those that hold at every moment, and those that hold at the end.
 //!
 //! After every round of an actor the checks look at the peers of its store: the leaders, the leases, and the applied
-//! entries. Every `PICTURE_EVENTS` events, and around each start of a store, the whole list of [`check::cluster`] gets
-//! a full picture, with the contents of the disks and a digest of the data. If there are many regions, both happen less
+//! entries. Every `STATUS_EVENTS` events, and around each start of a store, the whole list of [`check::cluster`] gets
+//! a full status, with the contents of the disks and a digest of the data. If there are many regions, both happen less
 //! often, in proportion to their number, so that a run does not spend most of its time on checks.
 
 use std::{
@@ -12,19 +12,19 @@ use std::{
 };
 
 use check::{cluster, history};
-use store::{Account, RegionPicture};
+use store::{Account, RegionStatus};
 use types::{Index, LogPosition, PeerId, RegionId, StoreId, Term};
 
 use crate::{
-    picture,
+    status,
     world::{HostId, World},
 };
 
-/// The number of events between two full pictures of a few regions.
-const PICTURE_EVENTS: u64 = 50;
+/// The number of events between two full statuses of a few regions.
+const STATUS_EVENTS: u64 = 50;
 
 /// The number of regions of a store up to which its peers are checked after every round of its actors. Three times as
-/// many peers of the cluster are checked in every full picture. With more regions, both happen less often.
+/// many peers of the cluster are checked in every full status. With more regions, both happen less often.
 const REGIONS_EACH: u64 = 16;
 
 /// The problem that a check has found.
@@ -60,19 +60,19 @@ pub enum Violation {
     #[error("host {} stopped by itself: {reason}", host.0)]
     Stopped { host: HostId, reason: String },
     /// A client was not served, although there were no faults.
-    #[error("not every client was served within {within:?} without faults\n{pictures}")]
+    #[error("not every client was served within {within:?} without faults\n{statuses}")]
     NotServed {
         /// The time that the client had.
         within: Duration,
         /// The state of the stores.
-        pictures: String,
+        statuses: String,
     },
     /// The cluster does not settle, although there are no faults and no requests.
-    #[error("the cluster does not settle: {what}\n{pictures}")]
+    #[error("the cluster does not settle: {what}\n{statuses}")]
     NotSettled {
         what: String,
         /// The state of the stores.
-        pictures: String,
+        statuses: String,
     },
     /// An answer to an operator contradicts the events.
     #[error("an answer to the operator is wrong: {0}")]
@@ -109,7 +109,7 @@ pub struct Checks {
     wake_count: u64,
     return_count: u64,
     event_count: u64,
-    next_picture: u64,
+    next_status: u64,
     /// The number of rounds of each host until its peers are checked again.
     pauses: BTreeMap<HostId, u64>,
 }
@@ -169,13 +169,13 @@ impl Checks {
         self.after_event(world)
     }
 
-    /// Takes a full picture from time to time. Called after every event.
+    /// Takes a full status from time to time. Called after every event.
     pub fn after_event(&mut self, world: &World) -> Result<(), Violation> {
         if let Some(what) = world.find_early_version() {
             return Err(Violation::EarlyVersion(what));
         }
         self.event_count += 1;
-        if self.event_count >= self.next_picture { self.look(world) } else { Ok(()) }
+        if self.event_count >= self.next_status { self.look(world) } else { Ok(()) }
     }
 
     fn look_at(&mut self, world: &World, host: HostId) -> Result<(), Violation> {
@@ -193,22 +193,22 @@ impl Checks {
         Ok(())
     }
 
-    /// Checks every invariant on a full picture, unless a round is half done.
+    /// Checks every invariant on a full status, unless a round is half done.
     pub fn look(&mut self, world: &World) -> Result<(), Violation> {
         if world.has_stalled_round() {
             return Ok(());
         }
-        let now = picture::instant(world.now());
-        let picture = picture::of_cluster(world);
-        let peer_count = picture.stores.iter().map(|store| store.peers.len() as u64).sum::<u64>();
-        self.next_picture = self.event_count + PICTURE_EVENTS * (1 + peer_count / (3 * REGIONS_EACH));
+        let now = status::instant(world.now());
+        let status = status::of_cluster(world);
+        let peer_count = status.stores.iter().map(|store| store.peers.len() as u64).sum::<u64>();
+        self.next_status = self.event_count + STATUS_EVENTS * (1 + peer_count / (3 * REGIONS_EACH));
         self.catalogue
-            .observe(now, &picture)
+            .observe(now, &status)
             .map_err(|violation| Violation::Invariant(Box::new(violation), show(world)))
     }
 
     /// Checks that peers with equal applied indexes have equal chains, and so equal logs.
-    fn check_position(&mut self, peer: &RegionPicture) -> Result<(), Violation> {
+    fn check_position(&mut self, peer: &RegionStatus) -> Result<(), Violation> {
         let (region_id, index) = (peer.id, peer.applied.index);
         let known = *self.applied.entry((region_id, index)).or_insert(peer.applied);
         if known != peer.applied {
@@ -217,7 +217,7 @@ impl Checks {
         Ok(())
     }
 
-    fn note_sleep(&mut self, host: HostId, peer: &RegionPicture) {
+    fn note_sleep(&mut self, host: HostId, peer: &RegionStatus) {
         let key = (host, peer.peer.id);
         if peer.is_asleep {
             self.sleep_count += u64::from(self.asleep.insert(key));
@@ -226,9 +226,9 @@ impl Checks {
         }
     }
 
-    fn check_leader(&mut self, peer: &RegionPicture, run: u64) -> Result<(), Violation> {
+    fn check_leader(&mut self, peer: &RegionStatus, run: u64) -> Result<(), Violation> {
         let me = peer.peer.id;
-        if !picture::is_leader(peer) {
+        if !status::is_leader(peer) {
             return Ok(());
         }
         let (region_id, term) = (peer.id, peer.term);
@@ -250,7 +250,7 @@ impl Checks {
         world.hosts().try_for_each(|host| self.look_at(world, host))?;
         self.look(world)?;
         match unsettled(world) {
-            Some(what) => Err(Violation::NotSettled { what, pictures: show(world) }),
+            Some(what) => Err(Violation::NotSettled { what, statuses: show(world) }),
             None => Ok(()),
         }
     }
@@ -262,12 +262,12 @@ pub fn unsettled(world: &World) -> Option<String> {
     if world.has_stalled_round() {
         return Some("a round stalls".to_owned());
     }
-    let picture = picture::of_cluster(world);
-    if let Err(violation) = cluster::check_settled(picture::instant(world.now()), &picture) {
+    let status = status::of_cluster(world);
+    if let Err(violation) = cluster::check_settled(status::instant(world.now()), &status) {
         return Some(violation.to_string());
     }
     // A settled store has nothing reserved in its ledger.
-    for store in &picture.stores {
+    for store in &status.stores {
         let reserved_bytes = store.budget.map_or(0, |budget| budget.reserved_bytes);
         if reserved_bytes > 0 {
             return Some(format!(
@@ -278,7 +278,7 @@ pub fn unsettled(world: &World) -> Option<String> {
         }
     }
     let mut digests_of: BTreeMap<RegionId, Vec<_>> = BTreeMap::new();
-    for peer in picture.stores.iter().flat_map(|store| &store.peers) {
+    for peer in status.stores.iter().flat_map(|store| &store.peers) {
         digests_of.entry(peer.region_id).or_default().push(peer.digest);
     }
     for (region_id, digests) in digests_of {
@@ -330,9 +330,9 @@ pub fn show(world: &World) -> String {
 }
 
 /// Checks that no other peer holds a lease together with this one.
-fn check_lease(world: &World, host: HostId, peer: &RegionPicture) -> Result<(), Violation> {
-    let is_valid = |host, peer: &RegionPicture| {
-        picture::lease_until(world, host, peer).is_some_and(|until| world.now() < until)
+fn check_lease(world: &World, host: HostId, peer: &RegionStatus) -> Result<(), Violation> {
+    let is_valid = |host, peer: &RegionStatus| {
+        status::lease_until(world, host, peer).is_some_and(|until| world.now() < until)
     };
     if !is_valid(host, peer) {
         return Ok(());

@@ -5,7 +5,7 @@
 //!                                │                                clients: operations, recorded in a history
 //!                                ├──▶ a host: one actor's round   readers: sessions that read from any peer
 //!                                │                                operator: joins, transfers, timestamps
-//!                                └──▶ checks, after every event   picture: the data for the checkers
+//!                                └──▶ checks, after every event   status: the data for the checkers
 //! ```
 //!
 //! A run has three parts. The first has faults and operations. The second has no faults, and every client must be served.
@@ -27,10 +27,10 @@
 pub mod checks;
 pub mod clients;
 pub mod operator;
-mod picture;
 pub mod plan;
 pub mod readers;
 pub mod run;
 pub mod runner;
 pub mod scene;
+mod status;
 pub mod world;

@@ -22,7 +22,7 @@ use types::{Answer, Pair, PeerRole, ReplicaRead, Request, Token};
 use crate::{
     checks::Violation,
     clients::key,
-    picture::instant,
+    status::instant,
     world::{Alarm, AnswerBody, Answered, CallBody, CallId, Rng, World, network::Site},
 };
 
@@ -244,9 +244,9 @@ impl Reader {
         let position = Position::At(key.clone());
         if self.cache.find(&position).is_none() {
             for region_id in world.client_regions() {
-                let Some((_, picture)) = world.leader_of(region_id) else { continue };
-                let Some(region) = picture.region else { continue };
-                self.cache.insert((*region).clone(), picture.leader);
+                let Some((_, status)) = world.leader_of(region_id) else { continue };
+                let Some(region) = status.region else { continue };
+                self.cache.insert((*region).clone(), status.leader);
             }
         }
         let route = self.cache.find(&position)?;

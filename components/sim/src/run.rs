@@ -221,7 +221,7 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
             && scene.clients.served_counts().iter().zip(&served_before).all(|(now, before)| now > before)
     };
     if !scene.advance(scene.world.now() + RECOVERY_MAX, is_served)? {
-        return Err(Violation::NotServed { within: RECOVERY_MAX, pictures: checks::show(&scene.world) });
+        return Err(Violation::NotServed { within: RECOVERY_MAX, statuses: checks::show(&scene.world) });
     }
     // 3. No requests: all peers become equal.
     scene.clients.stop();

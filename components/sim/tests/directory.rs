@@ -168,7 +168,7 @@ impl Asker {
         self.operator.begin(&mut self.world);
         self.advance(Duration::from_secs(20), |asker| {
             let has_three = |region_id| {
-                let leader = asker.world.leader_of(region_id).and_then(|(_, picture)| picture.region);
+                let leader = asker.world.leader_of(region_id).and_then(|(_, status)| status.region);
                 leader.is_some_and(|region| {
                     region.configuration().voters.len() == 3 && !region.configuration().is_joint()
                 })
@@ -240,7 +240,7 @@ impl Asker {
         let asked = self.splits.iter_mut().filter(|split| !split.is_done && split.applied_at.is_none());
         for split in asked {
             let child = split.split.children[0].region_id;
-            if store.region(child).is_some_and(|picture| picture.region.is_some()) {
+            if store.region(child).is_some_and(|status| status.region.is_some()) {
                 split.applied_at = Some(now);
                 split.is_unheard = !is_led;
             }
@@ -317,8 +317,8 @@ impl Asker {
         if is_splitting || end - first < 2 {
             return;
         }
-        let Some((_, picture)) = self.world.leader_of(id) else { return };
-        let Some(region) = picture.region else { return };
+        let Some((_, status)) = self.world.leader_of(id) else { return };
+        let Some(region) = status.region else { return };
         let mut id = || {
             self.next_id += 1;
             self.next_id - 1
@@ -333,7 +333,7 @@ impl Asker {
         let split = Split {
             change_id,
             epoch: region.epoch,
-            leader_stores: vec![picture.peer.store_id],
+            leader_stores: vec![status.peer.store_id],
             children: vec![child],
         };
         self.parts[at].is_splitting = true;

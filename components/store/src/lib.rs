@@ -74,4 +74,4 @@ pub use ports::{Lane, PlacementClient, Transport};
 pub use round::stages::Stages;
 pub use shared::Fatal;
 pub use time::ClockLeads;
-pub use view::RegionPicture;
+pub use view::RegionStatus;

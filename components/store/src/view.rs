@@ -82,7 +82,7 @@ pub(crate) struct ConfirmedIndex {
 
 /// A copy of a region's view, for services and operators.
 #[derive(Clone, Debug)]
-pub struct RegionPicture {
+pub struct RegionStatus {
     pub id: RegionId,
     /// This store's peer.
     pub peer: Peer,
@@ -192,8 +192,8 @@ impl RegionView {
         self.read(|state| state.leader.is_some_and(|leader| leader.id == state.peer.id))
     }
 
-    pub(crate) fn picture(&self) -> RegionPicture {
-        self.read(|state| RegionPicture {
+    pub(crate) fn status(&self) -> RegionStatus {
+        self.read(|state| RegionStatus {
             id: state.region_id,
             peer: state.peer,
             region: state.region.clone(),

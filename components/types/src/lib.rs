@@ -46,6 +46,6 @@ pub use recovery::{PeerSurvey, PlacementSurvey, RecoveryOrder, RecoveryPlan, Sto
 pub use region::{Epoch, PastEnd, Peer, PeerRole, Region, RegionSize, Split, SplitChild, SplitTrace};
 pub use report::LeaderReport;
 pub use route::RegionRoute;
-pub use store::{ClusterSettings, Drain, KeyMode, StoreLoad, StorePicture, StoreRecord, StoreState};
+pub use store::{ClusterSettings, Drain, KeyMode, StoreLoad, StoreRecord, StoreState, StoreStatus};
 pub use token::{ReplicaRead, Token};
 pub use version::{ClusterVersion, Feature};

@@ -170,7 +170,7 @@ pub struct StoreLoad {
 
 /// A store with its present condition, as placement knows it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StorePicture {
+pub struct StoreStatus {
     pub record: StoreRecord,
     /// Its last report; `None`: this placement leader has had none yet.
     pub load: Option<StoreLoad>,

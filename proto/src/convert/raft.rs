@@ -1,6 +1,6 @@
 //! Conversions of Raft messages between stores: `sheaf.raft.v1`.
 
-use raft::{Message, MessageBody, Stamp};
+use raft::{Echo, Message, MessageBody};
 use types::{Entry, EntryKind, Epoch, Index, Instant, KeyRange, LogPosition, Peer, RegionId, Term};
 
 use super::{
@@ -68,32 +68,30 @@ impl TryFrom<MessageBody> for wire::raft_message::Body {
     fn try_from(body: MessageBody) -> Result<wire::raft_message::Body> {
         use wire::raft_message::Body;
         Ok(match body {
-            MessageBody::Append { prev, entries, commit, stamp } => Body::Append(wire::Append {
+            MessageBody::Append { prev, entries, commit, echo } => Body::Append(wire::Append {
                 prev: Some(prev.into()),
                 entries: entries.into_iter().map(wire::Entry::from).collect(),
                 commit: commit.0,
-                stamp: Some(stamp.into()),
+                stamp: Some(echo.into()),
             }),
-            MessageBody::AppendAccepted { match_index, stamp } => {
-                Body::AppendAccepted(wire::AppendAccepted {
-                    match_index: match_index.0,
-                    stamp: Some(stamp.into()),
-                })
-            }
-            MessageBody::AppendRejected { prev_index, last_index, hint, stamp } => {
+            MessageBody::AppendAccepted { match_index, echo } => Body::AppendAccepted(wire::AppendAccepted {
+                match_index: match_index.0,
+                stamp: Some(echo.into()),
+            }),
+            MessageBody::AppendRejected { prev_index, last_index, hint, echo } => {
                 Body::AppendRejected(wire::AppendRejected {
                     prev_index: prev_index.0,
                     last_index: last_index.0,
                     hint: Some(hint.into()),
-                    stamp: Some(stamp.into()),
+                    stamp: Some(echo.into()),
                 })
             }
-            MessageBody::Heartbeat { commit, stamp, offers_sleep } => {
-                Body::Heartbeat(wire::Heartbeat { commit: commit.0, stamp: Some(stamp.into()), offers_sleep })
+            MessageBody::Heartbeat { commit, echo, offers_sleep } => {
+                Body::Heartbeat(wire::Heartbeat { commit: commit.0, stamp: Some(echo.into()), offers_sleep })
             }
-            MessageBody::HeartbeatResponse { stamp, last_index } => {
+            MessageBody::HeartbeatResponse { echo, last_index } => {
                 Body::HeartbeatResponse(wire::HeartbeatResponse {
-                    stamp: Some(stamp.into()),
+                    stamp: Some(echo.into()),
                     last_index: last_index.0,
                 })
             }
@@ -129,26 +127,26 @@ impl TryFrom<wire::raft_message::Body> for MessageBody {
                     prev,
                     entries: entries_behind(prev, append.entries)?,
                     commit: Index(append.commit),
-                    stamp: stamp_of(append.stamp, "Append")?,
+                    echo: echo_of(append.stamp, "Append")?,
                 }
             }
             Body::AppendAccepted(answer) => MessageBody::AppendAccepted {
                 match_index: Index(answer.match_index),
-                stamp: stamp_of(answer.stamp, "AppendAccepted")?,
+                echo: echo_of(answer.stamp, "AppendAccepted")?,
             },
             Body::AppendRejected(answer) => MessageBody::AppendRejected {
                 prev_index: Index(answer.prev_index),
                 last_index: Index(answer.last_index),
                 hint: required(answer.hint, "AppendRejected", "hint")?.into(),
-                stamp: stamp_of(answer.stamp, "AppendRejected")?,
+                echo: echo_of(answer.stamp, "AppendRejected")?,
             },
             Body::Heartbeat(heartbeat) => MessageBody::Heartbeat {
                 commit: Index(heartbeat.commit),
-                stamp: stamp_of(heartbeat.stamp, "Heartbeat")?,
+                echo: echo_of(heartbeat.stamp, "Heartbeat")?,
                 offers_sleep: heartbeat.offers_sleep,
             },
             Body::HeartbeatResponse(answer) => MessageBody::HeartbeatResponse {
-                stamp: stamp_of(answer.stamp, "HeartbeatResponse")?,
+                echo: echo_of(answer.stamp, "HeartbeatResponse")?,
                 last_index: Index(answer.last_index),
             },
             Body::VoteRequest(request) => MessageBody::VoteRequest {
@@ -217,16 +215,16 @@ fn entries_behind(prev: LogPosition, entries: Vec<wire::Entry>) -> Result<Vec<En
         .collect()
 }
 
-impl From<Stamp> for wire::Stamp {
-    fn from(stamp: Stamp) -> wire::Stamp {
-        wire::Stamp { nonce: stamp.nonce, sent_at_nanos: stamp.sent_at.0 }
+impl From<Echo> for wire::Stamp {
+    fn from(echo: Echo) -> wire::Stamp {
+        wire::Stamp { nonce: echo.nonce, sent_at_nanos: echo.sent_at.0 }
     }
 }
 
-/// Converts a stamp, which every such message must have: without it an answer could not extend a lease.
-fn stamp_of(stamp: Option<wire::Stamp>, message: &'static str) -> Result<Stamp> {
-    let stamp = required(stamp, message, "stamp")?;
-    Ok(Stamp { nonce: stamp.nonce, sent_at: Instant(stamp.sent_at_nanos) })
+/// Converts an echo, which every such message must have: without it an answer could not extend a lease.
+fn echo_of(echo: Option<wire::Stamp>, message: &'static str) -> Result<Echo> {
+    let echo = required(echo, message, "stamp")?;
+    Ok(Echo { nonce: echo.nonce, sent_at: Instant(echo.sent_at_nanos) })
 }
 
 #[cfg(test)]
@@ -236,7 +234,7 @@ mod tests {
     use prost::Message as _;
     use types::{Chain, PeerId, PeerRole, StoreId};
 
-    const STAMP: Stamp = Stamp { nonce: 4, sent_at: Instant(u64::MAX) };
+    const ECHO: Echo = Echo { nonce: 4, sent_at: Instant(u64::MAX) };
     const PREV: LogPosition = LogPosition { index: Index(6), term: Term(2), chain: Chain(77 << 80) };
 
     fn entries() -> Vec<Entry> {
@@ -254,7 +252,7 @@ mod tests {
     }
 
     fn append(entries: Vec<Entry>) -> MessageBody {
-        MessageBody::Append { prev: PREV, entries, commit: Index(5), stamp: STAMP }
+        MessageBody::Append { prev: PREV, entries, commit: Index(5), echo: ECHO }
     }
 
     fn message(body: MessageBody) -> PeerMessage {
@@ -275,10 +273,10 @@ mod tests {
         let bodies = [
             append(entries()),
             append(Vec::new()),
-            MessageBody::AppendAccepted { match_index: Index(7), stamp: STAMP },
-            MessageBody::AppendRejected { prev_index: Index(6), last_index, hint: PREV, stamp: STAMP },
-            MessageBody::Heartbeat { commit, stamp: STAMP, offers_sleep: true },
-            MessageBody::HeartbeatResponse { stamp: Stamp::default(), last_index },
+            MessageBody::AppendAccepted { match_index: Index(7), echo: ECHO },
+            MessageBody::AppendRejected { prev_index: Index(6), last_index, hint: PREV, echo: ECHO },
+            MessageBody::Heartbeat { commit, echo: ECHO, offers_sleep: true },
+            MessageBody::HeartbeatResponse { echo: Echo::default(), last_index },
             MessageBody::VoteRequest { is_pre_vote: true, is_forced: false, last_index, last_term },
             MessageBody::VoteRequest { is_pre_vote: false, is_forced: true, last_index, last_term },
             MessageBody::VoteResponse { is_pre_vote: true, is_granted: false },

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use types::{
     AccessRole, ClusterId, ClusterSettings, ClusterVersion, Drain, KeyMode, Rights, StoreId, StoreLoad,
-    StorePicture, StoreRecord, StoreState, WallTime,
+    StoreRecord, StoreState, StoreStatus, WallTime,
 };
 
 use super::{Error, Field, Result, non_zero};
@@ -22,7 +22,7 @@ messages! {
         commit, cluster_version_min, cluster_version_max, data_format,
     }
     Drain => wire::Drain { operation_id, author, began as began_at_millis, peer_count, kept_count }
-    StorePicture => wire::StoreView {
+    StoreStatus => wire::StoreView {
         record as store if has_id, load as stats, last_heard as last_report_at_millis, is_live as is_alive, obstacle,
     }
 }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures::future::join_all;
-use placement::{ClusterPicture, GetAllStores, GetCluster, Result};
+use placement::{ClusterStatus, GetAllStores, GetCluster, Result};
 use store::StoreCondition;
-use types::{Epoch, KeyRange, Region, RegionId, RegionRoute, RegionSize, StoreId, StorePicture, StoreRecord};
+use types::{Epoch, KeyRange, Region, RegionId, RegionRoute, RegionSize, StoreId, StoreRecord, StoreStatus};
 
 use super::{
     health::{Conditions, Health, LiveStore},
@@ -15,14 +15,14 @@ use crate::state::{Running, State};
 
 /// The stores of a cluster.
 pub(crate) struct Stores {
-    pub(crate) pictures: Vec<StorePicture>,
+    pub(crate) statuses: Vec<StoreStatus>,
     /// True if placement does not answer. Then this store remembers the others, and has just greeted them.
     pub(crate) is_from_memory: bool,
 }
 
 /// The state of a cluster.
-pub(crate) struct ClusterStatus {
-    pub(crate) cluster: ClusterPicture,
+pub(crate) struct ClusterSummary {
+    pub(crate) cluster: ClusterStatus,
     pub(crate) stores: Stores,
     pub(crate) health: Health,
     /// True if this store does not remember all regions, and has counted those of which it has a copy.
@@ -38,7 +38,7 @@ pub(crate) async fn cluster_status(
     running: &Running,
     placement_group: Option<&Region>,
     sizes: &BTreeMap<RegionId, RegionSize>,
-) -> Result<ClusterStatus> {
+) -> Result<ClusterSummary> {
     let mut cluster = running.ask(GetCluster).await?;
     let kept = state.access.settings.borrow().clone();
     // Until placement answers for the first time, its agent assumes the defaults.
@@ -65,7 +65,7 @@ pub(crate) async fn cluster_status(
         health.add(&route_of(group.clone(), leader), &conditions);
     }
     let (warnings, copies_wanted) = (stores.warnings(), conditions.copies_wanted);
-    Ok(ClusterStatus { cluster, stores, health, has_only_own_regions, copies_wanted, warnings })
+    Ok(ClusterSummary { cluster, stores, health, has_only_own_regions, copies_wanted, warnings })
 }
 
 /// Returns the number of copies that a region should have. `--single` chooses one, until another store joins: after that, a
@@ -92,47 +92,47 @@ pub(super) fn live_store(record: &StoreRecord, own: StoreId, condition: &StoreCo
 impl Stores {
     /// Asks placement for the stores that are not removed and, where it does not answer, the stores themselves.
     pub(crate) async fn ask(state: &State, running: &Running) -> Result<Stores> {
-        let mut pictures = running.ask(GetAllStores { has_removed: false }).await?;
+        let mut statuses = running.ask(GetAllStores { has_removed: false }).await?;
         // The placement leader has at least heard itself.
-        let is_from_memory = pictures.iter().all(|picture| picture.load.is_none());
+        let is_from_memory = statuses.iter().all(|status| status.load.is_none());
         // Placement calls a store down after ten seconds. Its heartbeats and a hello tell within two.
         let suspected = running.store.condition().suspected;
-        let is_doubtful = |picture: &&mut StorePicture| {
-            is_from_memory || (picture.is_live && suspected.contains(&picture.record.id))
+        let is_doubtful = |status: &&mut StoreStatus| {
+            is_from_memory || (status.is_live && suspected.contains(&status.record.id))
         };
-        greet_all(state, running.ident.store_id, pictures.iter_mut().filter(is_doubtful).collect()).await;
-        Ok(Stores { pictures, is_from_memory })
+        greet_all(state, running.ident.store_id, statuses.iter_mut().filter(is_doubtful).collect()).await;
+        Ok(Stores { statuses, is_from_memory })
     }
 
     /// Returns the facts by which the regions of these stores are judged.
     pub(super) fn conditions(&self, state: &State, running: &Running, voter_count: u32) -> Conditions {
         let condition = running.store.condition();
-        let live = self.pictures.iter().filter(|picture| picture.is_live).map(|picture| {
-            let mut store = live_store(&picture.record, running.ident.store_id, &condition);
-            store.is_doubted |= picture.load.is_some_and(|load| load.diverged_region_count > 0);
-            (picture.record.id, store)
+        let live = self.statuses.iter().filter(|status| status.is_live).map(|status| {
+            let mut store = live_store(&status.record, running.ident.store_id, &condition);
+            store.is_doubted |= status.load.is_some_and(|load| load.diverged_region_count > 0);
+            (status.record.id, store)
         });
         Conditions { live: live.collect(), copies_wanted: copies_wanted(state, running, voter_count) }
     }
 
     fn warnings(&self) -> Vec<String> {
-        let silent = self.pictures.iter().filter(|picture| !picture.is_live).map(|picture| {
-            let address = match picture.record.address.as_str() {
+        let silent = self.statuses.iter().filter(|status| !status.is_live).map(|status| {
+            let address = match status.record.address.as_str() {
                 "" => "whose address another store has taken,",
                 address => &format!("at {address}"),
             };
-            format!("store {} {address} does not answer", picture.record.id)
+            format!("store {} {address} does not answer", status.record.id)
         });
-        let stuck = self.pictures.iter().filter(|picture| !picture.obstacle.is_empty());
-        let stuck = stuck
-            .map(|picture| format!("store {} cannot be emptied: {}", picture.record.id, picture.obstacle));
-        let diverged = self.pictures.iter().filter_map(|picture| {
-            let count = picture.load.map_or(0, |load| load.diverged_region_count);
+        let stuck = self.statuses.iter().filter(|status| !status.obstacle.is_empty());
+        let stuck =
+            stuck.map(|status| format!("store {} cannot be emptied: {}", status.record.id, status.obstacle));
+        let diverged = self.statuses.iter().filter_map(|status| {
+            let count = status.load.map_or(0, |load| load.diverged_region_count);
             (count > 0).then(|| {
                 format!(
                     "store {} has logs that differ from their leaders' ({count} in all): a disk or memory is faulty; \
                      the store's own log names the regions",
-                    picture.record.id
+                    status.record.id
                 )
             })
         });
@@ -141,9 +141,9 @@ impl Stores {
 }
 
 /// Finds out which stores are live by greeting them.
-async fn greet_all(state: &State, own: StoreId, stores: Vec<&mut StorePicture>) {
-    let hellos = stores.into_iter().map(|picture| async move {
-        picture.is_live = picture.record.id == own || state.greet(&picture.record.address).await.is_ok();
+async fn greet_all(state: &State, own: StoreId, stores: Vec<&mut StoreStatus>) {
+    let hellos = stores.into_iter().map(|status| async move {
+        status.is_live = status.record.id == own || state.greet(&status.record.address).await.is_ok();
     });
     join_all(hellos).await;
 }

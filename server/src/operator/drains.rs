@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use placement::{Error, GetAllStores, GetStore, OperationState, SetStoreState};
-use types::{Region, StoreId, StorePicture, StoreState, WallTime};
+use types::{Region, StoreId, StoreState, StoreStatus, WallTime};
 
 use super::{OperationSummary, Subject, visit_regions};
 use crate::{clock::wall_now, state::Running};
@@ -48,19 +48,19 @@ pub(super) async fn list<E>(
         visit_regions(running, |route| count(&route.region)).await.map_err(error_of)?;
     }
     let summary =
-        |store: &StorePicture| summary_of(store, counts.get(&store.record.id).copied().unwrap_or(0), now);
+        |store: &StoreStatus| summary_of(store, counts.get(&store.record.id).copied().unwrap_or(0), now);
     Ok(stores.iter().filter_map(summary).collect())
 }
 
-async fn all_stores(running: &Running) -> placement::Result<Vec<StorePicture>> {
+async fn all_stores(running: &Running) -> placement::Result<Vec<StoreStatus>> {
     running.ask(GetAllStores { has_removed: true }).await
 }
 
-fn is_draining(store: &StorePicture) -> bool {
+fn is_draining(store: &StoreStatus) -> bool {
     store.record.state == StoreState::Draining
 }
 
-fn summary_of(store: &StorePicture, peer_count: u64, now: WallTime) -> Option<OperationSummary> {
+fn summary_of(store: &StoreStatus, peer_count: u64, now: WallTime) -> Option<OperationSummary> {
     let drain = store.record.drain.as_ref()?;
     let left = if is_draining(store) { peer_count } else { drain.kept_count };
     // Splits add peers to a store that drains.

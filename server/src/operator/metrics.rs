@@ -1,7 +1,7 @@
 //! The metrics of this store, as Prometheus reads them.
 
 use metrics::gauge;
-use store::{RegionPicture, Stages};
+use store::{RegionStatus, Stages};
 use telemetry::names;
 use types::StoreState;
 
@@ -46,7 +46,7 @@ pub(crate) fn metrics_text(state: &State) -> String {
 }
 
 /// Counts the regions in danger by this store's own knowledge, because a scrape must not wait for a placement that is down.
-fn set_health(state: &State, running: &Running, regions: &[RegionPicture]) {
+fn set_health(state: &State, running: &Running, regions: &[RegionStatus]) {
     let (condition, records) = (running.store.condition(), state.book.records());
     let live =
         records.iter().filter(|it| it.state != StoreState::Removed && !condition.suspected.contains(&it.id));

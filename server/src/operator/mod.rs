@@ -12,15 +12,15 @@ mod readiness;
 pub(crate) mod refusals;
 mod regions;
 mod requests;
-mod vitals;
+mod stats;
 
 pub(crate) use self::{
-    cluster::{ClusterStatus, cluster_status},
+    cluster::{ClusterSummary, cluster_status},
     health::{Problem, RegionHealth, Share},
     metrics::metrics_text,
     operations::{OperationFilter, OperationList, OperationSummary, Subject, list_operations},
     readiness::readiness,
     regions::{RegionFilter, own_routes, page_of_regions, problems, route_of, visit_regions},
     requests::Method,
-    vitals::{Sampler, sample, sum_loads, take_sizes, vitals},
+    stats::{Sampler, sample, sum_loads, take_sizes, vitals},
 };

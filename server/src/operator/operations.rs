@@ -1,6 +1,6 @@
 //! The list of operations: those that placement records, and the drains of stores.
 
-use placement::{Error, ListOperations, OperationPicture, OperationState};
+use placement::{Error, ListOperations, OperationState, OperationStatus};
 use types::{Region, RegionId, StoreId, WallTime};
 
 use super::drains;
@@ -40,7 +40,7 @@ pub(crate) struct OperationFilter {
 
 /// The operations of the cluster.
 pub(crate) struct OperationList {
-    pub(crate) of_regions: Vec<OperationPicture>,
+    pub(crate) of_regions: Vec<OperationStatus>,
     pub(crate) drains: Vec<OperationSummary>,
     /// True if placement does not answer. Then the list has only the drains that this store remembers.
     pub(crate) is_from_memory: bool,
@@ -61,7 +61,7 @@ pub(crate) async fn list_operations<E>(
     let drains = drains::list(running, placement_group, error_of).await;
     // A store without a peer of the placement group cannot count the copies that are left.
     let mut drains = if is_from_memory { drains.unwrap_or_default() } else { drains? };
-    of_regions.retain(|OperationPicture { operation, state, .. }| {
+    of_regions.retain(|OperationStatus { operation, state, .. }| {
         filter.passes(operation.id, Some(operation.region_id), *state == OperationState::Running)
     });
     drains.retain(|drain| filter.passes(drain.id, None, drain.is_running()));

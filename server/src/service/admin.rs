@@ -18,9 +18,9 @@ use types::{
 };
 
 use super::{
-    admin_convert::{add_loads, add_vitals, operations_response, region_problems, status_response},
+    admin_convert::{add_loads, add_stats, operations_response, region_problems, status_response},
     deadline::responder,
-    inspect::all_vitals,
+    inspect::all_stats,
     introduce::introduce,
     limits::{FORWARD_TIMEOUT, INTRODUCED_MAX},
     pd::status_of,
@@ -150,9 +150,9 @@ impl Admin {
 
 /// Returns the placement group and the store of its leader, as this store's peer knows them. `None`: it has no peer.
 fn own_placement_group(running: &Running) -> Option<(Region, Option<StoreId>)> {
-    let picture = running.store.region(RegionId::PLACEMENT)?;
-    let region = Arc::unwrap_or_clone(picture.region?);
-    Some((region, picture.leader.map(|leader| leader.store_id)))
+    let status = running.store.region(RegionId::PLACEMENT)?;
+    let region = Arc::unwrap_or_clone(status.region?);
+    Some((region, status.leader.map(|leader| leader.store_id)))
 }
 
 fn drain_target(request: &admin::DrainRequest) -> String {
@@ -207,7 +207,7 @@ impl admin_server::Admin for Admin {
         };
         let mut vitals = match request.into_inner().vitals {
             Some(wanted) => {
-                all_vitals(&self.state, running, admin::VitalsRequest { has_sizes: true, ..wanted }).await
+                all_stats(&self.state, running, admin::VitalsRequest { has_sizes: true, ..wanted }).await
             }
             None => Vec::new(),
         };
@@ -215,7 +215,7 @@ impl admin_server::Admin for Admin {
         let status = cluster_status(&self.state, running, group.as_ref(), &sizes).await.map_err(status_of)?;
         let mut answer = status_response(status, group, running.ident.store_id);
         answer.is_insecure = self.state.settings.is_insecure;
-        add_vitals(&mut answer, vitals);
+        add_stats(&mut answer, vitals);
         Ok(Response::new(answer))
     }
 
@@ -255,7 +255,7 @@ impl admin_server::Admin for Admin {
         if request.has_load {
             let wanted =
                 admin::VitalsRequest { has_all_regions: true, has_sizes: true, ..Default::default() };
-            add_loads(&mut regions, all_vitals(&self.state, running, wanted).await);
+            add_loads(&mut regions, all_stats(&self.state, running, wanted).await);
         }
         Ok(Response::new(admin::ListRegionsResponse { regions, next_key, problems }))
     }

@@ -7,17 +7,17 @@ use proto::{
 use types::{Region, RegionId, StoreId};
 
 use crate::operator::{
-    ClusterStatus, OperationList, OperationSummary, Problem, RegionHealth, Share, Subject, sum_loads,
+    ClusterSummary, OperationList, OperationSummary, Problem, RegionHealth, Share, Subject, sum_loads,
     take_sizes,
 };
 
 /// Returns the state of the cluster as the store `own` answers it.
 pub(super) fn status_response(
-    status: ClusterStatus,
+    status: ClusterSummary,
     placement_group: Option<Region>,
     own: StoreId,
 ) -> admin::ClusterStatusResponse {
-    let ClusterStatus { cluster, stores, health, has_only_own_regions, copies_wanted, warnings } = status;
+    let ClusterSummary { cluster, stores, health, has_only_own_regions, copies_wanted, warnings } = status;
     let by_store =
         |part: fn(&Share) -> u64| health.shares.iter().map(|(id, share)| (id.0, part(share))).collect();
     admin::ClusterStatusResponse {
@@ -35,7 +35,7 @@ pub(super) fn status_response(
         placement_group_problems: numbers(&health.placement_group_problems),
         vital_zones: health.vital_zones.iter().cloned().collect(),
         is_from_memory: stores.is_from_memory,
-        stores: stores.pictures.into_iter().map(Into::into).collect(),
+        stores: stores.statuses.into_iter().map(Into::into).collect(),
         warnings,
         has_only_own_regions,
         answered_by_store_id: own.0,
@@ -103,9 +103,9 @@ pub(super) fn operation_row(summary: OperationSummary) -> OperationRow {
     }
 }
 
-/// Adds vitals to a status, and their rates to the stats of its stores.
+/// Adds stats to a status, and their rates to the stats of its stores.
 #[expect(clippy::cast_possible_truncation, reason = "rates are rounded, and far below 2^53")]
-pub(super) fn add_vitals(status: &mut admin::ClusterStatusResponse, all: Vec<admin::Vitals>) {
+pub(super) fn add_stats(status: &mut admin::ClusterStatusResponse, all: Vec<admin::Vitals>) {
     let rates = |requests: Option<admin::Requests>| {
         requests.map_or((0, 0), |of| (of.per_second.ceil() as u64, of.bytes_per_second.ceil() as u64))
     };

@@ -30,7 +30,7 @@ pub(super) struct Inspect(pub(super) Arc<State>);
 #[tonic::async_trait]
 impl inspect_server::Inspect for Inspect {
     async fn get_vitals(&self, request: Request<VitalsRequest>) -> Result<Response<Vitals>, Status> {
-        Ok(Response::new(own_vitals(&self.0, self.0.started()?, request.into_inner())))
+        Ok(Response::new(own_stats(&self.0, self.0.started()?, request.into_inner())))
     }
 
     async fn list_events(
@@ -112,18 +112,18 @@ impl Inspect {
     }
 }
 
-/// Returns the vitals of this store, with the state of its links.
-fn own_vitals(state: &State, running: &Running, request: VitalsRequest) -> Vitals {
+/// Returns the stats of this store, with the state of its links.
+fn own_stats(state: &State, running: &Running, request: VitalsRequest) -> Vitals {
     let unheard_store_ids = running.transport.unheard_stores().into_iter().map(|id| id.0).collect();
     Vitals { unheard_store_ids, ..vitals(state, running, request) }
 }
 
-/// Returns the vitals of all stores that answer, in order of id.
-pub(super) async fn all_vitals(state: &State, running: &Running, request: VitalsRequest) -> Vec<Vitals> {
+/// Returns the stats of all stores that answer, in order of id.
+pub(super) async fn all_stats(state: &State, running: &Running, request: VitalsRequest) -> Vec<Vitals> {
     let others = gather(state, running, |mut other| async move { other.get_vitals(request).await }).await;
     let others =
         others.into_iter().filter_map(|(id, answer)| answer.filter(|vitals| vitals.store_id == id.0));
-    let mut all: Vec<_> = others.chain([own_vitals(state, running, request)]).collect();
+    let mut all: Vec<_> = others.chain([own_stats(state, running, request)]).collect();
     all.sort_by_key(|vitals| vitals.store_id);
     all
 }

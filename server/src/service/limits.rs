@@ -54,7 +54,7 @@ pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of a store's survey or of a plan of a recovery: 100,000 regions with keys of 200 bytes.
 pub(super) const SURVEY_BYTES_MAX: usize = 64 << 20;
 
-/// The longest wait for the vitals or events of another store. The answer then goes without them.
+/// The longest wait for the stats or events of another store. The answer then goes without them.
 pub(super) const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The largest request of a health check, which strangers may send. It holds the name of a service.

@@ -219,10 +219,10 @@ impl pd_server::Pd for Pd {
         let cluster_id = running.ident.cluster_id;
         let found = running.ask(GetStore { store_id: StoreId(request.store_id) }).await.map_err(status_of)?;
         Ok(Response::new(match found {
-            Some(picture) => pdpb::GetStoreResponse {
+            Some(status) => pdpb::GetStoreResponse {
                 header: Some(header(cluster_id)),
-                stats: stats(&picture),
-                store: Some(store(picture)),
+                stats: stats(&status),
+                store: Some(store(status)),
             },
             None => {
                 // Clients search the text for these words.
@@ -240,8 +240,8 @@ impl pd_server::Pd for Pd {
         let request = request.into_inner();
         let running = self.running(request.header.as_ref())?;
         let all = GetAllStores { has_removed: !request.exclude_tombstone_stores };
-        let pictures = running.ask(all).await.map_err(status_of)?;
-        let stores = pictures.into_iter().map(store).collect();
+        let statuses = running.ask(all).await.map_err(status_of)?;
+        let stores = statuses.into_iter().map(store).collect();
         let header = Some(header(running.ident.cluster_id));
         Ok(Response::new(pdpb::GetAllStoresResponse { header, stores }))
     }
@@ -332,7 +332,7 @@ impl pd_server::Pd for Pd {
         let cluster_id = running.ident.cluster_id;
         let last = ListOperations { region_id: Some(RegionId(request.region_id)) };
         Ok(Response::new(match running.ask(last).await.map_err(status_of)?.pop() {
-            Some(picture) => operator(header(cluster_id), &picture),
+            Some(status) => operator(header(cluster_id), &status),
             None => {
                 let text = format!("no operator of region {} is known: not found", request.region_id);
                 let header = refusal(cluster_id, pdpb::ErrorType::RegionNotFound, text);

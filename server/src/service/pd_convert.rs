@@ -1,9 +1,9 @@
 //! Conversions of placement's answers to PD's protocol.
 
-use placement::{OperationKind, OperationPicture, OperationState};
+use placement::{OperationKind, OperationState, OperationStatus};
 use proto::{metapb, pdpb};
 use transport::Credentials;
-use types::{ClusterId, PeerId, RegionRoute, StorePicture, StoreRecord, StoreState};
+use types::{ClusterId, PeerId, RegionRoute, StoreRecord, StoreState, StoreStatus};
 
 use super::limits::REGIONS_BYTES_MAX;
 
@@ -36,8 +36,8 @@ pub(super) fn member(record: &StoreRecord, credentials: &Credentials) -> pdpb::M
 }
 
 /// Converts a store. Its address has no scheme, which some clients need here.
-pub(super) fn store(picture: StorePicture) -> metapb::Store {
-    let StorePicture { record, last_heard, .. } = picture;
+pub(super) fn store(status: StoreStatus) -> metapb::Store {
+    let StoreStatus { record, last_heard, .. } = status;
     let (state, stage) = match record.state {
         StoreState::Up => (metapb::StoreState::Up, metapb::NodeState::Serving),
         StoreState::Draining => (metapb::StoreState::Offline, metapb::NodeState::Removing),
@@ -60,9 +60,9 @@ pub(super) fn store(picture: StorePicture) -> metapb::Store {
 }
 
 /// Converts a store's load.
-pub(super) fn stats(picture: &StorePicture) -> Option<pdpb::StoreStats> {
-    picture.load.map(|load| pdpb::StoreStats {
-        store_id: picture.record.id.0,
+pub(super) fn stats(status: &StoreStatus) -> Option<pdpb::StoreStats> {
+    status.load.map(|load| pdpb::StoreStats {
+        store_id: status.record.id.0,
         capacity: load.capacity_bytes,
         available: load.available_bytes,
         region_count: u32::try_from(load.region_count).unwrap_or(u32::MAX),
@@ -123,27 +123,24 @@ pub(super) fn queried_region(route: RegionRoute) -> pdpb::RegionResponse {
 }
 
 /// Returns an operation in the form of `GetOperator`.
-pub(super) fn operator(
-    header: pdpb::ResponseHeader,
-    picture: &OperationPicture,
-) -> pdpb::GetOperatorResponse {
-    let status = match picture.state {
+pub(super) fn operator(header: pdpb::ResponseHeader, status: &OperationStatus) -> pdpb::GetOperatorResponse {
+    let state = match status.state {
         OperationState::Running => pdpb::OperatorStatus::Running,
         OperationState::Done => pdpb::OperatorStatus::Success,
         OperationState::Cancelled | OperationState::Failed => pdpb::OperatorStatus::Cancel,
     };
-    let (kind, desc) = match picture.kind() {
-        OperationKind::MovePeers => ("move-peers", picture.reason.clone()),
-        OperationKind::TransferLeader => ("transfer-leader", picture.reason.clone()),
-        OperationKind::Merge => ("merge", picture.reason.clone()),
+    let (kind, desc) = match status.kind() {
+        OperationKind::MovePeers => ("move-peers", status.reason.clone()),
+        OperationKind::TransferLeader => ("transfer-leader", status.reason.clone()),
+        OperationKind::Merge => ("merge", status.reason.clone()),
         // Clients that wait for a region to be scattered look for these very words.
         OperationKind::Scatter => ("scatter", "scatter-region".to_owned()),
     };
     pdpb::GetOperatorResponse {
         header: Some(header),
-        region_id: picture.operation.region_id.0,
+        region_id: status.operation.region_id.0,
         desc: desc.into(),
-        status: status.into(),
+        status: state.into(),
         kind: kind.into(),
     }
 }

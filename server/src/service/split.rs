@@ -124,7 +124,7 @@ fn refusal_of(running: &Running, error: Error, region_id: RegionId) -> Refusal {
     let message = error.to_string();
     match error {
         Error::EpochNotMatch { .. } => {
-            let current = running.store.region(region_id).and_then(|picture| picture.region);
+            let current = running.store.region(region_id).and_then(|status| status.region);
             let current = current.into_iter().map(|region| Region::clone(&region)).collect();
             Refusal::of(StoreError::EpochNotMatch { current }, region_id)
         }

@@ -37,7 +37,7 @@ use crate::{
     state::{Phase, State},
 };
 
-/// The interval at which the exporter moves samples into their buckets, and the store takes its vitals.
+/// The interval at which the exporter moves samples into their buckets, and the store takes its stats.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs a store until a signal stops it. With `ends_with_parent` it also stops when its standard input ends.

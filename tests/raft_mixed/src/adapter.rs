@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft::{Message, MessageBody, Stamp};
+use raft::{Echo, Message, MessageBody};
 use raft_rs::eraftpb::{self, EntryType, MessageType};
 use types::{Chain, Entry, EntryKind, Index, Instant, LogPosition, PeerId, Term};
 
@@ -82,10 +82,10 @@ pub(crate) fn to_theirs(message: Message) -> eraftpb::Message {
             theirs.reject = true;
             (theirs.index, theirs.reject_hint, theirs.log_term) = (prev_index.0, hint.index.0, hint.term.0);
         }
-        MessageBody::Heartbeat { commit, stamp, .. } => {
+        MessageBody::Heartbeat { commit, echo, .. } => {
             theirs.set_msg_type(MessageType::MsgHeartbeat);
             theirs.commit = commit.0;
-            theirs.context = write_stamp(stamp).into();
+            theirs.context = write_echo(echo).into();
         }
         MessageBody::HeartbeatResponse { .. } => theirs.set_msg_type(MessageType::MsgHeartbeatResponse),
         MessageBody::VoteRequest { is_pre_vote, is_forced, last_index, last_term } => {
@@ -112,8 +112,8 @@ pub(crate) fn to_theirs(message: Message) -> eraftpb::Message {
 
 /// Converts a message from theirs to ours. `last_index` is the end of the sender's log.
 pub(crate) fn to_ours(theirs: eraftpb::Message, last_index: Index, chains: &Chains) -> Message {
-    // The empty stamp does not prove when the leader led, so leases and reads cannot use it.
-    let stamp = Stamp::default();
+    // The empty echo does not prove when the leader led, so leases and reads cannot use it.
+    let echo = Echo::default();
     let body = match theirs.get_msg_type() {
         MessageType::MsgAppend => {
             let prev = chains.position(Index(theirs.index), Term(theirs.log_term));
@@ -124,7 +124,7 @@ pub(crate) fn to_ours(theirs: eraftpb::Message, last_index: Index, chains: &Chai
                 entry
             };
             let entries = theirs.entries.iter().map(convert).collect();
-            MessageBody::Append { prev, entries, commit: Index(theirs.commit), stamp }
+            MessageBody::Append { prev, entries, commit: Index(theirs.commit), echo }
         }
         MessageType::MsgAppendResponse if theirs.reject => {
             let hint = LogPosition {
@@ -132,16 +132,16 @@ pub(crate) fn to_ours(theirs: eraftpb::Message, last_index: Index, chains: &Chai
                 term: Term(theirs.log_term),
                 chain: Chain::default(),
             };
-            MessageBody::AppendRejected { prev_index: Index(theirs.index), last_index, hint, stamp }
+            MessageBody::AppendRejected { prev_index: Index(theirs.index), last_index, hint, echo }
         }
         MessageType::MsgAppendResponse => {
-            MessageBody::AppendAccepted { match_index: Index(theirs.index), stamp }
+            MessageBody::AppendAccepted { match_index: Index(theirs.index), echo }
         }
         MessageType::MsgHeartbeat => {
-            MessageBody::Heartbeat { commit: Index(theirs.commit), stamp, offers_sleep: false }
+            MessageBody::Heartbeat { commit: Index(theirs.commit), echo, offers_sleep: false }
         }
         MessageType::MsgHeartbeatResponse => {
-            MessageBody::HeartbeatResponse { stamp: read_stamp(&theirs.context), last_index }
+            MessageBody::HeartbeatResponse { echo: read_echo(&theirs.context), last_index }
         }
         kind @ (MessageType::MsgRequestVote | MessageType::MsgRequestPreVote) => MessageBody::VoteRequest {
             is_pre_vote: kind == MessageType::MsgRequestPreVote,
@@ -172,17 +172,17 @@ fn entry_to_theirs(entry: Entry) -> eraftpb::Entry {
     }
 }
 
-fn write_stamp(stamp: Stamp) -> Vec<u8> {
-    [stamp.nonce.to_be_bytes(), stamp.sent_at.0.to_be_bytes()].concat()
+fn write_echo(echo: Echo) -> Vec<u8> {
+    [echo.nonce.to_be_bytes(), echo.sent_at.0.to_be_bytes()].concat()
 }
 
-fn read_stamp(context: &[u8]) -> Stamp {
+fn read_echo(context: &[u8]) -> Echo {
     let number = |at: usize| {
         let bytes = context.get(at..at + 8).and_then(|bytes| bytes.try_into().ok());
         bytes.map(u64::from_be_bytes)
     };
     match (number(0), number(8)) {
-        (Some(nonce), Some(sent_at)) => Stamp { nonce, sent_at: Instant(sent_at) },
-        _ => Stamp::default(),
+        (Some(nonce), Some(sent_at)) => Echo { nonce, sent_at: Instant(sent_at) },
+        _ => Echo::default(),
     }
 }

@@ -9,8 +9,8 @@ use super::{
     trim,
 };
 
-/// The committed part of a region's log, as pictures have shown it. It is a *ghost*: no store holds it. No later
-/// picture may contradict it.
+/// The committed part of a region's log, as statuses have shown it. It is a *ghost*: no store holds it. No later
+/// status may contradict it.
 #[derive(Clone, Debug, Default)]
 pub struct CommittedLog {
     /// For each index the committed position, and the lowest term in which it was seen committed.

@@ -7,11 +7,11 @@ use types::{Chain, Configuration, Epoch, Index, Instant, PeerId, Region, Term};
 use super::{
     committed::{CommittedLog, show},
     invariant::{Finding, Invariant, ensure},
-    picture::{LogPicture, PeerPicture},
+    status::{LogStatus, PeerStatus},
     trim,
 };
 
-/// The facts about a region that earlier pictures have shown.
+/// The facts about a region that earlier statuses have shown.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RegionGhost {
     leaders: BTreeMap<Term, PeerId>,
@@ -23,7 +23,7 @@ pub(super) struct RegionGhost {
 
 impl RegionGhost {
     /// Checks all peers of one region.
-    pub(super) fn observe(&mut self, now: Instant, peers: &[&PeerPicture]) -> Result<(), Finding> {
+    pub(super) fn observe(&mut self, now: Instant, peers: &[&PeerStatus]) -> Result<(), Finding> {
         for peer in peers {
             check_quarantine(peer)?;
         }
@@ -41,7 +41,7 @@ impl RegionGhost {
         check_leases(now, &sound)
     }
 
-    fn check_leader(&mut self, peer: &PeerPicture) -> Result<(), Finding> {
+    fn check_leader(&mut self, peer: &PeerStatus) -> Result<(), Finding> {
         if !peer.is_leader {
             return Ok(());
         }
@@ -52,7 +52,7 @@ impl RegionGhost {
         })
     }
 
-    fn check_positions(&mut self, peer: &PeerPicture) -> Result<(), Finding> {
+    fn check_positions(&mut self, peer: &PeerStatus) -> Result<(), Finding> {
         for position in peer.positions() {
             let chain = *self.chains.entry((position.index, position.term)).or_insert(position.chain);
             ensure(chain == position.chain, Invariant::LogMatching, || {
@@ -69,7 +69,7 @@ impl RegionGhost {
         Ok(())
     }
 
-    fn check_digest(&mut self, peer: &PeerPicture) -> Result<(), Finding> {
+    fn check_digest(&mut self, peer: &PeerStatus) -> Result<(), Finding> {
         let Some(digest) = peer.digest else { return Ok(()) };
         let index = peer.applied.index;
         let (known_peer, known) = *self.digests.entry(index).or_insert((peer.peer_id, digest));
@@ -82,7 +82,7 @@ impl RegionGhost {
         })
     }
 
-    fn check_descriptor(&mut self, peer: &PeerPicture) -> Result<(), Finding> {
+    fn check_descriptor(&mut self, peer: &PeerStatus) -> Result<(), Finding> {
         let Some(descriptor) = &peer.descriptor else { return Ok(()) };
         let known = self.descriptors.entry(descriptor.epoch).or_insert_with(|| descriptor.clone());
         ensure(known == descriptor, Invariant::Epochs, || {
@@ -93,7 +93,7 @@ impl RegionGhost {
     }
 
     /// Checks that a leader has all entries that were committed in its term or before.
-    fn check_leaders_log(&self, peer: &PeerPicture) -> Result<(), Finding> {
+    fn check_leaders_log(&self, peer: &PeerStatus) -> Result<(), Finding> {
         let Some(log) = &peer.log else { return Ok(()) };
         let must_reach = self.committed.must_reach(peer.term);
         ensure(log.last.index >= must_reach, Invariant::CommittedStays, || {
@@ -117,7 +117,7 @@ impl RegionGhost {
     }
 }
 
-fn check_quarantine(peer: &PeerPicture) -> Result<(), Finding> {
+fn check_quarantine(peer: &PeerStatus) -> Result<(), Finding> {
     let acts = peer.is_leader || peer.lease_until.is_some();
     ensure(!(peer.is_quarantined && acts), Invariant::Quarantine, || {
         format!("peer {} is in quarantine and leads", peer.peer_id)
@@ -127,7 +127,7 @@ fn check_quarantine(peer: &PeerPicture) -> Result<(), Finding> {
 /// Checks that the entries which the leader knows as committed are durable on a quorum of each half of the
 /// configuration in force. This applies only once that configuration is committed: before, an earlier one may have
 /// decided.
-fn check_quorum(leader: &PeerPicture, peers: &[&PeerPicture]) -> Result<(), Finding> {
+fn check_quorum(leader: &PeerStatus, peers: &[&PeerStatus]) -> Result<(), Finding> {
     let Some(log) = &leader.log else { return Ok(()) };
     let (since, configuration) = &log.configuration;
     if *since > leader.commit_index {
@@ -138,7 +138,7 @@ fn check_quorum(leader: &PeerPicture, peers: &[&PeerPicture]) -> Result<(), Find
         let lacks = |voter: &&PeerId| {
             find_log(peers, **voter).is_some_and(|log| log.persisted_index < leader.commit_index)
         };
-        // Nothing is known of a voter that is missing in the picture, so it may have every entry.
+        // Nothing is known of a voter that is missing in the status, so it may have every entry.
         let lacking: Vec<_> = half.iter().filter(lacks).collect();
         ensure(lacking.len() * 2 < half.len() || half.is_empty(), Invariant::DurableQuorum, || {
             format!(
@@ -150,14 +150,14 @@ fn check_quorum(leader: &PeerPicture, peers: &[&PeerPicture]) -> Result<(), Find
     Ok(())
 }
 
-fn find_log<'a>(peers: &[&'a PeerPicture], id: PeerId) -> Option<&'a LogPicture> {
+fn find_log<'a>(peers: &[&'a PeerStatus], id: PeerId) -> Option<&'a LogStatus> {
     peers.iter().find(|peer| peer.peer_id == id).and_then(|peer| peer.log.as_ref())
 }
 
 /// Checks the leases. The holder of a lease answers reads alone, because its voters have promised not to elect another
 /// peer in that time.
-fn check_leases(now: Instant, peers: &[&PeerPicture]) -> Result<(), Finding> {
-    let is_held = |peer: &&PeerPicture| peer.lease_until.is_some_and(|until| now < until);
+fn check_leases(now: Instant, peers: &[&PeerStatus]) -> Result<(), Finding> {
+    let is_held = |peer: &&PeerStatus| peer.lease_until.is_some_and(|until| now < until);
     for holder in peers.iter().copied().filter(is_held) {
         let others = peers.iter().copied().filter(|other| other.peer_id != holder.peer_id);
         for other in others {

@@ -7,15 +7,15 @@ use types::{Instant, Region, RegionId, StoreId};
 use super::{
     by_region,
     invariant::{Finding, Invariant, Violation, ensure},
-    picture::{ClusterPicture, PeerPicture},
+    status::{ClusterStatus, PeerStatus},
 };
 
 /// Checks a settled cluster. The regions cover all keys. Each has one leader, its peers are on the stores that the
 /// descriptor names, and they have all data of the leader. A caller that waits for a cluster to settle repeats this
 /// until it succeeds.
-pub fn check_settled(now: Instant, picture: &ClusterPicture) -> Result<(), Violation> {
+pub fn check_settled(now: Instant, status: &ClusterStatus) -> Result<(), Violation> {
     let mut newest = Vec::new();
-    for (region_id, peers) in by_region(picture) {
+    for (region_id, peers) in by_region(status) {
         let violation =
             |(invariant, message)| Violation { invariant, region_id: Some(region_id), at: now, message };
         let region = check_region(&peers).map_err(violation)?;
@@ -32,7 +32,7 @@ pub fn check_settled(now: Instant, picture: &ClusterPicture) -> Result<(), Viola
 }
 
 /// Checks one region and returns its descriptor.
-fn check_region<'a>(peers: &BTreeMap<StoreId, &'a PeerPicture>) -> Result<&'a Region, Finding> {
+fn check_region<'a>(peers: &BTreeMap<StoreId, &'a PeerStatus>) -> Result<&'a Region, Finding> {
     let unserved = |message: String| (Invariant::Served, message);
     let mut leaders = peers.values().filter(|peer| peer.is_leader);
     let leader = leaders.next().ok_or_else(|| unserved("it has no leader".to_owned()))?;

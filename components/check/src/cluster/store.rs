@@ -1,4 +1,4 @@
-//! The invariants of one store, and of each of its peers from one picture to the next.
+//! The invariants of one store, and of each of its peers from one status to the next.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,10 +6,10 @@ use types::{Epoch, HardState, Incarnation, Index, LogPosition, PeerId, RegionId,
 
 use super::{
     invariant::{Finding, Invariant, ensure},
-    picture::{LogPicture, PeerPicture, StorePicture},
+    status::{LogStatus, PeerStatus, StoreStatus},
 };
 
-/// The facts about all peers that earlier pictures have shown.
+/// The facts about all peers that earlier statuses have shown.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PeerGhosts {
     peers: BTreeMap<(StoreId, RegionId), PeerGhost>,
@@ -35,7 +35,7 @@ struct PeerGhost {
 
 impl PeerGhosts {
     /// Checks each peer of a store against its earlier state. A finding names its region.
-    pub(super) fn observe(&mut self, store: &StorePicture) -> Result<(), (RegionId, Finding)> {
+    pub(super) fn observe(&mut self, store: &StoreStatus) -> Result<(), (RegionId, Finding)> {
         self.note_destroyed(store);
         for peer in &store.peers {
             self.check_identity(store, peer).map_err(|finding| (peer.region_id, finding))?;
@@ -57,7 +57,7 @@ impl PeerGhosts {
 
     /// Records destroyed peers. A peer with data was destroyed if it has vanished without a restart of its store.
     /// (After a restart it may be waiting for its repair.)
-    fn note_destroyed(&mut self, store: &StorePicture) {
+    fn note_destroyed(&mut self, store: &StoreStatus) {
         let present: BTreeSet<_> = store.peers.iter().map(|peer| peer.peer_id).collect();
         let range = (store.id, RegionId(0))..=(store.id, RegionId(u64::MAX));
         let gone =
@@ -72,7 +72,7 @@ impl PeerGhosts {
         }
     }
 
-    fn check_identity(&mut self, store: &StorePicture, peer: &PeerPicture) -> Result<(), Finding> {
+    fn check_identity(&mut self, store: &StoreStatus, peer: &PeerStatus) -> Result<(), Finding> {
         let home = *self.homes.entry(peer.peer_id).or_insert((store.id, peer.region_id));
         ensure(home == (store.id, peer.region_id), Invariant::NoReturn, || {
             format!(
@@ -88,7 +88,7 @@ impl PeerGhosts {
 }
 
 impl PeerGhost {
-    fn new(incarnation: Incarnation, peer: &PeerPicture) -> PeerGhost {
+    fn new(incarnation: Incarnation, peer: &PeerStatus) -> PeerGhost {
         let log = peer.log.as_ref();
         PeerGhost {
             peer_id: peer.peer_id,
@@ -104,8 +104,8 @@ impl PeerGhost {
         }
     }
 
-    /// Keeps the earlier durable state if the picture does not contain it.
-    fn with_durable_of(self, old: &PeerGhost, peer: &PeerPicture) -> PeerGhost {
+    /// Keeps the earlier durable state if the status does not contain it.
+    fn with_durable_of(self, old: &PeerGhost, peer: &PeerStatus) -> PeerGhost {
         match &peer.log {
             Some(log) if log.flushed_index.is_some() => self,
             Some(_) => PeerGhost { flushed_index: old.flushed_index, ..self },
@@ -117,7 +117,7 @@ impl PeerGhost {
 }
 
 /// Checks the data that a store shows of itself.
-pub(super) fn check_store(store: &StorePicture) -> Result<(), Finding> {
+pub(super) fn check_store(store: &StoreStatus) -> Result<(), Finding> {
     if let Some(budget) = store.budget {
         ensure(budget.reserved_bytes <= budget.limit_bytes, Invariant::Budget, || {
             format!(
@@ -139,7 +139,7 @@ pub(super) fn check_store(store: &StorePicture) -> Result<(), Finding> {
     check_overlaps(store)
 }
 
-fn check_overlaps(store: &StorePicture) -> Result<(), Finding> {
+fn check_overlaps(store: &StoreStatus) -> Result<(), Finding> {
     let with_range = store.peers.iter().filter(|peer| peer.has_range());
     let mut regions: Vec<_> = with_range.filter_map(|peer| peer.descriptor.as_ref()).collect();
     regions.retain(|region| !region.range.is_empty());
@@ -156,7 +156,7 @@ fn check_overlaps(store: &StorePicture) -> Result<(), Finding> {
     Ok(())
 }
 
-fn check_progress(old: &PeerGhost, new: &PeerGhost, peer: &PeerPicture) -> Result<(), Finding> {
+fn check_progress(old: &PeerGhost, new: &PeerGhost, peer: &PeerStatus) -> Result<(), Finding> {
     let id = new.peer_id;
     let not_below = |what: &str, before: u64, after: u64| {
         ensure(before <= after, Invariant::NoStepBack, || {
@@ -173,7 +173,7 @@ fn check_progress(old: &PeerGhost, new: &PeerGhost, peer: &PeerPicture) -> Resul
     not_below("the term", old.durable.term.0, new.term.0)?;
     not_below("the commit index", old.durable.commit.0, new.commit_index.0)?;
     not_below("the applied index", old.flushed_index.0, new.applied_index.0)?;
-    if let Some(LogPicture { vote, durable, flushed_index, .. }) = &peer.log {
+    if let Some(LogStatus { vote, durable, flushed_index, .. }) = &peer.log {
         not_below("the durable term", old.durable.term.0, durable.term.0)?;
         not_below("the flushed index", old.flushed_index.0, flushed_index.unwrap_or(old.flushed_index).0)?;
         keeps_vote((old.durable.term, old.durable.vote), (durable.term, durable.vote))?;
@@ -201,7 +201,7 @@ fn check_progress(old: &PeerGhost, new: &PeerGhost, peer: &PeerPicture) -> Resul
 
 /// Checks the order of the flushed index, the applied index, the commit index and the end of the log. The log must
 /// still hold all entries that are applied but not flushed.
-fn check_log_and_data(peer: &PeerPicture) -> Result<(), Finding> {
+fn check_log_and_data(peer: &PeerStatus) -> Result<(), Finding> {
     let id = peer.peer_id;
     let in_order = |low: (&str, Index), high: (&str, Index)| {
         ensure(low.1 <= high.1, Invariant::LogAndData, || {

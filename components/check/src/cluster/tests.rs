@@ -20,10 +20,10 @@ fn region(id: RegionId, range: KeyRange, peer_ids: [u64; 3]) -> Region {
 }
 
 /// Adds a region with a peer on each store. The first peer leads term 3, and all have applied index 10.
-fn add_region(picture: &mut ClusterPicture, region: &Region) {
+fn add_region(status: &mut ClusterStatus, region: &Region) {
     let leader = region.peers[0].id;
     for peer in &region.peers {
-        let log = LogPicture {
+        let log = LogStatus {
             vote: Some(leader),
             durable: HardState { term: Term(3), vote: Some(leader), commit: Index(8) },
             persisted_index: Index(12),
@@ -33,8 +33,8 @@ fn add_region(picture: &mut ClusterPicture, region: &Region) {
             flushed_index: Some(Index(5)),
             configuration: (Index(1), region.configuration()),
         };
-        let store = picture.stores.iter_mut().find(|store| store.id == peer.store_id).unwrap();
-        store.peers.push(PeerPicture {
+        let store = status.stores.iter_mut().find(|store| store.id == peer.store_id).unwrap();
+        store.peers.push(PeerStatus {
             region_id: region.id,
             peer_id: peer.id,
             is_leader: peer.id == leader,
@@ -44,53 +44,53 @@ fn add_region(picture: &mut ClusterPicture, region: &Region) {
             descriptor: Some(region.clone()),
             digest: Some(77),
             log: Some(log),
-            ..PeerPicture::default()
+            ..PeerStatus::default()
         });
     }
 }
 
 /// Returns a cluster of three stores with one region.
-fn cluster() -> ClusterPicture {
-    let store = |id| StorePicture { id: StoreId(id), incarnation: Incarnation(1), ..StorePicture::default() };
-    let mut picture = ClusterPicture { stores: (1..=3).map(store).collect() };
-    add_region(&mut picture, &region(REGION_ID, KeyRange::ALL, [11, 12, 13]));
-    picture
+fn cluster() -> ClusterStatus {
+    let store = |id| StoreStatus { id: StoreId(id), incarnation: Incarnation(1), ..StoreStatus::default() };
+    let mut status = ClusterStatus { stores: (1..=3).map(store).collect() };
+    add_region(&mut status, &region(REGION_ID, KeyRange::ALL, [11, 12, 13]));
+    status
 }
 
-fn peer(picture: &mut ClusterPicture, store: usize) -> &mut PeerPicture {
-    &mut picture.stores[store].peers[0]
+fn peer(status: &mut ClusterStatus, store: usize) -> &mut PeerStatus {
+    &mut status.stores[store].peers[0]
 }
 
-fn log(picture: &mut ClusterPicture, store: usize) -> &mut LogPicture {
-    peer(picture, store).log.as_mut().unwrap()
+fn log(status: &mut ClusterStatus, store: usize) -> &mut LogStatus {
+    peer(status, store).log.as_mut().unwrap()
 }
 
-/// Checks a picture of the cluster, then one with a change, and then one with a further change.
+/// Checks a status of the cluster, then one with a change, and then one with a further change.
 fn observe(
-    first: impl FnOnce(&mut ClusterPicture),
-    second: impl FnOnce(&mut ClusterPicture),
+    first: impl FnOnce(&mut ClusterStatus),
+    second: impl FnOnce(&mut ClusterStatus),
 ) -> Result<(), Violation> {
     let mut checker = Checker::new();
-    let mut picture = cluster();
-    checker.observe(NOW, &picture).unwrap();
-    first(&mut picture);
-    checker.observe(NOW, &picture)?;
-    second(&mut picture);
-    checker.observe(NOW, &picture)
+    let mut status = cluster();
+    checker.observe(NOW, &status).unwrap();
+    first(&mut status);
+    checker.observe(NOW, &status)?;
+    second(&mut status);
+    checker.observe(NOW, &status)
 }
 
-fn nothing(_: &mut ClusterPicture) {}
+fn nothing(_: &mut ClusterStatus) {}
 
 #[track_caller]
-fn assert_broken(invariant: Invariant, change: impl FnOnce(&mut ClusterPicture)) -> Violation {
+fn assert_broken(invariant: Invariant, change: impl FnOnce(&mut ClusterStatus)) -> Violation {
     assert_broken_after(invariant, nothing, change)
 }
 
 #[track_caller]
 fn assert_broken_after(
     invariant: Invariant,
-    first: impl FnOnce(&mut ClusterPicture),
-    second: impl FnOnce(&mut ClusterPicture),
+    first: impl FnOnce(&mut ClusterStatus),
+    second: impl FnOnce(&mut ClusterStatus),
 ) -> Violation {
     let violation = observe(first, second).expect_err("nothing was found");
     assert_eq!(violation.invariant, invariant, "{violation}");
@@ -98,77 +98,77 @@ fn assert_broken_after(
 }
 
 /// Makes peer 13 the leader of term 4, with peer 12 as its follower.
-fn elect_third(picture: &mut ClusterPicture) {
-    peer(picture, 0).is_leader = false;
-    peer(picture, 2).is_leader = true;
+fn elect_third(status: &mut ClusterStatus) {
+    peer(status, 0).is_leader = false;
+    peer(status, 2).is_leader = true;
     for store in 0..3 {
-        peer(picture, store).term = Term(4);
-        log(picture, store).vote = Some(PeerId(13));
-        log(picture, store).durable = HardState { term: Term(4), vote: Some(PeerId(13)), commit: Index(8) };
+        peer(status, store).term = Term(4);
+        log(status, store).vote = Some(PeerId(13));
+        log(status, store).durable = HardState { term: Term(4), vote: Some(PeerId(13)), commit: Index(8) };
     }
 }
 
 /// Lets all peers receive and apply entries of a term.
-fn advance(picture: &mut ClusterPicture, index: u64, term: u64) {
+fn advance(status: &mut ClusterStatus, index: u64, term: u64) {
     for store in 0..3 {
-        let peer = peer(picture, store);
+        let peer = peer(status, store);
         (peer.commit_index, peer.applied, peer.digest) = (Index(index), at(index, term), None);
-        log(picture, store).last = at(index, term);
-        log(picture, store).persisted_index = Index(index);
+        log(status, store).last = at(index, term);
+        log(status, store).persisted_index = Index(index);
     }
 }
 
 #[test]
 fn a_cluster_that_moves_on_is_right() {
-    observe(|picture| advance(picture, 12, 3), nothing).unwrap();
-    observe(elect_third, |picture| advance(picture, 13, 4)).unwrap();
+    observe(|status| advance(status, 12, 3), nothing).unwrap();
+    observe(elect_third, |status| advance(status, 13, 4)).unwrap();
 }
 
 #[test]
 fn one_leader() {
-    let violation = assert_broken(Invariant::OneLeader, |picture| peer(picture, 1).is_leader = true);
+    let violation = assert_broken(Invariant::OneLeader, |status| peer(status, 1).is_leader = true);
     assert_eq!(violation.to_string(), "0.000001s: I1 OneLeader, region 2: peers 11 and 12 both lead term 3");
     // The two leaders may also appear one after the other.
-    let resign = |picture: &mut ClusterPicture| peer(picture, 0).is_leader = false;
-    assert_broken_after(Invariant::OneLeader, resign, |picture| peer(picture, 1).is_leader = true);
+    let resign = |status: &mut ClusterStatus| peer(status, 0).is_leader = false;
+    assert_broken_after(Invariant::OneLeader, resign, |status| peer(status, 1).is_leader = true);
 }
 
 #[test]
 fn log_matching() {
-    assert_broken(Invariant::LogMatching, |picture| log(picture, 1).last.chain = Chain(1));
-    assert_broken(Invariant::LogMatching, |picture| log(picture, 2).positions[0].chain = Chain(1));
+    assert_broken(Invariant::LogMatching, |status| log(status, 1).last.chain = Chain(1));
+    assert_broken(Invariant::LogMatching, |status| log(status, 2).positions[0].chain = Chain(1));
     // As long as an index is not committed, another peer may have an entry of another term there.
-    observe(|picture| log(picture, 1).last = at(12, 2), nothing).unwrap();
+    observe(|status| log(status, 1).last = at(12, 2), nothing).unwrap();
 }
 
 #[test]
 fn committed_stays() {
     // One peer has applied a different entry.
-    assert_broken(Invariant::CommittedStays, |picture| peer(picture, 1).applied = at(10, 2));
+    assert_broken(Invariant::CommittedStays, |status| peer(status, 1).applied = at(10, 2));
     // The entry was seen committed earlier.
-    let forget = |picture: &mut ClusterPicture| advance(picture, 11, 3);
-    assert_broken_after(Invariant::CommittedStays, forget, |picture| {
-        peer(picture, 0).log.as_mut().unwrap().positions = vec![at(10, 2)];
+    let forget = |status: &mut ClusterStatus| advance(status, 11, 3);
+    assert_broken_after(Invariant::CommittedStays, forget, |status| {
+        peer(status, 0).log.as_mut().unwrap().positions = vec![at(10, 2)];
     });
 }
 
 #[test]
 fn a_leader_has_what_was_committed() {
-    assert_broken_after(Invariant::CommittedStays, elect_third, |picture| {
-        peer(picture, 2).commit_index = Index(9);
-        peer(picture, 2).applied = at(9, 3);
-        log(picture, 2).last = at(9, 3);
-        log(picture, 2).persisted_index = Index(9);
+    assert_broken_after(Invariant::CommittedStays, elect_third, |status| {
+        peer(status, 2).commit_index = Index(9);
+        peer(status, 2).applied = at(9, 3);
+        log(status, 2).last = at(9, 3);
+        log(status, 2).persisted_index = Index(9);
         // The restart makes sure that no other invariant breaks first.
-        picture.stores[2].incarnation = Incarnation(2);
+        status.stores[2].incarnation = Incarnation(2);
     });
     // The new leader has a different entry at a committed index.
-    assert_broken(Invariant::CommittedStays, |picture| {
-        elect_third(picture);
-        picture.stores[2].incarnation = Incarnation(2);
-        peer(picture, 2).commit_index = Index(9);
-        peer(picture, 2).applied = at(9, 3);
-        log(picture, 2).positions = vec![at(10, 2)];
+    assert_broken(Invariant::CommittedStays, |status| {
+        elect_third(status);
+        status.stores[2].incarnation = Incarnation(2);
+        peer(status, 2).commit_index = Index(9);
+        peer(status, 2).applied = at(9, 3);
+        log(status, 2).positions = vec![at(10, 2)];
     });
 }
 
@@ -176,71 +176,71 @@ fn a_leader_has_what_was_committed() {
 fn a_deposed_leader_may_lag() {
     // Peer 11 still leads term 3, and does not know the entries that peer 13 has committed in term 4.
     let mut checker = Checker::new();
-    let mut picture = cluster();
-    checker.observe(NOW, &picture).unwrap();
-    let old = picture.stores[0].clone();
-    elect_third(&mut picture);
-    advance(&mut picture, 20, 4);
-    picture.stores[0] = old;
-    checker.observe(NOW, &picture).unwrap();
+    let mut status = cluster();
+    checker.observe(NOW, &status).unwrap();
+    let old = status.stores[0].clone();
+    elect_third(&mut status);
+    advance(&mut status, 20, 4);
+    status.stores[0] = old;
+    checker.observe(NOW, &status).unwrap();
 }
 
 #[test]
 fn same_data() {
-    assert_broken(Invariant::SameData, |picture| peer(picture, 1).digest = Some(78));
+    assert_broken(Invariant::SameData, |status| peer(status, 1).digest = Some(78));
 }
 
 #[test]
 fn durable_quorum() {
-    let lose = |picture: &mut ClusterPicture, store: usize| log(picture, store).persisted_index = Index(9);
-    observe(|picture| lose(picture, 1), nothing).unwrap();
-    assert_broken(Invariant::DurableQuorum, |picture| {
-        lose(picture, 1);
-        lose(picture, 2);
+    let lose = |status: &mut ClusterStatus, store: usize| log(status, store).persisted_index = Index(9);
+    observe(|status| lose(status, 1), nothing).unwrap();
+    assert_broken(Invariant::DurableQuorum, |status| {
+        lose(status, 1);
+        lose(status, 2);
     });
     // Nothing is known of a store that is down.
     observe(
-        |picture| {
-            lose(picture, 1);
-            picture.stores.pop();
+        |status| {
+            lose(status, 1);
+            status.stores.pop();
         },
         nothing,
     )
     .unwrap();
     // Both halves of a joint configuration count as soon as it is committed itself.
-    let join = |picture: &mut ClusterPicture, index: u64| {
-        let (since, configuration) = &mut log(picture, 0).configuration;
+    let join = |status: &mut ClusterStatus, index: u64| {
+        let (since, configuration) = &mut log(status, 0).configuration;
         *since = Index(index);
         configuration.voters = vec![PeerId(11)];
         configuration.outgoing = vec![PeerId(12), PeerId(13)];
-        lose(picture, 1);
+        lose(status, 1);
     };
-    assert_broken(Invariant::DurableQuorum, |picture| join(picture, 10));
-    observe(|picture| join(picture, 11), nothing).unwrap();
+    assert_broken(Invariant::DurableQuorum, |status| join(status, 10));
+    observe(|status| join(status, 11), nothing).unwrap();
 }
 
 #[test]
 fn tiling() {
-    let split = |picture: &mut ClusterPicture, start_key: &'static str| {
-        add_region(picture, &region(RegionId(3), KeyRange::new(start_key, ""), [21, 22, 23]));
+    let split = |status: &mut ClusterStatus, start_key: &'static str| {
+        add_region(status, &region(RegionId(3), KeyRange::new(start_key, ""), [21, 22, 23]));
         for store in 0..3 {
-            let descriptor = peer(picture, store).descriptor.as_mut().unwrap();
+            let descriptor = peer(status, store).descriptor.as_mut().unwrap();
             descriptor.range = KeyRange::new("", "m");
             descriptor.epoch.version += 1;
         }
     };
-    observe(|picture| split(picture, "m"), nothing).unwrap();
-    let violation = assert_broken(Invariant::Tiling, |picture| split(picture, "l"));
+    observe(|status| split(status, "m"), nothing).unwrap();
+    let violation = assert_broken(Invariant::Tiling, |status| split(status, "l"));
     assert!(violation.message.contains("region 2 with"), "{violation}");
 
-    let mut picture = cluster();
-    split(&mut picture, "m");
+    let mut status = cluster();
+    split(&mut status, "m");
     for store in 0..3 {
-        for peer in &mut picture.stores[store].peers {
+        for peer in &mut status.stores[store].peers {
             peer.commit_index = Index(10);
         }
     }
-    check_settled(NOW, &picture).unwrap();
+    check_settled(NOW, &status).unwrap();
     let mut gap = cluster();
     split(&mut gap, "n");
     assert_eq!(check_settled(NOW, &gap).unwrap_err().invariant, Invariant::Tiling);
@@ -248,133 +248,133 @@ fn tiling() {
         store.peers.pop();
     }
     assert_eq!(check_settled(NOW, &gap).unwrap_err().invariant, Invariant::Tiling);
-    assert_eq!(check_settled(NOW, &ClusterPicture::default()).unwrap_err().invariant, Invariant::Tiling);
+    assert_eq!(check_settled(NOW, &ClusterStatus::default()).unwrap_err().invariant, Invariant::Tiling);
 }
 
 #[test]
 fn the_placement_group_has_no_range() {
-    observe(|picture| add_region(picture, &region(RegionId::PLACEMENT, KeyRange::ALL, [1, 2, 3])), nothing)
+    observe(|status| add_region(status, &region(RegionId::PLACEMENT, KeyRange::ALL, [1, 2, 3])), nothing)
         .unwrap();
 }
 
 #[test]
 fn epochs() {
-    let change = |picture: &mut ClusterPicture| {
-        peer(picture, 1).descriptor.as_mut().unwrap().range = KeyRange::new("", "m");
+    let change = |status: &mut ClusterStatus| {
+        peer(status, 1).descriptor.as_mut().unwrap().range = KeyRange::new("", "m");
     };
     assert_broken(Invariant::Epochs, change);
-    let raise = |picture: &mut ClusterPicture| {
-        change(picture);
-        peer(picture, 1).descriptor.as_mut().unwrap().epoch.version = 2;
+    let raise = |status: &mut ClusterStatus| {
+        change(status);
+        peer(status, 1).descriptor.as_mut().unwrap().epoch.version = 2;
     };
     observe(raise, nothing).unwrap();
-    assert_broken_after(Invariant::Epochs, raise, |picture| {
-        peer(picture, 1).descriptor = peer(picture, 0).descriptor.clone();
+    assert_broken_after(Invariant::Epochs, raise, |status| {
+        peer(status, 1).descriptor = peer(status, 0).descriptor.clone();
     });
 }
 
 #[test]
 fn no_return() {
     let destroyed = || cluster().stores[1].peers.pop().unwrap();
-    let destroy = |picture: &mut ClusterPicture| drop(picture.stores[1].peers.pop());
-    assert_broken_after(Invariant::NoReturn, destroy, |picture| picture.stores[1].peers.push(destroyed()));
+    let destroy = |status: &mut ClusterStatus| drop(status.stores[1].peers.pop());
+    assert_broken_after(Invariant::NoReturn, destroy, |status| status.stores[1].peers.push(destroyed()));
     // A new peer is allowed, and so are the peers of a store that was down.
-    observe(destroy, |picture| {
-        picture.stores[1].peers.push(PeerPicture { peer_id: PeerId(14), ..destroyed() });
+    observe(destroy, |status| {
+        status.stores[1].peers.push(PeerStatus { peer_id: PeerId(14), ..destroyed() });
     })
     .unwrap();
     let down = cluster().stores.pop().unwrap();
-    observe(|picture| drop(picture.stores.pop()), |picture| picture.stores.push(down)).unwrap();
+    observe(|status| drop(status.stores.pop()), |status| status.stores.push(down)).unwrap();
     // A peer stays on one store, and a region has one peer per store.
-    assert_broken(Invariant::NoReturn, |picture| picture.stores[2].id = StoreId(4));
-    assert_broken(Invariant::NoReturn, |picture| {
-        picture.stores[1].peers.push(PeerPicture { peer_id: PeerId(14), ..destroyed() });
+    assert_broken(Invariant::NoReturn, |status| status.stores[2].id = StoreId(4));
+    assert_broken(Invariant::NoReturn, |status| {
+        status.stores[1].peers.push(PeerStatus { peer_id: PeerId(14), ..destroyed() });
     });
 }
 
 #[test]
 fn one_lease() {
     let lease =
-        |picture: &mut ClusterPicture, store, until| peer(picture, store).lease_until = Some(Instant(until));
-    observe(|picture| lease(picture, 0, 2_000), nothing).unwrap();
-    assert_broken(Invariant::OneLease, |picture| {
-        lease(picture, 0, 2_000);
-        lease(picture, 1, 1_001);
+        |status: &mut ClusterStatus, store, until| peer(status, store).lease_until = Some(Instant(until));
+    observe(|status| lease(status, 0, 2_000), nothing).unwrap();
+    assert_broken(Invariant::OneLease, |status| {
+        lease(status, 0, 2_000);
+        lease(status, 1, 1_001);
     });
     observe(
-        |picture| {
-            lease(picture, 0, 2_000);
-            lease(picture, 1, 1_000);
+        |status| {
+            lease(status, 0, 2_000);
+            lease(status, 1, 1_000);
         },
         nothing,
     )
     .unwrap();
     // No other peer may lead before the lease has ended.
-    let elect_early = |picture: &mut ClusterPicture, until| {
-        let mut old = picture.stores[0].clone();
+    let elect_early = |status: &mut ClusterStatus, until| {
+        let mut old = status.stores[0].clone();
         old.peers[0].lease_until = Some(Instant(until));
-        elect_third(picture);
-        picture.stores[0] = old;
+        elect_third(status);
+        status.stores[0] = old;
     };
-    assert_broken(Invariant::OneLease, |picture| elect_early(picture, 1_001));
-    observe(|picture| elect_early(picture, 1_000), nothing).unwrap();
+    assert_broken(Invariant::OneLease, |status| elect_early(status, 1_001));
+    observe(|status| elect_early(status, 1_000), nothing).unwrap();
 }
 
 #[test]
 fn no_step_back() {
-    let broken = |change: fn(&mut ClusterPicture)| assert_broken(Invariant::NoStepBack, change);
-    broken(|picture| {
-        peer(picture, 1).commit_index = Index(9);
-        peer(picture, 1).applied = at(9, 3);
+    let broken = |change: fn(&mut ClusterStatus)| assert_broken(Invariant::NoStepBack, change);
+    broken(|status| {
+        peer(status, 1).commit_index = Index(9);
+        peer(status, 1).applied = at(9, 3);
     });
-    broken(|picture| peer(picture, 1).applied = at(9, 3));
-    broken(|picture| {
-        peer(picture, 1).term = Term(2);
-        log(picture, 1).durable.term = Term(2);
+    broken(|status| peer(status, 1).applied = at(9, 3));
+    broken(|status| {
+        peer(status, 1).term = Term(2);
+        log(status, 1).durable.term = Term(2);
     });
-    broken(|picture| log(picture, 1).vote = Some(PeerId(13)));
-    broken(|picture| log(picture, 1).durable.vote = Some(PeerId(13)));
-    broken(|picture| log(picture, 1).durable.term = Term(2));
-    broken(|picture| log(picture, 1).flushed_index = Some(Index(4)));
-    broken(|picture| picture.stores[1].incarnation = Incarnation(0));
+    broken(|status| log(status, 1).vote = Some(PeerId(13)));
+    broken(|status| log(status, 1).durable.vote = Some(PeerId(13)));
+    broken(|status| log(status, 1).durable.term = Term(2));
+    broken(|status| log(status, 1).flushed_index = Some(Index(4)));
+    broken(|status| status.stores[1].incarnation = Incarnation(0));
 }
 
 #[test]
 fn a_restart_forgets_what_was_not_durable_and_nothing_else() {
-    let restart = |picture: &mut ClusterPicture, commit: u64, applied: u64| {
-        picture.stores[1].incarnation = Incarnation(2);
-        peer(picture, 1).commit_index = Index(commit);
-        peer(picture, 1).applied = at(applied, 3);
-        peer(picture, 1).digest = None;
+    let restart = |status: &mut ClusterStatus, commit: u64, applied: u64| {
+        status.stores[1].incarnation = Incarnation(2);
+        peer(status, 1).commit_index = Index(commit);
+        peer(status, 1).applied = at(applied, 3);
+        peer(status, 1).digest = None;
     };
-    observe(|picture| restart(picture, 8, 5), nothing).unwrap();
-    assert_broken(Invariant::NoStepBack, |picture| restart(picture, 7, 5));
-    assert_broken(Invariant::NoStepBack, |picture| {
-        restart(picture, 8, 4);
-        log(picture, 1).truncated = at(4, 1);
-        log(picture, 1).flushed_index = Some(Index(4));
+    observe(|status| restart(status, 8, 5), nothing).unwrap();
+    assert_broken(Invariant::NoStepBack, |status| restart(status, 7, 5));
+    assert_broken(Invariant::NoStepBack, |status| {
+        restart(status, 8, 4);
+        log(status, 1).truncated = at(4, 1);
+        log(status, 1).flushed_index = Some(Index(4));
     });
-    assert_broken(Invariant::NoStepBack, |picture| {
-        restart(picture, 8, 5);
-        peer(picture, 1).term = Term(2);
-        log(picture, 1).durable.term = Term(2);
+    assert_broken(Invariant::NoStepBack, |status| {
+        restart(status, 8, 5);
+        peer(status, 1).term = Term(2);
+        log(status, 1).durable.term = Term(2);
     });
 }
 
 #[test]
 fn log_and_data() {
-    let broken = |change: fn(&mut ClusterPicture)| assert_broken(Invariant::LogAndData, change);
-    broken(|picture| peer(picture, 1).applied = at(11, 3));
-    broken(|picture| peer(picture, 1).commit_index = Index(13));
-    broken(|picture| log(picture, 1).persisted_index = Index(13));
-    broken(|picture| log(picture, 1).flushed_index = Some(Index(11)));
-    broken(|picture| log(picture, 1).truncated = at(6, 2));
-    broken(|picture| log(picture, 1).durable.term = Term(4));
+    let broken = |change: fn(&mut ClusterStatus)| assert_broken(Invariant::LogAndData, change);
+    broken(|status| peer(status, 1).applied = at(11, 3));
+    broken(|status| peer(status, 1).commit_index = Index(13));
+    broken(|status| log(status, 1).persisted_index = Index(13));
+    broken(|status| log(status, 1).flushed_index = Some(Index(11)));
+    broken(|status| log(status, 1).truncated = at(6, 2));
+    broken(|status| log(status, 1).durable.term = Term(4));
     // The snapshot is not flushed yet, so its lifecycle record replaces it.
     observe(
-        |picture| {
-            log(picture, 1).truncated = at(10, 3);
-            log(picture, 1).flushed_index = None;
+        |status| {
+            log(status, 1).truncated = at(10, 3);
+            log(status, 1).flushed_index = None;
         },
         nothing,
     )
@@ -383,48 +383,48 @@ fn log_and_data() {
 
 #[test]
 fn budget() {
-    let reserve = |picture: &mut ClusterPicture, reserved_bytes| {
-        picture.stores[0].budget = Some(BudgetPicture { reserved_bytes, limit_bytes: 100 });
+    let reserve = |status: &mut ClusterStatus, reserved_bytes| {
+        status.stores[0].budget = Some(BudgetStatus { reserved_bytes, limit_bytes: 100 });
     };
-    observe(|picture| reserve(picture, 100), nothing).unwrap();
-    let violation = assert_broken(Invariant::Budget, |picture| reserve(picture, 101));
+    observe(|status| reserve(status, 100), nothing).unwrap();
+    let violation = assert_broken(Invariant::Budget, |status| reserve(status, 101));
     assert_eq!(violation.region_id, None);
 }
 
 #[test]
 fn quarantine() {
-    let isolate = |picture: &mut ClusterPicture| {
-        peer(picture, 1).is_quarantined = true;
-        peer(picture, 1).digest = Some(78);
-        log(picture, 1).last.chain = Chain(1);
+    let isolate = |status: &mut ClusterStatus| {
+        peer(status, 1).is_quarantined = true;
+        peer(status, 1).digest = Some(78);
+        log(status, 1).last.chain = Chain(1);
     };
     observe(isolate, nothing).unwrap();
-    assert_broken_after(Invariant::Quarantine, isolate, |picture| peer(picture, 1).is_leader = true);
+    assert_broken_after(Invariant::Quarantine, isolate, |status| peer(status, 1).is_leader = true);
 }
 
 #[test]
 fn served() {
     check_settled(NOW, &cluster()).unwrap();
-    let unserved = |change: fn(&mut ClusterPicture)| {
-        let mut picture = cluster();
-        change(&mut picture);
-        let violation = check_settled(NOW, &picture).unwrap_err();
+    let unserved = |change: fn(&mut ClusterStatus)| {
+        let mut status = cluster();
+        change(&mut status);
+        let violation = check_settled(NOW, &status).unwrap_err();
         assert_eq!(
             (violation.invariant, violation.region_id),
             (Invariant::Served, Some(REGION_ID)),
             "{violation}"
         );
     };
-    unserved(|picture| peer(picture, 0).is_leader = false);
-    unserved(|picture| peer(picture, 1).is_leader = true);
-    unserved(|picture| peer(picture, 1).applied = at(9, 3));
-    unserved(|picture| peer(picture, 1).commit_index = Index(11));
-    unserved(|picture| peer(picture, 1).peer_id = PeerId(14));
-    unserved(|picture| peer(picture, 1).is_quarantined = true);
-    unserved(|picture| drop(picture.stores.pop()));
-    unserved(|picture| {
+    unserved(|status| peer(status, 0).is_leader = false);
+    unserved(|status| peer(status, 1).is_leader = true);
+    unserved(|status| peer(status, 1).applied = at(9, 3));
+    unserved(|status| peer(status, 1).commit_index = Index(11));
+    unserved(|status| peer(status, 1).peer_id = PeerId(14));
+    unserved(|status| peer(status, 1).is_quarantined = true);
+    unserved(|status| drop(status.stores.pop()));
+    unserved(|status| {
         for store in 0..3 {
-            peer(picture, store).descriptor.as_mut().unwrap().peers[0].role = PeerRole::IncomingVoter;
+            peer(status, store).descriptor.as_mut().unwrap().peers[0].role = PeerRole::IncomingVoter;
         }
     });
 }

@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::{
     Code, Result,
     cert::EXPIRY_WARNING,
-    cluster::{StoreLine, store_lines, vitals_of},
+    cluster::{StoreLine, stats_of, store_lines},
     moment::Moment,
     output::{Answer, Reading},
     table::{
@@ -119,11 +119,11 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
     let mut found = Vec::from_iter(of_regions(&judgement, &stores));
     found.extend(of_zones(status, judgement.verdict));
     for store in &stores {
-        let of_vitals = vitals_of(status, store.id).into_iter().flat_map(of_vitals);
+        let of_stats = stats_of(status, store.id).into_iter().flat_map(of_stats);
         found.extend(
             of_store(status, store)
                 .into_iter()
-                .chain(of_vitals)
+                .chain(of_stats)
                 .map(|finding| Finding { stores: vec![store.id], ..finding }),
         );
     }
@@ -141,7 +141,7 @@ pub(crate) fn differing_settings(status: &ClusterStatusResponse, store_id: u64) 
         let alike = values.filter(|other| input::is_same(other, value));
         2 * alike.count() <= status.vitals.len() && !OWN_KEYS.contains(&key.as_str())
     };
-    let settings = vitals_of(status, store_id).into_iter().flat_map(|vitals| &vitals.configuration);
+    let settings = stats_of(status, store_id).into_iter().flat_map(|vitals| &vitals.configuration);
     settings.filter(is_rare).map(|(key, value)| format!("{key} = {value}")).collect()
 }
 
@@ -179,7 +179,7 @@ fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {
     let wrong = |code, topic, what: &str, next: &str| {
         Finding::new((code, topic, Severity::Wrong), format!("store {id} {what}"), next)
     };
-    if store.state == "down" || vitals_of(status, id).is_none() {
+    if store.state == "down" || stats_of(status, id).is_none() {
         found.push(
             wrong("down", Topic::Stores, "does not answer", "start it with its data directory")
                 .since(silent_since(store)),
@@ -213,7 +213,7 @@ fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {
     found
 }
 
-fn of_vitals(vitals: &Vitals) -> Vec<Finding> {
+fn of_stats(vitals: &Vitals) -> Vec<Finding> {
     let (id, recent, mut found) = (vitals.store_id, vitals.recent.unwrap_or_default(), Vec::new());
     let drain = format!("sheaf store drain {id}");
     for reason in &vitals.unfit_reasons {

@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{List, Problem};
 use crate::{
     Code, Context, Failure, Result,
-    cluster::{Found, StoreLine, is_voter, region_of, store_lines, vitals_of},
+    cluster::{Found, StoreLine, is_voter, region_of, stats_of, store_lines},
     keys::KeyFormat,
     output::Answer,
     table::{
@@ -236,7 +236,7 @@ impl Copy {
             state: store.map_or_else(|| "unknown".to_owned(), StoreLine::described_state),
             is_live: store.is_some_and(|store| store.state != "down"),
             is_behind: found.view.pending_peers.contains(&peer.id),
-            lag_entries: vitals_of(status, peer.store_id)
+            lag_entries: stats_of(status, peer.store_id)
                 .and_then(|vitals| Some(newest? - vitals.applied_index?)),
         }
     }

@@ -99,7 +99,7 @@ impl SplitRequest {
 
 /// A store's view of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterPicture {
+pub struct ClusterStatus {
     /// The settings that this store received last. The cluster id and the key mode are always right.
     pub settings: ClusterSettings,
     pub this_store: StoreId,
@@ -122,7 +122,7 @@ pub struct Timestamp {
 
 /// An operation with its progress, or the way in which it ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OperationPicture {
+pub struct OperationStatus {
     pub operation: Operation,
     pub state: OperationState,
     /// The part of the peers' change that is done.
@@ -146,7 +146,7 @@ pub enum OperationKind {
     Merge,
 }
 
-impl OperationPicture {
+impl OperationStatus {
     /// Returns the subject of the operation.
     #[must_use]
     pub fn kind(&self) -> OperationKind {

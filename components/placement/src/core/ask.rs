@@ -8,11 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use types::{
     ClusterSettings, ClusterVersion, Epoch, KeyRange, Region, RegionId, RegionRoute, Rights, StoreId,
-    StorePicture, StoreRecord, StoreState,
+    StoreRecord, StoreState, StoreStatus,
 };
 
 use super::api::{
-    ChangeRequest, ClusterPicture, Error, OperationPicture, Result, ScatterRequest, SplitRequest, Timestamp,
+    ChangeRequest, ClusterStatus, Error, OperationStatus, Result, ScatterRequest, SplitRequest, Timestamp,
 };
 
 /// A request to placement. Every store takes every one of them.
@@ -109,7 +109,7 @@ macro_rules! calls {
 
 calls! {
     Local: LocalCall, LocalAnswer {
-        GetCluster(GetCluster) => ClusterPicture,
+        GetCluster(GetCluster) => ClusterStatus,
         FindRegion(FindRegion) => Option<RegionRoute>,
         ScanRegions(ScanRegions) => Vec<RegionRoute>,
         SplitRegion(SplitRequest) => SplitRegions,
@@ -122,8 +122,8 @@ calls! {
         AllocateIds(AllocateIds) => u64,
         LookUp(LookUp) => Box<Found>,
         ScanPage(ScanPage) => Vec<RegionRoute>,
-        GetStore(GetStore) => Option<StorePicture>,
-        GetAllStores(GetAllStores) => Vec<StorePicture>,
+        GetStore(GetStore) => Option<StoreStatus>,
+        GetAllStores(GetAllStores) => Vec<StoreStatus>,
         RegisterStore(RegisterStore) => Registered,
         ChangeRegion(ChangeRequest) => u64,
         ScatterRegions(ScatterRequest) => Scattered,
@@ -133,7 +133,7 @@ calls! {
         FinalizeUpgrade(FinalizeUpgrade) => (),
         Rehearse(Rehearse) => (),
         CancelOperation(CancelOperation) => (),
-        ListOperations(ListOperations) => Vec<OperationPicture>,
+        ListOperations(ListOperations) => Vec<OperationStatus>,
     }
 }
 

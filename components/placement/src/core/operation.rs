@@ -8,7 +8,7 @@ use std::{
 use types::{Epoch, Goal, Peer, PeerId, PeerRole, Region, RegionId, StoreId, WallTime};
 
 use super::{
-    api::{OperationPicture, OperationState},
+    api::{OperationState, OperationStatus},
     limits::OPERATIONS_ENDED_KEPT,
     need::has_live_majority,
     protocol::RegionGoal,
@@ -44,7 +44,7 @@ pub(crate) struct Seen<'a> {
 pub(crate) struct Operations {
     running: BTreeMap<u64, Operation>,
     by_region: BTreeMap<RegionId, u64>,
-    ended: VecDeque<OperationPicture>,
+    ended: VecDeque<OperationStatus>,
 }
 
 impl Operation {
@@ -147,10 +147,10 @@ impl Operation {
     }
 
     /// Returns what an operator sees of the operation while it runs.
-    pub(crate) fn picture(&self, now: WallTime, region: Option<&Region>, seen: Seen<'_>) -> OperationPicture {
+    pub(crate) fn status(&self, now: WallTime, region: Option<&Region>, seen: Seen<'_>) -> OperationStatus {
         let progress_percent = self.progress_percent(region, seen);
         let is_under_way = (1..100).contains(&progress_percent);
-        OperationPicture {
+        OperationStatus {
             operation: self.clone(),
             state: OperationState::Running,
             progress_percent,
@@ -167,29 +167,29 @@ fn has_role(region: &Region, peer: &Peer) -> bool {
 
 impl Operations {
     /// Takes the row of an operation, which has begun or ended.
-    pub(crate) fn insert(&mut self, picture: OperationPicture) {
-        let OperationPicture { operation, state, .. } = &picture;
+    pub(crate) fn insert(&mut self, status: OperationStatus) {
+        let OperationStatus { operation, state, .. } = &status;
         if *state == OperationState::Running {
             for id in operation.region_ids() {
                 let other = self.by_region.insert(id, operation.id);
                 debug_assert!(other.is_none(), "a region has one operation at a time");
             }
-            self.running.insert(operation.id, picture.operation);
+            self.running.insert(operation.id, status.operation);
         } else {
             self.running.remove(&operation.id);
             self.by_region.retain(|_, id| *id != operation.id);
-            self.ended.push_back(picture);
+            self.ended.push_back(status);
         }
     }
 
     pub(crate) fn forget(&mut self, id: u64) {
-        self.ended.retain(|picture| picture.operation.id != id);
+        self.ended.retain(|status| status.operation.id != id);
     }
 
     /// Returns the oldest ended operations, for which there is no room when `more` have ended.
     pub(crate) fn to_forget(&self, more: usize) -> impl Iterator<Item = u64> {
         let count = (self.ended.len() + more).saturating_sub(OPERATIONS_ENDED_KEPT);
-        self.ended.iter().take(count).map(|picture| picture.operation.id)
+        self.ended.iter().take(count).map(|status| status.operation.id)
     }
 
     /// Returns the running operations, in order of id.
@@ -204,7 +204,7 @@ impl Operations {
 
     /// Returns whether an operation runs, or is remembered.
     pub(crate) fn is_known(&self, id: u64) -> bool {
-        self.running.contains_key(&id) || self.ended.iter().any(|picture| picture.operation.id == id)
+        self.running.contains_key(&id) || self.ended.iter().any(|status| status.operation.id == id)
     }
 
     /// Returns the running operation of a region.
@@ -213,7 +213,7 @@ impl Operations {
     }
 
     /// Returns the operations that ended, the last one last.
-    pub(crate) fn ended(&self) -> impl DoubleEndedIterator<Item = &OperationPicture> {
+    pub(crate) fn ended(&self) -> impl DoubleEndedIterator<Item = &OperationStatus> {
         self.ended.iter()
     }
 }

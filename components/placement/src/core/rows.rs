@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use bytes::{BufMut, Bytes, BytesMut};
 use types::{ClusterSettings, Condition, PlacementTxn, Region, RegionId, StoreId, StoreRecord, Term};
 
-use super::api::OperationPicture;
+use super::api::OperationStatus;
 
 const ADDRESS: u8 = b'a';
 const NEXT_ID: u8 = b'i';
@@ -103,7 +103,7 @@ pub(crate) enum Row {
     NextId(u64),
     Learners(RegionId, Vec<StoreId>),
     Settings(ClusterSettings),
-    Operation(u64, Option<OperationPicture>),
+    Operation(u64, Option<OperationStatus>),
     Region(RegionId, Option<Region>),
     Store(StoreRecord),
     Bound(u64),

@@ -9,8 +9,8 @@ use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use raft::{
-    InitialState, LogReader, Message, MessageBody, NotInMemory, Options, RaftGroup, SnapshotMeta,
-    SnapshotOutcome, Stamp,
+    Echo, InitialState, LogReader, Message, MessageBody, NotInMemory, Options, RaftGroup, SnapshotMeta,
+    SnapshotOutcome,
 };
 use types::{
     Chain, ConfigurationChange, Entry, EntryKind, HardState, Index, Instant, LogPosition, Peer, PeerId,
@@ -95,9 +95,9 @@ impl Bits<'_> {
         ConfigurationChange { peers, change_id: 0 }
     }
 
-    fn stamp(&mut self, now: Instant) -> Stamp {
+    fn echo(&mut self, now: Instant) -> Echo {
         let sent_at = if self.flag() { now } else { Instant(self.number()) };
-        Stamp { nonce: self.number(), sent_at }
+        Echo { nonce: self.number(), sent_at }
     }
 
     fn message(&mut self, group: &RaftGroup, now: Instant) -> Message {
@@ -116,24 +116,23 @@ impl Bits<'_> {
             0..=3 => {
                 let prev = self.position(group);
                 let entries = self.entries(prev, term);
-                MessageBody::Append { prev, entries, commit: Index(self.number()), stamp: self.stamp(now) }
+                MessageBody::Append { prev, entries, commit: Index(self.number()), echo: self.echo(now) }
             }
-            4 | 5 => MessageBody::AppendAccepted {
-                match_index: self.position(group).index,
-                stamp: self.stamp(now),
-            },
+            4 | 5 => {
+                MessageBody::AppendAccepted { match_index: self.position(group).index, echo: self.echo(now) }
+            }
             6 => MessageBody::AppendRejected {
                 prev_index: self.position(group).index,
                 last_index: Index(self.number()),
                 hint: self.position(group),
-                stamp: self.stamp(now),
+                echo: self.echo(now),
             },
             7 => MessageBody::Heartbeat {
                 commit: Index(self.number()),
-                stamp: self.stamp(now),
+                echo: self.echo(now),
                 offers_sleep: false,
             },
-            8 => MessageBody::HeartbeatResponse { stamp: self.stamp(now), last_index: Index(self.number()) },
+            8 => MessageBody::HeartbeatResponse { echo: self.echo(now), last_index: Index(self.number()) },
             9 => {
                 let last = self.position(group);
                 MessageBody::VoteRequest {

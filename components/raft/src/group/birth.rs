@@ -7,7 +7,7 @@ use super::{
     state::{ElectionClock, Follower, Outbox, Persistence, Retry, RoleState},
 };
 use crate::{
-    InitialState, MessageBody, Options, OwnOptions, Role, Stamp, configurations::Configurations, log::Log,
+    Echo, InitialState, MessageBody, Options, OwnOptions, Role, configurations::Configurations, log::Log,
 };
 
 impl RaftGroup {
@@ -78,6 +78,6 @@ impl RaftGroup {
             return;
         };
         let last_index = self.log.last().index;
-        self.reply(leader, MessageBody::HeartbeatResponse { stamp: Stamp::default(), last_index });
+        self.reply(leader, MessageBody::HeartbeatResponse { echo: Echo::default(), last_index });
     }
 }

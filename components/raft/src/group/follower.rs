@@ -4,7 +4,7 @@ use types::{ConfigurationChange, Entry, EntryKind, Index, Instant, LogPosition, 
 
 use super::{RaftGroup, Refused, state::Retry};
 use crate::{
-    LogReader, Message, MessageBody, SnapshotMeta, Stamp,
+    Echo, LogReader, Message, MessageBody, SnapshotMeta,
     limits::{INDEX_MAX, PARKED_MAX},
     log::Search,
 };
@@ -29,17 +29,17 @@ impl RaftGroup {
         prev: LogPosition,
         entries: Vec<Entry>,
         commit: Index,
-        stamp: Stamp,
+        echo: Echo,
     ) -> Refused {
         check_received(prev, &entries, self.hard_state.term)?;
         let last_sent = entries.last().map_or(prev.index, |entry| entry.index);
         if self.log.is_uninitialised() {
-            self.reject_append(from, prev, LogPosition::default(), stamp);
+            self.reject_append(from, prev, LogPosition::default(), echo);
             return Ok(());
         }
         if last_sent <= self.hard_state.commit && prev.index < self.hard_state.commit {
             // These entries are committed here, so they are equal (leader completeness) and need no comparison.
-            self.accept_append(from, self.hard_state.commit.min(self.log.persisted()), stamp);
+            self.accept_append(from, self.hard_state.commit.min(self.log.persisted()), echo);
             return Ok(());
         }
         match self.fit(prev, &entries)? {
@@ -47,35 +47,33 @@ impl RaftGroup {
                 self.append_received(entries, start)?;
                 // The commit index may rise only as far as this message has verified the log.
                 self.set_commit(commit.min(last_sent));
-                self.accept_append(from, last_sent, stamp);
+                self.accept_append(from, last_sent, echo);
             }
             Fit::Conflict => match self.conflict_hint(prev) {
-                Some(hint) => self.reject_append(from, prev, hint, stamp),
-                None => self.park(
-                    from,
-                    self.hard_state.term,
-                    MessageBody::Append { prev, entries, commit, stamp },
-                ),
+                Some(hint) => self.reject_append(from, prev, hint, echo),
+                None => {
+                    self.park(from, self.hard_state.term, MessageBody::Append { prev, entries, commit, echo })
+                }
             },
             Fit::ChainMismatch => {
                 // There is no answer: after a rejection the leader would probe below the difference, and match there.
                 self.report_divergence(from);
             }
             Fit::NotInMemory => {
-                self.park(from, self.hard_state.term, MessageBody::Append { prev, entries, commit, stamp })
+                self.park(from, self.hard_state.term, MessageBody::Append { prev, entries, commit, echo })
             }
         }
         Ok(())
     }
 
-    pub(super) fn on_heartbeat(&mut self, from: PeerId, commit: Index, stamp: Stamp) {
+    pub(super) fn on_heartbeat(&mut self, from: PeerId, commit: Index, echo: Echo) {
         let last_index = self.log.last().index;
         // The leader has capped the commit index at what this peer acknowledged in this term. If this peer's log is
         // shorter, it has lost entries, and its answer shows that.
         if commit <= last_index {
             self.set_commit(commit);
         }
-        self.reply(from, MessageBody::HeartbeatResponse { stamp, last_index });
+        self.reply(from, MessageBody::HeartbeatResponse { echo, last_index });
     }
 
     /// Handles a snapshot that has arrived at the local store. The leader sent it in this term or an earlier one.
@@ -266,8 +264,8 @@ impl RaftGroup {
         }
     }
 
-    fn accept_append(&mut self, to: PeerId, match_index: Index, stamp: Stamp) {
-        let body = MessageBody::AppendAccepted { match_index, stamp };
+    fn accept_append(&mut self, to: PeerId, match_index: Index, echo: Echo) {
+        let body = MessageBody::AppendAccepted { match_index, echo };
         if match_index <= self.log.persisted() {
             self.reply(to, body);
             return;
@@ -277,26 +275,26 @@ impl RaftGroup {
             self.outbox.queues().messages_after_persist.last_mut()
             && *waiting_to == to
             && *term == self.hard_state.term
-            && let MessageBody::AppendAccepted { match_index: waiting_match, stamp: waiting_stamp } = waiting
+            && let MessageBody::AppendAccepted { match_index: waiting_match, echo: waiting_echo } = waiting
         {
             *waiting_match = match_index.max(*waiting_match);
-            waiting_stamp.nonce = waiting_stamp.nonce.max(stamp.nonce);
-            waiting_stamp.sent_at = waiting_stamp.sent_at.max(stamp.sent_at);
+            waiting_echo.nonce = waiting_echo.nonce.max(echo.nonce);
+            waiting_echo.sent_at = waiting_echo.sent_at.max(echo.sent_at);
             return;
         }
         let message = Message { from: self.options.id, to, term: self.hard_state.term, body };
         self.outbox.queues().messages_after_persist.push(message);
     }
 
-    fn reject_append(&mut self, to: PeerId, prev: LogPosition, hint: LogPosition, stamp: Stamp) {
+    fn reject_append(&mut self, to: PeerId, prev: LogPosition, hint: LogPosition, echo: Echo) {
         let last_index = self.log.last().index;
-        self.reply(to, MessageBody::AppendRejected { prev_index: prev.index, last_index, hint, stamp });
+        self.reply(to, MessageBody::AppendRejected { prev_index: prev.index, last_index, hint, echo });
     }
 
     /// Tells the leader, if one is known, up to which index the log matches after a snapshot.
     fn accept_snapshot(&mut self, match_index: Index) {
         if let Some(leader) = self.leader().filter(|leader| *leader != self.options.id) {
-            self.accept_append(leader, match_index, Stamp::default());
+            self.accept_append(leader, match_index, Echo::default());
         }
     }
 

@@ -20,9 +20,9 @@ impl RaftGroup {
             return None;
         }
         let own = (self.options.id, now);
-        let sent_at = leader.quorum(self.configurations.in_force(), own, |progress| progress.stamp.sent_at);
+        let sent_at = leader.quorum(self.configurations.in_force(), own, |progress| progress.echo.sent_at);
         let until = sent_at + LEASE;
-        // Zero is the stamp of a peer that has never answered.
+        // Zero is the echo of a peer that has never answered.
         let is_valid = sent_at > Instant::ZERO && now < until;
         is_valid.then_some(Lease { term: self.hard_state.term, sent_at, until })
     }

@@ -106,7 +106,7 @@ impl RaftGroup {
             return;
         }
         let own = (self.options.id, leader.reads.nonce);
-        let confirmed = leader.quorum(self.configurations.in_force(), own, |progress| progress.stamp.nonce);
+        let confirmed = leader.quorum(self.configurations.in_force(), own, |progress| progress.echo.nonce);
         let open = leader.reads.open();
         let count = open.attempts.partition_point(|attempt| attempt.nonce <= confirmed);
         let attempts: Vec<_> = open.attempts.drain(..count).collect();

@@ -8,7 +8,7 @@ use super::{
     state::{Leader, Outbox, Retry, RoleState},
 };
 use crate::{
-    LogReader, Message, MessageBody, NotInMemory, OwnOptions, Stamp,
+    Echo, LogReader, Message, MessageBody, NotInMemory, OwnOptions,
     limits::READ_RETRY,
     log::{Log, Search},
     progress::{Progress, ProgressState, Rejected},
@@ -29,14 +29,14 @@ impl RaftGroup {
         now: Instant,
         from: PeerId,
         match_index: Index,
-        stamp: Stamp,
+        echo: Echo,
     ) -> Refused {
         if match_index > self.log.last().index {
             return Err("it acknowledges an entry that was never sent");
         }
         let truncated = self.log.truncated().index;
-        let Some(progress) = self.heard(now, from, stamp)? else { return Ok(()) };
-        if progress.has_forgotten_since(stamp) {
+        let Some(progress) = self.heard(now, from, echo)? else { return Ok(()) };
+        if progress.has_forgotten_since(echo) {
             return Err("the peer has since lost the entries that it acknowledges here");
         }
         if progress.on_accepted(now, match_index, truncated) {
@@ -52,11 +52,11 @@ impl RaftGroup {
         now: Instant,
         from: PeerId,
         (prev_index, last_index, hint): (Index, Index, LogPosition),
-        stamp: Stamp,
+        echo: Echo,
     ) -> Refused {
         let truncated = self.log.truncated().index;
-        let Some(progress) = self.heard(now, from, stamp)? else { return Ok(()) };
-        match progress.on_rejected(prev_index, last_index, hint, stamp, truncated) {
+        let Some(progress) = self.heard(now, from, echo)? else { return Ok(()) };
+        match progress.on_rejected(prev_index, last_index, hint, echo, truncated) {
             Rejected::Stale | Rejected::Probe => {}
             Rejected::Forgotten => self.report_memory_loss(from),
             Rejected::Empty => {
@@ -73,12 +73,12 @@ impl RaftGroup {
         &mut self,
         now: Instant,
         from: PeerId,
-        stamp: Stamp,
+        echo: Echo,
         last_index: Index,
     ) -> Refused {
         let interval = self.options.behaviour.heartbeat_interval;
-        let Some(progress) = self.heard(now, from, stamp)? else { return Ok(()) };
-        if progress.on_heartbeat_answered(now, stamp, last_index, interval) {
+        let Some(progress) = self.heard(now, from, echo)? else { return Ok(()) };
+        if progress.on_heartbeat_answered(now, echo, last_index, interval) {
             self.report_memory_loss(from);
         }
         self.confirm_reads();
@@ -128,7 +128,7 @@ impl RaftGroup {
         self.begin_read_attempt();
         let offers_sleep = self.offers_sleep();
         let RoleState::Leader(leader) = &mut self.role else { return };
-        let stamp = leader.stamp(now);
+        let echo = leader.echo(now);
         let mut sender = Sender {
             options: &self.options,
             term: self.hard_state.term,
@@ -137,7 +137,7 @@ impl RaftGroup {
             log: &self.log,
             reader,
             outbox: &mut self.outbox,
-            stamp,
+            echo,
             offers_sleep,
             now,
         };
@@ -155,19 +155,19 @@ impl RaftGroup {
         &mut self,
         now: Instant,
         from: PeerId,
-        stamp: Stamp,
+        echo: Echo,
     ) -> Result<Option<&mut Progress>, &'static str> {
         let RoleState::Leader(leader) = &mut self.role else { return Ok(None) };
-        if stamp.sent_at > now || stamp.nonce > leader.reads.nonce {
+        if echo.sent_at > now || echo.nonce > leader.reads.nonce {
             return Err("it answers a message that this leader never sent");
         }
         let Leader { progress, led_since, .. } = &mut **leader;
         let Ok(at) = progress.binary_search_by_key(&from, |progress| progress.id) else {
             return Err("it is from outside the configuration");
         };
-        // Each term numbers its read attempts from 1, so a stamp of an earlier term could pass for one of this term.
-        let is_of_this_term = stamp.sent_at >= *led_since;
-        progress[at].on_heard(now, if is_of_this_term { stamp } else { Stamp::default() });
+        // Each term numbers its read attempts from 1, so an echo of an earlier term could pass for one of this term.
+        let is_of_this_term = echo.sent_at >= *led_since;
+        progress[at].on_heard(now, if is_of_this_term { echo } else { Echo::default() });
         Ok(progress.get_mut(at))
     }
 }
@@ -202,7 +202,7 @@ struct Sender<'a> {
     log: &'a Log,
     reader: &'a mut dyn LogReader,
     outbox: &'a mut Outbox,
-    stamp: Stamp,
+    echo: Echo,
     offers_sleep: bool,
     now: Instant,
 }
@@ -240,7 +240,7 @@ impl Sender<'_> {
             };
             let last = entries.last().map_or(prev_index, |entry| entry.index);
             let bytes = entries.iter().map(Entry::size_bytes).sum();
-            let body = MessageBody::Append { prev, entries, commit: self.commit, stamp: self.stamp };
+            let body = MessageBody::Append { prev, entries, commit: self.commit, echo: self.echo };
             self.push(progress.id, body);
             progress.on_append_sent(self.now, last, bytes, self.commit);
         }
@@ -251,7 +251,7 @@ impl Sender<'_> {
     fn send_heartbeat(&mut self, progress: &mut Progress) {
         let commit = self.commit.min(progress.match_index);
         let offers_sleep = self.offers_sleep;
-        self.push(progress.id, MessageBody::Heartbeat { commit, stamp: self.stamp, offers_sleep });
+        self.push(progress.id, MessageBody::Heartbeat { commit, echo: self.echo, offers_sleep });
         progress.on_heartbeat_sent(self.now, commit);
     }
 

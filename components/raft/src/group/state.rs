@@ -5,7 +5,7 @@ use std::{collections::VecDeque, num::NonZeroU64, time::Duration};
 use types::{Configuration, HardState, Index, Instant, PeerId, Random, Term};
 
 use crate::{
-    Message, OwnOptions, PROMISE, ReadState, Role, SleepContract, SnapshotMeta, Stamp,
+    Echo, Message, OwnOptions, PROMISE, ReadState, Role, SleepContract, SnapshotMeta,
     limits::SUSPICION_DELAY_MAX, progress::Progress, quorum,
 };
 
@@ -392,9 +392,9 @@ impl Leader {
         found.map_or_else(|_| T::default(), |at| value(&self.progress[at]))
     }
 
-    /// Returns the stamp for a message that is made now.
-    pub(super) fn stamp(&self, now: Instant) -> Stamp {
-        Stamp { nonce: self.reads.nonce, sent_at: now }
+    /// Returns the echo for a message that is made now.
+    pub(super) fn echo(&self, now: Instant) -> Echo {
+        Echo { nonce: self.reads.nonce, sent_at: now }
     }
 }
 

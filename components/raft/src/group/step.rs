@@ -4,7 +4,7 @@ use types::{Index, Instant, PeerId, Term};
 
 use super::{RaftGroup, Refused, state::RoleState};
 use crate::{
-    Message, MessageBody, Stamp,
+    Echo, Message, MessageBody,
     limits::{FAILED_ROUNDS_BEFORE_TERM_JUMP, INDEX_MAX, TERM_JUMP_MAX, TERM_MAX},
 };
 
@@ -64,11 +64,11 @@ impl RaftGroup {
         match message.body {
             MessageBody::Append { .. } | MessageBody::Heartbeat { .. } => {
                 let last_index = self.log.last().index;
-                // The answer carries the present term, in which the sender may be the leader by now, while the stamp
+                // The answer carries the present term, in which the sender may be the leader by now, while the echo
                 // belongs to an earlier one. Returned, it would confirm reads and leases of a term in which this peer
                 // never recognised the leader.
-                let stamp = Stamp::default();
-                self.reply(message.from, MessageBody::HeartbeatResponse { stamp, last_index });
+                let echo = Echo::default();
+                self.reply(message.from, MessageBody::HeartbeatResponse { echo, last_index });
             }
             MessageBody::VoteRequest { is_pre_vote, .. } => {
                 self.reply(message.from, MessageBody::VoteResponse { is_pre_vote, is_granted: false });
@@ -127,27 +127,27 @@ impl RaftGroup {
     fn dispatch(&mut self, now: Instant, message: Message) -> Refused {
         let Message { from, term, body, .. } = message;
         match body {
-            MessageBody::Append { prev, entries, commit, stamp } => {
+            MessageBody::Append { prev, entries, commit, echo } => {
                 self.recognise(now, from)?;
-                self.on_append(from, prev, entries, commit, stamp)
+                self.on_append(from, prev, entries, commit, echo)
             }
-            MessageBody::Heartbeat { commit, stamp, .. } => {
+            MessageBody::Heartbeat { commit, echo, .. } => {
                 self.recognise(now, from)?;
-                self.on_heartbeat(from, commit, stamp);
+                self.on_heartbeat(from, commit, echo);
                 Ok(())
             }
             MessageBody::Snapshot { meta } => {
                 self.recognise(now, from)?;
                 self.on_snapshot(from, term, meta)
             }
-            MessageBody::AppendAccepted { match_index, stamp } => {
-                self.on_append_accepted(now, from, match_index, stamp)
+            MessageBody::AppendAccepted { match_index, echo } => {
+                self.on_append_accepted(now, from, match_index, echo)
             }
-            MessageBody::AppendRejected { prev_index, last_index, hint, stamp } => {
-                self.on_append_rejected(now, from, (prev_index, last_index, hint), stamp)
+            MessageBody::AppendRejected { prev_index, last_index, hint, echo } => {
+                self.on_append_rejected(now, from, (prev_index, last_index, hint), echo)
             }
-            MessageBody::HeartbeatResponse { stamp, last_index } => {
-                self.on_heartbeat_response(now, from, stamp, last_index)
+            MessageBody::HeartbeatResponse { echo, last_index } => {
+                self.on_heartbeat_response(now, from, echo, last_index)
             }
             MessageBody::VoteRequest { last_index, last_term, .. }
                 if last_term > term || last_index >= Index(INDEX_MAX) =>

@@ -211,7 +211,7 @@ impl Cluster {
         let host = self.hosts.get_mut(&PeerId(id)).expect("it exists");
         if host.group.is_none() {
             host.start(now, false);
-            self.log(|| format!("{id} restarts: {}", self.picture()));
+            self.log(|| format!("{id} restarts: {}", self.status()));
             self.after_input(PeerId(id));
         }
     }
@@ -266,7 +266,7 @@ impl Cluster {
     pub(crate) fn run_until(&mut self, millis: u64, is_done: impl Fn(&Cluster) -> bool) {
         let end = self.now + Duration::from_millis(millis);
         while !is_done(self) {
-            assert!(self.next_event() <= end, "not done after {millis} ms:\n{}", self.picture());
+            assert!(self.next_event() <= end, "not done after {millis} ms:\n{}", self.status());
             self.step();
         }
     }
@@ -528,7 +528,7 @@ impl Cluster {
     }
 
     /// Returns one line for each peer.
-    pub(crate) fn picture(&self) -> String {
+    pub(crate) fn status(&self) -> String {
         let line = |host: &Host| match &host.group {
             None => format!("{}: down", host.id),
             Some(group) => {

@@ -40,8 +40,8 @@ fn a_joint_configuration_without_its_incoming_half_is_abandoned() {
     cluster.change(1, &[1, 4, 5], &[]).expect("up").expect("it may");
     assert!(cluster.group(1).configuration().is_joint());
     cluster.run(1_500);
-    assert_eq!((cluster.leader(), cluster.group(1).term()), (Some(1), term), "{}", cluster.picture());
-    assert!(cluster.is_settled(&[1, 2, 3]), "{}", cluster.picture());
+    assert_eq!((cluster.leader(), cluster.group(1).term()), (Some(1), term), "{}", cluster.status());
+    assert!(cluster.is_settled(&[1, 2, 3]), "{}", cluster.status());
     assert_eq!(cluster.group(1).configuration().learners, [PeerId(4), PeerId(5)]);
     let (index, _) = cluster.propose(1, "x").expect("up").expect("leads");
     cluster.run(100);
@@ -78,7 +78,7 @@ fn a_joint_configuration_can_be_abandoned_by_its_leader() {
     cluster.change(1, &[1, 4, 5], &[]).expect("up").expect("it may");
     cluster.with(1, |group, now| group.abort_change(now)).expect("up").expect("it is joint");
     cluster.run(200);
-    assert!(cluster.is_settled(&[1, 2, 3]), "{}", cluster.picture());
+    assert!(cluster.is_settled(&[1, 2, 3]), "{}", cluster.status());
     assert_eq!(cluster.with(2, |group, now| group.abort_change(now)), Some(Err(raft::Error::NotLeader)));
 }
 
@@ -182,7 +182,7 @@ fn two_survivors_of_five_go_on() {
     // Peer 2 refuses its vote to the survivor with the shorter log.
     cluster.with(1, |group, now| group.force_leader(now, &lost, 9)).expect("up").expect("a quorum is lost");
     cluster.run(8_000);
-    assert!(cluster.leaders().is_empty(), "{}", cluster.picture());
+    assert!(cluster.leaders().is_empty(), "{}", cluster.status());
     cluster.with(2, |group, now| group.force_leader(now, &lost, 9)).expect("up").expect("a quorum is lost");
     cluster.run_until(3_000, |cluster| cluster.is_settled(&[1, 2]));
     assert!(cluster.group(1).commit_index() >= kept);

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
-use raft::{Message, MessageBody, SnapshotMeta, Stamp, confchange::Changer};
+use raft::{Echo, Message, MessageBody, SnapshotMeta, confchange::Changer};
 use types::{ConfigurationChange, HardState, Index, Instant, LogPosition, PeerId, Term};
 
 use crate::{
@@ -17,7 +17,7 @@ pub(crate) struct PeerScript {
     solo: Solo,
     /// True if the disk hangs.
     is_hung: bool,
-    stamps: BTreeMap<String, Stamp>,
+    echoes: BTreeMap<String, Echo>,
     seen_ready: usize,
     seen_committed: usize,
 }
@@ -63,7 +63,7 @@ impl PeerScript {
         }
         let not_before = if words.contains(&"restarted") { Instant::from_millis(501) } else { Instant::ZERO };
         let solo = Solo::start(options(number(words[1])), disk, not_before);
-        PeerScript { solo, is_hung: false, stamps: BTreeMap::new(), seen_ready: 0, seen_committed: 0 }
+        PeerScript { solo, is_hung: false, echoes: BTreeMap::new(), seen_ready: 0, seen_committed: 0 }
     }
 
     pub(crate) fn run_line(&mut self, words: &[&str], output: &mut String) {
@@ -92,8 +92,8 @@ impl PeerScript {
             "hang" => self.is_hung = true,
             "written" => self.is_hung = false,
             "mark" => {
-                let stamp = self.solo.last_stamp();
-                self.stamps.insert(words[1].to_owned(), stamp);
+                let echo = self.solo.last_echo();
+                self.echoes.insert(words[1].to_owned(), echo);
             }
             "state" => self.print_state(output),
             other => panic!("{other} is no command of a peer"),
@@ -118,12 +118,12 @@ impl PeerScript {
     }
 
     /// Handles `receive FROM TERM KIND …`. An answer refers to the newest message that left, or to the one that
-    /// `stamp=` names.
+    /// `echo=` names.
     fn receive(&mut self, words: &[&str]) {
         let (from, term) = (number(words[1]), number(words[2]));
-        let stamp = || match find(words, "stamp") {
-            "" => self.solo.last_stamp(),
-            name => self.stamps[name],
+        let echo = || match find(words, "echo") {
+            "" => self.solo.last_echo(),
+            name => self.echoes[name],
         };
         let terms = list(words, "log");
         let body = match words[3] {
@@ -131,20 +131,20 @@ impl PeerScript {
                 let prev = position(&terms, number(find(words, "prev")));
                 let entries = entries(&terms).into_iter().filter(|entry| entry.index > prev.index).collect();
                 let commit = index(words, "commit");
-                MessageBody::Append { prev, entries, commit, stamp: Stamp::default() }
+                MessageBody::Append { prev, entries, commit, echo: Echo::default() }
             }
             "heartbeat" => MessageBody::Heartbeat {
                 commit: index(words, "commit"),
-                stamp: Stamp::default(),
+                echo: Echo::default(),
                 offers_sleep: false,
             },
-            "alive" => MessageBody::HeartbeatResponse { stamp: stamp(), last_index: index(words, "last") },
-            "accepted" => MessageBody::AppendAccepted { match_index: index(words, "match"), stamp: stamp() },
+            "alive" => MessageBody::HeartbeatResponse { echo: echo(), last_index: index(words, "last") },
+            "accepted" => MessageBody::AppendAccepted { match_index: index(words, "match"), echo: echo() },
             "rejected" => {
                 let (at, term) = pair(words, "hint");
                 let hint = LogPosition { index: at, term, ..LogPosition::default() };
                 let (prev_index, last_index) = (index(words, "prev"), index(words, "last"));
-                MessageBody::AppendRejected { prev_index, last_index, hint, stamp: stamp() }
+                MessageBody::AppendRejected { prev_index, last_index, hint, echo: echo() }
             }
             "vote?" | "pre-vote?" => {
                 let (last_index, last_term) = pair(words, "last");
@@ -173,12 +173,12 @@ impl PeerScript {
         let refused = self.solo.group.rejected_count();
         self.solo.step_only(from, term, body);
         if self.solo.group.rejected_count() > refused {
-            self.stamps.insert("refused".to_owned(), Stamp::default());
+            self.echoes.insert("refused".to_owned(), Echo::default());
         }
     }
 
     fn settle(&mut self, output: &mut String, is_quiet: bool) {
-        if self.stamps.remove("refused").is_some() {
+        if self.echoes.remove("refused").is_some() {
             writeln!(output, "refused").expect("a string takes it");
         }
         let messages = if self.is_hung {

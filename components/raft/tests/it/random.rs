@@ -207,7 +207,7 @@ impl Run {
             cluster.with(id, |group, now| group.quorum_lost(now));
         }
         cluster.run(5_000);
-        let leader = cluster.leader().unwrap_or_else(|| panic!("no leader:\n{}", cluster.picture()));
+        let leader = cluster.leader().unwrap_or_else(|| panic!("no leader:\n{}", cluster.status()));
         let (last, _) = cluster.propose(leader, "last").expect("it is up").expect("it leads");
         cluster.read(leader, u64::MAX);
         cluster.run(3_000);
@@ -215,7 +215,7 @@ impl Run {
         let members = cluster.group(leader).configuration().peers();
         for id in members {
             let applied = cluster.group(id.0).applied_index();
-            assert!(applied >= last, "peer {id} has not applied {last}:\n{}", cluster.picture());
+            assert!(applied >= last, "peer {id} has not applied {last}:\n{}", cluster.status());
         }
         let answer = cluster.host(leader).answers.iter().rfind(|(id, _)| *id == u64::MAX).expect("answered");
         assert!(answer.1 >= Some(last.prev()));

@@ -82,7 +82,7 @@ fn two_leaders_cannot_build_on_different_configurations() {
     // The first leader returns with a log with which it cannot be elected any more.
     cluster.partition(&[&[1, 4, 5], &[2, 3]]);
     cluster.run(5_000);
-    assert!(cluster.leaders().iter().all(|id| [2, 3].contains(id)), "{}", cluster.picture());
+    assert!(cluster.leaders().iter().all(|id| [2, 3].contains(id)), "{}", cluster.status());
     cluster.blocked.clear();
     cluster.run_until(5_000, |cluster| cluster.is_settled(&[2, 3, 4]));
 }
@@ -391,7 +391,7 @@ fn a_deposed_leader_confirms_no_read() {
     cluster.read(1, 1);
     cluster.run(1_000);
     assert_eq!(cluster.host(1).answers, [(1, None)]);
-    let late = MessageBody::HeartbeatResponse { stamp: Default::default(), last_index: Index(2) };
+    let late = MessageBody::HeartbeatResponse { echo: Default::default(), last_index: Index(2) };
     let message = Message { from: PeerId(2), to: PeerId(1), term: Term(2), body: late };
     cluster.with(1, |group, now| group.step(now, message));
 }
@@ -417,7 +417,7 @@ fn a_late_heartbeat_of_an_earlier_term_confirms_no_read() {
     cluster.run(50);
     let asks_2 = |message: &Message| {
         message.to == PeerId(2)
-            && matches!(&message.body, MessageBody::Heartbeat { stamp, .. } if stamp.nonce == 1)
+            && matches!(&message.body, MessageBody::Heartbeat { echo, .. } if echo.nonce == 1)
     };
     let questions = keep_back(&mut cluster, asks_2, |cluster| {
         cluster.read(1, 1);
@@ -485,7 +485,7 @@ fn a_peer_that_claims_absurd_terms_does_not_end_elections() {
         let term = Term(u64::MAX / 2 - 1 - round);
         for to in [1, 2] {
             let body =
-                MessageBody::Heartbeat { commit: Index(1), stamp: Default::default(), offers_sleep: false };
+                MessageBody::Heartbeat { commit: Index(1), echo: Default::default(), offers_sleep: false };
             cluster.deliver(Message { from: PeerId(3), to: PeerId(to), term, body });
         }
         cluster.run(20);

@@ -94,7 +94,7 @@ fn run_plain_line(cluster: &mut Cluster, words: &[&str], line: &str, output: &mu
         }
         "heal" => cluster.blocked.clear(),
         "run" => cluster.run(number(words[1])),
-        "status" => writeln!(output, "{}", cluster.picture()).expect("a string takes it"),
+        "status" => writeln!(output, "{}", cluster.status()).expect("a string takes it"),
         "trace" => {
             let lines = std::mem::take(&mut cluster.trace);
             writeln!(output, "{}", lines.join("\n")).expect("a string takes it");

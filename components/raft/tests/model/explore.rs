@@ -150,6 +150,6 @@ impl Search {
         steps.reverse();
         let lines: Vec<_> =
             steps.iter().enumerate().map(|(at, step)| format!("{:3} {step}", at + 1)).collect();
-        format!("{}\n{}", lines.join("\n"), self.world.picture(state))
+        format!("{}\n{}", lines.join("\n"), self.world.status(state))
     }
 }

@@ -389,7 +389,7 @@ impl World {
         }
     }
 
-    pub(super) fn picture(&self, state: &State) -> String {
+    pub(super) fn status(&self, state: &State) -> String {
         let line = |(peer, facts): (PeerId, &Facts)| {
             let log = |log: &[LogPosition]| {
                 log.iter()

@@ -229,10 +229,10 @@ impl Operator {
 
     /// Asks the leader of a region to transfer the leadership to another voter.
     pub fn transfer(&mut self, world: &mut World, region_id: RegionId) {
-        let Some((leader, picture)) = world.leader_of(region_id) else { return };
-        let Some(region) = &picture.region else { return };
+        let Some((leader, status)) = world.leader_of(region_id) else { return };
+        let Some(region) = &status.region else { return };
         let others: Vec<_> =
-            region.configuration().voters.into_iter().filter(|peer| *peer != picture.peer.id).collect();
+            region.configuration().voters.into_iter().filter(|peer| *peer != status.peer.id).collect();
         if others.is_empty() {
             return;
         }
@@ -246,8 +246,8 @@ impl Operator {
     /// region with one peer less until placement repairs it. Or it adds, removes or promotes a learner, or changes the
     /// leader.
     pub fn move_peer(&mut self, world: &mut World, region_id: RegionId) {
-        let Some((_, picture)) = world.leader_of(region_id) else { return };
-        let Some(region) = &picture.region else { return };
+        let Some((_, status)) = world.leader_of(region_id) else { return };
+        let Some(region) = &status.region else { return };
         if region.peers.len() < 3 {
             return;
         }

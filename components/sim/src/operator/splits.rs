@@ -92,7 +92,7 @@ impl Splits {
         }
         // Usually the splits wait until the regions have all their peers. Otherwise each region gets its peers later.
         let is_grown = regions.iter().any(|region_id| {
-            let leader = world.leader_of(*region_id).and_then(|(_, picture)| picture.region);
+            let leader = world.leader_of(*region_id).and_then(|(_, status)| status.region);
             leader.is_some_and(|region| region.peers.len() >= 3)
         });
         let has_room = self.allocating.len() + self.calls.len() < DIVISIONS_RUNNING_MAX
@@ -227,14 +227,14 @@ impl Splits {
             return;
         }
         let region_id = self.rng.pick(&regions);
-        let Some((leader, picture)) = world.leader_of(region_id) else { return };
-        let Some(region) = picture.region.filter(|region| region.peers.len() <= PEERS_MAX) else { return };
+        let Some((leader, status)) = world.leader_of(region_id) else { return };
+        let Some(region) = status.region.filter(|region| region.peers.len() <= PEERS_MAX) else { return };
         let is_impossible = self.rng.happens(60);
         let keys = if is_impossible { self.bad_keys(&region) } else { self.keys_in(&region, children_count) };
         if keys.is_empty() {
             return;
         }
-        let mut split = self.make(&region, picture.peer.store_id, first_id, keys);
+        let mut split = self.make(&region, status.peer.store_id, first_id, keys);
         let is_stale = self.rng.happens(40);
         if is_stale {
             split.epoch = Epoch { version: split.epoch.version - 1, ..split.epoch };

@@ -32,7 +32,7 @@ use std::{
 use bytes::Bytes;
 use engine::{KvEngine, LogEngine};
 use raft::MessageBody;
-use store::{Lane, RegionPicture, SnapshotMessage, SnapshotStatus, Store, StoreMessage, Unreachable};
+use store::{Lane, RegionStatus, SnapshotMessage, SnapshotStatus, Store, StoreMessage, Unreachable};
 use types::{ClusterVersion, Incarnation, RegionId, StoreId, StoreRecord, StoreSurvey, Token};
 
 pub use self::{
@@ -208,18 +208,18 @@ impl World {
 
     /// Returns the leader of a region. If several peers believe that they lead, returns the one with the highest term.
     #[must_use]
-    pub fn leader_of(&self, region_id: RegionId) -> Option<(HostId, RegionPicture)> {
-        let pictures = self.hosts().filter_map(|host| Some((host, self.store(host)?.region(region_id)?)));
+    pub fn leader_of(&self, region_id: RegionId) -> Option<(HostId, RegionStatus)> {
+        let statuses = self.hosts().filter_map(|host| Some((host, self.store(host)?.region(region_id)?)));
         let leaders =
-            pictures.filter(|(_, picture)| picture.leader.is_some_and(|leader| leader.id == picture.peer.id));
-        leaders.max_by_key(|(_, picture)| picture.term)
+            statuses.filter(|(_, status)| status.leader.is_some_and(|leader| leader.id == status.peer.id));
+        leaders.max_by_key(|(_, status)| status.term)
     }
 
     /// Returns the regions with keys of which some running store has a peer with data, in order of ids.
     #[must_use]
     pub fn client_regions(&self) -> Vec<RegionId> {
-        let pictures = self.hosts().filter_map(|host| self.store(host)).flat_map(|store| store.regions());
-        let with_keys = pictures.filter(|peer| peer.id != RegionId::PLACEMENT && peer.region.is_some());
+        let statuses = self.hosts().filter_map(|host| self.store(host)).flat_map(|store| store.regions());
+        let with_keys = statuses.filter(|peer| peer.id != RegionId::PLACEMENT && peer.region.is_some());
         with_keys.map(|peer| peer.id).collect::<BTreeSet<_>>().into_iter().collect()
     }
 

@@ -36,20 +36,20 @@ fn raft(f: &mut fmt::Formatter<'_>, envelope: &RaftEnvelope) -> fmt::Result {
     let message = &envelope.message;
     write!(f, "r{} {}>{} t{} ", envelope.region_id, message.from, message.to, message.term)?;
     match &message.body {
-        MessageBody::Append { prev, entries, commit, stamp } => {
+        MessageBody::Append { prev, entries, commit, echo } => {
             let last = entries.last().map_or(prev.index, |entry| entry.index);
             let chain = entries.last().map_or(prev.chain, |entry| entry.chain);
-            write!(f, "append ({}, {last}] c{commit} n{} {:08x}", prev.index, stamp.nonce, chain.0 >> 96)
+            write!(f, "append ({}, {last}] c{commit} n{} {:08x}", prev.index, echo.nonce, chain.0 >> 96)
         }
-        MessageBody::AppendAccepted { match_index, stamp } => {
-            write!(f, "accepted {match_index} n{}", stamp.nonce)
+        MessageBody::AppendAccepted { match_index, echo } => {
+            write!(f, "accepted {match_index} n{}", echo.nonce)
         }
         MessageBody::AppendRejected { prev_index, last_index, hint, .. } => {
             write!(f, "rejected {prev_index}, last {last_index}, hint {}", hint.index)
         }
-        MessageBody::Heartbeat { commit, stamp, .. } => write!(f, "heartbeat c{commit} n{}", stamp.nonce),
-        MessageBody::HeartbeatResponse { stamp, last_index } => {
-            write!(f, "follows n{} l{last_index}", stamp.nonce)
+        MessageBody::Heartbeat { commit, echo, .. } => write!(f, "heartbeat c{commit} n{}", echo.nonce),
+        MessageBody::HeartbeatResponse { echo, last_index } => {
+            write!(f, "follows n{} l{last_index}", echo.nonce)
         }
         MessageBody::VoteRequest { is_pre_vote, is_forced, last_index, last_term } => {
             write!(f, "vote? pre {is_pre_vote} forced {is_forced} last {last_index}@{last_term}")

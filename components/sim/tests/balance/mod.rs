@@ -21,7 +21,7 @@ use sim::{
         network::{Rates, Site},
     },
 };
-use store::{RegionPicture, RequestContext};
+use store::{RegionStatus, RequestContext};
 use types::{ClusterId, ClusterVersion, Command, Pair, Region, RegionId, Request, StoreId};
 
 const CLUSTER: ClusterId = ClusterId(0x5EAF);
@@ -122,7 +122,7 @@ fn regions_of_very_unequal_size_are_balanced_by_bytes() {
     cluster.advance(Duration::from_secs(120), "even bytes", Cluster::is_balanced);
     cluster.be_still();
     let still_there = large.iter().filter(|region| {
-        cluster.leader(region.id).is_some_and(|picture| picture.region.is_some_and(|now| without(&now)))
+        cluster.leader(region.id).is_some_and(|status| status.region.is_some_and(|now| without(&now)))
     });
     let moved_count = large.len() - still_there.count();
     println!("{before:?} became {:?}: {moved_count} large regions moved", cluster.bytes());
@@ -188,7 +188,7 @@ impl Cluster {
 
     fn has_three_voters(&self, region_count: usize) -> bool {
         let is_whole = |region: &Region| region.peers.len() == 3 && !region.configuration().is_joint();
-        let group = self.leader(RegionId::PLACEMENT).and_then(|picture| picture.region);
+        let group = self.leader(RegionId::PLACEMENT).and_then(|status| status.region);
         let regions = self.descriptors();
         group.is_some_and(|group| is_whole(&group))
             && regions.len() == region_count
@@ -211,8 +211,8 @@ impl Cluster {
         self.world.hosts().find(|host| self.world.store(*host).is_some()).expect("a store runs")
     }
 
-    fn leader(&self, region_id: RegionId) -> Option<RegionPicture> {
-        self.world.leader_of(region_id).map(|(_, picture)| picture)
+    fn leader(&self, region_id: RegionId) -> Option<RegionStatus> {
+        self.world.leader_of(region_id).map(|(_, status)| status)
     }
 
     /// Returns the descriptors that the leaders of the regions with keys have applied.
@@ -226,25 +226,25 @@ impl Cluster {
         self.world.store(host).expect("it runs").ident().store_id
     }
 
-    fn per_store(&self, of: impl Fn(&RegionPicture, StoreId) -> u64) -> BTreeMap<StoreId, u64> {
+    fn per_store(&self, of: impl Fn(&RegionStatus, StoreId) -> u64) -> BTreeMap<StoreId, u64> {
         let mut sums: BTreeMap<StoreId, u64> = self.world.stores().into_iter().map(|id| (id, 0)).collect();
         let regions = self.world.client_regions();
-        for picture in regions.into_iter().filter_map(|id| self.leader(id)) {
-            sums.iter_mut().for_each(|(id, sum)| *sum += of(&picture, *id));
+        for status in regions.into_iter().filter_map(|id| self.leader(id)) {
+            sums.iter_mut().for_each(|(id, sum)| *sum += of(&status, *id));
         }
         sums
     }
 
     fn peers(&self) -> BTreeMap<StoreId, u64> {
-        self.per_store(|picture, id| u64::from(has_peer(picture, id)))
+        self.per_store(|status, id| u64::from(has_peer(status, id)))
     }
 
     fn bytes(&self) -> BTreeMap<StoreId, u64> {
-        self.per_store(|picture, id| if has_peer(picture, id) { picture.size.size_bytes } else { 0 })
+        self.per_store(|status, id| if has_peer(status, id) { status.size.size_bytes } else { 0 })
     }
 
     fn leaders(&self) -> BTreeMap<StoreId, u64> {
-        self.per_store(|picture, id| u64::from(picture.peer.store_id == id))
+        self.per_store(|status, id| u64::from(status.peer.store_id == id))
     }
 
     /// Returns whether the stores have the same numbers of peers and leaders, up to a difference of one, and the same
@@ -309,7 +309,7 @@ impl Cluster {
         if self.step_count.is_multiple_of(32)
             && let Some(store) = self.world.store(host)
         {
-            for region in store.regions().into_iter().filter_map(|picture| picture.region) {
+            for region in store.regions().into_iter().filter_map(|status| status.region) {
                 let stores: BTreeSet<_> = region.peers.iter().map(|peer| peer.store_id).collect();
                 assert_eq!(stores.len(), region.peers.len(), "two peers on one store: {region:?}");
             }
@@ -335,7 +335,7 @@ impl Cluster {
             None => {
                 let regions = self.world.client_regions();
                 let id = self.rng.pick(&regions[..regions.len().min(self.written_region_count)]);
-                let Some(region) = self.leader(id).and_then(|picture| picture.region) else {
+                let Some(region) = self.leader(id).and_then(|status| status.region) else {
                     return self.write_later();
                 };
                 let key = [&region.range.start_key[..], b"-small"].concat();
@@ -343,13 +343,13 @@ impl Cluster {
                 (id, Pair { key: Bytes::from(key), value, ttl_seconds: 0 })
             }
         };
-        let Some((host, picture)) = self.world.leader_of(region_id) else {
+        let Some((host, status)) = self.world.leader_of(region_id) else {
             self.backlog.extend(waiting);
             return self.write_later();
         };
         let context = RequestContext {
             region_id,
-            epoch: picture.region.map(|region| region.epoch),
+            epoch: status.region.map(|region| region.epoch),
             ..RequestContext::default()
         };
         let request = Request { session: None, command: Command::Put(pair) };
@@ -438,6 +438,6 @@ impl Cluster {
     }
 }
 
-fn has_peer(picture: &RegionPicture, id: StoreId) -> bool {
-    picture.region.as_ref().is_some_and(|region| region.find_peer_on(id).is_some())
+fn has_peer(status: &RegionStatus, id: StoreId) -> bool {
+    status.region.as_ref().is_some_and(|region| region.find_peer_on(id).is_some())
 }

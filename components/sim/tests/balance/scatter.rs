@@ -54,10 +54,10 @@ impl Cluster {
 
     /// Returns the numbers of peers and leaders of these regions on each store.
     fn spread(&self, region_ids: &[RegionId]) -> Vec<(usize, usize)> {
-        let pictures: Vec<_> = region_ids.iter().filter_map(|id| self.leader(*id)).collect();
+        let statuses: Vec<_> = region_ids.iter().filter_map(|id| self.leader(*id)).collect();
         let counts = |id| {
-            let peers = pictures.iter().filter(|picture| has_peer(picture, id));
-            let led = pictures.iter().filter(|picture| picture.peer.store_id == id);
+            let peers = statuses.iter().filter(|status| has_peer(status, id));
+            let led = statuses.iter().filter(|status| status.peer.store_id == id);
             (peers.count(), led.count())
         };
         self.world.stores().into_iter().map(counts).collect()

@@ -93,7 +93,7 @@ fn has_three_live_voters(scene: &Scene) -> bool {
     let mut regions = scene.world.client_regions();
     regions.push(RegionId::PLACEMENT);
     regions.into_iter().all(|region_id| {
-        let region = scene.world.leader_of(region_id).and_then(|(_, picture)| picture.region);
+        let region = scene.world.leader_of(region_id).and_then(|(_, status)| status.region);
         region.is_some_and(|region| {
             let configuration = region.configuration();
             let is_live = |peer: &types::Peer| live.contains(&peer.store_id);

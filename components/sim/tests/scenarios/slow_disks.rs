@@ -13,11 +13,11 @@ fn a_leader_that_has_not_applied_a_split_meets_a_peer_that_was_added_behind_it()
     let config = store::Config { election_timeout: Duration::from_secs(3), ..store::Config::default() };
     for seed in SEEDS {
         let mut scene = begin_in(machines(seed, 4, config.clone()), seed, 1)?;
-        let (first, picture) = scene.world.leader_of(RegionId::FIRST).expect("the region has a leader");
-        let before = picture.region.expect("a leader has data");
+        let (first, status) = scene.world.leader_of(RegionId::FIRST).expect("the region has a leader");
+        let before = status.region.expect("a leader has data");
         let mut stores = scene.world.stores().into_iter();
         let outsider = stores.find(|id| before.find_peer_on(*id).is_none()).expect("there are four stores");
-        let heir = before.peers.iter().find(|peer| peer.id != picture.peer.id).expect("a follower").store_id;
+        let heir = before.peers.iter().find(|peer| peer.id != status.peer.id).expect("a follower").store_id;
         let [heir_host, new_host] = [heir, outsider].map(|id| scene.world.host_of(id).expect("a machine"));
 
         scene.world.stall_applier(heir_host, Duration::from_millis(2_500));

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 use bytes::Bytes;
 use placement::{AllocateIds, Answer, ChangeSettings, LeaderAnswer};
 use sim::world::{AnswerBody, CallBody, HostId};
-use store::{AdminAction, RegionPicture};
+use store::{AdminAction, RegionStatus};
 use types::{Goal, PeerId, RegionId, Split, SplitChild};
 
 use super::{Cluster, LOOK_INTERVAL, is_founded};
@@ -86,8 +86,8 @@ impl Many {
             // A split is answered when it is applied, while a child begins to lead with the next round of its raft
             // worker.
             self.cluster.advance(Duration::from_secs(1), |world| world.leader_of(parent).is_some());
-            let picture = self.cluster.world.leader_of(parent).expect("the region has a leader").1;
-            let region = picture.region.expect("it has a descriptor");
+            let status = self.cluster.world.leader_of(parent).expect("the region has a leader").1;
+            let region = status.region.expect("it has a descriptor");
             let children_max = SPLIT_CHILDREN.min(SPLIT_KEYS_BYTES / self.key_bytes);
             let children_count = children_max.min(count + 2 - self.regions.len());
             let call = AllocateIds { count: 4 * children_count as u64 + 1 };
@@ -107,7 +107,7 @@ impl Many {
                 .collect();
             next_key += children_count;
             self.regions.extend(children.iter().map(|child| child.region_id));
-            let leader_stores = vec![picture.peer.store_id];
+            let leader_stores = vec![status.peer.store_id];
             let split = Split { change_id, epoch: region.epoch, leader_stores, children };
             let next = split.children.last().expect("there are some").region_id;
             let body = self.cluster.ask(HostId(0), CallBody::Admin(parent, AdminAction::Split(split)));
@@ -121,9 +121,9 @@ impl Many {
         let count = self.regions.len() - 1;
         self.cluster.advance(Duration::from_secs(60), |world| {
             let asleep = |host| {
-                let pictures = world.store(host).map(|store| store.regions()).unwrap_or_default();
+                let statuses = world.store(host).map(|store| store.regions()).unwrap_or_default();
                 let sleepers =
-                    pictures.iter().filter(|peer| peer.is_asleep && peer.id != RegionId::PLACEMENT);
+                    statuses.iter().filter(|peer| peer.is_asleep && peer.id != RegionId::PLACEMENT);
                 sleepers.count()
             };
             world.hosts().all(|host| asleep(host) == count)
@@ -142,8 +142,8 @@ impl Many {
             self.cluster.pass(LOOK_INTERVAL);
             let passed = self.cluster.world.now().since(began);
             let stores = self.cluster.world.hosts().filter_map(|host| self.cluster.world.store(host));
-            for picture in stores.flat_map(|store| store.regions()) {
-                if serves(&picture) && waiting.remove(&picture.id) {
+            for status in stores.flat_map(|store| store.regions()) {
+                if serves(&status) && waiting.remove(&status.id) {
                     times.push(passed);
                 }
             }
@@ -172,10 +172,10 @@ impl Outage {
 }
 
 /// Returns whether a peer leads and has committed an entry in its term.
-fn serves(picture: &RegionPicture) -> bool {
-    picture.leader.is_some_and(|leader| leader.id == picture.peer.id)
-        && picture.last.term == picture.term
-        && picture.commit_index == picture.last.index
+fn serves(status: &RegionStatus) -> bool {
+    status.leader.is_some_and(|leader| leader.id == status.peer.id)
+        && status.last.term == status.term
+        && status.commit_index == status.last.index
 }
 
 fn tell(what: &str, outage: &Outage) {

@@ -81,7 +81,7 @@ impl Cluster {
 /// Returns whether the placement group and the first region have three voters each.
 fn is_founded(world: &World) -> bool {
     [RegionId::PLACEMENT, RegionId::FIRST].into_iter().all(|region_id| {
-        let region = world.leader_of(region_id).and_then(|(_, picture)| picture.region);
+        let region = world.leader_of(region_id).and_then(|(_, status)| status.region);
         region.is_some_and(|region| {
             region.configuration().voters.len() == 3 && !region.configuration().is_joint()
         })

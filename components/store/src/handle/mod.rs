@@ -41,7 +41,7 @@ use crate::{
     router::Router,
     session::life::SessionLife,
     size::SizeMail,
-    view::{RegionPicture, Views},
+    view::{RegionStatus, Views},
 };
 
 // These texts are short, because an overloaded store sends each of them twice with most of its answers.
@@ -305,14 +305,14 @@ impl Store {
 
     /// Returns a region with a peer here.
     #[must_use]
-    pub fn region(&self, id: RegionId) -> Option<RegionPicture> {
-        self.inner.views.find(id).map(|view| view.picture())
+    pub fn region(&self, id: RegionId) -> Option<RegionStatus> {
+        self.inner.views.find(id).map(|view| view.status())
     }
 
     /// Returns every region with a peer here, in order of id.
     #[must_use]
-    pub fn regions(&self) -> Vec<RegionPicture> {
-        self.inner.views.all().iter().map(|view| view.picture()).collect()
+    pub fn regions(&self) -> Vec<RegionStatus> {
+        self.inner.views.all().iter().map(|view| view.status()).collect()
     }
 
     /// Returns the number of regions with a peer here.

@@ -110,7 +110,7 @@ impl PastScan {
     #[must_use]
     pub fn look(&self, store: &Store) -> Past {
         let range = store.range_at(self.region_id, self.version);
-        let region = store.region(self.region_id).and_then(|picture| picture.region);
+        let region = store.region(self.region_id).and_then(|status| status.region);
         let wanted = range.as_ref().map(|range| self.scan.range.intersection(range));
         let mut regions: Vec<Arc<Region>> = Vec::new();
         let mut next_key =

@@ -18,8 +18,8 @@ const NOWHERE: RegionId = RegionId(50);
 /// Returns a heartbeat of a leader on the first store.
 fn heartbeat(region_id: RegionId, to: Peer, term: u64) -> StoreMessage {
     let from = Peer { id: PeerId(9_001), store_id: FIRST, role: PeerRole::Voter };
-    let stamp = raft::Stamp::default();
-    let body = raft::MessageBody::Heartbeat { commit: types::Index(0), stamp, offers_sleep: false };
+    let echo = raft::Echo::default();
+    let body = raft::MessageBody::Heartbeat { commit: types::Index(0), echo, offers_sleep: false };
     let message = raft::Message { from: from.id, to: to.id, term: Term(term), body };
     let range = Some(KeyRange::new("m", "n"));
     StoreMessage::Raft(RaftEnvelope { region_id, from, to, range, message })
@@ -34,7 +34,7 @@ fn an_empty_peer_comes_back_while_what_it_wrote_is_under_way() {
     for term in [5, 6] {
         cluster.receive(SECOND, FIRST, heartbeat(NOWHERE, me, term));
     }
-    assert!(cluster.picture(SECOND, NOWHERE).is_some(), "it has begun");
+    assert!(cluster.status(SECOND, NOWHERE).is_some(), "it has begun");
     let region = Region {
         id: NOWHERE,
         range: KeyRange::new("m", "n"),
@@ -46,11 +46,11 @@ fn an_empty_peer_comes_back_while_what_it_wrote_is_under_way() {
     cluster.receive(SECOND, FIRST, heartbeat(NOWHERE, me, 6));
     cluster.resume(SECOND, "log-writer");
     cluster.advance(Duration::from_secs(1));
-    assert!(cluster.picture(SECOND, NOWHERE).is_some(), "a leader calls for it");
+    assert!(cluster.status(SECOND, NOWHERE).is_some(), "a leader calls for it");
     cluster.advance(Duration::from_secs(5));
-    assert!(cluster.picture(SECOND, NOWHERE).is_none(), "it has ended");
+    assert!(cluster.status(SECOND, NOWHERE).is_none(), "it has ended");
     cluster.receive(SECOND, FIRST, heartbeat(NOWHERE, me, 6));
-    assert_eq!(cluster.picture(SECOND, NOWHERE).map(|picture| picture.term), Some(Term(6)));
+    assert_eq!(cluster.status(SECOND, NOWHERE).map(|status| status.term), Some(Term(6)));
 }
 
 /// A learner was added and removed again before the leader's first message to it arrived. Since then another peer
@@ -65,9 +65,9 @@ fn an_empty_peer_that_no_leader_knows_ends() {
     cluster.advance(Duration::from_millis(300));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(SECOND));
     cluster.receive(fourth, FIRST, heartbeat(RegionId::FIRST, learner, 2));
-    assert!(cluster.picture(fourth, RegionId::FIRST).is_some(), "it has begun");
+    assert!(cluster.status(fourth, RegionId::FIRST).is_some(), "it has begun");
     cluster.advance(Duration::from_secs(6));
-    assert!(cluster.picture(fourth, RegionId::FIRST).is_none(), "it has ended");
+    assert!(cluster.status(fourth, RegionId::FIRST).is_none(), "it has ended");
     assert!(!cluster.has_remains(fourth));
 }
 

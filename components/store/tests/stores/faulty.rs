@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{MessageBody, Stamp};
+use raft::{Echo, MessageBody};
 use store::{RaftEnvelope, SnapshotHeader, StoreMessage};
 use types::{
     Chain, Entry, EntryKind, Index, KeyRange, LogPosition, Outcome, Peer, PeerId, PeerRole, Region, RegionId,
@@ -29,7 +29,7 @@ pub(crate) fn three_voters() -> Cluster {
 }
 
 pub(crate) fn term(cluster: &Cluster, store: StoreId) -> Term {
-    cluster.picture(store, RegionId::FIRST).expect("a peer lives there").term
+    cluster.status(store, RegionId::FIRST).expect("a peer lives there").term
 }
 
 #[test]
@@ -85,16 +85,16 @@ fn a_snapshot_with_keys_that_are_not_the_regions_is_refused() {
 #[test]
 fn an_entry_that_cannot_be_read_is_not_acknowledged() {
     let mut cluster = three_voters();
-    let prev = cluster.picture(FIRST, RegionId::FIRST).expect("it leads").last;
+    let prev = cluster.status(FIRST, RegionId::FIRST).expect("it leads").last;
     let term = term(&cluster, FIRST);
     for kind in [EntryKind::Command, EntryKind::Region] {
         let payload = Bytes::from_static(b"\xff\xff\xff");
         let entry = Entry { index: prev.index.next(), term, kind, payload, chain: Chain::default() };
         let commit = Index(prev.index.0 + 1);
-        let body = MessageBody::Append { prev, entries: vec![entry], commit, stamp: Stamp::default() };
+        let body = MessageBody::Append { prev, entries: vec![entry], commit, echo: Echo::default() };
         let append = cluster.message(FIRST, THIRD, body);
         cluster.receive(THIRD, FIRST, append);
-        assert_eq!(cluster.picture(THIRD, RegionId::FIRST).map(|picture| picture.last), Some(prev));
+        assert_eq!(cluster.status(THIRD, RegionId::FIRST).map(|status| status.last), Some(prev));
     }
     assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(300));
@@ -104,11 +104,11 @@ fn an_entry_that_cannot_be_read_is_not_acknowledged() {
 #[test]
 fn a_log_that_differs_from_its_leaders_is_counted_once() {
     let mut cluster = three_voters();
-    let last = cluster.picture(FIRST, RegionId::FIRST).expect("it leads").last;
+    let last = cluster.status(FIRST, RegionId::FIRST).expect("it leads").last;
     for _ in 0..2 {
         let prev = LogPosition { chain: Chain(1), ..last };
         let body =
-            MessageBody::Append { prev, entries: Vec::new(), commit: last.index, stamp: Stamp::default() };
+            MessageBody::Append { prev, entries: Vec::new(), commit: last.index, echo: Echo::default() };
         let append = cluster.message(FIRST, THIRD, body);
         cluster.receive(THIRD, FIRST, append);
     }
@@ -134,7 +134,7 @@ fn a_snapshot_ends_when_it_reaches_the_reserve_of_the_disk() {
 fn a_peer_remembers_few_unknown_senders() {
     let memory_after = |sender_count: u64| {
         let mut cluster = three_voters();
-        let body = MessageBody::AppendAccepted { match_index: Index(1), stamp: Stamp::default() };
+        let body = MessageBody::AppendAccepted { match_index: Index(1), echo: Echo::default() };
         let StoreMessage::Raft(mut forged) = cluster.message(FIRST, THIRD, body) else { panic!("it is one") };
         for id in (100_000..100_000 + sender_count).map(PeerId) {
             (forged.from, forged.message.from) = (Peer { id, store_id: SECOND, ..forged.from }, id);

@@ -23,8 +23,8 @@ fn deposed_leader(is_replicated: bool) -> (Cluster, Pending<Outcome>) {
     cluster.lose_nothing();
     cluster.cut(FIRST);
     let leads = |cluster: &Cluster| {
-        let picture = cluster.picture(FIRST, RegionId::FIRST).expect("it has a peer");
-        picture.leader.is_some_and(|leader| leader.id == picture.peer.id)
+        let status = cluster.status(FIRST, RegionId::FIRST).expect("it has a peer");
+        status.leader.is_some_and(|leader| leader.id == status.peer.id)
     };
     for _ in 0..2_000 {
         assert!(!is_answered(&write), "nobody knows yet what becomes of it");
@@ -78,8 +78,8 @@ fn a_write_that_is_gone_from_the_old_leaders_log_may_still_happen() {
     cluster.lose(move |from, to, _| to == FIRST || (from == FIRST && to != third));
     let write = cluster.start_put(FIRST, "a", "1");
     cluster.advance(Duration::from_millis(50));
-    let written = cluster.picture(FIRST, RegionId::FIRST).expect("it has a peer").last;
-    assert_eq!(cluster.picture(third, RegionId::FIRST).expect("it has a peer").last, written);
+    let written = cluster.status(FIRST, RegionId::FIRST).expect("it has a peer").last;
+    assert_eq!(cluster.status(third, RegionId::FIRST).expect("it has a peer").last, written);
     // 2. The fourth and the fifth elect the second. Only the first receives its append.
     cluster.cut(third);
     cluster.lose(move |from, to, message| {
@@ -89,7 +89,7 @@ fn a_write_that_is_gone_from_the_old_leaders_log_may_still_happen() {
     });
     let now = cluster.message(FIRST, second, MessageBody::TimeoutNow);
     cluster.receive(second, FIRST, now);
-    let replaced = cluster.picture(FIRST, RegionId::FIRST).expect("it has a peer").last;
+    let replaced = cluster.status(FIRST, RegionId::FIRST).expect("it has a peer").last;
     assert!(replaced.index == written.index && replaced.term > written.term, "{replaced:?}");
     assert!(!is_answered(&write), "nobody knows yet what becomes of it");
     // 3. The second is gone. The fourth and the fifth elect the third, which has the entry.

@@ -246,8 +246,8 @@ fn a_region_that_lags_holds_back_no_other_log() {
     assert_ne!(cluster.stored(THIRD, "a").as_deref(), Some(value(39).as_bytes()), "it lags");
     let [lagging, other] = [RegionId::FIRST, CHILD].map(|region_id| cluster.truncated(FIRST, region_id));
     assert!(lagging < Index(before[0].0 + 15), "{lagging:?} of {before:?}: its leader keeps what it lacks");
-    let picture = cluster.picture(FIRST, CHILD).expect("it lives there");
-    assert!(other >= Index(picture.last.index.0 - 20), "{other:?} of {:?}: the rest is gone", picture.last);
+    let status = cluster.status(FIRST, CHILD).expect("it lives there");
+    assert!(other >= Index(status.last.index.0 - 20), "{other:?} of {:?}: the rest is gone", status.last);
     // The entries arrive by the log, without a snapshot.
     cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(_)));
     cluster.advance(Duration::from_secs(2));

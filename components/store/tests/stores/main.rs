@@ -69,11 +69,8 @@ fn a_message_with_an_absurd_term_changes_nothing() {
     let mut cluster = Cluster::with_stores(3);
     cluster.grow_to_three_voters();
     let second = StoreId(1_001);
-    let heartbeat = MessageBody::Heartbeat {
-        commit: types::Index(0),
-        stamp: raft::Stamp::default(),
-        offers_sleep: false,
-    };
+    let heartbeat =
+        MessageBody::Heartbeat { commit: types::Index(0), echo: raft::Echo::default(), offers_sleep: false };
     let mut message = cluster.message(FIRST, second, heartbeat);
     let StoreMessage::Raft(envelope) = &mut message else { panic!("it is one") };
     envelope.message.term = types::Term(u64::MAX / 2 - 1);
@@ -382,7 +379,7 @@ fn a_removed_peer_ends_and_the_region_can_come_back_under_another_id() {
         term: types::Term(9),
         body: MessageBody::Heartbeat {
             commit: types::Index(0),
-            stamp: raft::Stamp::default(),
+            echo: raft::Echo::default(),
             offers_sleep: false,
         },
     };
@@ -420,11 +417,11 @@ fn a_peer_whose_addition_was_lost_may_be_added_again() {
     cluster.advance(Duration::from_millis(5));
     cluster.lose_power(&[FIRST], &[FIRST]);
     cluster.resume(FIRST, "log-writer");
-    assert!(cluster.picture(StoreId(1_001), RegionId::FIRST).is_some(), "it has begun, empty");
+    assert!(cluster.status(StoreId(1_001), RegionId::FIRST).is_some(), "it has begun, empty");
     // The peer has time to ask.
     cluster.advance(Duration::from_secs(7));
     cluster.lose_nothing();
-    assert!(cluster.picture(StoreId(1_001), RegionId::FIRST).is_none(), "nobody has added it");
+    assert!(cluster.status(StoreId(1_001), RegionId::FIRST).is_none(), "nobody has added it");
     assert_eq!(cluster.admin(FIRST, addition), Ok(()));
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.stored(StoreId(1_001), "a").as_deref(), Some(b"1".as_slice()));
@@ -466,7 +463,7 @@ fn an_empty_peer_that_has_ended_comes_into_being_again() {
     let addition = to_peers(peers, 2);
     drop(cluster.start_admin(FIRST, addition.clone()));
     cluster.advance(Duration::from_secs(3));
-    assert!(cluster.picture(fourth, RegionId::FIRST).is_some(), "it has begun, empty");
+    assert!(cluster.status(fourth, RegionId::FIRST).is_some(), "it has begun, empty");
     for other in [StoreId(1_001), StoreId(1_002)] {
         cluster.heal_link(FIRST, other);
         cluster.heal_link(other, FIRST);
@@ -477,7 +474,7 @@ fn an_empty_peer_that_has_ended_comes_into_being_again() {
     assert_eq!(cluster.admin(leader, led_on(FIRST)), Ok(()));
     // The peer has time to ask.
     cluster.advance(Duration::from_secs(11));
-    assert!(cluster.picture(fourth, RegionId::FIRST).is_none(), "nobody has added it");
+    assert!(cluster.status(fourth, RegionId::FIRST).is_none(), "nobody has added it");
     cluster.lose_nothing();
     assert_eq!(cluster.admin(FIRST, addition), Ok(()));
     cluster.advance(Duration::from_secs(3));
@@ -502,7 +499,7 @@ fn a_peer_that_gets_a_snapshot_of_its_region_without_it_ends() {
     assert_eq!(cluster.stored(third, "a").as_deref(), Some(b"1".as_slice()));
     // The peer has time to ask.
     cluster.advance(Duration::from_secs(7));
-    assert_eq!(cluster.picture(third, RegionId::FIRST).map(|picture| picture.leader), Some(None));
+    assert_eq!(cluster.status(third, RegionId::FIRST).map(|status| status.leader), Some(None));
     let region = (*cluster.region(FIRST)).clone();
     assert_eq!(cluster.admin(third, AdminAction::DestroyPeer(region)), Ok(()));
     cluster.advance(Duration::from_secs(1));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft::MessageBody;
-use store::{AdminAction, Error, RegionPicture, StoreMessage};
+use store::{AdminAction, Error, RegionStatus, StoreMessage};
 use types::{Goal, Index, KeyRange, Outcome, Peer, PeerId, PeerRole, RecoveryOrder, RegionId, StoreId};
 
 use crate::{
@@ -19,12 +19,12 @@ const THIRD: StoreId = StoreId(1_002);
 const TARGET: RegionId = RegionId::FIRST;
 const SOURCE: RegionId = CHILD;
 
-fn peer(cluster: &Cluster, store: StoreId, region_id: RegionId) -> RegionPicture {
-    cluster.picture(store, region_id).expect("a peer lives there")
+fn peer(cluster: &Cluster, store: StoreId, region_id: RegionId) -> RegionStatus {
+    cluster.status(store, region_id).expect("a peer lives there")
 }
 
-/// Begins a merge, of which `store` gets only the given numbers of entries of these regions. It does not learn that the last one is
-/// committed.
+/// Begins a merge, of which `store` gets only the given numbers of entries of these regions. It does not learn that the
+/// last one is committed.
 fn merge_in_part(cluster: &mut Cluster, store: StoreId, counts: &[(RegionId, u64)]) -> Pending<()> {
     let end_of = |&(id, count): &(RegionId, u64)| (id, Index(peer(cluster, store, id).last.index.0 + count));
     let ends: Vec<_> = counts.iter().map(end_of).collect();
@@ -256,7 +256,7 @@ fn a_target_removed_before_it_absorbs_leaves_nothing() {
     cluster.set_peers(FIRST, 9, &staying);
     cluster.resume(THIRD, "apply-0");
     cluster.pass(Duration::from_secs(20));
-    assert!(!cluster.has_remains(THIRD) && cluster.picture(THIRD, SOURCE).is_none());
+    assert!(!cluster.has_remains(THIRD) && cluster.status(THIRD, SOURCE).is_none());
     assert_eq!(cluster.stored(THIRD, "z"), None);
 }
 

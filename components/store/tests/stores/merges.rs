@@ -36,7 +36,7 @@ pub(crate) fn two_regions(leader: StoreId) -> Cluster {
 
 /// Returns the merge of the two regions as they are.
 pub(crate) fn merge_of(cluster: &Cluster, change_id: u64) -> Option<AdminAction> {
-    let region = |id| cluster.picture(cluster.leader(id)?, id)?.region;
+    let region = |id| cluster.status(cluster.leader(id)?, id)?.region;
     let (target, source) = (region(RegionId::FIRST)?, region(CHILD)?);
     Some(AdminAction::Goal { goal: Goal::absorbing(&source), epoch: Some(target.epoch), change_id })
 }
@@ -56,7 +56,7 @@ fn check_merged(cluster: &mut Cluster) {
     cluster.advance(Duration::from_secs(1));
     for store in STORES {
         assert_eq!(cluster.ranges(store), whole(), "store {store}");
-        assert!(cluster.picture(store, CHILD).is_none(), "store {store}");
+        assert!(cluster.status(store, CHILD).is_none(), "store {store}");
         for (key, expected) in [("a", "1"), ("z", "1"), ("y", "after")] {
             assert_eq!(cluster.stored(store, key).as_deref(), Some(expected.as_bytes()), "{key} on {store}");
         }
@@ -187,13 +187,13 @@ fn the_last_leader_of_the_source_answers_no_stale_read() {
     let is_lost = lose_messages_of(&mut cluster, RegionId::FIRST, SECOND);
     assert_eq!(merge(&mut cluster, 8), Ok(()));
     assert_eq!(cluster.put_to(RegionId::FIRST, "z", "2"), Ok(Outcome::Done));
-    assert!(cluster.picture(SECOND, CHILD).is_some(), "the second store has missed it");
+    assert!(cluster.status(SECOND, CHILD).is_some(), "the second store has missed it");
     let read = cluster.read_of(SECOND, CHILD, get("z"));
     assert!(read.is_err(), "{read:?}");
     is_lost.store(false, Ordering::Relaxed);
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.read(FIRST, get("z")), value("2"));
-    assert!(cluster.picture(SECOND, CHILD).is_none());
+    assert!(cluster.status(SECOND, CHILD).is_none());
 }
 
 /// A peer of the target that is far behind gets a snapshot with the source's keys, which the source's peer still holds.
@@ -260,7 +260,7 @@ fn a_store_that_is_two_merges_late_loses_no_write() {
     cluster.advance(Duration::from_millis(300));
     assert_eq!(merge(&mut cluster, 9), Ok(()));
     assert_eq!(
-        cluster.picture(THIRD, CHILD).map(|child| child.applied.index < child.commit_index),
+        cluster.status(THIRD, CHILD).map(|child| child.applied.index < child.commit_index),
         Some(true)
     );
     cluster.resume(THIRD, "apply-0");
@@ -310,7 +310,7 @@ fn a_source_is_split_or_merged_but_not_both() {
     for delay in 0..8 {
         let mut cluster = two_regions(SECOND);
         let request = merge_of(&cluster, 8).expect("both are led");
-        let child = cluster.picture(SECOND, CHILD).and_then(|child| child.region).expect("it leads");
+        let child = cluster.status(SECOND, CHILD).and_then(|child| child.region).expect("it leads");
         let AdminAction::Split(mut split) = cluster.split_at(FIRST, "t", 9) else { panic!("it is a split") };
         split.epoch = child.epoch;
         split.leader_stores = vec![SECOND];
@@ -347,7 +347,7 @@ fn the_range_of_an_absorbed_region_outlasts_a_loss_of_power() {
         cluster.lose_power(&STORES, &STORES);
         cluster.advance(Duration::from_secs(5));
         for store in STORES {
-            assert!(cluster.picture(store, CHILD).is_none());
+            assert!(cluster.status(store, CHILD).is_none());
             assert_eq!(cluster.store(store).range_at(CHILD, version), Some(KeyRange::new("m", "")));
             assert_eq!(cluster.store(store).range_at(CHILD, version + 1), None);
         }

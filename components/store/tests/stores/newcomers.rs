@@ -138,7 +138,7 @@ fn a_peer_that_began_before_its_addition_gets_past_a_split() {
         [cluster.region(SECOND).peers.clone(), vec![Peer { role: PeerRole::Learner, ..NEWCOMER }]].concat();
     assert_eq!(cluster.admin(SECOND, to_peers(peers, 9)), Ok(()));
     cluster.advance(Duration::from_millis(100));
-    let term = cluster.picture(SECOND, RegionId::FIRST).expect("it leads").term;
+    let term = cluster.status(SECOND, RegionId::FIRST).expect("it leads").term;
     let header = SnapshotHeader { term, ..old };
     for message in snapshot_of(header, &[("a", "1"), ("z", "1")]) {
         cluster.receive(FOURTH, SECOND, message);

@@ -81,7 +81,7 @@ fn the_fence_outlives_a_restart_and_a_living_store_holds_everything_up() {
     assert_eq!(cluster.leader(RegionId::FIRST), None, "after a start, nobody has been silent for long");
     cluster.pass(Duration::from_secs(9));
     // A lost store returns. It is not obeyed, but it is heard.
-    let term = cluster.picture(FIRST, RegionId::FIRST).expect("it is there").term;
+    let term = cluster.status(FIRST, RegionId::FIRST).expect("it is there").term;
     let body = MessageBody::VoteRequest {
         is_pre_vote: false,
         is_forced: true,
@@ -96,7 +96,7 @@ fn the_fence_outlives_a_restart_and_a_living_store_holds_everything_up() {
     envelope.message.term = term.next();
     cluster.receive(FIRST, SECOND, request);
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(cluster.picture(FIRST, RegionId::FIRST).map(|picture| picture.term), Some(term));
+    assert_eq!(cluster.status(FIRST, RegionId::FIRST).map(|status| status.term), Some(term));
     cluster
         .store(FIRST)
         .recover(RecoveryOrder::Force(vec![(RegionId::FIRST, vec![])]))
@@ -116,7 +116,7 @@ fn the_fence_outlives_a_restart_and_a_living_store_holds_everything_up() {
 fn keeps_data_after_discard(cluster: &mut Cluster, store: StoreId) -> bool {
     cluster.store(store).recover(RecoveryOrder::Discard(vec![RegionId::FIRST])).expect("the order is taken");
     cluster.advance(Duration::from_secs(3));
-    let has_peer = cluster.picture(store, RegionId::FIRST).is_some();
+    let has_peer = cluster.status(store, RegionId::FIRST).is_some();
     assert_eq!(cluster.stored(store, "a").is_some(), has_peer, "the data ends with the peer");
     has_peer
 }
@@ -130,7 +130,7 @@ fn a_peer_without_a_leader_is_discarded_only_behind_the_fence() {
     assert!(!keeps_data_after_discard(&mut cluster, FIRST));
     cluster.lose_power(&[FIRST], &[FIRST]);
     cluster.advance(Duration::from_secs(3));
-    assert!(cluster.picture(FIRST, RegionId::FIRST).is_none() && !cluster.has_remains(FIRST));
+    assert!(cluster.status(FIRST, RegionId::FIRST).is_none() && !cluster.has_remains(FIRST));
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn a_region_begins_anew_where_its_keys_are_free() {
         .recover(RecoveryOrder::Found(vec![founded(FIRST, "m")]))
         .expect("the order is taken");
     cluster.advance(Duration::from_secs(1));
-    assert!(cluster.picture(FIRST, CHILD).is_none(), "region 2 has these keys here");
+    assert!(cluster.status(FIRST, CHILD).is_none(), "region 2 has these keys here");
     for _ in 0..2 {
         cluster
             .store(SECOND)

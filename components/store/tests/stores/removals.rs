@@ -61,7 +61,7 @@ fn a_peer_that_only_one_store_calls_removed_asks_placement() {
     cluster.set_peers(FIRST, 2, &[(first, FIRST)]);
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.stored(SECOND, "a").as_deref(), Some(b"1".as_slice()));
-    assert_eq!(cluster.picture(SECOND, RegionId::FIRST).map(|picture| picture.leader), Some(None));
+    assert_eq!(cluster.status(SECOND, RegionId::FIRST).map(|status| status.leader), Some(None));
     assert!(cluster.store(SECOND).take_unconfirmed_removal());
     assert!(!cluster.store(FIRST).take_unconfirmed_removal());
     let region = (*cluster.region(FIRST)).clone();
@@ -84,6 +84,6 @@ fn a_removed_peer_hears_of_it_within_two_heartbeats() {
         cluster.advance(Duration::from_millis(1));
     }
     cluster.advance(Duration::from_millis(200));
-    let left = cluster.picture(THIRD, RegionId::FIRST);
-    assert!(left.is_none_or(|picture| picture.region.is_none()), "its data goes");
+    let left = cluster.status(THIRD, RegionId::FIRST);
+    assert!(left.is_none_or(|status| status.region.is_none()), "its data goes");
 }

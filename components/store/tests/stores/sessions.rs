@@ -72,7 +72,7 @@ fn check_after(mut cluster: Cluster, region_id: RegionId, happen: impl FnOnce(&m
     send_all(&mut cluster, region_id);
     cluster.advance(Duration::from_secs(1));
     for store in cluster.stores() {
-        if cluster.picture(store, region_id).is_some() {
+        if cluster.status(store, region_id).is_some() {
             assert_eq!(cluster.stored(store, "z").as_deref(), Some(&b"other"[..]), "store {store}");
         }
     }

@@ -18,7 +18,7 @@ fn size_of(values: &[&str]) -> RegionSize {
 }
 
 fn size(cluster: &Cluster, store: StoreId, region_id: RegionId) -> RegionSize {
-    cluster.picture(store, region_id).expect("the region lives here").size
+    cluster.status(store, region_id).expect("the region lives here").size
 }
 
 #[test]

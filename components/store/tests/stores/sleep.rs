@@ -183,7 +183,7 @@ fn a_store_that_starts_again_wakes_what_it_led_and_what_it_followed() {
         for region in &regions {
             let leaders = cluster.leaders(*region);
             assert_eq!(leaders.len(), 1, "region {region}");
-            let terms = STORES.map(|id| cluster.picture(id, *region).expect("it has a peer").term);
+            let terms = STORES.map(|id| cluster.status(id, *region).expect("it has a peer").term);
             assert!(terms.iter().all(|term| *term == terms[0]), "region {region}: {terms:?}");
         }
         cluster.advance(Duration::from_secs(6));
@@ -196,11 +196,10 @@ fn a_store_that_starts_again_wakes_what_it_led_and_what_it_followed() {
 fn a_restarted_follower_disturbs_no_leader() {
     let (mut cluster, regions) = sleeping(10);
     let before: Vec<_> =
-        regions.iter().map(|id| cluster.picture(FIRST, *id).expect("it leads").term).collect();
+        regions.iter().map(|id| cluster.status(FIRST, *id).expect("it leads").term).collect();
     cluster.restart(SECOND);
     cluster.advance(Duration::from_secs(3));
-    let after: Vec<_> =
-        regions.iter().map(|id| cluster.picture(FIRST, *id).expect("it leads").term).collect();
+    let after: Vec<_> = regions.iter().map(|id| cluster.status(FIRST, *id).expect("it leads").term).collect();
     assert_eq!(before, after);
 }
 
@@ -240,14 +239,14 @@ fn a_sleeping_leader_that_no_quorum_confirms_steps_down() {
 fn one_deaf_follower_deposes_no_leader() {
     let (mut cluster, regions) = sleeping(5);
     let before: Vec<_> =
-        regions.iter().map(|id| cluster.picture(FIRST, *id).expect("it leads").term).collect();
+        regions.iter().map(|id| cluster.status(FIRST, *id).expect("it leads").term).collect();
     cluster.cut_link(FIRST, SECOND);
     cluster.advance(Duration::from_secs(10));
     cluster.heal_link(FIRST, SECOND);
     cluster.advance(Duration::from_secs(10));
     for (region, term) in regions.iter().zip(before) {
         assert_eq!(cluster.leaders(*region), [FIRST], "region {region}");
-        assert_eq!(cluster.picture(THIRD, *region).expect("it has a peer").term, term);
+        assert_eq!(cluster.status(THIRD, *region).expect("it has a peer").term, term);
     }
     assert_eq!(cluster.asleep_count(SECOND), regions.len());
 }
@@ -268,7 +267,7 @@ fn an_agreement_that_takes_long_counts_and_those_who_agreed_sleep_on() {
             1,
             "a follower that has agreed sleeps through the leader's heartbeats"
         );
-        assert!(!cluster.picture(FIRST, RegionId::FIRST).expect("it leads").is_asleep);
+        assert!(!cluster.status(FIRST, RegionId::FIRST).expect("it leads").is_asleep);
     }
     cluster.lose_nothing();
     let agreed = held.borrow_mut().pop().expect("it was held");
@@ -309,7 +308,7 @@ fn an_agreement_to_an_earlier_offer_does_not_count_for_the_next() {
     cluster.lose_nothing();
     let agreed = held.borrow_mut().take().expect("it was held");
     cluster.receive(FIRST, THIRD, agreed);
-    assert!(!cluster.picture(FIRST, RegionId::FIRST).expect("it leads").is_asleep, "a follower is awake");
+    assert!(!cluster.status(FIRST, RegionId::FIRST).expect("it leads").is_asleep, "a follower is awake");
     cluster.advance(Duration::from_secs(60));
     assert_eq!(STORES.map(|store| cluster.asleep_count(store)), [2, 1, 1]);
 }
@@ -335,7 +334,7 @@ fn a_follower_that_wakes_while_sleep_is_offered_says_so() {
     cluster.lose_nothing();
     let agreed = held.borrow_mut().pop().expect("it was held");
     cluster.receive(FIRST, SECOND, agreed);
-    assert!(!cluster.picture(FIRST, RegionId::FIRST).expect("it leads").is_asleep, "a follower is awake");
+    assert!(!cluster.status(FIRST, RegionId::FIRST).expect("it leads").is_asleep, "a follower is awake");
     cluster.advance(Duration::from_secs(60));
     assert_eq!(STORES.map(|store| cluster.asleep_count(store)), [2, 1, 1]);
 }
@@ -354,19 +353,19 @@ fn a_wake_that_is_lost_is_said_again() {
     let read = cluster.start_read_at_replica(THIRD, get("a"));
     cluster.advance(Duration::from_millis(400));
     assert_eq!(cluster.asleep_count(FIRST), 1, "the leader is awake, long before anyone campaigns");
-    assert!(!cluster.picture(FIRST, RegionId::FIRST).expect("it leads").is_asleep);
+    assert!(!cluster.status(FIRST, RegionId::FIRST).expect("it leads").is_asleep);
     drop(read);
 }
 
 #[test]
 fn a_leader_that_fell_asleep_while_a_heartbeat_was_under_way_is_woken_and_not_deposed() {
     let (mut cluster, _) = sleeping(0);
-    let term = cluster.picture(FIRST, RegionId::FIRST).expect("it leads").term;
+    let term = cluster.status(FIRST, RegionId::FIRST).expect("it leads").term;
     let heartbeat = cluster.late_heartbeat(FIRST, SECOND);
     cluster.receive(SECOND, FIRST, heartbeat);
-    assert!(!cluster.picture(SECOND, RegionId::FIRST).expect("it follows").is_asleep);
+    assert!(!cluster.status(SECOND, RegionId::FIRST).expect("it follows").is_asleep);
     cluster.advance(Duration::from_secs(5));
-    assert_eq!(cluster.picture(SECOND, RegionId::FIRST).expect("it follows").term, term);
+    assert_eq!(cluster.status(SECOND, RegionId::FIRST).expect("it follows").term, term);
     assert_eq!(cluster.asleep_count(SECOND), 1);
 }
 
@@ -401,14 +400,13 @@ fn a_store_whose_raft_worker_does_nothing_any_more_does_not_pass_for_alive() {
 fn a_store_that_was_stalled_itself_suspects_nobody() {
     let (mut cluster, regions) = sleeping(4);
     let before: Vec<_> =
-        regions.iter().map(|id| cluster.picture(FIRST, *id).expect("it leads").term).collect();
+        regions.iter().map(|id| cluster.status(FIRST, *id).expect("it leads").term).collect();
     // The pause is long enough for the other stores to suspect this one, but only for a moment.
     cluster.stall(SECOND, Duration::from_millis(550));
     cluster.advance(Duration::from_secs(5));
     cluster.stall(SECOND, Duration::from_millis(3_000));
     cluster.advance(Duration::from_secs(15));
-    let after: Vec<_> =
-        regions.iter().map(|id| cluster.picture(FIRST, *id).expect("it leads").term).collect();
+    let after: Vec<_> = regions.iter().map(|id| cluster.status(FIRST, *id).expect("it leads").term).collect();
     assert_eq!(before, after);
     assert_eq!(cluster.asleep_count(SECOND), regions.len());
 }

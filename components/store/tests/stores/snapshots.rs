@@ -32,16 +32,16 @@ fn put_many(cluster: &mut Cluster, leader: StoreId) {
 
 /// Returns the header of a snapshot of region 2 at the last index that a store has applied.
 pub(crate) fn header_of(cluster: &Cluster, from: StoreId, to: Peer) -> SnapshotHeader {
-    let picture = cluster.picture(from, RegionId::FIRST).expect("region 2 lives here");
-    let region = picture.region.expect("it has data");
+    let status = cluster.status(from, RegionId::FIRST).expect("region 2 lives here");
+    let region = status.region.expect("it has data");
     let configuration = ConfigurationChange { peers: region.peers.clone(), change_id: 0 };
     SnapshotHeader {
         id: 1,
-        from: picture.peer,
+        from: status.peer,
         to,
-        term: picture.term,
-        position: picture.applied,
-        configuration: (picture.applied.index, configuration),
+        term: status.term,
+        position: status.applied,
+        configuration: (status.applied.index, configuration),
         region_clock: WallTime(0),
         region: (*region).clone(),
         last_split: None,

@@ -106,7 +106,7 @@ fn a_child_serves_at_once_and_everywhere() {
     let before = cluster.region(FIRST);
     assert_eq!(cluster.admin(FIRST, split.clone()), Ok(()));
     // The leader that the split's entry names leads the first term without an election.
-    assert_eq!(cluster.picture(FIRST, CHILD).map(|child| child.term), Some(types::Term(1)));
+    assert_eq!(cluster.status(FIRST, CHILD).map(|child| child.term), Some(types::Term(1)));
     assert_eq!(cluster.submit(FIRST, of_child(), put_of("y", "2")), Ok(Outcome::Done));
     assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
     cluster.advance(Duration::from_millis(200));
@@ -137,9 +137,9 @@ fn named_stores_take_turns_to_lead_the_children_first() {
     let turns = vec![StoreId(1_001), StoreId(1_002), FIRST];
     let children = cluster.split_in_turns(FIRST, 7, turns.clone());
     for (child, store) in children.into_iter().zip(turns.into_iter().cycle()) {
-        let picture = cluster.picture(store, child).expect("it is there");
+        let status = cluster.status(store, child).expect("it is there");
         // The first term shows that there was no election.
-        assert_eq!((cluster.leader(child), picture.term), (Some(store), types::Term(1)), "region {child}");
+        assert_eq!((cluster.leader(child), status.term), (Some(store), types::Term(1)), "region {child}");
     }
 }
 
@@ -217,9 +217,8 @@ fn a_split_goes_on_after_a_power_loss_at_any_step_on_one_store_or_on_all() {
             }
             let key_holder = if all.len() == 2 { CHILD } else { RegionId::FIRST };
             let leader = cluster.stores().into_iter().find(|store| {
-                let picture = cluster.picture(*store, key_holder);
-                picture
-                    .is_some_and(|picture| picture.leader.is_some_and(|leader| leader.id == picture.peer.id))
+                let status = cluster.status(*store, key_holder);
+                status.is_some_and(|status| status.leader.is_some_and(|leader| leader.id == status.peer.id))
             });
             let leader = leader.expect("somebody leads");
             let context = store::RequestContext { region_id: key_holder, ..store::RequestContext::default() };
@@ -253,11 +252,11 @@ fn the_named_leader_leads_the_first_term_only_in_the_run_that_applied_the_split(
         cluster.resume(FIRST, hangs);
         for _ in 0..3_000 {
             cluster.advance(Duration::from_millis(1));
-            let picture = cluster.picture(FIRST, CHILD);
-            let leads = |picture: &store::RegionPicture| {
-                picture.leader.is_some_and(|leader| leader.id == picture.peer.id)
+            let status = cluster.status(FIRST, CHILD);
+            let leads = |status: &store::RegionStatus| {
+                status.leader.is_some_and(|leader| leader.id == status.peer.id)
             };
-            let is_first = picture.is_some_and(|picture| leads(&picture) && picture.term == types::Term(1));
+            let is_first = status.is_some_and(|status| leads(&status) && status.term == types::Term(1));
             assert!(!is_first, "{hangs} hung");
         }
         assert_eq!(cluster.put_to(CHILD, "z", "2"), Ok(Outcome::Done), "{hangs} hung");
@@ -280,7 +279,7 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
     let split = cluster.split_at(FIRST, "m", 7);
     assert_eq!(cluster.admin(FIRST, split), Ok(()));
     cluster.advance(Duration::from_millis(300));
-    let early = cluster.picture(fourth, CHILD).expect("the child's leader has called for its peer");
+    let early = cluster.status(fourth, CHILD).expect("the child's leader has called for its peer");
     assert!(early.region.is_none());
     // From here on the child's leader sends no message.
     let is_silent = Arc::new(AtomicBool::new(false));
@@ -292,10 +291,10 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
     is_silent.store(true, Ordering::Relaxed);
     cluster.resume(fourth, "snapshot");
     cluster.settle();
-    let born = cluster.picture(fourth, CHILD).expect("it is there");
+    let born = cluster.status(fourth, CHILD).expect("it is there");
     assert!(born.region.is_some(), "the split has brought it into being");
     // Another voter that does not hear the leader campaigns, as if it had not made a promise itself.
-    let child = cluster.picture(FIRST, CHILD).and_then(|picture| picture.region).expect("it leads");
+    let child = cluster.status(FIRST, CHILD).and_then(|status| status.region).expect("it leads");
     let find = |store| child.find_peer_on(store).expect("it has a peer");
     let (from, to) = (find(StoreId(1_001)), find(fourth));
     let ask = |is_pre_vote| {

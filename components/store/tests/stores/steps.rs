@@ -126,7 +126,7 @@ fn split(cluster: &mut Cluster) {
 
 fn check_split(cluster: &mut Cluster, text: &str) {
     check_everywhere(cluster, text, &halves());
-    let child = cluster.leader(CHILD).and_then(|leader| cluster.picture(leader, CHILD)).expect("it is led");
+    let child = cluster.leader(CHILD).and_then(|leader| cluster.status(leader, CHILD)).expect("it is led");
     assert_eq!(child.region.map(|region| region.peers.len()), Some(3), "{text}");
 }
 
@@ -173,7 +173,7 @@ fn a_merge_survives_a_death_on_each_store_at_each_step() {
             dies,
             check: |cluster, text| {
                 check_one_region(cluster, text);
-                assert!(cluster.stores().iter().all(|id| cluster.picture(*id, CHILD).is_none()), "{text}");
+                assert!(cluster.stores().iter().all(|id| cluster.status(*id, CHILD).is_none()), "{text}");
             },
         });
     }

@@ -22,10 +22,7 @@ fn has_no_effect(attack: impl Fn(&mut Cluster, Peer)) {
     for idle_seconds in [0, 60] {
         let mut cluster = three_voters();
         cluster.pass(Duration::from_secs(idle_seconds));
-        assert_eq!(
-            cluster.picture(THIRD, RegionId::FIRST).map(|peer| peer.is_asleep),
-            Some(idle_seconds > 0)
-        );
+        assert_eq!(cluster.status(THIRD, RegionId::FIRST).map(|peer| peer.is_asleep), Some(idle_seconds > 0));
         let (region, before) = (cluster.region(FIRST), term(&cluster, FIRST));
         for victim in region.peers.iter().cycle().take(100) {
             attack(&mut cluster, *victim);

@@ -173,7 +173,7 @@ fn a_child_has_what_its_parent_had_and_the_parent_lacks_what_the_child_got() {
     cluster.cut(THIRD);
     assert_eq!(cluster.admin(FIRST, split), Ok(()));
     cluster.advance(Duration::from_millis(200));
-    let child = cluster.picture(SECOND, CHILD).expect("it is born");
+    let child = cluster.status(SECOND, CHILD).expect("it is born");
     assert!(child.applied.index < of_parent.index, "its log is shorter than the parent's");
     assert_eq!(read(&mut cluster, SECOND, CHILD, "z", of_parent), value("1"));
 
@@ -198,7 +198,7 @@ fn a_merged_region_has_what_its_source_had_and_the_source_lacks_what_came_later(
     let merge = merge_of(&cluster, 8).expect("both are led");
     assert_eq!(cluster.admin(FIRST, merge), Ok(()));
     cluster.advance(Duration::from_millis(200));
-    let merged = cluster.picture(SECOND, RegionId::FIRST).expect("it goes on");
+    let merged = cluster.status(SECOND, RegionId::FIRST).expect("it goes on");
     assert!(merged.applied.index < of_source.index, "its log is shorter than the source's");
     assert_eq!(read(&mut cluster, SECOND, RegionId::FIRST, "z", of_source), value("2"));
 

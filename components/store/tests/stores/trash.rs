@@ -70,7 +70,7 @@ fn the_copy_of_a_leader_has_the_writes_that_its_applier_acknowledges_late() {
     cluster.resume(FIRST, "apply-0");
     assert_eq!(cluster.finish(put), Ok(Outcome::Done));
     cluster.advance(Duration::from_secs(1));
-    assert_eq!(cluster.picture(FIRST, RegionId::FIRST).map(drop), None);
+    assert_eq!(cluster.status(FIRST, RegionId::FIRST).map(drop), None);
     cluster.ingest_trash(FIRST);
     assert_eq!(cluster.stored(FIRST, "late").as_deref(), Some(b"1".as_slice()));
 }

@@ -16,7 +16,7 @@ use store::{
 use types::{Entry, Incarnation, Peer, PeerId, Region, RegionId, SplitTrace, Term, WallTime};
 use wire::store_message::Message as Body;
 
-/// The bytes that a message counts beside its payload, for ids, positions and stamps.
+/// The bytes that a message counts beside its payload, for ids, positions and echoes.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
 
 /// The bytes that an entry or a pair counts beside its payload.
@@ -333,7 +333,7 @@ fn required<T>(value: Option<T>, message: &'static str, field: &'static str) -> 
 mod tests {
     use bytes::Bytes;
     use proto::{Message as _, size::is_excessive};
-    use raft::{Message, Stamp};
+    use raft::{Echo, Message};
     use store::Sleeper;
     use types::{
         Chain, ConfigurationChange, EntryKind, Epoch, Index, Instant, KeyRange, LogPosition, PeerRole,
@@ -356,7 +356,7 @@ mod tests {
             prev,
             entries: vec![entry],
             commit: Index(6),
-            stamp: Stamp { nonce: 4, sent_at: Instant(99) },
+            echo: Echo { nonce: 4, sent_at: Instant(99) },
         };
         StoreMessage::Raft(RaftEnvelope {
             region_id: RegionId(2),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use proptest::{collection::vec, option, prelude::*, sample::select};
 use proto::{Message as _, raft as wire};
-use raft::{Message, MessageBody, Stamp};
+use raft::{Echo, Message, MessageBody};
 use script::damaged;
 use store::{RaftEnvelope, StoreMessage};
 use types::{Chain, Entry, EntryKind, Index, Instant, KeyRange, LogPosition, RegionId, Term};
@@ -25,8 +25,7 @@ fn body(term: Term) -> impl Strategy<Value = MessageBody> {
     let parts = (any::<[u64; 2]>(), any::<u128>(), any::<[bool; 2]>(), vec(vec(any::<u8>(), 1..9), 0..3));
     (0..10, [1..u64::MAX - 3, 1..u64::MAX], parts).prop_map(
         move |(kind, indexes, ([nonce, sent_at], chain, [one, other], payloads))| {
-            let ([index, last_index], stamp) =
-                (indexes.map(Index), Stamp { nonce, sent_at: Instant(sent_at) });
+            let ([index, last_index], echo) = (indexes.map(Index), Echo { nonce, sent_at: Instant(sent_at) });
             let prev = LogPosition { index, term, chain: Chain(chain) };
             let entries = payloads.into_iter().scan(prev, |last, payload| {
                 let (index, kind) = (last.index.next(), EntryKind::Command);
@@ -34,11 +33,11 @@ fn body(term: Term) -> impl Strategy<Value = MessageBody> {
                 Some(Entry { index, term, kind, payload: payload.into(), chain: last.chain })
             });
             match kind {
-                0 => MessageBody::Append { prev, entries: entries.collect(), commit: last_index, stamp },
-                1 => MessageBody::AppendAccepted { match_index: index, stamp },
-                2 => MessageBody::AppendRejected { prev_index: index, last_index, hint: prev, stamp },
-                3 => MessageBody::Heartbeat { commit: index, stamp, offers_sleep: one },
-                4 => MessageBody::HeartbeatResponse { stamp, last_index },
+                0 => MessageBody::Append { prev, entries: entries.collect(), commit: last_index, echo },
+                1 => MessageBody::AppendAccepted { match_index: index, echo },
+                2 => MessageBody::AppendRejected { prev_index: index, last_index, hint: prev, echo },
+                3 => MessageBody::Heartbeat { commit: index, echo, offers_sleep: one },
+                4 => MessageBody::HeartbeatResponse { echo, last_index },
                 5 => MessageBody::VoteRequest {
                     is_pre_vote: one,
                     is_forced: other,

@@ -1,7 +1,7 @@
 //! Our core, wrapped for the benchmarks.
 
 use bytes::Bytes;
-use raft::{InitialState, Message, MessageBody, NoLog, Options, RaftGroup, Role, Stamp};
+use raft::{Echo, InitialState, Message, MessageBody, NoLog, Options, RaftGroup, Role};
 use types::{
     Chain, ConfigurationChange, Entry, EntryKind, HardState, Index, Instant, LogPosition, Peer, PeerId,
     PeerRole, StoreId, Term,
@@ -71,9 +71,9 @@ impl Follower {
         let (index, term, kind) = (self.last.index.next(), Term(2), EntryKind::Command);
         let payload = self.payload.clone();
         let entry = Entry { index, term, kind, payload, chain: Chain::default() };
-        let stamp = Stamp { nonce: 0, sent_at: NOW };
+        let echo = Echo { nonce: 0, sent_at: NOW };
         let body =
-            MessageBody::Append { prev: self.last, entries: vec![entry], commit: self.last.index, stamp };
+            MessageBody::Append { prev: self.last, entries: vec![entry], commit: self.last.index, echo };
         self.host.group.step(NOW, Message { from: PeerId(1), to: PeerId(2), term, body });
         let mut sent = Vec::new();
         self.host.settle(&mut sent);

@@ -31,7 +31,7 @@ use types::{
 pub(crate) use self::splits::FoundKeys;
 use self::{finder::Finder, pending::PendingCall, reports::Reports, routes::Routes, splits::Splits};
 use super::{
-    api::{ClusterPicture, Error, may_lead},
+    api::{ClusterStatus, Error, may_lead},
     ask::RelayedChange,
     bootstrap::Identity,
     directory::first_page,
@@ -253,8 +253,8 @@ impl Agent {
         pending_calls_at.chain(silent_at).chain([self.reports.deadline()]).chain(self.splits.deadline()).min()
     }
 
-    fn cluster(&self) -> ClusterPicture {
-        ClusterPicture {
+    fn cluster(&self) -> ClusterStatus {
+        ClusterStatus {
             settings: self.settings.clone(),
             this_store: self.record.id,
             heard_at: self.heard_at,

@@ -8,7 +8,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 
 use actor::Now;
 use telemetry::names;
-use types::{RegionId, RegionRoute, StorePicture, StoreRecord};
+use types::{RegionId, RegionRoute, StoreRecord, StoreStatus};
 
 use super::{Agent, routes, scan::ScanJob, splits::SplitJob, timing::Timing};
 use crate::core::{
@@ -259,10 +259,10 @@ impl Agent {
     /// Returns an answer from memory, if there is one.
     fn recall(&self, job: &Job) -> Option<Answer> {
         // Only the placement leader knows which stores are silent.
-        let picture = |record: &StoreRecord| StorePicture {
+        let status = |record: &StoreRecord| StoreStatus {
             record: record.clone(),
             is_live: true,
-            ..StorePicture::default()
+            ..StoreStatus::default()
         };
         match job {
             Job::Find(find @ FindRegion::Awaited { .. }) => {
@@ -276,11 +276,11 @@ impl Agent {
                 self.routes.scan(&scan.asked, scan.limit, &*self.locals).map(ScanRegions::wrap)
             }
             Job::Pass(LeaderCall::GetStore(GetStore { store_id })) => {
-                self.stores.get(store_id).map(|record| GetStore::wrap(Some(picture(record))))
+                self.stores.get(store_id).map(|record| GetStore::wrap(Some(status(record))))
             }
             Job::Pass(LeaderCall::GetAllStores(ask)) => {
                 let records = self.stores.values().filter(|record| ask.includes(record));
-                Some(GetAllStores::wrap(records.map(picture).collect()))
+                Some(GetAllStores::wrap(records.map(status).collect()))
             }
             Job::Pass(_) | Job::Split(_) => None,
         }

@@ -10,7 +10,7 @@ use super::{
     tests::{full_report, operation, record, region, responses, scatter, settings, splits, transfer},
 };
 use crate::core::{
-    api::OperationPicture,
+    api::OperationStatus,
     operation::{Operation, Seen},
     rows::Row,
 };
@@ -39,9 +39,9 @@ fn row() -> impl Strategy<Value = Row> {
                     ..settings()
                 }),
                 _ => {
-                    let picture = operation.picture(WallTime(108), Some(&region(7)), Seen::default());
+                    let status = operation.status(WallTime(108), Some(&region(7)), Seen::default());
                     let operation = Operation { id, author: text, epoch, ..operation };
-                    Row::Operation(id, Some(OperationPicture { operation, ..picture }))
+                    Row::Operation(id, Some(OperationStatus { operation, ..status }))
                 }
             }
         },

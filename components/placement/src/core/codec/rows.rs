@@ -6,13 +6,13 @@ use types::{Epoch, Goal, Region, RegionId, StoreId, StoreRecord, WallTime};
 
 use super::{Error, Field, Result, unknown};
 use crate::core::{
-    api::{OperationKind, OperationPicture, OperationState},
+    api::{OperationKind, OperationState, OperationStatus},
     operation::Operation,
     protocol::RegionGoal,
     rows::{Row, RowKey, decode_number, decode_stores, encode_number, encode_stores},
 };
 
-proto::message_fields! { OperationPicture => wire::OperationRow, RegionGoal => wire::Goal }
+proto::message_fields! { OperationStatus => wire::OperationRow, RegionGoal => wire::Goal }
 
 impl Row {
     /// Returns the row's key and value in bytes.
@@ -26,9 +26,9 @@ impl Row {
             Row::Settings(settings) => {
                 (RowKey::Settings, Some(encode(&wire::SettingsRow::from(settings.clone()))))
             }
-            Row::Operation(id, picture) => (
+            Row::Operation(id, status) => (
                 RowKey::Operation(*id),
-                picture.clone().map(|picture| encode(&wire::OperationRow::from(picture))),
+                status.clone().map(|status| encode(&wire::OperationRow::from(status))),
             ),
             Row::Region(id, region) => {
                 let row = |region: Region| encode(&wire::RegionRow { region: Some(region.into()) });
@@ -112,16 +112,16 @@ impl From<OperationState> for wire::OperationState {
     }
 }
 
-impl From<OperationPicture> for wire::OperationRow {
-    fn from(picture: OperationPicture) -> wire::OperationRow {
-        let state = wire::OperationState::from(picture.state);
-        let kind = match picture.kind() {
+impl From<OperationStatus> for wire::OperationRow {
+    fn from(status: OperationStatus) -> wire::OperationRow {
+        let state = wire::OperationState::from(status.state);
+        let kind = match status.kind() {
             OperationKind::MovePeers => wire::OperationKind::MovePeers,
             OperationKind::TransferLeader => wire::OperationKind::TransferLeader,
             OperationKind::Scatter => wire::OperationKind::Scatter,
             OperationKind::Merge => wire::OperationKind::Merge,
         };
-        let Operation { id, region_id, goal, epoch, created, deadline, author } = picture.operation;
+        let Operation { id, region_id, goal, epoch, created, deadline, author } = status.operation;
         let goal = wire::Goal::from(goal);
         wire::OperationRow {
             id,
@@ -133,10 +133,10 @@ impl From<OperationPicture> for wire::OperationRow {
             goal_absorbs: goal.absorbs,
             created_at_millis: created.0,
             deadline_at_millis: deadline.0,
-            progress_percent: picture.progress_percent,
-            eta_millis: picture.eta.into_wire(),
+            progress_percent: status.progress_percent,
+            eta_millis: status.eta.into_wire(),
             author,
-            reason: picture.reason,
+            reason: status.reason,
             epoch: Some(epoch.into()),
             ..Default::default()
         }
@@ -162,10 +162,10 @@ impl TryFrom<wire::Goal> for RegionGoal {
     }
 }
 
-impl TryFrom<wire::OperationRow> for OperationPicture {
+impl TryFrom<wire::OperationRow> for OperationStatus {
     type Error = Error;
 
-    fn try_from(row: wire::OperationRow) -> Result<OperationPicture> {
+    fn try_from(row: wire::OperationRow) -> Result<OperationStatus> {
         let state = match wire::OperationState::try_from(row.state) {
             Ok(wire::OperationState::Running) => OperationState::Running,
             Ok(wire::OperationState::Done) => OperationState::Done,
@@ -189,7 +189,7 @@ impl TryFrom<wire::OperationRow> for OperationPicture {
             created: WallTime(row.created_at_millis),
             deadline: WallTime(row.deadline_at_millis),
         };
-        Ok(OperationPicture {
+        Ok(OperationStatus {
             operation,
             state,
             progress_percent: row.progress_percent,

@@ -2,13 +2,13 @@ use std::time::Duration;
 
 use types::{
     ClusterId, ClusterSettings, Epoch, Goal, Incarnation, KeyMode, KeyRange, LeaderReport, Peer, PeerId,
-    PeerRole, Region, RegionRoute, RegionSize, StoreLoad, StorePicture, StoreRecord, StoreState, Term,
+    PeerRole, Region, RegionRoute, RegionSize, StoreLoad, StoreRecord, StoreState, StoreStatus, Term,
     WallTime,
 };
 
 use super::*;
 use crate::core::{
-    api::{ChangeRequest, OperationPicture, OperationState, RegionChange, SplitAt, SplitRequest},
+    api::{ChangeRequest, OperationState, OperationStatus, RegionChange, SplitAt, SplitRequest},
     ask::{FindRegion, LookUp, Rehearse},
     operation::{Operation, Seen},
     rows::Row,
@@ -127,9 +127,9 @@ fn rows_come_back() {
     let mut rows =
         vec![Row::Settings(settings()), Row::Store(record(1)), Row::Region(RegionId(2), Some(region(2)))];
     for operation in [operation(), transfer()] {
-        let picture = operation.picture(WallTime(108), Some(&region(7)), Seen::default());
-        let ended = OperationPicture { state: OperationState::Failed, ..picture.clone() };
-        rows.extend([picture, ended].map(|picture| Row::Operation(picture.operation.id, Some(picture))));
+        let status = operation.status(WallTime(108), Some(&region(7)), Seen::default());
+        let ended = OperationStatus { state: OperationState::Failed, ..status.clone() };
+        rows.extend([status, ended].map(|status| Row::Operation(status.operation.id, Some(status))));
     }
     for row in rows {
         let (key, value) = row.encode();
@@ -251,7 +251,7 @@ fn one_region_whose_leader_is_leaving_does_not_spoil_a_report() {
 
 /// Returns a response of each kind, except for errors.
 pub(super) fn responses() -> Vec<Response> {
-    let picture = StorePicture {
+    let status = StoreStatus {
         record: record(1),
         load: Some(StoreLoad { capacity_bytes: 1, available_bytes: 2, ..StoreLoad::default() }),
         last_heard: WallTime(3),
@@ -270,9 +270,9 @@ pub(super) fn responses() -> Vec<Response> {
         stores: vec![record(1), record(2)],
         settings: Some(settings()),
     };
-    let running = operation().picture(WallTime(20), Some(&region(7)), Seen::default());
-    let mut ended = transfer().picture(WallTime(20), None, Seen::default());
-    let scattered = scatter().picture(WallTime(20), None, Seen::default());
+    let running = operation().status(WallTime(20), Some(&region(7)), Seen::default());
+    let mut ended = transfer().status(WallTime(20), None, Seen::default());
+    let scattered = scatter().status(WallTime(20), None, Seen::default());
     (ended.state, ended.reason) = (OperationState::Cancelled, "because".to_owned());
     let unled = RegionRoute { leader: None, stand_in: Some(region(2).peers[1]), ..route(2) };
     let answers = [
@@ -287,8 +287,8 @@ pub(super) fn responses() -> Vec<Response> {
         LeaderAnswer::LookUp(Box::new(Found { route: Some(unled), next: Some(route(3)) })),
         LeaderAnswer::ScanPage(vec![route(2), route(3)]),
         LeaderAnswer::GetStore(None),
-        LeaderAnswer::GetStore(Some(picture.clone())),
-        LeaderAnswer::GetAllStores(vec![picture]),
+        LeaderAnswer::GetStore(Some(status.clone())),
+        LeaderAnswer::GetAllStores(vec![status]),
         LeaderAnswer::RegisterStore(Registered {
             store_id: StoreId(4),
             settings: settings(),
@@ -381,9 +381,9 @@ fn what_is_malformed_is_refused() {
     assert!(SplitRequest::try_from(both).is_err(), "a split that names its keys in two ways");
     let leaderless = wire::OperationRow {
         goal_leader_store_id: 99,
-        ..wire::OperationRow::from(scatter().picture(WallTime(20), None, Seen::default()))
+        ..wire::OperationRow::from(scatter().status(WallTime(20), None, Seen::default()))
     };
-    assert!(OperationPicture::try_from(leaderless).is_err(), "a leader that is no peer of the region");
+    assert!(OperationStatus::try_from(leaderless).is_err(), "a leader that is no peer of the region");
     // A real message with a byte cut or changed is an error or another message, never a panic.
     let body = encode_response(Response::Answer(LeaderAnswer::ScanPage(vec![route(2)])));
     for at in 0..body.len() {
@@ -401,13 +401,13 @@ fn the_oldest_rows_of_operations_name_their_leader_by_its_peer() {
             kind: kind.into(),
             goal_peers: peers.into_wire(),
             goal_leader_store_id: leader,
-            ..operation().picture(WallTime(20), None, Seen::default()).into()
+            ..operation().status(WallTime(20), None, Seen::default()).into()
         };
         let key = crate::core::rows::RowKey::Operation(row.id).encode();
-        let Ok(Row::Operation(_, Some(picture))) = Row::decode(&key, &row.encode_to_vec().into()) else {
+        let Ok(Row::Operation(_, Some(status))) = Row::decode(&key, &row.encode_to_vec().into()) else {
             panic!("{row:?} is not read")
         };
-        (picture.operation.goal.peers, picture.operation.goal.leader.map(|store| store.0))
+        (status.operation.goal.peers, status.operation.goal.leader.map(|store| store.0))
     };
     let peers = region(7).peers;
     assert_eq!(read(wire::OperationKind::TransferLeader, vec![peers[2]], 13), (vec![], Some(3)));

@@ -1,7 +1,7 @@
 //! Requests of agents. The placement leader answers a question from its rows at once. A write waits for a transaction, a
 //! timestamp for proof of leadership.
 
-use types::{RegionRoute, StoreId, StorePicture, StoreRecord};
+use types::{RegionRoute, StoreId, StoreRecord, StoreStatus};
 
 use super::{Effect, serving::Serving, writes::check_room};
 use crate::core::{
@@ -41,11 +41,11 @@ impl Serving {
             LeaderCall::LookUp(LookUp(find)) => LeaderAnswer::LookUp(Box::new(self.look_up(&find))),
             LeaderCall::ScanPage(page) => LeaderAnswer::ScanPage(self.scan(&page)),
             LeaderCall::GetStore(ask) => {
-                LeaderAnswer::GetStore(self.registry.find(ask.store_id).map(|row| self.store_picture(row)))
+                LeaderAnswer::GetStore(self.registry.find(ask.store_id).map(|row| self.store_status(row)))
             }
             LeaderCall::GetAllStores(ask) => {
                 let rows = self.registry.records().filter(|row| ask.includes(row));
-                LeaderAnswer::GetAllStores(rows.map(|row| self.store_picture(row)).collect())
+                LeaderAnswer::GetAllStores(rows.map(|row| self.store_status(row)).collect())
             }
             LeaderCall::ListOperations(ask) => {
                 LeaderAnswer::ListOperations(self.list_operations(ask.region_id))
@@ -109,7 +109,7 @@ impl Serving {
         regions.map(|region| self.soft.route(self.now, region)).collect()
     }
 
-    fn store_picture(&self, record: &StoreRecord) -> StorePicture {
-        self.soft.store_picture(self.now, record, self.stuck_stores.text(record.id))
+    fn store_status(&self, record: &StoreRecord) -> StoreStatus {
+        self.soft.store_status(self.now, record, self.stuck_stores.text(record.id))
     }
 }

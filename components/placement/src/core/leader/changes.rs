@@ -37,7 +37,7 @@ impl Serving {
 
     /// Cancels an operation. `None`: it begins or ends with this transaction, so the request waits for the commit.
     pub(super) fn draft_cancel(&self, id: u64, txn: &mut Transaction) -> Result<Option<LeaderAnswer>> {
-        if txn.operations().any(|picture| picture.operation.id == id) {
+        if txn.operations().any(|status| status.operation.id == id) {
             return Ok(None);
         }
         let operation = self.operations.find(id).ok_or(Error::OperationNotFound(id))?;

@@ -9,7 +9,7 @@ use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, StoreLoad, StoreRec
 
 use super::{serving::Serving, soft::Soft, transact::Transaction};
 use crate::core::{
-    api::{Error, OperationPicture, OperationState},
+    api::{Error, OperationState, OperationStatus},
     limits::{
         GOAL_REPEAT_INTERVAL, OPERATION_DEADLINE, OPERATION_STALLED_AFTER, OPERATIONS_RUNNING_MAX,
         STORE_FULL_BELOW_PERCENT, TRANSFER_DEADLINE,
@@ -19,7 +19,7 @@ use crate::core::{
     protocol::{RegionGoal, ReportAnswer},
     registry::is_displaced,
     rows::Row,
-    scheduler::{Location, Picture, RegionSummary, StoreSummary, plan},
+    scheduler::{ClusterView, Location, RegionSummary, StoreSummary, plan},
 };
 
 impl Serving {
@@ -33,12 +33,12 @@ impl Serving {
             // The next report makes the scheduler look again.
             return;
         }
-        let picture = self.picture();
-        if self.retire_displaced(&picture, txn) {
+        let status = self.status();
+        if self.retire_displaced(&status, txn) {
             // The commit makes the scheduler look again.
             return;
         }
-        let mut plan = plan(picture, self.scatters());
+        let mut plan = plan(status, self.scatters());
         self.stuck_stores.note(self.now, &plan);
         for (region_id, goal) in std::mem::take(&mut plan.goals) {
             let Some(region) = self.find_region(region_id).cloned() else { continue };
@@ -62,7 +62,7 @@ impl Serving {
                 Some(region) => {
                     let ended = how_ended(self.now, operation, &region, &mut self.soft);
                     if ended.is_none() && self.soft.is_newly_stuck(self.now, operation.id) {
-                        let reason = self.picture_of(operation).reason;
+                        let reason = self.status_of(operation).reason;
                         tracing::info!(operation = operation.id, region = %region.id, reason, "an operation makes no progress");
                     }
                     ended
@@ -95,8 +95,8 @@ impl Serving {
                 txn.add(Row::Learners(*region_id, learners));
             }
         }
-        let picture = self.picture_of(operation);
-        txn.add(Row::Operation(*id, Some(OperationPicture { state, reason, eta: None, ..picture })));
+        let status = self.status_of(operation);
+        txn.add(Row::Operation(*id, Some(OperationStatus { state, reason, eta: None, ..status })));
     }
 
     /// Repeats the goals of all running operations, and the order to stop where an operation has ended early. A message may
@@ -144,24 +144,24 @@ impl Serving {
     }
 
     /// Returns the last operation of one region or, without a region, all operations in order of id.
-    pub(super) fn list_operations(&self, region_id: Option<RegionId>) -> Vec<OperationPicture> {
+    pub(super) fn list_operations(&self, region_id: Option<RegionId>) -> Vec<OperationStatus> {
         if let Some(id) = region_id {
-            let running = self.operations.find_by_region(id).map(|operation| self.picture_of(operation));
+            let running = self.operations.find_by_region(id).map(|operation| self.status_of(operation));
             let ended = || self.operations.ended().rfind(|it| it.operation.region_id == id).cloned();
             return running.or_else(ended).into_iter().collect();
         }
-        let running = self.operations.running().map(|operation| self.picture_of(operation));
+        let running = self.operations.running().map(|operation| self.status_of(operation));
         let mut all: Vec<_> = self.operations.ended().cloned().chain(running).collect();
-        all.sort_unstable_by_key(|picture| picture.operation.id);
+        all.sort_unstable_by_key(|status| status.operation.id);
         all
     }
 
-    fn picture_of(&self, operation: &Operation) -> OperationPicture {
+    fn status_of(&self, operation: &Operation) -> OperationStatus {
         let region = self.find_region(operation.region_id);
         let seen = region.map(|region| self.soft.seen(region)).unwrap_or_default();
-        let mut picture = operation.picture(self.now.wall, region, seen);
+        let mut status = operation.status(self.now.wall, region, seen);
         let is_live = |id| self.soft.is_live(self.now, id);
-        picture.reason = match region {
+        status.reason = match region {
             None => "the region's leader has not reported yet".to_owned(),
             Some(region) if !has_live_majority(region, is_live) => {
                 "most of the region's voters are on stores that have not reported for a while".to_owned()
@@ -170,11 +170,11 @@ impl Serving {
                 Some(id) => format!("store {id} has not reported for a while"),
                 None => match operation.goal.leader.filter(|id| self.soft.is_suspected(*id)) {
                     Some(id) => format!("store {id} is suspected to be down"),
-                    None => picture.reason,
+                    None => status.reason,
                 },
             },
         };
-        picture
+        status
     }
 
     /// Makes an operation of a goal. `None`: ids are missing, and come with the next transaction.
@@ -221,7 +221,7 @@ impl Serving {
     /// Refuses a region that has an operation, or is in a joint configuration.
     pub(super) fn check_free(&self, region: &Region) -> Result<(), Error> {
         if let Some(operation) = self.operations.find_by_region(region.id) {
-            let stage = self.picture_of(operation).reason;
+            let stage = self.status_of(operation).reason;
             return Err(Error::Changing { region_id: region.id, operation_id: operation.id, stage });
         }
         if is_joint(region) {
@@ -264,7 +264,7 @@ impl Serving {
         }
     }
 
-    fn picture(&self) -> Picture<'_> {
+    fn status(&self) -> ClusterView<'_> {
         let locations: Vec<_> = self.registry.records().map(StoreRecord::location).collect();
         let summary = |record: &StoreRecord| StoreSummary {
             location: Location::of(record, &locations, &self.settings),
@@ -298,7 +298,7 @@ impl Serving {
             troubled_peers: self.soft.troubled_peers(region),
             size_bytes: self.soft.size(region.id).map(|size| size.size_bytes),
         };
-        Picture {
+        ClusterView {
             stores,
             placement_group: self.soft.placement_group.as_ref(),
             placement_group_changing: group_operation.map(|operation| operation.age(self.now.wall)),

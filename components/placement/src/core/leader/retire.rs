@@ -15,7 +15,7 @@ use crate::core::{
     need::{has_live_majority, is_needed},
     registry::{Change, is_displaced},
     rows::Row,
-    scheduler::{Picture, Plan, StoreSummary, Stuck, placement_voter_count},
+    scheduler::{ClusterView, Plan, StoreSummary, Stuck, placement_voter_count},
 };
 
 /// The number of regions that a refusal names: enough to look at one, few enough for a line.
@@ -192,7 +192,7 @@ impl Serving {
     /// Retires the id of a store that never reported, or whose address another store has. No region names it any more, and it has
     /// been silent for as long as a dead store: until then its disk may only be mounted late, and the store that has the address
     /// stays provisional. A drained store is not expected back. Returns whether there was one; the next look finds the next one.
-    pub(super) fn retire_displaced(&self, picture: &Picture<'_>, txn: &mut Transaction) -> bool {
+    pub(super) fn retire_displaced(&self, status: &ClusterView<'_>, txn: &mut Transaction) -> bool {
         let may_go = |record: &&StoreRecord| {
             let time = match record.state {
                 StoreState::Draining => STORE_LIVE_WITHIN,
@@ -201,7 +201,7 @@ impl Serving {
             };
             let is_empty = |store: &StoreSummary| store.peer_count == 0 && store.leaving_count == 0;
             (is_displaced(record) || is_unheard(record))
-                && picture.stores.get(&record.id).is_some_and(is_empty)
+                && status.stores.get(&record.id).is_some_and(is_empty)
                 && self.soft.is_silent_for(self.now, record.id, time)
         };
         for StoreRecord { id, .. } in self.registry.records().filter(may_go) {

@@ -172,7 +172,7 @@ impl Serving {
             Row::NextId(next_id) => self.ids.next_row = next_id,
             Row::Learners(region_id, store_ids) => self.learners.set(region_id, store_ids),
             Row::Settings(settings) => self.settings = settings,
-            Row::Operation(_, Some(picture)) => self.operations.insert(picture),
+            Row::Operation(_, Some(status)) => self.operations.insert(status),
             Row::Operation(id, None) => self.operations.forget(id),
             Row::Region(..) => unreachable!("the directory takes its rows together: they have to tile"),
             Row::Store(record) => self.registry.insert(record),

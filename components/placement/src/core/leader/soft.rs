@@ -6,11 +6,11 @@ use std::{collections::BTreeMap, time::Duration};
 use actor::Now;
 use types::{
     Epoch, Incarnation, Instant, LeaderReport, Peer, PeerId, Region, RegionId, RegionRoute, RegionSize,
-    StoreId, StoreLoad, StorePicture, StoreRecord, Term, WallTime,
+    StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
 };
 
 use crate::core::{
-    api::{OperationPicture, OperationState, may_lead},
+    api::{OperationState, OperationStatus, may_lead},
     limits::{LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
     operation::{Operation, Seen},
     registry::Registry,
@@ -217,10 +217,10 @@ impl Soft {
         step.is_some_and(|step| !std::mem::replace(&mut step.is_logged, true))
     }
 
-    pub(super) fn end_operation(&mut self, now: Now, picture: &OperationPicture) {
-        let Operation { id, region_id, goal, .. } = &picture.operation;
+    pub(super) fn end_operation(&mut self, now: Now, status: &OperationStatus) {
+        let Operation { id, region_id, goal, .. } = &status.operation;
         self.steps.remove(id);
-        if picture.state != OperationState::Done && !goal.peers.is_empty() {
+        if status.state != OperationState::Done && !goal.peers.is_empty() {
             self.stopped.insert(*region_id, (*id, now.monotonic));
         }
     }
@@ -252,10 +252,10 @@ impl Soft {
     }
 
     /// Returns a store's row with its present state.
-    pub(super) fn store_picture(&self, now: Now, record: &StoreRecord, obstacle: String) -> StorePicture {
+    pub(super) fn store_status(&self, now: Now, record: &StoreRecord, obstacle: String) -> StoreStatus {
         let soft = self.stores.get(&record.id);
         let is_new = |at: &Instant| now.monotonic.since(*at) < STORE_LIVE_WITHIN;
-        StorePicture {
+        StoreStatus {
             record: record.clone(),
             load: soft.map(|store| store.load),
             last_heard: soft.map_or(WallTime(0), |store| store.heard_at.wall),

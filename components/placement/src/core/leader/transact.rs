@@ -9,7 +9,7 @@ use types::{Region, RegionId, StoreRecord};
 
 use super::{Effect, Tag, serving::Serving};
 use crate::core::{
-    api::{Error, OperationKind, OperationPicture, OperationState},
+    api::{Error, OperationKind, OperationState, OperationStatus},
     ask::{Call, LeaderCall, RelayedChange},
     bootstrap::first_free_id,
     directory::Replacement,
@@ -55,7 +55,7 @@ impl Transaction {
     }
 
     pub(super) fn begin(&mut self, now: Now, operation: Operation) {
-        self.add(Row::Operation(operation.id, Some(operation.picture(now.wall, None, Seen::default()))));
+        self.add(Row::Operation(operation.id, Some(operation.status(now.wall, None, Seen::default()))));
     }
 
     /// Gives out `count` new ids and returns the first.
@@ -66,14 +66,14 @@ impl Transaction {
     }
 
     /// Returns the operations that begin or end with this transaction.
-    pub(super) fn operations(&self) -> impl Iterator<Item = &OperationPicture> {
+    pub(super) fn operations(&self) -> impl Iterator<Item = &OperationStatus> {
         self.rows.iter().filter_map(|row| if let Row::Operation(_, it) = row { it.as_ref() } else { None })
     }
 
     /// Returns the operations that begin with this transaction.
     pub(super) fn begun(&self) -> impl Iterator<Item = &Operation> {
-        let running = self.operations().filter(|picture| picture.state == OperationState::Running);
-        running.map(|picture| &picture.operation)
+        let running = self.operations().filter(|status| status.state == OperationState::Running);
+        running.map(|status| &status.operation)
     }
 
     /// Returns whether the address book or the settings change.
@@ -83,7 +83,7 @@ impl Transaction {
 
     /// Returns whether stores or settings change, or an operation begins. Operations that end do not count: a change of a
     /// store could otherwise wait for ever.
-    pub(super) fn changes_picture(&self) -> bool {
+    pub(super) fn changes_status(&self) -> bool {
         self.changes_stores() || self.begun().next().is_some()
     }
 
@@ -147,10 +147,9 @@ impl Serving {
     pub(super) fn on_committed(&mut self) {
         let Some(mut txn) = self.in_flight.take() else { return };
         self.mirror.commit(std::mem::take(&mut txn.writes));
-        let has_ended = txn.operations().any(|picture| picture.state != OperationState::Running);
+        let has_ended = txn.operations().any(|status| status.state != OperationState::Running);
         let changes_stores = txn.changes_stores();
-        let mut changed: Vec<RegionId> =
-            txn.operations().map(|picture| picture.operation.region_id).collect();
+        let mut changed: Vec<RegionId> = txn.operations().map(|status| status.operation.region_id).collect();
         for row in std::mem::take(&mut txn.rows) {
             self.note(&row);
             self.apply(row);
@@ -182,8 +181,8 @@ impl Serving {
             Row::Store(record) if self.registry.find(record.id).is_none() => {
                 self.soft.registered.insert(record.id, self.now.monotonic);
             }
-            Row::Operation(_, Some(picture)) if picture.state == OperationState::Running => {
-                let kind = match picture.kind() {
+            Row::Operation(_, Some(status)) if status.state == OperationState::Running => {
+                let kind = match status.kind() {
                     OperationKind::MovePeers => "move-peers",
                     OperationKind::TransferLeader => "transfer-leader",
                     OperationKind::Scatter => "scatter",
@@ -191,12 +190,12 @@ impl Serving {
                 };
                 metrics::counter!(names::PLACEMENT_OPERATIONS, "kind" => kind).increment(1);
             }
-            Row::Operation(_, Some(picture)) => {
-                if let (OperationState::Done, Some(leader)) = (picture.state, picture.operation.goal.leader) {
-                    let (region, store) = (picture.operation.region_id.0, leader.0);
+            Row::Operation(_, Some(status)) => {
+                if let (OperationState::Done, Some(leader)) = (status.state, status.operation.goal.leader) {
+                    let (region, store) = (status.operation.region_id.0, leader.0);
                     tracing::info!(name: telemetry::EVENT, region, store, "store {store} leads region {region}");
                 }
-                self.soft.end_operation(self.now, picture);
+                self.soft.end_operation(self.now, status);
             }
             Row::Settings(settings) if self.is_founded => {
                 if self.settings.merge_after.is_zero() {
@@ -226,7 +225,7 @@ impl Serving {
         self.draft_queue(&mut txn);
         self.draft_activation(&mut txn);
         // The scheduler decides by the rows as they are. If a caller changes some that matter, it has the next transaction.
-        if !txn.changes_picture() {
+        if !txn.changes_status() {
             self.schedule(&mut txn);
         }
         let ended_count = txn.operations().count() - txn.begun().count();

@@ -35,7 +35,7 @@ impl Serving {
             | LeaderCall::SetStoreState(_)
             | LeaderCall::ChangeSettings(_)
             | LeaderCall::FinalizeUpgrade(_)
-                if txn.changes_picture() =>
+                if txn.changes_status() =>
             {
                 return Ok(None);
             }

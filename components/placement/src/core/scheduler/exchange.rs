@@ -11,7 +11,7 @@
 use types::StoreId;
 
 use super::{
-    Goals, Picture, RegionSummary,
+    ClusterView, Goals, RegionSummary,
     movable::{Movable, Move, Potential, are_counts_balanced, by_bytes, tolerance_bytes},
     tie_break,
 };
@@ -20,37 +20,37 @@ use crate::core::limits::{EXCHANGE_WORTH_PERCENT, SIZE_STEP_BYTES, SIZES_UNKNOWN
 /// The move of a large region from one store to another, and of a smaller one back. The second may be missing.
 type Exchange<'a> = (Move<'a>, Option<Move<'a>>);
 
-pub(super) fn exchange<'a>(picture: &mut Picture<'a>, movable: &mut Movable<'a>, goals: &mut Goals) {
-    if !are_counts_balanced(picture) || !are_sizes_known(picture) {
+pub(super) fn exchange<'a>(view: &mut ClusterView<'a>, movable: &mut Movable<'a>, goals: &mut Goals) {
+    if !are_counts_balanced(view) || !are_sizes_known(view) {
         return;
     }
-    while picture.budget >= 2
-        && let Some((large, small)) = find_exchange(picture, movable)
+    while view.budget >= 2
+        && let Some((large, small)) = find_exchange(view, movable)
     {
-        let before = Potential::of(picture);
-        movable.add_move(picture, goals, large);
+        let before = Potential::of(view);
+        movable.add_move(view, goals, large);
         if let Some(small) = small {
-            movable.add_move(picture, goals, small);
+            movable.add_move(view, goals, small);
         }
-        debug_assert!(Potential::of(picture) < before, "an exchange brings two stores closer");
-        debug_assert!(are_counts_balanced(picture), "an exchange changes no number");
+        debug_assert!(Potential::of(view) < before, "an exchange brings two stores closer");
+        debug_assert!(are_counts_balanced(view), "an exchange changes no number");
     }
 }
 
-fn are_sizes_known(picture: &Picture<'_>) -> bool {
-    let unknown_count = picture.regions.iter().filter(|summary| summary.size_bytes.is_none()).count();
-    unknown_count * 100 <= picture.regions.len() * SIZES_UNKNOWN_PERCENT
+fn are_sizes_known(view: &ClusterView<'_>) -> bool {
+    let unknown_count = view.regions.iter().filter(|summary| summary.size_bytes.is_none()).count();
+    unknown_count * 100 <= view.regions.len() * SIZES_UNKNOWN_PERCENT
 }
 
 /// Returns an exchange between the store with the most bytes and the one with the fewest, if they differ by too much and have
 /// regions to exchange; else between the next ones.
-fn find_exchange<'a>(picture: &Picture<'_>, movable: &Movable<'a>) -> Option<Exchange<'a>> {
-    let stores = by_bytes(picture);
+fn find_exchange<'a>(view: &ClusterView<'_>, movable: &Movable<'a>) -> Option<Exchange<'a>> {
+    let stores = by_bytes(view);
     let tolerance_bytes = tolerance_bytes(&stores);
     for (more, from) in stores.iter().rev().copied() {
         let is_apart = |(fewer, _): &(u64, StoreId)| more.saturating_sub(*fewer) > tolerance_bytes;
         for (fewer, to) in stores.iter().copied().take_while(is_apart) {
-            let between = Between { picture, from, to, apart_bytes: more - fewer };
+            let between = Between { view, from, to, apart_bytes: more - fewer };
             if let Some(found) = between.find_exchange(movable) {
                 return Some(found);
             }
@@ -61,7 +61,7 @@ fn find_exchange<'a>(picture: &Picture<'_>, movable: &Movable<'a>) -> Option<Exc
 
 /// Two stores whose bytes differ by too much.
 struct Between<'a> {
-    picture: &'a Picture<'a>,
+    view: &'a ClusterView<'a>,
     from: StoreId,
     to: StoreId,
     apart_bytes: u64,
@@ -72,7 +72,7 @@ type Rank = (u64, usize, u64, u64, u64);
 
 impl Between<'_> {
     fn find_exchange<'a>(&self, movable: &Movable<'a>) -> Option<Exchange<'a>> {
-        let (from, to) = (self.picture.store(self.from), self.picture.store(self.to));
+        let (from, to) = (self.view.store(self.from), self.view.store(self.to));
         if !from.may_give() || !to.may_get() {
             return None;
         }
@@ -80,7 +80,7 @@ impl Between<'_> {
         if to.may_give() && from.may_get() {
             smaller.extend(self.side(movable, self.to, self.from));
         }
-        if self.picture.counted(self.from) == self.picture.counted(self.to) + 1 {
+        if self.view.counted(self.from) == self.view.counted(self.to) + 1 {
             smaller.push(Side::NOTHING);
         }
         let larger: Vec<Side<'_, 'a>> = self.side(movable, self.from, self.to).collect();
@@ -109,8 +109,8 @@ impl Between<'_> {
         from: StoreId,
         to: StoreId,
     ) -> impl Iterator<Item = Side<'b, 'a>> {
-        let seed = self.picture.seed;
-        movable.between(self.picture, from, to).filter_map(move |summary| {
+        let seed = self.view.seed;
+        movable.between(self.view, from, to).filter_map(move |summary| {
             Some(Side {
                 size_bytes: summary.size_bytes?,
                 is_led: summary.leader == Some(from),

@@ -10,23 +10,23 @@ use std::{cmp::Reverse, collections::BTreeMap, iter::successors};
 
 use types::{Goal, RegionId, StoreId};
 
-use super::{Goals, Picture, RegionSummary, StoreSummary, tie_break};
+use super::{ClusterView, Goals, RegionSummary, StoreSummary, tie_break};
 use crate::core::limits::TRANSFERS_RUNNING_MAX;
 
-pub(super) fn balance(picture: &mut Picture<'_>, goals: &mut Goals) {
-    if are_balanced(picture) {
+pub(super) fn balance(view: &mut ClusterView<'_>, goals: &mut Goals) {
+    if are_balanced(view) {
         return;
     }
-    let mut led = Led::new(picture);
-    while let Some(path) = find_path(picture, &led) {
-        let before = Potential::of(picture);
+    let mut led = Led::new(view);
+    while let Some(path) = find_path(view, &led) {
+        let before = Potential::of(view);
         for Transfer { region_id, from, to } in path {
             led.0.entry(from).or_default().retain(|summary| summary.region.id != region_id);
             goals.push((region_id, Goal::led_on(to)));
-            picture.budget -= 1;
-            picture.count_transfer(from, to);
+            view.budget -= 1;
+            view.count_transfer(from, to);
         }
-        debug_assert!(Potential::of(picture) < before, "transfers bring two stores closer");
+        debug_assert!(Potential::of(view) < before, "transfers bring two stores closer");
     }
 }
 
@@ -49,9 +49,9 @@ struct Transfer {
 struct Led<'a>(BTreeMap<StoreId, Vec<RegionSummary<'a>>>);
 
 impl Potential {
-    fn of(picture: &Picture<'_>) -> Potential {
+    fn of(view: &ClusterView<'_>) -> Potential {
         let counts = |is_up: bool| {
-            let stores = picture.stores.values().filter(move |store| store.may_lead() == is_up);
+            let stores = view.stores.values().filter(move |store| store.may_lead() == is_up);
             stores.map(|store| store.leader_count)
         };
         Potential {
@@ -62,11 +62,11 @@ impl Potential {
 }
 
 impl<'a> Led<'a> {
-    fn new(picture: &Picture<'a>) -> Led<'a> {
+    fn new(view: &ClusterView<'a>) -> Led<'a> {
         let mut by_store: BTreeMap<StoreId, Vec<RegionSummary<'a>>> = BTreeMap::new();
-        for summary in &picture.regions {
+        for summary in &view.regions {
             // A suspected store would not get its goal, and its regions are about to elect other leaders.
-            let leader = summary.leader.filter(|id| !picture.store(*id).is_suspected);
+            let leader = summary.leader.filter(|id| !view.store(*id).is_suspected);
             if let Some(leader) = leader.filter(|_| summary.is_plain(|_| true)) {
                 by_store.entry(leader).or_default().push(*summary);
             }
@@ -75,16 +75,16 @@ impl<'a> Led<'a> {
     }
 
     /// Returns the stores to which a store can hand over a region, each with one such region.
-    fn heirs(&self, picture: &Picture<'_>, from: StoreId) -> BTreeMap<StoreId, RegionId> {
+    fn heirs(&self, view: &ClusterView<'_>, from: StoreId) -> BTreeMap<StoreId, RegionId> {
         let mut heirs: BTreeMap<StoreId, (u64, RegionId)> = BTreeMap::new();
-        let stays_preferred = picture.store(from).may_lead() && picture.store(from).location.is_preferred;
+        let stays_preferred = view.store(from).may_lead() && view.store(from).location.is_preferred;
         let is_heir = |store: StoreSummary| {
             store.is_heard() && store.may_lead() && (store.location.is_preferred || !stays_preferred)
         };
         for RegionSummary { region, .. } in self.0.get(&from).into_iter().flatten() {
             let others = region.peers.iter().map(|peer| peer.store_id).filter(|to| *to != from);
-            for to in others.filter(|to| is_heir(picture.store(*to))) {
-                let choice = (tie_break(picture.seed, region.id, to), region.id);
+            for to in others.filter(|to| is_heir(view.store(*to))) {
+                let choice = (tie_break(view.seed, region.id, to), region.id);
                 let best = heirs.entry(to).or_insert(choice);
                 *best = choice.min(*best);
             }
@@ -94,8 +94,8 @@ impl<'a> Led<'a> {
 }
 
 /// Returns whether the leaders are balanced, without a look at the regions.
-fn are_balanced(picture: &Picture<'_>) -> bool {
-    let stores = || picture.stores.values();
+fn are_balanced(view: &ClusterView<'_>) -> bool {
+    let stores = || view.stores.values();
     let is_balanced = |is_preferred| {
         let used =
             || stores().filter(|store| store.may_lead() && store.location.is_preferred == is_preferred);
@@ -110,17 +110,17 @@ fn are_balanced(picture: &Picture<'_>) -> bool {
 
 /// Returns the next transfers, in order: from a store that should lead nothing or, if there is none, from the one that leads
 /// most and can hand over.
-fn find_path(picture: &Picture<'_>, led: &Led<'_>) -> Option<Vec<Transfer>> {
-    let mut sources: Vec<_> = picture.stores.iter().filter(|(_, store)| store.leader_count > 0).collect();
+fn find_path(view: &ClusterView<'_>, led: &Led<'_>) -> Option<Vec<Transfer>> {
+    let mut sources: Vec<_> = view.stores.iter().filter(|(_, store)| store.leader_count > 0).collect();
     sources.sort_by_key(|(_, store)| (store.may_lead(), Reverse(store.leader_count)));
-    sources.into_iter().find_map(|(id, _)| find_path_from(picture, led, *id))
+    sources.into_iter().find_map(|(id, _)| find_path_from(view, led, *id))
 }
 
 /// Returns the shortest way to a store that leads fewer regions; of several stores, to the one that leads fewest.
-fn find_path_from(picture: &Picture<'_>, led: &Led<'_>, source: StoreId) -> Option<Vec<Transfer>> {
-    let steps_max = picture.budget.min(TRANSFERS_RUNNING_MAX.saturating_sub(picture.transfers_running));
-    let store = picture.store(source);
-    let count = |id: &StoreId| picture.store(*id).leader_count;
+fn find_path_from(view: &ClusterView<'_>, led: &Led<'_>, source: StoreId) -> Option<Vec<Transfer>> {
+    let steps_max = view.budget.min(TRANSFERS_RUNNING_MAX.saturating_sub(view.transfers_running));
+    let store = view.store(source);
+    let count = |id: &StoreId| view.store(*id).leader_count;
     let is_wanted = |id: &&StoreId| !store.may_lead() || count(id) + 2 <= store.leader_count;
     // The last transfer on the way to each store.
     let mut steps: BTreeMap<StoreId, Transfer> = BTreeMap::new();
@@ -128,7 +128,7 @@ fn find_path_from(picture: &Picture<'_>, led: &Led<'_>, source: StoreId) -> Opti
     for _ in 0..steps_max {
         let mut next = Vec::new();
         for from in reached {
-            for (to, region_id) in led.heirs(picture, from) {
+            for (to, region_id) in led.heirs(view, from) {
                 if to != source && !steps.contains_key(&to) {
                     steps.insert(to, Transfer { region_id, from, to });
                     next.push(to);

@@ -7,7 +7,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use types::{ClusterSettings, Goal, Peer, PeerRole, Region, StoreId, StoreRecord};
 
-use super::{Goals, Picture, RegionSummary, StoreSummary, repair::voters_of, tie_break};
+use super::{ClusterView, Goals, RegionSummary, StoreSummary, repair::voters_of, tie_break};
 
 /// The place of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,28 +39,28 @@ impl Location {
 }
 
 /// Moves one voter of each healthy region that could have less colocation.
-pub(super) fn spread(picture: &mut Picture<'_>, goals: &mut Goals) {
-    let mut locations = picture.stores.values().map(|store| store.location);
+pub(super) fn spread(view: &mut ClusterView<'_>, goals: &mut Goals) {
+    let mut locations = view.stores.values().map(|store| store.location);
     if locations.next().is_none_or(|first| locations.all(|other| other == first)) {
         return;
     }
     // Thousands of regions share a few sets of stores.
     let mut settled = BTreeSet::new();
-    if picture.placement_group_changing.is_none()
-        && picture.budget > 0
-        && let Some(group) = picture.placement_group
-        && let Some(goal) = spread_region(picture, group, &mut settled)
+    if view.placement_group_changing.is_none()
+        && view.budget > 0
+        && let Some(group) = view.placement_group
+        && let Some(goal) = spread_region(view, group, &mut settled)
     {
-        picture.budget -= 1;
+        view.budget -= 1;
         goals.push((group.id, goal));
     }
-    picture.take_goals(goals, |picture, summary| {
-        summary.is_healthy().then(|| spread_region(picture, summary.region, &mut settled))?
+    view.take_goals(goals, |view, summary| {
+        summary.is_healthy().then(|| spread_region(view, summary.region, &mut settled))?
     });
 }
 
 fn spread_region(
-    picture: &mut Picture<'_>,
+    view: &mut ClusterView<'_>,
     region: &Region,
     settled: &mut BTreeSet<Vec<StoreId>>,
 ) -> Option<Goal> {
@@ -68,56 +68,54 @@ fn spread_region(
     if settled.contains(&voters) || region.configuration().is_joint() {
         return None;
     }
-    let Some((from, to)) = find_move(picture, region, &voters) else {
+    let Some((from, to)) = find_move(view, region, &voters) else {
         settled.insert(voters);
         return None;
     };
     let voters = exchanged(&voters, from, to);
-    picture.count_peer_move(from, to, 0);
-    Some(Goal::on_stores(region, &voters, &picture.staying_learners(region, &voters)))
+    view.count_peer_move(from, to, 0);
+    Some(Goal::on_stores(region, &voters, &view.staying_learners(region, &voters)))
 }
 
 /// Returns the move that lowers the colocation most. If its stores are busy, the region waits: a lesser move would cost a
 /// second copy.
-fn find_move(picture: &Picture<'_>, region: &Region, voters: &[StoreId]) -> Option<(StoreId, StoreId)> {
-    if !voters.iter().all(|id| picture.store(*id).is_live) {
+fn find_move(view: &ClusterView<'_>, region: &Region, voters: &[StoreId]) -> Option<(StoreId, StoreId)> {
+    if !voters.iter().all(|id| view.store(*id).is_live) {
         return None;
     }
     let rank = |from: StoreId, to: StoreId| {
-        let (source, target) = (picture.store(from), picture.store(to));
-        let colocation = picture.colocation(&exchanged(voters, from, to));
+        let (source, target) = (view.store(from), view.store(to));
+        let colocation = view.colocation(&exchanged(voters, from, to));
         let is_busy = !source.may_give() || !target.may_get();
         let load = (target.peer_count, Reverse(source.peer_count));
-        (colocation, is_busy, load, tie_break(picture.seed, region.id, to), from, to)
+        (colocation, is_busy, load, tie_break(view.seed, region.id, to), from, to)
     };
     let targets =
-        picture.stores.iter().filter(|(id, it)| it.takes_part() && !it.is_full && !voters.contains(id));
+        view.stores.iter().filter(|(id, it)| it.takes_part() && !it.is_full && !voters.contains(id));
     let ranked = targets.flat_map(|(to, _)| voters.iter().map(|from| rank(*from, *to)));
     let (colocation, is_busy, .., from, to) = ranked.min()?;
-    (colocation < picture.colocation(voters) && !is_busy).then_some((from, to))
+    (colocation < view.colocation(voters) && !is_busy).then_some((from, to))
 }
 
 /// Hands each region to a voter in a zone that should lead, if it has one that is up to date.
-pub(super) fn prefer_leaders(picture: &mut Picture<'_>, goals: &mut Goals) {
-    if !picture.stores.values().any(is_heir) {
+pub(super) fn prefer_leaders(view: &mut ClusterView<'_>, goals: &mut Goals) {
+    if !view.stores.values().any(is_heir) {
         return;
     }
-    picture.take_goals(goals, |picture, summary| {
-        let from = summary.leader.filter(|id| !picture.store(*id).location.is_preferred)?;
-        let to = find_heir(picture, summary)?;
-        picture.count_transfer(from, to);
+    view.take_goals(goals, |view, summary| {
+        let from = summary.leader.filter(|id| !view.store(*id).location.is_preferred)?;
+        let to = find_heir(view, summary)?;
+        view.count_transfer(from, to);
         Some(Goal::led_on(to))
     });
 }
 
-fn find_heir(picture: &Picture<'_>, summary: &RegionSummary<'_>) -> Option<StoreId> {
+fn find_heir(view: &ClusterView<'_>, summary: &RegionSummary<'_>) -> Option<StoreId> {
     let follows = |peer: &&Peer| {
         peer.role == PeerRole::Voter && summary.troubled_peers.iter().all(|ids| !ids.contains(&peer.id))
     };
     let store_ids = summary.region.peers.iter().filter(follows).map(|peer| peer.store_id);
-    store_ids
-        .filter(|id| is_heir(&picture.store(*id)))
-        .min_by_key(|id| (picture.store(*id).leader_count, *id))
+    store_ids.filter(|id| is_heir(&view.store(*id))).min_by_key(|id| (view.store(*id).leader_count, *id))
 }
 
 fn is_heir(store: &StoreSummary) -> bool {
@@ -129,7 +127,7 @@ pub(super) fn exchanged(voters: &[StoreId], from: StoreId, to: StoreId) -> Vec<S
     voters.iter().map(|id| if *id == from { to } else { *id }).collect()
 }
 
-impl Picture<'_> {
+impl ClusterView<'_> {
     pub(super) fn colocation(&self, voters: &[StoreId]) -> Colocation {
         let mut colocation = Colocation { pair_counts: [0; 3], lacks_preferred: true };
         for (at, one) in voters.iter().map(|id| self.store(*id).location).enumerate() {

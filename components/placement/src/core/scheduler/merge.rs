@@ -5,27 +5,27 @@ use std::cmp::Reverse;
 
 use types::{Goal, Region, RegionId, StoreId};
 
-use super::{Goals, Picture, RegionSummary, repair::voters_of};
+use super::{ClusterView, Goals, RegionSummary, repair::voters_of};
 
-pub(super) fn merge(picture: &mut Picture<'_>, goals: &mut Goals) {
-    if !picture.regions.iter().any(|summary| summary.is_cold) {
+pub(super) fn merge(view: &mut ClusterView<'_>, goals: &mut Goals) {
+    if !view.regions.iter().any(|summary| summary.is_cold) {
         return;
     }
-    let mut regions = std::mem::take(&mut picture.regions).into_iter().peekable();
+    let mut regions = std::mem::take(&mut view.regions).into_iter().peekable();
     let mut steady_before: Option<&Region> = None;
     while let Some(left) = regions.next() {
-        match regions.next_if(|right| picture.budget > 0 && may_merge(picture, &left, right)) {
+        match regions.next_if(|right| view.budget > 0 && may_merge(view, &left, right)) {
             // Balancing leaves the pair alone even if it has to wait.
             Some(right) => {
-                let goal = goal_of(picture, left, right);
-                picture.budget -= usize::from(goal.is_some());
+                let goal = goal_of(view, left, right);
+                view.budget -= usize::from(goal.is_some());
                 goals.extend(goal);
             }
             None => {
                 let steady_after = regions.peek().filter(|next| next.is_healthy()).map(|next| next.region);
-                let is_awaiting = awaits_neighbour(picture, &left, [steady_before, steady_after]);
+                let is_awaiting = awaits_neighbour(view, &left, [steady_before, steady_after]);
                 steady_before = left.is_healthy().then_some(left.region);
-                picture.regions.extend((!is_awaiting).then_some(left));
+                view.regions.extend((!is_awaiting).then_some(left));
             }
         }
     }
@@ -34,30 +34,30 @@ pub(super) fn merge(picture: &mut Picture<'_>, goals: &mut Goals) {
 /// Returns whether a region that could merge has a neighbour that is changing, and so is none of the `steady` regions. That
 /// neighbour may be on its way here. If balancing moved the region meanwhile, the neighbour would follow it for ever.
 fn awaits_neighbour(
-    picture: &Picture<'_>,
+    view: &ClusterView<'_>,
     summary: &RegionSummary<'_>,
     steady: [Option<&Region>; 2],
 ) -> bool {
     let (region, [before, after]) = (summary.region, steady);
     let is_left_steady = region.range.start_key.is_empty() || before.is_some_and(|it| it.is_left_of(region));
     let is_right_steady = region.range.end_key.is_empty() || after.is_some_and(|it| region.is_left_of(it));
-    let is_small = summary.size_bytes.is_some_and(|size_bytes| size_bytes <= picture.merge_bytes_max);
+    let is_small = summary.size_bytes.is_some_and(|size_bytes| size_bytes <= view.merge_bytes_max);
     summary.is_cold && is_small && !(is_left_steady && is_right_steady)
 }
 
-fn may_merge(picture: &Picture<'_>, left: &RegionSummary<'_>, right: &RegionSummary<'_>) -> bool {
+fn may_merge(view: &ClusterView<'_>, left: &RegionSummary<'_>, right: &RegionSummary<'_>) -> bool {
     // A region with a learner is as an operator wants it.
-    let is_plain = |summary: &RegionSummary<'_>| summary.is_plain(|id| picture.store(id).takes_part());
+    let is_plain = |summary: &RegionSummary<'_>| summary.is_plain(|id| view.store(id).takes_part());
     let size_bytes = left.size_bytes.zip(right.size_bytes).map(|(left, right)| left.saturating_add(right));
     [left, right].into_iter().all(|summary| summary.is_cold && is_plain(summary))
         && left.region.peers.len() == right.region.peers.len()
         && left.region.is_left_of(right.region)
-        && size_bytes.is_some_and(|size_bytes| size_bytes <= picture.merge_bytes_max)
+        && size_bytes.is_some_and(|size_bytes| size_bytes <= view.merge_bytes_max)
 }
 
 /// Returns the next step of a pair; `None` while a store that it needs is busy or full.
 fn goal_of(
-    picture: &mut Picture<'_>,
+    view: &mut ClusterView<'_>,
     left: RegionSummary<'_>,
     right: RegionSummary<'_>,
 ) -> Option<(RegionId, Goal)> {
@@ -65,16 +65,16 @@ fn goal_of(
         return Some((left.region.id, Goal::absorbing(right.region)));
     }
     let rank = |summary: &RegionSummary<'_>| {
-        (picture.colocation(&voters_of(summary.region)), Reverse(summary.size_bytes))
+        (view.colocation(&voters_of(summary.region)), Reverse(summary.size_bytes))
     };
     let (staying, moving) = if rank(&left) <= rank(&right) { (left, right) } else { (right, left) };
     let (from, to) = (voters_of(moving.region), voters_of(staying.region));
     let arriving: Vec<StoreId> = to.iter().copied().filter(|id| !from.contains(id)).collect();
-    if !arriving.iter().all(|id| picture.store(*id).may_get()) {
+    if !arriving.iter().all(|id| view.store(*id).may_get()) {
         return None;
     }
     for (from, to) in from.into_iter().filter(|id| !to.contains(id)).zip(arriving) {
-        picture.count_peer_move(from, to, moving.size_bytes.unwrap_or(0));
+        view.count_peer_move(from, to, moving.size_bytes.unwrap_or(0));
     }
     Some((moving.region.id, Goal::on_stores(moving.region, &to, &[])))
 }

@@ -1,4 +1,4 @@
-//! Scheduling: a pure, seeded function from a picture of the cluster to goals for its regions. Repair comes first, then
+//! Scheduling: a pure, seeded function from a view of the cluster to goals for its regions. Repair comes first, then
 //! locality, then the regions that operators scatter, then merges. The rest of the budget balances the stores: numbers of peers,
 //! then their bytes, then numbers of leaders.
 //!
@@ -31,7 +31,7 @@ use super::limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_SOURCE_MAX, OPERATIONS_
 
 /// The cluster as a scheduler sees it.
 #[derive(Clone, Debug)]
-pub(crate) struct Picture<'a> {
+pub(crate) struct ClusterView<'a> {
     pub stores: BTreeMap<StoreId, StoreSummary>,
     /// `None`: no leader has reported it yet.
     pub placement_group: Option<&'a Region>,
@@ -117,40 +117,40 @@ pub(crate) struct Plan {
 }
 
 /// Looks at the cluster, and returns the changes to begin and the ones that cannot begin.
-pub(crate) fn plan(mut picture: Picture<'_>, scatters: Vec<Scatter>) -> Plan {
+pub(crate) fn plan(mut view: ClusterView<'_>, scatters: Vec<Scatter>) -> Plan {
     let mut plan = Plan::default();
-    repair::repair(&mut picture, &mut plan);
-    if picture.is_group_first() {
+    repair::repair(&mut view, &mut plan);
+    if view.is_group_first() {
         return plan;
     }
-    plan.has_seen_all = picture.budget > 0;
-    locality::spread(&mut picture, &mut plan.goals);
-    locality::prefer_leaders(&mut picture, &mut plan.goals);
+    plan.has_seen_all = view.budget > 0;
+    locality::spread(&mut view, &mut plan.goals);
+    locality::prefer_leaders(&mut view, &mut plan.goals);
     for asked in scatters {
-        plan.scattered.extend(scatter::scatter(&mut picture, asked, &mut plan.goals));
+        plan.scattered.extend(scatter::scatter(&mut view, asked, &mut plan.goals));
     }
-    merge::merge(&mut picture, &mut plan.goals);
-    if picture.is_balancing {
-        balance_peers(&mut picture, &mut plan.goals);
-        leaders::balance(&mut picture, &mut plan.goals);
+    merge::merge(&mut view, &mut plan.goals);
+    if view.is_balancing {
+        balance_peers(&mut view, &mut plan.goals);
+        leaders::balance(&mut view, &mut plan.goals);
     }
     plan
 }
 
-fn balance_peers(picture: &mut Picture<'_>, goals: &mut Goals) {
+fn balance_peers(view: &mut ClusterView<'_>, goals: &mut Goals) {
     // While the placement group changes, the stores' counts include its peers, old and new.
-    if picture.placement_group_changing.is_some() || movable::are_balanced(picture) {
+    if view.placement_group_changing.is_some() || movable::are_balanced(view) {
         return;
     }
-    let mut movable = Movable::new(picture);
+    let mut movable = Movable::new(view);
     let repaired_count = goals.len();
-    balance::balance(picture, &mut movable, goals);
-    exchange::exchange(picture, &mut movable, goals);
+    balance::balance(view, &mut movable, goals);
+    exchange::exchange(view, &mut movable, goals);
     let moving: BTreeSet<RegionId> = goals[repaired_count..].iter().map(|(id, _)| *id).collect();
-    picture.regions.retain(|summary| !moving.contains(&summary.region.id));
+    view.regions.retain(|summary| !moving.contains(&summary.region.id));
 }
 
-impl Picture<'_> {
+impl ClusterView<'_> {
     /// Returns a store. One that has no row counts as silent and removed.
     fn store(&self, id: StoreId) -> StoreSummary {
         let unknown = || StoreSummary { state: StoreState::Removed, ..StoreSummary::default() };

@@ -16,7 +16,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, StoreState};
 
-use super::{Picture, Plan, StoreSummary, tie_break};
+use super::{ClusterView, Plan, StoreSummary, tie_break};
 use crate::core::need::has_live_majority;
 
 const PLACEMENT_VOTERS_MIN: usize = 3;
@@ -51,17 +51,17 @@ pub(crate) struct Stuck {
     pub obstacle: Obstacle,
 }
 
-pub(super) fn repair(picture: &mut Picture<'_>, Plan { goals, stuck, .. }: &mut Plan) {
-    if picture.placement_group_changing.is_none()
-        && let Some(group) = picture.placement_group
-        && let Some(goal) = goal_or_note(group, picture, stuck)
+pub(super) fn repair(view: &mut ClusterView<'_>, Plan { goals, stuck, .. }: &mut Plan) {
+    if view.placement_group_changing.is_none()
+        && let Some(group) = view.placement_group
+        && let Some(goal) = goal_or_note(group, view, stuck)
     {
         // The group's head start begins now: no other change does.
-        picture.placement_group_changing = Some(Duration::ZERO);
+        view.placement_group_changing = Some(Duration::ZERO);
         goals.push((group.id, goal));
     }
-    if !picture.is_group_first() {
-        picture.take_goals(goals, |picture, summary| goal_or_note(summary.region, picture, stuck));
+    if !view.is_group_first() {
+        view.take_goals(goals, |view, summary| goal_or_note(summary.region, view, stuck));
     }
 }
 
@@ -78,14 +78,14 @@ pub(crate) fn provisional_voters_max(voter_count: usize) -> usize {
 /// Returns the region's goal, if it has to change. Notes the obstacle for each voter that should go and stays.
 fn goal_or_note(
     region: &Region,
-    picture: &mut Picture<'_>,
+    view: &mut ClusterView<'_>,
     stuck: &mut BTreeMap<StoreId, Stuck>,
 ) -> Option<Goal> {
-    let obstacle = match goal_for(region, picture) {
+    let obstacle = match goal_for(region, view) {
         Ok(goal) => return goal,
         Err(obstacle) => obstacle,
     };
-    for id in voters_of(region).into_iter().filter(|id| !picture.store(*id).keeps()) {
+    for id in voters_of(region).into_iter().filter(|id| !view.store(*id).keeps()) {
         let first = Stuck { region_count: 0, region_id: region.id, obstacle };
         stuck.entry(id).or_insert(first).region_count += 1;
     }
@@ -93,17 +93,17 @@ fn goal_or_note(
 }
 
 /// Returns the peers that the region should have, unless it has them.
-fn goal_for(region: &Region, picture: &mut Picture<'_>) -> Result<Option<Goal>, Obstacle> {
+fn goal_for(region: &Region, view: &mut ClusterView<'_>) -> Result<Option<Goal>, Obstacle> {
     if region.configuration().is_joint() {
         return Ok(None);
     }
     let voters = voters_of(region);
     let (mut staying, leaving): (Vec<StoreId>, Vec<StoreId>) =
-        voters.iter().copied().partition(|id| picture.store(*id).keeps());
-    let store_count = || picture.stores.values().filter(|store| store.keeps() && !store.is_displaced).count();
+        voters.iter().copied().partition(|id| view.store(*id).keeps());
+    let store_count = || view.stores.values().filter(|store| store.keeps() && !store.is_displaced).count();
     let is_group = region.id == RegionId::PLACEMENT;
-    let wanted = if is_group { placement_voter_count(store_count()) } else { picture.voter_count };
-    let is_wanted = |peer: &Peer| peer.role == PeerRole::Voter || picture.wanted_learners.contains(&peer.id);
+    let wanted = if is_group { placement_voter_count(store_count()) } else { view.voter_count };
+    let is_wanted = |peer: &Peer| peer.role == PeerRole::Voter || view.wanted_learners.contains(&peer.id);
     let has_wanted_peers = region.peers.iter().all(is_wanted);
     if leaving.is_empty() && staying.len() == wanted && has_wanted_peers {
         // Nearly every region returns here, and every look visits all regions.
@@ -111,32 +111,32 @@ fn goal_for(region: &Region, picture: &mut Picture<'_>) -> Result<Option<Goal>, 
     }
     if is_group {
         // The placement group shrinks with the cluster. Other regions keep the voters that an operator has added.
-        picture.keep_best(&mut staying, wanted);
+        view.keep_best(&mut staying, wanted);
     }
     let count_min = voters.len().min(wanted);
-    let arriving = arriving(region, &staying, count_min, wanted, picture);
+    let arriving = arriving(region, &staying, count_min, wanted, view);
     let mut goal = staying;
     goal.extend(&arriving);
-    goal.extend(picture.stand_ins(region, &leaving).take(count_min.saturating_sub(goal.len())));
+    goal.extend(view.stand_ins(region, &leaving).take(count_min.saturating_sub(goal.len())));
     goal.sort_unstable();
     let is_as_it_is =
         goal.len() == voters.len() && goal.iter().all(|id| voters.contains(id)) && has_wanted_peers;
     if is_as_it_is || goal.is_empty() {
-        return picture.obstacle(region).map_or(Ok(None), Err);
+        return view.obstacle(region).map_or(Ok(None), Err);
     }
-    if !has_live_majority(region, |id| picture.store(id).is_live) {
+    if !has_live_majority(region, |id| view.store(id).is_live) {
         return Err(Obstacle::NoMajority);
     }
-    if let Some(id) = goal.iter().find(|id| !picture.store(**id).is_live) {
+    if let Some(id) = goal.iter().find(|id| !view.store(**id).is_live) {
         return Err(Obstacle::Silent(*id));
     }
     for id in arriving {
-        if let Some(store) = picture.stores.get_mut(&id) {
+        if let Some(store) = view.stores.get_mut(&id) {
             store.peer_count += 1;
             store.arriving_count += 1;
         }
     }
-    let learners = picture.staying_learners(region, &goal);
+    let learners = view.staying_learners(region, &goal);
     Ok(Some(Goal::on_stores(region, &goal, &learners)))
 }
 
@@ -152,13 +152,13 @@ fn arriving(
     staying: &[StoreId],
     count_min: usize,
     wanted: usize,
-    picture: &Picture<'_>,
+    view: &ClusterView<'_>,
 ) -> Vec<StoreId> {
-    let candidates = candidates(region, picture);
+    let candidates = candidates(region, view);
     let choose = |count: usize| {
         let mut voters = staying.to_vec();
         while voters.len() < count
-            && let Some(id) = next_voter(&voters, count, &candidates, picture)
+            && let Some(id) = next_voter(&voters, count, &candidates, view)
         {
             voters.push(id);
         }
@@ -178,31 +178,31 @@ fn next_voter(
     voters: &[StoreId],
     count: usize,
     candidates: &[StoreId],
-    picture: &Picture<'_>,
+    view: &ClusterView<'_>,
 ) -> Option<StoreId> {
     let has_provisional_room =
-        voters.iter().filter(|id| picture.store(**id).is_provisional).count() < provisional_voters_max(count);
+        voters.iter().filter(|id| view.store(**id).is_provisional).count() < provisional_voters_max(count);
     let is_allowed =
-        |id: &StoreId| !voters.contains(id) && (has_provisional_room || !picture.store(*id).is_provisional);
-    let is_busy = |id: &StoreId| !picture.store(*id).may_get();
-    let rank = |id: &StoreId| (picture.colocation(&[voters, &[*id]].concat()), is_busy(id));
+        |id: &StoreId| !voters.contains(id) && (has_provisional_room || !view.store(*id).is_provisional);
+    let is_busy = |id: &StoreId| !view.store(*id).may_get();
+    let rank = |id: &StoreId| (view.colocation(&[voters, &[*id]].concat()), is_busy(id));
     candidates.iter().copied().filter(is_allowed).min_by_key(rank).filter(|id| !is_busy(id))
 }
 
 /// Returns the stores that may get a voter of the region, the best first. A store with a learner of the region has the data
 /// already.
-fn candidates(region: &Region, picture: &Picture<'_>) -> Vec<StoreId> {
+fn candidates(region: &Region, view: &ClusterView<'_>) -> Vec<StoreId> {
     let voters = voters_of(region);
-    let is_candidate = |id: &StoreId| picture.store(*id).has_room() && !voters.contains(id);
-    let mut candidates: Vec<StoreId> = picture.stores.keys().copied().filter(is_candidate).collect();
+    let is_candidate = |id: &StoreId| view.store(*id).has_room() && !voters.contains(id);
+    let mut candidates: Vec<StoreId> = view.stores.keys().copied().filter(is_candidate).collect();
     candidates.sort_by_cached_key(|id| {
         let has_learner = region.find_peer_on(*id).is_some();
-        (!has_learner, picture.store(*id).peer_count, tie_break(picture.seed, region.id, *id))
+        (!has_learner, view.store(*id).peer_count, tie_break(view.seed, region.id, *id))
     });
     candidates
 }
 
-impl Picture<'_> {
+impl ClusterView<'_> {
     /// Returns the stores of the region's learners that stay when its voters are on `voters`. A silent store's learner goes,
     /// because the change would wait for it.
     pub(super) fn staying_learners(&self, region: &Region, voters: &[StoreId]) -> Vec<StoreId> {

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Goal, RegionId, StoreId};
 
-use super::{Goals, Picture, RegionSummary, locality::exchanged, tie_break};
+use super::{ClusterView, Goals, RegionSummary, locality::exchanged, tie_break};
 use crate::core::limits::{OPERATIONS_PER_SOURCE_MAX, TRANSFERS_RUNNING_MAX};
 
 /// Regions of one group that are scattered together.
@@ -49,29 +49,29 @@ struct Seat {
 }
 
 pub(super) fn scatter(
-    picture: &mut Picture<'_>,
+    view: &mut ClusterView<'_>,
     asked: Scatter,
     goals: &mut Goals,
 ) -> BTreeMap<RegionId, ScatterOutcome> {
     let Scatter { region_ids, others: mut tallies } = asked;
     let mut outcomes = BTreeMap::new();
-    let regions = std::mem::take(&mut picture.regions);
+    let regions = std::mem::take(&mut view.regions);
     let is_asked = |summary: &RegionSummary<'_>| region_ids.contains(&summary.region.id);
     for summary in regions.iter().filter(|summary| is_asked(summary)) {
         Seat::of(summary).count(&mut tallies, |count| count + 1);
     }
     for summary in regions {
         if !is_asked(&summary) {
-            picture.regions.push(summary);
+            view.regions.push(summary);
             continue;
         }
         let (id, present) = (summary.region.id, Seat::of(&summary));
         present.count(&mut tallies, |count| count.saturating_sub(1));
-        let is_ready = summary.is_plain(|id| picture.store(id).is_up());
-        let (outcome, seat) = match is_ready.then(|| present.improved(picture, &tallies, id)) {
+        let is_ready = summary.is_plain(|id| view.store(id).is_up());
+        let (outcome, seat) = match is_ready.then(|| present.improved(view, &tallies, id)) {
             Some(better) if better == present => (ScatterOutcome::Settled, present),
-            Some(better) if picture.has_room(&present, &better) => {
-                picture.count_move(&present, &better, summary.size_bytes.unwrap_or(0));
+            Some(better) if view.has_room(&present, &better) => {
+                view.count_move(&present, &better, summary.size_bytes.unwrap_or(0));
                 let goal = Goal::on_stores(summary.region, &better.voters, &[]);
                 goals.push((id, Goal { leader: better.leader, ..goal }));
                 (ScatterOutcome::Moving, better)
@@ -82,7 +82,7 @@ pub(super) fn scatter(
         outcomes.insert(id, outcome);
         if outcome != ScatterOutcome::Moving {
             // The other schedulers may move a region that stays here.
-            picture.regions.push(summary);
+            view.regions.push(summary);
         }
     }
     outcomes
@@ -110,13 +110,13 @@ impl Seat {
     /// Returns a better seat by the stores' shares in the group's other regions, or the same one if there is none.
     fn improved(
         &self,
-        picture: &Picture<'_>,
+        view: &ClusterView<'_>,
         tallies: &BTreeMap<StoreId, Tally>,
         region_id: RegionId,
     ) -> Seat {
         let tally = |id: &StoreId| tallies.get(id).copied().unwrap_or_default();
-        let tie = |id: &StoreId| tie_break(picture.seed, region_id, *id);
-        let may_hold = |id: &StoreId| picture.store(*id).takes_part() && !picture.store(*id).is_full;
+        let tie = |id: &StoreId| tie_break(view.seed, region_id, *id);
+        let may_hold = |id: &StoreId| view.store(*id).takes_part() && !view.store(*id).is_full;
         let mut voters = self.voters.clone();
         for _ in 0..self.voters.len() {
             // Of stores that are equally full, the leader's own is left last.
@@ -124,9 +124,9 @@ impl Seat {
             fullest.sort_by_key(|id| (tally(id).peer_count, Some(*id) != self.leader, tie(id)));
             let found = fullest.into_iter().rev().find_map(|from| {
                 let is_emptier = |id: &StoreId| tally(id).peer_count < tally(&from).peer_count;
-                let free = picture.stores.keys().copied().filter(|id| may_hold(id) && !voters.contains(id));
-                let targets = free.filter(|id| is_emptier(id) && picture.keeps_apart(&voters, from, *id));
-                let rank = |id: &StoreId| (tally(id).peer_count, picture.store(*id).peer_count, tie(id), *id);
+                let free = view.stores.keys().copied().filter(|id| may_hold(id) && !voters.contains(id));
+                let targets = free.filter(|id| is_emptier(id) && view.keeps_apart(&voters, from, *id));
+                let rank = |id: &StoreId| (tally(id).peer_count, view.store(*id).peer_count, tie(id), *id);
                 Some((from, targets.min_by_key(rank)?))
             });
             let Some((from, to)) = found else { break };
@@ -134,7 +134,7 @@ impl Seat {
         }
         voters.sort_unstable();
         let leader = voters.iter().copied().min_by_key(|id| {
-            let store = picture.store(*id);
+            let store = view.store(*id);
             let fitness = (store.is_suspected, store.is_unfit, !store.location.is_preferred);
             (fitness, tally(id).leader_count, Some(*id) != self.leader, store.leader_count, tie(id), *id)
         });
@@ -147,7 +147,7 @@ impl Seat {
     }
 }
 
-impl Picture<'_> {
+impl ClusterView<'_> {
     /// Returns whether the limits allow a region to go from one seat to another.
     fn has_room(&self, from: &Seat, to: &Seat) -> bool {
         let is_transfer = from.voters == to.voters;

@@ -14,8 +14,8 @@ fn a_vote_is_compared_with_the_log_of_this_moment() {
     let before = solo.group.last();
     solo.propose("late");
     solo.settle();
-    let stamp = solo.last_stamp();
-    solo.accept(3, solo.group.last().index, stamp);
+    let echo = solo.last_echo();
+    solo.accept(3, solo.group.last().index, echo);
     assert_eq!(solo.group.commit_index(), solo.group.last().index);
     // A leader's own promise binds it.
     assert_eq!(granted(&solo.step(2, 3, vote_request(false, false, before))), None);
@@ -255,9 +255,9 @@ fn an_empty_peer_answers_votes_but_not_in_term_one() {
 #[test]
 fn a_leader_without_a_quorum_steps_down() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     solo.wait(100);
-    solo.answer_heartbeat(2, stamp);
+    solo.answer_heartbeat(2, echo);
     // Ticks whenever one is due, as a store does.
     let silent_since = solo.now;
     while solo.group.role() == Role::Leader {
@@ -275,9 +275,9 @@ fn a_leader_that_slept_asks_before_it_steps_down() {
     let asked = solo.tick();
     assert_eq!(asked.len(), 2);
     assert_eq!(solo.group.role(), Role::Leader);
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     solo.wait(2);
-    solo.answer_heartbeat(3, stamp);
+    solo.answer_heartbeat(3, echo);
     solo.wait(590);
     solo.tick();
     assert_eq!(solo.group.role(), Role::Leader);
@@ -310,8 +310,8 @@ fn a_split_names_a_leader_that_leads_at_once() {
     assert_eq!(solo.group.role(), Role::Leader);
     assert_eq!(solo.group.term(), Term(1));
     assert_eq!(sent.len(), 2);
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(2), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(2), echo);
     assert_eq!(solo.group.commit_index(), Index(2));
 }
 
@@ -403,14 +403,14 @@ fn a_pre_candidate_that_votes_for_another_ends_its_campaign() {
 /// nothing, but the sender may get an answer.
 #[test]
 fn terms_decide_before_anything_else() {
-    let stamp = raft::Stamp::default();
+    let echo = raft::Echo::default();
     let position = LogPosition::default();
     let bodies = [
         append(first_position(), &entries(&[1]), 9),
-        MessageBody::AppendAccepted { match_index: Index(2), stamp },
-        MessageBody::AppendRejected { prev_index: Index(2), last_index: Index(1), hint: position, stamp },
+        MessageBody::AppendAccepted { match_index: Index(2), echo },
+        MessageBody::AppendRejected { prev_index: Index(2), last_index: Index(1), hint: position, echo },
         heartbeat(),
-        MessageBody::HeartbeatResponse { stamp, last_index: Index(2) },
+        MessageBody::HeartbeatResponse { echo, last_index: Index(2) },
         vote_request(true, false, first_position()),
         vote_request(false, true, first_position()),
         MessageBody::VoteResponse { is_pre_vote: true, is_granted: true },

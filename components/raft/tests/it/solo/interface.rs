@@ -1,6 +1,6 @@
 //! Calls by the owner of a group besides messages and time: sleep, campaigns, a hanging disk.
 
-use raft::{MessageBody, Role, SleepContract, Stamp};
+use raft::{Echo, MessageBody, Role, SleepContract};
 use types::{Index, Instant, PeerId, Term};
 
 use super::{ELECTION, Solo, disk, granted, heartbeat, vote_request};
@@ -9,9 +9,9 @@ use crate::cluster::change_to;
 /// Returns a leader of three whose entries are all acknowledged, committed everywhere, and applied.
 fn idle_leader() -> Solo {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     for peer in [2, 3] {
-        solo.accept(peer, Index(3), stamp);
+        solo.accept(peer, Index(3), echo);
     }
     solo.settle();
     solo
@@ -23,7 +23,7 @@ fn idle_follower() -> Solo {
     solo.step(
         2,
         1,
-        MessageBody::Heartbeat { commit: Index(2), stamp: Default::default(), offers_sleep: false },
+        MessageBody::Heartbeat { commit: Index(2), echo: Default::default(), offers_sleep: false },
     );
     solo
 }
@@ -31,12 +31,12 @@ fn idle_follower() -> Solo {
 #[test]
 fn a_group_sleeps_when_nothing_is_open() {
     let mut leader = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = leader.last_stamp();
-    leader.accept(2, Index(3), stamp);
+    let echo = leader.last_echo();
+    leader.accept(2, Index(3), echo);
     assert!(leader.group.sleep_contract(|_| false).is_err(), "3 has not acknowledged");
     let contract = leader.group.sleep_contract(|peer| peer == PeerId(3)).expect("3 is down");
     assert_eq!(contract, SleepContract { term: Term(2), last_index: Index(3) });
-    leader.accept(3, Index(3), stamp);
+    leader.accept(3, Index(3), echo);
     assert_eq!(leader.group.sleep_contract(|_| false), Ok(contract));
     leader.group.sleep(contract).expect("nothing is open");
     assert!(leader.group.is_asleep());
@@ -78,9 +78,9 @@ fn what_is_open_forbids_sleep() {
     let mut solo = idle_leader();
     let index = solo.propose("x");
     solo.settle();
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     for peer in [2, 3] {
-        solo.step_only(peer, 2, MessageBody::AppendAccepted { match_index: index, stamp });
+        solo.step_only(peer, 2, MessageBody::AppendAccepted { match_index: index, echo });
     }
     refuse(&solo);
     assert_eq!(idle_follower().group.sleep_contract(|_| false), Err(raft::Error::NotLeader));
@@ -109,8 +109,8 @@ fn a_sleeping_group_wakes_by_itself() {
     leader.step(3, 2, MessageBody::ReadIndexRequest { id: 4 });
     assert!(!leader.group.is_asleep());
     let mut leader = sleeping(idle_leader());
-    let stamp = leader.last_stamp();
-    leader.answer_heartbeat(2, stamp);
+    let echo = leader.last_echo();
+    leader.answer_heartbeat(2, echo);
     assert!(leader.group.is_asleep(), "a late answer is no reason");
     // A peer that woke alone sends a request, and the leader answers with heartbeats to all.
     let last = leader.group.last();
@@ -159,7 +159,7 @@ fn a_leader_that_waits_for_agreement_wakes_nobody_who_has_agreed() {
     leader.wait(100);
     assert!(offers(&leader.tick()).iter().all(|offers_sleep| !offers_sleep), "its log ends elsewhere now");
 
-    let heartbeat = |commit| MessageBody::Heartbeat { commit, stamp: Stamp::default(), offers_sleep: true };
+    let heartbeat = |commit| MessageBody::Heartbeat { commit, echo: Echo::default(), offers_sleep: true };
     let mut follower = sleeping(idle_follower());
     let answered = follower.step(2, 1, heartbeat(follower.group.commit_index()));
     assert!(matches!(answered[..], [raft::Message { body: MessageBody::HeartbeatResponse { .. }, .. }]));
@@ -182,8 +182,8 @@ fn waking_counts_from_now() {
     leader.group.wake(leader.now);
     assert_eq!(leader.tick().len(), 2);
     assert!(leader.group.lease(leader.now).is_none(), "until it is answered");
-    let stamp = leader.last_stamp();
-    leader.answer_heartbeat(2, stamp);
+    let echo = leader.last_echo();
+    leader.answer_heartbeat(2, echo);
     assert!(leader.group.lease(leader.now).is_some());
 }
 
@@ -210,7 +210,7 @@ fn a_campaign_for_a_leader_that_is_gone() {
 fn an_answer_of_an_unknown_peer_is_refused() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
     let (refused_count, term) = (solo.group.rejected_count(), solo.group.term());
-    solo.step(9, term.0, MessageBody::AppendAccepted { match_index: Index(2), stamp: Default::default() });
+    solo.step(9, term.0, MessageBody::AppendAccepted { match_index: Index(2), echo: Default::default() });
     assert_eq!(solo.group.rejected_count(), refused_count + 1);
 }
 
@@ -220,10 +220,10 @@ fn a_leader_whose_disk_hangs_hands_over() {
     let mut solo = idle_leader();
     let index = solo.propose("x");
     solo.take_ready();
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     // The leader's disk hangs; the disks of the others work.
     for peer in [2, 3] {
-        let body = MessageBody::AppendAccepted { match_index: index, stamp };
+        let body = MessageBody::AppendAccepted { match_index: index, echo };
         solo.step_only(peer, 2, body);
     }
     assert_eq!(solo.group.commit_index(), index);
@@ -235,9 +235,9 @@ fn a_leader_whose_disk_hangs_hands_over() {
         assert!(solo.now <= hung_since + 2 * ELECTION, "at the latest");
         solo.group.tick(solo.now);
         sent = solo.take_ready();
-        let stamp = solo.last_stamp();
+        let echo = solo.last_echo();
         for peer in [2, 3] {
-            solo.step_only(peer, 2, MessageBody::HeartbeatResponse { stamp, last_index: index });
+            solo.step_only(peer, 2, MessageBody::HeartbeatResponse { echo, last_index: index });
         }
     }
     assert_eq!(solo.now, hung_since + 2 * ELECTION);
@@ -255,9 +255,9 @@ fn a_leader_whose_disk_hangs_stays_if_nobody_is_better() {
         solo.group.tick(solo.now);
         let sent = solo.take_ready();
         assert!(sent.iter().all(|message| message.body != MessageBody::TimeoutNow));
-        let stamp = solo.last_stamp();
+        let echo = solo.last_echo();
         for peer in [2, 3] {
-            solo.step_only(peer, 2, MessageBody::HeartbeatResponse { stamp, last_index: Index(4) });
+            solo.step_only(peer, 2, MessageBody::HeartbeatResponse { echo, last_index: Index(4) });
         }
         assert!(solo.group.deadline() > solo.now, "it does not spin");
     }

@@ -1,6 +1,6 @@
 //! Leases and read indexes.
 
-use raft::{Message, MessageBody, ReadState, Stamp};
+use raft::{Echo, Message, MessageBody, ReadState};
 use types::{Index, Instant, PeerId, Term};
 
 use super::{Solo, append, disk, heartbeat};
@@ -13,18 +13,18 @@ fn reads(solo: &mut Solo) -> Vec<ReadState> {
 /// Returns a leader of three with its first entry committed.
 fn committed_leader() -> Solo {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
-    solo.accept(2, solo.group.last().index, stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, solo.group.last().index, echo);
     solo
 }
 
 #[test]
 fn a_lease_needs_an_own_entry_committed() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
-    solo.answer_heartbeat(2, stamp);
+    let echo = solo.last_echo();
+    solo.answer_heartbeat(2, echo);
     assert_eq!(solo.group.lease(solo.now), None);
-    solo.accept(2, solo.group.last().index, stamp);
+    solo.accept(2, solo.group.last().index, echo);
     assert!(solo.group.lease(solo.now).is_some());
 }
 
@@ -33,13 +33,13 @@ fn a_lease_counts_from_when_the_message_was_made() {
     let mut solo = committed_leader();
     solo.wait(100);
     solo.tick();
-    let stamp = solo.last_stamp();
-    assert_eq!(stamp.sent_at, solo.now);
+    let echo = solo.last_echo();
+    assert_eq!(echo.sent_at, solo.now);
     solo.wait(150);
-    solo.answer_heartbeat(3, stamp);
+    solo.answer_heartbeat(3, echo);
     let lease = solo.group.lease(solo.now).expect("a quorum has answered");
-    assert_eq!(lease.sent_at, stamp.sent_at);
-    assert_eq!(lease.until, stamp.sent_at + std::time::Duration::from_millis(400));
+    assert_eq!(lease.sent_at, echo.sent_at);
+    assert_eq!(lease.until, echo.sent_at + std::time::Duration::from_millis(400));
     // The lease ends exactly at `until`.
     assert!(solo.group.lease(Instant(lease.until.0 - 1)).is_some());
     assert_eq!(solo.group.lease(lease.until), None);
@@ -50,19 +50,19 @@ fn a_refusal_upholds_the_lease_as_consent_does() {
     let mut solo = committed_leader();
     solo.wait(300);
     solo.tick();
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     let (prev_index, last_index) = (Index(3), Index(2));
     let hint = solo.group.truncated();
-    solo.step(3, 2, MessageBody::AppendRejected { prev_index, last_index, hint, stamp });
-    assert_eq!(solo.group.lease(solo.now).map(|lease| lease.sent_at), Some(stamp.sent_at));
+    solo.step(3, 2, MessageBody::AppendRejected { prev_index, last_index, hint, echo });
+    assert_eq!(solo.group.lease(solo.now).map(|lease| lease.sent_at), Some(echo.sent_at));
 }
 
 #[test]
 fn no_lease_from_timeout_now_on_for_the_rest_of_the_term() {
     let mut solo = committed_leader();
     assert!(solo.group.lease(solo.now).is_some());
-    let stamp = solo.last_stamp();
-    solo.accept(3, solo.group.last().index, stamp);
+    let echo = solo.last_echo();
+    solo.accept(3, solo.group.last().index, echo);
     solo.group.transfer_leader(solo.now, PeerId(3)).expect("it may");
     // The lease ends even before the message leaves.
     assert_eq!(solo.group.lease(solo.now), None);
@@ -72,8 +72,8 @@ fn no_lease_from_timeout_now_on_for_the_rest_of_the_term() {
     for _ in 0..7 {
         solo.wait(100);
         solo.tick();
-        let stamp = solo.last_stamp();
-        solo.answer_heartbeat(2, stamp);
+        let echo = solo.last_echo();
+        solo.answer_heartbeat(2, echo);
     }
     assert!(!solo.group.is_transferring(), "it has timed out");
     assert!(solo.group.propose(solo.now, bytes::Bytes::new()).is_ok());
@@ -86,8 +86,8 @@ fn a_transfer_to_who_lags_keeps_the_lease_until_it_is_told() {
     solo.group.transfer_leader(solo.now, PeerId(3)).expect("it may");
     assert!(solo.settle().iter().all(|message| message.body != MessageBody::TimeoutNow));
     assert!(solo.group.lease(solo.now).is_some());
-    let stamp = solo.last_stamp();
-    solo.accept(3, solo.group.last().index, stamp);
+    let echo = solo.last_echo();
+    solo.accept(3, solo.group.last().index, echo);
     assert_eq!(solo.group.lease(solo.now), None);
 }
 
@@ -100,24 +100,24 @@ fn a_joint_lease_needs_both_halves() {
     solo.group.propose_conf_change(solo.now, change).expect("it may");
     solo.settle();
     assert_eq!(solo.group.lease(solo.now), None);
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     for peer in [2, 3, 4] {
-        solo.answer_heartbeat(peer, stamp);
+        solo.answer_heartbeat(peer, echo);
         assert_eq!(solo.group.lease(solo.now), None, "{peer}");
     }
-    solo.answer_heartbeat(5, stamp);
+    solo.answer_heartbeat(5, echo);
     assert!(solo.group.lease(solo.now).is_some());
 }
 
 #[test]
-fn a_stamp_from_the_future_is_refused() {
+fn an_echo_from_the_future_is_refused() {
     let mut solo = committed_leader();
     solo.wait(390);
     let before = solo.group.lease(solo.now);
-    let stamp = Stamp { nonce: 0, sent_at: Instant(solo.now.0 + 1) };
-    solo.answer_heartbeat(3, stamp);
-    let stamp = Stamp { nonce: 1, sent_at: solo.now };
-    solo.answer_heartbeat(3, stamp);
+    let echo = Echo { nonce: 0, sent_at: Instant(solo.now.0 + 1) };
+    solo.answer_heartbeat(3, echo);
+    let echo = Echo { nonce: 1, sent_at: solo.now };
+    solo.answer_heartbeat(3, echo);
     assert_eq!(solo.group.lease(solo.now), before);
     assert_eq!(solo.group.rejected_count(), 2);
 }
@@ -125,33 +125,33 @@ fn a_stamp_from_the_future_is_refused() {
 /// A peer that answers a leader of an earlier term has not recognised the leader of the present one, even if both are
 /// the same peer.
 #[test]
-fn an_answer_to_an_earlier_term_brings_no_stamp_back() {
+fn an_answer_to_an_earlier_term_brings_no_echo_back() {
     let mut solo = Solo::new(1, disk(&[1, 2, 3], &[1], 2));
-    let stamp = Stamp { nonce: 1, sent_at: Instant::from_millis(5) };
-    let heartbeat = MessageBody::Heartbeat { commit: Index(1), stamp, offers_sleep: false };
+    let echo = Echo { nonce: 1, sent_at: Instant::from_millis(5) };
+    let heartbeat = MessageBody::Heartbeat { commit: Index(1), echo, offers_sleep: false };
     for question in [heartbeat, append(first_position(), &[], 1)] {
         let sent = solo.step(2, 1, question);
-        let body = MessageBody::HeartbeatResponse { stamp: Stamp::default(), last_index: Index(2) };
+        let body = MessageBody::HeartbeatResponse { echo: Echo::default(), last_index: Index(2) };
         assert_eq!(sent, [Message { from: PeerId(1), to: PeerId(2), term: Term(2), body }]);
     }
 }
 
-/// The same rule at the leader: a stamp from before its present term confirms no read of this term.
+/// The same rule at the leader: an echo from before its present term confirms no read of this term.
 #[test]
-fn a_stamp_of_an_earlier_term_confirms_no_read() {
+fn an_echo_of_an_earlier_term_confirms_no_read() {
     let mut solo = committed_leader();
     solo.group.read_index(solo.now, 7);
     solo.settle();
-    let earlier = solo.last_stamp();
+    let earlier = solo.last_echo();
     solo.group.quorum_lost(solo.now);
     solo.wait(600);
     solo.elect(&[1, 2, 3]);
-    let stamp = solo.last_stamp();
-    solo.accept(2, solo.group.last().index, stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, solo.group.last().index, echo);
     reads(&mut solo);
     solo.group.read_index(solo.now, 8);
     solo.settle();
-    let attempt = solo.last_stamp();
+    let attempt = solo.last_echo();
     assert_eq!(attempt.nonce, earlier.nonce);
     solo.answer_heartbeat(3, earlier);
     assert!(reads(&mut solo).is_empty());
@@ -165,10 +165,10 @@ fn a_read_waits_for_an_own_entry_and_for_an_answer_made_after_it() {
     solo.group.read_index(solo.now, 7);
     solo.group.read_index(solo.now, 8);
     assert!(solo.settle().is_empty(), "nothing to ask before an own entry is committed");
-    let before = solo.last_stamp();
+    let before = solo.last_echo();
     solo.accept(2, solo.group.last().index, before);
     assert!(reads(&mut solo).is_empty());
-    let attempt = solo.last_stamp();
+    let attempt = solo.last_echo();
     assert_eq!(attempt.nonce, 1, "both share an attempt");
     solo.answer_heartbeat(3, before);
     assert!(reads(&mut solo).is_empty(), "made before the attempt");
@@ -224,8 +224,8 @@ fn a_follower_forwards_and_believes_only_the_answer_to_its_own_question() {
 fn a_leader_answers_a_followers_read() {
     let mut solo = committed_leader();
     solo.step(3, 2, MessageBody::ReadIndexRequest { id: 99 });
-    let stamp = solo.last_stamp();
-    let sent = solo.answer_heartbeat(2, stamp);
+    let echo = solo.last_echo();
+    let sent = solo.answer_heartbeat(2, echo);
     let index = Some(solo.group.commit_index());
     assert!(sent.iter().any(|message| {
         message.to == PeerId(3) && message.body == MessageBody::ReadIndexResponse { id: 99, index }

@@ -25,13 +25,13 @@ fn accepted(messages: &[Message]) -> Vec<u64> {
 fn figure_8() {
     let mut solo = Solo::leader(&[1, 2, 3, 4, 5], &[1, 2]);
     assert_eq!(solo.group.last().index, Index(4));
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     for peer in [2, 3, 4] {
-        solo.accept(peer, Index(3), stamp);
+        solo.accept(peer, Index(3), echo);
         assert_eq!(solo.group.commit_index(), Index(1), "entry 3 is of term 2, the leader's is 3");
     }
-    solo.accept(2, Index(4), stamp);
-    solo.accept(3, Index(4), stamp);
+    solo.accept(2, Index(4), echo);
+    solo.accept(3, Index(4), echo);
     assert_eq!(solo.group.commit_index(), Index(4));
 }
 
@@ -50,9 +50,9 @@ fn a_log_is_concluded_without_a_quorum() {
 #[test]
 fn proposals_between_two_readies_share_an_append() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
-    solo.accept(2, solo.group.last().index, stamp);
-    solo.accept(3, solo.group.last().index, stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, solo.group.last().index, echo);
+    solo.accept(3, solo.group.last().index, echo);
     for _ in 0..100 {
         solo.propose("x");
     }
@@ -69,14 +69,14 @@ fn proposals_between_two_readies_share_an_append() {
 #[test]
 fn followers_commit_while_the_leaders_disk_hangs() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(3), stamp);
-    solo.accept(3, Index(3), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(3), echo);
+    solo.accept(3, Index(3), echo);
     let index = solo.propose("x");
     assert_eq!(solo.take_ready().len(), 2, "appends leave before the own write");
     assert_eq!(solo.writes.len(), 1);
-    let stamp = solo.last_stamp();
-    let accept = MessageBody::AppendAccepted { match_index: index, stamp };
+    let echo = solo.last_echo();
+    let accept = MessageBody::AppendAccepted { match_index: index, echo };
     solo.step_only(2, 2, accept.clone());
     assert_eq!(solo.group.commit_index(), Index(3), "the own log counts as far as it is durable");
     solo.step_only(3, 2, accept);
@@ -151,7 +151,7 @@ fn a_bare_commit_index_costs_no_write() {
     solo.step_only(
         2,
         1,
-        MessageBody::Heartbeat { commit: Index(3), stamp: Default::default(), offers_sleep: false },
+        MessageBody::Heartbeat { commit: Index(3), echo: Default::default(), offers_sleep: false },
     );
     solo.take_ready();
     assert!(solo.writes.is_empty());
@@ -168,13 +168,13 @@ fn a_bare_commit_index_costs_no_write() {
 #[test]
 fn idle_followers_hear_of_a_commit_at_once() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
-    let sent = solo.accept(2, Index(3), stamp);
+    let echo = solo.last_echo();
+    let sent = solo.accept(2, Index(3), echo);
     assert!(sent.iter().any(|message| {
         message.to == PeerId(2) && matches!(message.body, MessageBody::Heartbeat { commit: Index(3), .. })
     }));
     assert!(sent.iter().all(|message| message.to != PeerId(3)), "it could make no use of it");
-    let sent = solo.accept(3, Index(3), stamp);
+    let sent = solo.accept(3, Index(3), echo);
     assert!(matches!(
         sent[..],
         [Message { to: PeerId(3), body: MessageBody::Heartbeat { commit: Index(3), .. }, .. }]
@@ -219,12 +219,12 @@ fn an_empty_peer_refuses_every_append() {
 #[test]
 fn a_leader_asks_once_for_a_snapshot_and_then_waits() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     let reject = MessageBody::AppendRejected {
         prev_index: Index(2),
         last_index: Index(0),
         hint: Default::default(),
-        stamp,
+        echo,
     };
     let wanted = |solo: &mut Solo| {
         let wanted = solo.readies.iter_mut().flat_map(|ready| std::mem::take(&mut ready.snapshot_wanted));
@@ -239,7 +239,7 @@ fn a_leader_asks_once_for_a_snapshot_and_then_waits() {
     solo.group.report_snapshot(solo.now, PeerId(3), SnapshotOutcome::Failed);
     solo.settle();
     assert!(wanted(&mut solo).is_empty());
-    solo.answer_heartbeat(3, stamp);
+    solo.answer_heartbeat(3, echo);
     assert_eq!(wanted(&mut solo), [PeerId(3)]);
     solo.group.report_snapshot(solo.now, PeerId(3), SnapshotOutcome::Sent(Index(3)));
 }
@@ -380,7 +380,7 @@ fn committed_entries_come_in_pages_that_need_not_be_applied_first() {
     solo.step_only(
         2,
         1,
-        MessageBody::Heartbeat { commit: Index(9), stamp: Default::default(), offers_sleep: false },
+        MessageBody::Heartbeat { commit: Index(9), echo: Default::default(), offers_sleep: false },
     );
     let mut pages = Vec::new();
     while solo.group.has_ready() {
@@ -399,19 +399,19 @@ fn an_idle_peer_holds_no_entries() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
     solo.propose("x");
     solo.settle();
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     for peer in [2, 3] {
-        solo.accept(peer, solo.group.last().index, stamp);
+        solo.accept(peer, solo.group.last().index, echo);
     }
     solo.propose("y");
     solo.settle();
     assert!(solo.group.entry_bytes() > 0);
     assert!(solo.group.uncommitted_bytes() > 0);
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     for peer in [2, 3] {
-        solo.accept(peer, solo.group.last().index, stamp);
+        solo.accept(peer, solo.group.last().index, echo);
     }
-    solo.step(2, 2, MessageBody::HeartbeatResponse { stamp, last_index: solo.group.last().index });
+    solo.step(2, 2, MessageBody::HeartbeatResponse { echo, last_index: solo.group.last().index });
     solo.wait(200);
     solo.tick();
     assert_eq!(solo.group.uncommitted_bytes(), 0);
@@ -424,22 +424,22 @@ fn an_idle_peer_holds_no_entries() {
 #[test]
 fn a_lost_append_is_sent_again() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(3), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(3), echo);
     solo.propose("lost");
     solo.settle();
     let mut nudged = Vec::new();
     for _ in 0..2 {
         solo.wait(100);
         solo.tick();
-        let stamp = solo.last_stamp();
-        nudged = solo.step(2, 2, MessageBody::HeartbeatResponse { stamp, last_index: Index(3) });
+        let echo = solo.last_echo();
+        nudged = solo.step(2, 2, MessageBody::HeartbeatResponse { echo, last_index: Index(3) });
     }
     let MessageBody::Append { prev, .. } = &nudged[0].body else { panic!("{nudged:?}") };
     assert_eq!(prev.index, Index(4));
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     let hint = solo.group.position(Index(3)).expect("in memory");
-    let reject = MessageBody::AppendRejected { prev_index: Index(4), last_index: Index(3), hint, stamp };
+    let reject = MessageBody::AppendRejected { prev_index: Index(4), last_index: Index(3), hint, echo };
     let sent = solo.step(2, 2, reject);
     assert!(
         matches!(&sent[0].body, MessageBody::Append { prev, entries, .. } if prev.index == Index(3) && entries.len() == 1)
@@ -449,13 +449,13 @@ fn a_lost_append_is_sent_again() {
 #[test]
 fn heartbeats_are_sent_only_to_who_was_sent_nothing() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(3), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(3), echo);
     solo.wait(60);
     solo.propose("x");
     solo.settle();
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(4), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(4), echo);
     solo.wait(40);
     let sent = solo.tick();
     assert_eq!(sent.len(), 1);
@@ -473,8 +473,8 @@ fn a_window_of_bytes_bounds_what_is_under_way() {
     Arc::make_mut(&mut options.behaviour).inflight_bytes_max = 600;
     let mut solo = Solo::start(options, disk(&[1, 2, 3], &[1], 1), types::Instant::ZERO);
     solo.elect(&[1, 2, 3]);
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(3), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(3), echo);
     for _ in 0..40 {
         solo.propose("0123456789012345678901234567890123456789012345678901");
     }
@@ -490,8 +490,8 @@ fn a_window_of_bytes_bounds_what_is_under_way() {
     let sent = to_two(&solo.settle());
     assert_eq!(sent, [200, 200, 200]);
     assert_eq!(solo.group.status().peers[0].inflight_bytes, 600);
-    let stamp = solo.last_stamp();
-    assert_eq!(to_two(&solo.accept(2, Index(5), stamp)), [200]);
+    let echo = solo.last_echo();
+    assert_eq!(to_two(&solo.accept(2, Index(5), echo)), [200]);
     // A message that cannot be delivered ends the pipelining. The next one is a probe after the last acknowledged
     // entry.
     solo.group.report_unreachable(solo.now, PeerId(2));
@@ -507,16 +507,16 @@ fn uncommitted_bytes_are_bounded() {
     Arc::make_mut(&mut options.behaviour).uncommitted_bytes_max = 200;
     let mut solo = Solo::start(options, disk(&[1, 2, 3], &[1], 1), types::Instant::ZERO);
     solo.elect(&[1, 2, 3]);
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(3), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(3), echo);
     assert_eq!(solo.group.uncommitted_bytes(), 0);
     let large = bytes::Bytes::from(vec![0; 500]);
     assert!(solo.group.propose(solo.now, large).is_ok());
     let refused = solo.group.propose(solo.now, bytes::Bytes::from_static(b"x"));
     assert!(matches!(refused, Err(raft::Error::ProposalDropped(_))));
     solo.settle();
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(4), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(4), echo);
     assert!(solo.group.propose(solo.now, bytes::Bytes::from_static(b"x")).is_ok());
 }
 
@@ -524,21 +524,21 @@ fn uncommitted_bytes_are_bounded() {
 #[test]
 fn a_joint_configuration_is_left_only_when_it_is_committed() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(3), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(3), echo);
     solo.propose("x");
     let change = crate::cluster::change_to(&solo.group.status().configuration.1, &[1, 4, 5], &[]);
     solo.group.propose_conf_change(solo.now, change).expect("it may");
     solo.settle();
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(4), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(4), echo);
     assert_eq!(solo.group.commit_index(), Index(3), "one half does not decide");
-    solo.accept(4, Index(4), stamp);
+    solo.accept(4, Index(4), echo);
     assert_eq!(solo.group.commit_index(), Index(4));
     assert!(solo.group.configuration().is_joint());
-    solo.accept(4, Index(5), stamp);
+    solo.accept(4, Index(5), echo);
     assert!(solo.group.configuration().is_joint());
-    solo.accept(3, Index(5), stamp);
+    solo.accept(3, Index(5), echo);
     assert_eq!(solo.group.last().index, Index(6));
     assert_eq!(solo.group.configuration().voters, [PeerId(1), PeerId(4), PeerId(5)]);
     assert_eq!(solo.group.configuration().learners, [PeerId(2), PeerId(3)]);

@@ -1,15 +1,15 @@
 //! Peers that have lost acknowledged entries (decision 0026), and leadership without a quorum.
 
-use raft::{Error, MessageBody, Role, Stamp};
+use raft::{Echo, Error, MessageBody, Role};
 use types::{Entry, EntryKind, Index, PeerId, Term};
 
 use super::{Solo, disk, entries, granted, heartbeat, vote_request};
 use crate::cluster::{configuration, first_position};
 
 /// Returns a leader of three, 100 ms after its election, with every entry acknowledged by both followers.
-fn leader() -> (Solo, Stamp) {
+fn leader() -> (Solo, Echo) {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let before = solo.last_stamp();
+    let before = solo.last_echo();
     solo.wait(10);
     for peer in [2, 3] {
         solo.accept(peer, Index(3), before);
@@ -26,17 +26,17 @@ fn lost(solo: &mut Solo) -> Vec<PeerId> {
 #[test]
 fn a_peer_that_lost_what_it_acknowledged_is_reported() {
     let (mut solo, _) = leader();
-    let stamp = solo.last_stamp();
-    solo.step(2, 2, MessageBody::HeartbeatResponse { stamp, last_index: Index(2) });
+    let echo = solo.last_echo();
+    solo.step(2, 2, MessageBody::HeartbeatResponse { echo, last_index: Index(2) });
     assert_eq!(lost(&mut solo), [PeerId(2)]);
     assert_eq!(solo.group.status().peers[0].match_index, Index(0), "it counts for what it acknowledges anew");
     // A rejection also shows the loss.
     let (mut solo, _) = leader();
     let index = solo.propose("x");
     solo.settle();
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     let hint = first_position();
-    let reject = MessageBody::AppendRejected { prev_index: index.prev(), last_index: Index(2), hint, stamp };
+    let reject = MessageBody::AppendRejected { prev_index: index.prev(), last_index: Index(2), hint, echo };
     solo.step(3, 2, reject);
     assert_eq!(lost(&mut solo), [PeerId(3)]);
 }
@@ -44,16 +44,16 @@ fn a_peer_that_lost_what_it_acknowledged_is_reported() {
 #[test]
 fn an_old_answer_proves_no_loss() {
     let (mut solo, before) = leader();
-    solo.step(2, 2, MessageBody::HeartbeatResponse { stamp: before, last_index: Index(2) });
+    solo.step(2, 2, MessageBody::HeartbeatResponse { echo: before, last_index: Index(2) });
     let hint = first_position();
-    let (prev_index, last_index, stamp) = (Index(3), Index(2), before);
-    solo.step(2, 2, MessageBody::AppendRejected { prev_index, last_index, hint, stamp });
+    let (prev_index, last_index, echo) = (Index(3), Index(2), before);
+    solo.step(2, 2, MessageBody::AppendRejected { prev_index, last_index, hint, echo });
     assert_eq!(lost(&mut solo), []);
     // A message made at the very moment of the acknowledgement may have been answered before it.
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(3), stamp);
-    solo.step(2, 2, MessageBody::HeartbeatResponse { stamp, last_index: Index(2) });
+    let echo = solo.last_echo();
+    solo.accept(2, Index(3), echo);
+    solo.step(2, 2, MessageBody::HeartbeatResponse { echo, last_index: Index(2) });
     assert_eq!(lost(&mut solo), []);
     assert_eq!(solo.group.status().peers[0].match_index, Index(3));
 }
@@ -62,15 +62,15 @@ fn an_old_answer_proves_no_loss() {
 #[test]
 fn what_was_acknowledged_before_the_loss_counts_no_more() {
     let (mut solo, before) = leader();
-    let stamp = solo.last_stamp();
-    solo.step(2, 2, MessageBody::HeartbeatResponse { stamp, last_index: Index(2) });
+    let echo = solo.last_echo();
+    solo.step(2, 2, MessageBody::HeartbeatResponse { echo, last_index: Index(2) });
     solo.accept(2, Index(3), before);
     assert_eq!(solo.group.status().peers[0].match_index, Index(0));
     assert_eq!(solo.group.rejected_count(), 1);
     solo.wait(1);
     solo.tick();
-    let stamp = solo.last_stamp();
-    solo.accept(2, Index(3), stamp);
+    let echo = solo.last_echo();
+    solo.accept(2, Index(3), echo);
     assert_eq!(solo.group.status().peers[0].match_index, Index(3));
 }
 
@@ -96,9 +96,9 @@ fn leading_without_a_quorum_takes_every_survivor() {
     assert_eq!(solo.group.role(), Role::Leader);
     assert_eq!(solo.group.configuration().voters, [PeerId(1), PeerId(2)]);
     assert_eq!(solo.group.status().configuration.1.change_id, 77);
-    let stamp = solo.last_stamp();
+    let echo = solo.last_echo();
     assert!(!solo.group.has_committed_in_term());
-    solo.accept(2, solo.group.last().index, stamp);
+    solo.accept(2, solo.group.last().index, echo);
     assert!(solo.group.has_committed_in_term(), "by the survivors' majority");
     assert!(!solo.group.is_forcing());
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raft::{Message, MessageBody, Options, RaftGroup, Ready, Role, Stamp};
+use raft::{Echo, Message, MessageBody, Options, RaftGroup, Ready, Role};
 use types::{Entry, EntryKind, HardState, Index, Instant, LogPosition, PeerId, Term};
 
 use crate::{
@@ -167,33 +167,33 @@ impl Solo {
         self.group.propose(self.now, Bytes::from_static(payload.as_bytes())).expect("it leads").0
     }
 
-    /// Returns the leader's newest stamp, from the last append or heartbeat that left.
-    pub(crate) fn last_stamp(&self) -> Stamp {
-        let stamp = |message: &Message| match message.body {
-            MessageBody::Append { stamp, .. } | MessageBody::Heartbeat { stamp, .. } => Some(stamp),
+    /// Returns the leader's newest echo, from the last append or heartbeat that left.
+    pub(crate) fn last_echo(&self) -> Echo {
+        let echo = |message: &Message| match message.body {
+            MessageBody::Append { echo, .. } | MessageBody::Heartbeat { echo, .. } => Some(echo),
             _ => None,
         };
-        self.sent.iter().rev().find_map(stamp).expect("something was sent")
+        self.sent.iter().rev().find_map(echo).expect("something was sent")
     }
 
-    pub(crate) fn accept(&mut self, from: u64, index: Index, stamp: Stamp) -> Vec<Message> {
+    pub(crate) fn accept(&mut self, from: u64, index: Index, echo: Echo) -> Vec<Message> {
         let term = self.group.term().0;
-        self.step(from, term, MessageBody::AppendAccepted { match_index: index, stamp })
+        self.step(from, term, MessageBody::AppendAccepted { match_index: index, echo })
     }
 
-    pub(crate) fn answer_heartbeat(&mut self, from: u64, stamp: Stamp) -> Vec<Message> {
+    pub(crate) fn answer_heartbeat(&mut self, from: u64, echo: Echo) -> Vec<Message> {
         let (term, last_index) = (self.group.term().0, self.group.last().index);
-        self.step(from, term, MessageBody::HeartbeatResponse { stamp, last_index })
+        self.step(from, term, MessageBody::HeartbeatResponse { echo, last_index })
     }
 }
 
 /// Returns an append after `prev`.
 pub(crate) fn append(prev: LogPosition, entries: &[Entry], commit: u64) -> MessageBody {
-    MessageBody::Append { prev, entries: entries.to_vec(), commit: Index(commit), stamp: Stamp::default() }
+    MessageBody::Append { prev, entries: entries.to_vec(), commit: Index(commit), echo: Echo::default() }
 }
 
 pub(crate) fn heartbeat() -> MessageBody {
-    MessageBody::Heartbeat { commit: Index(0), stamp: Stamp::default(), offers_sleep: false }
+    MessageBody::Heartbeat { commit: Index(0), echo: Echo::default(), offers_sleep: false }
 }
 
 pub(crate) fn vote_request(is_pre_vote: bool, is_forced: bool, last: LogPosition) -> MessageBody {

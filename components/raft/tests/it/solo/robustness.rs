@@ -1,7 +1,7 @@
 //! Messages that cannot be valid.
 
 use bytes::Bytes;
-use raft::{Message, MessageBody, SleepContract, SnapshotMeta, SnapshotOutcome, Stamp};
+use raft::{Echo, Message, MessageBody, SleepContract, SnapshotMeta, SnapshotOutcome};
 use types::{Chain, Entry, EntryKind, Index, Instant, LogPosition, PeerId, Term};
 
 use super::{Solo, disk};
@@ -48,8 +48,8 @@ impl Dice {
         Entry { index: Index(index), term: Term(1 + self.roll(4)), kind, payload, chain: Chain(0) }
     }
 
-    fn stamp(&mut self) -> Stamp {
-        Stamp { nonce: self.number(), sent_at: Instant(self.number()) }
+    fn echo(&mut self) -> Echo {
+        Echo { nonce: self.number(), sent_at: Instant(self.number()) }
     }
 
     fn body(&mut self, log: &[LogPosition]) -> MessageBody {
@@ -59,21 +59,21 @@ impl Dice {
             0..=2 => {
                 let count = self.roll(4);
                 let entries = (1..=count).map(|at| self.entry(prev.index.0.wrapping_add(at))).collect();
-                MessageBody::Append { prev, entries, commit: Index(self.number()), stamp: self.stamp() }
+                MessageBody::Append { prev, entries, commit: Index(self.number()), echo: self.echo() }
             }
-            3 => MessageBody::AppendAccepted { match_index: Index(self.number()), stamp: self.stamp() },
+            3 => MessageBody::AppendAccepted { match_index: Index(self.number()), echo: self.echo() },
             4 => MessageBody::AppendRejected {
                 prev_index: Index(self.number()),
                 last_index: Index(self.number()),
                 hint: prev,
-                stamp: self.stamp(),
+                echo: self.echo(),
             },
             5 => MessageBody::Heartbeat {
                 commit: Index(self.number()),
-                stamp: self.stamp(),
+                echo: self.echo(),
                 offers_sleep: false,
             },
-            6 => MessageBody::HeartbeatResponse { stamp: self.stamp(), last_index: Index(self.number()) },
+            6 => MessageBody::HeartbeatResponse { echo: self.echo(), last_index: Index(self.number()) },
             7 => MessageBody::VoteRequest {
                 is_pre_vote: self.roll(2) == 0,
                 is_forced: self.roll(2) == 0,

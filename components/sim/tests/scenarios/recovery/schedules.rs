@@ -31,15 +31,15 @@ fn a_merge_in_the_log_of_a_survivor_does_not_swallow_a_healthy_region() -> Resul
         let source = split(world, one, &"m".into());
 
         // 1. The third store gets `Absorb`, the entry behind `Hold`, and is cut off before it learns of the commit.
-        let picture = |world: &World| world.store(three).unwrap().region(target).unwrap();
-        let (absorb, end) = (picture(world).last.index.0 + 2, world.now() + 10 * SECOND);
+        let status = |world: &World| world.store(three).unwrap().region(target).unwrap();
+        let (absorb, end) = (status(world).last.index.0 + 2, world.now() + 10 * SECOND);
         let merge = ChangeRequest::new(target, RegionChange::Merge(source));
         world.call(Site::Operator, one, CallBody::Placement(merge.into()));
-        while picture(world).last.index.0 < absorb && world.step(end).is_some() {}
+        while status(world).last.index.0 < absorb && world.step(end).is_some() {}
         set_cut_off(&mut scene, three, true);
         let world = &mut scene.world;
         wait(world, 5 * SECOND);
-        if picture(world).commit_index.0 + 1 != absorb || route(world, one, &key).id != target {
+        if status(world).commit_index.0 + 1 != absorb || route(world, one, &key).id != target {
             continue;
         }
 

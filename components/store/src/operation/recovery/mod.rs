@@ -37,8 +37,8 @@ impl Store {
 
     /// Ends a peer, but only one without a leader whose region names a fenced store.
     fn discard(&self, region_id: RegionId) {
-        let picture = self.region(region_id).filter(|picture| picture.leader.is_none());
-        let Some(region) = picture.and_then(|picture| picture.region) else { return };
+        let status = self.region(region_id).filter(|status| status.leader.is_none());
+        let Some(region) = status.and_then(|status| status.region) else { return };
         let mut peers = region.peers.clone();
         peers.retain(|peer| self.inner.fence.is_lost(peer.store_id));
         if peers.is_empty() {

@@ -35,10 +35,10 @@ impl Store {
     fn survey_peers(&self) -> engine::Result<Vec<PeerSurvey>> {
         let mut states: BTreeMap<_, _> = self.inner.log.raft_states_with_ends()?.into_iter().collect();
         let (snapshot, mut surveys) = (self.inner.kv.snapshot(), Vec::new());
-        for picture in self.regions() {
-            let region_id = picture.id;
+        for status in self.regions() {
+            let region_id = status.id;
             // A peer without data may have no state yet. Its answer to a vote request counts all the same.
-            let state = states.remove(&region_id).filter(|state| state.peer_id == picture.peer.id);
+            let state = states.remove(&region_id).filter(|state| state.peer_id == status.peer.id);
             let (last, peers) = state.map_or_else(Default::default, |state| {
                 let peers = state.configurations.into_iter().last().map(|(_, last)| last.peers);
                 ((state.last.term, state.last.index), peers.unwrap_or_default())
@@ -51,17 +51,17 @@ impl Store {
                 }
                 (None, _) | (_, None) => Vec::new(),
             };
-            let leads = picture.leader.is_some_and(|leader| leader.id == picture.peer.id);
+            let leads = status.leader.is_some_and(|leader| leader.id == status.peer.id);
             surveys.push(PeerSurvey {
                 region_id,
-                peer_id: picture.peer.id,
-                region: picture.region.map(|region| (*region).clone()),
+                peer_id: status.peer.id,
+                region: status.region.map(|region| (*region).clone()),
                 peers,
                 last,
                 written_at: applied.map(|state| state.region_clock).unwrap_or_default(),
                 is_merging: part.is_some(),
                 after_merges,
-                is_serving: leads && picture.applied.term == picture.term,
+                is_serving: leads && status.applied.term == status.term,
             });
         }
         Ok(surveys)

@@ -51,10 +51,10 @@ impl Wire {
         else {
             return;
         };
-        let Some(picture) = self.store.get().and_then(|store| store.region(envelope.region_id)) else {
+        let Some(status) = self.store.get().and_then(|store| store.region(envelope.region_id)) else {
             return;
         };
-        assert!(picture.commit_index >= *commit, "{commit:?} left before {:?} was published", picture.id);
+        assert!(status.commit_index >= *commit, "{commit:?} left before {:?} was published", status.id);
         self.compared_commits.fetch_add(1, Ordering::Relaxed);
     }
 }
@@ -133,7 +133,7 @@ impl Cluster {
     pub(crate) fn late_heartbeat(&self, leader: StoreId, follower: StoreId) -> StoreMessage {
         let body = MessageBody::Heartbeat {
             commit: self.commit_index(leader),
-            stamp: raft::Stamp::default(),
+            echo: raft::Echo::default(),
             offers_sleep: false,
         };
         self.message(leader, follower, body)

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use store::{LeadChanges, Ledger, OversizedRegion, PlacementClient, PlacementMessage, RegionPicture};
+use store::{LeadChanges, Ledger, OversizedRegion, PlacementClient, PlacementMessage, RegionStatus};
 use types::{Index, Instant, KeyRange, Region, RegionId, StoreId, Term};
 
 use super::{Cluster, Running};
@@ -48,29 +48,28 @@ impl Cluster {
 
     /// Returns the store of a region's leader. If several peers believe that they lead, the highest term decides.
     pub(crate) fn leader(&self, region_id: RegionId) -> Option<StoreId> {
-        let pictures = self.stores().into_iter().filter_map(|id| Some((id, self.picture(id, region_id)?)));
-        let leads =
-            |picture: &RegionPicture| picture.leader.is_some_and(|leader| leader.id == picture.peer.id);
-        let leaders = pictures.filter(|(_, picture)| leads(picture));
-        leaders.max_by_key(|(_, picture)| picture.term).map(|(id, _)| id)
+        let statuses = self.stores().into_iter().filter_map(|id| Some((id, self.status(id, region_id)?)));
+        let leads = |status: &RegionStatus| status.leader.is_some_and(|leader| leader.id == status.peer.id);
+        let leaders = statuses.filter(|(_, status)| leads(status));
+        leaders.max_by_key(|(_, status)| status.term).map(|(id, _)| id)
     }
 
     /// Returns the stores whose peers believe that they lead a region.
     pub(crate) fn leaders(&self, region_id: RegionId) -> Vec<StoreId> {
         let leads = |running: &Running| {
-            let picture = running.store.region(region_id);
-            picture.is_some_and(|picture| picture.leader.is_some_and(|leader| leader.id == picture.peer.id))
+            let status = running.store.region(region_id);
+            status.is_some_and(|status| status.leader.is_some_and(|leader| leader.id == status.peer.id))
         };
         self.stores.iter().filter(|(_, running)| leads(running)).map(|(id, _)| *id).collect()
     }
 
-    pub(crate) fn picture(&self, id: StoreId, region_id: RegionId) -> Option<RegionPicture> {
+    pub(crate) fn status(&self, id: StoreId, region_id: RegionId) -> Option<RegionStatus> {
         self.stores[&id].store.region(region_id)
     }
 
     pub(crate) fn region(&self, id: StoreId) -> Arc<Region> {
-        let picture = self.stores[&id].store.region(RegionId::FIRST).expect("region 2 lives here");
-        picture.region.expect("it has a descriptor")
+        let status = self.stores[&id].store.region(RegionId::FIRST).expect("region 2 lives here");
+        status.region.expect("it has a descriptor")
     }
 
     pub(crate) fn find_region(&self, id: StoreId, key: &str) -> Option<RegionId> {
@@ -79,7 +78,7 @@ impl Cluster {
 
     /// Returns the regions of clients' keys on a store with their ranges, in ascending order.
     pub(crate) fn ranges(&self, id: StoreId) -> Vec<(RegionId, KeyRange)> {
-        let regions = self.stores[&id].store.regions().into_iter().filter_map(|picture| picture.region);
+        let regions = self.stores[&id].store.regions().into_iter().filter_map(|status| status.region);
         let mut ranges: Vec<_> = regions
             .filter(|region| region.id != RegionId::PLACEMENT)
             .map(|region| (region.id, region.range.clone()))
@@ -100,7 +99,7 @@ impl Cluster {
 
     /// Returns the number of peers that sleep on a store.
     pub(crate) fn asleep_count(&self, id: StoreId) -> usize {
-        self.stores[&id].store.regions().iter().filter(|picture| picture.is_asleep).count()
+        self.stores[&id].store.regions().iter().filter(|status| status.is_asleep).count()
     }
 
     pub(crate) fn commit_index(&self, id: StoreId) -> Index {

@@ -74,7 +74,7 @@ impl Cluster {
         assert_eq!(self.admin_of(leader, region_id, action), Ok(()));
         self.advance(Duration::from_secs(2));
         let leader = self.leader(region_id).expect("the region has a leader");
-        let region = self.picture(leader, region_id).and_then(|picture| picture.region);
+        let region = self.status(leader, region_id).and_then(|status| status.region);
         assert_eq!(region.expect("it leads").peers, peers);
     }
 

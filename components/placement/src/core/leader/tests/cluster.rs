@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use types::StorePicture;
+use types::StoreStatus;
 
 use super::*;
 use crate::core::need::has_live_majority;
@@ -57,7 +57,7 @@ impl Cluster {
         self.bench.call(&mut self.group, call)
     }
 
-    pub(super) fn picture(&mut self, store_id: StoreId) -> StorePicture {
+    pub(super) fn status(&mut self, store_id: StoreId) -> StoreStatus {
         self.call(GetStore { store_id }).unwrap().expect("the store has no row")
     }
 

@@ -123,7 +123,7 @@ fn stores_that_never_report_are_few_and_forgotten() {
     assert!(matches!(register(&mut cluster, count + 1), Err(Error::Busy { .. })));
     assert_eq!(register(&mut cluster, count), Ok(ids[ids.len() - 1]), "the store repeats its request");
     cluster.run(&format!("pass {}s", STORE_UNHEARD_KEPT.as_secs() + 60)).unwrap();
-    assert!(ids.iter().all(|id| cluster.picture(*id).record.state == StoreState::Removed));
+    assert!(ids.iter().all(|id| cluster.status(*id).record.state == StoreState::Removed));
     assert!(register(&mut cluster, count + 1).is_ok());
 }
 

@@ -1,6 +1,6 @@
 //! The questions of scripts, and their answers with names in the place of ids.
 
-use types::StorePicture;
+use types::StoreStatus;
 
 use super::{cluster::Cluster, scripts::region_id, *};
 use crate::core::{ask::ListOperations, need::has_live_majority};
@@ -24,12 +24,12 @@ impl Cluster {
             ["operations"] => self.show_operations(None),
             ["operation-of", id] => self.show_operations(Some(region_id(id))),
             ["stores", names @ ..] => {
-                let pictures = if names.is_empty() {
+                let statuses = if names.is_empty() {
                     self.call(GetAllStores { has_removed: false }).unwrap()
                 } else {
-                    names.iter().map(|name| self.picture(self.store_id(name))).collect()
+                    names.iter().map(|name| self.status(self.store_id(name))).collect()
                 };
-                pictures.iter().map(|picture| self.show_store(picture)).collect()
+                statuses.iter().map(|status| self.show_store(status)).collect()
             }
             ["route"] => {
                 let route = self.bench.look_up(&mut self.group, "");
@@ -118,16 +118,16 @@ impl Cluster {
     }
 
     fn show_operations(&mut self, region_id: Option<RegionId>) -> Vec<String> {
-        let pictures = self.call(ListOperations { region_id }).unwrap();
-        let lines = pictures.iter().map(|picture| {
-            let (name, id) = (self.name_operation(picture.operation.id), picture.operation.region_id);
-            let reason = self.show_reason(&picture.reason);
-            format!("{name}: {:?} of region {id}, {:?}{reason}", picture.kind(), picture.state)
+        let statuses = self.call(ListOperations { region_id }).unwrap();
+        let lines = statuses.iter().map(|status| {
+            let (name, id) = (self.name_operation(status.operation.id), status.operation.region_id);
+            let reason = self.show_reason(&status.reason);
+            format!("{name}: {:?} of region {id}, {:?}{reason}", status.kind(), status.state)
         });
         lines.collect()
     }
 
-    fn show_store(&self, StorePicture { record, is_live, obstacle, .. }: &StorePicture) -> String {
+    fn show_store(&self, StoreStatus { record, is_live, obstacle, .. }: &StoreStatus) -> String {
         let (name, life) = (self.name(record.id), if *is_live { "live" } else { "silent" });
         let address = if record.address.is_empty() { "no address" } else { &record.address };
         format!("store {name} at {address}, {:?}, {life}{}", record.state, self.show_reason(obstacle))

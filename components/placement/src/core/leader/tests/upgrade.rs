@@ -105,7 +105,7 @@ fn a_store_that_returns_with_the_old_binary_holds_the_version_back() {
     assert_eq!(cluster.versions(), (OLD, NEW), "the row of the store still shows its support");
     cluster.run("silent none").unwrap();
     cluster.install("d", OLD);
-    assert_eq!(cluster.picture(cluster.store_id("d")).record.cluster_version_max, OLD);
+    assert_eq!(cluster.status(cluster.store_id("d")).record.cluster_version_max, OLD);
     assert_eq!(cluster.versions(), (OLD, NEW));
 }
 
@@ -132,7 +132,7 @@ fn a_store_that_joins_beside_the_last_format_holds_the_version_back() {
     let report = StoreReport { record: last.clone(), number: 1_000, ..StoreReport::default() };
     cluster.bench.send(last.id.0, Request::Report(Box::new(report)));
     cluster.call(applicant(NEW)).unwrap();
-    assert_eq!(cluster.picture(last.id).record.data_format, NEW);
+    assert_eq!(cluster.status(last.id).record.data_format, NEW);
     assert_eq!(cluster.versions(), (OLD, NEW));
 }
 

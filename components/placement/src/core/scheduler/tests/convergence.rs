@@ -47,10 +47,10 @@ impl Cluster {
         }
     }
 
-    fn picture(&mut self, seed: u64) -> Picture<'_> {
+    fn view(&mut self, seed: u64) -> ClusterView<'_> {
         self.count();
         let summary = |region| summary_of(region, &self.stores, &self.leaders, &self.sizes, &[]);
-        Picture {
+        ClusterView {
             stores: self.stores.clone(),
             placement_group: None,
             placement_group_changing: None,
@@ -67,7 +67,7 @@ impl Cluster {
 
     /// Schedules once, and brings every region to its goal. Returns the number of goals.
     fn step(&mut self, seed: u64) -> usize {
-        let goals = schedule(self.picture(seed));
+        let goals = schedule(self.view(seed));
         self.check_limits(&goals);
         let count = goals.len();
         goals.into_iter().for_each(|(region_id, goal)| self.reach(region_id, &goal));

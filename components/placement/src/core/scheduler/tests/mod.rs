@@ -1,9 +1,9 @@
-//! Scripts in `testdata/`: a picture of a cluster, `----`, and the changes that begin. `REWRITE=1` accepts the present ones.
+//! Scripts in `testdata/`: a view of a cluster, `----`, and the changes that begin. `REWRITE=1` accepts the present ones.
 //!
 //! A line is a word with its arguments:
 //!
 //! - `stores 1 2! 3d 4x 5*8`: the stores. `!` is silent, `?` lost, `d` draining, `x` removed, `p` provisional, `f` full, `s`
-//!   suspected and `u` unfit to lead. Store 5 has eight peers beside those in the picture.
+//!   suspected and `u` unfit to lead. Store 5 has eight peers beside those in the view.
 //! - `region 7: 1 2* 3l = 40`: a region of 40 MiB with peers on three stores; without `=` its size is unknown. `*` leads, else
 //!   the first one does; `l` is a learner, `w` a wanted learner, `i` a voter that joins and `o` one that leaves.
 //! - `at 1=a 2=b/r1 3=b/r2/h1 | a`: the zones, racks and hosts of stores; zone `a` should lead.
@@ -73,7 +73,7 @@ fn run(block: &script::Block<'_>) -> String {
         }
     }
     let summary = |region| summary_of(region, &stores, &leaders, &sizes, &cold);
-    let picture = Picture {
+    let view = ClusterView {
         stores: stores.clone(),
         placement_group: regions.iter().find(|region| region.id == RegionId::PLACEMENT),
         placement_group_changing: changing,
@@ -87,7 +87,7 @@ fn run(block: &script::Block<'_>) -> String {
         seed: 1,
     };
     let groups = groups.into_iter().map(|[asked, others]| group_of(asked, &others, &regions, &leaders));
-    tell(plan(picture, groups.collect()))
+    tell(plan(view, groups.collect()))
 }
 
 fn locate(text: &str, stores: &mut BTreeMap<StoreId, StoreSummary>) {
@@ -150,8 +150,8 @@ fn group_of(
 }
 
 /// Returns the goals of a look that scatters nothing.
-fn schedule(picture: Picture<'_>) -> Goals {
-    plan(picture, Vec::new()).goals
+fn schedule(view: ClusterView<'_>) -> Goals {
+    plan(view, Vec::new()).goals
 }
 
 /// Returns the summary of a region. Its first peer on a silent store counts as down.

@@ -1,4 +1,4 @@
-//! The vitals of this store: load, latency and waits, for the last seconds and for the last hour (decision 0036).
+//! The stats of this store: load, latency and waits, for the last seconds and for the last hour (decision 0036).
 
 use std::{
     cmp::Reverse,
@@ -80,7 +80,7 @@ pub(crate) fn sample(state: &State, running: &Running) {
     state.sampler.lock().push(reading, present);
 }
 
-/// Returns the vitals of this store.
+/// Returns the stats of this store.
 pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -> Vitals {
     let unfitness = running.store.condition().unfitness;
     let reasons = Reason::ALL.into_iter().filter(|reason| unfitness.has(*reason));
@@ -137,7 +137,7 @@ fn estimates(running: &Running) -> Vec<RegionEstimate> {
     .collect()
 }
 
-/// Takes the sizes out of the vitals of all stores. Placement's own figures may lag by a mebibyte for each region.
+/// Takes the sizes out of the stats of all stores. Placement's own figures may lag by a mebibyte for each region.
 pub(crate) fn take_sizes(all: &mut [Vitals]) -> BTreeMap<RegionId, RegionSize> {
     let estimates = all.iter_mut().flat_map(|vitals| std::mem::take(&mut vitals.sizes));
     estimates

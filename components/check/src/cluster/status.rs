@@ -1,4 +1,4 @@
-//! Pictures of a cluster at one moment. They are plain data, which a simulator, a test or a running cluster fills in.
+//! Statuses of a cluster at one moment. They are plain data, which a simulator, a test or a running cluster fills in.
 
 use types::{
     Configuration, HardState, Incarnation, Index, Instant, LogPosition, PeerId, Region, RegionId, StoreId,
@@ -7,24 +7,24 @@ use types::{
 
 /// The running stores at one moment. A missing store counts as down.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClusterPicture {
-    pub stores: Vec<StorePicture>,
+pub struct ClusterStatus {
+    pub stores: Vec<StoreStatus>,
 }
 
 /// A running store, with all of its peers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct StorePicture {
+pub struct StoreStatus {
     pub id: StoreId,
     /// The number of the store's starts.
     pub incarnation: Incarnation,
-    pub peers: Vec<PeerPicture>,
-    /// The store's byte budget, if the picture contains it.
-    pub budget: Option<BudgetPicture>,
+    pub peers: Vec<PeerStatus>,
+    /// The store's byte budget, if the status contains it.
+    pub budget: Option<BudgetStatus>,
 }
 
 /// A store's byte budget.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct BudgetPicture {
+pub struct BudgetStatus {
     pub reserved_bytes: u64,
     /// The most bytes that may be reserved.
     pub limit_bytes: u64,
@@ -32,7 +32,7 @@ pub struct BudgetPicture {
 
 /// A peer of a region.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct PeerPicture {
+pub struct PeerStatus {
     pub region_id: RegionId,
     pub peer_id: PeerId,
     /// True if the peer believes that it leads.
@@ -50,13 +50,13 @@ pub struct PeerPicture {
     pub digest: Option<u128>,
     /// True if the peer is in quarantine. Then its log or its data are damaged, and no other peer relies on them.
     pub is_quarantined: bool,
-    /// The peer's log and its durable part, if the picture contains them.
-    pub log: Option<LogPicture>,
+    /// The peer's log and its durable part, if the status contains them.
+    pub log: Option<LogStatus>,
 }
 
 /// A peer's log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LogPicture {
+pub struct LogStatus {
     /// The peer that got this one's vote in its term.
     pub vote: Option<PeerId>,
     /// The durable part of the peer's hard state.
@@ -76,8 +76,8 @@ pub struct LogPicture {
     pub configuration: (Index, Configuration),
 }
 
-impl PeerPicture {
-    /// Returns every position of the peer's log that the picture contains.
+impl PeerStatus {
+    /// Returns every position of the peer's log that the status contains.
     pub(super) fn positions(&self) -> impl Iterator<Item = LogPosition> {
         let log = self
             .log

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
 
-use check::cluster::{BudgetPicture, ClusterPicture, LogPicture, PeerPicture, StorePicture};
+use check::cluster::{BudgetStatus, ClusterStatus, LogStatus, PeerStatus, StoreStatus};
 use engine::{KvSnapshot, RaftState};
 use kv::keys;
-use store::RegionPicture;
+use store::RegionStatus;
 use types::{HardState, Index, Instant, Region, RegionId};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -14,9 +14,9 @@ use crate::world::{HostId, Moment, World};
 /// The most by which the wall clock may gain on the monotonic one while a lease stays valid.
 const WALL_GAIN_MAX: Duration = Duration::from_millis(50);
 
-/// Returns a picture of every running store.
-pub(crate) fn of_cluster(world: &World) -> ClusterPicture {
-    ClusterPicture { stores: world.hosts().filter_map(|host| of_store(world, host)).collect() }
+/// Returns a status of every running store.
+pub(crate) fn of_cluster(world: &World) -> ClusterStatus {
+    ClusterStatus { stores: world.hosts().filter_map(|host| of_store(world, host)).collect() }
 }
 
 /// Returns the observer's time, which is the true one.
@@ -24,20 +24,20 @@ pub(crate) fn instant(moment: Moment) -> Instant {
     Instant(moment.0)
 }
 
-pub(crate) fn is_leader(peer: &RegionPicture) -> bool {
+pub(crate) fn is_leader(peer: &RegionStatus) -> bool {
     peer.leader.is_some_and(|leader| leader.id == peer.peer.id)
 }
 
 /// Returns the end of a peer's lease in true time, or `None` if it would not be used: a store refuses a lease during
 /// which its wall clock has gained on the monotonic one.
-pub(crate) fn lease_until(world: &World, host: HostId, peer: &RegionPicture) -> Option<Moment> {
+pub(crate) fn lease_until(world: &World, host: HostId, peer: &RegionStatus) -> Option<Moment> {
     let until = peer.lease_until?;
     let clock = world.clock(host);
     let has_gained = clock.missed_since(until - raft::LEASE) > WALL_GAIN_MAX;
     (!has_gained).then(|| clock.moment_of(until))
 }
 
-fn of_store(world: &World, host: HostId) -> Option<StorePicture> {
+fn of_store(world: &World, host: HostId) -> Option<StoreStatus> {
     let store = world.store(host)?;
     let (log, kv) = world.engines(host)?;
     let states: BTreeMap<RegionId, RaftState> = log.raft_states_with_ends().ok()?.into_iter().collect();
@@ -47,11 +47,11 @@ fn of_store(world: &World, host: HostId) -> Option<StorePicture> {
         of_peer(world, host, peer, state, &*snapshot)
     });
     let ident = store.ident();
-    Some(StorePicture {
+    Some(StoreStatus {
         id: ident.store_id,
         incarnation: ident.incarnation,
         peers: peers.collect(),
-        budget: Some(BudgetPicture {
+        budget: Some(BudgetStatus {
             reserved_bytes: store.ledger().reserved_bytes(),
             limit_bytes: store.ledger().limit_bytes(),
         }),
@@ -61,12 +61,12 @@ fn of_store(world: &World, host: HostId) -> Option<StorePicture> {
 fn of_peer(
     world: &World,
     host: HostId,
-    peer: RegionPicture,
+    peer: RegionStatus,
     state: Option<&RaftState>,
     data: &dyn KvSnapshot,
-) -> PeerPicture {
+) -> PeerStatus {
     let lease_until = lease_until(world, host, &peer).map(instant);
-    PeerPicture {
+    PeerStatus {
         region_id: peer.id,
         peer_id: peer.peer.id,
         is_leader: is_leader(&peer),
@@ -76,20 +76,20 @@ fn of_peer(
         lease_until,
         digest: peer.region.as_ref().and_then(|region| digest(region, data)),
         is_quarantined: false,
-        log: state.and_then(|state| log_picture(&peer, state)),
+        log: state.and_then(|state| log_status(&peer, state)),
         descriptor: peer.region.map(|region| (*region).clone()),
     }
 }
 
 /// Returns the log if memory and disk have the same configuration. Otherwise a leader may commit by a configuration
 /// that is not on its disk yet.
-fn log_picture(peer: &RegionPicture, state: &RaftState) -> Option<LogPicture> {
+fn log_status(peer: &RegionStatus, state: &RaftState) -> Option<LogStatus> {
     let (since, change) = state.configurations.last()?;
     let is_current = state.last == peer.last && state.peer_id == peer.peer.id;
     let since = if is_current { *since } else { Index(u64::MAX) };
     // The commit index is written without a sync, so it may be lost.
     let durable = HardState { commit: Index(0), ..state.hard_state };
-    (state.peer_id == peer.peer.id).then(|| LogPicture {
+    (state.peer_id == peer.peer.id).then(|| LogStatus {
         vote: if state.hard_state.term == peer.term { state.hard_state.vote } else { None },
         durable,
         persisted_index: if is_current { state.last.index } else { state.last.index.min(peer.last.index) },
