@@ -10,8 +10,8 @@ use proto::{
 use script::damaged;
 use types::{
     Chain, ClusterId, ClusterVersion, Command, CompareAndSwap, Condition, Epoch, Index, KeyRange, LogCommand,
-    LogPosition, MergeCommand, MergeStep, Pair, Peer, PeerId, PeerRole, PlacementTxn, Region, RegionCommand,
-    RegionId, Request, SessionStamp, Split, SplitChild, StoreId, Term, Token, WallTime,
+    LogPosition, MergeCommand, MergeStep, Pair, PeerId, PeerIdentity, PeerRole, PlacementTxn, Region,
+    RegionCommand, RegionId, Request, SessionStamp, Split, SplitChild, StoreId, Term, Token, WallTime,
 };
 
 fn bytes() -> impl Strategy<Value = Bytes> {
@@ -88,7 +88,8 @@ fn region_command() -> impl Strategy<Value = RegionCommand> {
     (0..7, [number(), number(), number()], 1_u64.., parts).prop_map(
         |(kind, [change_id, conf_version, version], id, (children, leader_stores, key, chain))| {
             let epoch = Epoch { conf_version, version };
-            let peers = vec![Peer { id: PeerId(id), store_id: leader_stores[0], role: PeerRole::Voter }];
+            let peers =
+                vec![PeerIdentity { id: PeerId(id), store_id: leader_stores[0], role: PeerRole::Voter }];
             let source = Region { id: RegionId(id), range: KeyRange::new(key, ""), epoch, peers };
             let frozen = LogPosition { index: Index(id), term: Term(version), chain: Chain(chain) };
             let step = match kind {

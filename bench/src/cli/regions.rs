@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::{Context, Result, anyhow, bail};
 use client::{Client, KeyRange};
 use tokio::time::Instant;
-use types::{Peer, Region, StoreId};
+use types::{PeerIdentity, Region, StoreId};
 
 use crate::{
     limits::{CLUSTER_POLL, SPREAD_WAIT_MAX},
@@ -40,8 +40,8 @@ pub(super) async fn divide(client: &Client, workload: &Workload, store_count: us
     Ok([phase("split", divided), phase("spread", started.elapsed() - divided)])
 }
 
-async fn all_regions(client: &Client) -> client::Result<Vec<(Region, Option<Peer>)>> {
-    let mut regions: Vec<(Region, Option<Peer>)> = Vec::new();
+async fn all_regions(client: &Client) -> client::Result<Vec<(Region, Option<PeerIdentity>)>> {
+    let mut regions: Vec<(Region, Option<PeerIdentity>)> = Vec::new();
     let mut range = KeyRange::ALL;
     loop {
         let page = client.regions(range.clone()).await?;
@@ -57,7 +57,7 @@ async fn all_regions(client: &Client) -> client::Result<Vec<(Region, Option<Peer
 /// Returns an error that names what is missing, unless all wanted regions exist, each has a leader, and each store
 /// leads its share.
 fn check_spread(
-    regions: &[(Region, Option<Peer>)],
+    regions: &[(Region, Option<PeerIdentity>)],
     wanted: usize,
     store_count: usize,
 ) -> std::result::Result<(), String> {
@@ -88,9 +88,9 @@ mod tests {
 
     use super::*;
 
-    fn led_by(stores: &[u64]) -> Vec<(Region, Option<Peer>)> {
+    fn led_by(stores: &[u64]) -> Vec<(Region, Option<PeerIdentity>)> {
         let region = |(id, store): (u64, &u64)| {
-            let peer = Peer { id: PeerId(id), store_id: StoreId(*store), role: PeerRole::Voter };
+            let peer = PeerIdentity { id: PeerId(id), store_id: StoreId(*store), role: PeerRole::Voter };
             let region =
                 Region { id: RegionId(id), range: KeyRange::ALL, epoch: Epoch::FIRST, peers: vec![peer] };
             (region, (*store != 0).then_some(peer))

@@ -4,7 +4,7 @@ use std::{ops::Deref, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use types::{Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, Peer, Region, Scan};
+use types::{Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, PeerIdentity, Region, Scan};
 
 use crate::{
     Cause, Error, Result,
@@ -284,7 +284,7 @@ impl Client {
 
     /// Returns the regions that hold keys of a range, in order and without gaps, with their known leaders. It returns
     /// at most some thousand regions; call it again from the last end key for more.
-    pub async fn regions(&self, range: KeyRange) -> Result<Vec<(Region, Option<Peer>)>> {
+    pub async fn regions(&self, range: KeyRange) -> Result<Vec<(Region, Option<PeerIdentity>)>> {
         self.driver.regions(range).await
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::{KeyRange, Peer, PeerId, Region, RegionId, SessionRefusal, StoreId};
+use types::{KeyRange, PeerId, PeerIdentity, Region, RegionId, SessionRefusal, StoreId};
 
 use crate::limits::{BUSY_RETRY_AFTER, QUEUE_TIME_MAX};
 
@@ -24,7 +24,7 @@ pub enum Error {
     NotLeader {
         region_id: RegionId,
         /// The leader, if this peer knows it.
-        leader: Option<Peer>,
+        leader: Option<PeerIdentity>,
     },
     /// The peer has no data yet.
     #[error("the peer of region {0} on this store has not received its first snapshot yet")]

@@ -11,7 +11,7 @@ use std::{
 use actor::{Actor, ActorId, Clock, Mailbox, Runnable, Scheduler};
 use engine::{KvEngine, LogEngine, RaftState, StoreIdent};
 use raft::{InitialState, RaftGroup};
-use types::{Peer as PeerIdentity, PeerId, PeerRole, RegionId};
+use types::{PeerId, PeerIdentity, PeerRole, RegionId};
 
 use crate::{
     Config, Store,

@@ -180,7 +180,7 @@ impl Store {
 
 #[cfg(test)]
 mod tests {
-    use types::{Peer, PeerId, PeerRole, StoreId};
+    use types::{PeerId, PeerIdentity, PeerRole, StoreId};
 
     use super::*;
 
@@ -189,7 +189,7 @@ mod tests {
     }
 
     fn leader() -> ViewState {
-        let peer = Peer { id: PeerId(1), store_id: StoreId(1), role: PeerRole::Voter };
+        let peer = PeerIdentity { id: PeerId(1), store_id: StoreId(1), role: PeerRole::Voter };
         ViewState { leader: Some(peer), term: Term(3), ..ViewState::new(RegionId(2), peer) }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use dashmap::DashMap;
 use parking_lot::Mutex;
-use types::{Index, Instant, LogPosition, Peer, Region, RegionId, RegionSize, Term};
+use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionSize, Term};
 
 use crate::{admission::write_queue::Crowding, operation::MergePart, time::TimeView};
 
@@ -25,13 +25,13 @@ pub(crate) struct RegionView {
 pub(crate) struct ViewState {
     pub(crate) region_id: RegionId,
     /// This store's peer.
-    pub(crate) peer: Peer,
+    pub(crate) peer: PeerIdentity,
     /// The applied descriptor; `None` before the first snapshot.
     pub(crate) region: Option<Arc<Region>>,
     /// The part of the region in a merge. It changes only together with `region`.
     pub(crate) merge_part: Option<Arc<MergePart>>,
     /// The leader, if this peer knows it.
-    pub(crate) leader: Option<Peer>,
+    pub(crate) leader: Option<PeerIdentity>,
     pub(crate) term: Term,
     /// The lease, if this peer leads and has one.
     pub(crate) lease: Option<LeaseView>,
@@ -85,11 +85,11 @@ pub(crate) struct ConfirmedIndex {
 pub struct RegionStatus {
     pub id: RegionId,
     /// This store's peer.
-    pub peer: Peer,
+    pub peer: PeerIdentity,
     /// The applied descriptor; `None` before the first snapshot.
     pub region: Option<Arc<Region>>,
     /// The leader, if this peer knows it.
-    pub leader: Option<Peer>,
+    pub leader: Option<PeerIdentity>,
     pub term: Term,
     /// The highest index that this peer knows to be committed.
     pub commit_index: Index,
@@ -106,7 +106,7 @@ pub struct RegionStatus {
 
 impl ViewState {
     /// Returns the view of a peer that has nothing yet.
-    pub(crate) fn new(region_id: RegionId, peer: Peer) -> ViewState {
+    pub(crate) fn new(region_id: RegionId, peer: PeerIdentity) -> ViewState {
         ViewState {
             region_id,
             peer,

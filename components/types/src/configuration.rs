@@ -2,7 +2,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::{Peer, PeerId, PeerRole, StoreId};
+use crate::{PeerId, PeerIdentity, PeerRole, StoreId};
 
 /// The voters and learners of a Raft group. The configuration is joint if `outgoing` is not empty: then every decision
 /// needs a majority of `voters` *and* one of `outgoing` (Ongaro's thesis, 4.3).
@@ -22,7 +22,7 @@ pub struct Configuration {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ConfigurationChange {
     /// Every peer with its role in the new configuration, in order of peer ids.
-    pub peers: Vec<Peer>,
+    pub peers: Vec<PeerIdentity>,
     /// The operation that asked for the change, so that a repeated request finds the recorded result. Zero for entries
     /// that the leader adds by itself to leave a joint configuration.
     pub change_id: u64,
@@ -131,7 +131,7 @@ impl ConfigurationChange {
                     PeerRole::IncomingVoter | PeerRole::Voter => PeerRole::Voter,
                     PeerRole::DemotingVoter | PeerRole::Learner => PeerRole::Learner,
                 };
-                Peer { role, ..*peer }
+                PeerIdentity { role, ..*peer }
             })
             .collect();
         ConfigurationChange { peers, change_id: 0 }
@@ -180,7 +180,7 @@ impl ConfigurationChange {
                 3 => PeerRole::DemotingVoter,
                 _ => return Err(malformed),
             };
-            peers.push(Peer { id, store_id, role });
+            peers.push(PeerIdentity { id, store_id, role });
         }
         let change = ConfigurationChange { peers, change_id };
         change.check()?;
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     fn change(roles: &[PeerRole]) -> ConfigurationChange {
-        let peer = |(at, role): (usize, &PeerRole)| Peer {
+        let peer = |(at, role): (usize, &PeerRole)| PeerIdentity {
             id: PeerId(at as u64 + 10),
             store_id: StoreId(at as u64 + 1),
             role: *role,

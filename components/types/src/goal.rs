@@ -1,12 +1,12 @@
 //! The goal of a change: the peers that a region should have, its leader, or the neighbour that it should absorb.
 
-use crate::{Epoch, Peer, PeerId, PeerRole, Region, RegionId, StoreId};
+use crate::{Epoch, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId};
 
 /// The peers and the leader that a region should have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Goal {
     /// Voters and learners in order of peer id, without the roles of a joint configuration. Empty: the peers stay as they are.
-    pub peers: Vec<Peer>,
+    pub peers: Vec<PeerIdentity>,
     /// The store whose voter leads; `None`: any voter may.
     pub leader: Option<StoreId>,
     /// The right neighbour that the region absorbs, at this epoch. Such a goal names neither peers nor a leader.
@@ -20,10 +20,10 @@ impl Goal {
     pub fn on_stores(region: &Region, voters: &[StoreId], learners: &[StoreId]) -> Goal {
         let peer = |store_id: &StoreId, role| {
             let id = region.find_peer_on(*store_id).map_or(PeerId(0), |peer| peer.id);
-            Peer { id, store_id: *store_id, role }
+            PeerIdentity { id, store_id: *store_id, role }
         };
         let voters = voters.iter().map(|id| peer(id, PeerRole::Voter));
-        let mut peers: Vec<Peer> =
+        let mut peers: Vec<PeerIdentity> =
             voters.chain(learners.iter().map(|id| peer(id, PeerRole::Learner))).collect();
         peers.sort_unstable();
         Goal::with_peers(peers)
@@ -31,7 +31,7 @@ impl Goal {
 
     /// Returns the goal of exactly these peers, which are in order of id.
     #[must_use]
-    pub fn with_peers(peers: Vec<Peer>) -> Goal {
+    pub fn with_peers(peers: Vec<PeerIdentity>) -> Goal {
         Goal { peers, ..Goal::default() }
     }
 
@@ -83,7 +83,8 @@ mod tests {
 
     #[test]
     fn peers_that_stay_keep_their_ids_and_new_ones_get_one() {
-        let peer = |id: u64, store: u64, role| Peer { id: PeerId(id), store_id: StoreId(store), role };
+        let peer =
+            |id: u64, store: u64, role| PeerIdentity { id: PeerId(id), store_id: StoreId(store), role };
         let peers = vec![peer(7, 1, PeerRole::Voter), peer(8, 2, PeerRole::Learner)];
         let region = Region { id: RegionId(2), range: KeyRange::ALL, epoch: Epoch::FIRST, peers };
         let mut goal = Goal::on_stores(&region, &[StoreId(2), StoreId(3)], &[StoreId(4)]);

@@ -43,7 +43,9 @@ pub use random::Random;
 pub use range::{EndKey, KeyRange};
 pub use range_map::{RangeMap, Ranged};
 pub use recovery::{PeerSurvey, PlacementSurvey, RecoveryOrder, RecoveryPlan, StoreSurvey, StrandedRegion};
-pub use region::{Epoch, PastEnd, Peer, PeerRole, Region, RegionSize, Split, SplitChild, SplitTrace};
+pub use region::{
+    Epoch, PastEnd, Peer, PeerIdentity, PeerRole, Region, RegionSize, Split, SplitChild, SplitTrace,
+};
 pub use report::LeaderReport;
 pub use route::RegionRoute;
 pub use store::{ClusterSettings, Drain, KeyMode, StoreLoad, StoreRecord, StoreState, StoreStatus};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    ClusterId, Index, KeyRange, Peer, PeerId, Region, RegionId, StoreId, StoreRecord, Term, WallTime,
+    ClusterId, Index, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, StoreRecord, Term, WallTime,
 };
 
 /// The report of one store to an operator who plans the recovery of lost majorities.
@@ -40,7 +40,7 @@ pub struct PeerSurvey {
     /// The applied descriptor; `None` before the first snapshot.
     pub region: Option<Region>,
     /// The last configuration in the log, committed or not.
-    pub peers: Vec<Peer>,
+    pub peers: Vec<PeerIdentity>,
     /// The position of the last durable entry.
     pub last: (Term, Index),
     /// The time of the last write that the peer has applied, as its leader saw it; zero if it is unknown.

@@ -59,12 +59,15 @@ pub enum PeerRole {
 
 /// One replica of a region, on one store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Peer {
+pub struct PeerIdentity {
     /// Never reused.
     pub id: PeerId,
     pub store_id: StoreId,
     pub role: PeerRole,
 }
+
+/// The name of [`PeerIdentity`] in the released API of `client`.
+pub type Peer = PeerIdentity;
 
 /// The descriptor of a region: its range, its epoch and its peers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,7 +77,7 @@ pub struct Region {
     pub range: KeyRange,
     pub epoch: Epoch,
     /// In order of peer ids. No two are on one store.
-    pub peers: Vec<Peer>,
+    pub peers: Vec<PeerIdentity>,
 }
 
 /// The size of a region's data.
@@ -181,18 +184,19 @@ impl Region {
     /// Returns whether both regions have their peers on the same stores, in the same roles.
     #[must_use]
     pub fn has_stores_of(&self, other: &Region) -> bool {
-        let has_twin =
-            |peer: &Peer| other.find_peer_on(peer.store_id).is_some_and(|twin| twin.role == peer.role);
+        let has_twin = |peer: &PeerIdentity| {
+            other.find_peer_on(peer.store_id).is_some_and(|twin| twin.role == peer.role)
+        };
         self.peers.len() == other.peers.len() && self.peers.iter().all(has_twin)
     }
 
     #[must_use]
-    pub fn find_peer(&self, id: PeerId) -> Option<Peer> {
+    pub fn find_peer(&self, id: PeerId) -> Option<PeerIdentity> {
         self.peers.iter().find(|peer| peer.id == id).copied()
     }
 
     #[must_use]
-    pub fn find_peer_on(&self, store_id: StoreId) -> Option<Peer> {
+    pub fn find_peer_on(&self, store_id: StoreId) -> Option<PeerIdentity> {
         self.peers.iter().find(|peer| peer.store_id == store_id).copied()
     }
 

@@ -1,13 +1,13 @@
 //! The report of a leader to placement.
 
-use crate::{Peer, PeerId, Region, RegionSize, Term};
+use crate::{PeerId, PeerIdentity, Region, RegionSize, Term};
 
 /// The report of a region's leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderReport {
     /// The applied descriptor.
     pub region: Region,
-    pub leader: Peer,
+    pub leader: PeerIdentity,
     /// The leader's term.
     pub term: Term,
     /// Peers that have not answered for a while.

@@ -1,6 +1,6 @@
 //! The route to a region.
 
-use crate::{Epoch, Peer, PeerId, Ranged, Region, RegionSize};
+use crate::{Epoch, PeerId, PeerIdentity, Ranged, Region, RegionSize};
 
 /// A region with what a client needs to reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -8,9 +8,9 @@ pub struct RegionRoute {
     /// The descriptor.
     pub region: Region,
     /// The leader, if known; always one of the region's peers.
-    pub leader: Option<Peer>,
+    pub leader: Option<PeerIdentity>,
     /// The peer to ask while the leader is unknown: the last known leader, else a voter. It is always one of the region's peers.
-    pub stand_in: Option<Peer>,
+    pub stand_in: Option<PeerIdentity>,
     /// Peers that have not answered their leader for a while.
     pub down_peers: Vec<PeerId>,
     /// Peers whose log is far behind.
@@ -28,7 +28,7 @@ impl Ranged for RegionRoute {
 impl RegionRoute {
     /// Returns the peer that a client should ask. Some clients never repeat a look-up that returned no peer.
     #[must_use]
-    pub fn leader_or_stand_in(&self) -> Option<Peer> {
+    pub fn leader_or_stand_in(&self) -> Option<PeerIdentity> {
         self.leader.or(self.stand_in)
     }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use types::{ClusterId, Epoch, Index, Peer, RegionId, SessionStamp, Term, Token};
+use types::{ClusterId, Epoch, Index, PeerIdentity, RegionId, SessionStamp, Term, Token};
 
 use super::{Error, Result, error::required};
 use crate::kvrpcpb as wire;
@@ -15,7 +15,7 @@ pub struct RequestContext {
     /// The region's epoch as the client knows it.
     pub epoch: Epoch,
     /// The peer that the client means to reach.
-    pub peer: Option<Peer>,
+    pub peer: Option<PeerIdentity>,
     /// The term of the leader that the client means.
     pub term: Option<Term>,
     /// The cluster that the client means.
@@ -103,7 +103,7 @@ impl TryFrom<wire::Context> for RequestContext {
         Ok(RequestContext {
             region_id: RegionId(context.region_id),
             epoch: required(context.region_epoch, NAME, "region_epoch")?.into(),
-            peer: context.peer.map(Peer::try_from).transpose()?,
+            peer: context.peer.map(PeerIdentity::try_from).transpose()?,
             term: (context.term != 0).then_some(Term(context.term)),
             cluster_id: (context.cluster_id != 0).then_some(ClusterId(context.cluster_id)),
             api_version,
@@ -181,7 +181,7 @@ mod tests {
             timeout: None,
         };
         let full = RequestContext {
-            peer: Some(Peer { id: PeerId(3), store_id: StoreId(4), role: PeerRole::Learner }),
+            peer: Some(PeerIdentity { id: PeerId(3), store_id: StoreId(4), role: PeerRole::Learner }),
             term: Some(Term(5)),
             cluster_id: Some(ClusterId(6)),
             api_version: ApiVersion::V2,

@@ -1,6 +1,6 @@
 //! Conversions of regions and peers to and from the public protocol.
 
-use types::{Epoch, KeyRange, Peer, PeerId, Region, RegionId, StoreId};
+use types::{Epoch, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId};
 
 use super::{
     Error, Result,
@@ -21,19 +21,19 @@ impl From<wire::RegionEpoch> for Epoch {
     }
 }
 
-impl From<Peer> for wire::Peer {
-    fn from(peer: Peer) -> wire::Peer {
+impl From<PeerIdentity> for wire::Peer {
+    fn from(peer: PeerIdentity) -> wire::Peer {
         let role = role_to_number(peer.role);
         wire::Peer { id: peer.id.0, store_id: peer.store_id.0, role, is_witness: false }
     }
 }
 
-impl TryFrom<wire::Peer> for Peer {
+impl TryFrom<wire::Peer> for PeerIdentity {
     type Error = Error;
 
-    fn try_from(peer: wire::Peer) -> Result<Peer> {
+    fn try_from(peer: wire::Peer) -> Result<PeerIdentity> {
         const NAME: &str = "metapb.Peer";
-        Ok(Peer {
+        Ok(PeerIdentity {
             id: PeerId(non_zero(peer.id, NAME, "id")?),
             store_id: StoreId(non_zero(peer.store_id, NAME, "store_id")?),
             role: role_from_number(peer.role)?,
@@ -59,7 +59,7 @@ impl TryFrom<wire::Region> for Region {
     /// Sorts the peers, because the public protocol promises no order.
     fn try_from(region: wire::Region) -> Result<Region> {
         const NAME: &str = "metapb.Region";
-        let mut peers = region.peers.into_iter().map(Peer::try_from).collect::<Result<Vec<_>>>()?;
+        let mut peers = region.peers.into_iter().map(PeerIdentity::try_from).collect::<Result<Vec<_>>>()?;
         peers.sort_unstable();
         if !peers.is_sorted_by(|left, right| left.id < right.id) {
             return Err(Error::Inconsistent { message: NAME, reason: "two of its peers have the same id" });
@@ -79,7 +79,7 @@ mod tests {
     use types::PeerRole;
 
     fn region() -> Region {
-        let peer = |id, role| Peer { id: PeerId(id), store_id: StoreId(id + 100), role };
+        let peer = |id, role| PeerIdentity { id: PeerId(id), store_id: StoreId(id + 100), role };
         Region {
             id: RegionId(2),
             range: KeyRange::new("a", ""),

@@ -1,7 +1,7 @@
 //! Conversions of Raft messages between stores: `sheaf.raft.v1`.
 
 use raft::{Echo, Message, MessageBody};
-use types::{Entry, EntryKind, Epoch, Index, Instant, KeyRange, LogPosition, Peer, RegionId, Term};
+use types::{Entry, EntryKind, Epoch, Index, Instant, KeyRange, LogPosition, PeerIdentity, RegionId, Term};
 
 use super::{
     Error, Result,
@@ -14,9 +14,9 @@ use crate::raft as wire;
 pub struct PeerMessage {
     pub region_id: RegionId,
     /// The sender. Its id equals `message.from`.
-    pub from: Peer,
+    pub from: PeerIdentity,
     /// The receiver. Its id equals `message.to`.
-    pub to: Peer,
+    pub to: PeerIdentity,
     /// The sender's epoch of the region, if the receiver needs it.
     pub epoch: Option<Epoch>,
     /// The sender's range of the region, in messages that may create the receiving peer.
@@ -48,8 +48,8 @@ impl TryFrom<wire::RaftMessage> for PeerMessage {
 
     fn try_from(message: wire::RaftMessage) -> Result<PeerMessage> {
         const NAME: &str = "RaftMessage";
-        let from = Peer::try_from(required(message.from, NAME, "from")?)?;
-        let to = Peer::try_from(required(message.to, NAME, "to")?)?;
+        let from = PeerIdentity::try_from(required(message.from, NAME, "from")?)?;
+        let to = PeerIdentity::try_from(required(message.to, NAME, "to")?)?;
         let body = required(message.body, NAME, "a known body")?.try_into()?;
         Ok(PeerMessage {
             region_id: RegionId(non_zero(message.region_id, NAME, "region_id")?),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     fn message(body: MessageBody) -> PeerMessage {
-        let peer = |id| Peer { id: PeerId(id), store_id: StoreId(id * 10), role: PeerRole::Voter };
+        let peer = |id| PeerIdentity { id: PeerId(id), store_id: StoreId(id * 10), role: PeerRole::Voter };
         PeerMessage {
             region_id: RegionId(2),
             from: peer(1),

@@ -2,8 +2,8 @@
 //! (`sheaf.disk.v1`).
 
 use types::{
-    Chain, ConfigurationChange, Epoch, HardState, Index, KeyRange, LogPosition, PastEnd, Peer, PeerId,
-    PeerRole, Region, RegionId, SplitTrace, StoreId, Term,
+    Chain, ConfigurationChange, Epoch, HardState, Index, KeyRange, LogPosition, PastEnd, PeerId,
+    PeerIdentity, PeerRole, Region, RegionId, SplitTrace, StoreId, Term,
 };
 
 use super::{
@@ -17,19 +17,19 @@ same_fields! {
     Epoch { conf_version, version }
 }
 
-message_fields! { Epoch => wire::Epoch, KeyRange => wire::KeyRange, Region => wire::Region, Peer => wire::Peer }
+message_fields! { Epoch => wire::Epoch, KeyRange => wire::KeyRange, Region => wire::Region, PeerIdentity => wire::Peer }
 
-impl From<Peer> for wire::Peer {
-    fn from(peer: Peer) -> wire::Peer {
+impl From<PeerIdentity> for wire::Peer {
+    fn from(peer: PeerIdentity) -> wire::Peer {
         wire::Peer { id: peer.id.0, store_id: peer.store_id.0, role: role_to_number(peer.role) }
     }
 }
 
-impl TryFrom<wire::Peer> for Peer {
+impl TryFrom<wire::Peer> for PeerIdentity {
     type Error = Error;
 
-    fn try_from(peer: wire::Peer) -> Result<Peer> {
-        Ok(Peer {
+    fn try_from(peer: wire::Peer) -> Result<PeerIdentity> {
+        Ok(PeerIdentity {
             id: PeerId(non_zero(peer.id, "Peer", "id")?),
             store_id: StoreId(non_zero(peer.store_id, "Peer", "store_id")?),
             role: role_from_number(peer.role)?,
@@ -60,10 +60,10 @@ pub(super) fn role_from_number(number: i32) -> Result<PeerRole> {
 }
 
 /// Converts peers into a buffer without spare capacity: a store keeps the descriptors of all its regions.
-pub(crate) fn peers_from(peers: Vec<wire::Peer>) -> Result<Vec<Peer>> {
+pub(crate) fn peers_from(peers: Vec<wire::Peer>) -> Result<Vec<PeerIdentity>> {
     let mut converted = Vec::with_capacity(peers.len());
     for peer in peers {
-        converted.push(Peer::try_from(peer)?);
+        converted.push(PeerIdentity::try_from(peer)?);
     }
     Ok(converted)
 }
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     fn region() -> Region {
-        let peer = |id, role| Peer { id: PeerId(id), store_id: StoreId(id + 100), role };
+        let peer = |id, role| PeerIdentity { id: PeerId(id), store_id: StoreId(id + 100), role };
         let roles = [PeerRole::Voter, PeerRole::Learner, PeerRole::IncomingVoter, PeerRole::DemotingVoter];
         Region {
             id: RegionId(2),

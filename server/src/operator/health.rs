@@ -190,7 +190,7 @@ impl Health {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use types::{Epoch, KeyRange, Peer, PeerRole, Region};
+    use types::{Epoch, KeyRange, PeerIdentity, PeerRole, Region};
 
     use super::{Problem::*, *};
     use crate::operator::route_of;
@@ -207,7 +207,8 @@ pub(super) mod tests {
 
     /// Returns a region with voters on these stores, led by the first one.
     fn route(id: u64, stores: &[u64]) -> RegionRoute {
-        let peer = |id: &u64| Peer { id: PeerId(10 + id), store_id: StoreId(*id), role: PeerRole::Voter };
+        let peer =
+            |id: &u64| PeerIdentity { id: PeerId(10 + id), store_id: StoreId(*id), role: PeerRole::Voter };
         let peers = stores.iter().map(peer).collect();
         let region = Region { id: RegionId(id), range: KeyRange::ALL, epoch: Epoch::FIRST, peers };
         route_of(region, stores.first().map(peer))

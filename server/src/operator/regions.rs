@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use placement::{GetCluster, ScanRegions, limits::SCAN_REGIONS_MAX};
-use types::{KeyRange, Peer, Region, RegionId, RegionRoute, RegionSize, StoreId};
+use types::{KeyRange, PeerIdentity, Region, RegionId, RegionRoute, RegionSize, StoreId};
 
 use super::{RegionHealth, cluster::Stores};
 use crate::state::{Running, State};
@@ -79,7 +79,7 @@ pub(crate) fn own_routes(running: &Running, range: &KeyRange) -> Vec<RegionRoute
 }
 
 /// Returns the route of a region for which the directory has no report.
-pub(crate) fn route_of(region: Region, leader: Option<Peer>) -> RegionRoute {
+pub(crate) fn route_of(region: Region, leader: Option<PeerIdentity>) -> RegionRoute {
     RegionRoute {
         region,
         leader,

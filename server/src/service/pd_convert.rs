@@ -159,15 +159,18 @@ fn peers_of(route: &RegionRoute) -> (Vec<pdpb::PeerStats>, Vec<metapb::Peer>) {
 mod tests {
     use bytes::Bytes;
     use proto::Message;
-    use types::{Epoch, KeyRange, Peer, PeerRole, Region, RegionId, RegionSize, StoreId};
+    use types::{Epoch, KeyRange, PeerIdentity, PeerRole, Region, RegionId, RegionSize, StoreId};
 
     use super::*;
 
     #[test]
     fn an_answer_holds_as_many_regions_as_clients_take() {
         let key = |at: u64| Bytes::from(format!("{at:0100}"));
-        let peer =
-            |id: u64| Peer { id: PeerId(id << 30), store_id: StoreId(id << 30), role: PeerRole::Voter };
+        let peer = |id: u64| PeerIdentity {
+            id: PeerId(id << 30),
+            store_id: StoreId(id << 30),
+            role: PeerRole::Voter,
+        };
         let route = |at: u64| RegionRoute {
             region: Region {
                 id: RegionId(at << 30),

@@ -158,7 +158,7 @@ fn millis(duration: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use types::{Peer, PeerId, PeerRole, StoreId};
+    use types::{PeerId, PeerIdentity, PeerRole, StoreId};
 
     use super::*;
 
@@ -173,7 +173,7 @@ mod tests {
     fn a_leader_that_is_not_known_is_left_out() {
         let unknown = reported(Error::NotLeader { region_id: RegionId(2), leader: None });
         assert_eq!(unknown.not_leader, Some(errorpb::NotLeader { region_id: 2, leader: None }));
-        let peer = Peer { id: PeerId(5), store_id: StoreId(1000), role: PeerRole::Voter };
+        let peer = PeerIdentity { id: PeerId(5), store_id: StoreId(1000), role: PeerRole::Voter };
         let known = reported(Error::NotLeader { region_id: RegionId(2), leader: Some(peer) });
         assert_eq!(known.not_leader.and_then(|error| error.leader).map(|peer| peer.id), Some(5));
     }

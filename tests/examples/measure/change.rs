@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use proto::placement::OperationState;
 use tests::Options as Stores;
-use types::{Peer, Region};
+use types::{PeerIdentity, Region};
 
 use crate::{
     background::{self, Background},
@@ -123,7 +123,7 @@ async fn carry_out(crowd: &Crowd, change: Change, part: usize, seen: &mut Seen) 
 }
 
 /// Returns the region that holds a key, and its leader.
-async fn find(crowd: &Crowd, key: &str) -> Result<(Region, Peer)> {
+async fn find(crowd: &Crowd, key: &str) -> Result<(Region, PeerIdentity)> {
     let found = crowd.regions().await?;
     let found = found.into_iter().find(|(region, _)| region.range.contains_key(key.as_bytes()));
     let (region, leader) = found.with_context(|| format!("no region holds {key}"))?;
@@ -141,7 +141,7 @@ fn middle_of(region: &Region) -> Result<String> {
 }
 
 /// Moves a peer to the store without one.
-async fn replace(crowd: &Crowd, region: &Region, peer: &Peer) -> Result<()> {
+async fn replace(crowd: &Crowd, region: &Region, peer: &PeerIdentity) -> Result<()> {
     let with: Vec<u64> = region.peers.iter().map(|peer| peer.store_id.0).collect();
     let stores = crowd.cluster.stores().await?;
     let mut ids = stores.iter().filter_map(|view| view.store.as_ref().map(|row| row.id));

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use client::{Client, KeyRange};
 use futures::{StreamExt, TryStreamExt, stream};
 use tests::{Cluster, Options, eventually};
-use types::{Peer, Region};
+use types::{PeerIdentity, Region};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// The least share of regions that each store must lead, in per cent of an even share. The load generator uses the
@@ -65,8 +65,8 @@ impl Crowd {
     }
 
     /// Returns every region with its leader, if one is known.
-    pub(crate) async fn regions(&self) -> Result<Vec<(Region, Option<Peer>)>> {
-        let mut regions: Vec<(Region, Option<Peer>)> = Vec::new();
+    pub(crate) async fn regions(&self) -> Result<Vec<(Region, Option<PeerIdentity>)>> {
+        let mut regions: Vec<(Region, Option<PeerIdentity>)> = Vec::new();
         let mut range = KeyRange::ALL;
         loop {
             regions.extend(self.client.regions(range.clone()).await?);

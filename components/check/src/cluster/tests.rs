@@ -1,6 +1,6 @@
 use types::{
-    Chain, Epoch, HardState, Incarnation, Index, KeyRange, LogPosition, Peer, PeerId, PeerRole, Region,
-    StoreId, Term,
+    Chain, Epoch, HardState, Incarnation, Index, KeyRange, LogPosition, PeerId, PeerIdentity, PeerRole,
+    Region, StoreId, Term,
 };
 
 use super::*;
@@ -14,8 +14,11 @@ fn at(index: u64, term: u64) -> LogPosition {
 }
 
 fn region(id: RegionId, range: KeyRange, peer_ids: [u64; 3]) -> Region {
-    let peer =
-        |(place, id)| Peer { id: PeerId(id), store_id: StoreId(place as u64 + 1), role: PeerRole::Voter };
+    let peer = |(place, id)| PeerIdentity {
+        id: PeerId(id),
+        store_id: StoreId(place as u64 + 1),
+        role: PeerRole::Voter,
+    };
     Region { id, range, epoch: Epoch::FIRST, peers: peer_ids.into_iter().enumerate().map(peer).collect() }
 }
 

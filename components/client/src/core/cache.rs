@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use types::{EndKey, Peer, RangeMap, Ranged, Region, RegionId};
+use types::{EndKey, PeerIdentity, RangeMap, Ranged, Region, RegionId};
 
 use super::{Position, Sessions};
 
@@ -10,7 +10,7 @@ use super::{Position, Sessions};
 #[derive(Clone, Debug)]
 pub struct Route {
     pub region: Arc<Region>,
-    pub leader: Option<Peer>,
+    pub leader: Option<PeerIdentity>,
     /// Raised with every change of any route. After an error a call compares the stamp of its route, so that the error
     /// of an old route does not affect the newer one.
     pub stamp: u64,
@@ -57,7 +57,7 @@ impl RegionCache {
 
     /// Stores a region, and its leader if it is known. Returns false, and stores nothing, if a newer descriptor is
     /// known for any of its keys.
-    pub fn insert(&mut self, region: Region, leader: Option<Peer>) -> bool {
+    pub fn insert(&mut self, region: Region, leader: Option<PeerIdentity>) -> bool {
         let is_outdated = self.routes.overlapping(&region.range).any(|known| {
             let known = &known.region;
             if known.id == region.id {
@@ -78,13 +78,13 @@ impl RegionCache {
 
     /// Stores a region that came with the answer for another one, unless the cache has a route without doubt for it:
     /// such a route comes from a store, and is newer than placement's answer. Returns whether the region was stored.
-    pub fn fill(&mut self, region: Region, leader: Option<Peer>) -> bool {
+    pub fn fill(&mut self, region: Region, leader: Option<PeerIdentity>) -> bool {
         let is_wanted = self.routes.overlapping(&region.range).all(|known| known.is_stale);
         is_wanted && self.insert(region, leader)
     }
 
     /// Records the leader of a region. Returns false if the region is not known, or has no such peer.
-    pub fn set_leader(&mut self, id: RegionId, leader: Peer) -> bool {
+    pub fn set_leader(&mut self, id: RegionId, leader: PeerIdentity) -> bool {
         let Some(route) = self.routes.find_by_id(id) else { return false };
         let Some(leader) = route.region.find_peer(leader.id) else { return false };
         let region = Arc::clone(&route.region);
@@ -128,8 +128,11 @@ mod tests {
     use super::*;
 
     fn region(id: u64, start: &'static str, end: &'static str) -> Region {
-        let peer =
-            |store| Peer { id: PeerId(10 * id + store), store_id: StoreId(store), role: PeerRole::Voter };
+        let peer = |store| PeerIdentity {
+            id: PeerId(10 * id + store),
+            store_id: StoreId(store),
+            role: PeerRole::Voter,
+        };
         let peers = vec![peer(1), peer(2)];
         Region { id: RegionId(id), range: KeyRange::new(start, end), epoch: Epoch::FIRST, peers }
     }

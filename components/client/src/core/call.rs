@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use types::{Answer, Outcome, Peer, Region, SessionRefusal, SessionStamp};
+use types::{Answer, Outcome, PeerIdentity, Region, SessionRefusal, SessionStamp};
 
 use super::Work;
 
@@ -12,7 +12,7 @@ pub struct Call {
     /// The region whose epoch the request names.
     pub region: Arc<Region>,
     /// The receiving peer, with its store in `peer.store_id`.
-    pub peer: Peer,
+    pub peer: PeerIdentity,
     pub work: Work,
     /// The number of a write, which all attempts have in common.
     pub stamp: Option<SessionStamp>,
@@ -55,7 +55,7 @@ pub enum RegionError {
     #[error("the peer does not lead its region")]
     NotLeader {
         /// The leader, if the peer knows it.
-        leader: Option<Peer>,
+        leader: Option<PeerIdentity>,
     },
     /// The peer waits for its first snapshot.
     #[error("the peer waits for its first snapshot")]

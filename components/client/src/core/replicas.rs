@@ -11,7 +11,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use types::{Instant, Peer, PeerRole, Region, ReplicaRead, StoreId, Token};
+use types::{Instant, PeerIdentity, PeerRole, Region, ReplicaRead, StoreId, Token};
 
 use super::{Call, seen::Seen};
 use crate::limits::{REPLICA_PENALTY, REPLICA_TRIAL_INTERVAL};
@@ -57,7 +57,7 @@ pub struct SessionCalls {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attempt {
     /// The receiver, instead of the call's.
-    pub peer: Peer,
+    pub peer: PeerIdentity,
     /// The demands of a read that any peer may answer. `None`: the call goes to the leader.
     pub replica_read: Option<ReplicaRead>,
     began: Instant,
@@ -115,7 +115,7 @@ impl SessionCalls {
 
 impl Replicas {
     /// Returns the voter to ask. A slow store is tried again from time to time: it may have become fast.
-    fn choose(&mut self, region: &Region, from: ReadFrom) -> Option<Peer> {
+    fn choose(&mut self, region: &Region, from: ReadFrom) -> Option<PeerIdentity> {
         let voters = || region.peers.iter().filter(|peer| peer.role != PeerRole::Learner).copied();
         self.turn = self.turn.wrapping_add(1);
         let in_turn = |turn: usize| voters().nth(turn % voters().count().max(1));
@@ -149,7 +149,7 @@ mod tests {
     use crate::core::Work;
 
     fn call(work: Work) -> Call {
-        let peer = |id| Peer { id: PeerId(id), store_id: StoreId(id), role: PeerRole::Voter };
+        let peer = |id| PeerIdentity { id: PeerId(id), store_id: StoreId(id), role: PeerRole::Voter };
         let peers = vec![peer(1), peer(2), peer(3)];
         let region = Region { id: RegionId(7), range: KeyRange::ALL, epoch: Epoch::FIRST, peers };
         Call { region: Arc::new(region), peer: peer(1), work, stamp: None }

@@ -13,7 +13,8 @@ use proto::{
     },
 };
 use types::{
-    Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, Peer, Region, Scan, SessionRefusal, Token,
+    Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, PeerIdentity, Region, Scan, SessionRefusal,
+    Token,
 };
 
 use crate::core::{Attempt, Call, CallError, RegionError, Reply, Work};
@@ -263,7 +264,7 @@ fn region_error_of(error: errorpb::Error) -> RegionError {
     if let Some(not_leader) = error.not_leader {
         // Some servers send an empty peer if they do not know the leader.
         return RegionError::NotLeader {
-            leader: not_leader.leader.and_then(|peer| Peer::try_from(peer).ok()),
+            leader: not_leader.leader.and_then(|peer| PeerIdentity::try_from(peer).ok()),
         };
     }
     if let Some(epoch) = error.epoch_not_match {

@@ -29,7 +29,7 @@ pub use placement::Split;
 use proto::tikvpb::tikv_client::TikvClient;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
-use types::{ClusterId, KeyRange, Peer, Region, StoreId};
+use types::{ClusterId, KeyRange, PeerIdentity, Region, StoreId};
 
 use self::{
     link::Link,
@@ -119,7 +119,7 @@ impl Driver {
     }
 
     /// Returns the regions of a range, as placement knows them.
-    pub(crate) async fn regions(&self, range: KeyRange) -> Result<Vec<(Region, Option<Peer>)>> {
+    pub(crate) async fn regions(&self, range: KeyRange) -> Result<Vec<(Region, Option<PeerIdentity>)>> {
         self.placement.regions(range).await.map_err(|reason| Error::Failed(Cause::Placement(reason)))
     }
 

@@ -16,12 +16,12 @@ use proto::{
 };
 use tokio::{sync::Semaphore, time::timeout};
 use tonic::{Status, transport::Channel};
-use types::{ClusterId, KeyRange, Peer, Region, RegionId, SessionStamp, StoreId};
+use types::{ClusterId, KeyRange, PeerIdentity, Region, RegionId, SessionStamp, StoreId};
 
 use crate::{core::Position, limits};
 
 /// A region, with its leader if placement knows it.
-type Route = (Region, Option<Peer>);
+type Route = (Region, Option<PeerIdentity>);
 
 /// The progress of a split into many regions.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -119,7 +119,7 @@ impl Placement {
         };
         let region = response.region.ok_or("placement knows no region there")?;
         let region = Region::try_from(region).map_err(|error| error.to_string())?;
-        Ok((region, response.leader.and_then(|peer| Peer::try_from(peer).ok())))
+        Ok((region, response.leader.and_then(|peer| PeerIdentity::try_from(peer).ok())))
     }
 
     /// Returns as many regions of a range as one answer holds.
@@ -142,7 +142,7 @@ impl Placement {
         let regions = response.regions.into_iter().map(|found| {
             let region = found.region.ok_or("placement names a region without its descriptor")?;
             let region = Region::try_from(region).map_err(|error| error.to_string())?;
-            Ok((region, found.leader.and_then(|peer| Peer::try_from(peer).ok())))
+            Ok((region, found.leader.and_then(|peer| PeerIdentity::try_from(peer).ok())))
         });
         regions.collect()
     }

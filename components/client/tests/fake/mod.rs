@@ -26,7 +26,7 @@ use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::Server;
 use types::{
-    Epoch, Index, KeyRange, Outcome, Peer, PeerId, PeerRole, Region, RegionId, StoreId, Term, Token,
+    Epoch, Index, KeyRange, Outcome, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term, Token,
 };
 
 pub const CLUSTER_ID: u64 = 77;
@@ -139,7 +139,7 @@ impl State {
         self.regions.iter().find(|region| region.range.contains_key(key))
     }
 
-    pub fn leader(&self, region: &Region) -> Option<Peer> {
+    pub fn leader(&self, region: &Region) -> Option<PeerIdentity> {
         self.leaders.get(&region.id).and_then(|store| region.find_peer_on(*store))
     }
 
@@ -175,6 +175,6 @@ impl State {
     }
 }
 
-fn peer(id: u64, store: u64) -> Peer {
-    Peer { id: PeerId(id), store_id: StoreId(store), role: PeerRole::Voter }
+fn peer(id: u64, store: u64) -> PeerIdentity {
+    PeerIdentity { id: PeerId(id), store_id: StoreId(store), role: PeerRole::Voter }
 }

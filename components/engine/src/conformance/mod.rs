@@ -10,8 +10,8 @@ pub mod staged;
 use std::sync::Arc;
 
 use types::{
-    Chain, ConfigurationChange, Entry, EntryKind, HardState, Index, LogPosition, Peer, PeerId, PeerRole,
-    RegionId, StoreId, Term,
+    Chain, ConfigurationChange, Entry, EntryKind, HardState, Index, LogPosition, PeerId, PeerIdentity,
+    PeerRole, RegionId, StoreId, Term,
 };
 
 use crate::{KvEngine, LogEngine, RaftState};
@@ -113,8 +113,11 @@ fn entries(first: u64, term: u64, previous: Chain, payloads: &[&[u8]]) -> Vec<En
 
 /// Returns a Raft state in which no field is empty.
 fn raft_state(seed: u64) -> RaftState {
-    let peer =
-        |number: u64, role| Peer { id: PeerId(seed * 10 + number), store_id: StoreId(1000 + number), role };
+    let peer = |number: u64, role| PeerIdentity {
+        id: PeerId(seed * 10 + number),
+        store_id: StoreId(1000 + number),
+        role,
+    };
     let joint = vec![
         peer(1, PeerRole::Voter),
         peer(2, PeerRole::IncomingVoter),

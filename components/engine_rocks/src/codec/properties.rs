@@ -5,7 +5,7 @@ use proptest::{collection::vec, option, prelude::*, sample::select};
 use script::damaged;
 use types::{
     Chain, ClusterId, ConfigurationChange, Entry, EntryKind, Epoch, Incarnation, Index, KeyRange,
-    LogPosition, Peer, PeerId, PeerRole, Region, RegionId, SplitTrace, StoreId, Term, WallTime,
+    LogPosition, PeerId, PeerIdentity, PeerRole, Region, RegionId, SplitTrace, StoreId, Term, WallTime,
 };
 
 use super::{
@@ -41,7 +41,7 @@ fn region() -> impl Strategy<Value = Region> {
     (1..u64::MAX - 3, 1..4_u64, vec(any::<u8>(), 0..4), any::<[u64; 2]>()).prop_map(
         |(id, count, key, [conf_version, version])| {
             let role = |at| if at == 2 { PeerRole::Learner } else { PeerRole::Voter };
-            let peer = |at| Peer { id: PeerId(id + at), store_id: StoreId(1 + at), role: role(at) };
+            let peer = |at| PeerIdentity { id: PeerId(id + at), store_id: StoreId(1 + at), role: role(at) };
             let (range, epoch) = (KeyRange::new(key, ""), Epoch { conf_version, version });
             Region { id: RegionId(id), range, epoch, peers: (0..count).map(peer).collect() }
         },

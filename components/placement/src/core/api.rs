@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    ClusterSettings, Epoch, Goal, KeyMode, Peer, PeerRole, RegionId, StoreId, StoreRecord, WallTime,
+    ClusterSettings, Epoch, Goal, KeyMode, PeerIdentity, PeerRole, RegionId, StoreId, StoreRecord, WallTime,
     memcomparable,
 };
 
@@ -174,7 +174,7 @@ pub enum OperationState {
 }
 
 /// Returns whether a peer may lead its region.
-pub(super) fn may_lead(peer: Peer) -> bool {
+pub(super) fn may_lead(peer: PeerIdentity) -> bool {
     peer.role != PeerRole::Learner
 }
 

@@ -51,7 +51,7 @@ pub(crate) fn first_free_id(store_id: StoreId, regions: &[Region]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use types::{Epoch, KeyRange, Peer, PeerId, PeerRole, RegionId};
+    use types::{Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, RegionId};
 
     use super::*;
 
@@ -61,7 +61,11 @@ mod tests {
             id: RegionId(id),
             range: KeyRange::ALL,
             epoch: Epoch::FIRST,
-            peers: vec![Peer { id: PeerId(peer_id), store_id: StoreId(1_000), role: PeerRole::Voter }],
+            peers: vec![PeerIdentity {
+                id: PeerId(peer_id),
+                store_id: StoreId(1_000),
+                role: PeerRole::Voter,
+            }],
         };
         assert_eq!(first_free_id(StoreId(1_000), &[region(1, 1_001), region(2, 1_002)]), 1_003);
         assert_eq!(first_free_id(StoreId(5_000), &[region(1, 1_001)]), 5_001);

@@ -37,13 +37,16 @@ pub fn is_needed(
 
 #[cfg(test)]
 mod tests {
-    use types::{Epoch, KeyRange, Peer, PeerId, PeerRole::*, RegionId};
+    use types::{Epoch, KeyRange, PeerId, PeerIdentity, PeerRole::*, RegionId};
 
     use super::*;
 
     fn region(peers: &[(u64, PeerRole)]) -> Region {
-        let peer =
-            |(id, role): &(u64, PeerRole)| Peer { id: PeerId(*id), store_id: StoreId(*id), role: *role };
+        let peer = |(id, role): &(u64, PeerRole)| PeerIdentity {
+            id: PeerId(*id),
+            store_id: StoreId(*id),
+            role: *role,
+        };
         let peers = peers.iter().map(peer).collect();
         Region { id: RegionId(2), range: KeyRange::ALL, epoch: Epoch::FIRST, peers }
     }

@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use types::{Epoch, Goal, Peer, PeerId, PeerRole, Region, RegionId, StoreId, WallTime};
+use types::{Epoch, Goal, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, WallTime};
 
 use super::{
     api::{OperationState, OperationStatus},
@@ -105,7 +105,7 @@ impl Operation {
         is_live: impl Fn(StoreId) -> bool,
     ) -> Option<StoreId> {
         let Goal { peers, leader, .. } = &self.goal;
-        let is_silent = |peer: &&Peer| !is_live(peer.store_id);
+        let is_silent = |peer: &&PeerIdentity| !is_live(peer.store_id);
         let changing = peers.iter().filter(|peer| !has_role(region, peer)).find(is_silent);
         let blocking = changing.or_else(|| {
             let end = Region { peers: peers.clone(), ..region.clone() };
@@ -136,7 +136,7 @@ impl Operation {
     /// role three quarters, one that lags a quarter.
     pub(crate) fn progress_percent(&self, region: Option<&Region>, seen: Seen<'_>) -> u32 {
         let peers = &self.goal.peers;
-        let worth = |peer: &Peer| match region.and_then(|region| region.find_peer(peer.id)) {
+        let worth = |peer: &PeerIdentity| match region.and_then(|region| region.find_peer(peer.id)) {
             Some(current) if current.role == peer.role => 100,
             Some(current) if seen.pending_peers.contains(&current.id) => 25,
             Some(_) => 75,
@@ -161,7 +161,7 @@ impl Operation {
 }
 
 /// Returns whether a region has a peer in the role that the goal gives it.
-fn has_role(region: &Region, peer: &Peer) -> bool {
+fn has_role(region: &Region, peer: &PeerIdentity) -> bool {
     region.find_peer(peer.id).is_some_and(|current| current.role == peer.role)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! A client may reach stores that placement does not. Placement cannot tell which of them are dead, so each has its turn.
 
-use types::{Instant, Peer, Region, StoreId};
+use types::{Instant, PeerIdentity, Region, StoreId};
 
 use super::{api::may_lead, limits::STAND_IN_TURN};
 
@@ -11,7 +11,7 @@ pub(super) fn in_turn(
     now: Instant,
     region: &Region,
     may_hide_leader: impl Fn(StoreId) -> bool,
-) -> Option<Peer> {
+) -> Option<PeerIdentity> {
     let voters =
         region.peers.iter().copied().filter(|peer| may_lead(*peer) && may_hide_leader(peer.store_id));
     let turn = now.since(Instant::ZERO).as_millis() / STAND_IN_TURN.as_millis();

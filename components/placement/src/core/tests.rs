@@ -10,8 +10,8 @@ use std::{
 use actor::Now;
 use bytes::Bytes;
 use types::{
-    Epoch, Instant, KeyRange, LeaderReport, Peer, PeerId, PeerRole, Random, Region, RegionId, RegionSize,
-    StoreId, StoreLoad, StoreRecord, Term, WallTime,
+    Epoch, Instant, KeyRange, LeaderReport, PeerId, PeerIdentity, PeerRole, Random, Region, RegionId,
+    RegionSize, StoreId, StoreLoad, StoreRecord, Term, WallTime,
 };
 
 use super::{
@@ -80,7 +80,7 @@ impl Locals for Here {
         let mut region = first(id);
         if id == RegionId::PLACEMENT {
             // Every store has a voter, because each may lead the group.
-            let others = STORES[1..].iter().map(|store| Peer {
+            let others = STORES[1..].iter().map(|store| PeerIdentity {
                 id: PeerId(*store),
                 store_id: StoreId(*store),
                 ..region.peers[0]
@@ -109,7 +109,7 @@ impl Locals for Here {
 }
 
 fn first(id: RegionId) -> Region {
-    let peer = Peer { id: PeerId(2_000 + id.0), store_id: StoreId(STORES[0]), role: PeerRole::Voter };
+    let peer = PeerIdentity { id: PeerId(2_000 + id.0), store_id: StoreId(STORES[0]), role: PeerRole::Voter };
     Region { id, range: KeyRange::ALL, epoch: Epoch::FIRST, peers: vec![peer] }
 }
 
@@ -467,7 +467,7 @@ fn region_at(at: u64) -> Region {
         if at.is_multiple_of(REGION_COUNT) { Bytes::new() } else { Bytes::from(format!("{at:06}")) }
     };
     let id = if at == 0 { RegionId::FIRST } else { RegionId(10_000 + at) };
-    let peer = |store_id: &u64| Peer {
+    let peer = |store_id: &u64| PeerIdentity {
         id: PeerId(100_000 + at * 10 + store_id % 10),
         store_id: StoreId(*store_id),
         role: PeerRole::Voter,

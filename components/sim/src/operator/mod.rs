@@ -13,7 +13,7 @@ use placement::{
     limits::MERGE_AFTER_MIN,
 };
 use store::AdminAction;
-use types::{Goal, Peer, PeerRole, RegionId};
+use types::{Goal, PeerIdentity, PeerRole, RegionId};
 
 pub(crate) use self::splits::REGIONS_MAX;
 use self::{
@@ -251,7 +251,7 @@ impl Operator {
         if region.peers.len() < 3 {
             return;
         }
-        let (learners, voters): (Vec<&Peer>, Vec<&Peer>) =
+        let (learners, voters): (Vec<&PeerIdentity>, Vec<&PeerIdentity>) =
             region.peers.iter().partition(|peer| peer.role == PeerRole::Learner);
         let others: Vec<_> =
             world.stores().into_iter().filter(|id| region.find_peer_on(*id).is_none()).collect();

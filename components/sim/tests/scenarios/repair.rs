@@ -96,7 +96,7 @@ fn has_three_live_voters(scene: &Scene) -> bool {
         let region = scene.world.leader_of(region_id).and_then(|(_, status)| status.region);
         region.is_some_and(|region| {
             let configuration = region.configuration();
-            let is_live = |peer: &types::Peer| live.contains(&peer.store_id);
+            let is_live = |peer: &types::PeerIdentity| live.contains(&peer.store_id);
             !configuration.is_joint()
                 && configuration.voters.len() == 3
                 && region.peers.len() == 3

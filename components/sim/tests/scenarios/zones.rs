@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use placement::ChangeSettings;
-use types::Peer;
+use types::PeerIdentity;
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn is_preferred_leading(scene: &Scene) -> bool {
 }
 
 /// Returns the peers of every region; `None` while one has no leader.
-fn peers(scene: &Scene) -> Option<Vec<Vec<Peer>>> {
+fn peers(scene: &Scene) -> Option<Vec<Vec<PeerIdentity>>> {
     let ids = scene.world.client_regions().into_iter().chain([RegionId::PLACEMENT]);
     ids.map(|id| Some(scene.world.leader_of(id)?.1.region?.peers.clone())).collect()
 }

@@ -1,7 +1,7 @@
 //! Applies a region's log before the store runs, for the replay of a record whose cause is an entry.
 
 use engine::{KvEngine, LogEngine};
-use types::{Index, Peer, PeerId, PeerRole, RegionId, StoreId};
+use types::{Index, PeerId, PeerIdentity, PeerRole, RegionId, StoreId};
 
 use super::applier::{Applier, ApplyError, Effects};
 use crate::{
@@ -18,7 +18,7 @@ pub(crate) fn catch_up(
     last_index: Index,
 ) -> Result<(), ApplyError> {
     // No other thread reads the view before the store runs.
-    let no_peer = Peer { id: PeerId(0), store_id: StoreId(0), role: PeerRole::Learner };
+    let no_peer = PeerIdentity { id: PeerId(0), store_id: StoreId(0), role: PeerRole::Learner };
     let view = RegionView::new(ViewState::new(region_id, no_peer));
     let mut applier = Applier::load(region_id, kv, view)?;
     while applier.position().index < last_index {

@@ -2,8 +2,8 @@
 
 use engine::{LifecycleChange, LifecycleRecord, LogBatch, LogEngine, LogWrite, RaftState, StoreIdent};
 use types::{
-    Chain, ClusterId, ConfigurationChange, Epoch, HardState, Incarnation, Index, KeyRange, LogPosition, Peer,
-    PeerId, PeerRole, Region, RegionId, StoreId, Term,
+    Chain, ClusterId, ConfigurationChange, Epoch, HardState, Incarnation, Index, KeyRange, LogPosition,
+    PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term,
 };
 
 /// The first id that a cluster gives out.
@@ -30,7 +30,11 @@ pub fn init(log: &dyn LogEngine, cluster_id: ClusterId, store_id: StoreId) -> en
             id,
             range: KeyRange::ALL,
             epoch: Epoch::FIRST,
-            peers: vec![Peer { id: PeerId(peer_id), store_id: ident.store_id, role: PeerRole::Voter }],
+            peers: vec![PeerIdentity {
+                id: PeerId(peer_id),
+                store_id: ident.store_id,
+                role: PeerRole::Voter,
+            }],
         })
         .collect();
     let writes = regions.iter().map(|region| first_write(cluster_id, region)).collect();

@@ -6,7 +6,7 @@ mod sleep;
 mod snapshot;
 
 use bytes::Bytes;
-use types::{Epoch, Incarnation, KeyRange, Peer, PeerId, Region, RegionId, StoreId, WallTime};
+use types::{Epoch, Incarnation, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, WallTime};
 
 pub use self::{
     sleep::{Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList},
@@ -35,9 +35,9 @@ pub enum StoreMessage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftEnvelope {
     pub region_id: RegionId,
-    pub from: Peer,
+    pub from: PeerIdentity,
     /// The receiving peer. A message of its leader creates it, if it does not exist yet.
-    pub to: Peer,
+    pub to: PeerIdentity,
     /// The keys of the region, for a receiver that may have to create the peer; sent until the peer has answered.
     pub range: Option<KeyRange>,
     pub message: raft::Message,

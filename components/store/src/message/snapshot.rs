@@ -1,7 +1,9 @@
 //! The messages of a snapshot transfer: a header, then chunks within a window of acknowledgements.
 
 use bytes::Bytes;
-use types::{ConfigurationChange, Index, LogPosition, Peer, Region, RegionSize, SplitTrace, Term, WallTime};
+use types::{
+    ConfigurationChange, Index, LogPosition, PeerIdentity, Region, RegionSize, SplitTrace, Term, WallTime,
+};
 
 /// A message of a snapshot transfer.
 #[derive(Clone, Debug, PartialEq)]
@@ -19,8 +21,8 @@ pub enum SnapshotMessage {
 pub struct SnapshotHeader {
     /// The sender's name for this transfer; unique per sender and incarnation.
     pub id: u64,
-    pub from: Peer,
-    pub to: Peer,
+    pub from: PeerIdentity,
+    pub to: PeerIdentity,
     /// The sender's term.
     pub term: Term,
     /// The descriptor at `position`.

@@ -11,9 +11,7 @@
 
 use engine::KvEngine;
 use raft::confchange::Changer;
-use types::{
-    ConfigurationChange, Entry, Epoch, Index, Instant, Peer as PeerIdentity, PeerId, PeerRole, StoreId,
-};
+use types::{ConfigurationChange, Entry, Epoch, Index, Instant, PeerId, PeerIdentity, PeerRole, StoreId};
 
 use crate::{
     Error, Result,

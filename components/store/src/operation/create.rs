@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use engine::KvBatch;
 use raft::{InitialState, RaftGroup};
-use types::{ClusterId, Instant, KeyRange, Peer as PeerIdentity, Region, RegionId, Term, WallTime};
+use types::{ClusterId, Instant, KeyRange, PeerIdentity, Region, RegionId, Term, WallTime};
 
 use super::replay::put_rows;
 use crate::{

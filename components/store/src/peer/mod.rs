@@ -18,7 +18,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use actor::Now;
 use raft::{MessageBody, RaftGroup, Role};
 use telemetry::names;
-use types::{Epoch, Index, Instant, KeyRange, Peer as PeerIdentity, PeerId, Region, RegionId, StoreId, Term};
+use types::{Epoch, Index, Instant, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, Term};
 
 use self::{compaction::LogAge, proposals::Proposals, reads::WaitingReads, report::Reported};
 pub(crate) use self::{

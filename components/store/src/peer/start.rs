@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use raft::{Behaviour, Options, RaftGroup};
-use types::{KeyRange, Peer as PeerIdentity, Region, RegionId, Term};
+use types::{KeyRange, PeerIdentity, Region, RegionId, Term};
 
 use crate::{Config, limits::LEDGER_PART, shared::Shared, view::RegionView};
 

@@ -383,7 +383,7 @@ impl ProofCounters {
 
 #[cfg(test)]
 mod tests {
-    use types::{LogPosition, Peer, PeerId, PeerRole, RegionId, StoreId, WallTime};
+    use types::{LogPosition, PeerId, PeerIdentity, PeerRole, RegionId, StoreId, WallTime};
 
     use super::*;
 
@@ -396,7 +396,7 @@ mod tests {
     }
 
     fn leader() -> ViewState {
-        let peer = Peer { id: PeerId(1), store_id: StoreId(1), role: PeerRole::Voter };
+        let peer = PeerIdentity { id: PeerId(1), store_id: StoreId(1), role: PeerRole::Voter };
         let mut state = ViewState::new(RegionId(2), peer);
         state.leader = Some(peer);
         state.term = Term(3);

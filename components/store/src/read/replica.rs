@@ -54,14 +54,16 @@ pub(super) fn find_own_route(
 mod tests {
     use std::{sync::Arc, time::Duration};
 
-    use types::{Epoch, KeyRange, LogPosition, Peer, PeerId, PeerRole, Region, RegionId, StoreId, Term};
+    use types::{
+        Epoch, KeyRange, LogPosition, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term,
+    };
 
     use super::*;
     use crate::view::ConfirmedIndex;
 
     /// A follower at version 5 that has applied index 10.
     fn follower() -> ViewState {
-        let peer = Peer { id: PeerId(1), store_id: StoreId(1), role: PeerRole::Voter };
+        let peer = PeerIdentity { id: PeerId(1), store_id: StoreId(1), role: PeerRole::Voter };
         let epoch = Epoch { conf_version: 1, version: 5 };
         let region = Region { id: RegionId(2), range: KeyRange::ALL, epoch, peers: vec![peer] };
         let applied = LogPosition { index: Index(10), term: Term(3), ..LogPosition::default() };

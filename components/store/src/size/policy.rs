@@ -89,7 +89,7 @@ fn has_grown(size: &SizeEstimate, config: &Config) -> bool {
 mod tests {
     use std::time::Duration;
 
-    use types::{Epoch, KeyRange, Peer, PeerId, PeerRole, StoreId};
+    use types::{Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, StoreId};
 
     use super::*;
 
@@ -108,7 +108,7 @@ mod tests {
             id: RegionId::FIRST,
             range: KeyRange::ALL,
             epoch: Epoch::FIRST,
-            peers: vec![Peer { id: PeerId(1), store_id: StoreId(1), role }],
+            peers: vec![PeerIdentity { id: PeerId(1), store_id: StoreId(1), role }],
         }
     }
 

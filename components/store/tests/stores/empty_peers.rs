@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use store::{MembershipMessage, RaftEnvelope, StoreMessage};
-use types::{Epoch, KeyRange, Peer, PeerId, PeerRole, Region, RegionId, StoreId, Term};
+use types::{Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term};
 
 use crate::{
     FIRST,
@@ -16,8 +16,8 @@ const SECOND: StoreId = StoreId(1_001);
 const NOWHERE: RegionId = RegionId(50);
 
 /// Returns a heartbeat of a leader on the first store.
-fn heartbeat(region_id: RegionId, to: Peer, term: u64) -> StoreMessage {
-    let from = Peer { id: PeerId(9_001), store_id: FIRST, role: PeerRole::Voter };
+fn heartbeat(region_id: RegionId, to: PeerIdentity, term: u64) -> StoreMessage {
+    let from = PeerIdentity { id: PeerId(9_001), store_id: FIRST, role: PeerRole::Voter };
     let echo = raft::Echo::default();
     let body = raft::MessageBody::Heartbeat { commit: types::Index(0), echo, offers_sleep: false };
     let message = raft::Message { from: from.id, to: to.id, term: Term(term), body };
@@ -29,7 +29,7 @@ fn heartbeat(region_id: RegionId, to: Peer, term: u64) -> StoreMessage {
 #[test]
 fn an_empty_peer_comes_back_while_what_it_wrote_is_under_way() {
     let mut cluster = Cluster::with_stores(2);
-    let me = Peer { id: PeerId(9_002), store_id: SECOND, role: PeerRole::Learner };
+    let me = PeerIdentity { id: PeerId(9_002), store_id: SECOND, role: PeerRole::Learner };
     cluster.hang(SECOND, "log-writer");
     for term in [5, 6] {
         cluster.receive(SECOND, FIRST, heartbeat(NOWHERE, me, term));
@@ -39,7 +39,7 @@ fn an_empty_peer_comes_back_while_what_it_wrote_is_under_way() {
         id: NOWHERE,
         range: KeyRange::new("m", "n"),
         epoch: Epoch { conf_version: 5, version: 3 },
-        peers: vec![Peer { id: PeerId(9_001), store_id: FIRST, role: PeerRole::Voter }],
+        peers: vec![PeerIdentity { id: PeerId(9_001), store_id: FIRST, role: PeerRole::Voter }],
     };
     let removed = MembershipMessage::Removed { peer_id: me.id, region };
     cluster.receive(SECOND, FIRST, StoreMessage::Membership(removed));
@@ -60,7 +60,7 @@ fn an_empty_peer_that_no_leader_knows_ends() {
     let mut cluster = Cluster::with_stores(4);
     cluster.grow_to_three_voters();
     let fourth = StoreId(1_003);
-    let learner = Peer { id: PeerId(2_003), store_id: fourth, role: PeerRole::Learner };
+    let learner = PeerIdentity { id: PeerId(2_003), store_id: fourth, role: PeerRole::Learner };
     assert_eq!(cluster.admin(FIRST, led_on(SECOND)), Ok(()));
     cluster.advance(Duration::from_millis(300));
     assert_eq!(cluster.leader(RegionId::FIRST), Some(SECOND));
@@ -78,7 +78,7 @@ fn empty_peers_are_bounded_and_do_not_stay() {
     let mut cluster = Cluster::with_stores(2);
     let before = cluster.peer_count(SECOND);
     let calls = (100_000..105_000).map(|id| {
-        let me = Peer { id: PeerId(id), store_id: SECOND, role: PeerRole::Learner };
+        let me = PeerIdentity { id: PeerId(id), store_id: SECOND, role: PeerRole::Learner };
         heartbeat(RegionId(id), me, 1)
     });
     cluster.receive_all(SECOND, FIRST, calls.collect());

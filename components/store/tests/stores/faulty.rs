@@ -6,8 +6,8 @@ use bytes::Bytes;
 use raft::{Echo, MessageBody};
 use store::{RaftEnvelope, SnapshotHeader, StoreMessage};
 use types::{
-    Chain, Entry, EntryKind, Index, KeyRange, LogPosition, Outcome, Peer, PeerId, PeerRole, Region, RegionId,
-    StoreId, Term,
+    Chain, Entry, EntryKind, Index, KeyRange, LogPosition, Outcome, PeerId, PeerIdentity, PeerRole, Region,
+    RegionId, StoreId, Term,
 };
 
 use crate::{
@@ -40,13 +40,13 @@ fn a_message_in_the_name_of_another_stores_peer_is_refused() {
     let mut of_later_term = heartbeat.clone();
     of_later_term.message.term = Term(before.0 + 1);
     // The sender names the first store, or claims that the first store's peer is on the second one.
-    let moved = Peer { store_id: SECOND, ..heartbeat.from };
+    let moved = PeerIdentity { store_id: SECOND, ..heartbeat.from };
     for from in [heartbeat.from, moved] {
         let forged = StoreMessage::Raft(RaftEnvelope { from, ..of_later_term.clone() });
         cluster.receive(THIRD, SECOND, forged);
         assert_eq!(term(&cluster, THIRD), before);
     }
-    let header = header_of(&cluster, FIRST, Peer { store_id: FOURTH, ..moved });
+    let header = header_of(&cluster, FIRST, PeerIdentity { store_id: FOURTH, ..moved });
     for message in snapshot_of(header, &[("a", "forged")]) {
         cluster.receive(FOURTH, SECOND, message);
     }
@@ -58,12 +58,12 @@ fn a_message_in_the_name_of_another_stores_peer_is_refused() {
 #[test]
 fn a_snapshot_with_keys_that_are_not_the_regions_is_refused() {
     let mut cluster = three_voters();
-    let newcomer = Peer { id: PeerId(2_003), store_id: FOURTH, role: PeerRole::Learner };
+    let newcomer = PeerIdentity { id: PeerId(2_003), store_id: FOURTH, role: PeerRole::Learner };
     let header = header_of(&cluster, FIRST, newcomer);
     let range = KeyRange::new("", "m");
     let region = Region { range, ..header.region.clone() };
     let narrow = SnapshotHeader { region, ..header.clone() };
-    let stranger = Peer { id: PeerId(9_001), ..header.from };
+    let stranger = PeerIdentity { id: PeerId(9_001), ..header.from };
     let cases: [(SnapshotHeader, &[(&str, &str)]); 3] = [
         (narrow, &[("a", "forged"), ("z", "forged")]),
         (header.clone(), &[("z", "forged"), ("a", "forged")]),
@@ -120,7 +120,7 @@ fn a_log_that_differs_from_its_leaders_is_counted_once() {
 fn a_snapshot_ends_when_it_reaches_the_reserve_of_the_disk() {
     for (free_bytes, is_taken) in [(0, false), (1 << 40, true)] {
         let mut cluster = three_voters();
-        let newcomer = Peer { id: PeerId(2_003), store_id: FOURTH, role: PeerRole::Learner };
+        let newcomer = PeerIdentity { id: PeerId(2_003), store_id: FOURTH, role: PeerRole::Learner };
         let [header, chunk] = snapshot_of(header_of(&cluster, FIRST, newcomer), &[("a", "1")]);
         cluster.receive(FOURTH, FIRST, header);
         cluster.set_free_bytes(FOURTH, free_bytes);
@@ -137,7 +137,7 @@ fn a_peer_remembers_few_unknown_senders() {
         let body = MessageBody::AppendAccepted { match_index: Index(1), echo: Echo::default() };
         let StoreMessage::Raft(mut forged) = cluster.message(FIRST, THIRD, body) else { panic!("it is one") };
         for id in (100_000..100_000 + sender_count).map(PeerId) {
-            (forged.from, forged.message.from) = (Peer { id, store_id: SECOND, ..forged.from }, id);
+            (forged.from, forged.message.from) = (PeerIdentity { id, store_id: SECOND, ..forged.from }, id);
             cluster.receive(THIRD, SECOND, StoreMessage::Raft(forged.clone()));
         }
         cluster.end(THIRD)

@@ -38,7 +38,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::MessageBody;
 use store::{AdminAction, Error, Lane, StoreMessage};
-use types::{Answer, Outcome, Peer, PeerId, PeerRole, Query, RegionId, StoreId};
+use types::{Answer, Outcome, PeerId, PeerIdentity, PeerRole, Query, RegionId, StoreId};
 
 use self::{
     cluster::{CHILD, Cluster, led_on, to_peers},
@@ -106,7 +106,11 @@ fn a_peer_that_has_no_data_yet_does_not_become_a_voter() {
     let third = StoreId(1_002);
     // The third store answers heartbeats, but gets no snapshot.
     cluster.lose(move |_, to, message| to == third && matches!(message, StoreMessage::Snapshot(_)));
-    let peer = |id: u64, store: u64| Peer { id: PeerId(id), store_id: StoreId(store), role: PeerRole::Voter };
+    let peer = |id: u64, store: u64| PeerIdentity {
+        id: PeerId(id),
+        store_id: StoreId(store),
+        role: PeerRole::Voter,
+    };
     let first = cluster.region(FIRST).peers[0];
     let peers = vec![first, peer(2_001, 1_001), peer(2_002, 1_002)];
     let action = to_peers(peers.clone(), 1);
@@ -140,8 +144,9 @@ fn a_peer_that_was_never_heard_does_not_become_a_voter() {
     assert_eq!(cluster.region(FIRST).peers, peers);
 }
 
-fn voters(ids: &[u64]) -> Vec<Peer> {
-    let peer = |id: &u64| Peer { id: PeerId(*id), store_id: StoreId(*id - 1_000), role: PeerRole::Voter };
+fn voters(ids: &[u64]) -> Vec<PeerIdentity> {
+    let peer =
+        |id: &u64| PeerIdentity { id: PeerId(*id), store_id: StoreId(*id - 1_000), role: PeerRole::Voter };
     ids.iter().map(peer).collect()
 }
 
@@ -180,7 +185,7 @@ fn a_cancelled_change_stops() {
 fn a_peer_whose_removal_is_under_way_is_not_added_again() {
     let mut cluster = Cluster::with_stores(3);
     let first = cluster.region(FIRST).peers.clone();
-    let third = Peer { role: PeerRole::Learner, ..voters(&[2_002])[0] };
+    let third = PeerIdentity { role: PeerRole::Learner, ..voters(&[2_002])[0] };
     let with_third = [first.clone(), voters(&[2_001]), vec![third]].concat();
     assert_eq!(cluster.admin(FIRST, to_peers(with_third.clone(), 1)), Ok(()));
     cluster.advance(Duration::from_secs(2));
@@ -325,7 +330,7 @@ fn a_second_change_waits_for_the_first() {
     let mut cluster = Cluster::with_stores(3);
     cluster.put(FIRST, "a", "1").expect("the store serves");
     let mut goal = cluster.region(FIRST).peers.clone();
-    goal.push(Peer { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
+    goal.push(PeerIdentity { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
     // The new peer never catches up, so the change does not end.
     cluster.cut(StoreId(1_001));
     let first = to_peers(goal.clone(), 7);
@@ -372,7 +377,7 @@ fn a_removed_peer_ends_and_the_region_can_come_back_under_another_id() {
     // No message can bring the peer back ...
     let region = cluster.region(FIRST);
     let leader = region.find_peer_on(FIRST).expect("it has a peer there");
-    let old = Peer { id: PeerId(2_002), store_id: third, role: PeerRole::Voter };
+    let old = PeerIdentity { id: PeerId(2_002), store_id: third, role: PeerRole::Voter };
     let heartbeat = raft::Message {
         from: leader.id,
         to: old.id,
@@ -411,7 +416,7 @@ fn a_peer_whose_addition_was_lost_may_be_added_again() {
     cluster.hang(FIRST, "log-writer");
     cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(_)));
     let mut peers = cluster.region(FIRST).peers.clone();
-    peers.push(Peer { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
+    peers.push(PeerIdentity { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
     let addition = to_peers(peers, 1);
     drop(cluster.start_admin(FIRST, addition.clone()));
     cluster.advance(Duration::from_millis(5));
@@ -435,7 +440,7 @@ fn a_peer_without_data_gets_no_vote_however_short_the_log_is() {
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(_)));
     let mut peers = cluster.region(FIRST).peers.clone();
-    peers.push(Peer { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
+    peers.push(PeerIdentity { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
     assert_eq!(cluster.admin(FIRST, to_peers(peers, 1)), Ok(()));
     cluster.advance(Duration::from_secs(2));
     assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done), "the new peer is not needed for that");
@@ -459,7 +464,7 @@ fn an_empty_peer_that_has_ended_comes_into_being_again() {
     }
     cluster.lose(|_, _, message| matches!(message, StoreMessage::Snapshot(_)));
     let mut peers = cluster.region(FIRST).peers.clone();
-    peers.push(Peer { id: PeerId(2_003), store_id: fourth, role: PeerRole::Voter });
+    peers.push(PeerIdentity { id: PeerId(2_003), store_id: fourth, role: PeerRole::Voter });
     let addition = to_peers(peers, 2);
     drop(cluster.start_admin(FIRST, addition.clone()));
     cluster.advance(Duration::from_secs(3));
@@ -490,7 +495,7 @@ fn a_peer_that_gets_a_snapshot_of_its_region_without_it_ends() {
     let first_peer = cluster.region(FIRST).find_peer_on(FIRST).expect("it has a peer there").id.0;
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.set_peers(FIRST, 1, &[(first_peer, FIRST), (2_001, second)]);
-    let removed = Peer { id: PeerId(2_002), store_id: third, role: PeerRole::Voter };
+    let removed = PeerIdentity { id: PeerId(2_002), store_id: third, role: PeerRole::Voter };
     let header = header_of(&cluster, FIRST, removed);
     for message in snapshot_of(header, &[("a", "1")]) {
         cluster.receive(third, FIRST, message);

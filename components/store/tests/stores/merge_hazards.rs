@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use raft::MessageBody;
 use store::{AdminAction, Error, RegionStatus, StoreMessage};
-use types::{Goal, Index, KeyRange, Outcome, Peer, PeerId, PeerRole, RecoveryOrder, RegionId, StoreId};
+use types::{
+    Goal, Index, KeyRange, Outcome, PeerId, PeerIdentity, PeerRole, RecoveryOrder, RegionId, StoreId,
+};
 
 use crate::{
     CHILD, FIRST,
@@ -319,7 +321,7 @@ fn a_peer_that_missed_a_move_and_a_merge_ends() {
     assert_eq!(cluster.admin(FIRST, split), Ok(()));
     cluster.advance(Duration::from_millis(300));
     let move_away = |cluster: &mut Cluster, region_id, change_id: u64| {
-        let voter = |at| Peer {
+        let voter = |at| PeerIdentity {
             id: PeerId(change_id * 1_000 + at),
             store_id: StoreId(1_003 + at),
             role: PeerRole::Voter,

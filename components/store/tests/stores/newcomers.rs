@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use store::{SnapshotHeader, StoreMessage};
-use types::{Outcome, Peer, PeerId, PeerRole, RegionId, StoreId};
+use types::{Outcome, PeerId, PeerIdentity, PeerRole, RegionId, StoreId};
 
 use crate::{
     FIRST,
@@ -17,7 +17,7 @@ const SECOND: StoreId = StoreId(1_001);
 const FOURTH: StoreId = StoreId(1_003);
 
 /// The peer that the fourth store gets.
-const NEWCOMER: Peer = Peer { id: PeerId(2_003), store_id: FOURTH, role: PeerRole::Voter };
+const NEWCOMER: PeerIdentity = PeerIdentity { id: PeerId(2_003), store_id: FOURTH, role: PeerRole::Voter };
 
 /// Returns four stores. The first three have voters of region 2, which has a key on each side of the later split.
 fn three_of_four() -> Cluster {
@@ -51,7 +51,7 @@ fn add_newcomer_behind_a_split(cluster: &mut Cluster, role: PeerRole) {
     drop(cluster.start_admin(FIRST, split));
     cluster.advance(Duration::from_millis(50));
     hand_leadership_to_second(cluster);
-    let peers = [before.peers.clone(), vec![Peer { role, ..NEWCOMER }]].concat();
+    let peers = [before.peers.clone(), vec![PeerIdentity { role, ..NEWCOMER }]].concat();
     assert_eq!(cluster.admin(SECOND, to_peers(peers, 9)), Ok(()));
     cluster.advance(Duration::from_secs(1));
     assert_eq!(cluster.region(SECOND).epoch, before.epoch, "the split is not applied anywhere");
@@ -135,7 +135,8 @@ fn a_peer_that_began_before_its_addition_gets_past_a_split() {
     assert_eq!(cluster.admin(FIRST, split), Ok(()));
     hand_leadership_to_second(&mut cluster);
     let peers =
-        [cluster.region(SECOND).peers.clone(), vec![Peer { role: PeerRole::Learner, ..NEWCOMER }]].concat();
+        [cluster.region(SECOND).peers.clone(), vec![PeerIdentity { role: PeerRole::Learner, ..NEWCOMER }]]
+            .concat();
     assert_eq!(cluster.admin(SECOND, to_peers(peers, 9)), Ok(()));
     cluster.advance(Duration::from_millis(100));
     let term = cluster.status(SECOND, RegionId::FIRST).expect("it leads").term;

@@ -5,7 +5,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::MessageBody;
 use store::Error;
-use types::{Epoch, KeyRange, Outcome, Peer, PeerId, PeerRole, RecoveryOrder, Region, RegionId, StoreId};
+use types::{
+    Epoch, KeyRange, Outcome, PeerId, PeerIdentity, PeerRole, RecoveryOrder, Region, RegionId, StoreId,
+};
 
 use crate::{
     FIRST,
@@ -154,7 +156,7 @@ fn a_region_begins_anew_where_its_keys_are_free() {
         id: CHILD,
         range: KeyRange { start_key: Bytes::from(start_key), end_key: KeyRange::ALL.end_key },
         epoch: Epoch::FIRST.after_recovery(),
-        peers: vec![Peer { id: PeerId(9_000), store_id: store, role: PeerRole::Voter }],
+        peers: vec![PeerIdentity { id: PeerId(9_000), store_id: store, role: PeerRole::Voter }],
     };
     cluster
         .store(FIRST)

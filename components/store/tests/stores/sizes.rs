@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use store::{Error, LastSplit, OversizedRegion};
-use types::{Command, KeyRange, Outcome, Peer, PeerId, PeerRole, RegionId, RegionSize, StoreId};
+use types::{Command, KeyRange, Outcome, PeerId, PeerIdentity, PeerRole, RegionId, RegionSize, StoreId};
 
 use crate::{
     FIRST,
@@ -188,7 +188,7 @@ fn nothing_is_wanted_while_the_peers_change() {
     let mut cluster = Cluster::with_stores_that_split(3, 900);
     put_numbers(&mut cluster, 0..100);
     let mut goal = cluster.region(FIRST).peers.clone();
-    goal.push(Peer { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
+    goal.push(PeerIdentity { id: PeerId(2_001), store_id: StoreId(1_001), role: PeerRole::Voter });
     // The new peer never catches up, so the change does not end.
     cluster.cut(StoreId(1_001));
     assert_eq!(cluster.admin(FIRST, to_peers(goal, 7)), Ok(()));

@@ -7,7 +7,7 @@ use std::{
 };
 
 use store::{SleepMessage, StoreMessage};
-use types::{Outcome, Peer, PeerId, PeerRole, RegionId, StoreId};
+use types::{Outcome, PeerId, PeerIdentity, PeerRole, RegionId, StoreId};
 
 use super::{FIRST, get, value};
 use crate::cluster::{Cluster, STORES, led_on, to_peers};
@@ -34,7 +34,7 @@ fn with_learner() -> Cluster {
     let mut cluster = Cluster::with_stores(3);
     let mut peers = cluster.region(FIRST).peers.clone();
     for (store, role) in [(SECOND, PeerRole::Voter), (THIRD, PeerRole::Learner)] {
-        peers.push(Peer { id: PeerId(store.0 + 1_000), store_id: store, role });
+        peers.push(PeerIdentity { id: PeerId(store.0 + 1_000), store_id: store, role });
     }
     assert_eq!(cluster.admin(FIRST, to_peers(peers, 1)), Ok(()));
     cluster

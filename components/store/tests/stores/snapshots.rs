@@ -12,7 +12,7 @@ use store::{
     Account, AdminAction, Lane, LastSplit, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus,
     StoreMessage,
 };
-use types::{ConfigurationChange, KeyRange, Outcome, Peer, RegionId, StoreId, WallTime};
+use types::{ConfigurationChange, KeyRange, Outcome, PeerIdentity, RegionId, StoreId, WallTime};
 
 use crate::{
     CHILD, FIRST,
@@ -31,7 +31,7 @@ fn put_many(cluster: &mut Cluster, leader: StoreId) {
 }
 
 /// Returns the header of a snapshot of region 2 at the last index that a store has applied.
-pub(crate) fn header_of(cluster: &Cluster, from: StoreId, to: Peer) -> SnapshotHeader {
+pub(crate) fn header_of(cluster: &Cluster, from: StoreId, to: PeerIdentity) -> SnapshotHeader {
     let status = cluster.status(from, RegionId::FIRST).expect("region 2 lives here");
     let region = status.region.expect("it has data");
     let configuration = ConfigurationChange { peers: region.peers.clone(), change_id: 0 };

@@ -273,7 +273,7 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
     // The parent's snapshot is made before the split, and arrives after it.
     cluster.hang(fourth, "snapshot");
     let mut peers = cluster.region(FIRST).peers.clone();
-    peers.push(types::Peer { id: PeerId(2_003), store_id: fourth, role: PeerRole::Learner });
+    peers.push(types::PeerIdentity { id: PeerId(2_003), store_id: fourth, role: PeerRole::Learner });
     assert_eq!(cluster.admin(FIRST, to_peers(peers, 2)), Ok(()));
     cluster.advance(Duration::from_millis(300));
     let split = cluster.split_at(FIRST, "m", 7);

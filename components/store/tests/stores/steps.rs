@@ -268,7 +268,7 @@ fn one_voter() -> Cluster {
 fn ask_for(cluster: &mut Cluster, change_id: u64, others: &[(u64, StoreId)]) {
     let Some(leader) = cluster.leader(RegionId::FIRST) else { return };
     let own = cluster.region(leader).find_peer_on(FIRST).expect("it has a peer there");
-    let others = others.iter().map(|(id, store_id)| types::Peer {
+    let others = others.iter().map(|(id, store_id)| types::PeerIdentity {
         id: PeerId(*id),
         store_id: *store_id,
         role: PeerRole::Voter,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use store::{MembershipMessage, SnapshotHeader, StoreMessage};
-use types::{Index, Outcome, Peer, PeerId, PeerRole, Region, RegionId, StoreId, Term};
+use types::{Index, Outcome, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term};
 
 use crate::{
     FIRST,
@@ -15,10 +15,10 @@ use crate::{
 const SECOND: StoreId = StoreId(1_001);
 const THIRD: StoreId = StoreId(1_002);
 const FOURTH: StoreId = StoreId(1_003);
-const STRANGER: Peer = Peer { id: PeerId(9_001), store_id: FOURTH, role: PeerRole::Voter };
+const STRANGER: PeerIdentity = PeerIdentity { id: PeerId(9_001), store_id: FOURTH, role: PeerRole::Voter };
 
 /// Repeats an attack on each peer for ten seconds, of a region that is awake and of one that sleeps.
-fn has_no_effect(attack: impl Fn(&mut Cluster, Peer)) {
+fn has_no_effect(attack: impl Fn(&mut Cluster, PeerIdentity)) {
     for idle_seconds in [0, 60] {
         let mut cluster = three_voters();
         cluster.pass(Duration::from_secs(idle_seconds));
@@ -58,7 +58,7 @@ fn a_stranger_replaces_no_data() {
 #[test]
 fn strangers_that_agree_end_no_peer() {
     has_no_effect(|cluster, victim| {
-        let peers = vec![STRANGER, Peer { id: PeerId(9_002), store_id: StoreId(77), ..STRANGER }];
+        let peers = vec![STRANGER, PeerIdentity { id: PeerId(9_002), store_id: StoreId(77), ..STRANGER }];
         let mut region = Region { peers, ..Region::clone(&cluster.region(FIRST)) };
         region.epoch.conf_version += 1;
         for member in &region.peers {

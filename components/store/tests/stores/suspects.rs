@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use store::Error;
-use types::{Outcome, Peer, PeerId, RegionId, StoreId};
+use types::{Outcome, PeerId, PeerIdentity, RegionId, StoreId};
 
 use crate::{
     FIRST,
@@ -69,7 +69,7 @@ fn a_leader_that_leaves_its_region_chooses_a_live_heir() {
     let mut cluster = after(4, |cluster| drop(cluster.kill(SECOND)));
     let mut goal = cluster.region(FIRST).peers.clone();
     let own = goal.remove(0);
-    goal.push(Peer { id: PeerId(2_003), store_id: StoreId(1_003), ..own });
+    goal.push(PeerIdentity { id: PeerId(2_003), store_id: StoreId(1_003), ..own });
     assert_eq!(goal[0].store_id, SECOND, "the dead store is the first choice");
     assert_eq!(cluster.admin(FIRST, to_peers(goal, 2)), Ok(()));
     cluster.advance(Duration::from_secs(2));

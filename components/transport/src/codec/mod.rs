@@ -13,7 +13,7 @@ use store::{
     Lane, MembershipMessage, PlacementMessage, RaftEnvelope, SleepMessage, SnapshotAck, SnapshotChunk,
     SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, Unfitness,
 };
-use types::{Entry, Incarnation, Peer, PeerId, Region, RegionId, SplitTrace, Term, WallTime};
+use types::{Entry, Incarnation, PeerId, PeerIdentity, Region, RegionId, SplitTrace, Term, WallTime};
 use wire::store_message::Message as Body;
 
 /// The bytes that a message counts beside its payload, for ids, positions and echoes.
@@ -266,8 +266,8 @@ fn decode_header(header: wire::SnapshotHeader) -> Result<SnapshotHeader> {
     const NAME: &str = "SnapshotHeader";
     Ok(SnapshotHeader {
         id: header.snapshot_id,
-        from: Peer::try_from(required(header.from, NAME, "from")?)?,
-        to: Peer::try_from(required(header.to, NAME, "to")?)?,
+        from: PeerIdentity::try_from(required(header.from, NAME, "from")?)?,
+        to: PeerIdentity::try_from(required(header.to, NAME, "to")?)?,
         term: Term(header.term),
         region: required(header.region, NAME, "region")?.try_into()?,
         position: required(header.position, NAME, "position")?.into(),
@@ -343,8 +343,8 @@ mod tests {
     use super::*;
     use crate::limits::FRAME_BYTES_MAX;
 
-    pub(super) fn peer(id: u64) -> Peer {
-        Peer { id: PeerId(id), store_id: StoreId(1000 + id), role: PeerRole::Voter }
+    pub(super) fn peer(id: u64) -> PeerIdentity {
+        PeerIdentity { id: PeerId(id), store_id: StoreId(1000 + id), role: PeerRole::Voter }
     }
 
     fn append() -> StoreMessage {

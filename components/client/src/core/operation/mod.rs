@@ -22,7 +22,7 @@
 
 use std::collections::VecDeque;
 
-use types::{Answer, Instant, Peer, PeerId, Region, Scan, SessionStamp};
+use types::{Answer, Instant, PeerId, PeerIdentity, Region, Scan, SessionStamp};
 
 use super::{
     Call, CallError, Position, RegionCache, RegionError, Reply, RetryPolicy, Route, Work,
@@ -144,7 +144,7 @@ enum PartStage {
 #[derive(Debug)]
 struct Target {
     route: Route,
-    peer: Peer,
+    peer: PeerIdentity,
     /// The requested page, if this is a scan.
     page: Option<Scan>,
 }
@@ -386,10 +386,10 @@ impl Part {
 
     /// Returns the leader. If it is not known, or did not help before and is named again, returns the first voter that
     /// was not asked: a peer that does not lead names the leader if it knows it.
-    fn choose_peer(&mut self, route: &Route) -> Option<Peer> {
+    fn choose_peer(&mut self, route: &Route) -> Option<PeerIdentity> {
         let named = route.leader.map(|leader| leader.id);
         let is_news = named != std::mem::replace(&mut self.named, named);
-        let is_unasked = |peer: &Peer| !self.refused.contains(&peer.id);
+        let is_unasked = |peer: &PeerIdentity| !self.refused.contains(&peer.id);
         let voters = || route.region.peers.iter().copied().filter(is_voter);
         let leader = route.leader.filter(|leader| is_news || is_unasked(leader));
         let voter = || voters().find(is_unasked).or_else(|| voters().next());
@@ -428,6 +428,6 @@ impl Part {
     }
 }
 
-fn is_voter(peer: &Peer) -> bool {
+fn is_voter(peer: &PeerIdentity) -> bool {
     peer.role != types::PeerRole::Learner
 }

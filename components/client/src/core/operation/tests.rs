@@ -15,8 +15,8 @@ use std::{fmt::Write as _, time::Duration};
 
 use bytes::Bytes;
 use types::{
-    Answer, CompareAndSwap, Epoch, KeyRange, Outcome, Pair, Peer, PeerId, PeerRole, Region, RegionId, Scan,
-    SessionRefusal, StoreId,
+    Answer, CompareAndSwap, Epoch, KeyRange, Outcome, Pair, PeerId, PeerIdentity, PeerRole, Region, RegionId,
+    Scan, SessionRefusal, StoreId,
 };
 
 use super::*;
@@ -196,11 +196,11 @@ fn pair((key, value): (Bytes, Bytes)) -> Pair {
 }
 
 /// Parses `2 [a,m) v3 1@1 2@2 leader=1`.
-fn region(words: &[&str]) -> (Region, Option<Peer>) {
+fn region(words: &[&str]) -> (Region, Option<PeerIdentity>) {
     let [id, range, version, peers @ ..] = words else { panic!("a region has an id, a range and a version") };
     let (start, end) = range.trim_matches(['[', ')']).split_once(',').unwrap();
     let leader = peers.iter().find_map(|word| word.strip_prefix("leader="));
-    let peers: Vec<Peer> =
+    let peers: Vec<PeerIdentity> =
         peers.iter().filter_map(|word| word.split_once('@')).map(|(id, store)| peer(id, store)).collect();
     let leader = leader.map(|id| *peers.iter().find(|peer| peer.id.to_string() == id).unwrap());
     let region = Region {
@@ -212,8 +212,12 @@ fn region(words: &[&str]) -> (Region, Option<Peer>) {
     (region, leader)
 }
 
-fn peer(id: &str, store: &str) -> Peer {
-    Peer { id: PeerId(id.parse().unwrap()), store_id: StoreId(store.parse().unwrap()), role: PeerRole::Voter }
+fn peer(id: &str, store: &str) -> PeerIdentity {
+    PeerIdentity {
+        id: PeerId(id.parse().unwrap()),
+        store_id: StoreId(store.parse().unwrap()),
+        role: PeerRole::Voter,
+    }
 }
 
 fn work_of(words: &[&str]) -> Work {

@@ -24,7 +24,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
-    ClusterSettings, ClusterVersion, Instant, LeaderReport, Peer, Region, RegionId, Split, StoreId,
+    ClusterSettings, ClusterVersion, Instant, LeaderReport, PeerIdentity, Region, RegionId, Split, StoreId,
     StoreLoad, StoreRecord, Term, WallTime,
 };
 
@@ -66,7 +66,7 @@ pub(crate) trait Locals: Send {
 pub(crate) struct LocalRegion {
     pub region: Arc<Region>,
     /// The leader, if this peer knows it.
-    pub leader: Option<Peer>,
+    pub leader: Option<PeerIdentity>,
 }
 
 /// An action that the shell carries out for the agent.

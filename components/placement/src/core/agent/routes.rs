@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use types::{EndKey, KeyRange, Peer, RangeMap, Region, RegionRoute, StoreId};
+use types::{EndKey, KeyRange, PeerIdentity, RangeMap, Region, RegionRoute, StoreId};
 
 use super::{LocalRegion, Locals};
 use crate::core::{
@@ -135,7 +135,7 @@ impl Routes {
     }
 
     /// Returns the last known leader of a region, if it is still one of the region's peers.
-    fn last_leader(&self, region: &Region) -> Option<Peer> {
+    fn last_leader(&self, region: &Region) -> Option<PeerIdentity> {
         region.find_peer(self.0.find_by_id(region.id)?.leader_or_stand_in()?.id)
     }
 }

@@ -1,9 +1,9 @@
 use std::time::Duration;
 
 use types::{
-    ClusterId, ClusterSettings, Epoch, Goal, Incarnation, KeyMode, KeyRange, LeaderReport, Peer, PeerId,
-    PeerRole, Region, RegionRoute, RegionSize, StoreLoad, StoreRecord, StoreState, StoreStatus, Term,
-    WallTime,
+    ClusterId, ClusterSettings, Epoch, Goal, Incarnation, KeyMode, KeyRange, LeaderReport, PeerId,
+    PeerIdentity, PeerRole, Region, RegionRoute, RegionSize, StoreLoad, StoreRecord, StoreState, StoreStatus,
+    Term, WallTime,
 };
 
 use super::*;
@@ -15,8 +15,11 @@ use crate::core::{
 };
 
 pub(super) fn region(id: u64) -> Region {
-    let peer =
-        |id: u64, store_id: u64, role: PeerRole| Peer { id: PeerId(id), store_id: StoreId(store_id), role };
+    let peer = |id: u64, store_id: u64, role: PeerRole| PeerIdentity {
+        id: PeerId(id),
+        store_id: StoreId(store_id),
+        role,
+    };
     Region {
         id: RegionId(id),
         range: KeyRange::new("a", "m"),
@@ -230,7 +233,7 @@ fn requests_come_back() {
 /// A leader that is being removed keeps leading until another peer takes over. Its descriptor no longer names it.
 #[test]
 fn one_region_whose_leader_is_leaving_does_not_spoil_a_report() {
-    let lead = |id: u64, leader: Peer| LeaderReport {
+    let lead = |id: u64, leader: PeerIdentity| LeaderReport {
         region: region(id),
         leader,
         term: Term(5),
@@ -238,7 +241,7 @@ fn one_region_whose_leader_is_leaving_does_not_spoil_a_report() {
         pending_peers: Vec::new(),
         size: RegionSize::default(),
     };
-    let [leaving, leading] = [Peer { id: PeerId(99), ..region(7).peers[0] }, region(8).peers[0]];
+    let [leaving, leading] = [PeerIdentity { id: PeerId(99), ..region(7).peers[0] }, region(8).peers[0]];
     let leads = vec![lead(7, leaving), lead(8, leading)];
     let report = StoreReport { record: record(1), number: 3, leads, ..StoreReport::default() };
     let message = Message::ToLeader(Request::Report(Box::new(report)));
@@ -396,7 +399,7 @@ fn what_is_malformed_is_refused() {
 
 #[test]
 fn the_oldest_rows_of_operations_name_their_leader_by_its_peer() {
-    let read = |kind: wire::OperationKind, peers: Vec<Peer>, leader: u64| {
+    let read = |kind: wire::OperationKind, peers: Vec<PeerIdentity>, leader: u64| {
         let row = wire::OperationRow {
             kind: kind.into(),
             goal_peers: peers.into_wire(),
@@ -413,6 +416,6 @@ fn the_oldest_rows_of_operations_name_their_leader_by_its_peer() {
     assert_eq!(read(wire::OperationKind::TransferLeader, vec![peers[2]], 13), (vec![], Some(3)));
     assert_eq!(read(wire::OperationKind::Scatter, peers.clone(), 11), (peers.clone(), Some(1)));
     // A store that joins such a cluster later may get the id of a peer.
-    let peers = vec![peers[0], Peer { store_id: StoreId(11), ..peers[2] }];
+    let peers = vec![peers[0], PeerIdentity { store_id: StoreId(11), ..peers[2] }];
     assert_eq!(read(wire::OperationKind::Scatter, peers.clone(), 11), (peers, Some(11)));
 }

@@ -1,4 +1,4 @@
-use types::{Epoch, Peer, PeerId, PeerRole, Random, StoreId};
+use types::{Epoch, PeerId, PeerIdentity, PeerRole, Random, StoreId};
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn region(id: u64, start_key: &str, end_key: &str, version: u64, conf_version: u
         id: RegionId(id),
         range: KeyRange::new(start_key.to_owned(), end_key.to_owned()),
         epoch: Epoch { conf_version, version },
-        peers: vec![Peer { id: PeerId(id * 10), store_id: StoreId(1), role: PeerRole::Voter }],
+        peers: vec![PeerIdentity { id: PeerId(id * 10), store_id: StoreId(1), role: PeerRole::Voter }],
     }
 }
 

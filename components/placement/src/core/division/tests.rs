@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use types::{Peer, PeerId, PeerRole, Random, RegionSize, StoreId};
+use types::{PeerId, PeerIdentity, PeerRole, Random, RegionSize, StoreId};
 
 use super::*;
 use crate::core::{api::SplitAt, limits::SPLIT_KEYS_MAX};
 
 fn region(id: u64, start_key: &Bytes, end_key: &Bytes, version: u64) -> Region {
-    let peer = |store| Peer { id: PeerId(10 * id + store), store_id: StoreId(store), role: PeerRole::Voter };
+    let peer =
+        |store| PeerIdentity { id: PeerId(10 * id + store), store_id: StoreId(store), role: PeerRole::Voter };
     Region {
         id: RegionId(id),
         range: KeyRange { start_key: start_key.clone(), end_key: end_key.clone() },

@@ -1,6 +1,6 @@
 //! Changes that operators request: the placement leader checks them against the region as it is, and makes them operations.
 
-use types::{Goal, Peer, PeerRole, Region, StoreId, StoreState};
+use types::{Goal, PeerIdentity, PeerRole, Region, StoreId, StoreState};
 
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
@@ -76,7 +76,7 @@ impl Serving {
     fn goal_of<'a>(&'a self, region: &'a Region, change: &RegionChange) -> Result<(&'a Region, Goal)> {
         let no_peer = |id| Error::Invalid(format!("region {} has no peer on store {id}", region.id));
         let find = |id: StoreId| region.find_peer_on(id).ok_or_else(|| no_peer(id));
-        let has_peer = |Peer { id, store_id, .. }| {
+        let has_peer = |PeerIdentity { id, store_id, .. }| {
             Error::Invalid(format!("region {} has peer {id} on store {store_id} already", region.id))
         };
         let check_none = |id| region.find_peer_on(id).map_or(Ok(()), |peer| Err(has_peer(peer)));

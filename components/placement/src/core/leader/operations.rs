@@ -5,7 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use actor::Now;
 use telemetry::names;
-use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, StoreLoad, StoreRecord, StoreState, WallTime};
+use types::{
+    Goal, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreLoad, StoreRecord, StoreState, WallTime,
+};
 
 use super::{serving::Serving, soft::Soft, transact::Transaction};
 use crate::core::{
@@ -204,7 +206,10 @@ impl Serving {
     }
 
     /// Returns the learners of a region that operators want, but those on stores that are being emptied.
-    pub(super) fn wanted_learners<'a>(&'a self, region: &'a Region) -> impl Iterator<Item = Peer> + 'a {
+    pub(super) fn wanted_learners<'a>(
+        &'a self,
+        region: &'a Region,
+    ) -> impl Iterator<Item = PeerIdentity> + 'a {
         let is_up = |id: &StoreId| self.registry.find(*id).is_some_and(|row| row.state == StoreState::Up);
         let peers = self.learners.of(region.id).iter().filter(move |id| is_up(id));
         peers.filter_map(|id| region.find_peer_on(*id)).filter(|peer| peer.role == PeerRole::Learner)
@@ -237,7 +242,7 @@ impl Serving {
     }
 
     /// Returns the peers and the leader that a region has after its operation. Without an operation it stays as it is.
-    pub(super) fn final_seats<'a>(&'a self, region: &'a Region) -> (&'a [Peer], Option<StoreId>) {
+    pub(super) fn final_seats<'a>(&'a self, region: &'a Region) -> (&'a [PeerIdentity], Option<StoreId>) {
         let goal = self.operations.find_by_region(region.id).map(|operation| &operation.goal);
         let peers = goal.map(|goal| goal.peers.as_slice()).filter(|peers| !peers.is_empty());
         let leader = goal.and_then(|goal| goal.leader).or_else(|| self.soft.leader_store(region));

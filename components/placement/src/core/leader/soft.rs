@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use actor::Now;
 use types::{
-    Epoch, Incarnation, Instant, LeaderReport, Peer, PeerId, Region, RegionId, RegionRoute, RegionSize,
-    StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
+    Epoch, Incarnation, Instant, LeaderReport, PeerId, PeerIdentity, Region, RegionId, RegionRoute,
+    RegionSize, StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
 };
 
 use crate::core::{
@@ -68,7 +68,7 @@ struct Step {
 /// The report of a region's leader, without the descriptor.
 #[derive(Clone, Debug)]
 struct LeaderSoft {
-    peer: Peer,
+    peer: PeerIdentity,
     /// False if the store no longer leads the region, or has to report everything again.
     is_leading: bool,
     term: Term,
@@ -271,7 +271,7 @@ impl Soft {
 
     /// Returns a voter that may lead a region without the placement leader's knowledge, once an election would have been
     /// reported. The other voters would not do: a voter that is cut off from the leader has no hint for a client.
-    fn find_hidden_leader(&self, now: Now, region: &Region) -> Option<Peer> {
+    fn find_hidden_leader(&self, now: Now, region: &Region) -> Option<PeerIdentity> {
         let since = self.unled_since.get(&region.id).copied().unwrap_or(self.led_since);
         if now.monotonic.since(since) < LEADER_HIDDEN_AFTER {
             return None;
@@ -282,9 +282,9 @@ impl Soft {
 
     /// Returns a peer to ask while a region has no known leader. During an election that is the last leader or, if its
     /// store is silent, a voter on a live store.
-    fn stand_in(&self, now: Now, region: &Region) -> Option<Peer> {
+    fn stand_in(&self, now: Now, region: &Region) -> Option<PeerIdentity> {
         let last = self.leaders.get(&region.id).and_then(|last| region.find_peer(last.peer.id));
-        let is_live = |peer: &Peer| self.is_live(now, peer.store_id);
+        let is_live = |peer: &PeerIdentity| self.is_live(now, peer.store_id);
         let live_voter = || region.peers.iter().copied().find(|peer| may_lead(*peer) && is_live(peer));
         self.find_hidden_leader(now, region).or_else(|| last.filter(is_live)).or_else(live_voter).or(last)
     }

@@ -15,8 +15,8 @@ mod remains;
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{
-    ClusterId, Epoch, KeyRange, Peer, PeerId, PeerRole, PlacementSurvey, RecoveryOrder, RecoveryPlan, Region,
-    RegionId, StoreId, StoreRecord, StoreSurvey,
+    ClusterId, Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, PlacementSurvey, RecoveryOrder, RecoveryPlan,
+    Region, RegionId, StoreId, StoreRecord, StoreSurvey,
 };
 
 use self::remains::{Remains, Remnant};
@@ -322,7 +322,7 @@ impl EmptyRegions {
     pub fn into_order(self, first_id: u64) -> (StoreId, RecoveryOrder) {
         let EmptyRegions { store_id, epoch, ranges } = self;
         let regions = ranges.into_iter().zip((first_id..).step_by(2)).map(|(range, id)| {
-            let peers = vec![Peer { id: PeerId(id + 1), store_id, role: PeerRole::Voter }];
+            let peers = vec![PeerIdentity { id: PeerId(id + 1), store_id, role: PeerRole::Voter }];
             Region { id: RegionId(id), range, epoch, peers }
         });
         (store_id, RecoveryOrder::Found(regions.collect()))

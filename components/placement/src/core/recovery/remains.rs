@@ -4,7 +4,8 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use bytes::Bytes;
 use types::{
-    KeyRange, Peer, PeerId, PeerSurvey, RangeMap, Region, RegionId, StoreId, StoreSurvey, StrandedRegion,
+    KeyRange, PeerId, PeerIdentity, PeerSurvey, RangeMap, Region, RegionId, StoreId, StoreSurvey,
+    StrandedRegion,
 };
 
 use crate::core::need::has_live_majority;
@@ -90,7 +91,7 @@ impl<'a> Remnant<'a> {
     }
 
     /// Returns the last configuration in the longest log.
-    pub(super) fn members(&self) -> &'a [Peer] {
+    pub(super) fn members(&self) -> &'a [PeerIdentity] {
         &self.peers[&self.winner].peers
     }
 
@@ -105,7 +106,7 @@ impl<'a> Remnant<'a> {
         self.members().iter().filter(|member| !self.has(member)).map(|member| member.id).collect()
     }
 
-    fn has(&self, member: &Peer) -> bool {
+    fn has(&self, member: &PeerIdentity) -> bool {
         self.peers.get(&member.store_id).is_some_and(|peer| peer.peer_id == member.id)
     }
 

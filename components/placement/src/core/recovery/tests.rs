@@ -31,7 +31,7 @@ impl Survivors {
 
     /// Gives the survivors their peers of a region with voters on `stores`. A single voter serves.
     fn hold(&mut self, id: u64, (start, end): (&'static str, &'static str), version: u64, stores: &[u64]) {
-        let voter = |store: &u64| Peer {
+        let voter = |store: &u64| PeerIdentity {
             id: PeerId(id * 10 + store),
             store_id: StoreId(*store),
             role: PeerRole::Voter,

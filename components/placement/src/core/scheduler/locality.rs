@@ -5,7 +5,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use types::{ClusterSettings, Goal, Peer, PeerRole, Region, StoreId, StoreRecord};
+use types::{ClusterSettings, Goal, PeerIdentity, PeerRole, Region, StoreId, StoreRecord};
 
 use super::{ClusterView, Goals, RegionSummary, StoreSummary, repair::voters_of, tie_break};
 
@@ -111,7 +111,7 @@ pub(super) fn prefer_leaders(view: &mut ClusterView<'_>, goals: &mut Goals) {
 }
 
 fn find_heir(view: &ClusterView<'_>, summary: &RegionSummary<'_>) -> Option<StoreId> {
-    let follows = |peer: &&Peer| {
+    let follows = |peer: &&PeerIdentity| {
         peer.role == PeerRole::Voter && summary.troubled_peers.iter().all(|ids| !ids.contains(&peer.id))
     };
     let store_ids = summary.region.peers.iter().filter(follows).map(|peer| peer.store_id);

@@ -14,7 +14,7 @@
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-use types::{Goal, Peer, PeerRole, Region, RegionId, StoreId, StoreState};
+use types::{Goal, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreState};
 
 use super::{ClusterView, Plan, StoreSummary, tie_break};
 use crate::core::need::has_live_majority;
@@ -103,7 +103,8 @@ fn goal_for(region: &Region, view: &mut ClusterView<'_>) -> Result<Option<Goal>,
     let store_count = || view.stores.values().filter(|store| store.keeps() && !store.is_displaced).count();
     let is_group = region.id == RegionId::PLACEMENT;
     let wanted = if is_group { placement_voter_count(store_count()) } else { view.voter_count };
-    let is_wanted = |peer: &Peer| peer.role == PeerRole::Voter || view.wanted_learners.contains(&peer.id);
+    let is_wanted =
+        |peer: &PeerIdentity| peer.role == PeerRole::Voter || view.wanted_learners.contains(&peer.id);
     let has_wanted_peers = region.peers.iter().all(is_wanted);
     if leaving.is_empty() && staying.len() == wanted && has_wanted_peers {
         // Nearly every region returns here, and every look visits all regions.
@@ -206,7 +207,7 @@ impl ClusterView<'_> {
     /// Returns the stores of the region's learners that stay when its voters are on `voters`. A silent store's learner goes,
     /// because the change would wait for it.
     pub(super) fn staying_learners(&self, region: &Region, voters: &[StoreId]) -> Vec<StoreId> {
-        let stays = |peer: &&Peer| {
+        let stays = |peer: &&PeerIdentity| {
             let is_wanted = self.wanted_learners.contains(&peer.id);
             is_wanted && self.store(peer.store_id).is_live && !voters.contains(&peer.store_id)
         };

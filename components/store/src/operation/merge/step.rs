@@ -115,14 +115,14 @@ impl Applier {
 #[cfg(test)]
 mod tests {
     use types::{Index, KeyRange, PeerId};
-    use types::{Peer, PeerRole, StoreId};
+    use types::{PeerIdentity, PeerRole, StoreId};
 
     use super::*;
 
     const EPOCH: Epoch = Epoch { conf_version: 3, version: 5 };
 
     fn region(id: u64, start_key: &'static str, end_key: &'static str) -> Region {
-        let peer = |store: u64| Peer {
+        let peer = |store: u64| PeerIdentity {
             id: PeerId(10 * id + store),
             store_id: StoreId(store),
             role: PeerRole::Voter,

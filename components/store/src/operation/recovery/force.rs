@@ -20,7 +20,7 @@ impl RaftWorker {
         if !last.peers.iter().any(|peer| fence.is_lost(peer.store_id)) {
             return;
         }
-        let is_lost = |peer: &&types::Peer| fence.is_lost(peer.store_id) || absent.contains(&peer.id);
+        let is_lost = |peer: &&types::PeerIdentity| fence.is_lost(peer.store_id) || absent.contains(&peer.id);
         let lost: Vec<_> = last.peers.iter().filter(is_lost).map(|peer| peer.id).collect();
         peer.sleep.note_request(now.monotonic);
         match peer.group.force_leader(now.monotonic, &lost, ConfigurationChange::FORCED) {

@@ -28,7 +28,7 @@ use std::{
 
 use actor::{Now, Worker};
 use engine::EndedPeer;
-use types::{Instant, Peer, PeerId, RegionId, RegionSize, StoreId, Term};
+use types::{Instant, PeerId, PeerIdentity, RegionId, RegionSize, StoreId, Term};
 
 pub(crate) use self::install::delete_stray_files;
 pub(super) use self::{
@@ -77,8 +77,8 @@ pub(crate) enum SnapshotMail {
     /// A leader wants a peer to have a snapshot of the region.
     Send {
         region_id: RegionId,
-        from: Peer,
-        to: Peer,
+        from: PeerIdentity,
+        to: PeerIdentity,
         /// The leader's term.
         term: Term,
     },

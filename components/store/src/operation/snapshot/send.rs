@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use engine::KvSnapshot;
 use kv::export::{self, Extent, Slice};
 use raft::SnapshotOutcome;
-use types::{ConfigurationChange, Index, Instant, Peer, RegionId, StoreId, Term};
+use types::{ConfigurationChange, Index, Instant, PeerIdentity, RegionId, StoreId, Term};
 
 use super::{SnapshotStage, SnapshotWorker};
 use crate::{
@@ -23,8 +23,8 @@ use crate::{
 /// A transfer that a leader has requested.
 pub(super) struct Wanted {
     pub(super) region_id: RegionId,
-    pub(super) from: Peer,
-    pub(super) to: Peer,
+    pub(super) from: PeerIdentity,
+    pub(super) to: PeerIdentity,
     pub(super) term: Term,
 }
 
@@ -272,7 +272,7 @@ impl SnapshotWorker {
         self.report(header.region.id, header.to, SnapshotOutcome::Failed);
     }
 
-    fn report(&self, region_id: RegionId, to: Peer, outcome: SnapshotOutcome) {
+    fn report(&self, region_id: RegionId, to: PeerIdentity, outcome: SnapshotOutcome) {
         let mail = OperationMail::Snapshot(SnapshotStage::Sent(to.id, outcome));
         self.shared.router.send_operation(region_id, mail);
     }

@@ -7,8 +7,8 @@ use actor::Now;
 use engine::RaftState;
 use raft::{InitialState, RaftGroup};
 use types::{
-    ClusterId, ConfigurationChange, HardState, Index, Instant, LogPosition, Peer as PeerIdentity, Region,
-    RegionId, Term,
+    ClusterId, ConfigurationChange, HardState, Index, Instant, LogPosition, PeerIdentity, Region, RegionId,
+    Term,
 };
 
 use super::{Claim, plan::ChildDraft};

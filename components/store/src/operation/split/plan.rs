@@ -1,7 +1,7 @@
 //! The check of a split, and the descriptors that it leads to.
 
 use bytes::Bytes;
-use types::{KeyRange, LogPosition, Peer, PeerRole, Region, RegionId, Split, StoreId, WallTime};
+use types::{KeyRange, LogPosition, PeerIdentity, PeerRole, Region, RegionId, Split, StoreId, WallTime};
 
 use super::Claim;
 use crate::{
@@ -115,7 +115,7 @@ fn divide(split: &Split, region: &Region) -> (Region, Vec<Region>) {
     let ends = split.children.iter().skip(1).map(|child| &child.start_key).chain([&region.range.end_key]);
     let children = split.children.iter().zip(ends).map(|(child, end_key)| {
         let ids = child.peer_ids.iter().zip(&region.peers);
-        let mut peers: Vec<_> = ids.map(|(id, peer)| Peer { id: *id, ..*peer }).collect();
+        let mut peers: Vec<_> = ids.map(|(id, peer)| PeerIdentity { id: *id, ..*peer }).collect();
         peers.sort_unstable_by_key(|peer| peer.id);
         let range = KeyRange { start_key: child.start_key.clone(), end_key: end_key.clone() };
         Region { id: child.region_id, range, epoch, peers }
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     fn region() -> Region {
-        let peer = |id| Peer { id: PeerId(id), store_id: StoreId(100 + id), role: PeerRole::Voter };
+        let peer = |id| PeerIdentity { id: PeerId(id), store_id: StoreId(100 + id), role: PeerRole::Voter };
         Region {
             id: RegionId(2),
             range: KeyRange::new("b", "m"),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use store::{AdminAction, AdminRequest, Result, SplitKeys};
-use types::{Goal, Peer, PeerId, PeerRole, RegionId, Split, SplitChild, StoreId};
+use types::{Goal, PeerId, PeerIdentity, PeerRole, RegionId, Split, SplitChild, StoreId};
 
 use super::{
     Cluster, FIRST_STORE,
@@ -14,7 +14,7 @@ use super::{
 /// The region that [`Cluster::split_at`] makes.
 pub(crate) const CHILD: RegionId = RegionId(10);
 
-pub(crate) fn to_peers(peers: Vec<Peer>, change_id: u64) -> AdminAction {
+pub(crate) fn to_peers(peers: Vec<PeerIdentity>, change_id: u64) -> AdminAction {
     AdminAction::Goal { goal: Goal::with_peers(peers), epoch: None, change_id }
 }
 
@@ -46,7 +46,7 @@ impl Cluster {
     /// Gives region 2 a voter on each of three stores.
     pub(crate) fn grow_to_three_voters(&mut self) {
         let mut peers = self.region(FIRST_STORE).peers.clone();
-        peers.extend([1_001, 1_002].map(|store| Peer {
+        peers.extend([1_001, 1_002].map(|store| PeerIdentity {
             id: PeerId(store + 1_000),
             store_id: StoreId(store),
             role: PeerRole::Voter,
@@ -138,6 +138,9 @@ impl Cluster {
     }
 }
 
-fn voters(peers: &[(u64, StoreId)]) -> Vec<Peer> {
-    peers.iter().map(|&(id, store_id)| Peer { id: PeerId(id), store_id, role: PeerRole::Voter }).collect()
+fn voters(peers: &[(u64, StoreId)]) -> Vec<PeerIdentity> {
+    peers
+        .iter()
+        .map(|&(id, store_id)| PeerIdentity { id: PeerId(id), store_id, role: PeerRole::Voter })
+        .collect()
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::{Epoch, KeyRange, LeaderReport, Peer, PeerId, Region, Term, memcomparable};
+use types::{Epoch, KeyRange, LeaderReport, PeerId, PeerIdentity, Region, Term, memcomparable};
 
 use super::*;
 use crate::core::{
@@ -51,8 +51,8 @@ fn splits_of(sent: Vec<(StoreId, u64, Message)>) -> Vec<(StoreId, u64, SplitRequ
     sent.into_iter().filter_map(split).collect()
 }
 
-fn led_by(store: u64) -> Peer {
-    Peer { store_id: StoreId(store), ..peer(2) }
+fn led_by(store: u64) -> PeerIdentity {
+    PeerIdentity { store_id: StoreId(store), ..peer(2) }
 }
 
 /// Returns the placement leader's answer about region 2.
@@ -359,7 +359,7 @@ fn of_sizer(bench: &mut Bench, found: Result<FoundKeys>) {
 
 /// Returns a region with a voter on each of these stores.
 fn region_on(stores: &[u64]) -> Region {
-    let voter = |store: &u64| Peer { id: PeerId(20 + store), ..led_by(*store) };
+    let voter = |store: &u64| PeerIdentity { id: PeerId(20 + store), ..led_by(*store) };
     Region { peers: stores.iter().map(voter).collect(), ..region(2, "b", "t", 3) }
 }
 

@@ -42,8 +42,8 @@ fn the_agent_answers_from_memory_while_the_placement_leader_is_silent() {
 #[test]
 fn a_route_without_a_leader_names_a_stand_in() {
     let mut bench = Bench::new();
-    let on = |store| Peer { id: PeerId(20 + store), store_id: StoreId(store), role: PeerRole::Voter };
-    let learner = Peer { role: PeerRole::Learner, ..on(4) };
+    let on = |store| PeerIdentity { id: PeerId(20 + store), store_id: StoreId(store), role: PeerRole::Voter };
+    let learner = PeerIdentity { role: PeerRole::Learner, ..on(4) };
     let three = Region { peers: vec![learner, on(2), on(1), on(3)], ..region(2, "", "", 2) };
     let unled = RegionRoute { stand_in: None, ..route(three.clone()) };
     let named = |route: RegionRoute| (route.leader, route.stand_in);

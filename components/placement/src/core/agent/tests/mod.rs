@@ -50,7 +50,7 @@ impl Regions {
         Regions(Arc::new(Mutex::new(here)))
     }
 
-    pub(super) fn set(&self, region: Region, leader: Option<Peer>) {
+    pub(super) fn set(&self, region: Region, leader: Option<PeerIdentity>) {
         let local = LocalRegion { region: Arc::new(region), leader };
         self.0.lock().unwrap().regions.insert(local.region.id, local);
     }
@@ -261,8 +261,8 @@ pub(super) fn record(id: u64) -> StoreRecord {
     StoreRecord { id: StoreId(id), address: format!("store-{id}:1"), ..StoreRecord::default() }
 }
 
-pub(super) fn peer(region_id: u64) -> Peer {
-    Peer { id: PeerId(region_id * 10), store_id: StoreId(1), role: PeerRole::Voter }
+pub(super) fn peer(region_id: u64) -> PeerIdentity {
+    PeerIdentity { id: PeerId(region_id * 10), store_id: StoreId(1), role: PeerRole::Voter }
 }
 
 pub(super) fn region(id: u64, start_key: &str, end_key: &str, version: u64) -> Region {

@@ -37,7 +37,7 @@ fn a_store_that_cannot_be_the_placement_leader_does_not_pose_as_one() {
     bench.respond(9, 0, push(6));
     assert_eq!(bench.stores.len(), 0, "store 9 is in no address book");
     let group = Region {
-        peers: vec![peer(1), Peer { id: PeerId(11), store_id: StoreId(2), ..peer(1) }],
+        peers: vec![peer(1), PeerIdentity { id: PeerId(11), store_id: StoreId(2), ..peer(1) }],
         ..region(1, "", "", 1)
     };
     bench.regions.set(group, None);
@@ -59,7 +59,7 @@ fn with_revision(revision: u64, number: u64) -> Response {
 #[test]
 fn a_voter_that_does_not_lead_placement_sends_no_settings() {
     let mut bench = Bench::new();
-    let peers = [1, 2, 3].map(|id| Peer { id: PeerId(10 + id), store_id: StoreId(id), ..peer(1) });
+    let peers = [1, 2, 3].map(|id| PeerIdentity { id: PeerId(10 + id), store_id: StoreId(id), ..peer(1) });
     bench.regions.set(Region { peers: peers.into(), ..region(1, "", "", 1) }, Some(peers[1]));
     bench.respond(3, 0, with_revision(7, 0));
     assert_eq!((bench.agent.settings.revision, bench.agent.finder.leader()), (0, Some(StoreId(2))));

@@ -191,7 +191,7 @@ impl Cluster {
         for word in words {
             let store_id = self.store_id(word.trim_end_matches("(learner)").trim_end_matches('*'));
             let role = if word.ends_with("(learner)") { PeerRole::Learner } else { PeerRole::Voter };
-            peers.push(Peer { id: self.peer_id(region_id, store_id), store_id, role });
+            peers.push(PeerIdentity { id: self.peer_id(region_id, store_id), store_id, role });
             if word.ends_with('*') {
                 self.leaders.insert(region_id, store_id);
             }
@@ -210,7 +210,7 @@ impl Cluster {
         let end = region_id.0 + count;
         let bound = |id: u64| if id == 2 || id == end { String::new() } else { format!("z{id:03}") };
         for id in (region_id.0..end).map(RegionId) {
-            let copy = |peer: &Peer| Peer { id: self.peer_id(id, peer.store_id), ..*peer };
+            let copy = |peer: &PeerIdentity| PeerIdentity { id: self.peer_id(id, peer.store_id), ..*peer };
             let peers = whole.peers.iter().map(copy).collect();
             let range = KeyRange::new(bound(id.0), bound(id.0 + 1));
             self.regions.insert(id, Region { id, range, epoch, peers });
@@ -224,7 +224,7 @@ impl Cluster {
         *self.peer_ids.entry((region_id, store_id)).or_insert_with(|| vec![new]).last().unwrap()
     }
 
-    fn note_peer(&mut self, region_id: RegionId, peer: Peer) {
+    fn note_peer(&mut self, region_id: RegionId, peer: PeerIdentity) {
         let place = (region_id, peer.store_id);
         match self.peer_ids.iter().find(|(_, ids)| ids.contains(&peer.id)) {
             Some((known, _)) => assert_eq!(*known, place, "two peers have the same id"),

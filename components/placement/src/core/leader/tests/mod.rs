@@ -15,8 +15,8 @@ mod upgrade;
 use std::{collections::BTreeMap, time::Duration};
 
 use types::{
-    ClusterId, Epoch, Incarnation, KeyRange, LeaderReport, Peer, PeerId, PeerRole, RegionId, RegionRoute,
-    RegionSize, StoreLoad, StoreRecord, WallTime,
+    ClusterId, Epoch, Incarnation, KeyRange, LeaderReport, PeerId, PeerIdentity, PeerRole, RegionId,
+    RegionRoute, RegionSize, StoreLoad, StoreRecord, WallTime,
 };
 
 use super::*;
@@ -238,8 +238,8 @@ pub(super) fn record(id: u64) -> StoreRecord {
     }
 }
 
-pub(super) fn voter(id: u64, store_id: u64) -> Peer {
-    Peer { id: PeerId(id), store_id: StoreId(store_id), role: PeerRole::Voter }
+pub(super) fn voter(id: u64, store_id: u64) -> PeerIdentity {
+    PeerIdentity { id: PeerId(id), store_id: StoreId(store_id), role: PeerRole::Voter }
 }
 
 /// Returns a region as `init` makes it on store 1000.

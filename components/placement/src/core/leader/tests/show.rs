@@ -71,7 +71,7 @@ impl Cluster {
     }
 
     pub(super) fn show_region(&self, region: &Region, leader: Option<StoreId>) -> String {
-        let show = |peer: &Peer| {
+        let show = |peer: &PeerIdentity| {
             let older_count = self.peer_ids[&(region.id, peer.store_id)].iter().position(|id| *id == peer.id);
             let mark = match peer.role {
                 PeerRole::Voter if leader == Some(peer.store_id) => "*",

@@ -108,7 +108,7 @@ impl Cluster {
         let new_count = ids.iter().filter(|id| region.find_peer_on(**id).is_none()).count();
         self.moved.0 += new_count;
         self.moved.1 += new_count as u64 * self.sizes.get(&region.id).unwrap_or(&0);
-        let peer = |store_id: &StoreId| Peer {
+        let peer = |store_id: &StoreId| PeerIdentity {
             id: PeerId(region.id.0 * 100 + store_id.0),
             store_id: *store_id,
             role: PeerRole::Voter,

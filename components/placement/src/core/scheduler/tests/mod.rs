@@ -12,7 +12,7 @@
 //! - `scatter 7 8 | 9`: a request scatters regions 7 and 8, whose group also holds region 9.
 //! - `voters 3`, `budget 64`, and `off`, which stops balancing.
 
-use types::{ClusterSettings, Epoch, KeyRange, Peer, PeerId, PeerRole, StoreRecord};
+use types::{ClusterSettings, Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, StoreRecord};
 
 use super::*;
 
@@ -210,7 +210,7 @@ fn region(rest: &str) -> Region {
             _ => PeerRole::Voter,
         };
         let store_id: u64 = word.trim_end_matches(['l', 'w', 'i', 'o']).parse().unwrap();
-        Peer { id: PeerId(id * 100 + store_id), store_id: StoreId(store_id), role }
+        PeerIdentity { id: PeerId(id * 100 + store_id), store_id: StoreId(store_id), role }
     };
     Region {
         id: RegionId(id),
