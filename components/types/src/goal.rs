@@ -2,15 +2,18 @@
 
 use crate::{Epoch, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId};
 
-/// The peers and the leader that a region should have.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Goal {
-    /// Voters and learners in order of peer id, without the roles of a joint configuration. Empty: the peers stay as they are.
-    pub peers: Vec<PeerIdentity>,
-    /// The store whose voter leads; `None`: any voter may.
-    pub leader: Option<StoreId>,
-    /// The right neighbour that the region absorbs, at this epoch. Such a goal names neither peers nor a leader.
-    pub absorbs: Option<(RegionId, Epoch)>,
+/// The state that a region should reach. Peers are voters and learners in order of id, without the roles of a joint
+/// configuration.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// It has exactly these peers, and any voter leads.
+    Peers(Vec<PeerIdentity>),
+    /// It keeps its peers, and is led on this store.
+    Leader(StoreId),
+    /// It has these peers, and then is led on this store.
+    PeersAndLeader(Vec<PeerIdentity>, StoreId),
+    /// It absorbs its right neighbour, which has this epoch.
+    Absorb(RegionId, Epoch),
 }
 
 impl Goal {
@@ -26,44 +29,70 @@ impl Goal {
         let mut peers: Vec<PeerIdentity> =
             voters.chain(learners.iter().map(|id| peer(id, PeerRole::Learner))).collect();
         peers.sort_unstable();
-        Goal::with_peers(peers)
-    }
-
-    /// Returns the goal of exactly these peers, which are in order of id.
-    #[must_use]
-    pub fn with_peers(peers: Vec<PeerIdentity>) -> Goal {
-        Goal { peers, ..Goal::default() }
+        Goal::Peers(peers)
     }
 
     /// Returns the goal that the region absorbs its right neighbour.
     #[must_use]
     pub fn absorbing(source: &Region) -> Goal {
-        Goal { absorbs: Some((source.id, source.epoch)), ..Goal::default() }
+        Goal::Absorb(source.id, source.epoch)
     }
 
-    /// Returns the goal that the region keeps its peers and is led on this store.
+    /// Returns the goal of these peers and this leader. Without peers, those of the region stay.
     #[must_use]
-    pub fn led_on(store_id: StoreId) -> Goal {
-        Goal { leader: Some(store_id), ..Goal::default() }
+    pub fn new(peers: Vec<PeerIdentity>, leader: Option<StoreId>) -> Goal {
+        match leader {
+            None => Goal::Peers(peers),
+            Some(leader) if peers.is_empty() => Goal::Leader(leader),
+            Some(leader) => Goal::PeersAndLeader(peers, leader),
+        }
+    }
+
+    /// Returns the peers that the region should have; none if its peers stay as they are.
+    #[must_use]
+    pub fn peers(&self) -> &[PeerIdentity] {
+        match self {
+            Goal::Peers(peers) | Goal::PeersAndLeader(peers, _) => peers,
+            Goal::Leader(_) | Goal::Absorb(..) => &[],
+        }
+    }
+
+    /// Returns the store that should lead.
+    #[must_use]
+    pub fn leader(&self) -> Option<StoreId> {
+        match self {
+            Goal::Leader(leader) | Goal::PeersAndLeader(_, leader) => Some(*leader),
+            Goal::Peers(_) | Goal::Absorb(..) => None,
+        }
+    }
+
+    /// Returns the neighbour that the region should absorb.
+    #[must_use]
+    pub fn absorbs(&self) -> Option<(RegionId, Epoch)> {
+        match self {
+            Goal::Absorb(id, epoch) => Some((*id, *epoch)),
+            Goal::Peers(_) | Goal::Leader(_) | Goal::PeersAndLeader(..) => None,
+        }
     }
 
     /// Returns the number of peers without an id.
     #[must_use]
     pub fn unnamed_count(&self) -> usize {
-        self.peers.iter().filter(|peer| peer.id == PeerId(0)).count()
+        self.peers().iter().filter(|peer| peer.id == PeerId(0)).count()
     }
 
     /// Gives new peers their ids: `first_id` and those that follow it.
     pub fn name_peers(&mut self, first_id: u64) {
-        let unnamed = self.peers.iter_mut().filter(|peer| peer.id == PeerId(0));
+        let (Goal::Peers(peers) | Goal::PeersAndLeader(peers, _)) = self else { return };
+        let unnamed = peers.iter_mut().filter(|peer| peer.id == PeerId(0));
         unnamed.zip(first_id..).for_each(|(peer, id)| peer.id = PeerId(id));
-        self.peers.sort_unstable();
+        peers.sort_unstable();
     }
 
     /// Returns the stores with a peer in this role, ascending.
     #[must_use]
     pub fn stores_with(&self, role: PeerRole) -> Vec<StoreId> {
-        let peers = self.peers.iter().filter(|peer| peer.role == role);
+        let peers = self.peers().iter().filter(|peer| peer.role == role);
         let mut store_ids: Vec<StoreId> = peers.map(|peer| peer.store_id).collect();
         store_ids.sort_unstable();
         store_ids
@@ -72,7 +101,7 @@ impl Goal {
     /// Returns whether a region has the peers of this goal.
     #[must_use]
     pub fn has_peers_of(&self, region: &Region) -> bool {
-        self.peers.is_empty() || self.peers == region.peers
+        self.peers().is_empty() || self.peers() == region.peers
     }
 }
 
@@ -92,8 +121,8 @@ mod tests {
         goal.name_peers(20);
         let expected =
             [peer(8, 2, PeerRole::Voter), peer(20, 3, PeerRole::Voter), peer(21, 4, PeerRole::Learner)];
-        assert_eq!(goal.peers, expected);
+        assert_eq!(goal.peers(), expected);
         assert_eq!(goal.stores_with(PeerRole::Voter), [StoreId(2), StoreId(3)]);
-        assert!(!goal.has_peers_of(&region) && Goal::led_on(StoreId(1)).has_peers_of(&region));
+        assert!(!goal.has_peers_of(&region) && Goal::Leader(StoreId(1)).has_peers_of(&region));
     }
 }

@@ -7,11 +7,11 @@ use crate::placement as wire;
 
 /// Leaves region, epoch and operation to the sender, because a goal does not know them.
 impl From<Goal> for wire::Goal {
-    fn from(Goal { peers, leader, absorbs }: Goal) -> wire::Goal {
+    fn from(goal: Goal) -> wire::Goal {
         wire::Goal {
-            peers: peers.into_wire(),
-            leader_store_id: leader.into_wire(),
-            absorbs: absorbs.map(source_to),
+            peers: goal.peers().to_vec().into_wire(),
+            leader_store_id: goal.leader().into_wire(),
+            absorbs: goal.absorbs().map(source_to),
             ..Default::default()
         }
     }
@@ -21,13 +21,15 @@ impl TryFrom<wire::Goal> for Goal {
     type Error = Error;
 
     fn try_from(goal: wire::Goal) -> Result<Goal> {
-        let goal = Goal {
-            peers: all(goal.peers)?,
-            leader: Field::from_wire(goal.leader_store_id, "Goal", "leader_store_id")?,
-            absorbs: goal.absorbs.map(source_from).transpose()?,
-        };
-        let is_led_by_peer = |id| goal.peers.is_empty() || goal.peers.iter().any(|peer| peer.store_id == id);
-        if goal.leader.is_some_and(|id| !is_led_by_peer(id)) {
+        if let Some(source) = goal.absorbs {
+            return Ok(Goal::Absorb(
+                RegionId(source.region_id),
+                required(source.epoch, "MergeSource", "epoch")?.into(),
+            ));
+        }
+        let leader = Field::from_wire(goal.leader_store_id, "Goal", "leader_store_id")?;
+        let goal = Goal::new(all(goal.peers)?, leader);
+        if matches!(&goal, Goal::PeersAndLeader(peers, id) if peers.iter().all(|peer| peer.store_id != *id)) {
             return Err(Error::Inconsistent { message: "Goal", reason: "its leader is none of its peers" });
         }
         Ok(goal)
@@ -36,8 +38,4 @@ impl TryFrom<wire::Goal> for Goal {
 
 fn source_to((id, epoch): (RegionId, Epoch)) -> wire::MergeSource {
     wire::MergeSource { region_id: id.0, epoch: Some(epoch.into()) }
-}
-
-fn source_from(source: wire::MergeSource) -> Result<(RegionId, Epoch)> {
-    Ok((RegionId(source.region_id), required(source.epoch, "MergeSource", "epoch")?.into()))
 }

@@ -150,12 +150,11 @@ impl OperationStatus {
     /// Returns the subject of the operation.
     #[must_use]
     pub fn kind(&self) -> OperationKind {
-        let Goal { peers, leader, absorbs } = &self.operation.goal;
-        match leader {
-            None if absorbs.is_some() => OperationKind::Merge,
-            None => OperationKind::MovePeers,
-            Some(_) if peers.is_empty() => OperationKind::TransferLeader,
-            Some(_) => OperationKind::Scatter,
+        match self.operation.goal {
+            Goal::Absorb(..) => OperationKind::Merge,
+            Goal::Peers(_) => OperationKind::MovePeers,
+            Goal::Leader(_) => OperationKind::TransferLeader,
+            Goal::PeersAndLeader(..) => OperationKind::Scatter,
         }
     }
 }

@@ -50,7 +50,7 @@ pub(crate) struct Operations {
 impl Operation {
     /// Returns the regions that have no other operation meanwhile.
     pub(crate) fn region_ids(&self) -> impl Iterator<Item = RegionId> {
-        [self.region_id].into_iter().chain(self.goal.absorbs.map(|(id, _)| id))
+        [self.region_id].into_iter().chain(self.goal.absorbs().map(|(id, _)| id))
     }
 
     pub(crate) fn age(&self, now: WallTime) -> Duration {
@@ -59,16 +59,16 @@ impl Operation {
 
     /// Returns whether the region has reached the goal.
     pub(crate) fn is_done(&self, region: &Region, seen: Seen<'_>) -> bool {
-        let has_leader = self.goal.leader.is_none_or(|leader| seen.leader == Some(leader));
+        let has_leader = self.goal.leader().is_none_or(|leader| seen.leader == Some(leader));
         // Only the end of the neighbour shows that a merge is done.
-        self.goal.absorbs.is_none() && self.goal.has_peers_of(region) && has_leader
+        self.goal.absorbs().is_none() && self.goal.has_peers_of(region) && has_leader
     }
 
     /// Returns, in words, the step that the region has reached on the way to its goal.
     pub(crate) fn stage(&self, region: &Region, seen: Seen<'_>) -> &'static str {
         let switching = "the voters are being exchanged";
-        let mut changing = self.goal.peers.iter().filter(|peer| !has_role(region, peer)).peekable();
-        if self.goal.absorbs.is_some() {
+        let mut changing = self.goal.peers().iter().filter(|peer| !has_role(region, peer)).peekable();
+        if self.goal.absorbs().is_some() {
             "the regions are being merged, which needs all of their peers"
         } else if self.is_done(region, seen) {
             ""
@@ -78,7 +78,7 @@ impl Operation {
             "leadership is being handed over"
         } else if region.configuration().is_joint() {
             switching
-        } else if self.goal.peers.iter().any(|peer| region.find_peer(peer.id).is_none()) {
+        } else if self.goal.peers().iter().any(|peer| region.find_peer(peer.id).is_none()) {
             "new peers are being added"
         } else if changing.peek().is_none() {
             "peers are being dropped"
@@ -94,7 +94,7 @@ impl Operation {
     /// another request, and its id is used up: a store never takes a removed peer back.
     pub(crate) fn is_overtaken(&self, region: &Region) -> bool {
         let has_changed = region.epoch.conf_version > self.epoch.conf_version;
-        has_changed && self.goal.peers.iter().any(|peer| region.find_peer(peer.id).is_none())
+        has_changed && self.goal.peers().iter().any(|peer| region.find_peer(peer.id).is_none())
     }
 
     /// Returns a silent store that blocks the operation: one whose peer changes or should lead, or any store of the goal if the
@@ -104,11 +104,11 @@ impl Operation {
         region: &Region,
         is_live: impl Fn(StoreId) -> bool,
     ) -> Option<StoreId> {
-        let Goal { peers, leader, .. } = &self.goal;
+        let (peers, leader) = (self.goal.peers(), self.goal.leader());
         let is_silent = |peer: &&PeerIdentity| !is_live(peer.store_id);
         let changing = peers.iter().filter(|peer| !has_role(region, peer)).find(is_silent);
         let blocking = changing.or_else(|| {
-            let end = Region { peers: peers.clone(), ..region.clone() };
+            let end = Region { peers: peers.to_vec(), ..region.clone() };
             peers.iter().find(is_silent).filter(|_| !has_live_majority(&end, &is_live))
         });
         // Where the peers stay as they are, the next leader has to be a voter already.
@@ -121,21 +121,22 @@ impl Operation {
 
     /// Returns what the region's leader has to do next: first change the peers, then hand over leadership.
     pub(crate) fn next_goal(&self, region: &Region) -> RegionGoal {
-        let Goal { peers, leader, absorbs } = &self.goal;
-        let goal = match leader {
-            None if absorbs.is_some() => self.goal.clone(),
-            Some(store_id) if self.goal.has_peers_of(region) => Goal::led_on(*store_id),
-            Some(_) | None => Goal::with_peers(peers.clone()),
+        let (goal, epoch) = match &self.goal {
+            // A merge that fails because the region has changed must not happen afterwards.
+            Goal::Absorb(..) => (self.goal.clone(), self.epoch),
+            Goal::PeersAndLeader(peers, leader) if *peers == region.peers => {
+                (Goal::Leader(*leader), region.epoch)
+            }
+            Goal::PeersAndLeader(peers, _) => (Goal::Peers(peers.clone()), region.epoch),
+            Goal::Peers(_) | Goal::Leader(_) => (self.goal.clone(), region.epoch),
         };
-        // A merge that fails because the region has changed must not happen afterwards.
-        let epoch = if absorbs.is_some() { self.epoch } else { region.epoch };
         RegionGoal { region_id: self.region_id, epoch, operation_id: self.id, goal }
     }
 
     /// Returns how much of the peers' change is done. A peer in its final role counts whole, one that only has to change its
     /// role three quarters, one that lags a quarter.
     pub(crate) fn progress_percent(&self, region: Option<&Region>, seen: Seen<'_>) -> u32 {
-        let peers = &self.goal.peers;
+        let peers = self.goal.peers();
         let worth = |peer: &PeerIdentity| match region.and_then(|region| region.find_peer(peer.id)) {
             Some(current) if current.role == peer.role => 100,
             Some(current) if seen.pending_peers.contains(&current.id) => 25,

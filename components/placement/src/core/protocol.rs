@@ -92,7 +92,7 @@ pub(crate) struct RegionGoal {
 impl RegionGoal {
     /// Returns the goal that stops a change of peers: the region stays as it is.
     pub(super) fn stop(region: &Region, operation_id: u64) -> RegionGoal {
-        let goal = Goal::with_peers(region.peers.clone());
+        let goal = Goal::Peers(region.peers.clone());
         RegionGoal { region_id: region.id, epoch: region.epoch, operation_id, goal }
     }
 }

@@ -31,7 +31,7 @@ fn a_leader_that_has_not_applied_a_split_meets_a_peer_that_was_added_behind_it()
         let add = ChangeRequest::new(RegionId::FIRST, RegionChange::AddLearner(outsider));
         scene.world.call(Site::Operator, first, CallBody::Placement(add.into()));
         pass(&mut scene, Duration::from_millis(300))?;
-        let transfer = AdminAction::Goal { goal: Goal::led_on(heir), epoch: None, change_id: 0 };
+        let transfer = AdminAction::Goal { goal: Goal::Leader(heir), epoch: None, change_id: 0 };
         scene.world.call(Site::Operator, first, CallBody::Admin(RegionId::FIRST, transfer));
         pass(&mut scene, Duration::from_millis(100))?;
         set_cut_off(&mut scene, new_host, false);

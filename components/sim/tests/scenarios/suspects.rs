@@ -24,7 +24,7 @@ fn id_of(scene: &Scene, host: HostId) -> StoreId {
 /// Returns the number of operations so far that make a store the leader.
 fn count_transfers_to(scene: &mut Scene, store_id: StoreId) -> Result<usize, Violation> {
     let operations = ask(scene, ListOperations::default())?.expect("placement answers");
-    Ok(operations.iter().filter(|status| status.operation.goal.leader == Some(store_id)).count())
+    Ok(operations.iter().filter(|status| status.operation.goal.leader() == Some(store_id)).count())
 }
 
 /// Returns the longest time that a write to a region takes, of one to each.

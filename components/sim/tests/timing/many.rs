@@ -71,7 +71,7 @@ impl Many {
             return;
         }
         let store = self.cluster.world.store(HostId(0)).expect("it runs").ident().store_id;
-        let action = AdminAction::Goal { goal: Goal::led_on(store), epoch: None, change_id: 0 };
+        let action = AdminAction::Goal { goal: Goal::Leader(store), epoch: None, change_id: 0 };
         self.cluster.ask(leader, CallBody::Admin(region_id, action));
         self.cluster.advance(Duration::from_secs(2), |world| {
             world.leader_of(region_id).is_some_and(|(leader, _)| leader == HostId(0))

@@ -195,14 +195,7 @@ impl RaftWorker {
             (AdminAction::Split(split), Ok(())) => {
                 self.advance_split(now, region_id, SplitStage::Requested(Box::new(split), responder));
             }
-            (
-                AdminAction::Goal {
-                    goal: Goal { absorbs: Some((source_id, source_epoch)), .. },
-                    epoch,
-                    change_id,
-                },
-                Ok(()),
-            ) => {
+            (AdminAction::Goal { goal: Goal::Absorb(source_id, source_epoch), epoch, change_id }, Ok(())) => {
                 let merge = Merge {
                     change_id,
                     epoch: epoch.unwrap_or_else(|| peer.epoch()),
@@ -215,11 +208,16 @@ impl RaftWorker {
                     MergeStage::Requested(Box::new(merge), responder),
                 );
             }
-            (AdminAction::Goal { goal, epoch, change_id }, Ok(())) => {
-                responder.reply(peer.check_leads(store_id, epoch).and_then(|()| match goal.leader {
-                    Some(to) => peer.transfer_leader_to_store(now.monotonic, to),
-                    None => peer.start_change(now.monotonic, epoch, goal.peers, change_id),
-                }));
+            (
+                AdminAction::Goal { goal: Goal::Leader(to) | Goal::PeersAndLeader(_, to), epoch, .. },
+                Ok(()),
+            ) => {
+                let led = peer.check_leads(store_id, epoch);
+                responder.reply(led.and_then(|()| peer.transfer_leader_to_store(now.monotonic, to)));
+            }
+            (AdminAction::Goal { goal: Goal::Peers(peers), epoch, change_id }, Ok(())) => {
+                let led = peer.check_leads(store_id, epoch);
+                responder.reply(led.and_then(|()| peer.start_change(now.monotonic, epoch, peers, change_id)));
             }
         }
     }

@@ -104,8 +104,8 @@ fn a_merge_for_other_epochs_or_regions_is_refused() {
     // A split gives both parts the same epoch.
     let epoch = cluster.region(FIRST).epoch;
     let stale = Epoch { version: epoch.version - 1, ..epoch };
-    let mut try_merge = |epoch, source| {
-        let goal = Goal { absorbs: Some(source), ..Goal::default() };
+    let mut try_merge = |epoch, (source_id, source_epoch)| {
+        let goal = Goal::Absorb(source_id, source_epoch);
         cluster.admin(FIRST, AdminAction::Goal { goal, epoch: Some(epoch), change_id: 8 })
     };
     assert!(matches!(try_merge(stale, (CHILD, epoch)), Err(Error::EpochNotMatch { .. })));

@@ -363,7 +363,7 @@ impl Agent {
     /// to stay as it is: placement has ended that change, and the leader refuses a second one while the first one runs.
     fn pass_on(&mut self, goal: RegionGoal) {
         let RegionGoal { region_id, operation_id, .. } = goal;
-        if !goal.goal.peers.is_empty() {
+        if !goal.goal.peers().is_empty() {
             if self.last_changes.len() >= CACHE_ROUTES_MAX {
                 self.last_changes.clear();
             }

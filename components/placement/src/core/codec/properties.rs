@@ -7,7 +7,7 @@ use types::{ClusterSettings, Epoch, KeyRange, Region, RegionId, StoreId, StoreRe
 
 use super::{
     Message, Request, decode_request, decode_response, encode_request, encode_response,
-    tests::{full_report, operation, record, region, responses, scatter, settings, splits, transfer},
+    tests::{full_report, merge, operation, record, region, responses, scatter, settings, splits, transfer},
 };
 use crate::core::{
     api::OperationStatus,
@@ -17,7 +17,7 @@ use crate::core::{
 
 fn row() -> impl Strategy<Value = Row> {
     let texts = (".{0,6}", vec((".{0,3}", ".{0,3}"), 0..3), vec(any::<u8>(), 0..4));
-    let operations = select(vec![operation(), transfer(), scatter()]);
+    let operations = select(vec![operation(), transfer(), scatter(), merge()]);
     (0..8, [1_u64.., 1_u64..], texts, operations).prop_map(
         |(kind, [id, number], (text, labels, key), operation)| {
             let epoch = Epoch { conf_version: id, version: number };

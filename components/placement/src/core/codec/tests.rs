@@ -81,7 +81,7 @@ pub(super) fn operation() -> Operation {
         author: "ada".to_owned(),
         id: 1_500,
         region_id: RegionId(7),
-        goal: Goal::with_peers(vec![region(7).peers[0]]),
+        goal: Goal::Peers(vec![region(7).peers[0]]),
         epoch: Epoch::FIRST,
         created: WallTime(8),
         deadline: WallTime(9_000),
@@ -89,18 +89,15 @@ pub(super) fn operation() -> Operation {
 }
 
 pub(super) fn transfer() -> Operation {
-    Operation { goal: Goal::led_on(StoreId(1)), ..operation() }
+    Operation { goal: Goal::Leader(StoreId(1)), ..operation() }
+}
+
+pub(super) fn merge() -> Operation {
+    Operation { goal: Goal::Absorb(RegionId(8), Epoch::FIRST), ..operation() }
 }
 
 pub(super) fn scatter() -> Operation {
-    Operation {
-        goal: Goal {
-            absorbs: Some((RegionId(7), Epoch::FIRST)),
-            peers: region(7).peers,
-            leader: Some(StoreId(2)),
-        },
-        ..operation()
-    }
+    Operation { goal: Goal::PeersAndLeader(region(7).peers, StoreId(2)), ..operation() }
 }
 
 fn change(change: RegionChange) -> LeaderCall {
@@ -410,7 +407,7 @@ fn the_oldest_rows_of_operations_name_their_leader_by_its_peer() {
         let Ok(Row::Operation(_, Some(status))) = Row::decode(&key, &row.encode_to_vec().into()) else {
             panic!("{row:?} is not read")
         };
-        (status.operation.goal.peers, status.operation.goal.leader.map(|store| store.0))
+        (status.operation.goal.peers().to_vec(), status.operation.goal.leader().map(|store| store.0))
     };
     let peers = region(7).peers;
     assert_eq!(read(wire::OperationKind::TransferLeader, vec![peers[2]], 13), (vec![], Some(3)));

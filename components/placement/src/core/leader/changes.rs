@@ -41,7 +41,7 @@ impl Serving {
             return Ok(None);
         }
         let operation = self.operations.find(id).ok_or(Error::OperationNotFound(id))?;
-        if operation.goal.absorbs.is_some() {
+        if operation.goal.absorbs().is_some() {
             return Err(Error::Invalid("a merge cannot be cancelled: it ends within seconds".to_owned()));
         }
         self.draft_end(operation, OperationState::Cancelled, "an operator cancelled it".to_owned(), txn);
@@ -114,7 +114,7 @@ impl Serving {
                     let reason = format!("store {id} is suspected to be down: it gets no leadership");
                     return Err(Error::Unavailable { reason });
                 }
-                return Ok((region, Goal::led_on(*id)));
+                return Ok((region, Goal::Leader(*id)));
             }
         }
         voters.sort_unstable();

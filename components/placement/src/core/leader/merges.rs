@@ -39,7 +39,7 @@ impl Serving {
     /// Returns the outcome of a merge, if it ends now. The directory replaces both rows at once, so another epoch of either
     /// region, while the source is there, shows that the merge will not happen.
     pub(super) fn merge_outcome(&self, operation: &Operation) -> Option<(OperationState, String)> {
-        let (source_id, source_epoch) = operation.goal.absorbs?;
+        let (source_id, source_epoch) = operation.goal.absorbs()?;
         let epoch_of = |id| self.directory.find_by_id(id).map(|region| region.epoch);
         let Some(epoch) = epoch_of(source_id) else { return Some((OperationState::Done, String::new())) };
         let reason = if epoch != source_epoch || epoch_of(operation.region_id) != Some(operation.epoch) {

@@ -60,7 +60,7 @@ impl Serving {
         metrics::gauge!(names::PLACEMENT_OPERATIONS_RUNNING).set(self.operations.running().len() as f64);
         for operation in self.operations.running() {
             let ended = match self.find_region(operation.region_id).cloned() {
-                _ if operation.goal.absorbs.is_some() => self.merge_outcome(operation),
+                _ if operation.goal.absorbs().is_some() => self.merge_outcome(operation),
                 Some(region) => {
                     let ended = how_ended(self.now, operation, &region, &mut self.soft);
                     if ended.is_none() && self.soft.is_newly_stuck(self.now, operation.id) {
@@ -91,7 +91,7 @@ impl Serving {
         txn: &mut Transaction,
     ) {
         let Operation { id, region_id, goal, .. } = operation;
-        if state == OperationState::Done && !goal.peers.is_empty() {
+        if state == OperationState::Done && !goal.peers().is_empty() {
             let learners = goal.stores_with(PeerRole::Learner);
             if self.learners.of(*region_id) != learners {
                 txn.add(Row::Learners(*region_id, learners));
@@ -170,7 +170,7 @@ impl Serving {
             }
             Some(region) => match operation.find_silent_store(region, is_live) {
                 Some(id) => format!("store {id} has not reported for a while"),
-                None => match operation.goal.leader.filter(|id| self.soft.is_suspected(*id)) {
+                None => match operation.goal.leader().filter(|id| self.soft.is_suspected(*id)) {
                     Some(id) => format!("store {id} is suspected to be down"),
                     None => status.reason,
                 },
@@ -192,7 +192,7 @@ impl Serving {
         self.ids.is_short |= first_id.is_none();
         let first_id = first_id?;
         goal.name_peers(first_id + own_count);
-        let default_time = if goal.peers.is_empty() { TRANSFER_DEADLINE } else { OPERATION_DEADLINE };
+        let default_time = if goal.peers().is_empty() { TRANSFER_DEADLINE } else { OPERATION_DEADLINE };
         let time_ms = u64::try_from(time.unwrap_or(default_time).as_millis()).unwrap_or(u64::MAX);
         Some(Operation {
             id: if change_id == 0 { first_id } else { change_id },
@@ -218,7 +218,7 @@ impl Serving {
     /// Returns the stores on which a region should have a learner when its operation has ended.
     pub(super) fn intended_learners(&self, region_id: RegionId) -> Vec<StoreId> {
         match self.operations.find_by_region(region_id).map(|operation| &operation.goal) {
-            Some(goal) if !goal.peers.is_empty() => goal.stores_with(PeerRole::Learner),
+            Some(goal) if !goal.peers().is_empty() => goal.stores_with(PeerRole::Learner),
             Some(_) | None => self.learners.of(region_id).to_vec(),
         }
     }
@@ -244,8 +244,8 @@ impl Serving {
     /// Returns the peers and the leader that a region has after its operation. Without an operation it stays as it is.
     pub(super) fn final_seats<'a>(&'a self, region: &'a Region) -> (&'a [PeerIdentity], Option<StoreId>) {
         let goal = self.operations.find_by_region(region.id).map(|operation| &operation.goal);
-        let peers = goal.map(|goal| goal.peers.as_slice()).filter(|peers| !peers.is_empty());
-        let leader = goal.and_then(|goal| goal.leader).or_else(|| self.soft.leader_store(region));
+        let peers = goal.map(Goal::peers).filter(|peers| !peers.is_empty());
+        let leader = goal.and_then(Goal::leader).or_else(|| self.soft.leader_store(region));
         (peers.unwrap_or(&region.peers), leader)
     }
 
@@ -292,7 +292,7 @@ impl Serving {
         let is_free = |region: &&Region| self.operations.find_by_region(region.id).is_none();
         let is_transfer = |Operation { region_id, goal, .. }: &&Operation| {
             let region = self.find_region(*region_id);
-            goal.leader.is_some() && region.is_some_and(|region| goal.has_peers_of(region))
+            goal.leader().is_some() && region.is_some_and(|region| goal.has_peers_of(region))
         };
         let has_learners = |region: &&Region| region.peers.iter().any(|peer| peer.role == PeerRole::Learner);
         let learners = self.all_regions().filter(has_learners).flat_map(|it| self.wanted_learners(it));

@@ -98,8 +98,11 @@ impl Serving {
     /// There is no proof against a peer that a running operation adds, because the row follows later.
     fn find_removal(&self, orphan: &OrphanPeer) -> Option<Region> {
         let region = self.find_region(orphan.region_id)?;
-        let mut wanted =
-            self.operations.find_by_region(region.id).into_iter().flat_map(|operation| &operation.goal.peers);
+        let mut wanted = self
+            .operations
+            .find_by_region(region.id)
+            .into_iter()
+            .flat_map(|operation| operation.goal.peers());
         if orphan.epoch == Epoch::default() && wanted.any(|peer| peer.id == orphan.peer_id) {
             return None;
         }

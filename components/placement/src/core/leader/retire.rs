@@ -132,7 +132,7 @@ impl Serving {
     /// may have changed since its row was written, and counts as one that does.
     fn needs(&self, region: &Region, id: StoreId) -> bool {
         let goal = self.operations.find_by_region(region.id).map(|operation| &operation.goal);
-        if goal.is_some_and(|goal| goal.peers.iter().any(|peer| peer.store_id == id)) {
+        if goal.is_some_and(|goal| goal.peers().iter().any(|peer| peer.store_id == id)) {
             return true;
         }
         let is_live = |other| self.soft.is_live(self.now, other);

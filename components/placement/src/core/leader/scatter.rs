@@ -102,7 +102,7 @@ impl Serving {
                 let new = txn.begun().find(|operation| operation.region_id == *id);
                 let operation = self.operations.find_by_region(*id).or(new);
                 match operation.map(|operation| &operation.goal) {
-                    Some(Goal { peers, leader, .. }) => !peers.is_empty() && leader.is_some(),
+                    Some(goal) => matches!(goal, Goal::PeersAndLeader(..)),
                     None => plan.scattered.get(id) == Some(&ScatterOutcome::Settled),
                 }
             };

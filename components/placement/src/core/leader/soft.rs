@@ -220,7 +220,7 @@ impl Soft {
     pub(super) fn end_operation(&mut self, now: Now, status: &OperationStatus) {
         let Operation { id, region_id, goal, .. } = &status.operation;
         self.steps.remove(id);
-        if status.state != OperationState::Done && !goal.peers.is_empty() {
+        if status.state != OperationState::Done && !goal.peers().is_empty() {
             self.stopped.insert(*region_id, (*id, now.monotonic));
         }
     }

@@ -191,7 +191,7 @@ impl Serving {
                 metrics::counter!(names::PLACEMENT_OPERATIONS, "kind" => kind).increment(1);
             }
             Row::Operation(_, Some(status)) => {
-                if let (OperationState::Done, Some(leader)) = (status.state, status.operation.goal.leader) {
+                if let (OperationState::Done, Some(leader)) = (status.state, status.operation.goal.leader()) {
                     let (region, store) = (status.operation.region_id.0, leader.0);
                     tracing::info!(name: telemetry::EVENT, region, store, "store {store} leads region {region}");
                 }

@@ -22,7 +22,7 @@ pub(super) fn balance(view: &mut ClusterView<'_>, goals: &mut Goals) {
         let before = Potential::of(view);
         for Transfer { region_id, from, to } in path {
             led.0.entry(from).or_default().retain(|summary| summary.region.id != region_id);
-            goals.push((region_id, Goal::led_on(to)));
+            goals.push((region_id, Goal::Leader(to)));
             view.budget -= 1;
             view.count_transfer(from, to);
         }

@@ -106,7 +106,7 @@ pub(super) fn prefer_leaders(view: &mut ClusterView<'_>, goals: &mut Goals) {
         let from = summary.leader.filter(|id| !view.store(*id).location.is_preferred)?;
         let to = find_heir(view, summary)?;
         view.count_transfer(from, to);
-        Some(Goal::led_on(to))
+        Some(Goal::Leader(to))
     });
 }
 

@@ -73,7 +73,7 @@ pub(super) fn scatter(
             Some(better) if view.has_room(&present, &better) => {
                 view.count_move(&present, &better, summary.size_bytes.unwrap_or(0));
                 let goal = Goal::on_stores(summary.region, &better.voters, &[]);
-                goals.push((id, Goal { leader: better.leader, ..goal }));
+                goals.push((id, Goal::new(goal.peers().to_vec(), better.leader)));
                 (ScatterOutcome::Moving, better)
             }
             Some(_) | None => (ScatterOutcome::Later, present),

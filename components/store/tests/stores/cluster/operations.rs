@@ -15,11 +15,11 @@ use super::{
 pub(crate) const CHILD: RegionId = RegionId(10);
 
 pub(crate) fn to_peers(peers: Vec<PeerIdentity>, change_id: u64) -> AdminAction {
-    AdminAction::Goal { goal: Goal::with_peers(peers), epoch: None, change_id }
+    AdminAction::Goal { goal: Goal::Peers(peers), epoch: None, change_id }
 }
 
 pub(crate) fn led_on(store: StoreId) -> AdminAction {
-    AdminAction::Goal { goal: Goal::led_on(store), epoch: None, change_id: 0 }
+    AdminAction::Goal { goal: Goal::Leader(store), epoch: None, change_id: 0 }
 }
 
 impl Cluster {

@@ -197,7 +197,7 @@ fn goals_of_an_older_term_are_refused() {
         region_id: RegionId(2),
         epoch: Epoch::FIRST,
         operation_id,
-        goal: Goal::with_peers(vec![peer(2)]),
+        goal: Goal::Peers(vec![peer(2)]),
     };
     let push = |term: u64| {
         let answer =

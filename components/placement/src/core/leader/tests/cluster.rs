@@ -138,7 +138,7 @@ impl Cluster {
     pub(super) fn receive_goals(&mut self) -> Vec<(StoreId, RegionGoal)> {
         let goals = take(&mut self.bench.goals);
         for (_, goal) in &goals {
-            goal.goal.peers.iter().for_each(|peer| self.note_peer(goal.region_id, *peer));
+            goal.goal.peers().iter().for_each(|peer| self.note_peer(goal.region_id, *peer));
             self.received.push(goal.clone());
         }
         goals
@@ -151,23 +151,23 @@ impl Cluster {
         for next in take(&mut self.received) {
             let is_current = |id, epoch| self.regions.get(&id).is_some_and(|region| region.epoch == epoch);
             if !is_current(next.region_id, next.epoch)
-                || next.goal.absorbs.is_some_and(|(id, epoch)| !is_current(id, epoch))
+                || next.goal.absorbs().is_some_and(|(id, epoch)| !is_current(id, epoch))
                 || reached.contains(&next)
             {
                 continue;
             }
-            let source = next.goal.absorbs.and_then(|(id, _)| self.regions.remove(&id));
+            let source = next.goal.absorbs().and_then(|(id, _)| self.regions.remove(&id));
             let region = self.regions.get_mut(&next.region_id).unwrap();
             if let Some(source) = source {
                 region.range.end_key = source.range.end_key;
                 region.epoch.version = region.epoch.version.max(source.epoch.version) + 1;
             }
             if !next.goal.has_peers_of(region) {
-                region.peers.clone_from(&next.goal.peers);
+                region.peers = next.goal.peers().to_vec();
                 region.epoch.conf_version += 3;
             }
             let staying = region.find_peer_on(self.leaders[&region.id]).map(|peer| peer.store_id);
-            let leader = next.goal.leader.or(staying).unwrap_or_else(|| elect(region, &self.silent));
+            let leader = next.goal.leader().or(staying).unwrap_or_else(|| elect(region, &self.silent));
             self.leaders.insert(region.id, leader);
             reached.push(next);
             self.report_all();

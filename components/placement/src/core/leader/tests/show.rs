@@ -103,11 +103,11 @@ impl Cluster {
         goals.sort_by_key(|(_, goal)| goal.region_id);
         goals.dedup();
         let show = |(to, RegionGoal { region_id: id, epoch, operation_id, goal })| {
-            let region =
-                self.show_region(&Region { id, range: KeyRange::ALL, epoch, peers: goal.peers }, None);
-            let leader = goal.leader.map(|id| format!(", led by {}", self.name(id))).unwrap_or_default();
+            let region = self
+                .show_region(&Region { id, range: KeyRange::ALL, epoch, peers: goal.peers().to_vec() }, None);
+            let leader = goal.leader().map(|id| format!(", led by {}", self.name(id))).unwrap_or_default();
             let source =
-                goal.absorbs.map(|(id, _)| format!(", with the keys of region {id}")).unwrap_or_default();
+                goal.absorbs().map(|(id, _)| format!(", with the keys of region {id}")).unwrap_or_default();
             format!(
                 "{} asks {} for {region}{leader}{source}",
                 self.name_operation(operation_id),

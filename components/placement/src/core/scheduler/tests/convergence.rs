@@ -79,8 +79,8 @@ impl Cluster {
         let mut transfers = 0;
         for (region_id, goal) in goals {
             let region = self.regions.iter().find(|region| region.id == *region_id).unwrap();
-            transfers += usize::from(goal.leader.is_some());
-            if goal.peers.is_empty() {
+            transfers += usize::from(goal.leader().is_some());
+            if goal.peers().is_empty() {
                 continue;
             }
             let ids = goal.stores_with(PeerRole::Voter);
@@ -97,7 +97,7 @@ impl Cluster {
 
     fn reach(&mut self, region_id: RegionId, goal: &Goal) {
         let region = self.regions.iter_mut().find(|region| region.id == region_id).unwrap();
-        if let Some(id) = goal.leader {
+        if let Some(id) = goal.leader() {
             assert!(region.find_peer_on(id).is_some(), "the leader is no voter");
             self.leaders.insert(region_id, id);
             return;

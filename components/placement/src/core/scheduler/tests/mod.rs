@@ -122,12 +122,12 @@ fn tell(plan: Plan) -> String {
 
 /// Returns the voters and the leader of a goal as text, without learners that stay.
 fn show((region_id, goal): (RegionId, Goal)) -> String {
-    if let Some((source_id, _)) = goal.absorbs {
+    if let Some((source_id, _)) = goal.absorbs() {
         return format!("region {region_id} absorbs {source_id}\n");
     }
     let voters: Vec<String> = goal.stores_with(PeerRole::Voter).iter().map(StoreId::to_string).collect();
     let voters = Some(voters.join(" ")).filter(|voters| !voters.is_empty());
-    let leader = goal.leader.map(|id| format!("led by {id}"));
+    let leader = goal.leader().map(|id| format!("led by {id}"));
     format!("region {region_id}: {}\n", voters.into_iter().chain(leader).collect::<Vec<_>>().join(", "))
 }
 
