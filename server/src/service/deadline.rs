@@ -12,19 +12,19 @@ type Answered<T> = (store::Result<T>, Option<Token>);
 
 /// Returns a responder for a call, and the receiver of its answer. When the client leaves, the receiver is dropped with the call,
 /// and the store notices it by that.
-pub(super) fn responder<T: Send + 'static>() -> (Responder<T>, oneshot::Receiver<Answered<T>>) {
+pub(crate) fn responder<T: Send + 'static>() -> (Responder<T>, oneshot::Receiver<Answered<T>>) {
     let (sender, receiver) = oneshot::channel();
     let answer = |sender: oneshot::Sender<_>, result, token| drop(sender.send((result, token)));
     (Responder::for_client(sender, oneshot::Sender::is_closed, answer), receiver)
 }
 
 /// Returns the time after which the client cancels the call, if it names one.
-pub(super) fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
+pub(crate) fn timeout_of(metadata: &MetadataMap) -> Option<Duration> {
     metadata.get("grpc-timeout").and_then(|value| value.to_str().ok()).and_then(timeout_from)
 }
 
 /// Returns the time after which an answer should leave: three quarters of the client's timeout, at most `longest`.
-pub(super) fn time_of(metadata: &MetadataMap, longest: Duration) -> Duration {
+pub(crate) fn time_of(metadata: &MetadataMap, longest: Duration) -> Duration {
     timeout_of(metadata).map_or(longest, |time| longest.min(time / 4 * 3))
 }
 

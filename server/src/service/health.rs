@@ -13,12 +13,12 @@ use crate::{
     state::{Phase, State},
 };
 
-pub(super) struct Health {
+pub(crate) struct Health {
     state: Arc<State>,
 }
 
 impl Health {
-    pub(super) fn new(state: Arc<State>) -> Health {
+    pub(crate) fn new(state: Arc<State>) -> Health {
         Health { state }
     }
 }

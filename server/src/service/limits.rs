@@ -3,62 +3,62 @@
 use std::time::Duration;
 
 /// The most answers in one `BatchCommandsResponse`: clients send up to 128 requests at once, over several connections.
-pub(super) const ANSWERS_PER_BATCH_MAX: usize = 1_024;
+pub(crate) const ANSWERS_PER_BATCH_MAX: usize = 1_024;
 
 /// The most bytes in one `BatchCommandsResponse`: below the 4 MiB that gRPC clients accept by default. A single larger answer
 /// goes alone.
-pub(super) const BATCH_BYTES_MAX: usize = 2 << 20;
+pub(crate) const BATCH_BYTES_MAX: usize = 2 << 20;
 
 /// The most pending requests of one stream; then the store reads no further ones from it. A store answers more in a tenth of a
 /// second.
-pub(super) const STREAM_WAITING_MAX: usize = 16_384;
+pub(crate) const STREAM_WAITING_MAX: usize = 16_384;
 
 /// The number of requests after which a stream yields its thread: about a millisecond of work. The same threads carry
 /// the store heartbeats and acknowledgements of other stores.
-pub(super) const REQUESTS_PER_TURN: usize = 256;
+pub(crate) const REQUESTS_PER_TURN: usize = 256;
 
 /// The most bytes of answers that wait in one stream; then the store reads no further requests from it.
-pub(super) const STREAM_ANSWERS_BYTES_MAX: usize = 16 << 20;
+pub(crate) const STREAM_ANSWERS_BYTES_MAX: usize = 16 << 20;
 
 /// A stream reserves memory for its answers in steps of this many bytes.
-pub(super) const ROOM_STEP_BYTES: usize = 32 << 10;
+pub(crate) const ROOM_STEP_BYTES: usize = 32 << 10;
 
 /// The time after which a client may repeat a request whose answer found no room: others have read theirs by then, or timed out.
-pub(super) const NO_ROOM_RETRY_AFTER: Duration = Duration::from_millis(100);
+pub(crate) const NO_ROOM_RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// The longest time that a client may ask an `Empty` command to be delayed.
-pub(super) const EMPTY_DELAY_MAX: Duration = Duration::from_secs(10);
+pub(crate) const EMPTY_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// The approximate bytes of regions in one answer: gRPC clients accept 4 MiB by default.
-pub(super) const REGIONS_BYTES_MAX: usize = 3 << 20;
+pub(crate) const REGIONS_BYTES_MAX: usize = 3 << 20;
 
 /// The most requests to placement that one message may cause.
-pub(super) const REGION_QUERIES_MAX: usize = 16_384;
+pub(crate) const REGION_QUERIES_MAX: usize = 16_384;
 
 /// The most lookups of one key of such a message, while its region goes on splitting.
-pub(super) const QUERY_ROUNDS_MAX: usize = 8;
+pub(crate) const QUERY_ROUNDS_MAX: usize = 8;
 
 /// Concurrent splits of one `SplitRegions`: each is an entry, and an fsync on every store.
-pub(super) const SPLIT_REQUESTS_AT_ONCE: usize = 8;
+pub(crate) const SPLIT_REQUESTS_AT_ONCE: usize = 8;
 
 /// The longest time that a `SplitRegions` takes; then its answer reports what has been done. It is shorter if the client
 /// times out sooner.
-pub(super) const SPLIT_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const SPLIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same for a `ScatterRegion`.
-pub(super) const SCATTER_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const SCATTER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The longest wait for the answer to a request that one store forwards to another.
-pub(super) const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Bytes of a store's survey or of a plan of a recovery: 100,000 regions with keys of 200 bytes.
-pub(super) const SURVEY_BYTES_MAX: usize = 64 << 20;
+pub(crate) const SURVEY_BYTES_MAX: usize = 64 << 20;
 
 /// The longest wait for the stats or events of another store. The answer then goes without them.
-pub(super) const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The largest request of a health check, which strangers may send. It holds the name of a service.
-pub(super) const HEALTH_BYTES_MAX: usize = 1_024;
+pub(crate) const HEALTH_BYTES_MAX: usize = 1_024;
 
 /// The most addresses that an operator introduces in one call. Each costs a connection.
-pub(super) const INTRODUCED_MAX: usize = 128;
+pub(crate) const INTRODUCED_MAX: usize = 128;

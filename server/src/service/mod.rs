@@ -1,27 +1,10 @@
 //! The services of the one port. They decode requests, ask the store or placement, and encode the answers.
 
 mod admin;
-mod admin_convert;
-mod batch;
-mod calls;
-mod client_kind;
 mod deadline;
-mod gate;
 mod health;
-mod inspect;
-mod introduce;
-mod keyspace;
-mod keyspace_codec;
 mod limits;
-mod meta_storage;
 mod pd;
-mod pd_convert;
-mod recovery;
-mod region_error;
-mod scan;
-mod scatter;
-mod settings;
-mod sink;
 mod split;
 mod tikv;
 
@@ -75,16 +58,16 @@ impl Services {
         let routes = Routes::from(http::router(state()))
             .add_service(tikv)
             .add_service(pd)
-            .add_service(KeyspaceServer::new(keyspace::Keyspace::new(state())))
-            .add_service(MetaStorageServer::new(meta_storage::MetaStorage::new(state())))
+            .add_service(KeyspaceServer::new(pd::keyspace::Keyspace::new(state())))
+            .add_service(MetaStorageServer::new(pd::meta_storage::MetaStorage::new(state())))
             .add_service(
                 HealthServer::new(health::Health::new(state()))
                     .max_decoding_message_size(limits::HEALTH_BYTES_MAX),
             )
             .add_service(AdminServer::new(admin::Admin::new(state())))
-            .add_service(InspectServer::new(inspect::Inspect(state())))
+            .add_service(InspectServer::new(admin::inspect::Inspect(state())))
             .add_service(
-                RecoveryServer::new(recovery::Recovery(state()))
+                RecoveryServer::new(admin::recovery::Recovery(state()))
                     .max_decoding_message_size(limits::SURVEY_BYTES_MAX),
             )
             .add_service(reflection().build_v1().expect("the descriptors were compiled with the program"))

@@ -14,11 +14,17 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use types::{Epoch, KeyMode, Region, RegionId, memcomparable};
 
-use super::{gate::Gate, limits::SPLIT_REQUESTS_AT_ONCE, pd::status_of, region_error::Refusal};
-use crate::state::Running;
+use crate::{
+    service::{
+        limits::SPLIT_REQUESTS_AT_ONCE,
+        pd::status_of,
+        tikv::{gate::Gate, region_error::Refusal},
+    },
+    state::Running,
+};
 
 /// Lets regions begin at all of these keys, whichever regions hold them. After `time` it returns what has been done by then.
-pub(super) async fn divide(
+pub(crate) async fn divide(
     running: &Running,
     keys: Vec<Bytes>,
     retry_limit: u64,
@@ -71,7 +77,7 @@ async fn await_regions(running: &Running, regions: Vec<(RegionId, Epoch)>) {
 }
 
 /// Splits the region that a client of the data service names, at keys in the client's form.
-pub(super) async fn split_for_client(
+pub(crate) async fn split_for_client(
     running: &Running,
     gate: Gate,
     mut request: kvrpcpb::SplitRegionRequest,

@@ -11,23 +11,23 @@ use types::{
 const RAW_PREFIX: u8 = b'r';
 
 /// The kind byte and the keyspace's number.
-pub(super) const PREFIX_BYTES: usize = 4;
+pub(crate) const PREFIX_BYTES: usize = 4;
 
 /// Returns the command with keys as they are stored.
-pub(super) fn encode_command(mut command: Command) -> Result<Command, String> {
+pub(crate) fn encode_command(mut command: Command) -> Result<Command, String> {
     command.change_keys(store_key, store_bounds)?;
     Ok(command)
 }
 
 /// Returns the query with keys as they are stored.
-pub(super) fn encode_query(mut query: Query) -> Result<Query, String> {
+pub(crate) fn encode_query(mut query: Query) -> Result<Query, String> {
     query.change_keys(store_key, store_bounds)?;
     Ok(query)
 }
 
 /// Returns the answer with keys as the client knows them. Stored keys were encoded here, so a key that cannot be decoded was
 /// written in another mode. It stays as it is.
-pub(super) fn decode_answer(answer: Answer) -> Answer {
+pub(crate) fn decode_answer(answer: Answer) -> Answer {
     match answer {
         Answer::Pairs(mut pairs) => {
             for (key, _) in &mut pairs {

@@ -1,5 +1,5 @@
-//! `BatchCommands`, by which nearly every request comes. The requests of one message go to the store in one call, and answers that
-//! arrive while a message is being sent go into the next one.
+//! `BatchCommands`, by which nearly every request comes. The requests of one message go to the store in one call, and
+//! answers that arrive while a message is being sent go into the next one.
 //!
 //! Each request has its own answer. A malformed one gets an error. One of a kind that this version does not know gets an answer
 //! without a command, which clients report as "unknown command response" for this request alone.
@@ -34,17 +34,23 @@ use tonic::{Status, Streaming};
 use transport::REQUEST_BYTES_MAX;
 use types::Token;
 
-use super::{
-    calls::{Read, Response, Write, answer_bytes, answered, no_room, wants_token, written},
-    gate::Gate,
-    limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, NO_ROOM_RETRY_AFTER, REQUESTS_PER_TURN},
-    region_error::Refusal,
-    sink::{Batch, Sink},
+use crate::{
+    access::Caller,
+    listener::ConnectionMemory,
+    service::{
+        limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, NO_ROOM_RETRY_AFTER, REQUESTS_PER_TURN},
+        tikv::{
+            calls::{Read, Response, Write, answer_bytes, answered, no_room, wants_token, written},
+            gate::Gate,
+            region_error::Refusal,
+            sink::{Batch, Sink},
+        },
+    },
+    state::Phase,
 };
-use crate::{access::Caller, listener::ConnectionMemory, state::Phase};
 
 /// One stream of a client: requests in, answers out. The connection polls it, so it needs no task of its own.
-pub(super) struct BatchStream {
+pub(crate) struct BatchStream {
     store: Store,
     gate: Gate,
     caller: Arc<Caller>,
@@ -102,7 +108,7 @@ impl Work {
 }
 
 impl BatchStream {
-    pub(super) fn new(
+    pub(crate) fn new(
         store: Store,
         gate: Gate,
         caller: Arc<Caller>,

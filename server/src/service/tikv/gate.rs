@@ -11,7 +11,7 @@ use proto::{
 use store::RequestContext;
 use types::{Answer, ClusterId, Command, KeyMode, Query, RegionId, ReplicaRead, Request, Token};
 
-use super::{
+use crate::service::tikv::{
     client_kind::ClientKind,
     keyspace_codec::{PREFIX_BYTES, decode_answer, encode_command, encode_query},
     region_error::Refusal,
@@ -19,19 +19,19 @@ use super::{
 
 /// The properties of the cluster and of the call against which requests are checked.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Gate {
-    pub(super) cluster_id: ClusterId,
-    pub(super) key_mode: KeyMode,
-    pub(super) client: ClientKind,
+pub(crate) struct Gate {
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) key_mode: KeyMode,
+    pub(crate) client: ClientKind,
     /// The timeout of the client's call, if it names one. A request may name a shorter one.
-    pub(super) timeout: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
     /// True if the client's connection has only a few requests pending.
-    pub(super) is_modest: bool,
+    pub(crate) is_modest: bool,
 }
 
 impl Gate {
     /// Converts a write for the store. `command` learns whether the write has a session.
-    pub(super) fn write(
+    pub(crate) fn write(
         self,
         context: Option<kvrpcpb::Context>,
         command: impl FnOnce(bool) -> Result<Command, String>,
@@ -49,7 +49,7 @@ impl Gate {
     }
 
     /// Converts a read for the store.
-    pub(super) fn read(
+    pub(crate) fn read(
         self,
         context: Option<kvrpcpb::Context>,
         query: impl FnOnce() -> Result<Query, String>,
@@ -64,13 +64,13 @@ impl Gate {
     }
 
     /// Returns the function that puts this cluster's id on the token of an answer, or drops a token that is not wanted.
-    pub(super) fn signer(self, is_wanted: bool) -> impl Fn(Option<Token>) -> Option<Token> {
+    pub(crate) fn signer(self, is_wanted: bool) -> impl Fn(Option<Token>) -> Option<Token> {
         let cluster_id = self.cluster_id;
         move |token| token.filter(|_| is_wanted).map(|token| Token { cluster_id, ..token })
     }
 
     /// Converts the keys of an answer to the client's form.
-    pub(super) fn answer(self, answer: Answer) -> Answer {
+    pub(crate) fn answer(self, answer: Answer) -> Answer {
         match self.key_mode {
             KeyMode::Raw | KeyMode::Txn => answer,
             KeyMode::Keyspaces => decode_answer(answer),
@@ -78,7 +78,7 @@ impl Gate {
     }
 
     /// Gives a refusal the form that the client acts on.
-    pub(super) fn refusal(self, refusal: Refusal) -> Refusal {
+    pub(crate) fn refusal(self, refusal: Refusal) -> Refusal {
         match refusal {
             Refusal::Text(text) if self.client != ClientKind::Sheaf => Refusal::Final(text),
             Refusal::Region(_) | Refusal::Text(_) | Refusal::Final(_) => refusal,
@@ -86,7 +86,7 @@ impl Gate {
     }
 
     /// Checks the region that a client names, and its right to name it.
-    pub(super) fn context(
+    pub(crate) fn context(
         self,
         context: Option<kvrpcpb::Context>,
     ) -> Result<convert::RequestContext, Refusal> {

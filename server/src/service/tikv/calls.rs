@@ -4,18 +4,20 @@ use bytes::Bytes;
 use proto::{convert, kvrpcpb as wire};
 use types::{Answer, Command, Outcome, Query, Token};
 
-use super::{limits::NO_ROOM_RETRY_AFTER, region_error::Refusal};
-use crate::operator::Method;
+use crate::{
+    operator::Method,
+    service::{limits::NO_ROOM_RETRY_AFTER, tikv::region_error::Refusal},
+};
 
 /// A response that can hold an error.
-pub(super) trait Response: Default + Send + 'static {
+pub(crate) trait Response: Default + Send + 'static {
     fn refused(refusal: Refusal) -> Self;
 
     fn set_token(&mut self, token: Token);
 }
 
 /// A request that changes data.
-pub(super) trait Write: Sized + Send {
+pub(crate) trait Write: Sized + Send {
     type Response: Response + TryFrom<Outcome, Error = convert::Error>;
 
     /// The name of the method, also in metrics.
@@ -28,7 +30,7 @@ pub(super) trait Write: Sized + Send {
 }
 
 /// A request that reads data.
-pub(super) trait Read: Sized + Send {
+pub(crate) trait Read: Sized + Send {
     type Response: Response + TryFrom<Answer, Error = convert::Error>;
 
     /// The name of the method, also in metrics.
@@ -117,17 +119,17 @@ macro_rules! call {
 proto::data_methods!(calls);
 
 /// Returns whether a client wants to know the state that its answer shows. Other clients get TiKV's answers, byte for byte.
-pub(super) fn wants_token(context: Option<&wire::Context>) -> bool {
+pub(crate) fn wants_token(context: Option<&wire::Context>) -> bool {
     context.is_some_and(|context| context.sheaf_token.is_some())
 }
 
 /// Returns the response to a write.
-pub(super) fn written<W: Write>(result: Result<Outcome, Refusal>, token: Option<Token>) -> W::Response {
+pub(crate) fn written<W: Write>(result: Result<Outcome, Refusal>, token: Option<Token>) -> W::Response {
     respond(result, token)
 }
 
 /// Returns the response to a read.
-pub(super) fn answered<R: Read>(result: Result<Answer, Refusal>, token: Option<Token>) -> R::Response {
+pub(crate) fn answered<R: Read>(result: Result<Answer, Refusal>, token: Option<Token>) -> R::Response {
     respond(result, token)
 }
 
@@ -147,13 +149,13 @@ where
 }
 
 /// Returns the error for an answer that cannot be kept until the client has read it.
-pub(super) fn no_room() -> store::Error {
+pub(crate) fn no_room() -> store::Error {
     let reason = "too many answers wait for their clients on this store";
     store::Error::Busy { reason, retry_after: NO_ROOM_RETRY_AFTER }
 }
 
 /// Returns the bytes that an answer takes as a response: keys, values, and the messages around them.
-pub(super) fn answer_bytes(answer: &Answer) -> usize {
+pub(crate) fn answer_bytes(answer: &Answer) -> usize {
     match answer {
         Answer::Value(value) => value.as_ref().map_or(0, Bytes::len),
         Answer::Pairs(pairs) => {

@@ -10,7 +10,7 @@ use types::{Incarnation, StoreId};
 use crate::state::{Running, State};
 
 /// Says hello to each address, and writes down which store answers there.
-pub(super) async fn introduce(state: &State, running: &Running, addresses: &[String]) -> IntroduceResponse {
+pub(crate) async fn introduce(state: &State, running: &Running, addresses: &[String]) -> IntroduceResponse {
     let others = addresses.iter().filter(|address| **address != state.address);
     let results = join_all(others.map(async |address| {
         learn(state, running, address).await.map_err(|reason| format!("{address}: {reason}"))

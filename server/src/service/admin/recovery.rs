@@ -16,14 +16,14 @@ use tokio::{task::spawn_blocking, time::timeout};
 use tonic::{Request, Response, Status, transport::Channel};
 use types::{PlacementSurvey, RecoveryOrder, RecoveryPlan, RegionId, StoreId, StoreSurvey};
 
-use super::limits::{FORWARD_TIMEOUT, SURVEY_BYTES_MAX};
 use crate::{
     access::audited,
     operator::visit_regions,
+    service::limits::{FORWARD_TIMEOUT, SURVEY_BYTES_MAX},
     state::{Running, State},
 };
 
-pub(super) struct Recovery(pub(super) Arc<State>);
+pub(crate) struct Recovery(pub(crate) Arc<State>);
 
 /// The stores that have answered a survey.
 #[derive(Default)]

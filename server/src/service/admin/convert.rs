@@ -12,7 +12,7 @@ use crate::operator::{
 };
 
 /// Returns the state of the cluster as the store `own` answers it.
-pub(super) fn status_response(
+pub(crate) fn status_response(
     status: ClusterSummary,
     placement_group: Option<Region>,
     own: StoreId,
@@ -48,7 +48,7 @@ pub(super) fn status_response(
 }
 
 /// Returns the problems of a region.
-pub(super) fn region_problems(region_id: RegionId, health: &RegionHealth) -> admin::RegionProblems {
+pub(crate) fn region_problems(region_id: RegionId, health: &RegionHealth) -> admin::RegionProblems {
     let (problems, copy_count) = (numbers(&health.problems), Some(narrow(health.copy_count)));
     admin::RegionProblems { region_id: region_id.0, problems, copy_count }
 }
@@ -72,7 +72,7 @@ fn numbers(problems: &[Problem]) -> Vec<i32> {
 }
 
 /// Returns the operations of a cluster, in order of id.
-pub(super) fn operations_response(list: OperationList) -> admin::ListOperationsResponse {
+pub(crate) fn operations_response(list: OperationList) -> admin::ListOperationsResponse {
     let OperationList { of_regions, drains, is_from_memory } = list;
     let mut operations: Vec<_> =
         of_regions.into_iter().map(OperationRow::from).chain(drains.into_iter().map(operation_row)).collect();
@@ -80,7 +80,7 @@ pub(super) fn operations_response(list: OperationList) -> admin::ListOperationsR
     admin::ListOperationsResponse { operations, is_from_memory }
 }
 
-pub(super) fn operation_row(summary: OperationSummary) -> OperationRow {
+pub(crate) fn operation_row(summary: OperationSummary) -> OperationRow {
     let OperationSummary { id, subject, state, created, progress_percent, eta_millis, reason, author } =
         summary;
     let (kind, region_id, store_id) = match subject {
@@ -105,7 +105,7 @@ pub(super) fn operation_row(summary: OperationSummary) -> OperationRow {
 
 /// Adds stats to a status, and their rates to the stats of its stores.
 #[expect(clippy::cast_possible_truncation, reason = "rates are rounded, and far below 2^53")]
-pub(super) fn add_stats(status: &mut admin::ClusterStatusResponse, all: Vec<admin::Vitals>) {
+pub(crate) fn add_stats(status: &mut admin::ClusterStatusResponse, all: Vec<admin::Vitals>) {
     let rates = |requests: Option<admin::Requests>| {
         requests.map_or((0, 0), |of| (of.per_second.ceil() as u64, of.bytes_per_second.ceil() as u64))
     };
@@ -121,7 +121,7 @@ pub(super) fn add_stats(status: &mut admin::ClusterStatusResponse, all: Vec<admi
 }
 
 /// Adds to each region its load on all stores, and the size that its leader estimates now.
-pub(super) fn add_loads(regions: &mut [RegionView], mut all: Vec<admin::Vitals>) {
+pub(crate) fn add_loads(regions: &mut [RegionView], mut all: Vec<admin::Vitals>) {
     let sizes = take_sizes(&mut all);
     let loads = sum_loads(all.iter().flat_map(|vitals| &vitals.regions));
     for view in regions {

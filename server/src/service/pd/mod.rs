@@ -1,5 +1,10 @@
 //! The placement service, in PD's protocol. Every store answers; placement fetches what only its leader knows.
 
+pub(super) mod convert;
+pub(super) mod keyspace;
+pub(super) mod meta_storage;
+pub(super) mod scatter;
+
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     pin::Pin,
@@ -15,28 +20,30 @@ use proto::pdpb::{self, pd_server};
 use tonic::{Request, Response, Status, Streaming};
 use types::{KeyRange, Region, RegionId, RegionRoute, StoreId};
 
-use super::{
-    deadline::time_of,
-    limits::{QUERY_ROUNDS_MAX, REGION_QUERIES_MAX, SCATTER_TIMEOUT, SPLIT_TIMEOUT},
-    pd_convert::{
+use self::{
+    convert::{
         first_page, header, member, operator, queried_region, refusal, region, region_response, stats, store,
     },
     scatter::scatter,
-    split::divide,
 };
 use crate::{
     access::{Caller, audited},
+    service::{
+        deadline::time_of,
+        limits::{QUERY_ROUNDS_MAX, REGION_QUERIES_MAX, SCATTER_TIMEOUT, SPLIT_TIMEOUT},
+        split::divide,
+    },
     state::{Running, State},
 };
 
-pub(super) struct Pd {
+pub(crate) struct Pd {
     state: Arc<State>,
 }
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Pd {
-    pub(super) fn new(state: Arc<State>) -> Pd {
+    pub(crate) fn new(state: Arc<State>) -> Pd {
         Pd { state }
     }
 
@@ -59,7 +66,7 @@ impl Pd {
 }
 
 /// Refuses a request whose header names another cluster. Zero: the client does not know the cluster yet.
-pub(super) fn check_cluster(running: &Running, header: Option<&pdpb::RequestHeader>) -> Result<(), Status> {
+pub(crate) fn check_cluster(running: &Running, header: Option<&pdpb::RequestHeader>) -> Result<(), Status> {
     let (asked, own) = (header.map_or(0, |header| header.cluster_id), running.ident.cluster_id.0);
     if asked == 0 || asked == own {
         return Ok(());
@@ -68,7 +75,7 @@ pub(super) fn check_cluster(running: &Running, header: Option<&pdpb::RequestHead
 }
 
 /// Converts an error of placement to a status that clients know. An error that may pass is "unavailable".
-pub(super) fn status_of(error: placement::Error) -> Status {
+pub(crate) fn status_of(error: placement::Error) -> Status {
     use placement::Error;
     let text = error.to_string();
     match error {

@@ -11,11 +11,14 @@ use tokio::time::sleep;
 use tonic::Status;
 use types::{Answer, KeyMode, KeyRange, Query, Region, Scan};
 
-use super::{deadline::responder, keyspace_codec::PREFIX_BYTES, region_error::Refusal};
+use crate::service::{
+    deadline::responder,
+    tikv::{keyspace_codec::PREFIX_BYTES, region_error::Refusal},
+};
 
 /// Limits a forward scan without an end to the keys that its caller may use, if it begins among them. The answer may then
 /// have more pairs than the scan's limit. `own` is empty for a caller that may use all keys.
-pub(super) fn within_prefixes(scan: Scan, own: &[KeyRange], key_mode: KeyMode) -> Query {
+pub(crate) fn within_prefixes(scan: Scan, own: &[KeyRange], key_mode: KeyMode) -> Query {
     let KeyRange { start_key, end_key } = &scan.range;
     let keyspace = start_key.get(..PREFIX_BYTES).filter(|_| key_mode == KeyMode::Keyspaces);
     let begins_within = own.iter().any(|range| range.contains_key(start_key));
@@ -38,7 +41,7 @@ pub(super) fn within_prefixes(scan: Scan, own: &[KeyRange], key_mode: KeyMode) -
 }
 
 /// Converts the refusal of a scan to the failure of its call.
-pub(super) fn failure(refusal: Refusal) -> Status {
+pub(crate) fn failure(refusal: Refusal) -> Status {
     match refusal {
         Refusal::Region(error) => Status::unavailable(format!(
             "{}: get a key of the range, so that the client looks its region up again, and repeat the scan",
@@ -49,7 +52,7 @@ pub(super) fn failure(refusal: Refusal) -> Status {
 }
 
 /// Answers a scan that this store has refused, if it can; else returns the refusal.
-pub(super) async fn follow(
+pub(crate) async fn follow(
     store: &Store,
     context: &RequestContext,
     scan: Scan,

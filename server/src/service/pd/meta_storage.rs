@@ -7,12 +7,12 @@ use tonic::{Request, Response, Status};
 
 use crate::state::State;
 
-pub(super) struct MetaStorage {
+pub(crate) struct MetaStorage {
     state: Arc<State>,
 }
 
 impl MetaStorage {
-    pub(super) fn new(state: Arc<State>) -> MetaStorage {
+    pub(crate) fn new(state: Arc<State>) -> MetaStorage {
         MetaStorage { state }
     }
 }

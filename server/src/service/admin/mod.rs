@@ -1,6 +1,12 @@
 //! The operators' service. Every store takes their requests. Placement decides about them, and the regions' leaders carry them
 //! out.
 
+pub(super) mod convert;
+pub(super) mod inspect;
+pub(super) mod introduce;
+pub(super) mod recovery;
+pub(super) mod settings;
+
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use placement::{
@@ -9,7 +15,7 @@ use placement::{
 };
 use proto::{
     admin::{self, admin_client::AdminClient, admin_server},
-    convert, placement as wire,
+    placement as wire,
 };
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Channel};
@@ -17,31 +23,31 @@ use types::{
     ClusterVersion, Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, StoreId, StoreRecord, StoreState,
 };
 
-use super::{
-    admin_convert::{add_loads, add_stats, operations_response, region_problems, status_response},
-    deadline::responder,
+use self::{
+    convert::{add_loads, add_stats, operations_response, region_problems, status_response},
     inspect::all_stats,
     introduce::introduce,
-    limits::{FORWARD_TIMEOUT, INTRODUCED_MAX},
-    pd::status_of,
-    pd_convert::first_page,
-    settings,
 };
 use crate::{
     access::{Caller, audited, settings_target},
     operator::{self, OperationFilter, RegionFilter, cluster_status, drains, local_operations, route_of},
+    service::{
+        deadline::responder,
+        limits::{FORWARD_TIMEOUT, INTRODUCED_MAX},
+        pd::{convert::first_page, status_of},
+    },
     state::{Phase, Running, State},
 };
 
 /// The metadata key of a request that one store forwards to another. The other store does not forward it again.
 const FORWARDED: &str = "sheaf-forwarded";
 
-pub(super) struct Admin {
+pub(crate) struct Admin {
     state: Arc<State>,
 }
 
 impl Admin {
-    pub(super) fn new(state: Arc<State>) -> Admin {
+    pub(crate) fn new(state: Arc<State>) -> Admin {
         Admin { state }
     }
 
@@ -177,7 +183,7 @@ impl admin_server::Admin for Admin {
         let key_mode = match request.keys {
             // Unspecified.
             0 => Some(KeyMode::Raw),
-            keys => convert::key_mode_of(keys).ok(),
+            keys => proto::convert::key_mode_of(keys).ok(),
         };
         let key_mode = key_mode
             .filter(|mode| *mode != KeyMode::Txn)

@@ -1,4 +1,13 @@
-//! The data service: single requests, and the stream of [`super::batch`].
+//! The data service: single requests, and the stream of [`batch`].
+
+pub(super) mod batch;
+pub(super) mod calls;
+pub(super) mod client_kind;
+pub(super) mod gate;
+pub(super) mod keyspace_codec;
+pub(super) mod region_error;
+pub(super) mod scan;
+pub(super) mod sink;
 
 use std::{sync::Arc, time::Instant};
 
@@ -10,32 +19,34 @@ use tokio::sync::oneshot;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 use types::{Answer, Query, Token};
 
-use super::{
+use self::{
     batch::BatchStream,
     calls::{Read, Response as _, Write, answer_bytes, answered, no_room, wants_token, written},
     client_kind::ClientKind,
-    deadline::{responder, timeout_of},
     gate::Gate,
     region_error::Refusal,
-    scan::{self, follow},
-    split::split_for_client,
+    scan::follow,
 };
 use crate::{
     access::{Caller, audited},
     listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests},
     operator::Method,
+    service::{
+        deadline::{responder, timeout_of},
+        split::split_for_client,
+    },
     state::{Phase, Running, State},
 };
 
 /// The header with which a client asks a store to pass a call on to the store at this address.
 const FORWARDED_HOST: &str = "tikv-forwarded-host";
 
-pub(super) struct Tikv {
+pub(crate) struct Tikv {
     state: Arc<State>,
 }
 
 impl Tikv {
-    pub(super) fn new(state: Arc<State>) -> Tikv {
+    pub(crate) fn new(state: Arc<State>) -> Tikv {
         Tikv { state }
     }
 

@@ -12,18 +12,20 @@ use proto::{
 use tonic::{Request, Response, Status};
 use types::KeyMode;
 
-use super::{pd::check_cluster, pd_convert::header};
-use crate::state::State;
+use crate::{
+    service::pd::{check_cluster, convert::header},
+    state::State,
+};
 
 /// The name of the only keyspace.
 const DEFAULT_NAME: &str = "DEFAULT";
 
-pub(super) struct Keyspace {
+pub(crate) struct Keyspace {
     state: Arc<State>,
 }
 
 impl Keyspace {
-    pub(super) fn new(state: Arc<State>) -> Keyspace {
+    pub(crate) fn new(state: Arc<State>) -> Keyspace {
         Keyspace { state }
     }
 }

@@ -7,14 +7,14 @@ use tokio::time::timeout;
 use tonic::Status;
 use types::{AccessRole, StoreState};
 
-use super::limits::GATHER_TIMEOUT;
 use crate::{
     access::{Caller, rights_under},
+    service::limits::GATHER_TIMEOUT,
     state::State,
 };
 
 /// Returns the request to placement for an operator's change.
-pub(super) async fn checked(
+pub(crate) async fn checked(
     state: &State,
 
     caller: &Caller,
@@ -66,7 +66,7 @@ pub(super) async fn checked(
 }
 
 /// Returns the request to placement for a dry run. A change of settings first passes the checks of this store.
-pub(super) async fn rehearsal(
+pub(crate) async fn rehearsal(
     state: &State,
     caller: &Caller,
     ask: wire::Rehearse,

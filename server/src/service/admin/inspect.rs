@@ -1,4 +1,4 @@
-//! Vitals, events, local operations and the audit trail. Each store has its own, and the one that is asked gathers
+//! Stats, events, local operations and the audit trail. Each store has its own, and the one that is asked gathers
 //! those of the others.
 
 use std::{cmp::Reverse, sync::Arc, time::UNIX_EPOCH};
@@ -16,16 +16,16 @@ use tokio::{task::spawn_blocking, time::timeout};
 use tonic::{Request, Response, Status, transport::Channel};
 use types::StoreId;
 
-use super::{
-    admin_convert::operation_row,
-    limits::{GATHER_TIMEOUT, SURVEY_BYTES_MAX},
-};
 use crate::{
     operator::vitals,
+    service::{
+        admin::convert::operation_row,
+        limits::{GATHER_TIMEOUT, SURVEY_BYTES_MAX},
+    },
     state::{Running, State},
 };
 
-pub(super) struct Inspect(pub(super) Arc<State>);
+pub(crate) struct Inspect(pub(crate) Arc<State>);
 
 #[tonic::async_trait]
 impl inspect_server::Inspect for Inspect {
@@ -119,7 +119,7 @@ fn own_stats(state: &State, running: &Running, request: VitalsRequest) -> Vitals
 }
 
 /// Returns the stats of all stores that answer, in order of id.
-pub(super) async fn all_stats(state: &State, running: &Running, request: VitalsRequest) -> Vec<Vitals> {
+pub(crate) async fn all_stats(state: &State, running: &Running, request: VitalsRequest) -> Vec<Vitals> {
     let others = gather(state, running, |mut other| async move { other.get_vitals(request).await }).await;
     let others =
         others.into_iter().filter_map(|(id, answer)| answer.filter(|vitals| vitals.store_id == id.0));

@@ -3,7 +3,7 @@
 use tonic::metadata::MetadataMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum ClientKind {
+pub(crate) enum ClientKind {
     /// A client that gets TiKV's answers.
     Stock,
     /// PyPI's `tikv-client` 0.0.4, which is built on an early client-rust. Its scans take a region error for an answer
@@ -14,7 +14,7 @@ pub(super) enum ClientKind {
 }
 
 impl ClientKind {
-    pub(super) fn of(metadata: &MetadataMap) -> ClientKind {
+    pub(crate) fn of(metadata: &MetadataMap) -> ClientKind {
         let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok()).unwrap_or_default();
         // client-rust 0.4.0 has the same user agent as its early versions. Unlike them, it accepts gzip.
         match agent.strip_prefix("tonic/").filter(|_| !metadata.contains_key("grpc-accept-encoding")) {

@@ -10,11 +10,10 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use types::RegionId;
 
-use super::pd::status_of;
-use crate::state::Running;
+use crate::{service::pd::status_of, state::Running};
 
 /// Spreads regions over the stores. After `time` it returns what has been done by then.
-pub(super) async fn scatter(
+pub(crate) async fn scatter(
     running: &Running,
     regions: impl IntoIterator<Item = u64>,
     group: String,

@@ -5,7 +5,7 @@ use proto::{metapb, pdpb};
 use transport::Credentials;
 use types::{ClusterId, PeerId, RegionRoute, StoreRecord, StoreState, StoreStatus};
 
-use super::limits::REGIONS_BYTES_MAX;
+use crate::service::limits::REGIONS_BYTES_MAX;
 
 /// Bytes of a region in an answer without its keys: ids, epoch, three peers and the leader.
 const ROUTE_BYTES: usize = 96;
@@ -14,18 +14,18 @@ const ROUTE_BYTES: usize = 96;
 const PUBLIC_VERSION: &str = "8.5.0";
 
 /// Returns the header of a response.
-pub(super) fn header(cluster_id: ClusterId) -> pdpb::ResponseHeader {
+pub(crate) fn header(cluster_id: ClusterId) -> pdpb::ResponseHeader {
     pdpb::ResponseHeader { cluster_id: cluster_id.0, error: None }
 }
 
 /// Returns the header of a response with an error.
-pub(super) fn refusal(cluster_id: ClusterId, kind: pdpb::ErrorType, message: String) -> pdpb::ResponseHeader {
+pub(crate) fn refusal(cluster_id: ClusterId, kind: pdpb::ErrorType, message: String) -> pdpb::ResponseHeader {
     let error = pdpb::Error { r#type: kind.into(), message };
     pdpb::ResponseHeader { cluster_id: cluster_id.0, error: Some(error) }
 }
 
 /// Converts a store to a member of PD. Its address is a URL, which some clients need here.
-pub(super) fn member(record: &StoreRecord, credentials: &Credentials) -> pdpb::Member {
+pub(crate) fn member(record: &StoreRecord, credentials: &Credentials) -> pdpb::Member {
     let url = credentials.url(&record.address);
     pdpb::Member {
         name: format!("store-{}", record.id),
@@ -36,7 +36,7 @@ pub(super) fn member(record: &StoreRecord, credentials: &Credentials) -> pdpb::M
 }
 
 /// Converts a store. Its address has no scheme, which some clients need here.
-pub(super) fn store(status: StoreStatus) -> metapb::Store {
+pub(crate) fn store(status: StoreStatus) -> metapb::Store {
     let StoreStatus { record, last_heard, .. } = status;
     let (state, stage) = match record.state {
         StoreState::Up => (metapb::StoreState::Up, metapb::NodeState::Serving),
@@ -60,7 +60,7 @@ pub(super) fn store(status: StoreStatus) -> metapb::Store {
 }
 
 /// Converts a store's load.
-pub(super) fn stats(status: &StoreStatus) -> Option<pdpb::StoreStats> {
+pub(crate) fn stats(status: &StoreStatus) -> Option<pdpb::StoreStats> {
     status.load.map(|load| pdpb::StoreStats {
         store_id: status.record.id.0,
         capacity: load.capacity_bytes,
@@ -71,7 +71,7 @@ pub(super) fn stats(status: &StoreStatus) -> Option<pdpb::StoreStats> {
 
 /// Returns a region with its leader. Like PD, it names the last leader while there is none. Some clients never look up
 /// a region again that had no leader, and every client corrects a wrong leader after `not_leader`.
-pub(super) fn region(route: RegionRoute) -> pdpb::Region {
+pub(crate) fn region(route: RegionRoute) -> pdpb::Region {
     let (down_peers, pending_peers) = peers_of(&route);
     pdpb::Region {
         leader: route.leader_or_stand_in().map(Into::into),
@@ -82,7 +82,7 @@ pub(super) fn region(route: RegionRoute) -> pdpb::Region {
 }
 
 /// Returns the first regions, as many as one answer has room for; the client asks again from the last end key.
-pub(super) fn first_page(mut routes: Vec<RegionRoute>) -> Vec<RegionRoute> {
+pub(crate) fn first_page(mut routes: Vec<RegionRoute>) -> Vec<RegionRoute> {
     let mut bytes = 0;
     let fits = |route: &&RegionRoute| {
         let RegionRoute { region, .. } = route;
@@ -97,7 +97,7 @@ pub(super) fn first_page(mut routes: Vec<RegionRoute>) -> Vec<RegionRoute> {
 }
 
 /// The same, as the answer to a question for one region.
-pub(super) fn region_response(
+pub(crate) fn region_response(
     header: pdpb::ResponseHeader,
     route: Option<RegionRoute>,
 ) -> pdpb::GetRegionResponse {
@@ -112,7 +112,7 @@ pub(super) fn region_response(
 }
 
 /// The same, in the answer to many questions.
-pub(super) fn queried_region(route: RegionRoute) -> pdpb::RegionResponse {
+pub(crate) fn queried_region(route: RegionRoute) -> pdpb::RegionResponse {
     let found = region(route);
     pdpb::RegionResponse {
         region: found.region,
@@ -123,7 +123,7 @@ pub(super) fn queried_region(route: RegionRoute) -> pdpb::RegionResponse {
 }
 
 /// Returns an operation in the form of `GetOperator`.
-pub(super) fn operator(header: pdpb::ResponseHeader, status: &OperationStatus) -> pdpb::GetOperatorResponse {
+pub(crate) fn operator(header: pdpb::ResponseHeader, status: &OperationStatus) -> pdpb::GetOperatorResponse {
     let state = match status.state {
         OperationState::Running => pdpb::OperatorStatus::Running,
         OperationState::Done => pdpb::OperatorStatus::Success,

@@ -13,7 +13,7 @@ use crate::operator::refusals;
 
 /// The reason why a request was refused, as its client gets it.
 #[derive(Debug)]
-pub(super) enum Refusal {
+pub(crate) enum Refusal {
     /// The client acts on it by itself.
     Region(Box<errorpb::Error>),
     /// The client's user must change something.
@@ -24,12 +24,12 @@ pub(super) enum Refusal {
 
 impl Refusal {
     /// Converts the store's error to a request for `region_id`.
-    pub(super) fn of(error: Error, region_id: RegionId) -> Refusal {
+    pub(crate) fn of(error: Error, region_id: RegionId) -> Refusal {
         Refusal::of_many(error, region_id, 1)
     }
 
     /// Converts the error that `count` requests get.
-    pub(super) fn of_many(error: Error, region_id: RegionId, count: u64) -> Refusal {
+    pub(crate) fn of_many(error: Error, region_id: RegionId, count: u64) -> Refusal {
         refusals::count_error(&error, count);
         let message = error.to_string();
         if let Error::Invalid(text) = error {
@@ -41,13 +41,13 @@ impl Refusal {
     }
 
     /// Refuses a malformed request.
-    pub(super) fn text(text: impl Into<String>) -> Refusal {
+    pub(crate) fn text(text: impl Into<String>) -> Refusal {
         counter!(names::SERVER_REFUSED, "error" => "invalid").increment(1);
         Refusal::Text(text.into())
     }
 
     /// Refuses a stale read: the store does not know the age of its data.
-    pub(super) fn data_is_not_ready(region_id: RegionId, peer_id: u64) -> Refusal {
+    pub(crate) fn data_is_not_ready(region_id: RegionId, peer_id: u64) -> Refusal {
         counter!(names::SERVER_REFUSED, "error" => "data_is_not_ready").increment(1);
         Refusal::Region(Box::new(errorpb::Error {
             message: "stale reads are not offered: read from the leader, or with replica_read".to_owned(),
@@ -57,7 +57,7 @@ impl Refusal {
     }
 
     /// Converts the refusal to a region error, for responses without a field for a text.
-    pub(super) fn into_region_error(self) -> Box<errorpb::Error> {
+    pub(crate) fn into_region_error(self) -> Box<errorpb::Error> {
         match self {
             Refusal::Region(error) => error,
             Refusal::Text(message) => Box::new(errorpb::Error { message, ..errorpb::Error::default() }),

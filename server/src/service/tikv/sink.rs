@@ -14,15 +14,17 @@ use parking_lot::Mutex;
 use proto::tikvpb::batch_commands_response::{Response, response::Cmd};
 use store::Account;
 
-use super::limits::{
-    ANSWERS_PER_BATCH_MAX, BATCH_BYTES_MAX, ROOM_STEP_BYTES, STREAM_ANSWERS_BYTES_MAX, STREAM_WAITING_MAX,
+use crate::{
+    listener::{ConnectionMemory, HeldBytes, PendingRequests},
+    service::limits::{
+        ANSWERS_PER_BATCH_MAX, BATCH_BYTES_MAX, ROOM_STEP_BYTES, STREAM_ANSWERS_BYTES_MAX, STREAM_WAITING_MAX,
+    },
 };
-use crate::listener::{ConnectionMemory, HeldBytes, PendingRequests};
 
 /// Bytes that each answer takes beside its content, from the moment its request was accepted.
 const ANSWER_OVERHEAD_BYTES: usize = size_of::<Answer>();
 
-pub(super) struct Sink {
+pub(crate) struct Sink {
     queue: Mutex<Queue>,
     /// Requests that were accepted and whose answers have not left.
     pending: PendingRequests,
@@ -47,14 +49,14 @@ struct Answer {
 }
 
 /// Answers that leave in one message.
-pub(super) struct Batch {
-    pub(super) request_ids: Vec<u64>,
-    pub(super) responses: Vec<Response>,
+pub(crate) struct Batch {
+    pub(crate) request_ids: Vec<u64>,
+    pub(crate) responses: Vec<Response>,
 }
 
 impl Sink {
     /// Makes a sink that reserves the memory of its answers in the account of its connection.
-    pub(super) fn new(memory: &Arc<ConnectionMemory>) -> Sink {
+    pub(crate) fn new(memory: &Arc<ConnectionMemory>) -> Sink {
         let held = memory.hold(Account::Answers);
         let queue = Queue { answers: VecDeque::new(), used_bytes: 0, held, held_bytes: 0 };
         Sink {
@@ -67,7 +69,7 @@ impl Sink {
 
     /// Reserves room for the answers to `count` requests. Returns `false` if there is none.
     #[must_use]
-    pub(super) fn expect(&self, count: usize) -> bool {
+    pub(crate) fn expect(&self, count: usize) -> bool {
         let has_room = self.queue.lock().take_room(count * ANSWER_OVERHEAD_BYTES);
         if has_room {
             self.pending.add(count);
@@ -76,37 +78,37 @@ impl Sink {
     }
 
     /// Returns the number of answers that have not left.
-    pub(super) fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.pending.count()
     }
 
     /// Returns whether the client is modest, even with `new_count` further requests.
-    pub(super) fn is_modest_with(&self, new_count: usize) -> bool {
+    pub(crate) fn is_modest_with(&self, new_count: usize) -> bool {
         self.pending.is_modest_with(new_count)
     }
 
     /// Marks the stream as ended. The store drops the requests that it has not begun.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         self.is_closed.store(true, Ordering::Release);
     }
 
     /// Returns whether the stream has ended.
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::Acquire)
     }
 
     /// Returns whether the stream must not accept further requests.
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.waiting() >= STREAM_WAITING_MAX || self.queue.lock().used_bytes >= STREAM_ANSWERS_BYTES_MAX
     }
 
     /// Adds an answer without keys and values, for which there is always room.
-    pub(super) fn push(&self, request_id: u64, cmd: Option<Cmd>) {
+    pub(crate) fn push(&self, request_id: u64, cmd: Option<Cmd>) {
         self.push_or(request_id, 0, cmd, || None);
     }
 
     /// Adds an answer that takes `bytes` beside its overhead, or `refusal` where there is no room for it.
-    pub(super) fn push_or(
+    pub(crate) fn push_or(
         &self,
         request_id: u64,
         bytes: usize,
@@ -130,12 +132,12 @@ impl Sink {
     }
 
     /// Returns whether there are answers to take.
-    pub(super) fn has_answers(&self) -> bool {
+    pub(crate) fn has_answers(&self) -> bool {
         !self.queue.lock().answers.is_empty()
     }
 
     /// Takes the answers for one message.
-    pub(super) fn poll_take(&self, context: &Context<'_>) -> Poll<Batch> {
+    pub(crate) fn poll_take(&self, context: &Context<'_>) -> Poll<Batch> {
         // Registered first, so that an answer that comes in between wakes the stream again.
         self.waker.register(context.waker());
         let batch = self.take();
