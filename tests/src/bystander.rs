@@ -1,4 +1,4 @@
-//! A modest client beside a flood. Its waits show the harm that the flood does to others.
+//! A light client beside a flood. Its waits show the harm that the flood does to others.
 
 use std::{
     fmt,

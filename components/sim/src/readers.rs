@@ -184,7 +184,7 @@ impl Readers {
             peer: Some((attempt.peer.id, attempt.peer.store_id)),
             epoch: Some(call.region.epoch),
             wants_token: true,
-            is_modest: true,
+            is_light: true,
             replica_read: attempt
                 .replica_read
                 .map(|read| if self.is_forgetful { forget(read) } else { read }),

@@ -133,7 +133,7 @@ fn share(
         raft: (0..config.raft_worker_count).map(|_| Mailbox::new(id(), Arc::clone(scheduler))).collect(),
         apply: (0..config.apply_worker_count).map(|_| Mailbox::new(id(), Arc::clone(scheduler))).collect(),
         read: (0..config.read_worker_count).map(|_| Mailbox::new(id(), Arc::clone(scheduler))).collect(),
-        is_read_crowded: (0..config.read_worker_count).map(|_| AtomicBool::new(false)).collect(),
+        is_read_overloaded: (0..config.read_worker_count).map(|_| AtomicBool::new(false)).collect(),
         log_writer: Mailbox::new(id(), Arc::clone(scheduler)),
         snapshot: Mailbox::new(id(), Arc::clone(scheduler)),
         liveness: Mailbox::new(id(), Arc::clone(scheduler)),

@@ -23,7 +23,7 @@ pub(crate) struct Router {
     pub(crate) apply: Vec<Arc<Mailbox<ApplyMail>>>,
     pub(crate) read: Vec<Arc<Mailbox<ReadMail>>>,
     /// True for a read worker with more reads than it can answer in time: new ones are refused at once.
-    pub(crate) is_read_crowded: Vec<AtomicBool>,
+    pub(crate) is_read_overloaded: Vec<AtomicBool>,
     pub(crate) log_writer: Arc<Mailbox<LogTask>>,
     pub(crate) snapshot: Arc<Mailbox<SnapshotMail>>,
     pub(crate) liveness: Arc<Mailbox<LivenessMail>>,

@@ -7,7 +7,7 @@ use dashmap::DashMap;
 use parking_lot::Mutex;
 use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionSize, Term};
 
-use crate::{admission::write_queue::Crowding, operation::MergePart, time::TimeView};
+use crate::{admission::write_queue::Overload, operation::MergePart, time::TimeView};
 
 /// Every region's view, by id.
 #[derive(Default)]
@@ -57,7 +57,7 @@ pub(crate) struct ViewState {
     /// True if a client that also reads from followers has come since the region woke.
     pub(crate) has_replica_readers: bool,
     pub(crate) is_asleep: bool,
-    pub(crate) crowding: Crowding,
+    pub(crate) overload: Overload,
 }
 
 /// A lease as a read worker checks it.
@@ -126,7 +126,7 @@ impl ViewState {
             was_used: false,
             has_replica_readers: false,
             is_asleep: false,
-            crowding: Crowding::None,
+            overload: Overload::None,
         }
     }
 

@@ -16,9 +16,9 @@ const OWN_BYTES_MAX: usize = 256 << 10;
 /// The part of the ledger's limit that one connection may reserve. A single request or answer may take more.
 const LEDGER_PART: u64 = 8;
 
-/// The most pending requests of a modest client, which passes a crowd. A client with 50 requests a second stays below it even if
+/// The most pending requests of a light client, which is served during an overload. A client with 50 requests a second stays below it even if
 /// each takes a second, and it takes 64 such clients to fill one turn of a region.
-const MODEST_PENDING_MAX: usize = 64;
+const LIGHT_PENDING_MAX: usize = 64;
 
 /// The store's ledger, once the store runs. Before that, requests are small.
 pub(crate) type LedgerSlot = Arc<OnceLock<Arc<Ledger>>>;
@@ -92,9 +92,9 @@ impl PendingRequests {
         self.memory.pending_count.fetch_sub(count, Ordering::AcqRel);
     }
 
-    /// Returns whether the whole connection is modest, even with `new_count` further requests.
-    pub(crate) fn is_modest_with(&self, new_count: usize) -> bool {
-        self.memory.pending_count.load(Ordering::Acquire) + new_count <= MODEST_PENDING_MAX
+    /// Returns whether the whole connection is light, even with `new_count` further requests.
+    pub(crate) fn is_light_with(&self, new_count: usize) -> bool {
+        self.memory.pending_count.load(Ordering::Acquire) + new_count <= LIGHT_PENDING_MAX
     }
 }
 
@@ -164,14 +164,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_calls_of_a_connection_decide_whether_it_is_modest() {
+    fn all_calls_of_a_connection_decide_whether_it_is_light() {
         let memory = ConnectionMemory::for_tests(1 << 20);
-        let (stream, call) = (memory.begin(MODEST_PENDING_MAX - 1), memory.begin(1));
-        assert!(call.is_modest_with(0) && !call.is_modest_with(1));
+        let (stream, call) = (memory.begin(LIGHT_PENDING_MAX - 1), memory.begin(1));
+        assert!(call.is_light_with(0) && !call.is_light_with(1));
         stream.remove(1);
-        assert!(call.is_modest_with(1));
+        assert!(call.is_light_with(1));
         drop(stream);
-        assert!(call.is_modest_with(MODEST_PENDING_MAX - 1), "a stream that ends leaves nothing pending");
+        assert!(call.is_light_with(LIGHT_PENDING_MAX - 1), "a stream that ends leaves nothing pending");
     }
 
     #[test]
@@ -183,8 +183,8 @@ mod tests {
         assert!(first.grow(4 << 20), "a single answer may be larger than a connection's part");
         assert!(!second.grow(1 << 20));
         assert!(second.grow(1 << 10), "it has room of its own");
-        let modest = ConnectionMemory::new(slot);
-        let mut small = modest.hold(Account::Answers);
+        let light = ConnectionMemory::new(slot);
+        let mut small = light.hold(Account::Answers);
         assert!(small.grow(OWN_BYTES_MAX));
         assert!(!small.grow(1), "the account is full");
         first.shrink(4 << 20);

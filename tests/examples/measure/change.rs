@@ -12,9 +12,9 @@ use types::{PeerIdentity, Region};
 
 use crate::{
     background::{self, Background},
-    crowd::{Crowd, first_key, spell},
     figures::Figures,
     probe::Probe,
+    testbed::{Testbed, first_key, spell},
 };
 
 /// The length of the load before the first change.
@@ -62,21 +62,21 @@ struct Seen {
 pub(crate) async fn measure(options: &Options) -> Result<()> {
     // Only this measurement may split regions.
     let stores = Stores { configuration: "region_split_size = \"0B\"\n".to_owned(), ..Stores::default() };
-    let mut crowd = Crowd::start(stores, options.regions).await?;
-    crowd.describe();
-    crowd.cluster.set_balancing(false).await?;
-    let new = crowd.cluster.add_store()?;
-    crowd.cluster.store_id(new).await?;
-    let capacity = background::capacity(&crowd.cluster, options.regions)?;
+    let mut testbed = Testbed::start(stores, options.regions).await?;
+    testbed.describe();
+    testbed.cluster.set_balancing(false).await?;
+    let new = testbed.cluster.add_store()?;
+    testbed.cluster.store_id(new).await?;
+    let capacity = background::capacity(&testbed.cluster, options.regions)?;
     let rate = capacity * options.load;
     println!("capacity of the cluster: {capacity:.0} puts/s; load: {rate:.0}/s");
-    let load = Background::start(&crowd.cluster, options.regions, rate)?;
+    let load = Background::start(&testbed.cluster, options.regions, rate)?;
     tokio::time::sleep(WARMUP).await;
     let mut seen: BTreeMap<Change, Seen> = BTreeMap::new();
     for round in 0..options.rounds {
         for change in Change::ALL {
             let part = (round * Change::ALL.len() + change as usize) % options.regions;
-            carry_out(&crowd, change, part, seen.entry(change).or_default()).await?;
+            carry_out(&testbed, change, part, seen.entry(change).or_default()).await?;
         }
     }
     println!("load: {}", load.finish()?);
@@ -92,14 +92,14 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
 }
 
 /// Changes the region that holds the first key of a part.
-async fn carry_out(crowd: &Crowd, change: Change, part: usize, seen: &mut Seen) -> Result<()> {
-    let key = first_key(part, crowd.region_count);
-    let (region, leader) = find(crowd, &key).await?;
+async fn carry_out(testbed: &Testbed, change: Change, part: usize, seen: &mut Seen) -> Result<()> {
+    let key = first_key(part, testbed.region_count);
+    let (region, leader) = find(testbed, &key).await?;
     let middle = middle_of(&region)?;
-    let probe = Probe::start(&crowd.client, &[key, middle.clone()]);
+    let probe = Probe::start(&testbed.client, &[key, middle.clone()]);
     tokio::time::sleep(MARGIN).await;
     let started = Instant::now();
-    let cluster = &crowd.cluster;
+    let cluster = &testbed.cluster;
     let follower = region.peers.iter().find(|peer| peer.id != leader.id).context("a follower")?;
     match change {
         Change::Nothing => {}
@@ -108,11 +108,11 @@ async fn carry_out(crowd: &Crowd, change: Change, part: usize, seen: &mut Seen) 
             cluster.transfer_leader(region.id.0, to).await?;
         }
         Change::Split => {
-            let split = crowd.client.split([middle]).await?;
+            let split = testbed.client.split([middle]).await?;
             ensure!(split.finished_percent == 100, "the region is not split");
         }
-        Change::MoveFollower => replace(crowd, &region, follower).await?,
-        Change::MoveLeader => replace(crowd, &region, &leader).await?,
+        Change::MoveFollower => replace(testbed, &region, follower).await?,
+        Change::MoveLeader => replace(testbed, &region, &leader).await?,
     }
     seen.lengths.push(started.elapsed());
     tokio::time::sleep(MARGIN).await;
@@ -123,8 +123,8 @@ async fn carry_out(crowd: &Crowd, change: Change, part: usize, seen: &mut Seen) 
 }
 
 /// Returns the region that holds a key, and its leader.
-async fn find(crowd: &Crowd, key: &str) -> Result<(Region, PeerIdentity)> {
-    let found = crowd.regions().await?;
+async fn find(testbed: &Testbed, key: &str) -> Result<(Region, PeerIdentity)> {
+    let found = testbed.regions().await?;
     let found = found.into_iter().find(|(region, _)| region.range.contains_key(key.as_bytes()));
     let (region, leader) = found.with_context(|| format!("no region holds {key}"))?;
     Ok((region, leader.context("a region without a leader")?))
@@ -141,14 +141,14 @@ fn middle_of(region: &Region) -> Result<String> {
 }
 
 /// Moves a peer to the store without one.
-async fn replace(crowd: &Crowd, region: &Region, peer: &PeerIdentity) -> Result<()> {
+async fn replace(testbed: &Testbed, region: &Region, peer: &PeerIdentity) -> Result<()> {
     let with: Vec<u64> = region.peers.iter().map(|peer| peer.store_id.0).collect();
-    let stores = crowd.cluster.stores().await?;
+    let stores = testbed.cluster.stores().await?;
     let mut ids = stores.iter().filter_map(|view| view.store.as_ref().map(|row| row.id));
     let new = ids.find(|id| !with.contains(id)).context("a store without a peer")?;
     let goal: Vec<u64> = with.into_iter().map(|id| if id == peer.store_id.0 { new } else { id }).collect();
-    let operation = crowd.cluster.move_peers(region.id.0, &goal).await?;
-    let row = crowd.cluster.ended(operation).await?;
+    let operation = testbed.cluster.move_peers(region.id.0, &goal).await?;
+    let row = testbed.cluster.ended(operation).await?;
     ensure!(row.state() == OperationState::Done, "{row:?}");
     Ok(())
 }

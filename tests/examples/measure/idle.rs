@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use tests::Options as Stores;
 
-use crate::crowd::Crowd;
+use crate::testbed::Testbed;
 
 /// The time after which placement's reports, flushes and comparisons from the beginning have ended.
 const SETTLING: Duration = Duration::from_secs(65);
@@ -34,25 +34,25 @@ pub(crate) struct Options {
 }
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    let mut crowd = Crowd::start(Stores::default(), options.regions).await?;
-    crowd.describe();
+    let mut testbed = Testbed::start(Stores::default(), options.regions).await?;
+    testbed.describe();
     if options.restarted {
-        (0..3).try_for_each(|at| crowd.cluster.kill(at))?;
-        (0..3).try_for_each(|at| crowd.cluster.spawn(at))?;
-        crowd.cluster.whole(3).await?;
+        (0..3).try_for_each(|at| testbed.cluster.kill(at))?;
+        (0..3).try_for_each(|at| testbed.cluster.spawn(at))?;
+        testbed.cluster.whole(3).await?;
     }
-    crowd.write_all().await?;
-    crowd.wait_until_asleep().await?;
+    testbed.write_all().await?;
+    testbed.wait_until_asleep().await?;
     tokio::time::sleep(SETTLING).await;
-    let cluster = &crowd.cluster;
+    let cluster = &testbed.cluster;
     let mut before = Vec::new();
     for at in 0..3 {
         before.push(cluster.metrics(at, COUNTED).await?);
     }
     // Reading the counters costs some CPU, so it happens outside of the measured time.
-    let (started, used) = (Instant::now(), crowd.cpu_times()?);
+    let (started, used) = (Instant::now(), testbed.cpu_times()?);
     tokio::time::sleep(Duration::from_secs(options.seconds)).await;
-    let (after, elapsed) = (crowd.cpu_times()?, started.elapsed().as_secs_f64());
+    let (after, elapsed) = (testbed.cpu_times()?, started.elapsed().as_secs_f64());
     let mut cores = 0.0;
     for (at, counted) in before.into_iter().enumerate() {
         let own = (after[at] - used[at]).as_secs_f64() / elapsed;

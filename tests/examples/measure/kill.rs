@@ -7,7 +7,7 @@ use client::{Client, Options as ClientOptions, core::RetryPolicy};
 use rustix::process::Signal;
 use tests::{Options as Stores, own_cpu_time};
 
-use crate::{crowd::Crowd, probe::first_successes};
+use crate::{probe::first_successes, testbed::Testbed};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -40,32 +40,32 @@ impl Options {
 }
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    let mut crowd = Crowd::start(Stores::default(), options.regions).await?;
-    crowd.describe();
-    crowd.client = Client::connect_with(&crowd.cluster.addresses(), options.client_options()).await?;
+    let mut testbed = Testbed::start(Stores::default(), options.regions).await?;
+    testbed.describe();
+    testbed.client = Client::connect_with(&testbed.cluster.addresses(), options.client_options()).await?;
     for run in 0..options.runs {
         let at = run % 3;
-        let id = crowd.cluster.store_id(at).await?;
-        let keys = crowd.wait_until_spread().await?.remove(&id).context("the store leads nothing")?;
+        let id = testbed.cluster.store_id(at).await?;
+        let keys = testbed.wait_until_spread().await?.remove(&id).context("the store leads nothing")?;
         // The client now knows every leader, and no region sleeps yet.
-        crowd.write_all().await?;
+        testbed.write_all().await?;
         if options.asleep {
-            crowd.wait_until_asleep().await?;
+            testbed.wait_until_asleep().await?;
         }
         let led = keys.len();
-        let (before, own) = (crowd.cpu_times()?, own_cpu_time()?);
+        let (before, own) = (testbed.cpu_times()?, own_cpu_time()?);
         let since = Instant::now();
-        crowd.cluster.signal(at, Signal::KILL)?;
-        let figures = first_successes(&crowd.client, keys, since).await?;
+        testbed.cluster.signal(at, Signal::KILL)?;
+        let figures = first_successes(&testbed.client, keys, since).await?;
         let own = (own_cpu_time()? - own).as_secs_f64();
         let used =
-            crowd.cpu_times()?.into_iter().zip(before).map(|(after, before)| after.saturating_sub(before));
+            testbed.cpu_times()?.into_iter().zip(before).map(|(after, before)| after.saturating_sub(before));
         let used: Vec<_> = used.map(|used| used.as_secs_f64()).collect();
         println!("from the kill of a store that led {led} regions: the first write to each {figures}");
         println!("  CPU until then, in s: stores {used:.2?}, client {own:.2}");
-        crowd.cluster.wait(at)?;
-        crowd.cluster.spawn(at)?;
-        crowd.cluster.whole(3).await?;
+        testbed.cluster.wait(at)?;
+        testbed.cluster.spawn(at)?;
+        testbed.cluster.whole(3).await?;
     }
     Ok(())
 }

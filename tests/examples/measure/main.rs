@@ -13,7 +13,6 @@
 mod background;
 mod change;
 mod costs;
-mod crowd;
 mod figures;
 mod idle;
 mod kill;
@@ -24,6 +23,7 @@ mod presplit;
 mod probe;
 mod restart;
 mod table;
+mod testbed;
 mod visible;
 
 use anyhow::Result;

@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use proto::placement::OperationState;
 use tests::Options as Stores;
 
-use crate::crowd::{Crowd, first_key, spell};
+use crate::testbed::{Testbed, first_key, spell};
 
 /// Bytes of keys and values in one batch of writes.
 const BATCH_BYTES: usize = 256 << 10;
@@ -30,22 +30,22 @@ pub(crate) struct Options {
 pub(crate) async fn measure(options: &Options) -> Result<()> {
     // The stores must not split the regions.
     let configuration = "region_split_size = \"0B\"\nregion_split_keys = 0\n".to_owned();
-    let mut crowd = Crowd::start(Stores { configuration, ..Stores::default() }, options.regions).await?;
-    crowd.describe();
-    crowd.cluster.set_balancing(false).await?;
+    let mut testbed = Testbed::start(Stores { configuration, ..Stores::default() }, options.regions).await?;
+    testbed.describe();
+    testbed.cluster.set_balancing(false).await?;
     let started = Instant::now();
-    load(&crowd, options).await?;
+    load(&testbed, options).await?;
     let (region_bytes, seconds) = ((options.mebibytes << 20) as f64, started.elapsed().as_secs_f64());
     let rate = |regions: usize, seconds: f64| region_bytes * regions as f64 / seconds / 1e6;
     println!("loaded in {seconds:.1} s: {:.0} MB/s", rate(options.regions, seconds));
     // Flushes and compactions of the written data must not count as part of the moves.
-    crowd.wait_until_still().await?;
-    let new = crowd.cluster.add_store()?;
-    let new_id = crowd.cluster.store_id(new).await?;
-    let regions = crowd.regions().await?;
+    testbed.wait_until_still().await?;
+    let new = testbed.cluster.add_store()?;
+    let new_id = testbed.cluster.store_id(new).await?;
+    let regions = testbed.regions().await?;
     let (one, rest) = regions.split_first().context("no region")?;
     for (what, regions) in [("one alone", std::slice::from_ref(one)), ("the others at once", rest)] {
-        let used = crowd.cpu_times()?;
+        let used = testbed.cpu_times()?;
         let started = Instant::now();
         let mut operations = Vec::new();
         for (region, leader) in regions {
@@ -53,10 +53,10 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             let mut goal: Vec<u64> = region.peers.iter().map(|peer| peer.store_id.0).collect();
             let leaving = goal.iter_mut().find(|id| **id != leader.store_id.0).context("a follower")?;
             *leaving = new_id;
-            operations.push(crowd.cluster.move_peers(region.id.0, &goal).await?);
+            operations.push(testbed.cluster.move_peers(region.id.0, &goal).await?);
         }
         for operation in operations {
-            let row = crowd.cluster.ended(operation).await?;
+            let row = testbed.cluster.ended(operation).await?;
             ensure!(row.state() == OperationState::Done, "{row:?}");
         }
         let seconds = started.elapsed().as_secs_f64();
@@ -66,17 +66,17 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             rate(regions.len(), seconds)
         );
         let used =
-            crowd.cpu_times()?.into_iter().zip(used).map(|(after, before)| (after - before).as_secs_f64());
+            testbed.cpu_times()?.into_iter().zip(used).map(|(after, before)| (after - before).as_secs_f64());
         println!("  CPU of the stores in that time, in s: {:.2?}", used.collect::<Vec<_>>());
-        crowd.wait_until_still().await?;
+        testbed.wait_until_still().await?;
     }
-    let [received] = crowd.cluster.metrics(new, ["sheaf_snapshot_received_bytes_total"]).await?;
+    let [received] = testbed.cluster.metrics(new, ["sheaf_snapshot_received_bytes_total"]).await?;
     println!("bytes of snapshots that the new store has received: {received:.0}");
     Ok(())
 }
 
 /// Fills each region with pairs, whose values are random and do not compress.
-async fn load(crowd: &Crowd, options: &Options) -> Result<()> {
+async fn load(testbed: &Testbed, options: &Options) -> Result<()> {
     let pair_bytes = 16 + options.value_size;
     let pairs = (options.mebibytes << 20) / pair_bytes;
     let batch = (BATCH_BYTES / pair_bytes).max(1);
@@ -98,7 +98,7 @@ async fn load(crowd: &Crowd, options: &Options) -> Result<()> {
             (spell(start + number as u128 * width), pool.slice(from..from + options.value_size))
         };
         let pairs: Vec<_> = (first..(first + batch).min(pairs)).map(pair).collect();
-        crowd.client.batch_put(pairs)
+        testbed.client.batch_put(pairs)
     });
     stream::iter(writes).map(Ok).try_for_each_concurrent(CONCURRENCY, |write| write).await?;
     Ok(())

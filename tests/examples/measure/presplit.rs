@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::Result;
 use tests::Options as Stores;
 
-use crate::{crowd::Crowd, probe::first_successes};
+use crate::{probe::first_successes, testbed::Testbed};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -19,10 +19,10 @@ pub(crate) struct Options {
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
     for _ in 0..options.runs {
-        let crowd = Crowd::start(Stores::default(), options.regions).await?;
-        crowd.describe();
+        let testbed = Testbed::start(Stores::default(), options.regions).await?;
+        testbed.describe();
         let since = Instant::now();
-        let figures = first_successes(&crowd.client, crowd.keys().collect(), since).await?;
+        let figures = first_successes(&testbed.client, testbed.keys().collect(), since).await?;
         println!("  a write to each region, all at once {figures}");
     }
     Ok(())

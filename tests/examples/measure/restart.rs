@@ -6,7 +6,7 @@ use anyhow::Result;
 use rustix::process::Signal;
 use tests::{Options as Stores, own_cpu_time};
 
-use crate::{crowd::Crowd, probe::first_successes};
+use crate::{probe::first_successes, testbed::Testbed};
 
 /// The counters that are printed. Without disturbance, a region needs one election.
 const COUNTED: [&str; 9] = [
@@ -38,37 +38,37 @@ pub(crate) struct Options {
 }
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    let mut crowd = Crowd::start(Stores::default(), options.regions).await?;
-    crowd.describe();
+    let mut testbed = Testbed::start(Stores::default(), options.regions).await?;
+    testbed.describe();
     for _ in 0..options.runs {
-        crowd.write_all().await?;
+        testbed.write_all().await?;
         if !options.uneven {
             // Placement balances the leaders after an earlier restart, and wakes their regions for that.
-            crowd.wait_until_spread().await?;
-            crowd.wait_until_asleep().await?;
+            testbed.wait_until_spread().await?;
+            testbed.wait_until_asleep().await?;
         }
         let signal = if options.gently { Signal::TERM } else { Signal::KILL };
-        (0..3).try_for_each(|at| crowd.cluster.signal(at, signal))?;
+        (0..3).try_for_each(|at| testbed.cluster.signal(at, signal))?;
         for at in 0..3 {
-            crowd.cluster.wait(at)?;
+            testbed.cluster.wait(at)?;
         }
         let (since, own) = (Instant::now(), own_cpu_time()?);
-        (0..3).try_for_each(|at| crowd.cluster.spawn(at))?;
+        (0..3).try_for_each(|at| testbed.cluster.spawn(at))?;
         // A new client has no knowledge of regions, as after a restart of everything.
         let client = loop {
-            if let Ok(client) = crowd.cluster.client().await {
+            if let Ok(client) = testbed.cluster.client().await {
                 break client;
             }
         };
         let connected = since.elapsed();
-        let figures = first_successes(&client, crowd.keys().collect(), since).await?;
+        let figures = first_successes(&client, testbed.keys().collect(), since).await?;
         println!("from the start of the processes: a client after {:.2} s", connected.as_secs_f64());
         println!("  the first write to each region {figures}");
-        let cpu_seconds: Vec<_> = crowd.cpu_times()?.iter().map(Duration::as_secs_f64).collect();
+        let cpu_seconds: Vec<_> = testbed.cpu_times()?.iter().map(Duration::as_secs_f64).collect();
         let own = (own_cpu_time()? - own).as_secs_f64();
         println!("  CPU until then, in s: stores {cpu_seconds:.2?}, client {own:.2}");
         for at in 0..3 {
-            let counted = crowd.cluster.metrics(at, COUNTED).await?;
+            let counted = testbed.cluster.metrics(at, COUNTED).await?;
             let counts = COUNTED.iter().zip(counted).map(|(name, count)| format!("{name} {count}"));
             println!("  store {at}: {}", counts.collect::<Vec<_>>().join(", "));
         }

@@ -15,8 +15,8 @@ use tonic::transport::Channel;
 
 use crate::{
     background::{self, Background},
-    crowd::{Crowd, first_key},
     figures::Figures,
+    testbed::{Testbed, first_key},
 };
 
 /// The time after which a missing split counts as lost.
@@ -33,25 +33,25 @@ pub(crate) struct Options {
 }
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    let mut crowd = Crowd::start(Stores::default(), 1).await?;
-    crowd.cluster.set_balancing(false).await?;
+    let mut testbed = Testbed::start(Stores::default(), 1).await?;
+    testbed.cluster.set_balancing(false).await?;
     // This store has no peers, so its answers come from the directory alone.
-    let outsider = crowd.cluster.add_store()?;
-    crowd.cluster.store_id(outsider).await?;
+    let outsider = testbed.cluster.add_store()?;
+    testbed.cluster.store_id(outsider).await?;
     let load = if options.load > 0.0 {
-        let rate = background::capacity(&crowd.cluster, 1)? * options.load;
+        let rate = background::capacity(&testbed.cluster, 1)? * options.load;
         println!("load: {rate:.0} puts/s");
-        Some(Background::start(&crowd.cluster, 1, rate)?)
+        Some(Background::start(&testbed.cluster, 1, rate)?)
     } else {
         None
     };
     let (mut from_asked, mut answered_after, mut shown_at) = (Vec::new(), Vec::new(), Vec::new());
-    let mut directory = PdClient::new(crowd.cluster.channel(outsider).await?);
+    let mut directory = PdClient::new(testbed.cluster.channel(outsider).await?);
     for part in 1..=options.splits {
         let key = first_key(part, options.splits + 1);
-        let region = crowd.client.find_region(key.clone()).await?;
+        let region = testbed.client.find_region(key.clone()).await?;
         // Any store forwards the request to the leader.
-        let mut admin = AdminClient::new(crowd.cluster.channel(part % 3).await?);
+        let mut admin = AdminClient::new(testbed.cluster.channel(part % 3).await?);
         let request = SplitRegionRequest {
             region_id: region.id.0,
             split_keys: vec![key.clone().into()],
@@ -70,7 +70,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     if let Some(load) = load {
         println!("load: {}", load.finish()?);
     }
-    let applied = applied_at(&crowd.cluster)?;
+    let applied = applied_at(&testbed.cluster)?;
     // Each split divides another region.
     let from_applied: Result<Figures> = shown_at
         .into_iter()
@@ -82,7 +82,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     println!("a split was answered, from the request {}", Figures::from_iter(answered_after));
     println!("the directory showed it, from the request {}", Figures::from_iter(from_asked));
     println!("the directory showed it, from the time at which the first store applied it {}", from_applied?);
-    check(&crowd.cluster, options.splits).await
+    check(&testbed.cluster, options.splits).await
 }
 
 /// Returns the time at which the directory shows a region that begins at a key.

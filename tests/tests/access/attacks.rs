@@ -1,4 +1,4 @@
-//! Callers that pretend to be others, and callers that come in crowds.
+//! Callers that pretend to be others, and callers that come in great numbers.
 
 use std::sync::Arc;
 
@@ -156,10 +156,10 @@ async fn a_certificate_is_worth_nothing_without_its_key() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_clients_connect_at_once_while_others_work() -> Result<()> {
     let cluster = start(1).await?;
-    let crowd: Vec<_> = (0..1_000).map(|_| cluster.credentials("client")).collect::<Result<_>>()?;
+    let callers: Vec<_> = (0..1_000).map(|_| cluster.credentials("client")).collect::<Result<_>>()?;
     let (load, address) = (Load::start(cluster.client().await?, 2, 64), &cluster.addresses()[0]);
     for _ in ["full", "resumed"] {
-        let visits = crowd.iter().map(async |credentials| {
+        let visits = callers.iter().map(async |credentials| {
             let (mut stream, _) = credentials.connect(address).await?;
             stream.write_all(b"GET /livez HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").await?;
             // TLS may hold the request back, and a read does not send it.

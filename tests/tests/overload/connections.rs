@@ -55,8 +55,8 @@ async fn connections_wait_for_a_store_that_accepts_none() -> Result<()> {
     let cluster = small_stores(1).await?;
     let address = &cluster.addresses()[0];
     cluster.signal(0, Signal::STOP)?;
-    let crowd = try_join_all((0..500).map(|_| TcpStream::connect(address)));
-    let connected = timeout(Duration::from_secs(10), crowd).await;
+    let flood = try_join_all((0..500).map(|_| TcpStream::connect(address)));
+    let connected = timeout(Duration::from_secs(10), flood).await;
     cluster.signal(0, Signal::CONT)?;
     connected.context("the kernel has dropped connections")??;
     cluster.client().await?.put("key", "value").await?;

@@ -2,9 +2,9 @@
 
 mod answers;
 mod connections;
-mod crowd;
 mod flood;
 mod pages;
+mod queues;
 mod reads;
 mod requests;
 mod watch;

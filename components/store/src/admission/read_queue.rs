@@ -22,11 +22,11 @@ pub(crate) struct ReadQueue {
     control: VecDeque<PendingRead>,
     /// Reads whose index is applied. A quorum or an applier has worked for them, so they go first and are not refused.
     confirmed: VecDeque<ConfirmedRead>,
-    /// Reads of modest clients. They take turns with the others, so that neither kind shuts out the other.
-    modest: Line,
+    /// Reads of light clients. They take turns with the others, so that neither kind shuts out the other.
+    light: Line,
     others: Line,
-    is_modest_turn: bool,
-    /// Until this time the overload counts as lasting, because the queue was recently crowded.
+    is_light_turn: bool,
+    /// Until this time the overload counts as lasting, because the queue was recently overloaded.
     overloaded_until: Instant,
 }
 
@@ -47,7 +47,7 @@ impl ReadQueue {
     pub(crate) fn is_empty(&self) -> bool {
         self.control.is_empty()
             && self.confirmed.is_empty()
-            && self.modest.read_count + self.others.read_count == 0
+            && self.light.read_count + self.others.read_count == 0
     }
 
     /// Adds reads that came together, from one client or from the placement leader.
@@ -57,7 +57,7 @@ impl ReadQueue {
             let pending = reads.into_iter().map(|request| PendingRead { request, arrived });
             return self.control.extend(pending);
         }
-        let line = if context.is_modest { &mut self.modest } else { &mut self.others };
+        let line = if context.is_light { &mut self.light } else { &mut self.others };
         line.read_count += reads.len();
         line.batches.push_back(Batch { reads: reads.into_iter(), arrived });
     }
@@ -67,16 +67,16 @@ impl ReadQueue {
     ///
     /// While an overload lasts, a line that is not slow has a bound too. Otherwise it would take every read for another
     /// [`QUEUE_SLOW_AFTER`] each time that it has drained.
-    pub(crate) fn judge_crowding(&mut self, now: Instant) -> bool {
-        let is_crowded = if self.others.is_slow(now) {
+    pub(crate) fn judge_overload(&mut self, now: Instant) -> bool {
+        let is_overloaded = if self.others.is_slow(now) {
             self.others.read_count > READS_PER_ROUND_MAX
         } else {
             now < self.overloaded_until && self.others.read_count > READS_WAITING_AMPLE
         };
-        if is_crowded {
+        if is_overloaded {
             self.overloaded_until = now + QUEUE_TIME_MAX;
         }
-        is_crowded
+        is_overloaded
     }
 
     pub(crate) fn push_confirmed(&mut self, reads: Vec<ConfirmedRead>) {
@@ -85,7 +85,7 @@ impl ReadQueue {
 
     /// Refuses the reads that have waited for too long.
     pub(crate) fn expire(&mut self, now: Instant) {
-        self.modest.expire(now);
+        self.light.expire(now);
         self.others.expire(now);
     }
 
@@ -98,9 +98,9 @@ impl ReadQueue {
         if let Some(read) = self.control.pop_front() {
             return Some(read);
         }
-        self.is_modest_turn = !self.is_modest_turn;
-        let is_modest = self.others.read_count == 0 || (self.is_modest_turn && self.modest.read_count > 0);
-        if is_modest { self.modest.pop(now) } else { self.others.pop(now) }
+        self.is_light_turn = !self.is_light_turn;
+        let is_light = self.others.read_count == 0 || (self.is_light_turn && self.light.read_count > 0);
+        if is_light { self.light.pop(now) } else { self.others.pop(now) }
     }
 }
 
@@ -145,29 +145,29 @@ mod tests {
     }
 
     #[test]
-    fn a_queue_is_crowded_while_it_is_long_and_slow() {
+    fn a_queue_is_overloaded_while_it_is_long_and_slow() {
         let mut queue = ReadQueue::default();
         queue.push((0..=READS_PER_ROUND_MAX).map(|_| read()).collect(), Instant::ZERO);
         let slow = Instant::ZERO + QUEUE_SLOW_AFTER;
-        assert!(!queue.judge_crowding(slow - Duration::from_millis(1)), "a burst");
-        assert!(queue.judge_crowding(slow));
+        assert!(!queue.judge_overload(slow - Duration::from_millis(1)), "a burst");
+        assert!(queue.judge_overload(slow));
         assert!(queue.pop(slow).is_some());
-        assert!(!queue.judge_crowding(slow), "one round takes the rest");
+        assert!(!queue.judge_overload(slow), "one round takes the rest");
         queue.push(vec![read()], slow);
-        assert!(queue.judge_crowding(slow));
+        assert!(queue.judge_overload(slow));
         queue.expire(Instant::ZERO + QUEUE_TIME_MAX);
-        assert!(!queue.judge_crowding(Instant::ZERO + QUEUE_TIME_MAX));
+        assert!(!queue.judge_overload(Instant::ZERO + QUEUE_TIME_MAX));
         assert_eq!(queue.others.read_count, 1);
     }
 
     #[test]
-    fn a_long_queue_is_crowded_at_once_while_an_overload_lasts() {
+    fn a_long_queue_is_overloaded_at_once_while_an_overload_lasts() {
         let mut queue = ReadQueue::default();
         let mut burst_at = |now: Instant, wait| {
             queue.push((0..=READS_WAITING_AMPLE).map(|_| read()).collect(), now);
-            let is_crowded = queue.judge_crowding(now + wait);
+            let is_overloaded = queue.judge_overload(now + wait);
             while queue.pop(now + wait).is_some() {}
-            is_crowded
+            is_overloaded
         };
         assert!(!burst_at(Instant::ZERO, Duration::ZERO));
         assert!(burst_at(Instant::ZERO, QUEUE_SLOW_AFTER));
@@ -177,14 +177,12 @@ mod tests {
     }
 
     #[test]
-    fn modest_clients_and_others_take_turns() {
+    fn light_clients_and_others_take_turns() {
         let mut queue = ReadQueue::default();
-        let modest =
-            || ReadRequest { context: RequestContext { is_modest: true, ..read().context }, ..read() };
+        let light = || ReadRequest { context: RequestContext { is_light: true, ..read().context }, ..read() };
         queue.push(vec![read(), read(), read(), read()], Instant::ZERO);
-        queue.push(vec![modest(), modest()], Instant::ZERO);
-        let order =
-            std::iter::from_fn(|| queue.pop(Instant::ZERO)).map(|read| read.request.context.is_modest);
+        queue.push(vec![light(), light()], Instant::ZERO);
+        let order = std::iter::from_fn(|| queue.pop(Instant::ZERO)).map(|read| read.request.context.is_light);
         assert_eq!(order.collect::<Vec<_>>(), [true, false, true, false, false, false]);
         assert!(queue.is_empty());
     }

@@ -8,7 +8,7 @@
 //! - *The newest go first once the queue is slow.* If the oldest went first, each write would be proposed just before
 //!   its time is up, and clients with shorter timeouts would all be answered too late.
 //! - *Small writes pass large ones.* They hardly lengthen a turn, so a client with large values shuts out no other.
-//! - *Small writes of modest clients pass a crowd.* A client with a few pending requests would else compete with thousands
+//! - *Small writes of light clients pass an overload.* A client with a few pending requests would else compete with thousands
 //!   for each free place, and lose for seconds.
 //! - *No write waits for long.* After [`QUEUE_TIME_MAX`] it is refused. That is safe, for nothing has happened.
 //!
@@ -41,7 +41,7 @@ pub(crate) struct QueuedWrite {
     pub(crate) size_bytes: usize,
     pub(crate) arrived: Instant,
     timeout: Option<Duration>,
-    is_modest: bool,
+    is_light: bool,
 }
 
 impl QueuedWrite {
@@ -49,29 +49,29 @@ impl QueuedWrite {
         self.size_bytes <= SMALL_WRITE_BYTES_MAX
     }
 
-    fn passes_crowd(&self) -> bool {
-        self.is_modest && self.is_small()
+    fn passes_overload(&self) -> bool {
+        self.is_light && self.is_small()
     }
 }
 
 /// The new writes that a region refuses at once, because it could not carry them out in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Crowding {
+pub(crate) enum Overload {
     #[default]
     None,
     LargeWrites,
-    /// All writes after the next N, except the small ones of modest clients. The store counts them where they arrive, because
+    /// All writes after the next N, except the small ones of light clients. The store counts them where they arrive, because
     /// a busy raft worker would notice a full queue only after thousands more.
     WritesBeyond(u16),
 }
 
-impl Crowding {
-    pub(crate) const ALL_WRITES: Crowding = Crowding::WritesBeyond(0);
+impl Overload {
+    pub(crate) const ALL_WRITES: Overload = Overload::WritesBeyond(0);
 
-    /// Counts writes that arrive together, and returns the crowding that applies to all of them.
-    pub(crate) fn arrive(&mut self, count: usize) -> Crowding {
+    /// Counts writes that arrive together, and returns the overload that applies to all of them.
+    pub(crate) fn arrive(&mut self, count: usize) -> Overload {
         let before = *self;
-        if let Crowding::WritesBeyond(room) = self {
+        if let Overload::WritesBeyond(room) = self {
             *room = room.saturating_sub(u16::try_from(count).unwrap_or(u16::MAX));
         }
         before
@@ -80,9 +80,9 @@ impl Crowding {
     pub(crate) fn refuses(self, proposal: &Proposal) -> bool {
         let is_large = || kv::command::size_bytes(&proposal.request.command) > SMALL_WRITE_BYTES_MAX;
         match self {
-            Crowding::None => false,
-            Crowding::LargeWrites => is_large(),
-            Crowding::WritesBeyond(room) => room == 0 && (!proposal.context.is_modest || is_large()),
+            Overload::None => false,
+            Overload::LargeWrites => is_large(),
+            Overload::WritesBeyond(room) => room == 0 && (!proposal.context.is_light || is_large()),
         }
     }
 }
@@ -94,8 +94,8 @@ pub(crate) struct WriteQueue {
     waiting_bytes: usize,
     /// The last time at which a hand-over of the leadership kept them waiting.
     paused_at: Instant,
-    /// Until this time the queue counts as slow, because it was recently crowded.
-    crowded_until: Instant,
+    /// Until this time the queue counts as slow, because it was recently overloaded.
+    overloaded_until: Instant,
     /// The turns that are not applied yet, the oldest first.
     turns: VecDeque<Turn>,
 }
@@ -133,7 +133,7 @@ impl WriteQueue {
             return responder.reply(Err(Error::busy("too many bytes wait to be proposed")));
         }
         self.waiting_bytes += size_bytes;
-        let RequestContext { timeout, is_modest, .. } = context;
+        let RequestContext { timeout, is_light, .. } = context;
         self.writes.push_back(QueuedWrite {
             request,
             responder,
@@ -141,7 +141,7 @@ impl WriteQueue {
             size_bytes,
             arrived,
             timeout,
-            is_modest,
+            is_light,
         });
     }
 
@@ -160,23 +160,23 @@ impl WriteQueue {
     ///
     /// While an overload lasts, the length alone decides. Otherwise the queue would take every write for another
     /// [`QUEUE_SLOW_AFTER`] each time that it has drained.
-    pub(crate) fn judge_crowding(&mut self, now: Instant, region_id: RegionId) -> Crowding {
+    pub(crate) fn judge_overload(&mut self, now: Instant, region_id: RegionId) -> Overload {
         let is_slow =
             |oldest: &QueuedWrite| now.since(oldest.arrived.max(self.paused_at)) >= QUEUE_SLOW_AFTER;
-        let is_slow = now < self.crowded_until || self.writes.front().is_some_and(is_slow);
+        let is_slow = now < self.overloaded_until || self.writes.front().is_some_and(is_slow);
         if region_id == RegionId::PLACEMENT || !is_slow {
-            return Crowding::None;
+            return Overload::None;
         }
         let room = TURN_WRITES_MAX.saturating_sub(self.writes.len());
-        let crowding = if room == 0 {
-            Crowding::ALL_WRITES
+        let overload = if room == 0 {
+            Overload::ALL_WRITES
         } else if self.waiting_bytes > TURN_BYTES_MAX {
-            Crowding::LargeWrites
+            Overload::LargeWrites
         } else {
-            return Crowding::WritesBeyond(u16::try_from(room).unwrap_or(u16::MAX));
+            return Overload::WritesBeyond(u16::try_from(room).unwrap_or(u16::MAX));
         };
-        self.crowded_until = now + QUEUE_TIME_MAX;
-        crowding
+        self.overloaded_until = now + QUEUE_TIME_MAX;
+        overload
     }
 
     /// Notes that the leadership is being handed over. The time until its end, which is near, does not count as
@@ -254,7 +254,11 @@ impl WriteQueue {
 
     /// Returns the test for a write that need not wait for the others. Every small write passes unless the writes are many.
     fn passing_rule(&self) -> fn(&QueuedWrite) -> bool {
-        if self.writes.len() <= TURN_WRITES_MAX { QueuedWrite::is_small } else { QueuedWrite::passes_crowd }
+        if self.writes.len() <= TURN_WRITES_MAX {
+            QueuedWrite::is_small
+        } else {
+            QueuedWrite::passes_overload
+        }
     }
 
     fn take_passing(&mut self, passes: fn(&QueuedWrite) -> bool) -> Vec<QueuedWrite> {

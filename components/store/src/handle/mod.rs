@@ -19,7 +19,7 @@ use crate::{
     admission::{
         ledger::{Account, Ledger},
         waiting::refuse_late,
-        write_queue::Crowding,
+        write_queue::Overload,
     },
     directory::Meta,
     disk::{codec, upkeep::UpkeepMail, version::ActiveVersion},
@@ -45,8 +45,8 @@ use crate::{
 };
 
 // These texts are short, because an overloaded store sends each of them twice with most of its answers.
-const WRITES_CROWDED: &str = "too many writes wait";
-const READS_CROWDED: &str = "too many reads wait";
+const WRITES_OVERLOADED: &str = "too many writes wait";
+const READS_OVERLOADED: &str = "too many reads wait";
 
 /// A running store. Clones share it.
 #[derive(Clone)]
@@ -83,9 +83,9 @@ impl Store {
     pub fn submit(&self, proposals: Vec<Proposal>) {
         let router = &self.inner.router;
         let arrived = self.inner.clock.monotonic();
-        let (crowded, proposals) = self.partition_crowded(proposals);
-        if !crowded.is_empty() {
-            refuse_late(crowded, &Error::late(WRITES_CROWDED));
+        let (overloaded, proposals) = self.partition_overloaded(proposals);
+        if !overloaded.is_empty() {
+            refuse_late(overloaded, &Error::late(WRITES_OVERLOADED));
         }
         let admitted = proposals.into_iter().filter_map(|proposal| self.admit(proposal, arrived)).collect();
         for (at, group) in
@@ -95,43 +95,43 @@ impl Store {
         }
     }
 
-    /// Returns the error with which [`Store::submit`] would now refuse every write to a crowded region, unless its client
-    /// is modest. The caller can then refuse such writes before it decodes them.
+    /// Returns the error with which [`Store::submit`] would now refuse every write to an overloaded region, unless its client
+    /// is light. The caller can then refuse such writes before it decodes them.
     #[must_use]
     pub fn refusal_of_writes(&self, region_id: RegionId) -> Option<Error> {
-        let crowding = self.inner.views.find(region_id)?.read(|state| state.crowding);
-        (crowding == Crowding::ALL_WRITES).then(|| Error::late(WRITES_CROWDED))
+        let overload = self.inner.views.find(region_id)?.read(|state| state.overload);
+        (overload == Overload::ALL_WRITES).then(|| Error::late(WRITES_OVERLOADED))
     }
 
-    /// Returns the error with which [`Store::read`] would now refuse every read of a region, unless its client is modest.
+    /// Returns the error with which [`Store::read`] would now refuse every read of a region, unless its client is light.
     #[must_use]
     pub fn refusal_of_reads(&self, region_id: RegionId) -> Option<Error> {
-        self.are_reads_crowded(region_id).then(|| Error::late(READS_CROWDED))
+        self.are_reads_overloaded(region_id).then(|| Error::late(READS_OVERLOADED))
     }
 
-    fn are_reads_crowded(&self, region_id: RegionId) -> bool {
+    fn are_reads_overloaded(&self, region_id: RegionId) -> bool {
         let router = &self.inner.router;
         region_id != RegionId::PLACEMENT
-            && router.is_read_crowded[router.read_at(region_id)].load(Ordering::Relaxed)
+            && router.is_read_overloaded[router.read_at(region_id)].load(Ordering::Relaxed)
     }
 
     /// Separates the writes of regions that cannot carry out all waiting writes in time. Most calls have writes of one
     /// region.
-    fn partition_crowded(&self, mut proposals: Vec<Proposal>) -> (Vec<Responder<Outcome>>, Vec<Proposal>) {
-        let mut crowdings = Vec::with_capacity(proposals.len());
+    fn partition_overloaded(&self, mut proposals: Vec<Proposal>) -> (Vec<Responder<Outcome>>, Vec<Proposal>) {
+        let mut overloads = Vec::with_capacity(proposals.len());
         for run in proposals.chunk_by(|one, other| one.context.region_id == other.context.region_id) {
-            let crowding = self.inner.views.find(run[0].context.region_id).map_or(Crowding::None, |view| {
+            let overload = self.inner.views.find(run[0].context.region_id).map_or(Overload::None, |view| {
                 view.update(|state| {
                     state.was_used = true;
-                    state.crowding.arrive(run.len())
+                    state.overload.arrive(run.len())
                 })
             });
-            crowdings.extend(run.iter().map(|_| crowding));
+            overloads.extend(run.iter().map(|_| overload));
         }
-        let mut crowdings = crowdings.into_iter();
-        let is_refused = |proposal: &mut Proposal| crowdings.next().is_some_and(|it| it.refuses(proposal));
-        let crowded = proposals.extract_if(.., is_refused);
-        (crowded.map(|proposal| proposal.responder).collect(), proposals)
+        let mut overloads = overloads.into_iter();
+        let is_refused = |proposal: &mut Proposal| overloads.next().is_some_and(|it| it.refuses(proposal));
+        let overloaded = proposals.extract_if(.., is_refused);
+        (overloaded.map(|proposal| proposal.responder).collect(), proposals)
     }
 
     /// Reserves memory for a write before any work is done for it.
@@ -153,11 +153,11 @@ impl Store {
         let router = &self.inner.router;
         let arrived = self.inner.clock.monotonic();
         let is_refused = |read: &mut ReadRequest| {
-            !read.context.is_modest && self.are_reads_crowded(read.context.region_id)
+            !read.context.is_light && self.are_reads_overloaded(read.context.region_id)
         };
-        let crowded: Vec<_> = reads.extract_if(.., is_refused).map(|read| read.responder).collect();
-        if !crowded.is_empty() {
-            refuse_late(crowded, &Error::late(READS_CROWDED));
+        let overloaded: Vec<_> = reads.extract_if(.., is_refused).map(|read| read.responder).collect();
+        if !overloaded.is_empty() {
+            refuse_late(overloaded, &Error::late(READS_OVERLOADED));
         }
         for (at, reads) in Router::by_worker(router.read.len(), reads, |read| read.context.region_id) {
             if reads.iter().all(|read| matches!(read.query, Query::Get { .. })) {

@@ -24,8 +24,8 @@ pub struct RequestContext {
     pub timeout: Option<Duration>,
     /// True if the client may next read the state that the answer shows from another replica.
     pub wants_token: bool,
-    /// True if the client has only a few requests pending. Such a client causes no overload, so it passes a crowd.
-    pub is_modest: bool,
+    /// True if the client has only a few requests pending. Such a client causes no overload, so it is served during one.
+    pub is_light: bool,
 }
 
 /// Answers one request, exactly once: by [`Responder::reply`], or by being dropped, which answers "undetermined".

@@ -14,7 +14,7 @@ use crate::{
     Error, Result,
     admission::{
         ledger::{Account, Reservation},
-        write_queue::{Crowding, QueuedWrite, Turn, WriteQueue},
+        write_queue::{Overload, QueuedWrite, Turn, WriteQueue},
     },
     apply::{InFlight, from_kv},
     disk::codec,
@@ -234,10 +234,10 @@ impl Peer {
         }
     }
 
-    pub(crate) fn judge_crowding(&mut self, now: Instant) -> Crowding {
+    pub(crate) fn judge_overload(&mut self, now: Instant) -> Overload {
         let requests = self.requests.as_deref_mut();
         requests
-            .map_or(Crowding::None, |requests| requests.proposals.waiting.judge_crowding(now, self.region_id))
+            .map_or(Overload::None, |requests| requests.proposals.waiting.judge_overload(now, self.region_id))
     }
 
     /// Takes the proposals that these entries commit. If another entry has the index of a proposal, the

@@ -272,10 +272,10 @@ impl Peer {
         let blocked = changes.into_iter().find(|index| *index > applied_index && *index <= commit_index);
         let blocked = blocked.max(self.blocking_region_entry());
         let (me, last, is_asleep) = (self.me, self.group.last(), self.group.is_asleep());
-        let crowding = self.judge_crowding(now);
+        let overload = self.judge_overload(now);
         self.view.update(|view| {
             view.peer = me;
-            view.crowding = crowding;
+            view.overload = overload;
             view.last = last;
             view.is_asleep = is_asleep;
             if is_asleep {

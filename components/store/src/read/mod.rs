@@ -138,8 +138,8 @@ impl Worker for ReadWorker {
         self.queue.expire(now.monotonic);
         // 2. Route reads: under the lease, behind an index, or through a quorum.
         self.take_turn(now);
-        let is_crowded = self.queue.judge_crowding(now.monotonic);
-        self.shared.router.is_read_crowded[self.at].store(is_crowded, Ordering::Relaxed);
+        let is_overloaded = self.queue.judge_overload(now.monotonic);
+        self.shared.router.is_read_overloaded[self.at].store(is_overloaded, Ordering::Relaxed);
         // 3. Short reads, then a slice of the long ones.
         if !self.ready.is_empty() {
             self.answer_ready();

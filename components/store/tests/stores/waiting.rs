@@ -27,7 +27,7 @@ const TURN_WRITES: usize = 4_096;
 struct Client {
     has_left: Arc<AtomicBool>,
     timeout: Option<Duration>,
-    is_modest: bool,
+    is_light: bool,
 }
 
 impl Client {
@@ -39,7 +39,7 @@ impl Client {
         RequestContext {
             region_id: RegionId::FIRST,
             timeout: self.timeout,
-            is_modest: self.is_modest,
+            is_light: self.is_light,
             ..RequestContext::default()
         }
     }
@@ -149,7 +149,7 @@ fn a_write_that_waits_for_half_a_second_is_refused_and_one_in_the_log_is_not() {
 /// More writes wait than the region can take in one turn, and the oldest has waited for a tenth of a second. A new
 /// write would time out in the queue.
 #[test]
-fn a_write_of_a_crowded_region_is_refused_at_once() {
+fn a_write_of_an_overloaded_region_is_refused_at_once() {
     const MORE_THAN_A_TURN: usize = TURN_WRITES + 1;
     let mut cluster = Cluster::with_much_memory();
     let client = Client::default();
@@ -176,13 +176,13 @@ fn a_write_of_a_crowded_region_is_refused_at_once() {
 }
 
 #[test]
-fn small_writes_of_a_modest_client_pass_a_crowd() {
+fn small_writes_of_a_light_client_pass_an_overload() {
     let mut cluster = Cluster::with_much_memory();
-    let (flood, modest) = (Client::default(), Client { is_modest: true, ..Client::default() });
+    let (flood, light) = (Client::default(), Client { is_light: true, ..Client::default() });
     cluster.hang(FIRST, "log-writer");
     flood.put(&cluster, "a");
     cluster.settle();
-    let oldest = modest.put(&cluster, "oldest");
+    let oldest = light.put(&cluster, "oldest");
     (0..3 * TURN_WRITES).for_each(|_| drop(flood.put(&cluster, "b")));
     cluster.advance(Duration::from_millis(100));
     flood.put(&cluster, "the region sees now that its queue is slow");
@@ -190,8 +190,8 @@ fn small_writes_of_a_modest_client_pass_a_crowd() {
 
     assert!(is_busy(&flood.put(&cluster, "c")));
     let large = Command::Put(Pair { value: vec![7; 2 << 10].into(), ..pair("c") });
-    assert!(is_busy(&modest.write(&cluster, large)));
-    let newest = modest.put(&cluster, "newest");
+    assert!(is_busy(&light.write(&cluster, large)));
+    let newest = light.put(&cluster, "newest");
     // Only one more turn reaches the log before the time of the waiting writes is over.
     cluster.hang(FIRST, "apply-0");
     cluster.resume(FIRST, "log-writer");
@@ -257,7 +257,7 @@ fn a_small_write_follows_large_ones_that_are_slow_to_be_applied() {
 }
 
 #[test]
-fn small_writes_pass_a_crowd_of_large_ones() {
+fn small_writes_pass_a_flood_of_large_ones() {
     let mut cluster = Cluster::with_much_memory();
     let client = Client::default();
     let put_large = |cluster: &Cluster, key: &'static str| {

@@ -4,8 +4,8 @@
 //! Each request has its own answer. A malformed one gets an error. One of a kind that this version does not know gets an answer
 //! without a command, which clients report as "unknown command response" for this request alone.
 //!
-//! If the first request of a message finds its region crowded, the stream refuses all requests of the same method and region
-//! without decoding them, unless its client is modest. So overload leaves the store its time for the requests that it has
+//! If the first request of a message finds its region overloaded, the stream refuses all requests of the same method and region
+//! without decoding them, unless its client is light. So overload leaves the store its time for the requests that it has
 //! accepted.
 
 use std::{
@@ -177,7 +177,7 @@ impl BatchStream {
         // The refusals of one message leave as one message, so a long one goes the usual way.
         if let Some(head) = batch.first_head()
             && count <= ANSWERS_PER_BATCH_MAX
-            && !self.sink.is_modest_with(count)
+            && !self.sink.is_light_with(count)
         {
             self.shed(head, &mut batch);
         }
@@ -213,7 +213,7 @@ impl BatchStream {
 
     /// Hands the requests of a message to the store, or holds the message until there is room for its answers.
     fn accept(&mut self, mut batch: Requests) {
-        self.gate.is_modest = self.sink.is_modest_with(batch.count());
+        self.gate.is_light = self.sink.is_light_with(batch.count());
         if !self.sink.expect(batch.count()) {
             if self.sink.waiting() > 0 {
                 self.held = Some(batch);
@@ -358,7 +358,7 @@ impl BatchStream {
     }
 }
 
-/// The store's check for crowding, by the kind of a method.
+/// The store's check for overload, by the kind of a method.
 macro_rules! refusal_of {
     (write) => {
         Store::refusal_of_writes
@@ -390,7 +390,7 @@ macro_rules! commands {
                 }
             }
 
-            /// Refuses the requests with this head if their region is crowded.
+            /// Refuses the requests with this head if their region is overloaded.
             fn shed(&mut self, head: Head, batch: &mut Requests) {
                 match head.blank_request().cmd {
                     $($(Some(Ask::$arm(_)) => {

@@ -26,7 +26,7 @@ pub(crate) struct Gate {
     /// The timeout of the client's call, if it names one. A request may name a shorter one.
     pub(crate) timeout: Option<Duration>,
     /// True if the client's connection has only a few requests pending.
-    pub(crate) is_modest: bool,
+    pub(crate) is_light: bool,
 }
 
 impl Gate {
@@ -153,7 +153,7 @@ impl Gate {
                 .then_some(ReplicaRead { token: context.token, staleness_max: context.staleness_max }),
             timeout: [self.timeout, context.timeout].into_iter().flatten().min(),
             wants_token: context.token.is_some(),
-            is_modest: self.is_modest,
+            is_light: self.is_light,
         }
     }
 }
@@ -179,7 +179,7 @@ mod tests {
             key_mode,
             client: ClientKind::Stock,
             timeout: Some(Duration::from_millis(50)),
-            is_modest: false,
+            is_light: false,
         };
         let query = Query::Get { key: Bytes::from_static(b"r\0\0\x01k") };
         gate.read(Some(context), || Ok(query))

@@ -58,15 +58,15 @@ impl Tikv {
         }
         let (cluster_id, key_mode, client) =
             (running.ident.cluster_id, running.key_mode, ClientKind::of(metadata));
-        Ok((running, Gate { cluster_id, key_mode, client, timeout: None, is_modest: false }))
+        Ok((running, Gate { cluster_id, key_mode, client, timeout: None, is_light: false }))
     }
 
     /// Begins a call with a single request, which counts as pending until the last result is dropped.
     fn begin<T>(&self, request: &Request<T>) -> Result<(&Running, Gate, PendingRequests), Status> {
         let (running, gate) = self.running(request.metadata())?;
         let pending = memory_of(request).begin(1);
-        let (timeout, is_modest) = (timeout_of(request.metadata()), pending.is_modest_with(0));
-        Ok((running, Gate { timeout, is_modest, ..gate }, pending))
+        let (timeout, is_light) = (timeout_of(request.metadata()), pending.is_light_with(0));
+        Ok((running, Gate { timeout, is_light, ..gate }, pending))
     }
 
     async fn write<W: Write>(&self, request: Request<W>) -> Result<Response<W::Response>, Status> {

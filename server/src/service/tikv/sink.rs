@@ -82,9 +82,9 @@ impl Sink {
         self.pending.count()
     }
 
-    /// Returns whether the client is modest, even with `new_count` further requests.
-    pub(crate) fn is_modest_with(&self, new_count: usize) -> bool {
-        self.pending.is_modest_with(new_count)
+    /// Returns whether the client is light, even with `new_count` further requests.
+    pub(crate) fn is_light_with(&self, new_count: usize) -> bool {
+        self.pending.is_light_with(new_count)
     }
 
     /// Marks the stream as ended. The store drops the requests that it has not begun.

@@ -21,7 +21,7 @@ const STILL_FOR: Duration = Duration::from_secs(2);
 const CONCURRENCY: usize = 256;
 
 /// A cluster with an evenly split keyspace.
-pub(crate) struct Crowd {
+pub(crate) struct Testbed {
     pub(crate) cluster: Cluster,
     pub(crate) client: Client,
     pub(crate) region_count: usize,
@@ -41,21 +41,21 @@ pub(crate) fn spell(place: u128) -> String {
     format!("{place:016x}")
 }
 
-impl Crowd {
+impl Testbed {
     /// Starts three stores and splits the keyspace.
-    pub(crate) async fn start(options: Options, region_count: usize) -> Result<Crowd> {
+    pub(crate) async fn start(options: Options, region_count: usize) -> Result<Testbed> {
         let cluster = Cluster::start(options).await?;
         cluster.whole(3).await?;
         let client = cluster.client().await?;
-        let mut crowd =
-            Crowd { cluster, client, region_count, split: Duration::ZERO, spread: Duration::ZERO };
+        let mut testbed =
+            Testbed { cluster, client, region_count, split: Duration::ZERO, spread: Duration::ZERO };
         let started = Instant::now();
-        let split = crowd.client.split(crowd.keys().skip(1)).await?;
+        let split = testbed.client.split(testbed.keys().skip(1)).await?;
         ensure!(split.finished_percent == 100, "only {} % of the keyspace is split", split.finished_percent);
-        crowd.split = started.elapsed();
-        crowd.wait_until_spread().await?;
-        crowd.spread = started.elapsed() - crowd.split;
-        Ok(crowd)
+        testbed.split = started.elapsed();
+        testbed.wait_until_spread().await?;
+        testbed.spread = started.elapsed() - testbed.split;
+        Ok(testbed)
     }
 
     /// Returns the first key of each region.

@@ -27,11 +27,11 @@ const REQUESTS_PER_MESSAGE: u64 = 128;
 const PUT_COUNT: u64 = STREAM_COUNT * MESSAGES_PER_STREAM * (REQUESTS_PER_MESSAGE - 1);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_write_of_a_crowd_takes_effect_or_is_told_busy_and_reads_go_on() -> Result<()> {
+async fn each_write_of_a_flood_takes_effect_or_is_told_busy_and_reads_go_on() -> Result<()> {
     let cluster = slow_stores().await?;
     let written = flood(&cluster).await?;
     println!("{} of {PUT_COUNT} puts took effect", written.len());
-    ensure!(!written.is_empty() && (written.len() as u64) < PUT_COUNT, "there was no crowd");
+    ensure!(!written.is_empty() && (written.len() as u64) < PUT_COUNT, "there was no overload");
 
     let stored = cluster.client().await?.scan_keys(KeyRange::ALL, u32::try_from(PUT_COUNT)?).await?;
     let written: BTreeSet<_> = written.into_iter().map(key).collect();
@@ -41,15 +41,15 @@ async fn each_write_of_a_crowd_takes_effect_or_is_told_busy_and_reads_go_on() ->
 
 /// Any write may time out in the queue of a slow machine. So the test checks the reason of each refusal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crowded_region_accepts_the_writes_of_a_modest_client() -> Result<()> {
-    const CROWDED: &str = "too many writes wait";
+async fn an_overloaded_region_accepts_the_writes_of_a_light_client() -> Result<()> {
+    const OVERLOADED: &str = "too many writes wait";
     let cluster = slow_stores().await?;
     let context = context_of(&cluster, "0").await?;
     let mut client = TikvClient::new(cluster.channel(cluster.leader().await?).await?);
     let mut reasons = BTreeSet::new();
     let put_often = async {
         let put =
-            RawPutRequest { context, key: "modest".into(), value: "v".into(), ..RawPutRequest::default() };
+            RawPutRequest { context, key: "light".into(), value: "v".into(), ..RawPutRequest::default() };
         // A client with 50 requests a second has 50 pending if each takes a second.
         let request_ids: Vec<u64> = (0..50).collect();
         let requests = vec![Request { cmd: Some(Ask::RawPut(put.clone())) }; request_ids.len()];
@@ -74,7 +74,7 @@ async fn a_crowded_region_accepts_the_writes_of_a_modest_client() -> Result<()> 
     };
     let floods = async {
         for _ in 0..8 {
-            ensure!((flood(&cluster).await?.len() as u64) < PUT_COUNT, "there was no crowd");
+            ensure!((flood(&cluster).await?.len() as u64) < PUT_COUNT, "there was no overload");
         }
         Ok(())
     };
@@ -82,11 +82,11 @@ async fn a_crowded_region_accepts_the_writes_of_a_modest_client() -> Result<()> 
         result = put_often => return result,
         result = floods => result?,
     }
-    ensure!(reasons.contains(&None) && !reasons.contains(&Some(CROWDED.to_owned())), "{reasons:?}");
+    ensure!(reasons.contains(&None) && !reasons.contains(&Some(OVERLOADED.to_owned())), "{reasons:?}");
     Ok(())
 }
 
-/// Starts stores with slow disks, so that a crowd forms on a machine of any speed.
+/// Starts stores with slow disks, so that an overload arises on a machine of any speed.
 async fn slow_stores() -> Result<Cluster> {
     let cluster = Cluster::start(Options { has_power_supply: true, ..Options::default() }).await?;
     cluster.set_balancing(false).await?;
