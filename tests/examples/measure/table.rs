@@ -58,8 +58,8 @@ struct Bench<'a> {
 pub(crate) async fn measure(options: &Options) -> Result<()> {
     let (length, mut rows) = (Duration::from_secs(options.seconds), Vec::new());
     println!(
-        "{:<40}{:>9}{:>9}{:>11}{:>13}{:>15}",
-        "", "ops/s", "p50 ms", "CPU µs/op", "switches/op", "written/byte"
+        "{:<40}{:>9}{:>9}{:>9}{:>11}{:>13}{:>15}",
+        "", "ops/s", "p50 ms", "p99 ms", "CPU µs/op", "switches/op", "written/byte"
     );
     for regions in [1, 32, 1_000] {
         let cluster = Cluster::start(tests::Options::default()).await?;
@@ -189,16 +189,18 @@ impl Bench<'_> {
         let (after, count) = (self.used()?, latencies.len() as f64);
         let rate = count / began.elapsed().as_secs_f64();
         latencies.sort_unstable();
-        let p50 = latencies[latencies.len() / 2].as_secs_f64() * 1e3;
+        let [p50, p99] =
+            [50, 99].map(|percent| latencies[latencies.len() * percent / 100].as_secs_f64() * 1e3);
         let [cpu, switches, written] =
             [(0, 1e3), (1, 1.0), (2, PAIR_BYTES)].map(|(at, unit)| (after[at] - before[at]) / count / unit);
         println!(
-            "{:<40}{rate:>9.0}{p50:>9.2}{cpu:>11.0}{switches:>13.1}{written:>15.1}",
+            "{:<40}{rate:>9.0}{p50:>9.2}{p99:>9.2}{cpu:>11.0}{switches:>13.1}{written:>15.1}",
             format!("{} {load}, {in_flight} in flight", self.name)
         );
         self.rows.push(json!({
             "system": self.name, "load": load, "in_flight": in_flight, "per_second": rate, "p50_millis": p50,
-            "cpu_micros": cpu, "context_switches": switches, "written_per_user_byte": written,
+            "p99_millis": p99, "cpu_micros": cpu, "context_switches": switches,
+            "written_per_user_byte": written,
         }));
         Ok(())
     }
