@@ -1,4 +1,4 @@
-//! The zones that a cluster can lose, and labels that do not mean what their author thinks (docs/manual/zones.md).
+//! The zones that a cluster can lose, and labels that do not mean what their author thinks (docs/manual/deploy.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 

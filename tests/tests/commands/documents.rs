@@ -22,7 +22,7 @@ pub(crate) const GUIDES: [&str; 5] = [
 ];
 
 /// The documents whose examples need any three stores.
-const OTHERS: [&str; 3] = ["docs/manual/zones.md", "docs/manual/upgrade.md", "docs/reference/benchmarks.md"];
+const OTHERS: [&str; 3] = ["docs/manual/deploy.md", "docs/manual/upgrade.md", "docs/reference/benchmarks.md"];
 
 /// The flags that make a measurement long or large, and the ones that replace them.
 const LONG_FLAGS: [&str; 7] =
