@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use check::history::{Client as Who, History, Operation, Outcome};
+use check::history::{Client as Who, History, Outcome, Request};
 use client::Client;
 use tokio::task::JoinHandle;
 
@@ -40,9 +40,9 @@ struct Shared {
 /// The results of a load.
 #[derive(Clone, Debug)]
 pub struct Tally {
-    /// Operations with a result.
+    /// Requests with a result.
     pub done: u64,
-    /// Operations that did not happen.
+    /// Requests that did not happen.
     pub failed: u64,
     /// The reason of the first failure.
     pub first_failure: Option<String>,
@@ -80,7 +80,7 @@ impl Load {
         Load { shared, clients }
     }
 
-    /// Returns the number of operations with a result so far.
+    /// Returns the number of requests with a result so far.
     #[must_use]
     pub fn done(&self) -> u64 {
         self.shared.done.load(Ordering::Relaxed)
@@ -92,12 +92,12 @@ impl Load {
         self.shared.undetermined.load(Ordering::Relaxed)
     }
 
-    /// Lets the load run until this many more operations are done.
-    pub async fn run_for(&self, operations: u64) -> Result<()> {
-        let goal = self.shared.done.load(Ordering::Relaxed) + operations;
+    /// Lets the load run until this many more requests are done.
+    pub async fn run_for(&self, requests: u64) -> Result<()> {
+        let goal = self.shared.done.load(Ordering::Relaxed) + requests;
         crate::eventually("the load to go on", Duration::from_secs(60), async || {
             let done = self.shared.done.load(Ordering::Relaxed);
-            ensure!(done >= goal, "{} operations are missing", goal - done);
+            ensure!(done >= goal, "{} requests are missing", goal - done);
             Ok(())
         })
         .await
@@ -117,7 +117,7 @@ impl Load {
         let shared = &self.shared;
         for key in 0..shared.keys.len() as u64 {
             crate::eventually("the last reads", Duration::from_secs(60), async || {
-                let read = operate(shared, u64::MAX, key, Operation::Get).await;
+                let read = operate(shared, u64::MAX, key, Request::Get).await;
                 ensure!(read, "{} cannot be read", shared.keys[usize::try_from(key)?]);
                 Ok(())
             })
@@ -145,28 +145,28 @@ async fn drive(shared: Arc<Shared>, id: u64) {
         number = number.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         let key = (number >> 33) % keys;
         let is_read = (number >> 20).is_multiple_of(4) || shared.is_read_only.load(Ordering::Relaxed);
-        let operation = if is_read {
-            Operation::Get
+        let request = if is_read {
+            Request::Get
         } else {
             let value = shared.next_value.fetch_add(1, Ordering::Relaxed);
-            Operation::Put { value: value.to_be_bytes().to_vec() }
+            Request::Put { value: value.to_be_bytes().to_vec() }
         };
-        operate(&shared, id, key, operation).await;
+        operate(&shared, id, key, request).await;
     }
 }
 
-/// Carries out and records one operation. Returns whether it has a result.
-async fn operate(shared: &Shared, id: u64, key: u64, operation: Operation) -> bool {
+/// Carries out and records one request. Returns whether it has a result.
+async fn operate(shared: &Shared, id: u64, key: u64, request: Request) -> bool {
     let name = shared.keys[usize::try_from(key).expect("keys are few")].clone();
-    let is_write = operation != Operation::Get;
+    let is_write = request != Request::Get;
     let now = || types::Instant(u64::try_from(shared.started.elapsed().as_nanos()).unwrap_or(u64::MAX));
     let call = {
         let mut history = shared.history.lock().expect("no client panics under the lock");
-        history.call(Who(id), name.as_bytes(), operation.clone(), now())
+        history.call(Who(id), name.as_bytes(), request.clone(), now())
     };
-    let result = match operation {
-        Operation::Put { value } => shared.client.put(name, value).await.map(|()| Outcome::Done),
-        Operation::Get | Operation::Delete | Operation::CompareAndSwap { .. } => shared
+    let result = match request {
+        Request::Put { value } => shared.client.put(name, value).await.map(|()| Outcome::Done),
+        Request::Get | Request::Delete | Request::CompareAndSwap { .. } => shared
             .client
             .get(name)
             .await

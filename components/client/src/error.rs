@@ -1,8 +1,8 @@
-//! The errors of operations.
+//! The errors of requests.
 
 use crate::core::RegionError;
 
-/// The reason why an operation has no result. The variants tell the caller whether a write may have happened.
+/// The reason why a request has no result. The variants tell the caller whether a write may have happened.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The write did not happen, and the client has ended its retries.

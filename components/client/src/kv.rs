@@ -14,12 +14,12 @@ use crate::{
 
 /// A client of a cluster. Clones share their connections and their knowledge of regions.
 ///
-/// Keys and values are bytes, and keys are ordered byte by byte. The client sends an operation to all regions that it
+/// Keys and values are bytes, and keys are ordered byte by byte. The client sends a request to all regions that it
 /// touches, and retries it. Reads are linearizable. Writes have numbers, so that a repeated write happens once, and its
 /// answer is that of the first attempt. If the future of a write is dropped, the write may still happen.
 ///
 /// The error of a write tells whether the write happened. With [`Error::Failed`] and [`Error::TimedOutBeforeSending`] it
-/// did not; with [`Error::Undetermined`] it may have, because no store could tell before the operation's timeout. A write
+/// did not; with [`Error::Undetermined`] it may have, because no store could tell before the request's timeout. A write
 /// that runs again tells later: see [`Client::begin`].
 ///
 /// ```no_run
@@ -46,7 +46,7 @@ pub struct Client {
 /// A client that reads its own writes, and never goes back in time, while any peer answers its reads.
 ///
 /// It has all methods of [`Client`]. Each read includes every write that this session has made, and everything that it has
-/// read before. It may miss newer writes of other clients. Clones belong to the same session. An operation includes those that
+/// read before. It may miss newer writes of other clients. Clones belong to the same session. A request includes those that
 /// were answered before it began.
 ///
 /// ```no_run

@@ -1,7 +1,7 @@
 //! The client: it finds the region of a key, sends the request to its leader, and retries if that is safe.
 //!
 //! ```text
-//!   kv::Client ──▶ core::Operation ──▶ Send, LookUp, Wait, Finish
+//!   kv::Client ──▶ core::Request ──▶ Send, LookUp, Wait, Finish
 //!  (feature grpc)   │ pure: an event in, actions out     │
 //!                   ▼                                    ▼
 //!              core::RegionCache            grpc: one stream per store, placement
@@ -11,7 +11,7 @@
 //! is. The shell behind the feature `grpc` carries out the actions and decides nothing. The client must not know `store`. It
 //! mirrors the store's errors in [`core::RegionError`], because nothing else of the store crosses the wire.
 //!
-//! Start with [`core::Operation`]; the interface for applications is `Client`.
+//! Start with [`core::Request`]; the interface for applications is `Client`.
 
 pub mod core;
 mod error;

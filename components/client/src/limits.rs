@@ -12,13 +12,13 @@ pub const PAIRS_MAX: u32 = 1_024;
 /// The intended size of a page of a scan, in bytes, once the size of its pairs is known. A store refuses an answer that
 /// is too large for one message.
 pub const PAGE_BYTES: usize = 1024 * 1024;
-/// The most calls of one operation in flight.
+/// The most calls of one request in flight.
 pub const CALLS_IN_FLIGHT_MAX: usize = 32;
 /// The most retries in a row without a delay. Otherwise the client would ask two stores in an endless loop if each
 /// takes the other for the leader.
 pub const IMMEDIATE_RETRIES_MAX: u32 = 2;
 
-/// The most delays of an operation.
+/// The most delays of a request.
 pub const BACKOFFS_MAX: u32 = 10;
 /// The first delay. Each further one is twice as long.
 pub const BACKOFF_MIN: Duration = Duration::from_millis(2);
@@ -27,10 +27,12 @@ pub const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// The longest wait for the answer to a call.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The factor by which the wait for a checksum is longer. The store reads a whole region for it, behind the other regions of
-/// the same operation, and a retry would begin that work again.
+/// the same request, and a retry would begin that work again.
 pub const CHECKSUM_TIMEOUT_FACTOR: u32 = 10;
-/// The time after which an operation is not retried any more.
-pub const OPERATION_TIMEOUT: Duration = Duration::from_secs(20);
+/// The time after which a request is not retried any more.
+pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+/// The released name of [`REQUEST_TIMEOUT`].
+pub const OPERATION_TIMEOUT: Duration = REQUEST_TIMEOUT;
 
 /// The most key ranges whose states a session remembers, about 2 MiB. Beyond them it forgets all, and asks leaders.
 pub const SEEN_RANGES_MAX: usize = 16_384;
@@ -57,10 +59,10 @@ pub const SPLIT_KEYS_MAX: usize = 4_096;
 /// The longest wait for an endpoint that splits regions. The endpoint itself ends the split earlier, and reports its
 /// progress.
 pub const SPLIT_TIMEOUT: Duration = Duration::from_secs(70);
-/// The most concurrent requests to placement. Operations that miss the same region wait for the first of them.
+/// The most concurrent calls to placement. Requests that miss the same region wait for the first of them.
 pub const LOOKUPS_MAX: usize = 2;
 /// The number of regions in the answer to a lookup: the requested one and those after it. After the death of a store,
-/// or at the start, operations on many regions need a lookup at the same time, and one answer serves many of them. It
+/// or at the start, requests on many regions need a lookup at the same time, and one answer serves many of them. It
 /// has about 16 KiB.
 pub const LOOKUP_REGIONS_MAX: u32 = 128;
 /// The longest key for which a lookup is made, in bytes.

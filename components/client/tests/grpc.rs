@@ -30,7 +30,7 @@ fn text(pairs: &[(Bytes, Bytes)]) -> String {
 }
 
 #[tokio::test]
-async fn every_operation_over_three_regions_and_stores() {
+async fn every_request_over_three_regions_and_stores() {
     let cluster = Cluster::start(3, &["", "h", "p"]).await;
     let client = connect(&cluster, RetryPolicy::default()).await;
     assert_eq!(client.cluster_id().0, CLUSTER_ID);
@@ -133,10 +133,10 @@ async fn a_session_reads_from_every_store_and_falls_back_on_the_leader() {
     assert_eq!(text(&session.scan(KeyRange::ALL, 9).await.expect("a store answers")), "k=2 ");
 }
 
-/// If no region is known, as after a start, operations on many regions share their lookups. The same holds for
-/// operations on many regions whose leaders were on a lost store; then the client replaces only the doubtful routes.
+/// If no region is known, as after a start, requests on many regions share their lookups. The same holds for
+/// requests on many regions whose leaders were on a lost store; then the client replaces only the doubtful routes.
 #[tokio::test]
-async fn one_lookup_serves_operations_on_many_regions() {
+async fn one_lookup_serves_requests_on_many_regions() {
     let starts: Vec<&'static str> = (0..300).map(|at| &*format!("{at:03}").leak()).collect();
     let cluster = Cluster::start(3, &[&[""], &starts[1..]].concat()).await;
     let client = connect(&cluster, RetryPolicy::default()).await;

@@ -1,8 +1,8 @@
 //! Clients, with the production code for routing and retries ([`client::core`]) over the simulated network.
 //!
-//! Each client has one operation in flight. Values are unique, so that a read shows which write it has seen. If the
-//! client does not learn the fate of an operation, it goes on under a new name in the history, because the old
-//! operation may still take effect. Clients with sessions instead run it again until they know.
+//! Each client has one request in flight. Values are unique, so that a read shows which write it has seen. If the
+//! client does not learn the fate of a request, it goes on under a new name in the history, because the old
+//! request may still take effect. Clients with sessions instead run it again until they know.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,13 +11,13 @@ use check::history::{self, History};
 use client::{
     Cause,
     core::{
-        Action, Body, CallError, Event, Operation, PartId, Position, RegionCache, RegionError, Reply,
+        Action, Body, CallError, Event, PartId, Position, RegionCache, RegionError, Reply, Request,
         RetryPolicy, Work,
     },
 };
 use placement::{AllocateTimestamps, FindRegion, LeaderAnswer, LocalAnswer};
 use store::RequestContext;
-use types::{Answer, CompareAndSwap, Instant, KeyRange, Outcome, Pair, Request, Scan};
+use types::{Answer, CompareAndSwap, Instant, KeyRange, Outcome, Pair, Scan};
 
 use crate::world::{
     Alarm, AnswerBody, Answered, CallBody, CallId, HostId, Moment, Rng, World, network::Site,
@@ -35,7 +35,7 @@ pub struct Workload {
     pub client_count: usize,
     /// The number of keys that the clients share.
     pub key_count: u64,
-    /// The longest pause between two operations of a client.
+    /// The longest pause between two requests of a client.
     pub think_time_max: Duration,
 }
 
@@ -68,7 +68,7 @@ struct SimClient {
     number: usize,
     name: u64,
     cache: RegionCache,
-    running: Option<PendingOperation>,
+    running: Option<PendingRequest>,
     open_calls: BTreeMap<CallId, OpenCall>,
     reminders: BTreeMap<u64, Reminder>,
     last_reminder: u64,
@@ -77,26 +77,26 @@ struct SimClient {
     seen: BTreeMap<Bytes, Option<Bytes>>,
 }
 
-struct PendingOperation {
-    operation: Operation,
+struct PendingRequest {
+    request: Request,
     work: Work,
-    /// The records of the operation in the history. An operation on several keys has one for each of them.
+    /// The records of the request in the history. A request on several keys has one for each of them.
     recorded: Vec<(Bytes, history::Call)>,
 }
 
 enum OpenCall {
-    /// A request to the presumed leader of the region.
+    /// A call to the presumed leader of the region.
     Request(PartId),
     /// A lookup in placement, through any store.
     LookUp(PartId),
     /// A lookup of the region that holds the keys before this one.
     LookUpBefore(PartId, Bytes),
-    /// A request for the ids of new sessions.
+    /// A call for the ids of new sessions.
     BeginSession(PartId),
 }
 
 enum Reminder {
-    /// Time for the next operation.
+    /// Time for the next request.
     Next,
     /// The end of a part's wait.
     Wake(PartId),
@@ -167,36 +167,36 @@ impl Clients {
         (0..self.clients.len()).for_each(|at| self.begin_later(world, at));
     }
 
-    /// Makes the clients begin no further operation.
+    /// Makes the clients begin no further request.
     pub fn stop(&mut self) {
         self.is_stopping = true;
     }
 
-    /// Returns whether no operation is in flight.
+    /// Returns whether no request is in flight.
     #[must_use]
     pub fn are_idle(&self) -> bool {
         self.clients.iter().all(|client| client.running.is_none())
     }
 
-    /// Returns the number of operations that have ended, with any result.
+    /// Returns the number of requests that have ended, with any result.
     #[must_use]
     pub fn finished_count(&self) -> u64 {
         self.finished_count
     }
 
-    /// Returns the number of operations that were carried out, as far as their clients know.
+    /// Returns the number of requests that were carried out, as far as their clients know.
     #[must_use]
     pub fn succeeded_count(&self) -> u64 {
         self.succeeded_count
     }
 
-    /// Returns, for each client, the number of operations and pages of scans that were carried out.
+    /// Returns, for each client, the number of requests and pages of scans that were carried out.
     #[must_use]
     pub fn served_counts(&self) -> Vec<u64> {
         self.clients.iter().map(|client| client.served_count).collect()
     }
 
-    /// Returns the clients' operations and answers.
+    /// Returns the clients' requests and answers.
     #[must_use]
     pub fn history(&self) -> &History {
         &self.history
@@ -207,7 +207,7 @@ impl Clients {
         let Some(reminder) = self.clients[at].reminders.remove(&number) else { return };
         match reminder {
             Reminder::Next if self.is_stopping => {}
-            Reminder::Next => self.begin_operation(world, at),
+            Reminder::Next => self.begin_request(world, at),
             Reminder::Wake(part) => self.feed(world, at, Event::Wake { part }),
             Reminder::Timeout(call) => match self.clients[at].open_calls.remove(&call) {
                 Some(OpenCall::Request(part)) => {
@@ -257,19 +257,19 @@ impl Clients {
         self.clients[at].remind(world, world.now() + pause, Reminder::Next);
     }
 
-    fn begin_operation(&mut self, world: &mut World, at: usize) {
+    fn begin_request(&mut self, world: &mut World, at: usize) {
         let work = self.draw_work(at);
         let client = &mut self.clients[at];
         let name = history::Client(client.name);
         let now = instant(world.now());
         let history = &mut self.history;
-        let recorded = recorded_operations(&work, self.workload.key_count)
+        let recorded = recorded_requests(&work, self.workload.key_count)
             .into_iter()
-            .map(|(key, operation)| (key.clone(), history.call(name, &key, operation, now)))
+            .map(|(key, request)| (key.clone(), history.call(name, &key, request, now)))
             .collect();
-        let operation = Operation::new(work.clone(), self.policy);
+        let request = Request::new(work.clone(), self.policy);
         world.note(format_args!("client {at} begins {work:?}"));
-        client.running = Some(PendingOperation { operation, work, recorded });
+        client.running = Some(PendingRequest { request, work, recorded });
         self.feed(world, at, Event::Start);
     }
 
@@ -363,9 +363,9 @@ impl Clients {
         let client = &mut self.clients[at];
         let Some(running) = &mut client.running else { return };
         let mut actions = Vec::new();
-        running.operation.step(instant(world.now()), &mut client.cache, event, &mut actions);
+        running.request.step(instant(world.now()), &mut client.cache, event, &mut actions);
         for action in actions {
-            // An earlier action may have ended the operation, and with it the other parts.
+            // An earlier action may have ended the request, and with it the other parts.
             if self.clients[at].running.is_some() {
                 self.carry_out(world, at, action);
             }
@@ -384,7 +384,7 @@ impl Clients {
                 };
                 let body = match Body::from(call.work) {
                     Body::Write(command) => {
-                        CallBody::Write(context, Request { session: call.stamp, command })
+                        CallBody::Write(context, types::Request { session: call.stamp, command })
                     }
                     Body::Read(query) => CallBody::Read(context, query),
                 };
@@ -429,16 +429,16 @@ impl Clients {
     fn finish(&mut self, world: &mut World, at: usize, result: client::Result<Reply>) {
         let client = &mut self.clients[at];
         let Some(mut running) = client.running.take() else { return };
-        // The next operation must not get the answers and reminders of this one's parts.
+        // The next request must not get the answers and reminders of this one's parts.
         client.open_calls.clear();
         client.reminders.clear();
         world.note(format_args!("client {at} ends {:?}: {result:?}", running.work));
         if self.policy.has_sessions && result.as_ref().is_err_and(can_learn_more) {
-            running.operation.run_again();
+            running.request.run_again();
             client.running = Some(running);
             return self.feed(world, at, Event::Start);
         }
-        running.operation.end(&mut client.cache);
+        running.request.end(&mut client.cache);
         self.finished_count += 1;
         let outcome = match &result {
             Ok(reply) => {
@@ -597,26 +597,26 @@ fn renew_sessions(cache: &mut RegionCache, now: Instant, body: AnswerBody) -> Re
     Ok(())
 }
 
-fn recorded_operations(work: &Work, key_count: u64) -> Vec<(Bytes, history::Operation)> {
+fn recorded_requests(work: &Work, key_count: u64) -> Vec<(Bytes, history::Request)> {
     let bytes = |value: &Option<Bytes>| value.as_ref().map(|value| value.to_vec());
-    let put = |pair: &Pair| (pair.key.clone(), history::Operation::Put { value: pair.value.to_vec() });
+    let put = |pair: &Pair| (pair.key.clone(), history::Request::Put { value: pair.value.to_vec() });
     match work {
         Work::Put(pair) => vec![put(pair)],
         Work::BatchPut { pairs } => pairs.iter().map(put).collect(),
-        Work::Delete { key } => vec![(key.clone(), history::Operation::Delete)],
+        Work::Delete { key } => vec![(key.clone(), history::Request::Delete)],
         Work::BatchDelete { keys } => {
-            keys.iter().map(|key| (key.clone(), history::Operation::Delete)).collect()
+            keys.iter().map(|key| (key.clone(), history::Request::Delete)).collect()
         }
         Work::CompareAndSwap(swap) => {
             let (expected, replacement) = (bytes(&swap.expected), bytes(&swap.replacement));
-            vec![(swap.key.clone(), history::Operation::CompareAndSwap { expected, replacement })]
+            vec![(swap.key.clone(), history::Request::CompareAndSwap { expected, replacement })]
         }
-        Work::Get { key } => vec![(key.clone(), history::Operation::Get)],
-        Work::BatchGet { keys } => keys.iter().map(|key| (key.clone(), history::Operation::Get)).collect(),
+        Work::Get { key } => vec![(key.clone(), history::Request::Get)],
+        Work::BatchGet { keys } => keys.iter().map(|key| (key.clone(), history::Request::Get)).collect(),
         Work::Scan(scan) => (0..key_count)
             .map(key)
             .filter(|key| scan.range.contains_key(key))
-            .map(|key| (key, history::Operation::Get))
+            .map(|key| (key, history::Request::Get))
             .collect(),
         Work::KeyTtl { .. } | Work::Checksum { .. } | Work::DeleteRange { .. } => Vec::new(),
     }

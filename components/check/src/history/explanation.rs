@@ -3,27 +3,27 @@
 use std::fmt;
 
 use super::{
-    Operation, Outcome, Record,
+    Outcome, Record, Request,
     search::{Register, Step, Stuck},
 };
 
-/// The most operations of each kind that are listed. Further ones are only counted.
+/// The most requests of each kind that are listed. Further ones are only counted.
 const LISTED_COUNT_MAX: usize = 8;
 
-/// The end of the longest attempt to find an order that explains the answers of a key's operations.
+/// The end of the longest attempt to find an order that explains the answers of a key's requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
     pub key: Vec<u8>,
-    /// The operations that fit one after the other, in this order.
+    /// The requests that fit one after the other, in this order.
     pub placed: Vec<Record>,
-    /// The value after these operations.
+    /// The value after these requests.
     pub value: Option<Vec<u8>>,
-    /// The candidates for the next operation, which were all called before any other operation was answered. Each of
+    /// The candidates for the next request, which were all called before any other request was answered. Each of
     /// them either finds another value, or writes one while `later_readers` still have to find the present value.
     pub open: Vec<Record>,
-    /// Later operations that find the value after the placed ones.
+    /// Later requests that find the value after the placed ones.
     pub later_readers: Vec<Record>,
-    /// The number of all operations.
+    /// The number of all requests.
     pub total_count: usize,
 }
 
@@ -60,7 +60,7 @@ impl fmt::Display for Explanation {
         let Explanation { key, placed, value, open, later_readers, total_count } = self;
         writeln!(
             f,
-            "key \"{}\" is not linearizable: {} of {total_count} operations fit one after the other, and none can follow",
+            "key \"{}\" is not linearizable: {} of {total_count} requests fit one after the other, and none can follow",
             key.escape_ascii(),
             placed.len()
         )?;
@@ -95,17 +95,17 @@ impl fmt::Display for Record {
             Some(returned_at) => write!(f, "{returned_at}")?,
             None => write!(f, "no answer")?,
         }
-        write!(f, "  client {}: {} -> {}", self.client.0, self.operation, self.outcome)
+        write!(f, "  client {}: {} -> {}", self.client.0, self.request, self.outcome)
     }
 }
 
-impl fmt::Display for Operation {
+impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Operation::Get => write!(f, "get"),
-            Operation::Put { value } => write!(f, "put {}", Shown(Some(value))),
-            Operation::Delete => write!(f, "delete"),
-            Operation::CompareAndSwap { expected, replacement } => {
+            Request::Get => write!(f, "get"),
+            Request::Put { value } => write!(f, "put {}", Shown(Some(value))),
+            Request::Delete => write!(f, "delete"),
+            Request::CompareAndSwap { expected, replacement } => {
                 write!(f, "swap {} for {}", Shown(expected.as_deref()), Shown(replacement.as_deref()))
             }
         }

@@ -1,16 +1,16 @@
 //! Histories of clients' requests and answers.
 //!
 //! Each key is a register. It is absent at first, and puts, deletes and compare-and-swaps change it. A history is
-//! correct if each key has one order of its operations in which every operation takes effect at one moment between its
+//! correct if each key has one order of its requests in which every request takes effect at one moment between its
 //! call and its reply, and returns the value that the register then holds (Herlihy and Wing, 1990). Registers are
-//! independent, so keys are checked one by one. An operation on several keys is recorded as one operation on each key.
+//! independent, so keys are checked one by one. A request on several keys is recorded as one request on each key.
 //!
 //! # Caveats
 //!
 //! Expiry is not modelled. Record values with a time to live under keys of their own, and do not check these.
 //!
 //! Give each write a value of its own. This shows more faults, because an old value cannot be mistaken for a new one,
-//! and the check then takes only milliseconds for thousands of operations on a key. If many writes share a few values,
+//! and the check then takes only milliseconds for thousands of requests on a key. If many writes share a few values,
 //! it may stay undecided.
 
 mod explanation;
@@ -24,17 +24,17 @@ use self::search::{Decision, Register};
 
 pub use explanation::Explanation;
 
-/// A client. It has at most one operation in flight, not counting those whose answer it no longer expects.
+/// A client. It has at most one request in flight, not counting those whose answer it no longer expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Client(pub u64);
 
-/// An operation that was called, and waits for its reply.
+/// A request that was called, and waits for its reply.
 #[derive(Debug)]
 pub struct Call(usize);
 
-/// A client's operation on one key.
+/// A client's request on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Operation {
+pub enum Request {
     Get,
     Put {
         value: Vec<u8>,
@@ -49,7 +49,7 @@ pub enum Operation {
     },
 }
 
-/// The result of an operation for its client.
+/// The result of a request for its client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
     /// A put or a delete has happened.
@@ -58,23 +58,23 @@ pub enum Outcome {
     Value(Option<Vec<u8>>),
     /// A compare-and-swap was decided.
     Swapped {
-        /// True if the operation has written.
+        /// True if the request has written.
         is_swapped: bool,
         /// The value that it found.
         previous: Option<Vec<u8>>,
     },
-    /// The operation has not happened and never will.
+    /// The request has not happened and never will.
     Failed,
-    /// The operation may have happened, may happen later, or never.
+    /// The request may have happened, may happen later, or never.
     Undetermined,
 }
 
-/// An operation in a history.
+/// A request in a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
     pub client: Client,
     pub key: Vec<u8>,
-    pub operation: Operation,
+    pub request: Request,
     /// `Undetermined` as long as there is no reply.
     pub outcome: Outcome,
     /// The time of the call, for people.
@@ -87,7 +87,7 @@ pub struct Record {
     return_place: Option<u64>,
 }
 
-/// A recorder of operations.
+/// A recorder of requests.
 ///
 /// The order of the calls of [`History::call`] and [`History::reply`] is the order of events that is checked. Call the
 /// first before the request is sent, and the second after its answer has arrived. Instants are for people only.
@@ -101,7 +101,7 @@ pub struct History {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     pub key_count: usize,
-    /// Operations with a known outcome, which constrain the order.
+    /// Requests with a known outcome, which constrain the order.
     pub determined_count: usize,
     /// Writes that may have happened.
     pub undetermined_count: usize,
@@ -112,7 +112,7 @@ pub struct Summary {
 /// The reason why a history was not found to be correct.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// No order of a key's operations explains their answers.
+    /// No order of a key's requests explains their answers.
     #[error("{0}")]
     NotLinearizable(Box<Explanation>),
     /// The search reached its limit. The history may be correct.
@@ -132,12 +132,12 @@ impl History {
     }
 
     /// Records a client's call.
-    pub fn call(&mut self, client: Client, key: &[u8], operation: Operation, now: Instant) -> Call {
+    pub fn call(&mut self, client: Client, key: &[u8], request: Request, now: Instant) -> Call {
         let call_place = self.next_place();
         self.records.push(Record {
             client,
             key: key.to_vec(),
-            operation,
+            request,
             outcome: Outcome::Undetermined,
             called_at: now,
             returned_at: None,
@@ -156,13 +156,13 @@ impl History {
         record.return_place = Some(place);
     }
 
-    /// Returns the operations, in the order of their calls.
+    /// Returns the requests, in the order of their calls.
     #[must_use]
     pub fn records(&self) -> &[Record] {
         &self.records
     }
 
-    /// Checks that an order of the operations explains all answers. An operation without a reply counts as
+    /// Checks that an order of the requests explains all answers. A request without a reply counts as
     /// undetermined.
     pub fn check(&self) -> Result<Summary, Violation> {
         let mut summary = Summary::default();

@@ -1,17 +1,17 @@
-//! The search for an order of one key's operations.
+//! The search for an order of one key's requests.
 //!
-//! It follows Wing and Gong (1993), with Lowe's memory of configurations (2017). Take any operation that was called
+//! It follows Wing and Gong (1993), with Lowe's memory of configurations (2017). Take any request that was called
 //! before the first reply among the remaining ones, if the register allows it, and continue. Go back if there is none.
-//! Never enter the same configuration (the taken operations and the value) twice. Five rules keep the search short, and
+//! Never enter the same configuration (the taken requests and the value) twice. Five rules keep the search short, and
 //! none of them loses an order:
 //!
 //! 1. A read of the present value is taken at once: it changes nothing, and a later place is never better.
-//! 2. All values that no remaining operation finds are equivalent ([`UNSEEN`]). If the present value is one of them, a
+//! 2. All values that no remaining request finds are equivalent ([`UNSEEN`]). If the present value is one of them, a
 //!    write of another one is taken at once.
-//! 3. A value that a remaining operation must still find, and none can write again, is not overwritten.
-//! 4. An undetermined write is taken only if some operation finds its value before the next write; otherwise it may as
+//! 3. A value that a remaining request must still find, and none can write again, is not overwritten.
+//! 4. An undetermined write is taken only if some request finds its value before the next write; otherwise it may as
 //!    well not have happened. Of several such writes with the same effect, the earliest is taken first.
-//! 5. A configuration is not entered if an earlier one had the same determined operations and value, and fewer
+//! 5. A configuration is not entered if an earlier one had the same determined requests and value, and fewer
 //!    undetermined ones: any continuation of this one was possible there, too.
 //!
 //! If each value is written once, this leaves hardly any choice. Many writes of few values can still take long. The
@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::Random;
 
-use super::{Operation, Outcome, Record};
+use super::{Outcome, Record, Request};
 
 /// Steps after which the search ends without a decision. They take seconds, and are far more than a history needs in
 /// which each value is written once.
@@ -36,10 +36,10 @@ type ValueId = usize;
 
 /// The value of an absent key, and of every key at first.
 const ABSENT: ValueId = 0;
-/// Any value that no remaining operation finds.
+/// Any value that no remaining request finds.
 const UNSEEN: ValueId = 1;
 
-/// One key's operations, without those that cannot matter.
+/// One key's requests, without those that cannot matter.
 pub(super) struct Register<'a> {
     steps: Vec<Step<'a>>,
     /// The values. Those of `ABSENT` and `UNSEEN` are `None`.
@@ -62,7 +62,7 @@ enum StepKind {
     Write { written: ValueId },
     /// Finds one value and writes another.
     Swap { seen: ValueId, written: ValueId },
-    /// The answer contradicts the operation.
+    /// The answer contradicts the request.
     Impossible,
 }
 
@@ -136,30 +136,30 @@ impl<'a> Register<'a> {
         ids: &mut BTreeMap<&'a [u8], ValueId>,
     ) -> Option<(StepKind, bool)> {
         let mut id = |value: &'a Option<Vec<u8>>| self.id_of(value.as_deref(), ids);
-        let kind = match (&record.operation, &record.outcome) {
-            (_, Outcome::Failed) | (Operation::Get, Outcome::Undetermined) => return None,
-            (Operation::Get, Outcome::Value(seen)) => StepKind::Read { seen: id(seen) },
-            (Operation::Put { value }, Outcome::Done | Outcome::Undetermined) => {
+        let kind = match (&record.request, &record.outcome) {
+            (_, Outcome::Failed) | (Request::Get, Outcome::Undetermined) => return None,
+            (Request::Get, Outcome::Value(seen)) => StepKind::Read { seen: id(seen) },
+            (Request::Put { value }, Outcome::Done | Outcome::Undetermined) => {
                 StepKind::Write { written: self.id_of(Some(value), ids) }
             }
-            (Operation::Delete, Outcome::Done | Outcome::Undetermined) => StepKind::Write { written: ABSENT },
+            (Request::Delete, Outcome::Done | Outcome::Undetermined) => StepKind::Write { written: ABSENT },
             (
-                Operation::CompareAndSwap { expected, replacement },
+                Request::CompareAndSwap { expected, replacement },
                 Outcome::Swapped { is_swapped: true, previous },
             ) if expected == previous => StepKind::Swap { seen: id(expected), written: id(replacement) },
-            (
-                Operation::CompareAndSwap { expected, .. },
-                Outcome::Swapped { is_swapped: false, previous },
-            ) if expected != previous => StepKind::Read { seen: id(previous) },
-            (Operation::CompareAndSwap { expected, replacement }, Outcome::Undetermined) => {
+            (Request::CompareAndSwap { expected, .. }, Outcome::Swapped { is_swapped: false, previous })
+                if expected != previous =>
+            {
+                StepKind::Read { seen: id(previous) }
+            }
+            (Request::CompareAndSwap { expected, replacement }, Outcome::Undetermined) => {
                 StepKind::Swap { seen: id(expected), written: id(replacement) }
             }
-            (Operation::Get, Outcome::Done | Outcome::Swapped { .. })
-            | (Operation::Put { .. } | Operation::Delete, Outcome::Value(_) | Outcome::Swapped { .. })
-            | (
-                Operation::CompareAndSwap { .. },
-                Outcome::Done | Outcome::Value(_) | Outcome::Swapped { .. },
-            ) => StepKind::Impossible,
+            (Request::Get, Outcome::Done | Outcome::Swapped { .. })
+            | (Request::Put { .. } | Request::Delete, Outcome::Value(_) | Outcome::Swapped { .. })
+            | (Request::CompareAndSwap { .. }, Outcome::Done | Outcome::Value(_) | Outcome::Swapped { .. }) => {
+                StepKind::Impossible
+            }
         };
         Some((kind, record.outcome != Outcome::Undetermined))
     }
@@ -172,7 +172,7 @@ impl<'a> Register<'a> {
         })
     }
 
-    /// Drops undetermined writes of values that no operation finds.
+    /// Drops undetermined writes of values that no request finds.
     fn drop_unfindable(&mut self) {
         let mut is_sought = vec![false; self.values.len()];
         for step in &self.steps {

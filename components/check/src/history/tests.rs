@@ -2,15 +2,15 @@ use types::Random;
 
 use super::*;
 
-/// One operation of a written history: client, call, reply (zero for none), operation and outcome.
-struct Written(u64, u64, u64, Operation, Outcome);
+/// One request of a written history: client, call, reply (zero for none), request and outcome.
+struct Written(u64, u64, u64, Request, Outcome);
 
-fn put(value: &str) -> Operation {
-    Operation::Put { value: value.into() }
+fn put(value: &str) -> Request {
+    Request::Put { value: value.into() }
 }
 
-fn swap(expected: &str, replacement: &str) -> Operation {
-    Operation::CompareAndSwap { expected: value(expected), replacement: value(replacement) }
+fn swap(expected: &str, replacement: &str) -> Request {
+    Request::CompareAndSwap { expected: value(expected), replacement: value(replacement) }
 }
 
 /// Returns the value of a letter. "-" stands for an absent key.
@@ -30,9 +30,9 @@ fn kept(previous: &str) -> Outcome {
     Outcome::Swapped { is_swapped: false, previous: value(previous) }
 }
 
-fn history(operations: Vec<Written>) -> History {
+fn history(requests: Vec<Written>) -> History {
     let mut events = Vec::new();
-    for (place, Written(_, called, returned, ..)) in operations.iter().enumerate() {
+    for (place, Written(_, called, returned, ..)) in requests.iter().enumerate() {
         events.push((*called, false, place));
         if *returned != 0 {
             events.push((*returned, true, place));
@@ -40,37 +40,37 @@ fn history(operations: Vec<Written>) -> History {
     }
     events.sort_unstable();
     let mut history = History::new();
-    let mut calls: Vec<Option<Call>> = operations.iter().map(|_| None).collect();
+    let mut calls: Vec<Option<Call>> = requests.iter().map(|_| None).collect();
     for (moment, is_reply, place) in events {
-        let Written(client, _, _, operation, outcome) = &operations[place];
+        let Written(client, _, _, request, outcome) = &requests[place];
         let now = Instant::from_millis(moment);
         if is_reply {
             history.reply(calls[place].take().unwrap(), outcome.clone(), now);
         } else {
-            calls[place] = Some(history.call(Client(*client), b"k", operation.clone(), now));
+            calls[place] = Some(history.call(Client(*client), b"k", request.clone(), now));
         }
     }
     history
 }
 
 #[track_caller]
-fn assert_right(operations: Vec<Written>) {
-    if let Err(violation) = history(operations).check() {
+fn assert_right(requests: Vec<Written>) {
+    if let Err(violation) = history(requests).check() {
         panic!("{violation}");
     }
 }
 
 /// Checks that a history is wrong, and returns the explanation.
 #[track_caller]
-fn assert_wrong(operations: Vec<Written>) -> Explanation {
-    match history(operations).check() {
+fn assert_wrong(requests: Vec<Written>) -> Explanation {
+    match history(requests).check() {
         Err(Violation::NotLinearizable(explanation)) => *explanation,
         other => panic!("{other:?}"),
     }
 }
 
-use Operation::{Delete, Get};
 use Outcome::{Done, Failed, Undetermined};
+use Request::{Delete, Get};
 
 #[test]
 fn one_after_the_other() {
@@ -104,7 +104,7 @@ fn stale_read() {
         Written(1, 3, 4, put("b"), Done),
         Written(2, 5, 6, Get, found("a")),
     ]);
-    let expected = "key \"k\" is not linearizable: 1 of 3 operations fit one after the other, and none can follow\n  \
+    let expected = "key \"k\" is not linearizable: 1 of 3 requests fit one after the other, and none can follow\n  \
                     the last that fit:\n    \
                     0.001000s .. 0.002000s  client 1: put \"a\" -> done\n  \
                     they leave \"a\"; one of these had to be next:\n    \
@@ -253,19 +253,19 @@ fn keys_are_independent() {
 /// The parameters of random histories.
 struct Workload {
     clients: u64,
-    operations: usize,
+    requests: usize,
     /// The number of different values. Zero gives each put a value of its own.
     values: u64,
-    /// Per cent of operations with an undetermined outcome, and per cent of answers that are falsified.
+    /// Per cent of requests with an undetermined outcome, and per cent of answers that are falsified.
     undetermined: u64,
     spoilt: u64,
 }
 
-/// An operation in flight at a real register.
+/// A request in flight at a real register.
 struct Running {
     call: Call,
-    operation: Operation,
-    /// The answer, once the operation has taken effect.
+    request: Request,
+    /// The answer, once the request has taken effect.
     outcome: Option<Outcome>,
 }
 
@@ -274,10 +274,10 @@ fn random_history(random: &mut Random, workload: &Workload) -> History {
     let mut history = History::new();
     let mut register: Option<Vec<u8>> = None;
     let mut running: Vec<Option<Running>> = (0..workload.clients).map(|_| None).collect();
-    let mut lingering: Vec<Operation> = Vec::new();
+    let mut lingering: Vec<Request> = Vec::new();
     let mut called_count = 0;
     let mut moment = 0;
-    while called_count < workload.operations || running.iter().any(Option::is_some) {
+    while called_count < workload.requests || running.iter().any(Option::is_some) {
         moment += 1;
         let now = Instant::from_millis(moment);
         if !lingering.is_empty() && random.below(8) == 0 {
@@ -289,21 +289,21 @@ fn random_history(random: &mut Random, workload: &Workload) -> History {
         let client = random.below(workload.clients);
         let slot = &mut running[usize::try_from(client).unwrap()];
         *slot = match slot.take() {
-            None if called_count == workload.operations => None,
+            None if called_count == workload.requests => None,
             None => {
-                let operation = random_operation(random, workload, called_count);
+                let request = random_request(random, workload, called_count);
                 called_count += 1;
-                let call = history.call(Client(client), b"k", operation.clone(), now);
-                Some(Running { call, operation, outcome: None })
+                let call = history.call(Client(client), b"k", request.clone(), now);
+                Some(Running { call, request, outcome: None })
             }
-            Some(Running { call, operation, outcome: None }) if random.below(100) < workload.undetermined => {
-                lingering.push(operation);
+            Some(Running { call, request, outcome: None }) if random.below(100) < workload.undetermined => {
+                lingering.push(request);
                 history.reply(call, Undetermined, now);
                 None
             }
-            Some(Running { call, operation, outcome: None }) => {
-                let outcome = Some(run(&mut register, &operation));
-                Some(Running { call, operation, outcome })
+            Some(Running { call, request, outcome: None }) => {
+                let outcome = Some(run(&mut register, &request));
+                Some(Running { call, request, outcome })
             }
             Some(Running { call, outcome: Some(outcome), .. }) => {
                 let is_spoilt = random.below(100) < workload.spoilt;
@@ -316,7 +316,7 @@ fn random_history(random: &mut Random, workload: &Workload) -> History {
     history
 }
 
-fn random_operation(random: &mut Random, workload: &Workload, serial: usize) -> Operation {
+fn random_request(random: &mut Random, workload: &Workload, serial: usize) -> Request {
     let any = |random: &mut Random| -> Vec<u8> {
         if workload.values == 0 {
             format!("v{serial}").into()
@@ -326,13 +326,13 @@ fn random_operation(random: &mut Random, workload: &Workload, serial: usize) -> 
     };
     match random.below(10) {
         0..=3 => Get,
-        4..=6 => Operation::Put { value: any(random) },
+        4..=6 => Request::Put { value: any(random) },
         7 => Delete,
         _ => {
             let expected =
                 (random.below(3) > 0).then(|| random.below(workload.values.max(1)).to_string().into());
             let replacement = (random.below(4) > 0).then(|| any(random));
-            Operation::CompareAndSwap { expected, replacement }
+            Request::CompareAndSwap { expected, replacement }
         }
     }
 }
@@ -351,11 +351,11 @@ fn spoilt(random: &mut Random, workload: &Workload, outcome: Outcome) -> Outcome
     }
 }
 
-/// Applies an operation to a register.
-fn run(register: &mut Option<Vec<u8>>, operation: &Operation) -> Outcome {
-    match operation {
+/// Applies a request to a register.
+fn run(register: &mut Option<Vec<u8>>, request: &Request) -> Outcome {
+    match request {
         Get => Outcome::Value(register.clone()),
-        Operation::Put { value } => {
+        Request::Put { value } => {
             *register = Some(value.clone());
             Done
         }
@@ -363,7 +363,7 @@ fn run(register: &mut Option<Vec<u8>>, operation: &Operation) -> Outcome {
             *register = None;
             Done
         }
-        Operation::CompareAndSwap { expected, replacement } => {
+        Request::CompareAndSwap { expected, replacement } => {
             let previous = register.clone();
             let is_swapped = previous == *expected;
             if is_swapped {
@@ -381,7 +381,7 @@ fn has_order(left: &[&Record], register: &Option<Vec<u8>>) -> bool {
     let Some(first_return) = first_return else { return true };
     left.iter().enumerate().filter(|(_, record)| record.call_place < first_return).any(|(place, record)| {
         let mut register = register.clone();
-        let outcome = run(&mut register, &record.operation);
+        let outcome = run(&mut register, &record.request);
         let rest: Vec<_> = left.iter().copied().enumerate().filter(|(other, _)| *other != place).collect();
         let rest: Vec<_> = rest.into_iter().map(|(_, record)| record).collect();
         (record.outcome == Undetermined || record.outcome == outcome) && has_order(&rest, &register)
@@ -395,7 +395,7 @@ fn small_histories_are_judged_as_by_trying_everything() {
         let mut random = Random::new(seed);
         let workload = Workload {
             clients: 1 + random.below(4),
-            operations: 3 + usize::try_from(random.below(5)).unwrap(),
+            requests: 3 + usize::try_from(random.below(5)).unwrap(),
             values: random.below(4),
             undetermined: random.below(40),
             spoilt: random.below(60),
@@ -417,7 +417,7 @@ fn long_histories_are_decided() {
     let mut wrong_count = 0;
     for seed in 0..12 {
         let undetermined = seed % 3 * 10;
-        let mut workload = Workload { clients: 16, operations: 4_000, values: 0, undetermined, spoilt: 0 };
+        let mut workload = Workload { clients: 16, requests: 4_000, values: 0, undetermined, spoilt: 0 };
         let history = random_history(&mut Random::new(seed), &workload);
         let summary = history.check().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
         assert!(summary.step_count < 8_000, "seed {seed} took {} steps", summary.step_count);
@@ -434,7 +434,7 @@ fn long_histories_are_decided() {
 #[test]
 fn repeated_values_are_decided_in_histories_of_some_length() {
     for seed in 0..8 {
-        let workload = Workload { clients: 8, operations: 600, values: 5, undetermined: seed % 2, spoilt: 0 };
+        let workload = Workload { clients: 8, requests: 600, values: 5, undetermined: seed % 2, spoilt: 0 };
         let history = random_history(&mut Random::new(seed), &workload);
         history.check().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }

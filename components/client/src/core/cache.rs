@@ -11,19 +11,27 @@ use super::{Position, Sessions};
 pub struct Route {
     pub region: Arc<Region>,
     pub leader: Option<PeerIdentity>,
-    /// Raised with every change of any route. After an error a call compares the stamp of its route, so that the error
-    /// of an old route does not affect the newer one.
+    /// The [generation](Route::generation), under its released name.
     pub stamp: u64,
     /// True if placement must be asked before the next call, because the leader is in doubt.
     pub is_stale: bool,
 }
 
-/// The routes and the sessions, which all operations of a client share.
+impl Route {
+    /// Returns a number that rises with every change of any route. After an error a call compares the generation of its
+    /// route, so that the error of an old route does not affect the newer one.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.stamp
+    }
+}
+
+/// The routes and the sessions, which all requests of a client share.
 #[derive(Debug, Default)]
 pub struct RegionCache {
     pub sessions: Sessions,
     routes: RangeMap<Route>,
-    last_stamp: u64,
+    last_generation: u64,
 }
 
 impl RegionCache {
@@ -43,16 +51,22 @@ impl RegionCache {
         found.map(|route| &**route)
     }
 
-    /// Returns the stamp of the latest change. Every later route has a higher one.
+    /// Returns the generation of the latest change. Every later route has a higher one.
     #[must_use]
-    pub fn last_stamp(&self) -> u64 {
-        self.last_stamp
+    pub fn last_generation(&self) -> u64 {
+        self.last_generation
     }
 
-    /// Returns whether the route at a position is newer than the change with this stamp, so that no lookup is needed.
+    /// Returns [`RegionCache::last_generation`]. This is its released name.
     #[must_use]
-    pub fn is_newer(&self, position: &Position, stamp: u64) -> bool {
-        self.find(position).is_some_and(|route| route.stamp > stamp && !route.is_stale)
+    pub fn last_stamp(&self) -> u64 {
+        self.last_generation()
+    }
+
+    /// Returns whether the route at a position is newer than the change with this generation, so that no lookup is needed.
+    #[must_use]
+    pub fn is_newer(&self, position: &Position, generation: u64) -> bool {
+        self.find(position).is_some_and(|route| route.generation() > generation && !route.is_stale)
     }
 
     /// Stores a region, and its leader if it is known. Returns false, and stores nothing, if a newer descriptor is
@@ -71,8 +85,8 @@ impl RegionCache {
             return false;
         }
         let leader = leader.filter(|leader| region.find_peer(leader.id).is_some());
-        let stamp = self.next_stamp();
-        self.routes.insert(Route { region: Arc::new(region), leader, stamp, is_stale: false });
+        let generation = self.next_generation();
+        self.routes.insert(Route { region: Arc::new(region), leader, stamp: generation, is_stale: false });
         true
     }
 
@@ -88,29 +102,29 @@ impl RegionCache {
         let Some(route) = self.routes.find_by_id(id) else { return false };
         let Some(leader) = route.region.find_peer(leader.id) else { return false };
         let region = Arc::clone(&route.region);
-        let stamp = self.next_stamp();
-        self.routes.insert(Route { region, leader: Some(leader), stamp, is_stale: false });
+        let generation = self.next_generation();
+        self.routes.insert(Route { region, leader: Some(leader), stamp: generation, is_stale: false });
         true
     }
 
-    /// Marks a route as doubtful, if it still has this stamp. Placement is then asked before the next use.
-    pub fn doubt(&mut self, id: RegionId, stamp: u64) {
-        if let Some(route) = self.routes.find_by_id(id).filter(|route| route.stamp == stamp) {
+    /// Marks a route as doubtful, if it still has this generation. Placement is then asked before the next use.
+    pub fn doubt(&mut self, id: RegionId, generation: u64) {
+        if let Some(route) = self.routes.find_by_id(id).filter(|route| route.generation() == generation) {
             let doubted = Route { is_stale: true, ..Route::clone(route) };
             self.routes.insert(doubted);
         }
     }
 
-    /// Forgets a region, if its route still has this stamp.
-    pub fn forget(&mut self, id: RegionId, stamp: u64) {
-        if self.routes.find_by_id(id).is_some_and(|route| route.stamp == stamp) {
+    /// Forgets a region, if its route still has this generation.
+    pub fn forget(&mut self, id: RegionId, generation: u64) {
+        if self.routes.find_by_id(id).is_some_and(|route| route.generation() == generation) {
             self.routes.remove(id);
         }
     }
 
-    fn next_stamp(&mut self) -> u64 {
-        self.last_stamp += 1;
-        self.last_stamp
+    fn next_generation(&mut self) -> u64 {
+        self.last_generation += 1;
+        self.last_generation
     }
 }
 
@@ -150,14 +164,14 @@ mod tests {
         let at = |key: &'static str| Position::At(Bytes::from(key));
         let route = cache.find(&at("z")).unwrap();
         assert_eq!(route.leader, Some(right.peers[1]));
-        let stamp = route.stamp;
-        cache.doubt(RegionId(3), stamp);
+        let generation = route.generation();
+        cache.doubt(RegionId(3), generation);
         assert!(cache.fill(right.clone(), leader(&right, 1)));
-        assert!(cache.is_newer(&at("z"), stamp));
+        assert!(cache.is_newer(&at("z"), generation));
         // This region covers two others, of which only one is doubtful.
         let whole = Region { epoch: types::Epoch { version: 9, ..Epoch::FIRST }, ..region(4, "", "") };
-        let stamp = cache.find(&at("a")).unwrap().stamp;
-        cache.doubt(RegionId(2), stamp);
+        let generation = cache.find(&at("a")).unwrap().generation();
+        cache.doubt(RegionId(2), generation);
         assert!(!cache.fill(whole, None));
     }
 }

@@ -1,4 +1,4 @@
-//! The combination of the replies to an operation's calls.
+//! The combination of the replies to a request's calls.
 
 use bytes::Bytes;
 use types::{Answer, Outcome};
@@ -6,10 +6,10 @@ use types::{Answer, Outcome};
 use super::{Reply, Work};
 use crate::Cause;
 
-/// The replies of an operation so far.
+/// The replies of a request so far.
 #[derive(Debug)]
 pub(super) enum Gather {
-    /// A single call answers the operation.
+    /// A single call answers the request.
     One(Option<Reply>),
     /// Every call answers "done".
     Done,
@@ -64,7 +64,7 @@ impl Gather {
         Ok(())
     }
 
-    /// Returns the answer to the operation.
+    /// Returns the answer to the request.
     pub(super) fn finish(&mut self) -> Result<Reply, Cause> {
         match self {
             Gather::One(reply) => reply.take().ok_or(Cause::Malformed("there is none")),

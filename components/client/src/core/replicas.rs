@@ -1,12 +1,12 @@
 //! The calls of a session: a read goes to any peer first, and to the leader if that peer cannot answer it.
 //!
 //! ```text
-//!   Operation ──call──▶ SessionCalls::begin ──▶ Attempt ──▶ a peer that has what the session has seen
+//!   Request ──call──▶ SessionCalls::begin ──▶ Attempt ──▶ a peer that has what the session has seen
 //!                              ▲                                │ no answer, or behind
 //!                              └── SessionCalls::on_answer ◀────┘──▶ Attempt ──▶ the leader
 //! ```
 //!
-//! The driver sends each [`Attempt`], and reports its result. [`super::Operation`] knows nothing of this: it gets the
+//! The driver sends each [`Attempt`], and reports its result. [`super::Request`] knows nothing of this: it gets the
 //! answer, or the leader's error. After an error of another peer nothing is learnt, because it may only be behind.
 
 use std::{collections::BTreeMap, time::Duration};

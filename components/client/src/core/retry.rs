@@ -5,14 +5,14 @@ use std::time::Duration;
 use types::Instant;
 
 use crate::limits::{
-    BACKOFF_MAX, BACKOFF_MIN, BACKOFFS_MAX, CALL_TIMEOUT, IMMEDIATE_RETRIES_MAX, OPERATION_TIMEOUT,
+    BACKOFF_MAX, BACKOFF_MIN, BACKOFFS_MAX, CALL_TIMEOUT, IMMEDIATE_RETRIES_MAX, REQUEST_TIMEOUT,
 };
 
 /// The rules for retries. The defaults match those of TiKV's clients: ten delays between 2 and 500 ms, and 1.5 s in
 /// all. The delays have no jitter, so that calls that wait together leave in one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetryPolicy {
-    /// The most delays of an operation. A scan begins to count anew with each page.
+    /// The most delays of a request. A scan begins to count anew with each page.
     pub backoffs_max: u32,
     /// The first delay. Each further one is twice as long.
     pub backoff_min: Duration,
@@ -20,7 +20,7 @@ pub struct RetryPolicy {
     pub backoff_max: Duration,
     /// The longest wait for the answer to a call. A checksum gets ten times as long.
     pub call_timeout: Duration,
-    /// The time after which an operation is not retried any more.
+    /// The time after which a request is not retried any more.
     pub operation_timeout: Duration,
     /// True if writes have numbers, so that a region applies each of them once. A write that may have been applied is then
     /// retried until `operation_timeout`.
@@ -38,7 +38,7 @@ impl Default for RetryPolicy {
             backoff_min: BACKOFF_MIN,
             backoff_max: BACKOFF_MAX,
             call_timeout: CALL_TIMEOUT,
-            operation_timeout: OPERATION_TIMEOUT,
+            operation_timeout: REQUEST_TIMEOUT,
             has_sessions: true,
             retry_idempotent: false,
         }

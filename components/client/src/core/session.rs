@@ -10,7 +10,7 @@ use types::{Instant, SessionStamp};
 
 use crate::limits::SESSIONS_RENEWED_AFTER;
 
-/// The sessions, which all operations of a client share.
+/// The sessions, which all requests of a client share.
 #[derive(Debug, Default)]
 pub struct Sessions {
     /// The ids of sessions that have not begun.

@@ -1,4 +1,4 @@
-//! The content of an operation, and its division into regions.
+//! The content of a request, and its division into regions.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use types::{Command, CompareAndSwap, KeyRange, Pair, Query, Scan};

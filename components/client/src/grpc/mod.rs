@@ -1,6 +1,6 @@
 //! The shell of the client, which carries out the actions of [`crate::core`] on tokio and tonic.
 //!
-//! The task that awaits an operation drives it, and each connection has a task of its own. Calls to a store wait in a
+//! The task that awaits a request drives it, and each connection has a task of its own. Calls to a store wait in a
 //! queue until its stream can take them. So a message carries all calls that have arrived in the meantime, without a
 //! delay or a timer for each call.
 
@@ -39,7 +39,7 @@ use self::{
 use crate::{
     Cause, Error, Result,
     core::{
-        Action, Attempt, Call, CallError, Event, Operation, Position, RegionCache, Reply, RetryPolicy,
+        Action, Attempt, Call, CallError, Event, Position, RegionCache, Reply, Request, RetryPolicy,
         SessionCalls, Work,
     },
     limits,
@@ -61,7 +61,7 @@ impl Default for Options {
     }
 }
 
-/// The driver that carries out operations.
+/// The driver that carries out requests.
 pub(crate) struct Driver {
     options: Options,
     started: Instant,
@@ -72,14 +72,14 @@ pub(crate) struct Driver {
     turn: AtomicUsize,
 }
 
-/// An operation in progress. When it is dropped, its numbers are given back.
+/// A request in progress. When it is dropped, its numbers are given back.
 pub(crate) struct Execution<D: Deref<Target = Driver>> {
     driver: D,
-    operation: Operation,
+    request: Request,
     session: Option<SharedCalls>,
 }
 
-/// The state of a [`crate::Session`], which its operations share.
+/// The state of a [`crate::Session`], which its requests share.
 pub(crate) type SharedCalls = Arc<Mutex<SessionCalls>>;
 
 impl Driver {
@@ -140,15 +140,15 @@ impl Driver {
         Ok(all)
     }
 
-    /// Carries out one operation, perhaps of a session.
+    /// Carries out one request, perhaps of a session.
     pub(crate) async fn run(&self, work: Work, session: Option<SharedCalls>) -> Result<Reply> {
         Execution::new(self, work, self.options.retry, session).run().await
     }
 
-    /// Carries out an operation with several concurrent actions.
+    /// Carries out a request with several concurrent actions.
     async fn run_parts(
         &self,
-        operation: &mut Operation,
+        request: &mut Request,
         mut actions: Vec<Action>,
         session: Option<&Mutex<SessionCalls>>,
     ) -> Result<Reply> {
@@ -165,15 +165,15 @@ impl Driver {
                     }
                 }
             }
-            let event = under_way.next().await.expect("an operation with nothing under way has finished");
-            self.step(operation, event, &mut actions);
+            let event = under_way.next().await.expect("a request with nothing under way has finished");
+            self.step(request, event, &mut actions);
         }
     }
 
-    fn step(&self, operation: &mut Operation, event: Event, actions: &mut Vec<Action>) {
+    fn step(&self, request: &mut Request, event: Event, actions: &mut Vec<Action>) {
         let now = self.now();
         let mut cache = self.cache.lock();
-        operation.step(now, &mut cache, event, actions);
+        request.step(now, &mut cache, event, actions);
         if cache.sessions.is_old(now) {
             cache.sessions.renew_later(now);
             tokio::spawn(renew_sessions(self.placement.clone(), self.cache.clone(), self.started));
@@ -249,7 +249,7 @@ impl Driver {
         }
     }
 
-    /// Looks up a region in placement, unless another operation has just done so.
+    /// Looks up a region in placement, unless another request has just done so.
     async fn look_up(&self, position: &Position, newer_than: u64) -> std::result::Result<(), String> {
         let _permit = self.placement.lookups.acquire().await.map_err(|error| error.to_string())?;
         if self.cache.lock().is_newer(position, newer_than) {
@@ -264,7 +264,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Gets ids for sessions, unless another operation has just done so.
+    /// Gets ids for sessions, unless another request has just done so.
     async fn begin_session(&self) -> std::result::Result<(), String> {
         let _permit = self.placement.lookups.acquire().await.map_err(|error| error.to_string())?;
         if self.cache.lock().sessions.has_room() {
@@ -294,40 +294,40 @@ impl<D: Deref<Target = Driver>> Execution<D> {
         policy: RetryPolicy,
         session: Option<SharedCalls>,
     ) -> Execution<D> {
-        Execution { driver, operation: Operation::new(work, policy), session }
+        Execution { driver, request: Request::new(work, policy), session }
     }
 
-    /// Runs the operation to its end.
+    /// Runs the request to its end.
     pub(crate) async fn run(&mut self) -> Result<Reply> {
-        let Execution { driver, operation, session } = self;
+        let Execution { driver, request, session } = self;
         let session = session.as_deref();
         let mut actions = Vec::with_capacity(1);
         let mut event = Event::Start;
-        // Nearly every operation has only one action in progress at a time, and needs no set of futures.
+        // Nearly every request has only one action in progress at a time, and needs no set of futures.
         loop {
-            driver.step(operation, event, &mut actions);
+            driver.step(request, event, &mut actions);
             match actions.pop() {
                 Some(Action::Finish(result)) => return result,
                 Some(action) if actions.is_empty() => event = driver.perform(action, session).await,
                 Some(action) => {
                     actions.push(action);
-                    return Box::pin(driver.run_parts(operation, actions, session)).await;
+                    return Box::pin(driver.run_parts(request, actions, session)).await;
                 }
-                None => unreachable!("an operation with nothing under way has finished"),
+                None => unreachable!("a request with nothing under way has finished"),
             }
         }
     }
 
-    /// Prepares another run, see [`Operation::run_again`].
+    /// Prepares another run, see [`Request::run_again`].
     pub(crate) fn run_again(&mut self) {
-        self.operation.run_again();
+        self.request.run_again();
     }
 }
 
 impl<D: Deref<Target = Driver>> Drop for Execution<D> {
     fn drop(&mut self) {
-        if self.operation.has_numbers() {
-            self.operation.end(&mut self.driver.cache.lock());
+        if self.request.has_numbers() {
+            self.request.end(&mut self.driver.cache.lock());
         }
     }
 }

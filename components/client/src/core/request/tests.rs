@@ -1,13 +1,13 @@
 //! Scripts in `testdata`: commands, a line of dashes, and their output. `REWRITE=1` writes the present output.
 //!
 //! ```text
-//! policy [retry_idempotent] [sessions] [backoffs=N] for the next operation
+//! policy [retry_idempotent] [sessions] [backoffs=N] for the next request
 //! ids N                                             a session with this id begins
 //! region ID [START,END) vN PEER@STORE… [leader=P]   into the cache
-//! get K | put K V | scan A B LIMIT [reverse] | …    starts an operation
+//! get K | put K V | scan A B LIMIT [reverse] | …    starts a request
 //! answer PART REPLY | answer PART error ERROR       the result of a call
 //! looked-up PART [error] | wake PART                the end of a wait
-//! again                                             runs the operation again
+//! again                                             runs the request again
 //! cache                                             prints the cache
 //! ```
 
@@ -22,7 +22,7 @@ use types::{
 use super::*;
 use crate::core::RegionError;
 
-/// A block with a title starts with an empty cache and no operation. Other blocks continue the one before.
+/// A block with a title starts with an empty cache and no request. Other blocks continue the one before.
 #[test]
 fn scripts() {
     script::check_all(env!("CARGO_MANIFEST_DIR"), World::new, |world, block| {
@@ -38,7 +38,7 @@ struct World {
     now: Instant,
     policy: RetryPolicy,
     cache: RegionCache,
-    operation: Option<Operation>,
+    request: Option<Request>,
     waits: Vec<(PartId, Instant)>,
     output: String,
 }
@@ -49,7 +49,7 @@ impl World {
             now: Instant::from_millis(1_000),
             policy: RetryPolicy { has_sessions: false, ..RetryPolicy::default() },
             cache: RegionCache::new(),
-            operation: None,
+            request: None,
             waits: Vec::new(),
             output: String::new(),
         }
@@ -77,7 +77,7 @@ impl World {
                 self.cache.sessions.renew(self.now, id..id + 1);
             }
             ["again"] => {
-                self.operation.as_mut().unwrap().run_again();
+                self.request.as_mut().unwrap().run_again();
                 self.step(Event::Start);
             }
             ["cache"] => self.print_cache(),
@@ -96,7 +96,7 @@ impl World {
                 self.step(Event::Wake { part });
             }
             work => {
-                self.operation = Some(Operation::new(work_of(work), self.policy));
+                self.request = Some(Request::new(work_of(work), self.policy));
                 self.step(Event::Start);
             }
         }
@@ -104,8 +104,8 @@ impl World {
 
     fn step(&mut self, event: Event) {
         let mut actions = Vec::new();
-        let operation = self.operation.as_mut().expect("an operation is under way");
-        operation.step(self.now, &mut self.cache, event, &mut actions);
+        let request = self.request.as_mut().expect("a request is under way");
+        request.step(self.now, &mut self.cache, event, &mut actions);
         for action in actions {
             let line = match action {
                 Action::Send { part, call } => {

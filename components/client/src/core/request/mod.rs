@@ -1,6 +1,6 @@
 //! One request of the application under way.
 //!
-//! The driver passes [`Event`]s to [`Operation::step`] and carries out the returned [`Action`]s. It must answer each action
+//! The driver passes [`Event`]s to [`Request::step`] and carries out the returned [`Action`]s. It must answer each action
 //! with exactly one event, except for `Finish`, which is the last:
 //!
 //! | action | event |
@@ -10,15 +10,15 @@
 //! | `BeginSession` | `LookedUp`, after new ids are in the cache's sessions |
 //! | `Wait` | `Wake` |
 //!
-//! An operation is cut into parts, one for each region that it touches. The parts run concurrently, and each retries on its
+//! A request is cut into parts, one for each region that it touches. The parts run concurrently, and each retries on its
 //! own; only the pages of a scan follow one another. If a part's region has been split, the part is cut again.
 //!
 //! Each part of a write has a number of its own, under which the region applies it once. If a part that may have been applied
 //! is cut again, its halves keep the number and are marked as parts of it: both regions know whether it was applied. When the
-//! driver needs the answer no more, it calls [`Operation::end`].
+//! driver needs the answer no more, it calls [`Request::end`].
 //!
 //! Caveats: a batch over several regions is not atomic. If one part of a write has failed and another was applied, the
-//! operation reports the whole write as undetermined.
+//! request reports the whole write as undetermined.
 
 use std::collections::VecDeque;
 
@@ -39,14 +39,14 @@ mod answer;
 #[cfg(test)]
 mod tests;
 
-/// The number of a part of an operation.
+/// The number of a part of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartId(usize);
 
-/// An event for an operation.
+/// An event for a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The operation begins. This is the first event, and occurs once.
+    /// The request begins. This is the first event, and occurs once.
     Start,
     /// A call has been answered, or will not be.
     Answer { part: PartId, result: std::result::Result<Reply, CallError> },
@@ -60,7 +60,7 @@ pub enum Event {
     Wake { part: PartId },
 }
 
-/// An action that an operation requests.
+/// An action that a request asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Send a call to the store `call.peer.store_id`.
@@ -69,21 +69,21 @@ pub enum Action {
     LookUp {
         part: PartId,
         position: Position,
-        /// No lookup is needed if [`RegionCache::is_newer`] for this stamp: another operation has already asked.
+        /// No lookup is needed if [`RegionCache::is_newer`] for this generation: another request has already asked.
         newer_than: u64,
     },
-    /// Ask placement for timestamps, and renew the cache's sessions with them. No request is needed if they have room again:
-    /// another operation has already asked.
+    /// Ask placement for timestamps, and renew the cache's sessions with them. No call is needed if they have room again:
+    /// another request has already asked.
     BeginSession { part: PartId },
     /// Send `Wake` at a later time.
     Wait { part: PartId, until: Instant },
-    /// The operation has ended, and expects no further event.
+    /// The request has ended, and expects no further event.
     Finish(Result<Reply>),
 }
 
 /// A request of the application in progress.
 #[derive(Debug)]
-pub struct Operation {
+pub struct Request {
     policy: RetryPolicy,
     started: Instant,
     is_write: bool,
@@ -99,7 +99,7 @@ pub struct Operation {
     is_finished: bool,
 }
 
-/// The part of an operation for one region.
+/// The part of a request for one region.
 #[derive(Debug)]
 struct Part {
     work: Work,
@@ -149,12 +149,12 @@ struct Target {
     page: Option<Scan>,
 }
 
-impl Operation {
-    /// Returns an operation, which begins with [`Event::Start`].
+impl Request {
+    /// Returns a request, which begins with [`Event::Start`].
     #[must_use]
-    pub fn new(mut work: Work, policy: RetryPolicy) -> Operation {
+    pub fn new(mut work: Work, policy: RetryPolicy) -> Request {
         work.sort();
-        let mut operation = Operation {
+        let mut request = Request {
             policy,
             started: Instant::ZERO,
             is_write: work.is_write(),
@@ -170,9 +170,9 @@ impl Operation {
             is_finished: false,
         };
         if !work.is_empty() {
-            operation.add_part(Part::new(work));
+            request.add_part(Part::new(work));
         }
-        operation
+        request
     }
 
     /// Prepares another run of a write that has failed or was interrupted, which begins with [`Event::Start`]. The parts that
@@ -198,13 +198,13 @@ impl Operation {
         }
     }
 
-    /// Returns whether [`Operation::end`] has anything to do.
+    /// Returns whether [`Request::end`] has anything to do.
     #[must_use]
     pub fn has_numbers(&self) -> bool {
         self.parts.iter().any(|part| part.stamp.is_some())
     }
 
-    /// Returns whether the operation has returned `Finish`.
+    /// Returns whether the request has returned `Finish`.
     #[must_use]
     pub fn is_finished(&self) -> bool {
         self.is_finished
@@ -216,7 +216,7 @@ impl Operation {
     ///
     /// If no action expects this event.
     pub fn step(&mut self, now: Instant, cache: &mut RegionCache, event: Event, actions: &mut Vec<Action>) {
-        assert!(!self.is_finished, "the operation is finished");
+        assert!(!self.is_finished, "the request is finished");
         match event {
             Event::Start => self.started = now,
             Event::Answer { part, result } => self.on_answer(now, cache, part, result, actions),
@@ -250,7 +250,7 @@ impl Operation {
         }
     }
 
-    /// Retries a part, or ends the operation if the part's budget is spent.
+    /// Retries a part, or ends the request if the part's budget is spent.
     fn try_again(&mut self, id: PartId, next: Next, cause: Cause, actions: &mut Vec<Action>) {
         match next {
             _ if self.failure.is_some() => self.end_part(id),
@@ -263,7 +263,7 @@ impl Operation {
         }
     }
 
-    /// Ends the operation after a failure. It still waits for calls in flight, because they decide whether a write may
+    /// Ends the request after a failure. It still waits for calls in flight, because they decide whether a write may
     /// have happened.
     fn fail(&mut self, id: PartId, cause: Cause) {
         self.end_part(id);
@@ -308,7 +308,7 @@ impl Operation {
         let route = cache.find(&position).filter(|route| !route.is_stale);
         let Some((route, peer)) = route.and_then(|route| Some((route, part.choose_peer(route)?))) else {
             part.stage = PartStage::LookingUp;
-            actions.push(Action::LookUp { part: id, position, newer_than: cache.last_stamp() });
+            actions.push(Action::LookUp { part: id, position, newer_than: cache.last_generation() });
             return;
         };
         let rest = part.work.cut(&route.region.range, part.pairs_max);
@@ -347,7 +347,7 @@ impl Operation {
         actions.push(Action::Finish(result));
     }
 
-    /// Returns the error for a cause, depending on whether the operation may have taken effect.
+    /// Returns the error for a cause, depending on whether the request may have taken effect.
     fn classify(&self, cause: Cause) -> Error {
         let is_unknown = self.parts.iter().any(|part| part.is_unknown);
         if self.is_write && (is_unknown || self.applied_count > 0) {

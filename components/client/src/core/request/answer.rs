@@ -6,8 +6,8 @@ use bytes::Bytes;
 use types::{Region, SessionRefusal};
 
 use super::{
-    Action, Answer, CallError, Cause, Instant, Next, Operation, PartId, PartStage, RegionCache, Reply,
-    Target, Work, work,
+    Action, Answer, CallError, Cause, Instant, Next, PartId, PartStage, RegionCache, Reply, Request, Target,
+    Work, work,
 };
 use crate::{
     core::RegionError,
@@ -37,7 +37,7 @@ enum Consequence {
     Final,
 }
 
-impl Operation {
+impl Request {
     pub(super) fn on_answer(
         &mut self,
         now: Instant,
@@ -155,33 +155,33 @@ fn pairs_of_size(pairs: &[(Bytes, Bytes)]) -> Option<u32> {
 
 /// Updates the cache with the information in an error, and returns the consequence for the call.
 fn judge(cache: &mut RegionCache, target: &Target, error: &CallError) -> Consequence {
-    let (id, stamp) = (target.route.region.id, target.route.stamp);
+    let (id, generation) = (target.route.region.id, target.route.generation());
     match error {
         CallError::Region(error) => judge_region_error(cache, target, error),
         CallError::Refused(_) => Consequence::Final,
         CallError::NotSent(_) => {
-            cache.doubt(id, stamp);
+            cache.doubt(id, generation);
             Consequence::Later(Duration::ZERO)
         }
         CallError::Unanswered(_) => {
-            cache.doubt(id, stamp);
+            cache.doubt(id, generation);
             Consequence::Unknown
         }
     }
 }
 
 fn judge_region_error(cache: &mut RegionCache, target: &Target, error: &RegionError) -> Consequence {
-    let (id, stamp) = (target.route.region.id, target.route.stamp);
+    let (id, generation) = (target.route.region.id, target.route.generation());
     match error {
         RegionError::NotLeader { leader: Some(leader) } => {
             // The cached descriptor lacks this leader, so it is older than a change of the region's peers.
             if !cache.set_leader(id, *leader) {
-                cache.forget(id, stamp);
+                cache.forget(id, generation);
             }
             Consequence::Now
         }
         RegionError::NotLeader { leader: None } => {
-            cache.doubt(id, stamp);
+            cache.doubt(id, generation);
             Consequence::Later(Duration::ZERO)
         }
         RegionError::EpochNotMatch { current } => learn_epoch(cache, target, current),
@@ -192,7 +192,7 @@ fn judge_region_error(cache: &mut RegionCache, target: &Target, error: &RegionEr
         | RegionError::StaleTerm
         | RegionError::KeyNotInRegion
         | RegionError::Other(_) => {
-            cache.forget(id, stamp);
+            cache.forget(id, generation);
             Consequence::Later(Duration::ZERO)
         }
         RegionError::Busy { retry_after, .. } => Consequence::Later(*retry_after),
@@ -218,7 +218,7 @@ fn learn_epoch(cache: &mut RegionCache, target: &Target, current: &[Region]) -> 
         // descriptor.
         return Consequence::Later(Duration::ZERO);
     }
-    cache.forget(known.id, target.route.stamp);
+    cache.forget(known.id, target.route.generation());
     for region in current {
         // The first leader of a split's child is a peer on the store that proposed the split, which has just answered.
         cache.insert(region.clone(), region.find_peer_on(target.peer.store_id));
