@@ -11,7 +11,8 @@
 //! is. The shell behind the feature `grpc` carries out the actions and decides nothing. The client must not know `store`. It
 //! mirrors the store's errors in [`core::RegionError`], because nothing else of the store crosses the wire.
 //!
-//! Start with [`core::Request`]; the interface for applications is `Client`.
+//! Start with [`core::Request`]; the interface for applications is `Client`, and docs/manual/clients.md shows its use.
+//! The types of our other crates that an application needs are exported here too.
 
 pub mod core;
 mod error;
@@ -21,10 +22,17 @@ mod grpc;
 mod kv;
 pub mod limits;
 
+pub use bytes::Bytes;
+#[cfg(feature = "grpc")]
+pub use net::{Flaw, Tls};
+
 pub use crate::core::{ReadFrom, SessionOptions};
 pub use error::{Cause, Error, Result};
 #[cfg(feature = "grpc")]
 pub use grpc::{Credentials, Options, Split};
 #[cfg(feature = "grpc")]
 pub use kv::{Checksum, Client, Session, Swap, Ttl, Write};
-pub use types::KeyRange;
+pub use types::{
+    Answer, ClusterId, CompareAndSwap, Epoch, KeyRange, Outcome, Pair, PeerId, PeerIdentity, PeerRole,
+    Region, RegionId, Scan, SessionRefusal, StoreId,
+};

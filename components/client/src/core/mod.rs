@@ -20,6 +20,7 @@ pub use replicas::{Attempt, ReadFrom, SessionCalls, SessionOptions};
 pub use request::{Action, Event, PartId, Request};
 pub use retry::RetryPolicy;
 pub use session::Sessions;
+pub use types::{Command, Instant, Query, ReplicaRead, SessionStamp, Token};
 pub use work::{Body, Position, Work};
 
 /// The released name of [`Request`].
