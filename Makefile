@@ -82,8 +82,9 @@ processes: compile            ## real stores, side by side (JOBS=1 for one after
 process-test: build           ## those with NAME in their names, at full size on the optimised binary, with their output
 	TEST_TIER=full SHEAF_BIN=$(SHEAF) $(PROCESSES) --test-threads 1 --show-output $(addprefix --skip ,$(APART)) $(NAME)
 
-clients: build                ## stock clients, promtool and a browser against real stores (needs python3, go, a JDK, mvn and chromium)
+clients: build                ## the manual's examples, stock clients, promtool and a browser against real stores (needs python3, go, a JDK, mvn and chromium)
 	scripts/clients.sh $(abspath $(TARGET))/clients
+	scripts/examples.sh build $(TARGET)/clients/examples
 	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients $(PROCESSES) clients::
 
 ext4: build                   ## a store fills real file systems of 500 MiB to 4 GiB (needs root, and mkfs.ext4)

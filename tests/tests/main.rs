@@ -20,5 +20,6 @@ mod protocol;
 mod regions;
 mod released;
 mod restarts;
+mod rust_client;
 mod stock_client;
 mod upgrades;

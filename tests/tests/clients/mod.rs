@@ -2,6 +2,7 @@
 //! killed. `make clients` installs the clients, and the two other programs that talk to a store: Prometheus and a browser.
 
 mod console;
+mod examples;
 mod prometheus;
 
 use std::{path::PathBuf, process::Stdio, time::Duration};
