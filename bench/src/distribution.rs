@@ -16,8 +16,8 @@ pub(crate) enum Distribution {
     /// Writes go through the keys one after the other; reads prefer the newest writes, with a zipfian distribution of
     /// 0.99.
     Latest,
-    /// A fraction of the keys gets a fraction of the operations.
-    Hotspot { key_fraction: f64, operation_fraction: f64 },
+    /// A fraction of the keys gets a fraction of the requests.
+    Hotspot { key_fraction: f64, request_fraction: f64 },
 }
 
 impl FromStr for Distribution {
@@ -39,11 +39,11 @@ impl FromStr for Distribution {
             ("latest", "") => Ok(Distribution::Latest),
             ("zipfian", "") => Ok(Distribution::Zipfian { theta: 0.99 }),
             ("zipfian", theta) => Ok(Distribution::Zipfian { theta: fraction(theta)? }),
-            ("hotspot", "") => Ok(Distribution::Hotspot { key_fraction: 0.2, operation_fraction: 0.8 }),
+            ("hotspot", "") => Ok(Distribution::Hotspot { key_fraction: 0.2, request_fraction: 0.8 }),
             ("hotspot", both) => {
-                let (keys, operations) = both.split_once('/').ok_or("hotspot needs KEYS/OPERATIONS")?;
-                let (key_fraction, operation_fraction) = (fraction(keys)?, fraction(operations)?);
-                Ok(Distribution::Hotspot { key_fraction, operation_fraction })
+                let (keys, requests) = both.split_once('/').ok_or("hotspot needs KEYS/OPERATIONS")?;
+                let (key_fraction, request_fraction) = (fraction(keys)?, fraction(requests)?);
+                Ok(Distribution::Hotspot { key_fraction, request_fraction })
             }
             _ => Err("use uniform, zipfian[:0.99], sequential, latest or hotspot[:0.2/0.8]".to_owned()),
         }
@@ -57,8 +57,8 @@ impl fmt::Display for Distribution {
             Distribution::Zipfian { theta } => write!(f, "zipfian:{theta}"),
             Distribution::Sequential => f.write_str("sequential"),
             Distribution::Latest => f.write_str("latest"),
-            Distribution::Hotspot { key_fraction, operation_fraction } => {
-                write!(f, "hotspot:{key_fraction}/{operation_fraction}")
+            Distribution::Hotspot { key_fraction, request_fraction } => {
+                write!(f, "hotspot:{key_fraction}/{request_fraction}")
             }
         }
     }
@@ -77,7 +77,7 @@ enum Kind {
     Zipfian(Zipf),
     Sequential { next: u64 },
     Latest { zipf: Zipf, newest: u64 },
-    Hotspot { hot_count: u64, operation_fraction: f64 },
+    Hotspot { hot_count: u64, request_fraction: f64 },
 }
 
 impl Chooser {
@@ -89,9 +89,9 @@ impl Chooser {
             Distribution::Zipfian { theta } => Kind::Zipfian(Zipf::new(key_count, theta)),
             Distribution::Sequential => Kind::Sequential { next: 0 },
             Distribution::Latest => Kind::Latest { zipf: Zipf::new(key_count, 0.99), newest: key_count - 1 },
-            Distribution::Hotspot { key_fraction, operation_fraction } => {
+            Distribution::Hotspot { key_fraction, request_fraction } => {
                 let hot_count = floor(float(key_count) * key_fraction).clamp(1, key_count);
-                Kind::Hotspot { hot_count, operation_fraction }
+                Kind::Hotspot { hot_count, request_fraction }
             }
         };
         Chooser { key_count, kind }
@@ -113,9 +113,9 @@ impl Chooser {
                 *newest
             }
             Kind::Latest { zipf, newest } => (*newest + key_count - zipf.next(random)) % key_count,
-            Kind::Hotspot { hot_count, operation_fraction } => {
+            Kind::Hotspot { hot_count, request_fraction } => {
                 let cold_count = key_count - *hot_count;
-                if cold_count == 0 || random.fraction() < *operation_fraction {
+                if cold_count == 0 || random.fraction() < *request_fraction {
                     random.below(*hot_count)
                 } else {
                     *hot_count + random.below(cold_count)

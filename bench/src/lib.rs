@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   cli ─▶ spawn (child stores) ─▶ load: generator ─▶ Target (the client) ─▶ Recorder ─▶ live line, report
-//!                                   closed: N workers    open: an op each 1/R, latency from when it was due
+//!                                   closed: N workers    open: a request each 1/R, latency from when it was due
 //! ```
 //!
 //! It talks to a cluster as an application does, through the client, and reads `GET /metrics` of each store. It must not
@@ -11,9 +11,9 @@
 //!
 //! The results must not flatter the stores:
 //!
-//! - Failed and undetermined operations are counted separately and are in no latency.
-//! - Operations of the warm-up are in none of the results.
-//! - An open loop never skips an operation.
+//! - Failed and undetermined requests are counted separately and are in no latency.
+//! - Requests of the warm-up are in none of the results.
+//! - An open loop never skips a request.
 //! - The report says so if the generator, and not the cluster, was the limit.
 //!
 //! Start with [`cli::run`], then `load/mod.rs`.

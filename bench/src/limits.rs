@@ -6,9 +6,9 @@ use std::{ops::Range, time::Duration};
 pub(crate) const LATENCY_MICROS_MAX: u64 = 3_600_000_000;
 /// Samples that must lie beyond a percentile for it to be reported: fewer say little about it.
 pub(crate) const SAMPLES_BEYOND_MIN: u64 = 10;
-/// Time after the end of an open loop in which it still sends the operations that were due before.
+/// Time after the end of an open loop in which it still sends the requests that were due before.
 pub(crate) const DRAIN_MAX: Duration = Duration::from_secs(10);
-/// The shortest interval at which the pacer of an open loop looks for operations that are due: each look costs some
+/// The shortest interval at which the pacer of an open loop looks for requests that are due: each look costs some
 /// microseconds.
 pub(crate) const PACER_TICK_MIN: Duration = Duration::from_micros(200);
 /// The longest interval at which the pacer looks.

@@ -38,7 +38,7 @@ impl Live {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "numbers of operations and bytes are far below 2^53")]
+#[expect(clippy::cast_precision_loss, reason = "numbers of requests and bytes are far below 2^53")]
 fn line(second: &Second) -> String {
     let length = second.length_seconds.max(1e-9);
     let latency = |seconds| short(Duration::from_secs_f64(seconds));

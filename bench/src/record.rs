@@ -97,7 +97,7 @@ impl Latencies {
     }
 }
 
-/// The results of the operations of one kind.
+/// The results of the requests of one kind.
 #[derive(Clone, Debug)]
 pub(crate) struct Tally {
     pub(crate) done_count: u64,
@@ -105,9 +105,9 @@ pub(crate) struct Tally {
     pub(crate) bytes: u64,
     pub(crate) failed: BTreeMap<&'static str, u64>,
     pub(crate) undetermined: BTreeMap<&'static str, u64>,
-    /// From the time at which an operation was due to its end.
+    /// From the time at which a request was due to its end.
     pub(crate) response: Latencies,
-    /// From the time at which an operation was sent to its end.
+    /// From the time at which a request was sent to its end.
     pub(crate) service: Latencies,
 }
 
@@ -149,15 +149,15 @@ pub(crate) struct Second {
     pub(crate) p99_seconds: f64,
     pub(crate) p999_seconds: f64,
     pub(crate) max_seconds: f64,
-    /// Operations in flight at the end of the second.
+    /// Requests in flight at the end of the second.
     pub(crate) in_flight: usize,
     /// The greatest lag behind the schedule; zero in a closed loop.
     pub(crate) lag_seconds: f64,
-    /// Operations per second since the end of the warm-up.
+    /// Requests per second since the end of the warm-up.
     pub(crate) cumulative_per_second: f64,
 }
 
-/// An operation that has ended. Times count from the start of the run.
+/// A request that has ended. Times count from the start of the run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ended {
     pub(crate) kind: Kind,
@@ -170,7 +170,7 @@ pub(crate) struct Ended {
     pub(crate) fate: Fate,
 }
 
-/// Counts all operations of a run. Those that were due in the warm-up are in the series only.
+/// Counts all requests of a run. Those that were due in the warm-up are in the series only.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     warmup: Duration,
@@ -183,7 +183,7 @@ pub(crate) struct Recorder {
     gaps: Gaps,
 }
 
-/// For each part of the keyspace, the longest time between two successful operations.
+/// For each part of the keyspace, the longest time between two successful requests.
 #[derive(Debug, Default)]
 struct Gaps {
     parts: BTreeMap<usize, Gap>,
@@ -237,7 +237,7 @@ impl Recorder {
     }
 
     /// Returns the longest time between two successes in each part of the keyspace. The last success in any part ends the
-    /// gap of every other, so that a part whose operations all fail from some time on shows a long gap.
+    /// gap of every other, so that a part whose requests all fail from some time on shows a long gap.
     pub(crate) fn longest_gaps(&self) -> Latencies {
         let mut latencies = Latencies::new();
         let last = self.gaps.parts.values().map(|gap| gap.last).max().unwrap_or_default();
@@ -247,12 +247,12 @@ impl Recorder {
         latencies
     }
 
-    /// Returns the measurements by kind of operation. Kinds that did not occur are missing.
+    /// Returns the measurements by kind of request. Kinds that did not occur are missing.
     pub(crate) fn tallies(&self) -> &BTreeMap<Kind, Tally> {
         &self.tallies
     }
 
-    /// Records that an operation of an open loop has been sent.
+    /// Records that a request of an open loop has been sent.
     pub(crate) fn on_sent(&mut self, due: Duration, sent: Duration) {
         let lag = sent.saturating_sub(due);
         self.second.lag_max = self.second.lag_max.max(lag);
@@ -304,7 +304,7 @@ impl Recorder {
         let current = &mut self.second;
         let measured_seconds = now.saturating_sub(self.warmup).as_secs_f64();
         let quantile = |fraction| current.response.quantile_of_few(fraction).as_secs_f64();
-        #[expect(clippy::cast_precision_loss, reason = "numbers of operations are far below 2^53")]
+        #[expect(clippy::cast_precision_loss, reason = "numbers of requests are far below 2^53")]
         let cumulative =
             if measured_seconds > 0.0 { self.measured_done_count as f64 / measured_seconds } else { 0.0 };
         self.series.push(Second {

@@ -21,10 +21,10 @@ pub(crate) struct Report {
     pub(crate) schema: &'static str,
     pub(crate) meta: Meta,
     pub(crate) phases: Vec<Phase>,
-    pub(crate) ops: BTreeMap<&'static str, Operations>,
+    pub(crate) ops: BTreeMap<&'static str, Requests>,
     /// The distribution, over all regions, of the longest time without a success. `None` if there is only one region.
     pub(crate) region_gaps: Option<Percentiles>,
-    /// The delay with which an open loop sent its operations.
+    /// The delay with which an open loop sent its requests.
     pub(crate) schedule_lag: Option<Percentiles>,
     pub(crate) series: Vec<Second>,
     pub(crate) servers: Servers,
@@ -48,7 +48,7 @@ pub(crate) struct Meta {
     pub(crate) value_bytes: usize,
     /// Regions into which the run split the keyspace. 1 means that it left the keyspace as it was.
     pub(crate) regions: u64,
-    /// Regions that got operations.
+    /// Regions that got requests.
     pub(crate) active_regions: u64,
     /// `spawned` or `given`.
     pub(crate) cluster: &'static str,
@@ -68,9 +68,9 @@ pub(crate) struct Phase {
     pub(crate) seconds: f64,
 }
 
-/// The results of the operations of one kind.
+/// The results of the requests of one kind.
 #[derive(Debug, Serialize)]
-pub(crate) struct Operations {
+pub(crate) struct Requests {
     pub(crate) count: u64,
     pub(crate) per_second: f64,
     /// Reads of keys that do not exist. They are part of `count`.
@@ -106,9 +106,9 @@ pub(crate) struct Verdict {
     pub(crate) is_client_limited: bool,
     pub(crate) is_rate_kept: bool,
     pub(crate) was_interrupted: bool,
-    /// Operations that were due and not sent.
+    /// Requests that were due and not sent.
     pub(crate) unsent: u64,
-    /// The share of failed and undetermined operations among all that ended.
+    /// The share of failed and undetermined requests among all that ended.
     pub(crate) error_ratio: f64,
     pub(crate) error_ratio_max: f64,
     pub(crate) is_within_errors: bool,
@@ -128,11 +128,11 @@ pub(crate) struct Facts<'a> {
 }
 
 impl Facts<'_> {
-    /// Returns the operations by kind.
-    pub(crate) fn operations(&self) -> BTreeMap<&'static str, Operations> {
+    /// Returns the requests by kind.
+    pub(crate) fn requests(&self) -> BTreeMap<&'static str, Requests> {
         let seconds = self.outcome.measured.as_secs_f64().max(1e-9);
         let tallies = self.outcome.recorder.tallies();
-        tallies.iter().map(|(kind, tally)| (kind.name(), operations(tally, seconds))).collect()
+        tallies.iter().map(|(kind, tally)| (kind.name(), requests(tally, seconds))).collect()
     }
 
     /// Returns the distribution of the times that regions were without a success.
@@ -214,8 +214,8 @@ impl Facts<'_> {
     }
 }
 
-fn operations(tally: &Tally, seconds: f64) -> Operations {
-    Operations {
+fn requests(tally: &Tally, seconds: f64) -> Requests {
+    Requests {
         count: tally.done_count,
         per_second: float(tally.done_count) / seconds,
         missing: tally.missing_count,
@@ -227,7 +227,7 @@ fn operations(tally: &Tally, seconds: f64) -> Operations {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "numbers of operations are far below 2^53")]
+#[expect(clippy::cast_precision_loss, reason = "numbers of requests are far below 2^53")]
 fn float(number: u64) -> f64 {
     number as f64
 }
@@ -268,9 +268,9 @@ impl Report {
             let latency = |seconds| short(Duration::from_secs_f64(seconds));
             print(format!("fsync p50 {}, p99 {}", latency(fsync.p50_seconds), latency(fsync.p99_seconds)));
         }
-        for (name, operations) in &self.ops {
+        for (name, requests) in &self.ops {
             print(String::new());
-            operations.print(name, &mut print);
+            requests.print(name, &mut print);
         }
         if let Some(gaps) = &self.region_gaps {
             let cell = |seconds| short(Duration::from_secs_f64(seconds));
@@ -345,7 +345,7 @@ impl Report {
     }
 }
 
-impl Operations {
+impl Requests {
     fn print(&self, name: &str, print: &mut impl FnMut(String)) {
         let count = |errors: &BTreeMap<&str, u64>| {
             let total: u64 = errors.values().sum();

@@ -6,7 +6,7 @@ use client::{
 };
 use types::Answer;
 
-/// The end of an operation.
+/// The end of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
     Done {
@@ -15,13 +15,13 @@ pub(crate) enum Fate {
     },
     /// A read succeeded, and the key does not exist.
     Missing,
-    /// The operation was not applied. The text names the reason.
+    /// The request was not applied. The text names the reason.
     Failed(&'static str),
-    /// The operation may have been applied. The text names the reason.
+    /// The request may have been applied. The text names the reason.
     Undetermined(&'static str),
 }
 
-/// Something that carries out operations.
+/// Something that carries out requests.
 pub(crate) trait Target: 'static {
     fn execute(&self, work: Work) -> impl Future<Output = Fate>;
 

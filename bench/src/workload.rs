@@ -1,4 +1,4 @@
-//! Keys, values and the order of operations, all from one seed.
+//! Keys, values and the order of requests, all from one seed.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use client::core::Work;
@@ -15,7 +15,7 @@ const SCALED_DIGITS_MIN: usize = 12;
 /// The most pairs of a scan, as in YCSB.
 const SCAN_PAIRS_MAX: u64 = 100;
 
-/// The kinds of operations, which are measured separately.
+/// The kinds of requests, which are measured separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     Put,
@@ -45,7 +45,7 @@ pub(crate) enum KeyOrder {
     Ordered,
 }
 
-/// The share of reads among all operations, and the kinds of reads and writes.
+/// The share of reads among all requests, and the kinds of reads and writes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mix {
     pub(crate) read_fraction: f64,
@@ -74,12 +74,12 @@ pub(crate) struct Workload {
     pub(crate) seed: u64,
     /// Equal parts of the keyspace, of which each is a region. 1 means that the run knows nothing of regions.
     pub(crate) region_count: u64,
-    /// Parts that get operations, evenly spaced among the others.
+    /// Parts that get requests, evenly spaced among the others.
     pub(crate) active_count: u64,
 }
 
 #[derive(Debug)]
-pub(crate) struct Operation {
+pub(crate) struct Request {
     pub(crate) kind: Kind,
     /// Bytes of key and value.
     pub(crate) size_bytes: u64,
@@ -88,7 +88,7 @@ pub(crate) struct Operation {
     pub(crate) work: Work,
 }
 
-/// The source of operations.
+/// The source of requests.
 pub(crate) struct Generator {
     workload: Workload,
     chooser: Chooser,
@@ -225,8 +225,8 @@ impl Generator {
         Generator { workload, chooser, random, pool: pool.freeze() }
     }
 
-    /// Returns the next operation.
-    pub(crate) fn next(&mut self) -> Operation {
+    /// Returns the next request.
+    pub(crate) fn next(&mut self) -> Request {
         let Mix { read_fraction, read, write } = self.workload.mix;
         let is_read = read_fraction > 0.0 && self.random.fraction() < read_fraction;
         let number = self.chooser.next(&mut self.random, !is_read);
@@ -235,11 +235,11 @@ impl Generator {
         let key_bytes = u64::try_from(key.len()).unwrap_or(u64::MAX);
         if is_read {
             let work = if read == Kind::Scan { self.scan_from(key) } else { Work::Get { key } };
-            return Operation { kind: read, size_bytes: key_bytes, part, work };
+            return Request { kind: read, size_bytes: key_bytes, part, work };
         }
         let value = self.value();
         let size_bytes = key_bytes + u64::try_from(value.len()).unwrap_or(u64::MAX);
-        Operation { kind: write, size_bytes, part, work: Work::Put(Pair { key, value, ttl_seconds: 0 }) }
+        Request { kind: write, size_bytes, part, work: Work::Put(Pair { key, value, ttl_seconds: 0 }) }
     }
 
     /// Returns pairs with the keys of these numbers, for the preload.
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_fixes_every_operation() {
+    fn a_seed_fixes_every_request() {
         let mut left = Generator::new(workload(16, 1_000, KeyOrder::Hashed));
         let mut right = Generator::new(workload(16, 1_000, KeyOrder::Hashed));
         let mut get_count = 0;

@@ -260,7 +260,7 @@ enum Replicas {
     Any,
 }
 
-/// Runs a verb to its end. A run fails if more operations failed than `--errors-max` allows. Call it outside of any tokio
+/// Runs a verb to its end. A run fails if more requests failed than `--errors-max` allows. Call it outside of any tokio
 /// runtime.
 pub fn run(args: Args) -> ctl::Result<Code> {
     Ok(match args.load {
@@ -381,7 +381,7 @@ fn report(meta: Meta, phases: Vec<Phase>, servers: Servers, facts: &Facts<'_>, o
         schema: SCHEMA,
         meta,
         phases,
-        ops: facts.operations(),
+        ops: facts.requests(),
         region_gaps: facts.region_gaps(),
         schedule_lag: facts.schedule_lag(),
         series: outcome.recorder.series.clone(),
@@ -457,11 +457,11 @@ impl Options {
                 None => Pace::Closed { concurrency: count(self.concurrency) },
             },
             warmup: self.warmup,
-            extent: self.ops.map_or(Extent::Duration(self.duration), Extent::Operations),
+            extent: self.ops.map_or(Extent::Duration(self.duration), Extent::Requests),
         }
     }
 
-    /// Returns the client that carries out the operations. If it is a session, its reads find the keys that it has written
+    /// Returns the client that carries out the requests. If it is a session, its reads find the keys that it has written
     /// before the run.
     fn target(&self, client: &Client) -> Client {
         let read_from = match self.replicas {
@@ -673,7 +673,7 @@ mod tests {
         assert!((get_ratio - 0.95).abs() < 1e-9);
         let load = options.load();
         assert!(matches!(load.pace, Pace::Closed { concurrency: 64 }));
-        assert!(matches!(load.extent, Extent::Operations(1_000_000)));
+        assert!(matches!(load.extent, Extent::Requests(1_000_000)));
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The two kinds of load. In a closed loop, each of N workers sends an operation when its last one has ended. In an
-//! open loop, operations are due at a fixed rate, whether or not earlier ones have ended.
+//! The two kinds of load. In a closed loop, each of N workers sends a request when its last one has ended. In an
+//! open loop, requests are due at a fixed rate, whether or not earlier ones have ended.
 
 use std::{
     cell::{Cell, RefCell},
@@ -23,7 +23,7 @@ use crate::{
     limits::{DRAIN_MAX, PACER_TICK_MAX, PACER_TICK_MIN},
     record::{Ended, Recorder, Second},
     target::Target,
-    workload::{Generator, Kind, Operation},
+    workload::{Generator, Kind, Request},
 };
 
 /// The shape of the load.
@@ -34,12 +34,12 @@ pub(crate) struct Load {
     pub(crate) extent: Extent,
 }
 
-/// The pace at which operations are sent.
+/// The pace at which requests are sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Pace {
-    /// A fixed number of operations in flight.
+    /// A fixed number of requests in flight.
     Closed { concurrency: usize },
-    /// A fixed number of operations per second.
+    /// A fixed number of requests per second.
     Open { per_second: f64, in_flight_max: usize, has_pacer: bool },
 }
 
@@ -47,7 +47,7 @@ pub(crate) enum Pace {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Extent {
     Duration(Duration),
-    Operations(u64),
+    Requests(u64),
 }
 
 /// The result of a run.
@@ -55,7 +55,7 @@ pub(crate) struct Outcome {
     pub(crate) recorder: Recorder,
     /// The time from the end of the warm-up to the end of the run.
     pub(crate) measured: Duration,
-    /// Operations that were due but not sent before [`DRAIN_MAX`] had passed.
+    /// Requests that were due but not sent before [`DRAIN_MAX`] had passed.
     pub(crate) unsent_count: u64,
     pub(crate) was_interrupted: bool,
 }
@@ -66,12 +66,12 @@ struct Run<T> {
     started: Instant,
     generator: RefCell<Generator>,
     recorder: RefCell<Recorder>,
-    /// Operations that a closed loop has sent since the warm-up.
+    /// Requests that a closed loop has sent since the warm-up.
     given_count: Cell<u64>,
     is_stopped: Cell<bool>,
     /// Wakes the dispatcher of an open loop.
     wake: Arc<Notify>,
-    /// The time at which the dispatcher has its next operation to send.
+    /// The time at which the dispatcher has its next request to send.
     next_due: Cell<Duration>,
 }
 
@@ -100,9 +100,9 @@ pub(crate) async fn run<T: Target>(
     let was_interrupted = run.is_stopped.get();
     let run = Rc::into_inner(run).expect("the tasks that shared it are gone");
     let measured_end = match run.load.extent {
-        // Operations still in flight at the end are counted, but the time that they take is not part of the run.
+        // Requests still in flight at the end are counted, but the time that they take is not part of the run.
         Extent::Duration(length) if !was_interrupted => ended.min(run.load.warmup + length),
-        Extent::Duration(_) | Extent::Operations(_) => ended,
+        Extent::Duration(_) | Extent::Requests(_) => ended,
     };
     Outcome {
         recorder: run.recorder.into_inner(),
@@ -141,7 +141,7 @@ impl<T: Target> Run<T> {
         self.started.elapsed()
     }
 
-    /// Sends all operations. Returns the number of those that were due and not sent.
+    /// Sends all requests. Returns the number of those that were due and not sent.
     async fn drive(self: Rc<Self>) -> u64 {
         match self.load.pace {
             Pace::Closed { concurrency } => {
@@ -164,20 +164,20 @@ impl<T: Target> Run<T> {
     async fn work(self: Rc<Self>) {
         let mut now = self.now();
         while self.may_send(now) {
-            let operation = self.generator.borrow_mut().next();
+            let request = self.generator.borrow_mut().next();
             self.recorder.borrow_mut().in_flight += 1;
-            now = self.carry_out(operation, now, now).await;
+            now = self.carry_out(request, now, now).await;
         }
     }
 
-    /// Returns whether a worker may send another operation, and counts it.
+    /// Returns whether a worker may send another request, and counts it.
     fn may_send(&self, now: Duration) -> bool {
         if self.is_stopped.get() {
             return false;
         }
         match self.load.extent {
             Extent::Duration(length) => now < self.load.warmup + length,
-            Extent::Operations(count) => {
+            Extent::Requests(count) => {
                 let given_count = self.given_count.get();
                 if now >= self.load.warmup {
                     self.given_count.set(given_count + 1);
@@ -187,9 +187,9 @@ impl<T: Target> Run<T> {
         }
     }
 
-    /// Carries out one operation and returns the time at which it ended.
-    async fn carry_out(&self, operation: Operation, due: Duration, sent: Duration) -> Duration {
-        let Operation { kind, size_bytes, part, work } = operation;
+    /// Carries out one request and returns the time at which it ended.
+    async fn carry_out(&self, request: Request, due: Duration, sent: Duration) -> Duration {
+        let Request { kind, size_bytes, part, work } = request;
         let fate = if kind == Kind::Update {
             Box::pin(self.target.update(work)).await
         } else {
@@ -202,8 +202,8 @@ impl<T: Target> Run<T> {
         ended
     }
 
-    /// Sends each operation when it is due, or as soon after as `in_flight_max` allows, and waits for all of them.
-    /// Returns the number of operations that it did not send.
+    /// Sends each request when it is due, or as soon after as `in_flight_max` allows, and waits for all of them.
+    /// Returns the number of requests that it did not send.
     async fn dispatch(self: Rc<Self>, per_second: f64, in_flight_max: usize) -> u64 {
         let schedule = Schedule::new(per_second, &self.load);
         let drain_end = schedule.end.saturating_add(DRAIN_MAX);
@@ -221,7 +221,7 @@ impl<T: Target> Run<T> {
                 continue;
             }
             self.next_due.set(due);
-            // Without room for another operation, the dispatcher wakes when one ends.
+            // Without room for another request, the dispatcher wakes when one ends.
             let until = self.started + if has_room { due } else { drain_end };
             tokio::select! {
                 () = self.wake.notified() => {}
@@ -231,21 +231,21 @@ impl<T: Target> Run<T> {
         let unsent_count = if self.is_stopped.get() { 0 } else { schedule.count - next };
         self.next_due.set(Duration::ZERO);
         while self.recorder.borrow().in_flight > 0 {
-            // Each operation wakes the dispatcher when it ends, and the client ends every operation in time.
+            // Each request wakes the dispatcher when it ends, and the client ends every request in time.
             self.wake.notified().await;
         }
         unsent_count
     }
 
     fn send(self: Rc<Self>, due: Duration, now: Duration) {
-        let operation = self.generator.borrow_mut().next();
+        let request = self.generator.borrow_mut().next();
         {
             let mut recorder = self.recorder.borrow_mut();
             recorder.in_flight += 1;
             recorder.on_sent(due, now);
         }
         spawn_local(async move {
-            let ended = self.carry_out(operation, due, now).await;
+            let ended = self.carry_out(request, due, now).await;
             if self.next_due.get() <= ended {
                 self.wake.notify_one();
             }
@@ -253,11 +253,11 @@ impl<T: Target> Run<T> {
     }
 }
 
-/// The times at which the operations of an open loop are due.
+/// The times at which the requests of an open loop are due.
 struct Schedule {
     per_second: f64,
     count: u64,
-    /// The time at which the last operation is due.
+    /// The time at which the last request is due.
     end: Duration,
 }
 
@@ -266,18 +266,18 @@ impl Schedule {
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         clippy::cast_precision_loss,
-        reason = "a rate by a duration is a number of operations, far below 2^53"
+        reason = "a rate by a duration is a number of requests, far below 2^53"
     )]
     fn new(per_second: f64, load: &Load) -> Schedule {
         let warmup_count = (load.warmup.as_secs_f64() * per_second).ceil() as u64;
         let count = match load.extent {
             Extent::Duration(length) => ((load.warmup + length).as_secs_f64() * per_second).ceil() as u64,
-            Extent::Operations(count) => warmup_count + count,
+            Extent::Requests(count) => warmup_count + count,
         };
         Schedule { per_second, count, end: Duration::from_secs_f64(count as f64 / per_second) }
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "numbers of operations are far below 2^53")]
+    #[expect(clippy::cast_precision_loss, reason = "numbers of requests are far below 2^53")]
     fn due(&self, number: u64) -> Duration {
         Duration::from_secs_f64(number as f64 / self.per_second)
     }

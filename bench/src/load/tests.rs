@@ -14,7 +14,7 @@ use crate::{
 const MILLI: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A target that takes a fixed time for each operation, and ends none during its stall.
+/// A target that takes a fixed time for each request, and ends none during its stall.
 struct Fake {
     started: Instant,
     service: Duration,
@@ -65,10 +65,10 @@ fn puts(outcome: &Outcome) -> &Tally {
     &outcome.recorder.tallies()[&Kind::Put]
 }
 
-/// A thousand operations are due in the second of the stall. If only a few may be in flight, the others wait to be
+/// A thousand requests are due in the second of the stall. If only a few may be in flight, the others wait to be
 /// sent. Their service time does not show the wait; their response time must.
 #[tokio::test(start_paused = true)]
-async fn a_stall_is_seen_by_every_operation_that_was_due_in_it() {
+async fn a_stall_is_seen_by_every_request_that_was_due_in_it() {
     for in_flight_max in [10, 100_000] {
         let fake = Fake::new(MILLI, SECOND..2 * SECOND);
         let outcome =
@@ -78,7 +78,7 @@ async fn a_stall_is_seen_by_every_operation_that_was_due_in_it() {
         assert_eq!(outcome.unsent_count, 0);
         for (at_least, wanted) in [(900, 100), (500, 500), (100, 900)] {
             let count = tally.response.count_from(at_least * MILLI);
-            // If only ten may be in flight, a few more operations wait for earlier ones after the stall.
+            // If only ten may be in flight, a few more requests wait for earlier ones after the stall.
             let spare = if in_flight_max == 10 { 150 } else { 5 };
             assert!(
                 (wanted..=wanted + spare).contains(&count),
@@ -87,7 +87,7 @@ async fn a_stall_is_seen_by_every_operation_that_was_due_in_it() {
         }
         let late = tally.service.count_from(100 * MILLI);
         if in_flight_max == 10 {
-            assert_eq!(late, 10, "a closed view of the same run sees ten slow operations");
+            assert_eq!(late, 10, "a closed view of the same run sees ten slow requests");
             assert!(outcome.recorder.lag.max() > 900 * MILLI);
         } else {
             assert!((900..=905).contains(&late));
@@ -106,11 +106,11 @@ async fn an_open_loop_keeps_its_rate_and_leaves_the_warm_up_out() {
     assert!(outcome.recorder.series[0].is_warmup);
     assert!(!outcome.recorder.series[3].is_warmup);
     let fake = Fake::new(10 * MILLI, Duration::ZERO..Duration::ZERO);
-    let outcome = drive(fake, open(500.0, 1_000), SECOND, Extent::Operations(700)).await;
+    let outcome = drive(fake, open(500.0, 1_000), SECOND, Extent::Requests(700)).await;
     assert_eq!(puts(&outcome).done_count, 700);
 }
 
-/// At twice the rate that the target can serve, the backlog grows without end. Operations that are not sent in time
+/// At twice the rate that the target can serve, the backlog grows without end. Requests that are not sent in time
 /// must be reported.
 #[tokio::test(start_paused = true)]
 async fn a_rate_that_cannot_be_kept_leaves_a_backlog() {
@@ -135,7 +135,7 @@ async fn a_closed_loop_keeps_its_number_of_requests_in_progress() {
     assert!(tally.service.max() <= 12 * MILLI);
     assert_eq!(outcome.recorder.in_flight, 0);
     let fake = Fake::new(10 * MILLI, Duration::ZERO..Duration::ZERO);
-    let outcome = drive(fake, Pace::Closed { concurrency: 8 }, Duration::ZERO, Extent::Operations(100)).await;
+    let outcome = drive(fake, Pace::Closed { concurrency: 8 }, Duration::ZERO, Extent::Requests(100)).await;
     assert_eq!(puts(&outcome).done_count, 100);
 }
 
