@@ -47,7 +47,10 @@ mod sleep;
 mod time;
 mod view;
 
-pub use admission::ledger::{Account, Ledger, Reservation};
+pub use admission::{
+    ledger::{Account, Ledger, Reservation},
+    policy::is_light_client,
+};
 pub use config::Config;
 pub use disk::{bootstrap, version};
 pub use engine::StoreIdent;

@@ -22,6 +22,10 @@ pub(crate) const QUEUE_SLOW_AFTER: Duration = Duration::from_millis(100);
 /// less time.
 pub(crate) const APPLY_SLOW_AFTER: Duration = Duration::from_millis(300);
 
+/// The most pending requests of a light client. A client with 50 requests a second stays below it even if each takes a second,
+/// and it takes 64 such clients to fill one turn of a region.
+pub(crate) const LIGHT_PENDING_MAX: usize = 64;
+
 /// Bytes of writes that a region proposes at one time: a disk writes them, and a store applies them, in tens of
 /// milliseconds ...
 pub(crate) const TURN_BYTES_MAX: usize = 4 << 20;

@@ -16,10 +16,6 @@ const OWN_BYTES_MAX: usize = 256 << 10;
 /// The part of the ledger's limit that one connection may reserve. A single request or answer may take more.
 const LEDGER_PART: u64 = 8;
 
-/// The most pending requests of a light client, which is served during an overload. A client with 50 requests a second stays below it even if
-/// each takes a second, and it takes 64 such clients to fill one turn of a region.
-const LIGHT_PENDING_MAX: usize = 64;
-
 /// The store's ledger, once the store runs. Before that, requests are small.
 pub(crate) type LedgerSlot = Arc<OnceLock<Arc<Ledger>>>;
 
@@ -94,7 +90,7 @@ impl PendingRequests {
 
     /// Returns whether the whole connection is light, even with `new_count` further requests.
     pub(crate) fn is_light_with(&self, new_count: usize) -> bool {
-        self.memory.pending_count.load(Ordering::Acquire) + new_count <= LIGHT_PENDING_MAX
+        store::is_light_client(self.memory.pending_count.load(Ordering::Acquire) + new_count)
     }
 }
 
@@ -166,12 +162,13 @@ mod tests {
     #[test]
     fn all_calls_of_a_connection_decide_whether_it_is_light() {
         let memory = ConnectionMemory::for_tests(1 << 20);
-        let (stream, call) = (memory.begin(LIGHT_PENDING_MAX - 1), memory.begin(1));
+        let light_max = (0..).take_while(|count| store::is_light_client(*count)).last().unwrap();
+        let (stream, call) = (memory.begin(light_max - 1), memory.begin(1));
         assert!(call.is_light_with(0) && !call.is_light_with(1));
         stream.remove(1);
         assert!(call.is_light_with(1));
         drop(stream);
-        assert!(call.is_light_with(LIGHT_PENDING_MAX - 1), "a stream that ends leaves nothing pending");
+        assert!(call.is_light_with(light_max - 1), "a stream that ends leaves nothing pending");
     }
 
     #[test]

@@ -1,17 +1,14 @@
-//! The checks that drop or refuse a waiting request before any work is done for it.
+//! The ends of waiting requests for which no work is done.
 //!
 //! A client that has left, or that has stopped waiting, has no use for an answer. Its requests are dropped wherever
 //! they are taken out of a queue, before they cost a log entry or an engine read. A write that is in the log is never
 //! dropped: it happens, and its answer says so.
-//!
-//! A request that waits for longer than [`crate::limits::QUEUE_TIME_MAX`] is refused, so that its client can ask again,
-//! or elsewhere, while it has time: see `write_queue.rs` and `read_queue.rs`.
 
 use std::time::Duration;
 
 use types::Instant;
 
-use crate::{Error, Responder};
+use crate::{Error, Responder, admission::policy::awaited_until};
 
 /// Returns whether the client of a request that came at `arrived` still waits at `now`.
 pub(crate) fn is_awaited<T>(
@@ -20,7 +17,7 @@ pub(crate) fn is_awaited<T>(
     arrived: Instant,
     now: Instant,
 ) -> bool {
-    !responder.has_left() && timeout.is_none_or(|timeout| now.since(arrived) < timeout)
+    !responder.has_left() && now < awaited_until(arrived, timeout)
 }
 
 /// Refuses requests that have waited for too long, or would. Nothing was done for them.

@@ -18,8 +18,8 @@ use crate::{
     Error, LeaderPreference, Stages, StoreCondition,
     admission::{
         ledger::{Account, Ledger},
+        policy::{Overload, refuses_unseen},
         waiting::refuse_late,
-        write_queue::Overload,
     },
     directory::Meta,
     disk::{codec, upkeep::UpkeepMail, version::ActiveVersion},
@@ -95,24 +95,26 @@ impl Store {
         }
     }
 
-    /// Returns the error with which [`Store::submit`] would now refuse every write to an overloaded region, unless its client
-    /// is light. The caller can then refuse such writes before it decodes them.
+    /// Returns the error with which [`Store::submit`] would now refuse every write of a client to a region. The caller can then
+    /// refuse such writes before it decodes them.
     #[must_use]
-    pub fn refusal_of_writes(&self, region_id: RegionId) -> Option<Error> {
-        let overload = self.inner.views.find(region_id)?.read(|state| state.overload);
-        (overload == Overload::ALL_WRITES).then(|| Error::late(WRITES_OVERLOADED))
+    pub fn refusal_of_writes(&self, region_id: RegionId, is_light: bool) -> Option<Error> {
+        let overload = || {
+            self.inner.views.find(region_id).map_or(Overload::None, |view| view.read(|state| state.overload))
+        };
+        refuses_unseen(is_light, overload).then(|| Error::late(WRITES_OVERLOADED))
     }
 
-    /// Returns the error with which [`Store::read`] would now refuse every read of a region, unless its client is light.
+    /// Returns the error with which [`Store::read`] would now refuse every read of a client from a region.
     #[must_use]
-    pub fn refusal_of_reads(&self, region_id: RegionId) -> Option<Error> {
-        self.are_reads_overloaded(region_id).then(|| Error::late(READS_OVERLOADED))
+    pub fn refusal_of_reads(&self, region_id: RegionId, is_light: bool) -> Option<Error> {
+        self.refuses_reads(region_id, is_light).then(|| Error::late(READS_OVERLOADED))
     }
 
-    fn are_reads_overloaded(&self, region_id: RegionId) -> bool {
+    fn refuses_reads(&self, region_id: RegionId, is_light: bool) -> bool {
         let router = &self.inner.router;
-        region_id != RegionId::PLACEMENT
-            && router.is_read_overloaded[router.read_at(region_id)].load(Ordering::Relaxed)
+        let is_full = || router.is_read_overloaded[router.read_at(region_id)].load(Ordering::Relaxed);
+        refuses_unseen(is_light, || Overload::of_shared_queue(is_full(), region_id))
     }
 
     /// Separates the writes of regions that cannot carry out all waiting writes in time. Most calls have writes of one
@@ -129,7 +131,10 @@ impl Store {
             overloads.extend(run.iter().map(|_| overload));
         }
         let mut overloads = overloads.into_iter();
-        let is_refused = |proposal: &mut Proposal| overloads.next().is_some_and(|it| it.refuses(proposal));
+        let is_refused = |proposal: &mut Proposal| {
+            let size_bytes = || kv::command::size_bytes(&proposal.request.command);
+            overloads.next().is_some_and(|overload| overload.refuses(proposal.context.is_light, size_bytes))
+        };
         let overloaded = proposals.extract_if(.., is_refused);
         (overloaded.map(|proposal| proposal.responder).collect(), proposals)
     }
@@ -152,9 +157,8 @@ impl Store {
     pub fn read(&self, mut reads: Vec<ReadRequest>) {
         let router = &self.inner.router;
         let arrived = self.inner.clock.monotonic();
-        let is_refused = |read: &mut ReadRequest| {
-            !read.context.is_light && self.are_reads_overloaded(read.context.region_id)
-        };
+        let is_refused =
+            |read: &mut ReadRequest| self.refuses_reads(read.context.region_id, read.context.is_light);
         let overloaded: Vec<_> = reads.extract_if(.., is_refused).map(|read| read.responder).collect();
         if !overloaded.is_empty() {
             refuse_late(overloaded, &Error::late(READS_OVERLOADED));

@@ -24,7 +24,7 @@ pub struct RequestContext {
     pub timeout: Option<Duration>,
     /// True if the client may next read the state that the answer shows from another replica.
     pub wants_token: bool,
-    /// True if the client has only a few requests pending. Such a client causes no overload, so it is served during one.
+    /// The answer of [`crate::is_light_client`] for the client.
     pub is_light: bool,
 }
 

@@ -14,7 +14,8 @@ use crate::{
     Error, Result,
     admission::{
         ledger::{Account, Reservation},
-        write_queue::{Overload, QueuedWrite, Turn, WriteQueue},
+        policy::Overload,
+        write_queue::{QueuedWrite, Turn, WriteQueue},
     },
     apply::{InFlight, from_kv},
     disk::codec,

@@ -47,6 +47,7 @@ use crate::{
     Error, Result,
     admission::{
         ledger::Account,
+        policy::awaited_until,
         read_queue::ReadQueue,
         waiting::{drop_request, is_awaited},
     },
@@ -227,7 +228,7 @@ impl ReadWorker {
                 token,
                 region,
                 time,
-                awaited_until: context.timeout.map_or(Instant::MAX, |timeout| arrived + timeout),
+                awaited_until: awaited_until(arrived, context.timeout),
                 ends_by: now + LONG_READ_TIME_MAX,
             }),
             Err(error) => responder.reply(Err(self.shared.damage.answer(error, &region))),

@@ -177,7 +177,6 @@ impl BatchStream {
         // The refusals of one message leave as one message, so a long one goes the usual way.
         if let Some(head) = batch.first_head()
             && count <= ANSWERS_PER_BATCH_MAX
-            && !self.sink.is_light_with(count)
         {
             self.shed(head, &mut batch);
         }
@@ -390,11 +389,12 @@ macro_rules! commands {
                 }
             }
 
-            /// Refuses the requests with this head if their region is overloaded.
+            /// Refuses the requests with this head if the store would refuse them all.
             fn shed(&mut self, head: Head, batch: &mut Requests) {
+                let is_light = self.sink.is_light_with(batch.count());
                 match head.blank_request().cmd {
                     $($(Some(Ask::$arm(_)) => {
-                        if let Some(error) = refusal_of!($kind)(&self.store, head.region_id) {
+                        if let Some(error) = refusal_of!($kind)(&self.store, head.region_id, is_light) {
                             self.refuse_all(head, batch, error, stringify!($method), Reply::$arm);
                         }
                     })?)*
