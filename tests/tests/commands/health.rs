@@ -447,14 +447,14 @@ async fn a_store_that_refuses_connections_is_overloaded_and_stays_ready() -> Res
         failed_check: None,
         series: &["sheaf_server_overload_refusals_total"],
     };
-    eventually("the reports after a crowd", END_TIMEOUT, async || {
-        let mut crowd = Vec::new();
+    eventually("the reports after a flood of connections", END_TIMEOUT, async || {
+        let mut flood = Vec::new();
         for _ in 0..250 {
-            crowd.push(TcpStream::connect(&cluster.addresses()[0]).await?);
+            flood.push(TcpStream::connect(&cluster.addresses()[0]).await?);
         }
-        // The store accepts connections in order, so it has met the whole crowd when it has refused or answered this one.
+        // The store accepts connections in order, so it has met the whole flood when it has refused or answered this one.
         drop(cluster.get(0, "/livez").await);
-        drop(crowd);
+        drop(flood);
         let look = async || overloaded.compare(&cluster, 0).await;
         eventually("its reports", Duration::from_secs(5), look).await
     })
