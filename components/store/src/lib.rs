@@ -31,6 +31,7 @@ mod error;
 mod handle;
 mod health;
 mod limits;
+mod merge_part;
 mod message;
 mod open;
 mod operation;
@@ -60,6 +61,7 @@ pub use handle::{
     admin::{AdminAction, AdminRequest, LastSplit, SplitKeys},
     report::{LeadChanges, OversizedRegion},
     request::{Proposal, ReadRequest, RequestContext, Responder},
+    time::ClockLeads,
 };
 pub use health::{
     fitness::{LeaderPreference, Reason, Unfitness},
@@ -76,5 +78,4 @@ pub use past::scan as past_scan;
 pub use ports::{Lane, PlacementClient, Transport};
 pub use round::stages::Stages;
 pub use shared::Fatal;
-pub use time::ClockLeads;
 pub use view::RegionStatus;

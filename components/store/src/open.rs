@@ -26,9 +26,8 @@ use crate::{
     },
     handle::Inner,
     health::{fence::Fence, liveness::Liveness, own::OwnHealth},
-    operation::{
-        MergePart, Trash, delete_stray_files, ending_peers, last_sequence, replay, snapshot::SnapshotWorker,
-    },
+    merge_part::MergePart,
+    operation::{Trash, delete_stray_files, ending_peers, last_sequence, replay, snapshot::SnapshotWorker},
     peer::{Peer, PeerStart, behaviour, options},
     ports::{PlacementClient, Transport},
     read::{Damage, ReadWorker},

@@ -9,13 +9,9 @@ use std::collections::VecDeque;
 
 use actor::Now;
 use kv::RegionTime;
-use types::{Index, Instant, RegionId, SessionStamp, Term, WallTime};
+use types::{Index, Instant, SessionStamp, Term, WallTime};
 
-use crate::{
-    Result, Store,
-    limits::CLOCK_LEAD_REPORTED_MIN_MS,
-    view::{ConfirmedIndex, ViewState},
-};
+use crate::view::{ConfirmedIndex, ViewState};
 
 /// The times in a region's view.
 #[derive(Clone, Debug, Default)]
@@ -44,19 +40,6 @@ struct PendingSwap {
     term: Term,
     index: Index,
     wall: WallTime,
-}
-
-/// The times in the cluster's state that are ahead of a store's time, each by its lead in milliseconds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ClockLeads {
-    /// The newest timestamp that the store has seen.
-    pub timestamp_ms: u64,
-    /// The highest region clock among the regions that the store leads.
-    pub region_clock_ms: u64,
-    /// The number of those regions whose clock is ahead.
-    pub region_count: u64,
-    /// The highest forgotten client id among those regions, and its region.
-    pub forgotten: Option<(u64, RegionId)>,
 }
 
 impl ViewState {
@@ -104,6 +87,10 @@ impl TimeView {
         self.recent.get_or_insert_default().swaps.pop_back_if(|swap| swap.index == index);
     }
 
+    pub(crate) fn region_clock(&self) -> WallTime {
+        self.region_clock
+    }
+
     pub(crate) fn forgotten_id(&self) -> u64 {
         self.recent.as_ref().map_or(0, |recent| recent.forgotten_id)
     }
@@ -135,52 +122,9 @@ impl Recent {
     }
 }
 
-impl Store {
-    /// Returns the store's time at an instant: its wall clock, or that of a majority of the stores if the two differ.
-    #[must_use]
-    pub fn time(&self, monotonic: Instant) -> WallTime {
-        self.inner.health.time(monotonic).wall
-    }
-
-    /// Refuses to give out timestamps while the store leads placement and doubts its time: they never go back.
-    pub fn check_time_for_timestamps(&self) -> Result<()> {
-        let led = self.inner.views.find(RegionId::PLACEMENT).filter(|view| view.is_leader());
-        let Some(region) = led.and_then(|view| view.region()) else { return Ok(()) };
-        self.inner.health.time(self.inner.clock.monotonic()).check_among(self.ident().store_id, &region)
-    }
-
-    /// Takes a timestamp that placement has given out.
-    pub fn note_timestamp(&self, timestamp: u64) {
-        self.inner.health.note_timestamp(timestamp);
-    }
-
-    /// Returns what a wrong clock or client id has left behind, as far as this store knows.
-    #[must_use]
-    pub fn clock_leads(&self) -> ClockLeads {
-        let wall = self.time(self.inner.clock.monotonic());
-        let lead_of = |time: WallTime| {
-            time.0.checked_sub(wall.0).filter(|lead_ms| *lead_ms >= CLOCK_LEAD_REPORTED_MIN_MS)
-        };
-        let timestamp = SessionStamp::time_of(self.inner.health.newest_timestamp());
-        let mut leads = ClockLeads { timestamp_ms: lead_of(timestamp).unwrap_or(0), ..ClockLeads::default() };
-        for view in self.inner.views.all().into_iter().filter(|view| view.is_leader()) {
-            let (region_id, region_clock, forgotten_id) =
-                view.read(|state| (state.region_id, state.time.region_clock, state.time.forgotten_id()));
-            // No row of placement expires.
-            if let Some(lead_ms) = lead_of(region_clock).filter(|_| region_id != RegionId::PLACEMENT) {
-                leads.region_clock_ms = leads.region_clock_ms.max(lead_ms);
-                leads.region_count += 1;
-            }
-            let forgotten_ms = lead_of(SessionStamp::time_of(forgotten_id));
-            leads.forgotten = leads.forgotten.max(forgotten_ms.map(|lead_ms| (lead_ms, region_id)));
-        }
-        leads
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use types::{PeerId, PeerIdentity, PeerRole, StoreId};
+    use types::{PeerId, PeerIdentity, PeerRole, RegionId, StoreId};
 
     use super::*;
 

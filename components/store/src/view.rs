@@ -7,7 +7,7 @@ use dashmap::DashMap;
 use parking_lot::Mutex;
 use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionSize, Term};
 
-use crate::{admission::policy::Overload, operation::MergePart, time::TimeView};
+use crate::{admission::policy::Overload, merge_part::MergePart, time::TimeView};
 
 /// Every region's view, by id.
 #[derive(Default)]

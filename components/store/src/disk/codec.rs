@@ -10,7 +10,7 @@ pub(crate) use proto::convert::{
 use proto::{Message, disk};
 use types::{LogPosition, Region, RegionId, RegionSize, SplitTrace, WallTime};
 
-use crate::{operation::MergePart, size::SizeEstimate};
+use crate::{merge_part::MergePart, size::SizeEstimate};
 
 /// The row that describes a region.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +52,17 @@ impl ApplyState {
         let row = get(&keys::apply_state_key(region_id))?;
         row.map(|row| decode_apply_state(&row).map_err(|error| damaged(region_id, "apply state", &error)))
             .transpose()
+    }
+}
+
+impl MergePart {
+    /// Reads the row, like [`RegionRow::read`]. `None`: no merge concerns the region.
+    pub(crate) fn read(
+        region_id: RegionId,
+        get: impl FnOnce(&[u8]) -> engine::Result<Option<Bytes>>,
+    ) -> engine::Result<Option<MergePart>> {
+        let row = get(&keys::merge_key(region_id))?;
+        row.map(|row| decode_merge_part(region_id, &row)).transpose()
     }
 }
 
@@ -115,7 +126,7 @@ pub(crate) fn encode_merge_part(part: &MergePart) -> Vec<u8> {
     disk::MergeRow { change_id: part.change_id(), part: Some(wire) }.encode_to_vec()
 }
 
-pub(crate) fn decode_merge_part(region_id: RegionId, row: &[u8]) -> engine::Result<MergePart> {
+fn decode_merge_part(region_id: RegionId, row: &[u8]) -> engine::Result<MergePart> {
     use disk::merge_row::Part;
     let decode = || -> Result<MergePart, String> {
         let disk::MergeRow { change_id, part } = disk::MergeRow::decode(row).map_err(text)?;

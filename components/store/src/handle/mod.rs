@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod report;
 pub(crate) mod request;
+pub(crate) mod time;
 
 use std::{
     sync::{Arc, atomic::Ordering},

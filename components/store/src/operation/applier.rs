@@ -6,10 +6,10 @@ use engine::KvEngine;
 use kv::keys;
 use types::Region;
 
-use super::MergePart;
 use crate::{
     apply::{Applier, ApplyError},
     disk::codec::{self, RegionRow},
+    merge_part::MergePart,
     view::ViewState,
 };
 

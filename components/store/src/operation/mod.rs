@@ -63,7 +63,6 @@ use types::{
 pub(crate) use self::{
     applier::AppliedOperations,
     destroy::{DestroyStage, LastHeard, RemovedPeer, Trash, ending_peers},
-    merge::MergePart,
     peer::Operations,
     replay::{last_sequence, replay},
     snapshot::delete_stray_files,
@@ -79,6 +78,7 @@ use crate::{
     apply::{Applier, ApplyError, ApplyMail, ApplyWorker},
     disk::codec::{self, RegionRow},
     handle::admin::{AdminAction, AdminRequest},
+    merge_part::MergePart,
     round::{RaftMail, RaftWorker},
     router::Router,
 };

@@ -6,7 +6,7 @@ use raft::Ready;
 use types::{Index, Instant};
 
 use super::{
-    MergePart, ReachedCommand,
+    ReachedCommand,
     change_peers::PeersChange,
     close::Closing,
     merge::MergeDrive,
@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     apply::AppliedNotice,
+    merge_part::MergePart,
     peer::{Peer, RoundOutput},
     shared::Shared,
 };

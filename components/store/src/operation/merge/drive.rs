@@ -6,12 +6,13 @@ use std::sync::Arc;
 use raft::{PeerStatus, Replication};
 use types::{Epoch, Index, Instant, MergeCommand, MergeStep, Region, RegionCommand, RegionId};
 
-use super::{Merge, MergePart, MergeStage};
+use super::{Merge, MergeStage};
 use crate::{
     Error,
     apply::AppliedNotice,
     handle::request::Responder,
     limits::{CAUGHT_UP_ENTRIES, MERGE_FROZEN_MAX, MERGE_INTERVAL, MERGE_WAIT_MAX, SILENT_AFTER},
+    merge_part::MergePart,
     operation::OperationMail,
     peer::{Peer, RoundOutput},
     shared::Shared,

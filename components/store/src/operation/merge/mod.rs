@@ -50,13 +50,11 @@
 
 mod absorb;
 mod drive;
-mod part;
 mod step;
 
 use types::{Epoch, Instant, RegionId};
 
 use self::drive::FreezeRequest;
-pub(crate) use self::part::MergePart;
 pub(super) use self::{
     absorb::{AbsorbDraft, merged, write_effect},
     drive::MergeDrive,

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use engine::KvEngine;
 use types::{Epoch, LogPosition, MergeCommand, MergeStep, Region, RegionId};
 
-use super::MergePart;
 use crate::{
     Error, Result,
     apply::{Applier, ApplyError},
+    merge_part::MergePart,
 };
 
 /// Refuses a step that this region cannot take.

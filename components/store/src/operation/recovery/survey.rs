@@ -8,7 +8,8 @@ use crate::{
     Store,
     disk::codec::{self, ApplyState, RegionRow},
     limits::APPLY_BATCH_BYTES_MAX,
-    operation::{MergePart, merge::merged},
+    merge_part::MergePart,
+    operation::merge::merged,
 };
 
 impl Store {

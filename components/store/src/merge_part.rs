@@ -1,10 +1,6 @@
 //! The part that a region has in a merge under way.
 
-use bytes::Bytes;
-use kv::keys;
 use types::{LogPosition, Region, RegionId};
-
-use crate::disk::codec;
 
 /// The part of a region in a merge. Every peer of the region has it after the same entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,15 +23,6 @@ pub(crate) enum MergePart {
 }
 
 impl MergePart {
-    /// Reads the row of a region with `get`, which looks up a key; `None`: no merge concerns the region.
-    pub(crate) fn read(
-        region_id: RegionId,
-        get: impl FnOnce(&[u8]) -> engine::Result<Option<Bytes>>,
-    ) -> engine::Result<Option<MergePart>> {
-        let row = get(&keys::merge_key(region_id))?;
-        row.map(|row| codec::decode_merge_part(region_id, &row)).transpose()
-    }
-
     /// Returns the name of the merge.
     pub(crate) fn change_id(&self) -> u64 {
         match self {
