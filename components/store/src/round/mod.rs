@@ -1,34 +1,38 @@
 //! The raft worker: one round handles every region that has mail, and hands one batch to each of the next stages.
 
+mod hand_over;
+mod lease_clock;
 pub(crate) mod outbox;
 pub(crate) mod stages;
+mod truncation;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
 use actor::{Now, Worker, give_back};
 use raft::MessageBody;
 use telemetry::names;
-use types::{Index, Instant, LogPosition, RegionId, StoreId, Term};
+use types::{Instant, RegionId, StoreId, Term};
 
+use self::lease_clock::LeaseClock;
 use crate::{
     Error, LeaderPreference,
     admission::waiting::{drop_request, is_awaited},
     apply::AppliedNotice,
-    disk::{codec::ApplyState, log_writer::LogTask, upkeep::Space},
+    disk::{log_writer::LogTask, upkeep::Space},
     handle::{
         admin::Compaction,
         report::LeadChanges,
         request::{Admitted, PendingRead},
     },
     health::{
-        fitness::{Reason, Unfitness},
+        fitness::Unfitness,
         liveness::{LivenessMail, OtherHealth, WatchedActor},
-        own::{StoreTime, wall_lead_ms},
+        own::StoreTime,
     },
-    limits::{DRAIN_INTERVAL, HAND_OVER_INTERVAL, LOG_STORE_BYTES_MAX, TERM_WARNING_INTERVAL},
+    limits::TERM_WARNING_INTERVAL,
     message::{RaftEnvelope, SleepMessage},
     operation::{Lifecycle, OperationMail},
     peer::{Peer, ProposedCounts, RoundOutput, no_peer},
@@ -95,8 +99,7 @@ pub(crate) struct RaftWorker {
     /// Regions with something to do in this round.
     touched: Vec<RegionId>,
     pub(crate) out: RoundOutput,
-    /// Wall minus monotonic time of recent rounds, for leases: each value with the time from which it held.
-    wall_leads: VecDeque<(Instant, i64)>,
+    lease_clock: LeaseClock,
     /// The store's time at the beginning of the round.
     time: StoreTime,
     pub(crate) id_check: IdCheck,
@@ -120,7 +123,7 @@ impl Worker for RaftWorker {
 
     /// One round: every peer that has mail or is due, one log batch, one hand-over to apply.
     fn round(&mut self, now: Now, mail: &mut Vec<RaftMail>) {
-        self.note_wall_lead(now);
+        self.lease_clock.note_wall_lead(now);
         self.time = self.shared.health.time(now.monotonic);
         let now = Now { wall: self.time.wall, ..now };
         self.awake_count = u32::try_from(self.timers.len()).unwrap_or(u32::MAX);
@@ -168,7 +171,7 @@ impl RaftWorker {
             with_log: BTreeSet::new(),
             touched: Vec::new(),
             out: RoundOutput::default(),
-            wall_leads: VecDeque::new(),
+            lease_clock: LeaseClock::default(),
             id_check: IdCheck::default(),
             sleepers: Sleepers::default(),
             space: Space::Ample,
@@ -208,10 +211,7 @@ impl RaftWorker {
             RaftMail::Operation(region_id, mail) => self.on_operation(now, region_id, mail),
             RaftMail::OtherHealth(store, health) => self.on_store_health(now.monotonic, store, health),
             RaftMail::OwnFitness(unfitness) => self.on_own_fitness(now.monotonic, unfitness),
-            RaftMail::Preference(preference) => {
-                self.preference = preference;
-                self.set_priorities();
-            }
+            RaftMail::Preference(preference) => self.on_preference(preference),
             RaftMail::Pulse(number) => {
                 let (actor, is_at_rest) = (WatchedActor::Raft(self.at), self.awake_count == 0);
                 self.shared.router.liveness.send(LivenessMail::Pulse { actor, number, is_at_rest });
@@ -351,30 +351,6 @@ impl RaftWorker {
         });
     }
 
-    /// Truncates logs after a flush. Regions without a log are not visited.
-    fn on_flushed(&mut self, now: Instant) {
-        let with_log = std::mem::take(&mut self.with_log);
-        let peers = with_log.iter().filter_map(|region_id| self.peers.get(region_id));
-        let may_wait = peers.map(|peer| peer.log_bytes()).sum::<u64>() <= LOG_STORE_BYTES_MAX;
-        for region_id in with_log {
-            let Some(peer) = self.peers.get_mut(&region_id) else { continue };
-            let Some(position) = flushed_position(&self.shared, region_id) else { return };
-            if position.index > Index(0) {
-                peer.truncate_log(now, &self.shared, position, may_wait, &mut self.out);
-            }
-            peer.is_log_noted = peer.has_log();
-            if peer.is_log_noted {
-                self.with_log.insert(region_id);
-            }
-        }
-    }
-
-    fn compact(&mut self, region_id: RegionId) -> Result<u64, Error> {
-        let peer = self.peers.get_mut(&region_id).ok_or(Error::RegionNotFound(region_id))?;
-        let flushed = flushed_position(&self.shared, region_id).ok_or(Error::Stopping)?;
-        Ok(peer.compact_log(&self.shared, flushed.index, &mut self.out))
-    }
-
     /// Frees the memory of all entries that can be read back from the disk.
     fn relieve(&mut self) {
         self.shared.ledger.on_relief();
@@ -399,31 +375,6 @@ impl RaftWorker {
         }
     }
 
-    /// Hands over this store's leaderships if it has become unfit to lead.
-    fn on_own_fitness(&mut self, now: Instant, unfitness: Unfitness) {
-        self.unfitness = unfitness;
-        self.next_hand_over = (!unfitness.is_fit()).then_some(now);
-        self.set_priorities();
-    }
-
-    /// Returns the priority of this store's peers in elections.
-    pub(crate) fn priority(&self) -> i32 {
-        self.preference.priority(self.unfitness)
-    }
-
-    fn set_priorities(&mut self) {
-        let priority = self.priority();
-        self.peers.values_mut().for_each(|peer| peer.group.set_priority(priority));
-    }
-
-    fn hand_over(&mut self, now: Instant) {
-        let is_stopping = self.unfitness.has(Reason::Stopping);
-        self.next_hand_over = Some(now + if is_stopping { DRAIN_INTERVAL } else { HAND_OVER_INTERVAL });
-        let sleepers = std::mem::take(&mut self.sleepers);
-        self.for_each_peer(|peer| peer.hand_over(now, |store| sleepers.health_of(store), is_stopping));
-        self.sleepers = sleepers;
-    }
-
     /// Proposes the waiting writes of the touched peers, and collects what these have to send, write and apply. Each
     /// peer gets one visit: with thousands of them, a peer has left the processor's cache before a second one.
     fn collect(&mut self, now: Now, touched: &[RegionId]) {
@@ -446,17 +397,12 @@ impl RaftWorker {
     /// Publishes the new state of the touched peers, gathers their reports to placement, and sets their timers. Each
     /// peer gets one visit, as in [`RaftWorker::collect`]. Removed peers that have nothing under way end here.
     fn publish(&mut self, now: Now, touched: &[RegionId]) {
-        let leads = &self.wall_leads;
-        let lead_at = |sent_at: Instant| {
-            let at = leads.partition_point(|(at, _)| *at <= sent_at);
-            leads.get(at.saturating_sub(1)).map_or(0, |(_, lead)| *lead)
-        };
         let awake_times = self.awake_times();
         let mut ended = Vec::new();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
             peer.is_touched = false;
-            peer.publish(now.monotonic, lead_at);
+            peer.publish(now.monotonic, |sent_at| self.lease_clock.lead_at(sent_at));
             if peer.can_end() {
                 ended.push(*region_id);
                 continue;
@@ -543,18 +489,6 @@ impl RaftWorker {
         }
     }
 
-    fn note_wall_lead(&mut self, now: Now) {
-        let lead = wall_lead_ms(now);
-        if self.wall_leads.back().is_none_or(|(_, last)| *last != lead) {
-            self.wall_leads.push_back((now.monotonic, lead));
-        }
-        // One reading older than every lease stays in front.
-        let horizon = now.monotonic - raft::LEASE;
-        while self.wall_leads.get(1).is_some_and(|(at, _)| *at < horizon) {
-            self.wall_leads.pop_front();
-        }
-    }
-
     pub(crate) fn touch(&mut self, region_id: RegionId) {
         if let Some(peer) = self.peers.get_mut(&region_id) {
             peer.touch(&mut self.touched);
@@ -576,10 +510,4 @@ impl RaftWorker {
             }
         }
     }
-}
-
-/// Returns the last entry of a region whose effect is flushed; `None` if the engine has failed.
-fn flushed_position(shared: &Shared, region_id: RegionId) -> Option<LogPosition> {
-    let flushed = ApplyState::read(region_id, |key| shared.kv.get_flushed(key));
-    Some(shared.or_fatal("read the flushed apply state", flushed)?.unwrap_or_default().position)
 }

@@ -1,0 +1,42 @@
+//! How a raft worker avoids leading: its peers' priority in elections, and the hand-over of an unfit store's leaderships.
+
+use types::Instant;
+
+use crate::{
+    LeaderPreference,
+    health::fitness::{Reason, Unfitness},
+    limits::{DRAIN_INTERVAL, HAND_OVER_INTERVAL},
+    round::RaftWorker,
+};
+
+impl RaftWorker {
+    /// Hands over this store's leaderships if it has become unfit to lead.
+    pub(super) fn on_own_fitness(&mut self, now: Instant, unfitness: Unfitness) {
+        self.unfitness = unfitness;
+        self.next_hand_over = (!unfitness.is_fit()).then_some(now);
+        self.set_priorities();
+    }
+
+    pub(super) fn on_preference(&mut self, preference: LeaderPreference) {
+        self.preference = preference;
+        self.set_priorities();
+    }
+
+    /// Returns the priority of this store's peers in elections.
+    pub(crate) fn priority(&self) -> i32 {
+        self.preference.priority(self.unfitness)
+    }
+
+    fn set_priorities(&mut self) {
+        let priority = self.priority();
+        self.peers.values_mut().for_each(|peer| peer.group.set_priority(priority));
+    }
+
+    pub(super) fn hand_over(&mut self, now: Instant) {
+        let is_stopping = self.unfitness.has(Reason::Stopping);
+        self.next_hand_over = Some(now + if is_stopping { DRAIN_INTERVAL } else { HAND_OVER_INTERVAL });
+        let sleepers = std::mem::take(&mut self.sleepers);
+        self.for_each_peer(|peer| peer.hand_over(now, |store| sleepers.health_of(store), is_stopping));
+        self.sleepers = sleepers;
+    }
+}

@@ -1,0 +1,37 @@
+//! The truncation of a raft worker's logs. A log is the redo log of the KV engine, so only flushed entries may go.
+
+use types::{Index, Instant, LogPosition, RegionId};
+
+use crate::{Error, disk::codec::ApplyState, limits::LOG_STORE_BYTES_MAX, round::RaftWorker, shared::Shared};
+
+impl RaftWorker {
+    /// Truncates logs after a flush. Regions without a log are not visited.
+    pub(super) fn on_flushed(&mut self, now: Instant) {
+        let with_log = std::mem::take(&mut self.with_log);
+        let peers = with_log.iter().filter_map(|region_id| self.peers.get(region_id));
+        let may_wait = peers.map(|peer| peer.log_bytes()).sum::<u64>() <= LOG_STORE_BYTES_MAX;
+        for region_id in with_log {
+            let Some(peer) = self.peers.get_mut(&region_id) else { continue };
+            let Some(position) = flushed_position(&self.shared, region_id) else { return };
+            if position.index > Index(0) {
+                peer.truncate_log(now, &self.shared, position, may_wait, &mut self.out);
+            }
+            peer.is_log_noted = peer.has_log();
+            if peer.is_log_noted {
+                self.with_log.insert(region_id);
+            }
+        }
+    }
+
+    pub(super) fn compact(&mut self, region_id: RegionId) -> Result<u64, Error> {
+        let peer = self.peers.get_mut(&region_id).ok_or(Error::RegionNotFound(region_id))?;
+        let flushed = flushed_position(&self.shared, region_id).ok_or(Error::Stopping)?;
+        Ok(peer.compact_log(&self.shared, flushed.index, &mut self.out))
+    }
+}
+
+/// Returns the last entry of a region whose effect is flushed; `None` if the engine has failed.
+fn flushed_position(shared: &Shared, region_id: RegionId) -> Option<LogPosition> {
+    let flushed = ApplyState::read(region_id, |key| shared.kv.get_flushed(key));
+    Some(shared.or_fatal("read the flushed apply state", flushed)?.unwrap_or_default().position)
+}
