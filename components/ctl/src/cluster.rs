@@ -5,20 +5,18 @@ use std::{collections::BTreeMap, time::Duration};
 use client::KeyRange;
 use proto::{
     admin::{
-        ClusterStatusRequest, ClusterStatusResponse, ListRegionsRequest, ListRegionsResponse, Period,
-        RegionProblem, Vitals, VitalsRequest,
+        ClusterStatusRequest, ClusterStatusResponse, DrainRequest, ListRegionsRequest, ListRegionsResponse,
+        Period, RegionProblem, Vitals, VitalsRequest,
     },
     placement::{RegionView, SettingsRow, StoreState, StoreView},
     vocabulary::{Peer, PeerRole, Region},
 };
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
 use crate::{
     Code, Context, Failure, Result,
     context::Admin,
     escape::escape_status,
-    links::broken_links,
     moment::Moment,
     table::{
         Cell,
@@ -26,13 +24,7 @@ use crate::{
         Table,
     },
     units,
-    verdict::{Judgement, Verdict},
 };
-
-/// The time for which a status may be asked for again while something is unavailable: an election or a hand-over is over
-/// soon, and a new placement leader has soon heard every store.
-pub(crate) const SETTLE_MAX: Duration = Duration::from_secs(3);
-pub(crate) const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A store, as answers show it.
 #[derive(Clone, Debug, Serialize)]
@@ -103,20 +95,6 @@ impl Context {
         self.ask("ask for the cluster's status", question).await.map(escape_status)
     }
 
-    /// Asks for the state of the cluster until nothing is unavailable, for at most [`SETTLE_MAX`].
-    pub(crate) async fn settled_status(&self, vitals: VitalsRequest) -> Result<ClusterStatusResponse> {
-        let deadline = Instant::now() + SETTLE_MAX;
-        loop {
-            let status = self.status_across_links(vitals).await?;
-            let serves = Judgement::of(&status).verdict != Verdict::Unavailable;
-            let is_settled = (serves || status.settings.is_none()) && broken_links(&status).is_empty();
-            if is_settled || Instant::now() >= deadline {
-                return Ok(status);
-            }
-            sleep(SETTLE_INTERVAL).await;
-        }
-    }
-
     /// Returns a store that is not removed.
     pub(crate) async fn store(&self, store_id: u64) -> Result<(StoreLine, ClusterStatusResponse)> {
         let status = self.status_with(Some(VitalsRequest::default())).await?;
@@ -127,6 +105,14 @@ impl Context {
     /// Returns the address of a store.
     pub async fn address_of(&self, store_id: u64) -> Result<String> {
         Ok(self.store(store_id).await?.0.address)
+    }
+
+    /// Begins or ends the drain of a store's leaders. Returns the id of the operation that it begins.
+    pub(crate) async fn set_resigned(&self, store_id: u64, is_resigned: bool) -> Result<u64> {
+        let request = DrainRequest { store_id, is_undone: !is_resigned };
+        let action = if is_resigned { "drain the leaders" } else { "let the store lead again" };
+        let there = self.at(&self.address_of(store_id).await?)?;
+        Ok(there.ask(action, async |mut admin| admin.resign(request).await).await?.operation_id)
     }
 
     /// Returns the settings of the cluster, and the status that has their age.

@@ -158,7 +158,9 @@ pub(crate) fn folded(lines: &[Line]) -> Vec<Line> {
 fn table(lines: &[Line]) -> Table {
     Table::new(
         [Left("TIME"), Wide("SEEN BY"), Left("WHAT")],
-        lines.iter().map(|line| [line.at.cell(), Cell::id(line.recorded_by), line.text.clone().into()]),
+        lines
+            .iter()
+            .map(|line| [Cell::moment(line.at), Cell::id(line.recorded_by), line.text.clone().into()]),
     )
 }
 
@@ -177,7 +179,16 @@ fn audit_table(lines: &[Line]) -> Table {
         let [name, role, address, target, result] =
             ["name", "role", "address", "target", "result"].map(|name| line.field(name).into());
         let method = line.field("method").rsplit('.').next().unwrap_or_default();
-        [line.at.cell(), Cell::id(line.recorded_by), name, role, address, method.into(), target, result]
+        [
+            Cell::moment(line.at),
+            Cell::id(line.recorded_by),
+            name,
+            role,
+            address,
+            method.into(),
+            target,
+            result,
+        ]
     };
     Table::new(columns, lines.iter().map(row))
 }

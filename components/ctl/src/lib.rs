@@ -39,6 +39,7 @@ mod region;
 mod restart;
 mod role;
 mod setting;
+mod settle;
 mod status;
 mod store;
 mod table;

@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use serde::{Serialize, Serializer};
 use time::{OffsetDateTime, UtcOffset};
 
-use crate::{table::Cell, units};
+use crate::units;
 
 /// A time in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,10 +23,6 @@ impl Moment {
     /// Returns the time until then; zero if it has passed.
     pub(crate) fn left(self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(Moment::now().0))
-    }
-
-    pub(crate) fn cell(self) -> Cell {
-        Cell::new(self.0, self.to_string())
     }
 
     fn utc(self) -> OffsetDateTime {

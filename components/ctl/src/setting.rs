@@ -103,7 +103,7 @@ pub(crate) async fn list(context: &Context) -> Result<Answer> {
             line.name.into(),
             line.value.clone().into(),
             line.default.into(),
-            line.changed.map(Moment::cell).into(),
+            line.changed.map(Cell::moment).into(),
             line.by.clone().map(Cell::from).into(),
         ]
     };

@@ -150,15 +150,7 @@ async fn resign(changing: &Changing, waiting: &WaitFlags, store_id: u64) -> Resu
     if !changing.is_agreed(&format!("store {store_id}: other stores lead its {count}. Its copies stay"))? {
         return Ok(Code::Done);
     }
-    op::wait(&context, waiting, set_resigned(&context, store_id, true).await?).await
-}
-
-/// Begins or ends the drain of a store's leaders. Returns the id of the operation that it begins.
-pub(crate) async fn set_resigned(context: &Context, store_id: u64, is_resigned: bool) -> Result<u64> {
-    let request = DrainRequest { store_id, is_undone: !is_resigned };
-    let action = if is_resigned { "drain the leaders" } else { "let the store lead again" };
-    let there = context.at(&context.address_of(store_id).await?)?;
-    Ok(there.ask(action, async |mut admin| admin.resign(request).await).await?.operation_id)
+    op::wait(&context, waiting, context.set_resigned(store_id, true).await?).await
 }
 
 async fn drain(changing: &Changing, waiting: &WaitFlags, store_id: u64) -> Result<Code> {
@@ -221,7 +213,7 @@ async fn fill(changing: &Changing, store_id: u64) -> Result<Code> {
         let action = format!("end the drain of store {store_id}");
         context.ask(&action, async |mut admin| admin.drain(request).await).await?;
         if line.state != "down" {
-            set_resigned(&context, store_id, false).await?;
+            context.set_resigned(store_id, false).await?;
         }
         print_line(&format!("store {store_id} takes regions again"));
     }

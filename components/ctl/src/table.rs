@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use crate::{Code, Failure, Result, units};
+use crate::{Code, Failure, Result, moment::Moment, units};
 
 /// Rows below a header, with columns as wide as their widest cell.
 #[derive(Clone, Debug, Default)]
@@ -162,6 +162,10 @@ impl Cell {
 
     pub(crate) fn seconds(seconds: u64) -> Cell {
         Cell::new(seconds, units::about(Duration::from_secs(seconds)))
+    }
+
+    pub(crate) fn moment(moment: Moment) -> Cell {
+        Cell::new(moment.0, moment.to_string())
     }
 
     pub(crate) fn latency(seconds: f64) -> Cell {

@@ -15,11 +15,11 @@ use types::ClusterVersion;
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
-    cluster::SETTLE_MAX,
     context::{Admin, Inspect},
     output::{Answer, Reading},
     print_line,
     restart::Copies,
+    settle::SETTLE_MAX,
     table::{
         Cell,
         Column::{Left, Right},

@@ -5,6 +5,7 @@
 mod dependencies;
 mod documents;
 mod files;
+mod imports;
 mod language;
 mod sources;
 

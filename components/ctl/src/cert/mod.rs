@@ -24,6 +24,7 @@ use crate::{
     output::{Answer, Output},
     role::{Prefixes, described},
     table::{
+        Cell,
         Column::{Left, Wide},
         Table,
     },
@@ -195,7 +196,7 @@ fn list(folder: &Path, is_check: bool) -> Result<Answer> {
             line.name.clone().into(),
             line.role.clone().into(),
             line.hosts.join(",").into(),
-            line.expires.cell(),
+            Cell::moment(line.expires),
             line.serial.clone().into(),
             line.issuer.clone().into(),
             line.problem.clone().unwrap_or_default().into(),

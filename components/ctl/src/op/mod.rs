@@ -15,7 +15,7 @@ use crate::{
     Code, Context, Endpoints, Failure, Result,
     change::Changing,
     output::{Answer, Reading},
-    print_line, store,
+    print_line,
     table::{
         Cell,
         Column::{Left, Right, Wide},
@@ -229,7 +229,7 @@ async fn cancel(changing: &Changing, operation_id: u64) -> Result<Code> {
     }
     if is_running {
         if row.kind() == OperationKind::DrainLeaders {
-            store::set_resigned(&context, row.store_id, false).await?;
+            context.set_resigned(row.store_id, false).await?;
         } else {
             let request = CancelOperationRequest { operation_id };
             let action = format!("cancel operation {operation_id}");

@@ -16,9 +16,10 @@ use self::plan::{Keys, Plan, SCHEMA};
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
-    cluster::{SETTLE_INTERVAL, SETTLE_MAX},
     output::{Answer, Reading},
-    print_error, print_line, units,
+    print_error, print_line,
+    settle::{SETTLE_INTERVAL, SETTLE_MAX},
+    units,
     wait::{Meter, Progress, WaitFlags, Waited},
 };
 
