@@ -1,29 +1,15 @@
 //! The address book: the addresses of the cluster's stores, by which they find one another also while placement is silent. It is
-//! kept on disk.
+//! kept on disk, in the [local rows](crate::local_rows).
 //!
 //! Placement replaces the book, and a store that answers at an address corrects it. An address that a third party names is a
 //! hint: this process asks there before it believes it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bytes::Bytes;
-use engine::{LogBatch, LogEngine};
 use parking_lot::Mutex;
 use placement::limits::RECORD_TEXT_BYTES_MAX;
-use proto::{Message, placement as wire};
 use tokio::sync::{Notify, watch};
-use types::{ClusterSettings, Incarnation, KeyMode, StoreId, StoreRecord};
-
-/// The prefix of the log engine's local rows that hold the book: one row for each store, by id.
-const STORE_PREFIX: &[u8] = b"store:";
-
-/// The row with the form of clients' keys, which `init` chose.
-const KEY_MODE_ROW: &[u8] = b"key-mode";
-
-/// The row with the settings of the cluster, which hold the table of roles.
-const SETTINGS_ROW: &[u8] = b"settings";
-/// The row with the nonce under which this store asks for an id.
-const NONCE_ROW: &[u8] = b"registration-nonce";
+use types::{Incarnation, StoreId, StoreRecord};
 
 /// Pending hints: each costs a connection. The next hello repeats a hint that finds no room.
 const HINTS_MAX: usize = 64;
@@ -48,14 +34,6 @@ struct Entries {
     reached: BTreeSet<StoreId>,
     /// Addresses that third parties have named.
     hints: BTreeSet<String>,
-}
-
-/// The content of the log engine's local rows.
-pub(crate) struct LocalRows {
-    pub(crate) records: Vec<StoreRecord>,
-    pub(crate) key_mode: Option<KeyMode>,
-    pub(crate) settings: ClusterSettings,
-    pub(crate) registration_nonce: Option<u64>,
 }
 
 impl AddressBook {
@@ -188,93 +166,6 @@ impl AddressBook {
         }
         self.changes.send_modify(|count| *count += 1);
     }
-
-    /// Writes the book without a sync: after a crash this store learns it again.
-    pub(crate) fn persist(&self, log: &dyn LogEngine) -> engine::Result<()> {
-        let records = self.records();
-        let kept: Vec<Bytes> = records.iter().map(|record| row_key(record.id)).collect();
-        let mut local_rows: Vec<(Bytes, Option<Bytes>)> = Vec::new();
-        for (key, _) in log.local_rows()? {
-            if key.starts_with(STORE_PREFIX) && !kept.contains(&key) {
-                local_rows.push((key, None));
-            }
-        }
-        for (key, record) in kept.into_iter().zip(records) {
-            local_rows.push((key, Some(wire::StoreRow::from(record).encode_to_vec().into())));
-        }
-        log.write(&LogBatch { local_rows, ..LogBatch::default() }, false)
-    }
-}
-
-impl LocalRows {
-    /// Reads the rows. One that cannot be read counts as absent: this store learns its content again.
-    pub(crate) fn read(log: &dyn LogEngine) -> engine::Result<LocalRows> {
-        let mut rows = LocalRows {
-            records: Vec::new(),
-            key_mode: None,
-            settings: ClusterSettings::default(),
-            registration_nonce: None,
-        };
-        for (key, value) in log.local_rows()? {
-            if key.starts_with(STORE_PREFIX) {
-                match wire::StoreRow::decode(value).map_err(Into::into).and_then(StoreRecord::try_from) {
-                    Ok(record) => rows.records.push(record),
-                    Err(error) => {
-                        tracing::warn!(%error, "a row of the address book cannot be read; placement sends the book again")
-                    }
-                }
-            } else if key == KEY_MODE_ROW {
-                rows.key_mode = key_mode_of(&value);
-            } else if key == SETTINGS_ROW {
-                rows.settings = wire::SettingsRow::decode(value)
-                    .ok()
-                    .and_then(|row| row.try_into().ok())
-                    .unwrap_or_default();
-            } else if key == NONCE_ROW {
-                rows.registration_nonce = value.as_ref().try_into().ok().map(u64::from_be_bytes);
-            }
-        }
-        Ok(rows)
-    }
-
-    /// Writes the form of clients' keys, durably.
-    pub(crate) fn write_key_mode(log: &dyn LogEngine, key_mode: KeyMode) -> engine::Result<()> {
-        write_row(log, KEY_MODE_ROW, Bytes::from_static(name_of(key_mode).as_bytes()))
-    }
-
-    /// Writes the settings of the cluster, durably.
-    pub(crate) fn write_settings(log: &dyn LogEngine, settings: ClusterSettings) -> engine::Result<()> {
-        write_row(log, SETTINGS_ROW, wire::SettingsRow::from(settings).encode_to_vec().into())
-    }
-
-    /// Writes the nonce, durably.
-    pub(crate) fn write_nonce(log: &dyn LogEngine, nonce: u64) -> engine::Result<()> {
-        write_row(log, NONCE_ROW, Bytes::copy_from_slice(&nonce.to_be_bytes()))
-    }
-}
-
-/// Returns the name of a key mode, on disk and on the command line.
-pub(crate) fn name_of(key_mode: KeyMode) -> &'static str {
-    match key_mode {
-        KeyMode::Raw => "raw",
-        KeyMode::Txn => "txn",
-        KeyMode::Keyspaces => "keyspaces",
-    }
-}
-
-fn key_mode_of(name: &[u8]) -> Option<KeyMode> {
-    [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces]
-        .into_iter()
-        .find(|mode| name_of(*mode).as_bytes() == name)
-}
-
-fn write_row(log: &dyn LogEngine, key: &'static [u8], value: Bytes) -> engine::Result<()> {
-    let local_rows = vec![(Bytes::from_static(key), Some(value))];
-    log.write(&LogBatch { local_rows, ..LogBatch::default() }, true)
-}
-
-fn row_key(id: StoreId) -> Bytes {
-    [STORE_PREFIX, &id.0.to_be_bytes()].concat().into()
 }
 
 #[cfg(test)]
@@ -347,13 +238,5 @@ mod tests {
         book.load(vec![record(1, "forged:1", u64::MAX)]);
         book.replace(vec![record(1, "a:1", 3)]);
         assert_eq!(book.address_of(StoreId(1)).as_deref(), Some("a:1"));
-    }
-
-    #[test]
-    fn key_modes_have_names() {
-        for mode in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces] {
-            assert_eq!(key_mode_of(name_of(mode).as_bytes()), Some(mode));
-        }
-        assert_eq!(key_mode_of(b"nonsense"), None);
     }
 }

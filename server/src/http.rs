@@ -14,8 +14,8 @@ use serde_json::json;
 use types::KeyMode;
 
 use crate::{
-    book::name_of,
     console,
+    local_rows::name_of,
     operator::{metrics_text, readiness, visit_regions},
     state::{Phase, State, VERSION},
 };

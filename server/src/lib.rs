@@ -27,6 +27,7 @@ mod exit;
 mod failure;
 mod http;
 mod listener;
+mod local_rows;
 mod log;
 mod machine;
 mod operator;

@@ -23,11 +23,12 @@ use types::{ClusterId, ClusterVersion, Incarnation, KeyMode, StoreId, StoreRecor
 
 use crate::{
     access::Access,
-    book::{AddressBook, name_of},
+    book::AddressBook,
     clock::SystemClock,
     config::Settings,
     data_dir::DataDir,
     listener::LedgerSlot,
+    local_rows::name_of,
     operator::{Sampler, local_operations::LocalOperations},
 };
 

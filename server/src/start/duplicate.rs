@@ -14,8 +14,9 @@ use tokio::time::{sleep, timeout};
 
 use super::open::{Engines, blocking};
 use crate::{
-    book::{LocalRows, STARTS_MAX},
+    book::STARTS_MAX,
     failure::{Code, Failure, KEEP_DATA, Result},
+    local_rows::LocalRows,
     state::State,
 };
 

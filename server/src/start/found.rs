@@ -28,8 +28,8 @@ use types::{ClusterId, ClusterVersion, Incarnation, KeyMode, StoreId, StoreRecor
 use super::open::{Engines, blocking};
 use crate::{
     access::Access,
-    book::LocalRows,
     failure::{Code, Failure, Result},
+    local_rows::LocalRows,
     random::random_number,
     state::{InitRequest, Phase, State},
 };
@@ -286,7 +286,7 @@ impl Newcomer {
             LocalRows::write_key_mode(&*log, key_mode)?;
             bootstrap::join(&*log, cluster_id, store_id)?;
             book.load(stores);
-            book.persist(&*log)
+            LocalRows::write_book(&*log, book.records())
         });
         written.await?.map_err(|error| disk_failure(&error))?;
         tracing::info!(cluster = cluster_id.0, store = store_id.0, "joined a cluster");

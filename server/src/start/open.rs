@@ -17,9 +17,9 @@ use types::ClusterSettings;
 
 use super::{events::Events, fatal, files::Files, open_files};
 use crate::{
-    book::LocalRows,
     config::EngineSettings,
     failure::{Code, Failure, KEEP_DATA, Result},
+    local_rows::LocalRows,
     machine,
     random::random_number,
     service::Services,
@@ -176,7 +176,7 @@ async fn keep_book(state: Arc<State>, store: Store, transport: GrpcTransport, lo
         transport.set_addresses(state.book.addresses());
         store.set_stores(state.book.records().into_iter().map(|record| record.id).collect());
         let (book, log) = (Arc::clone(&state.book), Arc::clone(&log));
-        match spawn_blocking(move || book.persist(&*log)).await {
+        match spawn_blocking(move || LocalRows::write_book(&*log, book.records())).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "the address book was not written"),
             Err(error) => tracing::error!(%error, "the task that writes the address book failed"),
