@@ -34,7 +34,7 @@ pub(crate) const SPREAD_WAIT_MAX: Duration = Duration::from_secs(120);
 /// The longest wait for the counters of a store.
 pub(crate) const SCRAPE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The most bytes of counters that are read from one store.
-pub(crate) const SCRAPE_BYTES_MAX: u64 = 4 * 1024 * 1024;
+pub(crate) const SCRAPE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Number of synced writes in a probe of the disk.
 pub(crate) const FSYNC_PROBES: usize = 200;
 /// CPU use, in cores, above which the generator's one thread counts as the limit of the run.

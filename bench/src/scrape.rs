@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::{Context, Result, anyhow, ensure};
+use bytes::Bytes;
 use client::Credentials;
+use http_body_util::{BodyExt, Empty, Limited};
+use hyper::{Request, StatusCode, client::conn::http1, header::HOST};
+use hyper_util::rt::TokioIo;
+use prometheus_parse::{Scrape, Value};
 use telemetry::names;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    time::timeout,
-};
+use tokio::time::timeout;
 
 use crate::limits::{SCRAPE_BYTES_MAX, SCRAPE_TIMEOUT};
 
@@ -48,11 +51,10 @@ const QUOTIENTS: [(&str, &str, &str); 8] = [
 ];
 
 /// Reads the counters of the store at an address.
-pub(crate) async fn scrape(credentials: &Credentials, address: &str) -> Result<Counters, String> {
-    let text = timeout(SCRAPE_TIMEOUT, fetch(credentials, address))
-        .await
-        .map_err(|_| "the store does not answer".to_owned())?;
-    Ok(parse(&text.map_err(|error| error.to_string())?))
+async fn scrape(credentials: &Credentials, address: &str) -> Result<Counters> {
+    let page =
+        timeout(SCRAPE_TIMEOUT, fetch(credentials, address)).await.context("the store does not answer")??;
+    parse(&String::from_utf8_lossy(&page))
 }
 
 /// Reads the counters of all stores. Stores that do not answer are left out.
@@ -69,33 +71,29 @@ pub(crate) async fn scrape_all(
     counters
 }
 
-async fn fetch(credentials: &Credentials, address: &str) -> std::io::Result<String> {
-    let (mut stream, _) = credentials.connect(address).await?;
-    let request = format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    stream.flush().await?;
-    let mut response = Vec::new();
-    stream.take(SCRAPE_BYTES_MAX).read_to_end(&mut response).await?;
-    let response = String::from_utf8_lossy(&response).into_owned();
-    if response.starts_with("HTTP/1.1 200") || response.starts_with("HTTP/1.0 200") {
-        return Ok(response);
-    }
-    Err(std::io::Error::other(response.lines().next().unwrap_or("no answer").to_owned()))
+async fn fetch(credentials: &Credentials, address: &str) -> Result<Bytes> {
+    let request = Request::get("/metrics").header(HOST, address).body(Empty::<Bytes>::new())?;
+    let (stream, _) = credentials.connect(address).await?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+    let exchange = async move {
+        let response = sender.send_request(request).await?;
+        ensure!(response.status() == StatusCode::OK, "the store answers {}", response.status());
+        let body = Limited::new(response.into_body(), SCRAPE_BYTES_MAX).collect().await;
+        Ok(body.map_err(|error| anyhow!(error))?.to_bytes())
+    };
+    // The connection ends with `sender`, and its errors reach the exchange.
+    tokio::join!(exchange, connection).0
 }
 
-/// Adds up the samples of each name. Other lines (headers, lengths of chunks, comments) have no valid name or no number
-/// and are skipped.
-fn parse(text: &str) -> Counters {
+/// Adds up the samples of each name, except for buckets and quantiles.
+fn parse(text: &str) -> Result<Counters> {
     let mut counters = Counters::new();
-    for line in text.lines().filter(|line| !line.starts_with('#')) {
-        let Some((series, value)) = line.rsplit_once(' ') else { continue };
-        let name = series.split('{').next().unwrap_or_default();
-        let is_name = name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_');
-        if let (true, Ok(value)) = (is_name && !name.is_empty(), value.parse::<f64>()) {
-            *counters.entry(name.to_owned()).or_default() += value;
+    for sample in Scrape::parse(text.lines().map(|line| Ok(line.to_owned())))?.samples {
+        if let Value::Counter(value) | Value::Gauge(value) | Value::Untyped(value) = sample.value {
+            *counters.entry(sample.metric).or_default() += value;
         }
     }
-    counters
+    Ok(counters)
 }
 
 /// Returns the increase of the counters between two moments, under the keys of a report, and the quotients. For a store
@@ -138,9 +136,11 @@ fn add_quotients(counted: &mut BTreeMap<&'static str, f64>) {
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
 
-    const BEFORE: &str = "HTTP/1.1 200 OK\r\ncontent-type: text/plain\r\n\r\n1f4\r\n# HELP x y 5\n\
+    const BEFORE: &str = "# HELP x y 5\n# TYPE sheaf_log_fsyncs_total counter\n\
         sheaf_log_fsyncs_total 10\nsheaf_log_batches_total 10\nsheaf_log_entries_total 30\n\
         sheaf_transport_frames_sent_total{lane=\"append\"} 5\nsheaf_transport_frames_sent_total{lane=\"beat\"} 2\n";
     const AFTER: &str = "sheaf_log_fsyncs_total 30\nsheaf_log_batches_total 20\nsheaf_log_entries_total 130\n\
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn counters_are_added_up_and_subtracted() {
-        let counted = difference(&parse(BEFORE), &parse(AFTER));
+        let counted = difference(&parse(BEFORE).unwrap(), &parse(AFTER).unwrap());
         let wanted = [
             ("elections", 2.0),
             ("entries_per_log_batch", 10.0),
@@ -165,6 +165,7 @@ mod tests {
     fn a_store_that_was_started_anew_counts_from_zero() {
         let run = |started: u64, fsyncs: u64| {
             parse(&format!("process_start_time_seconds {started}\nsheaf_log_fsyncs_total {fsyncs}\n"))
+                .unwrap()
         };
         assert_eq!(difference(&run(100, 2_000), &run(200, 8))["fsyncs"].to_bits(), 8.0_f64.to_bits());
         assert_eq!(difference(&run(100, 2_000), &run(200, 2_100))["fsyncs"].to_bits(), 2_100.0_f64.to_bits());
@@ -173,7 +174,7 @@ mod tests {
 
     #[test]
     fn quotients_of_a_total_are_not_sums() {
-        let one = difference(&parse(BEFORE), &parse(AFTER));
+        let one = difference(&parse(BEFORE).unwrap(), &parse(AFTER).unwrap());
         let sum = total(&[&one, &one]);
         assert_eq!((sum["log_entries"], sum["entries_per_log_batch"]), (200.0, 10.0));
     }
@@ -183,7 +184,10 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move {
-            for answer in [BEFORE, "HTTP/1.1 404 Not Found\r\n\r\n"] {
+            // The chunks divide a sample.
+            let chunks = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n\
+                19\r\nsheaf_log_entries_total 3\r\n2\r\n0\n\r\n0\r\n\r\n";
+            for answer in [chunks, "HTTP/1.1 404 Not Found\r\n\r\n"] {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 let mut request = [0; 256];
                 let len = stream.read(&mut request).await.unwrap();
@@ -195,7 +199,7 @@ mod tests {
             scrape(&Credentials::Loopback, &address).await.unwrap()["sheaf_log_entries_total"].to_bits(),
             30.0_f64.to_bits()
         );
-        assert!(scrape(&Credentials::Loopback, &address).await.unwrap_err().contains("404"));
+        assert!(scrape(&Credentials::Loopback, &address).await.unwrap_err().to_string().contains("404"));
         server.await.unwrap();
         assert!(scrape_all(&Credentials::Loopback, &[address]).await.is_empty());
     }

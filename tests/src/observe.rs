@@ -3,10 +3,12 @@
 use std::{fs, path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, ensure};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    time::timeout,
-};
+use bytes::Bytes;
+use http_body_util::{BodyExt, Empty};
+use hyper::{Request, StatusCode, client::conn::http1, header::HOST};
+use hyper_util::rt::TokioIo;
+use prometheus_parse::{Scrape, Value};
+use tokio::time::timeout;
 
 use crate::{Cluster, eventually};
 
@@ -15,6 +17,13 @@ const SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time in which a removed peer learns of its end, even if it has to ask placement.
 const TRASH_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The answer to an HTTP request.
+#[derive(Debug)]
+pub struct Page {
+    pub status: StatusCode,
+    pub body: String,
+}
 
 impl Cluster {
     /// Returns the user and system time of a store's process.
@@ -58,33 +67,41 @@ impl Cluster {
     /// Returns the values of these metrics, summed over their labels. A metric without a value yet is zero.
     pub async fn metrics<const N: usize>(&self, at: usize, names: [&str; N]) -> Result<[f64; N]> {
         let text = timeout(SCRAPE_TIMEOUT, self.get(at, "/metrics")).await.context("it is silent")??;
+        let samples = Scrape::parse(text.lines().map(|line| Ok(line.to_owned())))?.samples;
         let sum = |name: &str| {
-            let samples = text.lines().filter_map(|line| {
-                let (series, value) = line.rsplit_once(' ')?;
-                (series.split('{').next() == Some(name)).then(|| value.parse::<f64>().ok())?
+            let values = samples.iter().filter(|sample| sample.metric == name).filter_map(|sample| {
+                match sample.value {
+                    Value::Counter(value) | Value::Gauge(value) | Value::Untyped(value) => Some(value),
+                    Value::Histogram(_) | Value::Summary(_) => None,
+                }
             });
-            samples.sum()
+            values.sum()
         };
         Ok(names.map(sum))
     }
 
-    /// Sends a plain HTTP request to a store.
+    /// Sends an HTTP request to a store, and returns the body. Fails unless the status is 200.
     pub async fn get(&self, at: usize, path: &str) -> Result<String> {
-        let response = self.get_as("operator", at, path).await?;
-        ensure!(response.starts_with("HTTP/1.1 200"), "{:?}", response.lines().next());
-        Ok(response)
+        let page = self.get_as("operator", at, path).await?;
+        ensure!(page.status == StatusCode::OK, "{path}: {page:?}");
+        Ok(page.body)
     }
 
-    /// Sends an HTTP request with the certificate of `name`, and returns any response.
-    pub async fn get_as(&self, name: &str, at: usize, path: &str) -> Result<String> {
+    /// Sends an HTTP request with the certificate of `name`, and returns any answer.
+    pub async fn get_as(&self, name: &str, at: usize, path: &str) -> Result<Page> {
         let address = &self.addresses()[at];
-        let (mut stream, _) = self.credentials(name)?.connect(address).await?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        stream.flush().await?;
-        let mut response = Vec::new();
-        stream.read_to_end(&mut response).await?;
-        Ok(String::from_utf8(response)?)
+        let request = Request::get(path).header(HOST, address).body(Empty::<Bytes>::new())?;
+        let (stream, _) = self.credentials(name)?.connect(address).await?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        let exchange = async move {
+            let (head, body) = sender.send_request(request).await?.into_parts();
+            Ok(Page {
+                status: head.status,
+                body: String::from_utf8(body.collect().await?.to_bytes().into())?,
+            })
+        };
+        // The connection ends with `sender`, and its errors reach the exchange.
+        tokio::join!(exchange, connection).0
     }
 }
 

@@ -89,8 +89,7 @@ impl Fields {
             cluster.sheaf(&format!("debug bundle --yes --out {}", bundle.display()), 0).await.ok();
             self.add_answer(&fs::read_to_string(&bundle)?);
             for page in ["/console/overview", "/config", "/pd/api/v1/regions"] {
-                let response = cluster.get_as("operator", 0, page).await?;
-                let body = serde_json::from_str(response.split_once("\r\n\r\n").context("a body")?.1)?;
+                let body = serde_json::from_str(&cluster.get_as("operator", 0, page).await?.body)?;
                 self.add(&format!("{page} "), &body);
             }
             // A release adds to a list only what the lists before it lack.

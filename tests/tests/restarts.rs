@@ -89,7 +89,7 @@ async fn an_opening_store_says_so_and_commands_ask_the_next_one() -> Result<()> 
     eventually("the store to listen", TIMEOUT, async || cluster.get(0, "/livez").await.map(drop)).await?;
 
     let ready = cluster.get_as("operator", 0, "/readyz").await?;
-    ensure!(ready.starts_with("HTTP/1.1 503") && ready.contains("the store is opening its data"), "{ready}");
+    ensure!(ready.status == 503 && ready.body.contains("the store is opening its data"), "{ready:?}");
     let mut store = TikvClient::new(cluster.channel(0).await?);
     let refusal = store.raw_get(kv::RawGetRequest::default()).await.expect_err("it is opening");
     ensure!(refusal.message() == "the store is opening its data", "{refusal}");

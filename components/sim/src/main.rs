@@ -3,49 +3,63 @@
 
 use std::{process::ExitCode, time::Duration};
 
+use clap::Parser;
 use sim::{
     run::{Goal, Totals},
     runner::{self, Seeds},
 };
 
-const USAGE: &str =
-    "usage: cargo sim [--seed N | --seeds A..B] [--virtual-seconds S] [--operations N] [--faults N] \
-                     [--threads N] [--trace]
-
-  --seed N             runs one seed (default: 1); the same seed always does the same
-  --seeds A..B         runs the seeds from A up to, not including, B
-  --virtual-seconds S  faults go on for S seconds of virtual time at least (default: 20)
-  --operations N       and until N operations of clients have ended (default: 1000)
-  --faults N           and until N faults have happened (default: 5)
-  --threads N          how many seeds run at once (default: 2)
-  --trace              prints every event of a single seed";
-
+/// Run seeds of the simulator.
+#[derive(Parser)]
+#[command(bin_name = "cargo sim", args_override_self = true)]
 struct Arguments {
-    seeds: Seeds,
-    goal: Goal,
-    thread_count: usize,
-    is_trace_wanted: bool,
+    /// Run one seed. The same seed always does the same.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(..u64::MAX))]
+    seed: u64,
+    /// Run the seeds from A up to, not including, B.
+    #[arg(long, value_name = "A..B", value_parser = parse_seeds, overrides_with = "seed")]
+    seeds: Option<Seeds>,
+    /// Let faults go on for at least S seconds of virtual time.
+    #[arg(long, value_name = "S", default_value_t = Goal::default().time.as_secs())]
+    virtual_seconds: u64,
+    /// Let faults go on until N requests of clients have ended.
+    #[arg(long, value_name = "N", default_value_t = Goal::default().operations)]
+    operations: u64,
+    /// Let faults go on until N of them have happened.
+    #[arg(long, value_name = "N", default_value_t = Goal::default().faults)]
+    faults: u64,
+    /// Run N seeds at once, at most 64.
+    #[arg(long, value_name = "N", default_value_t = 2)]
+    threads: usize,
+    /// Print every event of a single seed.
+    #[arg(long)]
+    trace: bool,
 }
 
-fn main() -> ExitCode {
-    match parse(std::env::args().skip(1)) {
-        Ok(arguments) => carry_out(&arguments),
-        Err(reason) => {
-            eprintln!("{reason}\n\n{USAGE}");
-            ExitCode::from(2)
+impl Arguments {
+    fn seeds(&self) -> Seeds {
+        self.seeds.clone().unwrap_or(self.seed..self.seed + 1)
+    }
+
+    fn goal(&self) -> Goal {
+        Goal {
+            time: Duration::from_secs(self.virtual_seconds),
+            operations: self.operations,
+            faults: self.faults,
         }
     }
 }
 
-fn carry_out(arguments: &Arguments) -> ExitCode {
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
     println!("seed     {}  trace", Totals::HEADER);
     let mut totals = Totals::default();
     let mut failed = Vec::new();
     runner::run_all(
-        arguments.seeds.clone(),
-        arguments.goal,
-        arguments.thread_count,
-        arguments.is_trace_wanted,
+        arguments.seeds(),
+        arguments.goal(),
+        arguments.threads.clamp(1, 64),
+        arguments.trace,
         |end| {
             if let Some(trace) = &end.trace {
                 print!("{trace}");
@@ -69,34 +83,24 @@ fn carry_out(arguments: &Arguments) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Arguments, String> {
-    let mut parsed =
-        Arguments { seeds: 1..2, goal: Goal::default(), thread_count: 2, is_trace_wanted: false };
-    while let Some(name) = arguments.next() {
-        if name == "--trace" {
-            parsed.is_trace_wanted = true;
-            continue;
-        }
-        let value = arguments.next().ok_or_else(|| format!("{name} needs a value, or is not known"))?;
-        let number = || value.parse::<u64>().map_err(|_| format!("{name}: {value:?} is not a number"));
-        match name.as_str() {
-            "--seed" => {
-                let seed = number()?;
-                parsed.seeds = seed..seed + 1;
-            }
-            "--seeds" => parsed.seeds = parse_seeds(&value)?,
-            "--virtual-seconds" => parsed.goal.time = Duration::from_secs(number()?),
-            "--operations" => parsed.goal.operations = number()?,
-            "--faults" => parsed.goal.faults = number()?,
-            "--threads" => parsed.thread_count = usize::try_from(number()?.clamp(1, 64)).unwrap_or(1),
-            _ => return Err(format!("{name} is not known")),
-        }
-    }
-    Ok(parsed)
-}
-
 fn parse_seeds(value: &str) -> Result<Seeds, String> {
-    let malformed = || format!("--seeds: {value:?} is not of the form A..B");
+    let malformed = || "it is not of the form A..B".to_owned();
     let (first, end) = value.split_once("..").ok_or_else(malformed)?;
     Ok(first.parse().map_err(|_| malformed())?..end.parse().map_err(|_| malformed())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_choice_of_seeds_counts() {
+        let seeds = |line: &str| Arguments::try_parse_from(line.split(' ')).ok().map(|it| it.seeds());
+        assert_eq!(seeds("sim"), Some(1..2));
+        assert_eq!(seeds("sim --seed 3 --seed 7"), Some(7..8));
+        assert_eq!(seeds("sim --seeds 1..9 --seed 7"), Some(7..8));
+        assert_eq!(seeds("sim --seed 7 --seeds 1..9"), Some(1..9));
+        assert_eq!(seeds("sim --seeds 9"), None);
+        assert_eq!(seeds(&format!("sim --seed {}", u64::MAX)), None);
+    }
 }

@@ -165,10 +165,10 @@ async fn the_earliest_expiry_of_a_companys_chain_is_reported() -> Result<()> {
 async fn no_operation_fails_while_the_ca_and_all_certificates_are_replaced() -> Result<()> {
     let cluster = start(3).await?;
     let load = Load::start(cluster.client_as("client").await?, 4, 64);
-    let answers_everywhere = async |name, code: &str| {
+    let answers_everywhere = async |name, status: u16| {
         eventually("all stores to read their files", TIMEOUT, async || {
             for at in 0..3 {
-                ensure!(cluster.get_as(name, at, "/config").await?.starts_with(code));
+                ensure!(cluster.get_as(name, at, "/config").await?.status == status);
             }
             Ok(())
         })
@@ -177,15 +177,15 @@ async fn no_operation_fails_while_the_ca_and_all_certificates_are_replaced() -> 
     };
     cluster.cert("ca --rotate")?;
     cluster.cert("operator operator --renew")?;
-    answers_everywhere("operator", "HTTP/1.1 200").await?;
+    answers_everywhere("operator", 200).await?;
     for holder in ["store store-1", "store store-2", "store store-3", "client client"] {
         cluster.cert(&format!("{holder} --renew"))?;
     }
-    answers_everywhere("reader", "HTTP/1.1 200").await?;
+    answers_everywhere("reader", 200).await?;
     assert!(cluster.cert("ca --retire").is_err(), "the reader still has an old certificate");
     fs::rename(cluster.certs("reader"), cluster.certs("../old"))?;
     cluster.cert("ca --retire")?;
-    answers_everywhere("../old", "HTTP/1.1 403").await?;
+    answers_everywhere("../old", 403).await?;
     let tally = load.finish().await?;
     assert_eq!((tally.failed, tally.undetermined), (0, 0), "{tally:?}");
     Ok(())

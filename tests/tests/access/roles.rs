@@ -81,9 +81,9 @@ async fn every_method_and_page_answers_its_roles_and_no_others() -> Result<()> {
             ensure!(!is_refused || status.is_some_and(|status| status.message().contains("needs the role")));
         }
         for path in PAGES {
-            let response = cluster.get_as(name, 0, path).await?;
-            let code = if allowed(path).contains(&name) { "HTTP/1.1 200" } else { "HTTP/1.1 403" };
-            ensure!(response.starts_with(code), "{name} gets {path}: {response}");
+            let page = cluster.get_as(name, 0, path).await?;
+            let status = if allowed(path).contains(&name) { 200 } else { 403 };
+            ensure!(page.status == status, "{name} gets {path}: {page:?}");
         }
     }
     Ok(())
@@ -215,22 +215,19 @@ async fn a_revoked_serial_number_ends_one_certificate_of_a_name_on_all_stores() 
     let serial = listed["certificates"][1]["serial"].as_str().context("a serial number")?;
     fs::rename(shop, cluster.certs("stolen"))?;
     cluster.cert("client shop --prefix shop/")?;
-    let answer_everywhere = async |name, code: &str| {
+    let answer_everywhere = async |name, status: u16| {
         for at in 0..3 {
-            ensure!(
-                cluster.get_as(name, at, "/pd/api/v1/regions").await?.starts_with(code),
-                "{name} at {at}"
-            );
+            ensure!(cluster.get_as(name, at, "/pd/api/v1/regions").await?.status == status, "{name} at {at}");
         }
         Ok(())
     };
-    answer_everywhere("stolen", "HTTP/1.1 200").await?;
+    answer_everywhere("stolen", 200).await?;
 
     let began = Instant::now();
     cluster.sheaf(&format!("role revoke serial:{} --yes", serial.to_uppercase()), 0).await?;
-    eventually("the revocation", TIMEOUT, async || answer_everywhere("stolen", "HTTP/1.1 403").await).await?;
+    eventually("the revocation", TIMEOUT, async || answer_everywhere("stolen", 403).await).await?;
     println!("all stores refuse the certificate {:?} after the command began", began.elapsed());
-    answer_everywhere("shop", "HTTP/1.1 200").await?;
+    answer_everywhere("shop", 200).await?;
 
     // A grant to the name does not bring the certificate back.
     cluster.sheaf("role grant shop client --prefix bill/ --yes", 0).await?;
@@ -240,7 +237,7 @@ async fn a_revoked_serial_number_ends_one_certificate_of_a_name_on_all_stores() 
         Ok(())
     })
     .await?;
-    answer_everywhere("stolen", "HTTP/1.1 403").await
+    answer_everywhere("stolen", 403).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -251,7 +248,7 @@ async fn changes_and_refusals_are_audited_and_no_secret_leaks() -> Result<()> {
     cluster.sheaf("region split 2 --at planted-zone --yes", 5).await?;
     cluster.sheaf("setting set balancing off --expect on --yes", 0).await?;
     cluster.sheaf_as("reader", "store drain 2 --yes", 5).await?;
-    assert!(cluster.get_as("nobody", 0, "/debug/pprof").await?.starts_with("HTTP/1.1 404"));
+    assert_eq!(cluster.get_as("nobody", 0, "/debug/pprof").await?.status, 404);
     noted(&cluster, "unknown_method", "no such method").await?;
     assert_eq!(cluster.json("setting get balancing", 0).await?["by"], "operator");
     let lines = [

@@ -29,9 +29,7 @@ async fn prometheus_takes_the_metrics() -> Result<()> {
     client.put("key", "value").await?;
     client.get("key").await?;
     for at in 0..3 {
-        let response = cluster.get(at, "/metrics").await?;
-        let (_, page) = response.split_once("\r\n\r\n").context("a head and a page")?;
-        promtool("check metrics <page", &[("page", page)])?;
+        promtool("check metrics <page", &[("page", &cluster.get(at, "/metrics").await?)])?;
     }
     Ok(())
 }

@@ -71,7 +71,7 @@ impl Reports {
 
         let is_unavailable = self.verdict == "unavailable";
         ensure!(status.code == Some(if is_unavailable { 10 } else { 0 }), "{status:?}");
-        let overview: Value = serde_json::from_str(overview.split_once("\r\n\r\n").context("a body")?.1)?;
+        let overview: Value = serde_json::from_str(&overview.body)?;
         for status in [&serde_json::from_str(&status.output)?, &overview["status"]] {
             let summary = status["summary"].as_str().context("a summary")?;
             ensure!(status["verdict"] == self.verdict && summary.contains(self.words), "{summary}");
@@ -84,11 +84,11 @@ impl Reports {
         for code in self.codes {
             ensure!(check.output.contains(&format!("\"code\":\"{code}\"")), "{code}: {check:?}");
         }
-        let (line, words) =
-            self.failed_check.map_or(("HTTP/1.1 200", "ready"), |name| ("HTTP/1.1 503", name));
-        ensure!(ready.starts_with(line) && ready.contains(words), "{ready}");
+        let (http_status, words) = self.failed_check.map_or((200, "ready"), |name| (503, name));
+        ensure!(ready.status == http_status && ready.body.contains(words), "{ready:?}");
         let is_set = |series: &str| {
             metrics
+                .body
                 .lines()
                 .any(|line| line.rsplit_once(' ').is_some_and(|(name, value)| name == series && value != "0"))
         };
@@ -245,7 +245,7 @@ async fn a_store_that_opens_or_closes_its_data_says_so_and_degrades_a_cluster() 
     says("status", 10, "is opening its data").await?;
     says("check", 10, "is opening its data").await?;
     let ready = machines.cluster.get_as("operator", 2, "/readyz").await?;
-    assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("is opening its data"), "{ready}");
+    assert!(ready.status == 503 && ready.body.contains("is opening its data"), "{ready:?}");
     assert!(machines.cluster.get(2, "/metrics").await?.contains("\nsheaf_store_serving 0\n"));
     absent.wait(&machines.cluster, 0).await?;
 

@@ -132,7 +132,7 @@ async fn a_store_that_does_not_know_all_regions_shows_its_own() -> Result<()> {
     .await?;
     assert!(cluster.sheaf("region list", 6).await?.output.starts_with("1 region,"));
     let page = cluster.get(last, "/console/overview").await?;
-    let page: Value = serde_json::from_str(page.split_once("\r\n\r\n").context("a body")?.1)?;
+    let page: Value = serde_json::from_str(&page)?;
     assert_eq!(page["regions"][0]["id"], 2, "the console's map");
     cluster.sheaf("op list", 6).await.map(drop)
 }
