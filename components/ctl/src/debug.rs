@@ -7,7 +7,7 @@ use proto::admin::VitalsRequest;
 use serde_json::json;
 
 use crate::{
-    Changing, Code, Failure, Result, events, keys::KeyFormat, op, overview, print_line, region::show,
+    Changing, Code, Failure, Result, events, key_format::KeyFormat, op, overview, print_line, region::show,
     setting, status, units,
 };
 

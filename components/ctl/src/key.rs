@@ -12,7 +12,7 @@ use types::{CompareAndSwap, Outcome};
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
-    keys::{KeyFormat, RangeArgs},
+    key_format::{KeyFormat, RangeArgs},
     output::{Answer, Reading},
     print_line,
     table::{Column::Left, Table},

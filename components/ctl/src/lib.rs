@@ -27,7 +27,7 @@ mod failure;
 mod generate;
 mod init;
 mod key;
-mod keys;
+mod key_format;
 mod links;
 mod moment;
 mod op;

@@ -11,7 +11,7 @@ use crate::{
     cluster::Pace,
     escape::escape_strings,
     events,
-    keys::KeyFormat,
+    key_format::KeyFormat,
     links::broken_links,
     region::{show, top},
     status,

@@ -11,7 +11,7 @@ use types::{AccessRole, Rights};
 
 use crate::{
     Changing, Code, Context, Failure, Result,
-    keys::KeyFormat,
+    key_format::KeyFormat,
     output::{Answer, Reading},
     print_error, print_line,
     table::{Column::Left, Table},

@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::{
     Code, Context, Result,
     cluster::{Pace, store_lines},
-    keys::KeyFormat,
+    key_format::KeyFormat,
     output::{Answer, Reading},
     region::top::{self, Measure},
     table::{

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Code, Failure, Result,
-    keys::KeyFormat,
+    key_format::KeyFormat,
     table::{
         Cell,
         Column::{Left, Right},

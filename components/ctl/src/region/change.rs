@@ -19,7 +19,7 @@ use crate::{
     change::Changing,
     cluster::{is_voter, leader_store, region_of, store_lines},
     context::Admin,
-    keys::KeyFormat,
+    key_format::KeyFormat,
     op, print_error, print_line,
     table::{Cell, Column::Left, Table},
     units,

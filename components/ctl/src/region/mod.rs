@@ -9,7 +9,7 @@ use clap::ValueEnum;
 use crate::{
     Code, Result,
     change::Changing,
-    keys::{KeyFormat, RangeArgs},
+    key_format::{KeyFormat, RangeArgs},
     output::Reading,
     wait::WaitFlags,
 };

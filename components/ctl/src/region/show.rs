@@ -14,7 +14,7 @@ use super::{List, Problem};
 use crate::{
     Code, Context, Failure, Result,
     cluster::{Found, StoreLine, is_voter, region_of, stats_of, store_lines},
-    keys::KeyFormat,
+    key_format::KeyFormat,
     output::Answer,
     table::{
         Cell,

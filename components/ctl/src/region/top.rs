@@ -11,7 +11,7 @@ use super::show::quoted;
 use crate::{
     Code, Context, Result,
     cluster::{Found, region_of},
-    keys::KeyFormat,
+    key_format::KeyFormat,
     output::Answer,
     table::{
         Cell,
