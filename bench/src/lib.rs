@@ -2,8 +2,9 @@
 //! The load generator, `sheaf bench`.
 //!
 //! ```text
-//!   cli ─▶ spawn (child stores) ─▶ load: generator ─▶ Target (the client) ─▶ Recorder ─▶ live line, report
-//!                                   closed: N workers    open: a request each 1/R, latency from when it was due
+//!   cli ─▶ Cluster (given, or spawned) ─┐
+//!       └▶ Plan ────────────────────────┴▶ run ─▶ load: generator ─▶ Target (the client) ─▶ Recorder ─▶ live line, report
+//!                                                 closed: N workers    open: a request each 1/R, latency from when it was due
 //! ```
 //!
 //! It talks to a cluster as an application does, through the client, and reads `GET /metrics` of each store. It must not
@@ -16,9 +17,10 @@
 //! - An open loop never skips a request.
 //! - The report says so if the generator, and not the cluster, was the limit.
 //!
-//! Start with [`cli::run`], then `load/mod.rs`.
+//! Start with [`cli::run`], then `run/mod.rs` and `load/mod.rs`.
 
 pub mod cli;
+mod cluster;
 mod distribution;
 mod host;
 mod limits;
@@ -26,6 +28,7 @@ mod live;
 mod load;
 mod record;
 mod report;
+mod run;
 mod scrape;
 mod spawn;
 mod target;

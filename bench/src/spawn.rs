@@ -29,6 +29,8 @@ pub(crate) struct Spawned {
     dir: TempDir,
     /// The operator's certificates, if the stores speak TLS.
     pub(crate) certs: Option<PathBuf>,
+    /// The configuration keys that each store has got, as `KEY=VALUE`.
+    pub(crate) settings: Vec<String>,
 }
 
 struct StoreProcess {
@@ -67,8 +69,12 @@ impl Spawned {
             cert("ca")?;
             cert("operator bench")?;
         }
-        let mut spawned =
-            Spawned { stores: Vec::new(), dir, certs: has_tls.then(|| authority.join("bench")) };
+        let mut spawned = Spawned {
+            stores: Vec::new(),
+            dir,
+            certs: has_tls.then(|| authority.join("bench")),
+            settings: settings.to_vec(),
+        };
         for (at, address) in (1..).zip(&addresses) {
             let home = spawned.dir.path().join(format!("store-{at}"));
             let log = spawned.dir.path().join(format!("store-{at}.log"));
