@@ -1,5 +1,8 @@
 //! The command line: `sheaf <verb>`.
 
+#[cfg(test)]
+mod page;
+
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use clap::{

@@ -13,7 +13,8 @@
 //! An empty line ends a block. With `REWRITE=1` a test writes its present output into the file, and the author reviews
 //! the diff.
 //!
-//! [`by_tier`] chooses the size of a test, and [`assert_released`] compares an interface with that of the releases.
+//! [`by_tier`] chooses the size of a test, [`assert_released`] compares an interface with that of the releases, and
+//! [`assert_generated`] compares the code with its reference page.
 
 #[cfg(feature = "proptest")]
 mod damage;
@@ -28,6 +29,9 @@ pub use released::{assert_released, find_missing};
 pub use tier::by_tier;
 
 const SEPARATOR: &str = "----";
+
+/// The line that ends the part of a reference page that people write.
+const GENERATED: &str = "<!-- A test generates the rest of this page from the code. -->";
 
 /// The lines of a script above one separator.
 #[derive(Debug)]
@@ -73,6 +77,18 @@ pub fn check_folder<S>(folder: &Path, begin: impl Fn() -> S, run: impl Fn(&mut S
         let mut state = begin();
         check_file(&path, &with_outputs(&script, |block| run(&mut state, block)));
     }
+}
+
+/// Compares the generated part of a page in `docs/reference` with `text`.
+///
+/// # Panics
+///
+/// If the page holds another text.
+pub fn assert_generated(page: &str, text: &str) {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference").join(page);
+    let written = fs::read_to_string(&path).expect("the page is there");
+    let (head, _) = written.split_once(GENERATED).expect("the page marks its generated part");
+    check_file(&path, &format!("{head}{GENERATED}\n\n{}\n", text.trim()));
 }
 
 fn with_outputs(script: &str, mut run: impl FnMut(&Block<'_>) -> String) -> String {

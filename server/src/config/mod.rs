@@ -331,22 +331,13 @@ mod tests {
     #[test]
     fn the_documentation_has_every_key() {
         let mut text = String::from(
-            "# Configuration\n\n\
-             A store takes each key from the first of these that has it: the command line (`--set key=value`, or the key's own\n\
-             flag), the environment (`SHEAF_KEY`, and `SHEAF_LISTEN_ADDR` for `addr`), the file that `--config` names (TOML,\n\
-             `key = value`), the default. Settings of the whole cluster are not among them ([operations](operations.md)).\n\
-             [Input](input.md) has the spellings of durations, sizes, booleans, addresses and labels.\n\n\
-             | key | default | allowed | meaning |\n| --- | --- | --- | --- |\n",
+            "| key | default | allowed | meaning | variable |\n| --- | --- | --- | --- | --- |\n",
         );
         for key in KEYS {
-            writeln!(text, "| `{}` | {} | {} | {} |", key.name, key.default, key.range, key.doc)
+            let (keys::Key { name, default, range, doc, .. }, variable) = (key, key.environment());
+            writeln!(text, "| `{name}` | {default} | {range} | {doc} | `{variable}` |")
                 .expect("a string takes all");
         }
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/configuration.md");
-        if env::var_os("REWRITE").is_some() {
-            fs::write(&path, &text).expect("docs can be written");
-        }
-        let found = fs::read_to_string(&path).expect("docs/reference/configuration.md is there");
-        assert_eq!(found, text, "run `REWRITE=1 cargo test -p server`");
+        script::assert_generated("configuration.md", &text);
     }
 }
