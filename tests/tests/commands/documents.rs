@@ -21,8 +21,13 @@ pub(crate) const GUIDES: [&str; 5] = [
     "docs/manual/operate.md",
 ];
 
-/// The documents whose examples need any three stores.
-const OTHERS: [&str; 3] = ["docs/manual/deploy.md", "docs/manual/upgrade.md", "docs/reference/benchmarks.md"];
+/// The documents whose examples need three stores in the zones a, b and c.
+const OTHERS: &[&str] = &[
+    "docs/manual/monitor.md",
+    "docs/manual/deploy.md",
+    "docs/manual/upgrade.md",
+    "docs/reference/benchmarks.md",
+];
 
 /// The flags that make a measurement long or large, and the ones that replace them.
 const LONG_FLAGS: [&str; 7] =
@@ -31,7 +36,17 @@ const SHORT_FLAGS: &str = "--ops 200 --warmup 0s --keys 100";
 
 /// Stores that a document starts. They end with it.
 #[derive(Default)]
-struct Started(Vec<Child>);
+pub(crate) struct Started(Vec<Child>);
+
+impl Started {
+    /// Runs `sheaf start` with these arguments in `folder`.
+    pub(crate) fn start(&mut self, folder: &Path, arguments: &str) -> Result<()> {
+        let mut command = Command::new(tests::binary()?);
+        command.arg("start").args(arguments.split_whitespace()).current_dir(folder);
+        self.0.push(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+        Ok(())
+    }
+}
 
 impl Drop for Started {
     fn drop(&mut self) {
@@ -42,13 +57,14 @@ impl Drop for Started {
     }
 }
 
-fn root() -> PathBuf {
+pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_examples_of_zones_upgrades_and_benchmarks_run() -> Result<()> {
-    run_all(&Cluster::start(Options::default()).await?, &OTHERS).await
+async fn the_examples_that_need_three_stores_run() -> Result<()> {
+    let labels = vec!["zone=a", "zone=b", "zone=c"];
+    run_all(&Cluster::start(Options { labels, ..Options::default() }).await?, OTHERS).await
 }
 
 #[test]
@@ -61,7 +77,7 @@ fn no_document_has_an_example_that_no_test_runs() -> Result<()> {
                 folders.push(name);
             } else if name.extension().is_some_and(|extension| extension == "md") {
                 let text = fs::read_to_string(root().join(&name))?;
-                let is_listed = GUIDES.iter().chain(&OTHERS).any(|listed| name == Path::new(listed));
+                let is_listed = GUIDES.iter().chain(OTHERS).any(|listed| name == Path::new(listed));
                 let is_run = |line: &str| is_listed && lines_of(&text).contains(&line);
                 let is_example = |line: &str| line.trim_start_matches([' ', '$']).starts_with("sheaf ");
                 let missed = text.lines().find(|line| is_example(line) && !is_run(line));
@@ -85,7 +101,11 @@ pub(crate) async fn run_all(cluster: &Cluster, documents: &[&str]) -> Result<()>
         let lines = lines_of(&text);
         ensure!(lines.iter().any(|line| line.starts_with("sheaf ")), "{document} has no examples any more");
         if !lines.iter().any(|line| line.starts_with("sheaf start ")) {
-            addresses.extend((20_161..).map(|port| format!("127.0.0.1:{port}")).zip(cluster.addresses()));
+            // Ids do not follow the order of the addresses, and an example may have retired a store with a higher one.
+            for store_id in 1..=3 {
+                let address = cluster.addresses().swap_remove(cluster.find_store(store_id).await?);
+                addresses.insert(format!("127.0.0.1:{}", 20_160 + store_id), address);
+            }
         }
         for line in lines {
             let line = shortened(line).replace("/tmp/", "").replace("$JOIN", &join);
@@ -94,11 +114,7 @@ pub(crate) async fn run_all(cluster: &Cluster, documents: &[&str]) -> Result<()>
             if let Some(value) = line.strip_prefix("JOIN=") {
                 value.clone_into(&mut join);
             } else if let Some(arguments) = line.strip_prefix("sheaf start ") {
-                let mut command = Command::new(tests::binary()?);
-                command.arg("start").args(arguments.split_whitespace()).current_dir(&folder);
-                started
-                    .0
-                    .push(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+                started.start(folder.path(), arguments)?;
             } else if line.starts_with("sheaf ") {
                 // The stores that a reader has just started need a moment.
                 eventually(&line, END_TIMEOUT, async || {
@@ -132,7 +148,8 @@ pub(crate) fn shortened(line: &str) -> String {
     format!("{} {SHORT_FLAGS}", kept.join(" "))
 }
 
-fn lines_of(text: &str) -> Vec<&str> {
+/// Returns the lines of all `sh` blocks.
+pub(crate) fn lines_of(text: &str) -> Vec<&str> {
     let mut is_shell = false;
     let mut lines = Vec::new();
     for line in text.lines() {

@@ -12,6 +12,7 @@ mod minority;
 mod operations;
 mod outputs;
 mod packages;
+mod pages;
 mod state;
 mod statements;
 
