@@ -110,6 +110,7 @@ pub(crate) struct State {
 pub(crate) struct Running {
     pub(crate) ident: StoreIdent,
     pub(crate) store: Store,
+    pub(crate) load: store::LoadMeter,
     pub(crate) placement: placement::Client,
     pub(crate) transport: GrpcTransport,
     pub(crate) key_mode: KeyMode,

@@ -31,6 +31,7 @@ mod error;
 mod handle;
 mod health;
 mod limits;
+mod load;
 mod merge_part;
 mod message;
 mod open;
@@ -68,6 +69,7 @@ pub use health::{
     liveness::Unreachable,
     own::StoreCondition,
 };
+pub use load::{LoadMeter, RegionLoad};
 pub use message::{
     MembershipMessage, PlacementMessage, RaftEnvelope, Section, SleepDigest, SleepMessage, SleepOffer,
     Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus,

@@ -67,7 +67,7 @@ pub(crate) fn sample(state: &State, running: &Running) {
         ],
         thread_times: machine::thread_times(),
         overload_refusal_count: refusals::overload_count(),
-        loads: requests::take_loads(),
+        loads: running.load.take().into_iter().map(load_of).collect(),
     };
     let space = state.settings.data_dir.as_deref().map(machine::disk_space).unwrap_or_default();
     metrics::gauge!(telemetry::names::STORE_CAPACITY_BYTES).set(space.capacity_bytes as f64);
@@ -143,6 +143,11 @@ pub(crate) fn take_sizes(all: &mut [Vitals]) -> BTreeMap<RegionId, RegionSize> {
     estimates
         .map(|it| (RegionId(it.region_id), RegionSize { size_bytes: it.size_bytes, key_count: it.key_count }))
         .collect()
+}
+
+fn load_of((region_id, load): (RegionId, store::RegionLoad)) -> RegionLoad {
+    let store::RegionLoad { write_count, read_count, written_bytes, read_bytes } = load;
+    RegionLoad { region_id: region_id.0, writes: write_count, reads: read_count, written_bytes, read_bytes }
 }
 
 fn leads_of(leads: store::ClockLeads) -> proto::admin::ClockLeads {

@@ -3,6 +3,7 @@
 
 mod clocks;
 mod links;
+mod load;
 mod merges;
 mod recovery;
 mod repair;

@@ -24,6 +24,7 @@ use crate::{
     disk::codec::{self, ApplyState, RegionRow},
     handle::request::Responder,
     limits::TOKEN_WAIT_MAX,
+    load::Tally,
     operation::{self, AppliedOperations, ReachedCommand},
     read::{ConfirmedRead, ReadProof},
     round::stages::StageTimes,
@@ -68,6 +69,7 @@ pub(crate) struct Effects {
     pub(super) sessions: SessionWatch,
     /// The entries of clients that this store has proposed, each with the number of its writes.
     pub(super) timed: Vec<(StageTimes, usize)>,
+    pub(super) load: Tally,
     entry_count: u64,
     request_count: u64,
 }
@@ -229,6 +231,9 @@ impl Applier {
             self.state.size.note(&request.command, before, round.batch());
             let result = self.to_answer(result, engine, round)?;
             if let Some(responder) = responders.next() {
+                if result.is_ok() {
+                    effects.load.count_write(self.region.id, kv::command::size_bytes(&request.command));
+                }
                 effects.answers.push((responder, result, token));
             }
         }

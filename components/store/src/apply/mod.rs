@@ -224,6 +224,7 @@ impl ApplyWorker {
         for (times, count) in std::mem::take(&mut self.effects.timed) {
             self.shared.stages.record(times, applied, count);
         }
+        self.effects.load.hand_in(&self.shared.loads);
         let answer_count = self.effects.answers.len();
         for (responder, result, token) in self.effects.answers.drain(..) {
             responder.reply_with(result, Some(token));

@@ -34,6 +34,7 @@ use crate::{
         own::OwnHealth,
     },
     limits::PROPOSAL_OVERHEAD_BYTES,
+    load::{LoadMeter, Loads},
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
     operation::{DestroyStage, OperationMail, snapshot::SnapshotMail},
     ports::PlacementClient,
@@ -68,6 +69,7 @@ pub(crate) struct Inner {
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) health: Arc<OwnHealth>,
     pub(crate) stages: Arc<Stages>,
+    pub(crate) loads: Arc<Loads>,
     pub(crate) session_life: Arc<SessionLife>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) version: Arc<ActiveVersion>,
@@ -367,6 +369,12 @@ impl Store {
     #[must_use]
     pub fn stages(&self) -> &Stages {
         &self.inner.stages
+    }
+
+    /// Returns a new meter of the regions' load. It lasts as long as the store, so each consumer asks once.
+    #[must_use]
+    pub fn meter_load(&self) -> LoadMeter {
+        LoadMeter::new(&self.inner.loads)
     }
 
     /// Returns whether placement may let this store lead regions: it is fit to, and has been for a while (see

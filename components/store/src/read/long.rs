@@ -14,6 +14,7 @@ use crate::{
     Error, Reservation, Responder, Result,
     admission::waiting::drop_request,
     limits::{LONG_READS_MAX, READ_SLICE_BYTES},
+    load::Tally,
 };
 
 /// The long reads of one worker, in the order of their turns.
@@ -58,7 +59,7 @@ impl LongReads {
     }
 
     /// Works for one slice.
-    pub(super) fn advance(&mut self, now: Instant, damage: &Damage) {
+    pub(super) fn advance(&mut self, now: Instant, damage: &Damage, load: &mut Tally) {
         let mut budget = Budget::new(READ_SLICE_BYTES);
         while !budget.is_spent()
             && let Some(mut read) = self.reads.pop_front()
@@ -75,6 +76,7 @@ impl LongReads {
             match read.advance(&mut budget, damage) {
                 Ok(Some(answer)) => {
                     drop(read.room);
+                    load.count_read(read.region.id, &answer);
                     read.responder.reply_with(Ok(answer), read.token);
                 }
                 Ok(None) => self.push(read),

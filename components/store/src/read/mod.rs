@@ -57,6 +57,7 @@ use crate::{
     limits::{
         LEASE_WALL_GAIN_MAX_MS, LONG_READ_TIME_MAX, READ_SLICE_BYTES, READS_PER_ROUND_MAX, SHORT_READ_BYTES,
     },
+    load::Tally,
     peer::{check_peer, check_term_and_epoch, no_peer},
     round::RaftMail,
     shared::Shared,
@@ -97,6 +98,7 @@ pub(crate) struct ReadWorker {
     ready: Vec<Ready>,
     long: LongReads,
     counters: ProofCounters,
+    load: Tally,
 }
 
 /// The counters of answered reads. The worker keeps them, because looking a counter up costs more than adding to it.
@@ -145,7 +147,8 @@ impl Worker for ReadWorker {
         if !self.ready.is_empty() {
             self.answer_ready();
         }
-        self.long.advance(now.monotonic, &self.shared.damage);
+        self.long.advance(now.monotonic, &self.shared.damage, &mut self.load);
+        self.load.hand_in(&self.shared.loads);
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -162,7 +165,7 @@ impl ReadWorker {
             read_index: counter!(names::READ_INDEX),
             applied: counter!(names::READ_APPLIED),
         };
-        ReadWorker { at, shared, queue, ready: Vec::new(), long, counters }
+        ReadWorker { at, shared, queue, ready: Vec::new(), long, counters, load: Tally::default() }
     }
 
     fn take_turn(&mut self, now: Now) {
@@ -219,7 +222,10 @@ impl ReadWorker {
         });
         *slice_bytes -= budget.spent_bytes();
         match begun {
-            Ok((_, Some(answer))) => responder.reply_with(Ok(answer), token),
+            Ok((_, Some(answer))) => {
+                self.load.count_read(region.id, &answer);
+                responder.reply_with(Ok(answer), token);
+            }
             Ok((reading, None)) => self.long.push(LongRead {
                 reading,
                 responder,

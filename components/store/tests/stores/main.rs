@@ -10,6 +10,7 @@ mod fitness;
 mod handovers;
 mod leases;
 mod ledger;
+mod load;
 mod logs;
 mod memory;
 mod merge_hazards;

@@ -292,10 +292,10 @@ impl BatchStream {
         {
             Ok((context, request)) => {
                 let (sink, region_id) = (Arc::clone(&self.sink), context.region_id);
-                let (arrived, bytes) = (work.arrived, kv::command::size_bytes(&request.command));
+                let arrived = work.arrived;
                 let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
                     let result = result
-                        .inspect(|_| W::METHOD.record(arrived, region_id, bytes))
+                        .inspect(|_| W::METHOD.record(arrived))
                         .map_err(|error| Refusal::of(error, region_id));
                     sink.push(id, Some(wrap(written::<W>(result, sign(token)))));
                 };
@@ -317,7 +317,7 @@ impl BatchStream {
                 let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
                     let bytes = result.as_ref().map_or(0, answer_bytes);
                     let result = result
-                        .inspect(|_| R::METHOD.record(arrived, region_id, bytes))
+                        .inspect(|_| R::METHOD.record(arrived))
                         .map(|answer| gate.answer(answer))
                         .map_err(|error| gate.refusal(Refusal::of(error, region_id)));
                     let response = answered::<R>(result, sign(token));

@@ -84,13 +84,11 @@ impl Tikv {
             Err(refusal) => return Ok(Response::new(W::Response::refused(refusal))),
         };
         let region_id = context.region_id;
-        let bytes = kv::command::size_bytes(&request.command);
         let (responder, receiver) = responder();
         running.store.submit(vec![Proposal { context, request, responder }]);
         let (result, token) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
-        let result = result
-            .inspect(|_| W::METHOD.record(arrived, region_id, bytes))
-            .map_err(|error| Refusal::of(error, region_id));
+        let result =
+            result.inspect(|_| W::METHOD.record(arrived)).map_err(|error| Refusal::of(error, region_id));
         Ok(Response::new(written::<W>(result, sign(token))))
     }
 
@@ -145,7 +143,7 @@ impl Tikv {
                 if let Answer::Pairs(pairs) = &mut answer {
                     pairs.truncate(pairs_max);
                 }
-                R::METHOD.record(arrived, region_id, answer_bytes(&answer));
+                R::METHOD.record(arrived);
                 answered::<R>(Ok(gate.answer(answer)), sign(token))
             }
             Err(error) => refuse(Refusal::of(error, region_id))?,
