@@ -17,7 +17,7 @@
 //!
 //! The kind bytes are the letters `c` (clients' sessions), `l` (store-local), `r` (region-local), `s` (system) and `u`
 //! (user); the row bytes are the letters `m`, `t`, `a` and `s`. Kinds and rows that are not listed do not occur. User keys
-//! are stored as they come.
+//! are stored as they come. [`crate::rows`] describes the rows that regions replicate.
 
 use types::{KeyRange, PeerId, RegionId};
 
@@ -151,6 +151,13 @@ pub fn session_range(region_id: RegionId) -> EngineRange {
     EngineRange { start_key, end_key }
 }
 
+/// Returns the engine keys that hold only a region's merge row.
+pub(crate) fn merge_range(region_id: RegionId) -> EngineRange {
+    let start_key = merge_key(region_id).to_vec();
+    let end_key = prefix_end(&start_key);
+    EngineRange { start_key, end_key }
+}
+
 /// Returns the engine keys `[start, end)` of the tombstones of a region's peers.
 #[must_use]
 pub fn tombstone_range(region_id: RegionId) -> (Vec<u8>, Vec<u8>) {
@@ -188,19 +195,10 @@ impl EngineRange {
     }
 }
 
-/// Returns the engine keys that a region replicates, ascending. Snapshots carry exactly these keys, digests cover them, and
-/// they are deleted with the region. A new kind of replicated rows gets a range here, and nowhere else.
-///
-/// The placement group replicates every placement row, whatever range its descriptor names, and has no sessions.
-#[must_use]
-pub fn replicated_ranges(region_id: RegionId, range: &KeyRange) -> Vec<EngineRange> {
-    let ranged = |(start_key, end_key)| EngineRange { start_key, end_key };
-    if region_id == RegionId::PLACEMENT {
-        return vec![ranged(system_range(&[]))];
+impl From<(Vec<u8>, Vec<u8>)> for EngineRange {
+    fn from((start_key, end_key): (Vec<u8>, Vec<u8>)) -> EngineRange {
+        EngineRange { start_key, end_key }
     }
-    let merge = merge_key(region_id).to_vec();
-    let behind_merge = prefix_end(&merge);
-    vec![session_range(region_id), ranged((merge, behind_merge)), ranged(user_range(range))]
 }
 
 /// Returns the engine keys `[start, end)` of every lifecycle mark.
@@ -290,6 +288,7 @@ fn number(bytes: &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rows::RegionRows;
 
     #[test]
     fn the_format_does_not_change() {
@@ -379,15 +378,12 @@ mod tests {
         assert_eq!(inside(user_range(&KeyRange::new("a", "b"))), [0; 0]);
         assert_eq!(inside(user_range(&KeyRange::new("b", ""))), [9, 10]);
         let replicated = |region_id| -> Vec<usize> {
-            let ranges = replicated_ranges(region_id, &KeyRange::ALL);
-            (0..keys.len()).filter(|place| ranges.iter().any(|range| range.contains(&keys[*place]))).collect()
+            let rows = RegionRows::new(region_id, &KeyRange::ALL);
+            (0..keys.len()).filter(|place| rows.find_kind(&keys[*place]).is_some()).collect()
         };
         assert_eq!(replicated(RegionId::PLACEMENT), [5, 6, 7]);
         assert_eq!(replicated(RegionId(2)), [8, 9, 10, 11, 12, 14]);
         assert_eq!(replicated(RegionId(3)), [8, 9, 10, 13]);
-        assert!(
-            replicated_ranges(RegionId(2), &KeyRange::ALL).is_sorted_by_key(|range| range.start_key.clone())
-        );
         assert_eq!(inside(tombstone_range(RegionId(2))), [15, 16]);
     }
 }

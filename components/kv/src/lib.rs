@@ -4,7 +4,7 @@
 //! ```text
 //!  Command ── check, clip ──► (the store proposes it, Raft agrees) ──► command::apply ──► Round ──► KvEngine::write
 //!  Query ───────────────────► (the store proves it may be answered) ─► read::Reading ◄── KvSnapshot
-//!  snapshots, digests ◄─────────────────────────────────────────────── export::visit ◄── KvSnapshot
+//!  snapshots, the trash, sizes, digests ◄───────────────────────────── rows::Walk ◄───── KvSnapshot
 //! ```
 //!
 //! Applying is deterministic: the same commands, in the same order, with the same scopes, give the same writes and the
@@ -17,11 +17,11 @@
 
 pub mod command;
 mod error;
-pub mod export;
 pub mod keys;
 pub mod limits;
 pub mod read;
 mod round;
+pub mod rows;
 pub mod session;
 mod time;
 pub mod value;

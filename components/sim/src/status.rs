@@ -1,10 +1,10 @@
 //! The data for the checkers: the views of the stores, and the contents of their disks.
 
-use std::{collections::BTreeMap, ops::ControlFlow, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use check::cluster::{BudgetStatus, ClusterStatus, LogStatus, PeerStatus, StoreStatus};
 use engine::{KvSnapshot, RaftState};
-use kv::keys;
+use kv::{read::Budget, rows::RegionRows};
 use store::RegionStatus;
 use types::{HardState, Index, Instant, Region, RegionId};
 use xxhash_rust::xxh3::Xxh3;
@@ -104,15 +104,13 @@ fn log_status(peer: &RegionStatus, state: &RaftState) -> Option<LogStatus> {
 /// Returns a digest of a region's replicated data, or `None` if the engine is dead and its store is about to stop.
 fn digest(region: &Region, data: &dyn KvSnapshot) -> Option<u128> {
     let mut hasher = Xxh3::new();
-    for range in keys::replicated_ranges(region.id, &region.range) {
-        let scanned = data.scan(&range.start_key, &range.end_key, false, &mut |key, value| {
-            hasher.update(&(key.len() as u64).to_le_bytes());
-            hasher.update(key);
-            hasher.update(&(value.len() as u64).to_le_bytes());
-            hasher.update(value);
-            ControlFlow::Continue(())
-        });
-        scanned.ok()?;
-    }
+    let mut walk = RegionRows::new(region.id, &region.range).walk_stored();
+    let walked = walk.advance(data, &mut Budget::new(usize::MAX), |key, value| {
+        hasher.update(&(key.len() as u64).to_le_bytes());
+        hasher.update(key);
+        hasher.update(&(value.len() as u64).to_le_bytes());
+        hasher.update(value);
+    });
+    walked.ok()?;
     Some(hasher.digest128())
 }

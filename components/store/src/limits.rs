@@ -355,9 +355,8 @@ pub(crate) const COUNT_PARTS_MAX: u64 = 256;
 /// their length, and parts that are still too large are divided again.
 pub(crate) const SPLIT_PARTS_MAX: u64 = 32;
 
-/// Bytes, and pairs, that the sizer counts in one slice: a few milliseconds.
+/// The budget of one slice of the sizer, in bytes: a few milliseconds, and at most 4,096 rows.
 pub(crate) const COUNT_SLICE_BYTES: usize = 1 << 20;
-pub(crate) const COUNT_SLICE_PAIRS: usize = 4_096;
 
 /// Callers that may wait for a region to be counted. Beyond it the answer is `Busy`.
 pub(crate) const COUNTS_ASKED_MAX: usize = 1_024;

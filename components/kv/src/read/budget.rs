@@ -1,4 +1,4 @@
-//! The amount of work of one slice of a query.
+//! The amount of work of one slice of a query or of a walk.
 
 /// The cost of a search for a key, found or not, in bytes that could be read in the same time.
 const SEEK_BYTES: usize = 1 << 10;
@@ -6,18 +6,25 @@ const SEEK_BYTES: usize = 1 << 10;
 /// The cost of a step to the next pair, in bytes that could be read in the same time.
 const NEXT_BYTES: usize = 256;
 
-/// The work that a slice of a query may do, in bytes that the engine could read in the same time. A mebibyte takes one
+/// The work that a slice may do, in bytes that the engine could read in the same time. A mebibyte takes one
 /// to five milliseconds.
 #[derive(Debug)]
 pub struct Budget {
     bytes: usize,
     left_bytes: usize,
+    /// The cost of a pair beside its key and value.
+    next_bytes: usize,
 }
 
 impl Budget {
     #[must_use]
     pub fn new(bytes: usize) -> Budget {
-        Budget { bytes, left_bytes: bytes }
+        Budget { bytes, left_bytes: bytes, next_bytes: NEXT_BYTES }
+    }
+
+    /// Returns a budget in which a pair costs only its key and value, so that small pairs fill a slice too.
+    pub(crate) fn of_stored_bytes(bytes: usize) -> Budget {
+        Budget { next_bytes: 0, ..Budget::new(bytes) }
     }
 
     /// Returns the bytes spent, at most the whole budget.
@@ -35,8 +42,8 @@ impl Budget {
         self.spend(SEEK_BYTES);
     }
 
-    pub(super) fn spend_pair(&mut self, key: &[u8], value: &[u8]) {
-        self.spend(NEXT_BYTES + key.len() + value.len());
+    pub(crate) fn spend_pair(&mut self, key: &[u8], value: &[u8]) {
+        self.spend(self.next_bytes + key.len() + value.len());
     }
 
     fn spend(&mut self, bytes: usize) {

@@ -1,9 +1,7 @@
 //! The messages of a snapshot transfer: a header, then chunks within a window of acknowledgements.
 
 use bytes::Bytes;
-use types::{
-    ConfigurationChange, Index, LogPosition, PeerIdentity, Region, RegionSize, SplitTrace, Term, WallTime,
-};
+use types::{ConfigurationChange, Index, LogPosition, PeerIdentity, Region, SplitTrace, Term, WallTime};
 
 /// A message of a snapshot transfer.
 #[derive(Clone, Debug, PartialEq)]
@@ -82,12 +80,6 @@ impl SnapshotChunk {
             hasher.update(value);
         }
         hasher.digest()
-    }
-
-    /// Returns the size of its pairs.
-    #[must_use]
-    pub fn size(&self) -> RegionSize {
-        RegionSize { size_bytes: self.size_bytes() as u64, key_count: self.pairs.len() as u64 }
     }
 
     /// Returns the bytes of its keys and values.

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use engine::{KvBatch, KvEngine, LifecycleChange, LifecycleRecord, LogEngine};
-use kv::keys;
+use kv::{keys, rows::RegionRows};
 use types::{ClusterId, Index, KeyRange, PastEnd, Region, RegionId, SplitTrace};
 
 use super::{create, destroy, merge, snapshot, split};
@@ -103,7 +103,7 @@ pub(super) fn delete_rows(rows: &mut KvBatch, region_id: RegionId) {
 
 /// Deletes everything that a region replicates in a range.
 pub(super) fn delete_data(rows: &mut KvBatch, region_id: RegionId, range: &KeyRange) {
-    for replicated in keys::replicated_ranges(region_id, range) {
+    for replicated in RegionRows::new(region_id, range).ranges() {
         rows.delete_range(&[&replicated.start_key], &[&replicated.end_key]);
     }
 }

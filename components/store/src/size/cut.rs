@@ -17,7 +17,7 @@ pub(crate) struct Cut {
     pub(crate) before: RegionSize,
 }
 
-/// The state of a pass over a region's pairs.
+/// The state of a pass over a region's user keys.
 #[derive(Debug)]
 pub(crate) struct Cutter {
     seen: RegionSize,
@@ -37,7 +37,7 @@ impl Cutter {
         Cutter { seen: RegionSize::default(), cuts: Vec::new(), distance_bytes: 1 }
     }
 
-    /// Takes the next pair: its user key, and its size as it is stored.
+    /// Takes the next user key, with the size of all its rows.
     pub(crate) fn visit(&mut self, key: &[u8], size_bytes: u64) {
         let last_bytes = self.cuts.last().map_or(0, |cut| cut.before.size_bytes);
         // Not at the first key: the first part would be empty.
@@ -89,7 +89,39 @@ impl Counted {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
+    use engine::{KvBatch, mem::MemDisk};
+    use kv::{
+        RegionTime,
+        keys::EngineRange,
+        read::Budget,
+        rows::{RegionRows, RowKind},
+    };
+    use types::{KeyRange, RegionId};
+
     use super::*;
+
+    /// Two kinds that are keyed by user key, like a key's newest version and its older ones. The key of an older version
+    /// ends with its number, and one with an empty value is not live.
+    const VERSIONS: &[RowKind] = &[
+        RowKind {
+            range: |_, range| Some(range_behind(b'w', range)),
+            user_key: |key| &key[1..key.len() - 1],
+            size_bytes: Some(|_, value| value.len() as u64),
+            is_live: |_, value, _| Ok(!value.is_empty()),
+        },
+        RowKind {
+            range: |_, range| Some(range_behind(b'v', range)),
+            user_key: |key| &key[1..],
+            size_bytes: Some(|_, value| value.len() as u64),
+            is_live: |_, _, _| Ok(true),
+        },
+    ];
+
+    fn range_behind(kind: u8, range: &KeyRange) -> EngineRange {
+        ([&[kind], &range.start_key[..]].concat(), [&[kind], &range.end_key[..]].concat()).into()
+    }
 
     fn counted(sizes: impl IntoIterator<Item = u64>) -> Counted {
         let mut cutter = Cutter::new();
@@ -114,6 +146,50 @@ mod tests {
         assert_eq!(numbers(&counted([100, 1, 1]).divide(3)), [1, 2], "each key once");
         assert_eq!(counted([1, 2, 3]).divide(1), []);
         assert_eq!(counted([1, 2, 3]).divide(0), []);
+    }
+
+    #[test]
+    fn kinds_of_rows_that_share_user_keys_are_counted_and_divided_together() {
+        let (mut batch, mut sizes) = (KvBatch::new(), BTreeMap::<u64, u64>::new());
+        let mut put = |kind: &[u8], number: u64, suffix: &[u8], size_bytes: u8| {
+            batch.put(&[kind, format!("{number:08}").as_bytes(), suffix], &[&vec![0; size_bytes.into()]]);
+            if size_bytes > 0 && (10..110).contains(&number) {
+                *sizes.entry(number).or_default() += u64::from(size_bytes);
+            }
+        };
+        // The region has the keys 10 to 109. Up to 89 they have a newest version, and from 70 on older ones.
+        (0..90).for_each(|number| put(b"v", number, b"", 10));
+        for number in (0..5).chain(70..120) {
+            (0..4).for_each(|version| put(b"w", number, &[version], version * 5));
+        }
+        let (_, engine) = MemDisk::new().open();
+        engine.write(&batch).expect("memory does not fail");
+        let snapshot = engine.snapshot();
+        let rows = RegionRows::of_kinds(VERSIONS, RegionId::FIRST, &KeyRange::new("00000010", "00000110"));
+        // From one row in a slice to all of them.
+        for (budget_bytes, slice_count_min) in [(1, 240), (700, 80), (5_000, 12), (1 << 20, 1)] {
+            let mut walk = rows.clone().walk_sizes(RegionTime::default());
+            let (mut cutter, mut slice_count) = (Cutter::new(), 0);
+            while !walk.is_done() {
+                let visit = |key: &[u8], size_bytes| cutter.visit(key, size_bytes);
+                walk.advance(&*snapshot, &mut Budget::new(budget_bytes), visit).expect("the rows are sound");
+                slice_count += 1;
+            }
+            assert!(slice_count >= slice_count_min, "{slice_count} slices of {budget_bytes} bytes");
+            let counted = cutter.finish();
+            assert_eq!(counted.size, RegionSize { size_bytes: 2_000, key_count: 100 });
+            assert_eq!(
+                numbers(&counted.divide(2)),
+                [80],
+                "the newest versions alone have their middle at 50"
+            );
+            let cuts = counted.divide(1_000);
+            assert_eq!(numbers(&cuts), Vec::from_iter(11..110), "each key is a cut once");
+            for (cut, number) in cuts.iter().zip(11..) {
+                let size_bytes = sizes.range(..number).map(|(_, size_bytes)| size_bytes).sum();
+                assert_eq!(cut.before, RegionSize { size_bytes, key_count: number - 10 });
+            }
+        }
     }
 
     #[test]

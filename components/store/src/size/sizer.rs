@@ -1,12 +1,12 @@
 //! The sizer counts regions and finds keys that divide them, a slice at a time, so that it delays no other work.
 
-use std::{collections::VecDeque, ops::ControlFlow, sync::Arc};
+use std::{collections::VecDeque, sync::Arc};
 
 use actor::{Now, Worker};
 use engine::KvSnapshot;
 use kv::{
-    export::{self, Extent},
-    keys,
+    read::Budget,
+    rows::{RegionRows, SizeWalk},
 };
 use telemetry::names;
 use types::{Instant, LogPosition, Region, RegionId, SplitTrace};
@@ -23,7 +23,7 @@ use crate::{
         admin::{LastSplit, SplitKeys},
         request::Responder,
     },
-    limits::{COUNT_PARTS_MAX, COUNT_RETRY_AFTER, COUNT_SLICE_BYTES, COUNT_SLICE_PAIRS, COUNTS_ASKED_MAX},
+    limits::{COUNT_PARTS_MAX, COUNT_RETRY_AFTER, COUNT_SLICE_BYTES, COUNTS_ASKED_MAX},
     shared::Shared,
 };
 
@@ -67,11 +67,9 @@ struct Scan {
     region: Region,
     last_split: Option<SplitTrace>,
     position: LogPosition,
-    time: kv::RegionTime,
     known: SizeEstimate,
     snapshot: Box<dyn KvSnapshot>,
-    /// The engine key at which the next slice begins.
-    resume_key: Vec<u8>,
+    walk: SizeWalk,
     cutter: Cutter,
 }
 
@@ -139,15 +137,16 @@ impl Sizer {
         let snapshot = self.shared.kv.snapshot();
         match read_rows(region_id, &*snapshot) {
             Ok(Some((RegionRow { region, last_split }, state))) => {
+                let time = kv::RegionTime::new(state.region_clock, wall.min(state.region_clock));
+                let walk = RegionRows::new(region_id, &region.range).walk_sizes(time);
                 self.running = Some(Scan {
                     purpose,
                     region,
                     last_split,
                     position: state.position,
-                    time: kv::RegionTime::new(state.region_clock, wall.min(state.region_clock)),
                     known: state.size,
                     snapshot,
-                    resume_key: Vec::new(),
+                    walk,
                     cutter: Cutter::new(),
                 });
             }
@@ -214,30 +213,10 @@ impl Sizer {
 impl Scan {
     /// Counts one slice. Returns whether the region is at its end.
     fn run_slice(&mut self) -> kv::Result<bool> {
-        let extent = Extent { region_id: self.region.id, range: &self.region.range, time: self.time };
-        let (mut bytes_left, mut pairs_left) = (COUNT_SLICE_BYTES, COUNT_SLICE_PAIRS);
-        let cutter = &mut self.cutter;
-        let resume_key =
-            export::visit(&extent, Some(&self.resume_key), &*self.snapshot, &mut |key, value| {
-                let size_bytes = key.len() + value.len();
-                // Rows of the placement group count, and are never cut. Rows about a region itself, such
-                // as its clients' sessions, do not count.
-                if let Some(key) = keys::parse_user(key).or_else(|| keys::parse_system(key)) {
-                    cutter.visit(key, size_bytes as u64);
-                }
-                bytes_left = bytes_left.saturating_sub(size_bytes);
-                pairs_left -= 1;
-                if bytes_left == 0 || pairs_left == 0 {
-                    ControlFlow::Break(())
-                } else {
-                    ControlFlow::Continue(())
-                }
-            })?;
-        match resume_key {
-            Some(resume_key) => self.resume_key = resume_key,
-            None => return Ok(true),
-        }
-        Ok(false)
+        let mut budget = Budget::new(COUNT_SLICE_BYTES);
+        self.walk
+            .advance(&*self.snapshot, &mut budget, |key, size_bytes| self.cutter.visit(key, size_bytes))?;
+        Ok(self.walk.is_done())
     }
 }
 

@@ -9,7 +9,7 @@ use std::{
 };
 
 use actor::Clock;
-use store::{Lane, RequestContext};
+use store::{Lane, RequestContext, SnapshotMessage, StoreMessage};
 use types::{
     Answer, ClusterVersion, Command, CompareAndSwap, Instant, Outcome, Pair, Query, RegionId, SessionStamp,
     StoreId, WallTime,
@@ -204,4 +204,47 @@ fn a_get_does_not_miss_a_lock_whose_renewal_then_succeeds() {
         assert!(matches!(cluster.finish(renewal), Ok(Outcome::Swapped { is_swapped: true, .. })));
         assert_new_values_expire_on_time(&mut cluster);
     }
+}
+
+/// The receiver keeps the first copy of a chunk. If a repeated chunk ended at a later key, the next one would skip pairs.
+#[test]
+fn a_snapshot_loses_nothing_if_values_expire_between_two_copies_of_a_chunk() {
+    let mut cluster = three_voters(ClusterVersion::FIRST);
+    cluster.is_forgetful = true;
+    let expiry = cluster.now() + Duration::from_secs(60);
+    let key = |number: u64| format!("key-{number:02}");
+    for number in 0..60 {
+        let (value, ttl_seconds) = ("v".repeat(2_048).into(), number % 2 * 60);
+        submit(&mut cluster, Command::Put(Pair { key: key(number).into(), value, ttl_seconds }));
+    }
+    // The region clock stays ahead, so the sender's clock decides what has expired.
+    set_all_ahead(&mut cluster, DAY_MS);
+    put_for(&mut cluster, "other", 0);
+    set_all_ahead(&mut cluster, 0);
+    let behind = STORES.into_iter().find(|id| *id != leader(&cluster)).expect("a follower");
+    cluster.cut(behind);
+    (0..200).for_each(|_| put_for(&mut cluster, "other", 0));
+    cluster.pass(expiry.since(cluster.now()).saturating_sub(Duration::from_secs(3)));
+    // Only the first chunk arrives, and the sender does not learn of it before the values expire.
+    let copy_count = Arc::new(AtomicU64::new(0));
+    let copies = Arc::clone(&copy_count);
+    cluster.lose(move |_, _, message| match message {
+        StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) => {
+            copies.fetch_add(u64::from(chunk.number == 0), Ordering::Relaxed);
+            chunk.number > 0
+        }
+        StoreMessage::Snapshot(SnapshotMessage::Ack(_)) => copies.load(Ordering::Relaxed) > 0,
+        _ => false,
+    });
+    cluster.heal(behind);
+    cluster.advance(Duration::from_secs(2));
+    assert!(copy_count.load(Ordering::Relaxed) > 0, "the transfer begins before the values expire");
+    cluster.advance(Duration::from_secs(3));
+    cluster.lose_nothing();
+    cluster.advance(Duration::from_secs(4));
+    let applied = |id| cluster.status(id, RegionId::FIRST).expect("the region lives here").applied;
+    assert_eq!(applied(behind), applied(leader(&cluster)), "the snapshot is in place");
+    let lost: Vec<_> =
+        (0..60).step_by(2).filter(|number| cluster.stored(behind, &key(*number)).is_none()).collect();
+    assert_eq!(lost, [0; 0]);
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use store::{Error, Result, Store};
 use types::{
-    Answer, ClusterVersion, Command, CompareAndSwap, Outcome, Pair, Query, RegionId, SessionRefusal,
-    SessionStamp, StoreId,
+    Answer, ClusterVersion, Command, CompareAndSwap, Outcome, Pair, Query, RegionId, RegionSize,
+    SessionRefusal, SessionStamp, StoreId,
 };
 
 use crate::{
@@ -311,4 +311,15 @@ fn a_region_that_has_forgotten_a_made_up_id_takes_sessions_again_in_version_2() 
         cluster.advance(Duration::from_secs(1));
         assert_eq!(cluster.stored(FIRST, "z").as_deref(), Some(value.as_bytes()));
     }
+}
+
+#[test]
+fn the_sessions_in_a_snapshot_do_not_count_in_the_size_of_the_region() {
+    let mut cluster = Cluster::with_stores(3);
+    send_all(&mut cluster, RegionId::FIRST);
+    cluster.grow_to_three_voters();
+    cluster.advance(Duration::from_secs(1));
+    let size = cluster.status(SECOND, RegionId::FIRST).expect("the region lives here").size;
+    // One pair: a kind byte, the key, a flags byte and the value.
+    assert_eq!(size, RegionSize { size_bytes: 4, key_count: 1 });
 }

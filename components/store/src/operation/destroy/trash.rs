@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 
 use engine::{KvEngine, KvSnapshot};
-use kv::export::{self, Extent};
+use kv::rows::{RegionRows, Walk};
 use types::{Instant, KeyRange, PeerId, RegionId};
 
 use super::DestroyStage;
@@ -54,8 +54,8 @@ struct Copying {
     peer: RemovedPeer,
     snapshot: Box<dyn KvSnapshot>,
     name: String,
-    /// The engine key at which the next slice begins. `None` before the first.
-    resume_key: Option<Vec<u8>>,
+    walk: Walk,
+    /// Zero until the file exists.
     size_bytes: u64,
 }
 
@@ -170,7 +170,9 @@ impl Trash {
         if let Some(at) = self.files.iter().position(|file| file.name == name) {
             self.forget(at);
         }
-        Some(Copying { peer, snapshot, name, resume_key: None, size_bytes: 0 })
+        // Nothing has expired at time zero.
+        let walk = RegionRows::new(peer.region_id, &peer.range).walk_live(kv::RegionTime::default());
+        Some(Copying { peer, snapshot, name, walk, size_bytes: 0 })
     }
 
     fn forget(&mut self, at: usize) {
@@ -181,25 +183,20 @@ impl Trash {
 impl Copying {
     /// Copies the next pairs, unless the file would exceed `bytes_max`.
     fn copy_slice(&mut self, kv: &dyn KvEngine, bytes_max: u64) -> Result<Progress, NoCopy> {
-        let extent = Extent {
-            region_id: self.peer.region_id,
-            range: &self.peer.range,
-            time: kv::RegionTime::default(),
-        };
-        let slice = export::read(&extent, self.resume_key.as_deref(), &*self.snapshot, TRASH_SLICE_BYTES)?;
+        let slice = self.walk.read(&*self.snapshot, TRASH_SLICE_BYTES)?;
+        let has_file = self.size_bytes > 0;
         self.size_bytes += slice.size_bytes as u64;
         if self.size_bytes == 0 {
-            return Ok(Progress::Empty);
+            return Ok(if self.walk.is_done() { Progress::Empty } else { Progress::Unfinished });
         }
         if self.size_bytes > bytes_max {
             return Err(NoCopy::NoRoom);
         }
-        if self.resume_key.is_none() {
+        if !has_file {
             kv.stage_create(&self.name)?;
         }
         kv.stage_append(&self.name, &slice.pairs)?;
-        self.resume_key = slice.resume_key;
-        if self.resume_key.is_some() {
+        if !self.walk.is_done() {
             return Ok(Progress::Unfinished);
         }
         kv.stage_sync(&self.name)?;

@@ -2,7 +2,7 @@
 //! durable.
 
 use bytes::Bytes;
-use kv::keys::{self, EngineRange};
+use kv::rows::RegionRows;
 use types::{Instant, RegionId, RegionSize, StoreId};
 
 use super::{SnapshotStage, SnapshotWorker, install::WITH_PAIRS};
@@ -18,11 +18,10 @@ pub(super) struct Receiving {
     header: SnapshotHeader,
     file: String,
     next_chunk: u64,
-    /// The engine keys that the region replicates.
-    ranges: Vec<EngineRange>,
+    rows: RegionRows,
     /// The last key that has arrived.
     last_key: Bytes,
-    /// The size of the chunks that have arrived.
+    /// The size of the rows that have arrived. A user key counts once for each of its rows: an estimate may be too high.
     size: RegionSize,
     moved_at: Instant,
 }
@@ -32,20 +31,22 @@ impl Receiving {
         self.moved_at + SNAPSHOT_STALL_MAX
     }
 
-    /// Checks that the keys ascend and belong to the region. Other keys would replace data of other regions, or of the
-    /// store itself.
-    fn check_keys(&self, pairs: &[(Bytes, Bytes)]) -> Result<(), &'static str> {
+    /// Checks that the keys ascend and belong to the region, and returns the size that the rows add to it. Other keys
+    /// would replace data of other regions, or of the store itself.
+    fn check_rows(&self, pairs: &[(Bytes, Bytes)]) -> Result<RegionSize, &'static str> {
         let mut last_key: &[u8] = &self.last_key;
-        for (key, _) in pairs {
-            if !self.ranges.iter().any(|range| range.contains(key)) {
-                return Err("a key is not the region's");
-            }
+        let mut size = RegionSize::default();
+        for (key, value) in pairs {
+            let kind = self.rows.find_kind(key).ok_or("a key is not the region's")?;
             if key.as_ref() <= last_key {
                 return Err("the keys do not ascend");
             }
             last_key = key;
+            if let Some(size_bytes) = kind.size_bytes {
+                size += RegionSize { size_bytes: size_bytes(key, value), key_count: 1 };
+            }
         }
-        Ok(())
+        Ok(size)
     }
 }
 
@@ -75,7 +76,7 @@ impl SnapshotWorker {
         }
         self.begun.push_back((from, id));
         let receiving = Receiving {
-            ranges: keys::replicated_ranges(header.region.id, &header.region.range),
+            rows: RegionRows::new(header.region.id, &header.region.range),
             header,
             file,
             next_chunk: 0,
@@ -144,19 +145,22 @@ impl SnapshotWorker {
         }
         // Only the disk bounds a transfer, which ends when the reserve is reached.
         let checked =
-            if self.is_disk_full { Err("the disk is full") } else { receiving.check_keys(&chunk.pairs) };
-        if let Err(reason) = checked {
-            let region_id = receiving.header.region.id;
-            tracing::warn!(region = region_id.0, from = from.0, reason, "refuse a snapshot");
-            self.cancel(key);
-            return self.ack(from, chunk.id, SnapshotStatus::Refused(reason.to_owned()));
-        }
+            if self.is_disk_full { Err("the disk is full") } else { receiving.check_rows(&chunk.pairs) };
+        let size = match checked {
+            Ok(size) => size,
+            Err(reason) => {
+                let region_id = receiving.header.region.id;
+                tracing::warn!(region = region_id.0, from = from.0, reason, "refuse a snapshot");
+                self.cancel(key);
+                return self.ack(from, chunk.id, SnapshotStatus::Refused(reason.to_owned()));
+            }
+        };
         if let Some((last_key, _)) = chunk.pairs.last() {
             receiving.last_key = Bytes::copy_from_slice(last_key);
         }
         let file = receiving.file.clone();
         receiving.next_chunk += 1;
-        receiving.size += chunk.size();
+        receiving.size += size;
         receiving.moved_at = now;
         let next_chunk = receiving.next_chunk;
         metrics::counter!(telemetry::names::SNAPSHOT_RECEIVED_BYTES).increment(chunk.size_bytes() as u64);

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use engine::KvSnapshot;
-use kv::export::{self, Extent, Slice};
+use kv::rows::{RegionRows, Slice, Walk};
 use raft::SnapshotOutcome;
 use types::{ConfigurationChange, Index, Instant, PeerIdentity, RegionId, StoreId, Term};
 
@@ -32,6 +32,8 @@ pub(super) struct Wanted {
 pub(super) struct Sending {
     header: SnapshotHeader,
     snapshot: Box<dyn KvSnapshot>,
+    /// The position at which the next chunk begins. It is done once the last chunk is sent.
+    walk: Walk,
     stage: SendStage,
     /// The last time at which the receiver made progress.
     moved_at: Instant,
@@ -44,8 +46,8 @@ pub(super) struct Sending {
 /// A chunk that was sent and is not acknowledged.
 struct Unacked {
     number: u64,
-    /// The engine key at which it begins.
-    start_key: Vec<u8>,
+    /// The position at which it begins.
+    start: Walk,
     bytes: u64,
 }
 
@@ -59,8 +61,6 @@ enum SendStage {
         next_chunk: u64,
         /// Chunks without an answer, ascending.
         unacked: VecDeque<Unacked>,
-        /// The engine key at which the next chunk begins; `None`: the last chunk has been sent.
-        resume_key: Option<Vec<u8>>,
     },
 }
 
@@ -80,11 +80,7 @@ impl Sending {
     /// Notes that the receiver has staged every chunk below this one.
     fn on_staged(&mut self, now: Instant, staged: u64) {
         let SendStage::Streaming { unacked, .. } = &mut self.stage else {
-            self.stage = SendStage::Streaming {
-                next_chunk: 0,
-                unacked: VecDeque::new(),
-                resume_key: Some(Vec::new()),
-            };
+            self.stage = SendStage::Streaming { next_chunk: 0, unacked: VecDeque::new() };
             (self.moved_at, self.resend_at) = (now, now + SNAPSHOT_RESEND_AFTER);
             return;
         };
@@ -94,14 +90,13 @@ impl Sending {
         }
     }
 
-    /// Goes back to the oldest chunk without an answer, for messages may have been lost. The engine snapshot is the
-    /// same, and so are the chunks.
+    /// Goes back to the oldest chunk without an answer, for messages may have been lost. The receiver keeps the first
+    /// copy of a chunk, so each copy must end at the same row: the engine snapshot and the walk are the same.
     fn rewind(&mut self) {
-        if let SendStage::Streaming { next_chunk, unacked, resume_key } = &mut self.stage
-            && let Some(oldest) = unacked.front()
+        if let SendStage::Streaming { next_chunk, unacked } = &mut self.stage
+            && let Some(oldest) = unacked.pop_front()
         {
-            *next_chunk = oldest.number;
-            *resume_key = Some(oldest.start_key.clone());
+            (*next_chunk, self.walk) = (oldest.number, oldest.start);
             unacked.clear();
             self.reservation.shrink_to(0);
         }
@@ -141,7 +136,9 @@ impl SnapshotWorker {
                 let resend_at = now + SNAPSHOT_RESEND_AFTER;
                 let reservation = self.shared.ledger.empty(Account::SnapshotsSent);
                 let stage = SendStage::Offered;
-                let sending = Sending { header, snapshot, stage, moved_at: now, resend_at, reservation };
+                let walk = self.begin_walk(&header);
+                let sending =
+                    Sending { header, snapshot, walk, stage, moved_at: now, resend_at, reservation };
                 self.sending.insert(self.next_id, sending);
             }
             Ok(None) => self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed),
@@ -150,6 +147,15 @@ impl SnapshotWorker {
                 self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed);
             }
         }
+    }
+
+    /// Returns the walk over the rows to send. A value is left out only if it has expired by both clocks, for either may be
+    /// ahead. One that goes by the present time is never left out: that time may go back, and every peer must then have
+    /// the value.
+    fn begin_walk(&self, header: &SnapshotHeader) -> Walk {
+        let wall = self.shared.health.time(self.shared.clock.monotonic()).wall;
+        let time = kv::RegionTime { clock: header.region_clock.min(wall), present: types::WallTime(0) };
+        RegionRows::new(header.region.id, &header.region.range).walk_live(time)
     }
 
     pub(super) fn on_ack(&mut self, now: Instant, from: StoreId, ack: SnapshotAck) {
@@ -216,31 +222,24 @@ impl SnapshotWorker {
             usize::try_from(self.shared.ledger.limit_bytes() / SNAPSHOT_LEDGER_PART).unwrap_or(usize::MAX);
         let chunk_bytes = SNAPSHOT_CHUNK_BYTES.min(part);
         let sending = self.sending.get_mut(&id)?;
-        let SendStage::Streaming { next_chunk, unacked, resume_key } = &mut sending.stage else {
+        let SendStage::Streaming { next_chunk, unacked } = &mut sending.stage else {
             return None;
         };
         // Without memory for a chunk, the transfer goes on after the next acknowledgement, or after a while.
-        if unacked.len() >= SNAPSHOT_WINDOW_CHUNKS || resume_key.is_none() {
+        if unacked.len() >= SNAPSHOT_WINDOW_CHUNKS || sending.walk.is_done() {
             return None;
         }
         let reserved_bytes = sending.reservation.bytes();
         if !sending.reservation.grow(chunk_bytes) {
             return None;
         }
-        let resume = resume_key.take()?;
-        let header = &sending.header;
-        // A value is left out only if it has expired by both clocks, for either may be ahead. One that goes by the present
-        // time is never left out: that time may go back, and every peer must then have the value.
-        let wall = self.shared.health.time(self.shared.clock.monotonic()).wall;
-        let time = kv::RegionTime { clock: header.region_clock.min(wall), present: types::WallTime(0) };
-        let extent = Extent { region_id: header.region.id, range: &header.region.range, time };
-        match export::read(&extent, Some(&resume), &*sending.snapshot, chunk_bytes) {
-            Ok(Slice { pairs, resume_key: next_key, .. }) => {
+        let (header, start) = (&sending.header, sending.walk.clone());
+        match sending.walk.read(&*sending.snapshot, chunk_bytes) {
+            Ok(Slice { pairs, .. }) => {
                 let number = *next_chunk;
                 let checksum = SnapshotChunk::checksum_of(number, &pairs);
                 *next_chunk += 1;
-                let is_last = next_key.is_none();
-                *resume_key = next_key;
+                let is_last = sending.walk.is_done();
                 let chunk = SnapshotChunk { id, number, pairs, checksum, is_last };
                 // The last pair may exceed what was reserved, by less than a value.
                 let excess_bytes = chunk.size_bytes().saturating_sub(chunk_bytes);
@@ -248,7 +247,7 @@ impl SnapshotWorker {
                     tracing::debug!(excess_bytes, "a chunk exceeds the ledger's share");
                 }
                 let bytes = sending.reservation.bytes() - reserved_bytes;
-                unacked.push_back(Unacked { number, start_key: resume, bytes });
+                unacked.push_back(Unacked { number, start, bytes });
                 Some(chunk)
             }
             Err(error) => {

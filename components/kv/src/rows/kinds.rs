@@ -1,0 +1,44 @@
+//! The kinds of replicated rows. [`crate::keys`] has their bytes.
+
+use types::RegionId;
+
+use super::RowKind;
+use crate::{keys, value};
+
+pub(super) const ALL: &[RowKind] = &[SESSION, MERGE, PLACEMENT, USER];
+
+/// The sessions of a region's clients. Apply removes the old rows.
+const SESSION: RowKind = RowKind {
+    range: |region_id, _| (region_id != RegionId::PLACEMENT).then(|| keys::session_range(region_id)),
+    user_key: |_| &[],
+    size_bytes: None,
+    is_live: |_, _, _| Ok(true),
+};
+
+/// A region's part in a merge under way.
+const MERGE: RowKind = RowKind {
+    range: |region_id, _| (region_id != RegionId::PLACEMENT).then(|| keys::merge_range(region_id)),
+    user_key: |_| &[],
+    size_bytes: None,
+    is_live: |_, _, _| Ok(true),
+};
+
+/// The rows of the placement group. They have no header and do not expire.
+const PLACEMENT: RowKind = RowKind {
+    range: |region_id, _| (region_id == RegionId::PLACEMENT).then(|| keys::system_range(&[]).into()),
+    user_key: |key| keys::parse_system(key).unwrap_or_default(),
+    size_bytes: Some(stored_bytes),
+    is_live: |_, _, _| Ok(true),
+};
+
+/// Clients' pairs.
+const USER: RowKind = RowKind {
+    range: |region_id, range| (region_id != RegionId::PLACEMENT).then(|| keys::user_range(range).into()),
+    user_key: |key| keys::parse_user(key).unwrap_or_default(),
+    size_bytes: Some(stored_bytes),
+    is_live: |_, bytes, time| Ok(time.is_live(&value::decode(bytes)?)),
+};
+
+fn stored_bytes(key: &[u8], value: &[u8]) -> u64 {
+    (key.len() + value.len()) as u64
+}
