@@ -12,6 +12,17 @@ use crate::{assert_none, sources::sources};
 /// The source folders of the crates whose modules import each other in no circle.
 const WITHOUT_CIRCLES: &[&str] = &["bench/src", "components/ctl/src"];
 
+/// The files at the bottom of `store`, each with the modules that it imports besides `limits`. The view and the codec reach no
+/// operation as long as every item that they take from these modules is in a file of this table.
+const BELOW_OPERATIONS: &[(&str, &[&str])] = &[
+    ("view.rs", &["admission", "merge_part", "time"]),
+    ("disk/codec.rs", &["merge_part", "size"]),
+    ("admission/policy.rs", &[]),
+    ("merge_part.rs", &[]),
+    ("size/estimate.rs", &[]),
+    ("time.rs", &["view"]),
+];
+
 /// The use of a top-level module by a file of another one.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Import {
@@ -135,6 +146,16 @@ fn in_circles(imports: &BTreeSet<Import>) -> Vec<String> {
 fn modules_import_each_other_in_no_circle() {
     for folder in WITHOUT_CIRCLES {
         assert_none(&format!("circles in {folder}"), &in_circles(&imports(folder)));
+    }
+}
+
+#[test]
+fn the_view_and_the_codec_of_a_store_import_no_operation() {
+    let imports = imports("components/store/src");
+    for (file, listed) in BELOW_OPERATIONS {
+        let of_file = imports.iter().filter(|import| import.file == *file && import.to != "limits");
+        let found: Vec<_> = of_file.map(|import| import.to.as_str()).collect();
+        assert_eq!(found, *listed, "the imports of {file}");
     }
 }
 
