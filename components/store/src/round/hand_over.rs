@@ -1,4 +1,4 @@
-//! How a raft worker avoids leading: its peers' priority in elections, and the hand-over of an unfit store's leaderships.
+//! The priority of a raft worker's peers in elections, and the hand-over of an unfit store's leaderships.
 
 use types::Instant;
 
