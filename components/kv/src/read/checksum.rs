@@ -2,17 +2,15 @@
 
 use std::{collections::VecDeque, ops::ControlFlow};
 
+use crc::{CRC_64_XZ, Crc, Table};
 use engine::KvSnapshot;
 use types::{Answer, KeyRange};
 
 use super::{Budget, ReadScope, live};
 use crate::Result;
 
-/// The reversed polynomial of ECMA-182.
-const POLYNOMIAL: u64 = 0xc96c_5795_d787_0f42;
-
-/// The change of the checksum by each value of a byte.
-const TABLE: [u64; 256] = table();
+/// The algorithm, with tables for 16 bytes at a time.
+static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_XZ);
 
 /// The checksum of the pairs in some ranges. A pair that lies in two of them counts twice.
 pub(super) struct Checksum {
@@ -56,26 +54,11 @@ impl Checksum {
 }
 
 fn crc64(parts: &[&[u8]]) -> u64 {
-    let bytes = parts.iter().copied().flatten();
-    let remainder =
-        bytes.fold(u64::MAX, |crc, byte| (crc >> 8) ^ TABLE[usize::from(crc.to_le_bytes()[0] ^ byte)]);
-    !remainder
-}
-
-const fn table() -> [u64; 256] {
-    let mut table = [0; 256];
-    let mut byte = 0;
-    while byte < table.len() {
-        let mut crc = byte as u64;
-        let mut bit = 0;
-        while bit < 8 {
-            crc = if crc & 1 == 1 { (crc >> 1) ^ POLYNOMIAL } else { crc >> 1 };
-            bit += 1;
-        }
-        table[byte] = crc;
-        byte += 1;
+    let mut digest = CRC.digest();
+    for part in parts {
+        digest.update(part);
     }
-    table
+    digest.finalize()
 }
 
 #[cfg(test)]
