@@ -12,6 +12,31 @@ const BEGINNINGS: &[&str] = &["What", "Who", "Whose", "Whether", "How", "When", 
 const PHRASES: &[&str] =
     &["give up", "gives up", "giving up", "gave up", "given up", "gives it up", "so many", "whoever"];
 
+/// Phrases that tell how the project came to be. Pages state the present, and commits keep the history.
+const DIARY_PHRASES: &[&str] = &[
+    "before this rule",
+    "before this change",
+    "before that change",
+    "we tried",
+    "was tried",
+    "were tried",
+    "in a trial",
+    "since then",
+    "by now",
+    "used to be",
+    "an early version",
+    "an earlier rule",
+    "earlier builds",
+    "earlier runs",
+    "another day",
+    "one afternoon",
+    "the plan had",
+];
+
+/// The commits that wrote the released formats, and the pages that describe formats and upgrades.
+const FORMAT_COMMITS: &[&str] = &["6edfa72", "7a8f4d8"];
+const FORMAT_PAGES: &[&str] = &["docs/manual/upgrade.md", "docs/internals/disk-format.md", "CONTRIBUTING.md"];
+
 /// The longest subject of a commit that logs and reviews show whole.
 const SUBJECT_LEN_MAX: usize = 72;
 
@@ -65,6 +90,33 @@ fn comments_and_texts_use_plain_words() {
         }
     }
     assert_none("words that hide who does what, or that mean several things", &violations);
+}
+
+/// Returns whether a word looks like the hash of a commit, whole or abbreviated.
+fn is_commit(word: &str) -> bool {
+    matches!(word.len(), 7..=12 | 40)
+        && word.chars().all(|c| matches!(c, '0'..='9' | 'a'..='f'))
+        && word.contains(char::is_numeric)
+        && word.contains(char::is_alphabetic)
+}
+
+#[test]
+fn pages_tell_no_history() {
+    let mut violations = Vec::new();
+    for path in files(&[".md"]) {
+        // A phrase may go on in the next line.
+        let (name, text) = (relative(&path), read(&path).split_whitespace().collect::<Vec<_>>().join(" "));
+        let lower = text.to_lowercase();
+        let phrases = DIARY_PHRASES.iter().copied().filter(|phrase| has_phrase(&lower, phrase));
+        // Digits behind a colon belong to a name, as in a claim of a certificate.
+        let words =
+            text.split(|c: char| !c.is_alphanumeric() && c != ':').map(|word| word.trim_end_matches(':'));
+        let is_allowed = |word: &str| FORMAT_COMMITS.contains(&word) && FORMAT_PAGES.contains(&name.as_str());
+        let commits = words.filter(|word| is_commit(word) && !is_allowed(word));
+        violations.extend(phrases.map(|phrase| format!("{name}: \"{phrase}\"")));
+        violations.extend(commits.map(|commit| format!("{name}: commit {commit}")));
+    }
+    assert_none("history in pages", &violations);
 }
 
 #[test]
