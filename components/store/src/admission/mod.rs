@@ -6,5 +6,7 @@
 pub(crate) mod ledger;
 pub(crate) mod policy;
 pub(crate) mod read_queue;
+#[cfg(test)]
+mod tests;
 pub(crate) mod waiting;
 pub(crate) mod write_queue;
