@@ -45,7 +45,7 @@ pub enum Error {
         key: Bytes,
         reason: &'static str,
     },
-    #[error("read the KV engine")]
+    #[error(transparent)]
     Engine(#[from] engine::Error),
 }
 

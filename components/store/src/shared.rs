@@ -14,10 +14,9 @@ use crate::{
     admission::ledger::Ledger,
     directory::Meta,
     disk::version::ActiveVersion,
-    health::{fence::Fence, own::OwnHealth},
+    health::{damage::Damage, fence::Fence, own::OwnHealth},
     load::Loads,
     ports::{PlacementClient, Transport},
-    read::Damage,
     router::Router,
     session::life::SessionLife,
     view::Views,
@@ -44,7 +43,7 @@ pub(crate) struct Shared {
     pub(crate) stages: Arc<Stages>,
     pub(crate) loads: Arc<Loads>,
     pub(crate) session_life: Arc<SessionLife>,
-    pub(crate) damage: Damage,
+    pub(crate) damage: Arc<Damage>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) version: Arc<ActiveVersion>,
     /// The sequence of the newest lifecycle record.
@@ -55,18 +54,5 @@ impl Shared {
     /// Returns the sequence of a new lifecycle record.
     pub(crate) fn next_record(&self) -> u64 {
         self.last_record.fetch_add(1, Ordering::AcqRel) + 1
-    }
-
-    /// Unwraps an engine's result. A failure stops the store, which no longer knows the state of its disk (decision
-    /// 0007).
-    pub(crate) fn or_fatal<T>(&self, doing: &str, result: engine::Result<T>) -> Option<T> {
-        match result {
-            Ok(value) => Some(value),
-            Err(engine::Error::Poisoned) => None,
-            Err(error) => {
-                (self.fatal)(&format!("{doing}: {error}"));
-                None
-            }
-        }
     }
 }

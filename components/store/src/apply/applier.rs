@@ -74,7 +74,7 @@ pub(crate) struct Effects {
     request_count: u64,
 }
 
-/// A failure that stops a region.
+/// A failure after which an applier cannot go on. It ends the store.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApplyError {
     /// Stored or logged data is damaged.
@@ -245,7 +245,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Turns a deterministic refusal into an answer. Any other error stops the region.
+    /// Turns a deterministic refusal into an answer. Any other error ends the store.
     fn to_answer(
         &self,
         result: kv::Result<Outcome>,

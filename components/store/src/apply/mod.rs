@@ -19,7 +19,10 @@ pub(crate) use self::{
 use crate::{
     Error,
     handle::request::Responder,
-    health::liveness::{LivenessMail, WatchedActor},
+    health::{
+        damage::Cause,
+        liveness::{LivenessMail, WatchedActor},
+    },
     limits::APPLY_BATCH_BYTES_MAX,
     operation::{Effect, OperationMail, RemovedPeer},
     read::{ConfirmedRead, ReadProof},
@@ -147,14 +150,13 @@ impl ApplyWorker {
             ApplyMail::Commit(committed) => {
                 let region_id = committed.region_id;
                 let Some(applier) = self.regions.get_mut(&region_id) else {
-                    return (self.shared.fatal)(&format!(
-                        "region {region_id} has entries to apply and no data"
-                    ));
+                    let error = ApplyError::Corrupt("the region has no data".to_owned());
+                    return self.fail(region_id, "apply entries", &error);
                 };
                 if let Err(error) =
                     applier.apply(committed, &*self.shared.kv, &mut self.round, &mut self.effects)
                 {
-                    (self.shared.fatal)(&format!("apply region {region_id}: {error}"));
+                    self.fail(region_id, "apply entries", &error);
                 }
             }
             ApplyMail::Effect(effect) => {
@@ -185,7 +187,19 @@ impl ApplyWorker {
         let loaded = Applier::load(region_id, &*self.shared.kv, view);
         match loaded {
             Ok(applier) => drop(self.regions.insert(region_id, Box::new(applier))),
-            Err(error) => (self.shared.fatal)(&format!("load region {region_id}: {error}")),
+            Err(error) => self.fail(region_id, "load the rows", &error),
+        }
+    }
+
+    /// Takes the error of an applier. Not even a poisoned engine is passed over: the next entry would follow a gap.
+    fn fail(&self, region_id: RegionId, doing: &str, error: &ApplyError) {
+        match error {
+            ApplyError::Engine(error) | ApplyError::Kv(kv::Error::Engine(error)) => {
+                self.shared.fail_peer(region_id, doing, error);
+            }
+            ApplyError::Corrupt(_) | ApplyError::Kv(_) => {
+                self.shared.damage.report(region_id, Cause::Peer { doing, error });
+            }
         }
     }
 

@@ -29,6 +29,7 @@ use crate::{
         request::{Admitted, Proposal, ReadRequest, Responder},
     },
     health::{
+        damage::Damage,
         fence::Fence,
         liveness::{LivenessMail, Unreachable},
         own::OwnHealth,
@@ -71,6 +72,7 @@ pub(crate) struct Inner {
     pub(crate) stages: Arc<Stages>,
     pub(crate) loads: Arc<Loads>,
     pub(crate) session_life: Arc<SessionLife>,
+    pub(crate) damage: Arc<Damage>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) version: Arc<ActiveVersion>,
 }
@@ -388,7 +390,7 @@ impl Store {
     /// started.
     #[must_use]
     pub fn diverged_region_count(&self) -> u64 {
-        self.inner.health.diverged_region_count()
+        self.inner.damage.diverged_region_count()
     }
 
     /// Returns whether a peer has heard of its removal since the last call, but from too few stores to believe it.

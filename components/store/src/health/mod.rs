@@ -1,5 +1,7 @@
-//! The health of this store and of the others: which stores live, which are fit to lead, and which are lost for good.
+//! The health of this store and of the others: which stores live, which are fit to lead, which are lost for good, and
+//! which regions are damaged here.
 
+pub(crate) mod damage;
 pub(crate) mod fence;
 pub(crate) mod fitness;
 pub(crate) mod liveness;

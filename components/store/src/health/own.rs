@@ -22,8 +22,6 @@ pub(crate) struct OwnHealth {
     leases_from: AtomicU64,
     /// Placement may let the store lead from this instant on.
     leads_from: AtomicU64,
-    /// Regions whose log on this store differs from their leader's. The raft workers count them.
-    diverged_region_count: AtomicU64,
     /// True if a peer has heard of its removal from too few stores, and placement has not taken note of it.
     has_unconfirmed_removal: AtomicBool,
     pub(crate) condition: Mutex<StoreCondition>,
@@ -86,7 +84,6 @@ impl OwnHealth {
             newest_timestamp: AtomicU64::new(0),
             leases_from: AtomicU64::new(leases_from.0),
             leads_from: AtomicU64::new(Instant::ZERO.0),
-            diverged_region_count: AtomicU64::new(0),
             has_unconfirmed_removal: AtomicBool::new(false),
             condition: Mutex::default(),
         }
@@ -139,13 +136,5 @@ impl OwnHealth {
 
     pub(crate) fn take_unconfirmed_removal(&self) -> bool {
         self.has_unconfirmed_removal.swap(false, Ordering::Relaxed)
-    }
-
-    pub(crate) fn on_diverged_region(&self) {
-        self.diverged_region_count.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(crate) fn diverged_region_count(&self) -> u64 {
-        self.diverged_region_count.load(Ordering::Relaxed)
     }
 }

@@ -20,6 +20,7 @@ use super::{MergeStage, OperationMail, ReachedCommand, SnapshotStage, replay::de
 use crate::{
     Error,
     apply::{ApplyMail, ApplyWorker},
+    health::damage::Cause,
     past,
     peer::{Peer, RoundOutput},
     round::RaftWorker,
@@ -105,11 +106,13 @@ impl Peer {
             return;
         }
         if !self.group.conclude(now, behind) {
-            return (shared.fatal)(&format!(
-                "a merge needs entry {behind} of region {}, which this store has acknowledged and no longer has: \
-                 was its disk restored from an older copy?",
-                self.region_id
-            ));
+            let error = format!(
+                "this store has acknowledged entry {behind} and no longer has it: was its disk restored from an older \
+                 copy?"
+            );
+            return shared
+                .damage
+                .report(self.region_id, Cause::Peer { doing: "close for a merge", error: &error });
         }
         out.unfinished.push(self.region_id);
     }
@@ -131,7 +134,7 @@ impl ApplyWorker {
             }
         }
         let kept = past::ranges::keep(&*self.shared.kv, self.shared.version.get(), region_id);
-        if self.shared.or_fatal("keep the ranges of an absorbed region", kept).is_none() {
+        if self.shared.or_damage(region_id, "keep the ranges of an absorbed region", kept).is_none() {
             return;
         }
         self.shared.router.send_operation(closed_by, OperationMail::Closed { closed: region_id });

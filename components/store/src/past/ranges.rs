@@ -10,6 +10,7 @@ use types::{ClusterVersion, Feature, KeyRange, RegionId, SplitTrace};
 use crate::{
     Store,
     disk::codec::{self, RegionRow},
+    health::damage::{Cause, is_damage},
 };
 
 impl Store {
@@ -23,9 +24,13 @@ impl Store {
             None => kv.get(&keys::absorbed_key(region_id)),
             own @ Some(_) => Ok(own),
         });
-        let row = row.inspect_err(
-            |error| tracing::error!(region = region_id.0, %error, "cannot read the region's row"),
-        );
+        let row = row.inspect_err(|error| {
+            if is_damage(error) {
+                self.inner.damage.report(region_id, Cause::Past { doing: "read an earlier range", error });
+            } else {
+                tracing::error!(region = region_id.0, %error, "cannot read the region's row");
+            }
+        });
         let RegionRow { region, last_split } = row.ok()??;
         if region.epoch.version == version {
             return Some(region.range);

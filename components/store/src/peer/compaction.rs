@@ -145,7 +145,7 @@ impl Peer {
         let truncated = self.group.truncated().index;
         let position = self.group.position(target).or_else(|| {
             let read = shared.log.read_entries(self.region_id, target, target, usize::MAX);
-            shared.or_fatal("read the log", read)?.first().map(Entry::position)
+            shared.or_damage(self.region_id, "read the log", read)?.first().map(Entry::position)
         });
         let Some(position) = position else { return };
         let truncated_bytes = self.log_age.bytes_up_to(position.index);

@@ -9,6 +9,7 @@ use super::Peer;
 use crate::{
     admission::ledger::Account,
     apply::{ApplyMail, CommittedEntries},
+    health::damage::Cause,
     limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX},
     message::RaftEnvelope,
     operation::OperationOutbox,
@@ -98,7 +99,7 @@ impl Peer {
             let mut log = EngineLog { shared, region_id: self.region_id, failure: None };
             let ready = self.group.ready(now.monotonic, &mut log);
             if let Some(failure) = log.failure {
-                shared.or_fatal::<()>("read the log", Err(failure));
+                shared.or_damage::<()>(self.region_id, "read the log", Err(failure));
             }
             self.on_ready(now.monotonic, shared, ready, out);
         }
@@ -136,14 +137,7 @@ impl Peer {
             );
         }
         if let Some(leader) = ready.diverged_from {
-            metrics::counter!(telemetry::names::RAFT_LOGS_DIVERGED).increment(1);
-            shared.health.on_diverged_region();
-            tracing::error!(
-                region = self.region_id.0,
-                leader = leader.0,
-                "the log of this region differs from its leader's at the same index and term: the disk or the memory of \
-                 this store or of the leader's is faulty; find out which, and remove that store from the cluster"
-            );
+            shared.damage.report(self.region_id, Cause::Diverged { leader });
         }
         let committed = if ready.must_persist() { self.persist(now, ready, out) } else { ready.committed };
         self.hand_over_committed(now, committed, out);

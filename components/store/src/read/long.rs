@@ -9,10 +9,10 @@ use engine::KvSnapshot;
 use kv::read::{Budget, ReadScope, Reading};
 use types::{Answer, Instant, Region, Token};
 
-use super::Damage;
 use crate::{
     Error, Reservation, Responder, Result,
     admission::waiting::drop_request,
+    health::damage::Damage,
     limits::{LONG_READS_MAX, READ_SLICE_BYTES},
     load::Tally,
 };

@@ -37,7 +37,6 @@ use metrics::{Counter, counter};
 use telemetry::names;
 use types::{Index, Instant, Region, Term, Token};
 
-pub(crate) use self::damage::Damage;
 use self::{
     long::{LongRead, LongReads},
     replica::find_own_route,

@@ -16,6 +16,7 @@ use crate::{
         codec::{self, ApplyState, RegionRow},
         upkeep::UpkeepMail,
     },
+    health::damage::Cause,
     operation::{
         Effect, ReachedCommand,
         close::{Closing, bury},
@@ -80,9 +81,11 @@ impl RaftWorker {
         };
         let store_id = self.shared.ident.store_id;
         let Some(ended) = draft.source.find_peer_on(store_id) else {
-            let text =
-                format!("region {target_id} absorbs region {}, which has no peer here", draft.source.id);
-            return (self.shared.fatal)(&text);
+            let error = format!("its source, region {}, has no peer here", draft.source.id);
+            return self
+                .shared
+                .damage
+                .report(target_id, Cause::Peer { doing: "record a merge", error: &error });
         };
         // It holds the commit index, which a start without a quorum needs to repeat the merge.
         let raft_state = Some(peer.raft_state());
@@ -105,7 +108,7 @@ impl ApplyWorker {
         let LifecycleChange::Merge { region, source, .. } = &record.change else { return };
         let (target_id, source_id) = (region.id, source.region_id);
         let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
-        if self.shared.or_fatal("merge two regions", written).is_none() {
+        if self.shared.or_damage(target_id, "merge two regions", written).is_none() {
             return;
         }
         self.shared.meta.absorb(&Arc::new(region.clone()), source_id);

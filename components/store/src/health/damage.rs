@@ -1,0 +1,159 @@
+//! Damage of one region, and failures of the store as a whole (decision 0007).
+//!
+//! All damage passes through [`Damage::report`], which knows the region and decides what follows. A failed write or
+//! fsync, a full disk and a lack of file descriptors belong to no region, and end the store. Only this file holds the
+//! [`Fatal`] port, and `cargo tidy` lists the actions that may fail without a region.
+//!
+//! # Caveats
+//!
+//! No region is isolated: a peer that cannot go on ends its store. Damage that the start finds is an
+//! [`OpenError`](crate::OpenError), and a survey for a recovery returns its error to the operator.
+
+use std::{
+    collections::BTreeSet,
+    fmt::Display,
+    sync::atomic::{AtomicU64, Ordering},
+};
+
+use engine::DiskAction;
+use parking_lot::Mutex;
+use telemetry::names;
+use types::{PeerId, RegionId};
+
+use crate::shared::{Fatal, Shared};
+
+/// The damage that this run of the store has met.
+pub(crate) struct Damage {
+    /// The regions in which a read has failed.
+    unreadable: Mutex<BTreeSet<RegionId>>,
+    /// The regions whose log differs from their leader's.
+    diverged_count: AtomicU64,
+    fatal: Fatal,
+}
+
+/// The way in which a region's damage shows.
+#[derive(Clone, Copy)]
+pub(crate) enum Cause<'a> {
+    /// The peer lacks a row or an entry without which it cannot reach the state of the other peers. The store ends.
+    Peer { doing: &'a str, error: &'a dyn Display },
+    /// A read for a client, a count or a snapshot has failed. The store hands over its leaderships, so that sound
+    /// copies serve.
+    Read(&'a kv::Error),
+    /// A read of a region's past has failed: of its earlier ranges, or of a removed peer's data. The store does without.
+    Past { doing: &'a str, error: &'a dyn Display },
+    /// The log differs from the leader's. The peer refuses the leader's entries, and either store may be the faulty one.
+    Diverged { leader: PeerId },
+}
+
+impl Damage {
+    pub(crate) fn new(fatal: Fatal) -> Damage {
+        Damage { unreadable: Mutex::default(), diverged_count: AtomicU64::new(0), fatal }
+    }
+
+    /// Logs the damage of a region, and does what its cause demands.
+    pub(crate) fn report(&self, region_id: RegionId, cause: Cause<'_>) {
+        let region = region_id.0;
+        let damaged = || format!("the data of region {region} on this store is damaged");
+        match cause {
+            Cause::Peer { doing, error } => {
+                tracing::error!(region, doing, %error, "{}", damaged());
+                (self.fatal)(&format!("{}: {doing}: {error}", damaged()));
+            }
+            Cause::Read(error) => {
+                metrics::counter!(names::KV_DAMAGED_READS).increment(1);
+                if self.unreadable.lock().insert(region_id) {
+                    tracing::error!(region, %error, "{}", damaged());
+                }
+            }
+            Cause::Past { doing, error } => tracing::error!(region, doing, %error, "{}", damaged()),
+            Cause::Diverged { leader } => {
+                metrics::counter!(names::RAFT_LOGS_DIVERGED).increment(1);
+                self.diverged_count.fetch_add(1, Ordering::Relaxed);
+                tracing::error!(
+                    region,
+                    leader = leader.0,
+                    "the log of this region differs from its leader's at the same index and term: the disk or the memory \
+                     of this store or of the leader's is faulty; find out which, and remove that store from the cluster"
+                );
+            }
+        }
+    }
+
+    /// Reports the failure of a read, if it shows damage. Returns whether it does.
+    pub(crate) fn note(&self, region_id: RegionId, error: &kv::Error) -> bool {
+        let is_damage = is_kv_damage(error);
+        if is_damage {
+            self.report(region_id, Cause::Read(error));
+        }
+        is_damage
+    }
+
+    /// Returns whether a read has met damage.
+    pub(crate) fn is_found(&self) -> bool {
+        !self.unreadable.lock().is_empty()
+    }
+
+    pub(crate) fn diverged_region_count(&self) -> u64 {
+        self.diverged_count.load(Ordering::Relaxed)
+    }
+}
+
+impl Shared {
+    /// Unwraps an engine's result that a region's peer needs to go on.
+    pub(crate) fn or_damage<T>(
+        &self,
+        region_id: RegionId,
+        doing: &str,
+        result: engine::Result<T>,
+    ) -> Option<T> {
+        unless_failed(result, |error| self.fail_peer(region_id, doing, error))
+    }
+
+    /// Takes an engine's error after which a region's peer cannot go on: damage, or else a failure of the store.
+    pub(crate) fn fail_peer(&self, region_id: RegionId, doing: &str, error: &engine::Error) {
+        if !is_damage(error) {
+            return self.end_store(&format!("{doing} (region {region_id})"), error);
+        }
+        // A merge also reads the rows of its source.
+        let owner = if let engine::Error::Corruption { region, .. } = error { *region } else { None };
+        self.damage.report(owner.unwrap_or(region_id), Cause::Peer { doing, error });
+    }
+
+    /// Unwraps an engine's result that belongs to no region. A failure ends the store.
+    pub(crate) fn or_fatal<T>(&self, doing: &str, result: engine::Result<T>) -> Option<T> {
+        unless_failed(result, |error| self.end_store(doing, error))
+    }
+
+    /// Ends the store, which no longer knows the state of its disk.
+    pub(crate) fn end_store(&self, doing: &str, error: &engine::Error) {
+        (self.damage.fatal)(&format!("{doing}: {error}"));
+    }
+}
+
+/// Unwraps a result, or passes its error to `fail`.
+fn unless_failed<T>(result: engine::Result<T>, fail: impl FnOnce(&engine::Error)) -> Option<T> {
+    match result {
+        Ok(value) => return Some(value),
+        // The failure that has poisoned the engine ends the store, and tells the cause.
+        Err(engine::Error::Poisoned) => {}
+        Err(error) => fail(&error),
+    }
+    None
+}
+
+/// Returns whether stored data cannot be read. After a failure of any other action the whole engine is in doubt.
+pub(crate) fn is_damage(error: &engine::Error) -> bool {
+    match error {
+        engine::Error::Io { action, .. } | engine::Error::Corruption { action, .. } => {
+            *action == DiskAction::Read
+        }
+        engine::Error::DiskFull { .. } | engine::Error::TooManyFiles { .. } | engine::Error::Poisoned => {
+            false
+        }
+    }
+}
+
+/// Does the same as [`is_damage`] for an error of the state machine.
+pub(crate) fn is_kv_damage(error: &kv::Error) -> bool {
+    if let kv::Error::Engine(error) = error { is_damage(error) } else { !error.is_deterministic() }
+}
