@@ -152,7 +152,6 @@ fn share(
         transport: ports.transport,
         placement: ports.placement,
         clock: ports.clock,
-        fatal: Arc::clone(&ports.fatal),
         router,
         views: Arc::new(Views::default()),
         meta: Arc::new(Meta::default()),

@@ -34,7 +34,6 @@ pub(crate) struct Shared {
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) placement: Arc<dyn PlacementClient>,
     pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) fatal: Fatal,
     pub(crate) router: Arc<Router>,
     pub(crate) views: Arc<Views>,
     pub(crate) meta: Arc<Meta>,

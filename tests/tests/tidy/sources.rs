@@ -25,6 +25,20 @@ const SHELLS: &[&str] = &[
 /// The only files of deterministic crates that may know protobuf.
 const CODECS: &[&str] = &["components/store/src/disk/codec.rs", "components/placement/src/core/codec"];
 
+/// The actions whose failure ends a store without a region. Any other failure goes to `Shared::or_damage`.
+const STORE_ACTIONS: &[&str] = &[
+    "write the log",
+    "write the data",
+    "flush the data",
+    "flush before a snapshot",
+    "read a lifecycle mark",
+    "save the cluster version",
+    "stage a snapshot",
+    "delete a snapshot's file",
+    "copy a peer to the trash",
+    "delete a file of the trash",
+];
+
 /// Words that name nothing in particular, or that have another meaning in other systems.
 const VAGUE: &[&str] = &["Manager", "Util", "Utils", "Helper", "Helpers", "Common", "Misc", "Shard"];
 
@@ -69,6 +83,25 @@ fn protobuf_stays_at_the_border() {
         .map(|(name, _)| name)
         .collect();
     assert_none("files that import proto", &violations);
+}
+
+#[test]
+fn damage_is_reported_with_its_region() {
+    let (mut violations, mut unused) = (Vec::new(), STORE_ACTIONS.to_vec());
+    let callers = sources()
+        .filter(|(name, _)| name.starts_with("components/store/src") && !name.ends_with("health/damage.rs"));
+    for (name, source) in callers {
+        for (at, _) in source.match_indices(".or_fatal").chain(source.match_indices(".end_store")) {
+            // The first argument, which is a literal.
+            let action = source[at..].split('"').nth(1).unwrap_or_default();
+            unused.retain(|known| *known != action);
+            if !STORE_ACTIONS.contains(&action) {
+                violations.push(format!("{name}: {action}"));
+            }
+        }
+    }
+    assert_none("failures that end the store without a region", &violations);
+    assert!(unused.is_empty(), "no code has these actions: {unused:?}");
 }
 
 #[test]

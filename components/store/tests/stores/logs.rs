@@ -14,7 +14,7 @@ use crate::{FIRST, cluster::Cluster};
 
 /// The log lines of a test.
 #[derive(Clone, Default)]
-struct Lines(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct Lines(Arc<Mutex<Vec<u8>>>);
 
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -28,7 +28,7 @@ impl Write for Lines {
 
 impl Lines {
     /// Runs a test, and returns its log lines.
-    fn of(test: impl FnOnce()) -> Vec<String> {
+    pub(crate) fn of(test: impl FnOnce()) -> Vec<String> {
         // With a single dispatcher, `tracing` disables a line for good if another test's thread reaches it first.
         let _second = Dispatch::new(NoSubscriber::default());
         let lines = Lines::default();

@@ -4,6 +4,7 @@
 mod clocks;
 mod cluster;
 mod crashes;
+mod damage;
 mod empty_peers;
 mod faulty;
 mod fitness;

@@ -18,6 +18,7 @@ use types::{Instant, KeyRange, PeerId, RegionId};
 use super::DestroyStage;
 use crate::{
     disk::codec::ApplyState,
+    health::damage::{Cause, is_kv_damage},
     limits::{TRASH_DELETIONS_MAX, TRASH_KEPT, TRASH_ROOM_PART, TRASH_SLICE_BYTES},
     operation::OperationMail,
     shared::Shared,
@@ -138,6 +139,11 @@ impl Trash {
                 return;
             }
             Err(reason) => {
+                if let NoCopy::Read(error) = &reason
+                    && is_kv_damage(error)
+                {
+                    shared.damage.report(region, Cause::Past { doing: "copy a peer to the trash", error });
+                }
                 tracing::warn!(region = region.0, %reason, "the trash keeps no copy of this peer's data");
                 delete(&copying.name, shared);
             }
@@ -164,7 +170,11 @@ impl Trash {
         let snapshot = shared.kv.snapshot();
         let state = ApplyState::read(peer.region_id, |key| snapshot.get(key));
         // The index tells an operator which store has the newest copy.
-        let index = shared.or_fatal("read an apply state", state)?.unwrap_or_default().position.index;
+        let index = shared
+            .or_damage(peer.region_id, "read an apply state", state)?
+            .unwrap_or_default()
+            .position
+            .index;
         let name = format!("{FILE_PREFIX}{}-{index}", peer.region_id);
         // A crash before the record leaves a file with the same name and content. The new one replaces it.
         if let Some(at) = self.files.iter().position(|file| file.name == name) {

@@ -173,7 +173,7 @@ impl SnapshotWorker {
             if !error.is_limit() {
                 // The engine refuses all writes from now on: a store that went on would acknowledge entries that it
                 // cannot apply.
-                (self.shared.fatal)(&format!("stage a snapshot: {error}"));
+                self.shared.end_store("stage a snapshot", &error);
             }
             self.cancel(key);
             return self.ack(from, chunk.id, SnapshotStatus::Refused(error.to_string()));

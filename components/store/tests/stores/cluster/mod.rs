@@ -321,6 +321,11 @@ impl Cluster {
     }
 
     /// Sets the free space of a store's disk.
+    /// Returns a store's disk and its KV engine, for a test that damages them.
+    pub(crate) fn disk(&self, id: StoreId) -> (&MemDisk, &dyn KvEngine) {
+        (&self.stores[&id].disk, &*self.stores[&id].kv)
+    }
+
     pub(crate) fn set_free_bytes(&self, id: StoreId, bytes: u64) {
         self.stores[&id].disk.set_free_bytes(bytes);
     }
