@@ -228,13 +228,13 @@ fn a_snapshot_loses_nothing_if_values_expire_between_two_copies_of_a_chunk() {
     // Only the first chunk arrives, and the sender does not learn of it before the values expire.
     let copy_count = Arc::new(AtomicU64::new(0));
     let copies = Arc::clone(&copy_count);
-    cluster.lose(move |_, _, message| match message {
-        StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) => {
+    cluster.lose(move |_, _, message| {
+        if let StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) = message {
             copies.fetch_add(u64::from(chunk.number == 0), Ordering::Relaxed);
-            chunk.number > 0
+            return chunk.number > 0;
         }
-        StoreMessage::Snapshot(SnapshotMessage::Ack(_)) => copies.load(Ordering::Relaxed) > 0,
-        _ => false,
+        matches!(message, StoreMessage::Snapshot(SnapshotMessage::Ack(_)))
+            && copies.load(Ordering::Relaxed) > 0
     });
     cluster.heal(behind);
     cluster.advance(Duration::from_secs(2));
