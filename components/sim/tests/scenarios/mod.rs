@@ -147,6 +147,18 @@ fn ask_leader(
     panic!("no store serves {key:?}:\n{}", sim::checks::show(&scene.world));
 }
 
+/// Calls placement through a store, which must answer.
+fn ask_placement<C: placement::Ask>(
+    scene: &mut Scene,
+    host: HostId,
+    call: C,
+) -> Result<placement::Result<C::Answer>, Violation> {
+    match scene.ask(host, CallBody::Placement(call.into()), Duration::from_secs(5))? {
+        Some(AnswerBody::Placement(answer)) => Ok(answer.and_then(C::unwrap)),
+        other => panic!("{other:?}"),
+    }
+}
+
 /// Messages of an earlier leadership arrive when the same peer leads again.
 #[test]
 fn leadership_leaves_and_returns_while_lanes_are_stalled() -> Result<(), Violation> {

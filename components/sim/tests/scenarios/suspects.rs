@@ -1,6 +1,6 @@
 //! The ten seconds in which a store is suspected to be down, and placement still believes its last report.
 
-use placement::{Ask, ChangeRequest, ChangeSettings, ListOperations, RegionChange, ScatterRequest};
+use placement::{ChangeRequest, ChangeSettings, ListOperations, RegionChange, ScatterRequest};
 use script::by_tier;
 use types::StoreId;
 
@@ -10,20 +10,13 @@ const VICTIM: HostId = HostId(1);
 const ASKED: HostId = HostId(2);
 const DOWN: Duration = Duration::from_secs(12);
 
-fn ask<C: Ask>(scene: &mut Scene, request: C) -> Result<placement::Result<C::Answer>, Violation> {
-    match scene.ask(ASKED, CallBody::Placement(request.into()), Duration::from_secs(5))? {
-        Some(AnswerBody::Placement(answer)) => Ok(answer.and_then(C::unwrap)),
-        other => panic!("{other:?}"),
-    }
-}
-
 fn id_of(scene: &Scene, host: HostId) -> StoreId {
     scene.world.store(host).expect("it runs").ident().store_id
 }
 
 /// Returns the number of operations so far that make a store the leader.
 fn count_transfers_to(scene: &mut Scene, store_id: StoreId) -> Result<usize, Violation> {
-    let operations = ask(scene, ListOperations::default())?.expect("placement answers");
+    let operations = ask_placement(scene, ASKED, ListOperations::default())?.expect("placement answers");
     Ok(operations.iter().filter(|status| status.operation.goal.leader() == Some(store_id)).count())
 }
 
@@ -53,7 +46,7 @@ fn no_write_waits_for_a_dead_store_from_two_seconds_after_its_death() -> Result<
         let leader_zones = scene.world.zone_of(VICTIM).filter(|_| wish == "zone").map(|zone| vec![zone]);
         let is_balancing = Some(wish == "balance");
         let settings = ChangeSettings { leader_zones, is_balancing, ..ChangeSettings::default() };
-        ask(&mut scene, settings)?.expect("the settings are valid");
+        ask_placement(&mut scene, ASKED, settings)?.expect("the settings are valid");
         pass(&mut scene, Duration::from_secs(3))?;
         let victim = id_of(&scene, VICTIM);
         let transfer_count = count_transfers_to(&mut scene, victim)?;
@@ -66,7 +59,7 @@ fn no_write_waits_for_a_dead_store_from_two_seconds_after_its_death() -> Result<
         pass(&mut scene, Duration::from_secs(2))?;
         if wish == "scatter" {
             let request = ScatterRequest { region_ids: scene.world.client_regions(), group: String::new() };
-            ask(&mut scene, request)?.expect("the regions exist");
+            ask_placement(&mut scene, ASKED, request)?.expect("the regions exist");
         }
         while scene.world.now() < end {
             let longest = longest_write(&mut scene)?;
@@ -91,7 +84,11 @@ fn an_operator_is_told_that_the_next_leader_is_suspected() -> Result<(), Violati
     let victim = id_of(&scene, VICTIM);
     scene.world.crash(VICTIM, DOWN);
     pass(&mut scene, Duration::from_secs(2))?;
-    let refusal = ask(&mut scene, ChangeRequest::new(RegionId::FIRST, RegionChange::TransferLeader(victim)))?;
+    let refusal = ask_placement(
+        &mut scene,
+        ASKED,
+        ChangeRequest::new(RegionId::FIRST, RegionChange::TransferLeader(victim)),
+    )?;
     assert!(refusal.as_ref().is_err_and(|error| error.to_string().contains("suspected")), "{refusal:?}");
     recover(&mut scene)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use check::cluster::Invariant;
 use engine::{KvBatch, KvEngine, KvOp, KvSnapshot, LogEngine, StagedFile};
-use placement::{Answer as PlacementAnswer, FinalizeUpgrade, LeaderAnswer, RegisterStore};
+use placement::{FinalizeUpgrade, RegisterStore};
 use sim::world::Origin;
 use types::{ClusterVersion, StoreRecord};
 
@@ -36,18 +36,8 @@ fn restart(scene: &mut Scene, host: HostId, binary: ClusterVersion) -> Result<()
     pass(scene, 3 * SECOND)
 }
 
-fn ask(
-    scene: &mut Scene,
-    call: impl Into<placement::Call>,
-) -> Result<placement::Result<PlacementAnswer>, Violation> {
-    match scene.ask(HostId(0), CallBody::Placement(call.into()), 5 * SECOND)? {
-        Some(AnswerBody::Placement(answer)) => Ok(answer),
-        other => panic!("{other:?}"),
-    }
-}
-
 fn finalize(scene: &mut Scene) -> Result<placement::Result<()>, Violation> {
-    Ok(ask(scene, FinalizeUpgrade { version: NEW, author: String::new() })?.map(drop))
+    ask_placement(scene, HostId(0), FinalizeUpgrade { version: NEW, author: String::new() })
 }
 
 #[track_caller]
@@ -120,14 +110,13 @@ fn an_old_binary_does_not_join_and_the_checks_find_one_that_does() -> Result<(),
     // The address is free when placement has missed the store.
     pass(&mut scene, 15 * SECOND)?;
     let record = scene.world.applicant(LAST);
-    let refusal = ask(&mut scene, RegisterStore { record: record.clone() })?.expect_err("it is too old");
+    let refusal = ask_placement(&mut scene, HostId(0), RegisterStore { record: record.clone() })?
+        .expect_err("it is too old");
     assert!(refusal.to_string().contains("the cluster needs version 2"), "{refusal}");
 
     let unchecked = StoreRecord { cluster_version_max: NEW, ..record };
-    let answer = ask(&mut scene, RegisterStore { record: unchecked })?;
-    let Ok(PlacementAnswer::Leader(LeaderAnswer::RegisterStore(given))) = answer else {
-        panic!("{answer:?}")
-    };
+    let given = ask_placement(&mut scene, HostId(0), RegisterStore { record: unchecked })?
+        .expect("it claims the new version");
     scene.world.found(LAST, Origin::Join(given.settings.cluster_id, given.store_id, OLD), given.stores);
     assert_early(pass(&mut scene, SECOND));
     Ok(())
