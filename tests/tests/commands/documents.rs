@@ -22,12 +22,8 @@ pub(crate) const GUIDES: [&str; 5] = [
 ];
 
 /// The documents whose examples need three stores in the zones a, b and c.
-const OTHERS: &[&str] = &[
-    "docs/manual/monitor.md",
-    "docs/manual/deploy.md",
-    "docs/manual/upgrade.md",
-    "docs/reference/benchmarks.md",
-];
+const OTHERS: &[&str] =
+    &["docs/manual/monitor.md", "docs/manual/deploy.md", "docs/manual/upgrade.md", "docs/manual/measure.md"];
 
 /// The flags that make a measurement long or large, and the ones that replace them.
 const LONG_FLAGS: [&str; 7] =
