@@ -14,7 +14,7 @@ use types::{Answer, RegionId};
 pub struct RegionLoad {
     pub write_count: u64,
     pub read_count: u64,
-    /// Bytes of keys and values.
+    /// The sizes of the commands, as [`kv::command::size_bytes`] counts them.
     pub written_bytes: u64,
     /// Bytes of the keys and values in the answers.
     pub read_bytes: u64,

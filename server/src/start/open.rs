@@ -164,14 +164,8 @@ impl Parts {
         transport.attach(store.clone());
         transport.set_addresses(self.state.book.addresses());
         let pool = Pool::start(scheduler, &clock, actors).map_err(|error| failed(&error))?;
-        let running = Running {
-            load: store.meter_load(),
-            ident,
-            store,
-            placement: client,
-            transport: transport.clone(),
-            key_mode,
-        };
+        let (load, placement) = (store.meter_load(), client);
+        let running = Running { ident, store, load, placement, transport: transport.clone(), key_mode };
         Ok((Threads { ident, pool }, running, transport))
     }
 }

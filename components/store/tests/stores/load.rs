@@ -20,7 +20,8 @@ fn a_write_counts_on_its_leader_and_a_read_where_it_is_answered() {
     cluster.read_replica(SECOND, get()).expect("it has a copy");
 
     let read = RegionLoad { read_count: 1, read_bytes: 5, ..RegionLoad::default() };
-    let both = RegionLoad { write_count: 2, written_bytes: 10, ..read };
+    let written_bytes = ("keyvalue".len() + "kv".len() + 2 * kv::limits::PAIR_OVERHEAD_BYTES) as u64;
+    let both = RegionLoad { write_count: 2, written_bytes, ..read };
     assert_eq!(follower.take(), [(RegionId::FIRST, read)].into());
     assert_eq!(leader.take(), [(RegionId::FIRST, both)].into());
     assert_eq!(leader.take(), [].into());
