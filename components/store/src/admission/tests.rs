@@ -85,7 +85,7 @@ impl Queues {
             ["write", name, count, options @ ..] => self.write(name, count.parse().unwrap(), options),
             ["read", name, count, options @ ..] => self.read(name, count.parse().unwrap(), options),
             ["region", "placement"] => self.region_id = RegionId::PLACEMENT,
-            ["wait", ms] => self.now = self.now + Duration::from_millis(ms.parse().unwrap()),
+            ["wait", ms] => self.now += Duration::from_millis(ms.parse().unwrap()),
             ["judge", "writes"] => {
                 self.writes.expire(self.now, self.region_id, &Error::late("the write waited for too long"));
                 self.write_overload = self.writes.judge_overload(self.now, self.region_id);
