@@ -231,7 +231,7 @@ mod tests {
         assert_eq!(book.take_hints().len(), HINTS_MAX);
     }
 
-    /// Earlier versions stored addresses from hints without a check.
+    /// A book on disk may hold an address that was never checked.
     #[test]
     fn placement_replaces_an_address_at_which_nobody_has_answered() {
         let book = AddressBook::default();

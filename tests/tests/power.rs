@@ -18,7 +18,7 @@ async fn start() -> Result<Cluster> {
 /// The state of the data after the power has returned.
 #[derive(Debug, PartialEq, Eq)]
 enum Aftermath {
-    /// Some order of the operations explains all answers.
+    /// Some order of the requests explains all answers.
     Whole,
     /// No order does, because acknowledged writes are lost.
     Lost,

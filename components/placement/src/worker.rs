@@ -289,8 +289,8 @@ impl PlacementWorker {
         self.store.admin(AdminRequest { region_id, action, responder });
     }
 
-    /// Ends this store's peer of a region. If that fails and the peer still knows no leader, the agent lists it again in a
-    /// minute.
+    /// Ends this store's peer of a region. If that fails and the peer still knows no leader, the agent lists it again
+    /// in a minute.
     fn end_peer(&self, region_id: RegionId, action: AdminAction) {
         let responder = store::Responder::new(move |result| {
             if let Err(error) = result {

@@ -66,7 +66,7 @@ impl Configurations {
 
     /// Returns whether `peer` may campaign: it votes in the last configuration known to be committed, or in a later
     /// one. The last one alone is not enough: a peer whose log holds the entry that removes it may be the only one that
-    /// can still win (checklist 1B-Q1).
+    /// can still win.
     pub(crate) fn may_campaign(&self, peer: PeerId, commit: Index) -> bool {
         let committed_count = self.history.partition_point(|(at, _)| *at <= commit);
         let (last, earlier) = match self.history.get(committed_count.saturating_sub(1)..) {

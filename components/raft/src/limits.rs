@@ -57,7 +57,7 @@ pub(crate) const FAILED_ROUNDS_BEFORE_TERM_JUMP: u32 = 3;
 pub(crate) const INDEX_MAX: u64 = u64::MAX / 2;
 
 /// The age of a leader's oldest unfinished write, in election timeouts, at which it transfers the leadership to a peer
-/// whose disk works. It is longer than a slow fsync and shorter than a client's timeout (checklist, row 106).
+/// whose disk works. It is longer than a slow fsync and shorter than a client's timeout.
 pub(crate) const DISK_HANG_TIMEOUTS: u32 = 2;
 
 /// The time after which an attempt to lead without a quorum ends, in election timeouts. It is long enough to reach all

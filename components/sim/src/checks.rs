@@ -2,8 +2,8 @@
 //!
 //! After every round of an actor the checks look at the peers of its store: the leaders, the leases, and the applied
 //! entries. Every `STATUS_EVENTS` events, and around each start of a store, the whole list of [`check::cluster`] gets
-//! a full status, with the contents of the disks and a digest of the data. If there are many regions, both happen less
-//! often, in proportion to their number, so that a run does not spend most of its time on checks.
+//! the state of the whole cluster, with the contents of the disks and a digest of the data. If there are many regions,
+//! both happen less often, in proportion to their number, so that a run does not spend most of its time on checks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,11 +20,12 @@ use crate::{
     world::{HostId, World},
 };
 
-/// The number of events between two full statuses of a few regions.
+/// The number of events between two checks of the whole cluster, if it has few regions.
 const STATUS_EVENTS: u64 = 50;
 
-/// The number of regions of a store up to which its peers are checked after every round of its actors. Three times as
-/// many peers of the cluster are checked in every full status. With more regions, both happen less often.
+/// The number of regions of a store up to which its peers are checked after every round of its actors. Three times
+/// as many peers of the cluster are covered by every check of the whole cluster. With more regions, both happen
+/// less often.
 const REGIONS_EACH: u64 = 16;
 
 /// The problem that a check has found.
@@ -87,7 +88,7 @@ pub enum Violation {
     /// A session has read an older state than it had written or read before.
     #[error("session {session} has seen {least} in {key}, and then reads {shown}")]
     WentBack { session: usize, key: String, least: u64, shown: u64 },
-    /// No order of the operations explains the clients' answers.
+    /// No order of the requests explains the clients' answers.
     #[error(transparent)]
     History(Box<history::Violation>),
 }
@@ -169,7 +170,7 @@ impl Checks {
         self.after_event(world)
     }
 
-    /// Takes a full status from time to time. Called after every event.
+    /// Checks the whole cluster from time to time. Called after every event.
     pub fn after_event(&mut self, world: &World) -> Result<(), Violation> {
         if let Some(what) = world.find_early_version() {
             return Err(Violation::EarlyVersion(what));
@@ -193,7 +194,7 @@ impl Checks {
         Ok(())
     }
 
-    /// Checks every invariant on a full status, unless a round is half done.
+    /// Checks every invariant on the whole cluster, unless a round is half done.
     pub fn look(&mut self, world: &World) -> Result<(), Violation> {
         if world.has_stalled_round() {
             return Ok(());

@@ -2,16 +2,16 @@
 //!
 //! ```text
 //!   runner ──▶ run ──▶ scene ──▶ World::step, again and again     plan: the faults and their times
-//!                                │                                clients: operations, recorded in a history
+//!                                │                                clients: requests, recorded in a history
 //!                                ├──▶ a host: one actor's round   readers: sessions that read from any peer
 //!                                │                                operator: joins, transfers, timestamps
 //!                                └──▶ checks, after every event   status: the data for the checkers
 //! ```
 //!
-//! A run has three parts. The first has faults and operations. The second has no faults, and every client must be served.
-//! The third has no operations, and all peers must become equal. The simulator checks the invariants after every event. At
-//! the end it checks for each key that some order of the operations explains the clients' answers. `cargo sim --seed N`
-//! repeats a run, event for event.
+//! A run has three parts. The first has faults and requests. The second has no faults, and every client must be served.
+//! The third has no requests, and all peers must become equal. The simulator checks the invariants after every event.
+//! At the end it checks for each key that some order of the requests explains the clients' answers.
+//! `cargo sim --seed N` repeats a run, event for event.
 //!
 //! Only [`runner`] runs threads at the same time, one for each seed, and all random numbers come from [`world::Rng`]. The
 //! simulator must not know the inside of a store: it assembles one from the same parts as `server`, and reaches it through

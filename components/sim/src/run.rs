@@ -12,13 +12,13 @@ use crate::{
     world::{Moment, Rng, Trace, World},
 };
 
-/// The time beyond its minimum that a run may take to reach enough operations and faults.
+/// The time beyond its minimum that a run may take to reach enough requests and faults.
 const EXTRA: Duration = Duration::from_secs(300);
 
-/// The time without faults in which every client must finish an operation.
+/// The time without faults in which every client must finish a request.
 const RECOVERY_MAX: Duration = Duration::from_secs(10);
 
-/// The time without faults and operations in which all peers of a region must become equal.
+/// The time without faults and requests in which all peers of a region must become equal.
 const CONVERGENCE_MAX: Duration = Duration::from_secs(15);
 
 /// The number of sessions that read from any peer. They are few, so that the clients still make most of the load.
@@ -41,7 +41,7 @@ pub struct Totals {
     /// Steps of the world.
     pub steps: u64,
     pub operations: u64,
-    /// Successful operations among these.
+    /// Successful requests among these.
     pub succeeded: u64,
     /// Reads of sessions that a follower answered alone.
     pub follower_reads: u64,
@@ -240,7 +240,7 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     scene.operator.check_splits(&scene.checks.regions_seen())?;
     let hosts: Vec<_> = scene.world.hosts().collect();
     hosts.into_iter().for_each(|host| scene.world.count_refusals(host));
-    // 4. Some order of the operations explains the clients' answers.
+    // 4. Some order of the requests explains the clients' answers.
     scene.clients.history().check().map_err(|violation| Violation::History(Box::new(violation)))?;
     Ok(())
 }

@@ -29,7 +29,7 @@ const AT_ONCE: usize = 6;
 /// Keys are numbers below this one, as hexadecimal digits.
 const KEYS: u64 = 1 << 32;
 
-/// The time in which 99 of 100 splits are visible, if a placement leader in office hears of them.
+/// The time in which 99 of 100 splits are visible, if the placement leader is not new.
 const VISIBLE_P99: Duration = Duration::from_millis(100);
 
 /// The time after which a new placement leader knows everything.

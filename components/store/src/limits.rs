@@ -373,8 +373,8 @@ pub(crate) const SPLIT_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// ... and at most this often. After that the region is counted again.
 pub(crate) const SPLIT_REPORT_COUNT_MAX: u32 = 6;
 
-/// A store may be declared lost, and a leader be forced without it, after it has been silent for this long. A store that
-/// lives sends store heartbeats many times as often, and a promise to a leader has ended by then.
+/// A store may be declared lost, and a leader be forced without it, after it has been silent for this long. A store
+/// that lives sends heartbeats many times as often, and a promise to a leader has ended by then.
 pub(crate) const LOST_AFTER: Duration = Duration::from_secs(10);
 
 /// A raft worker warns of messages with implausible terms at most this often: one faulty store can send thousands a

@@ -2,8 +2,8 @@
 
 use crate::{Epoch, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId};
 
-/// The state that a region should reach. Peers are voters and learners in order of id, without the roles of a joint
-/// configuration.
+/// The state that a region should reach. Peers are voters and learners in order of id, without the roles of a
+/// joint configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
     /// It has exactly these peers, and any voter leads.

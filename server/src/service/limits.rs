@@ -14,7 +14,7 @@ pub(crate) const BATCH_BYTES_MAX: usize = 2 << 20;
 pub(crate) const STREAM_WAITING_MAX: usize = 16_384;
 
 /// The number of requests after which a stream yields its thread: about a millisecond of work. The same threads carry
-/// the store heartbeats and acknowledgements of other stores.
+/// the heartbeats and acknowledgements of other stores.
 pub(crate) const REQUESTS_PER_TURN: usize = 256;
 
 /// The most bytes of answers that wait in one stream; then the store reads no further requests from it.

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::NamedTempFile;
 use tests::{Cluster, binary};
 
-/// Operations in flight in the closed loop that measures the capacity of a cluster.
+/// Requests in flight in the closed loop that measures the capacity of a cluster.
 const CONCURRENCY: &str = "512";
 
 /// A run of `sheaf bench put` at a fixed rate. It ends when this value is dropped.

@@ -8,7 +8,7 @@ use super::blow::Blow;
 const KEYS: u64 = 12;
 const CLIENTS: u64 = 8;
 
-/// No operation may fail. Only a write at the moment of the fault may be undetermined.
+/// No request may fail. Only a write at the moment of the fault may be undetermined.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn our_client_sees_no_error_while_one_store_at_a_time_is_gone() -> Result<()> {
     let mut cluster = Cluster::start(Options { has_wires: true, ..Options::default() }).await?;

@@ -4,12 +4,12 @@ use std::fmt;
 
 use types::{Instant, RegionId};
 
-/// The invariants of a cluster, as far as statuses of it can show them.
+/// The invariants of a cluster, as far as its status can show them.
 ///
-/// The numbers are those of the project's list of invariants. Other modules check the missing ones. [`crate::history`]
-/// checks linearizability (I6), the survival of acknowledged writes (I7), and that reads see them (I13). Single answers
-/// (I8), sessions (I14), and placement that comes to rest (I19) show in clients' answers and in the progress of
-/// operations, not in a status.
+/// The numbers are those of decision 0027. Other modules check the missing ones. [`crate::history`] checks
+/// linearizability (I6), the survival of acknowledged writes (I7), and that reads see them (I13). Single answers (I8),
+/// sessions (I14), and placement that comes to rest (I19) show in clients' answers and in the progress of operations,
+/// not in a status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Invariant {
     /// I1: each term of a region has at most one leader.

@@ -39,7 +39,7 @@ impl Checker {
         Checker::default()
     }
 
-    /// Checks a status alone and against earlier ones. `now` is the time by which the status's leases are judged.
+    /// Checks a status alone and against earlier ones. `now` is the time by which leases are judged.
     pub fn observe(&mut self, now: Instant, status: &ClusterStatus) -> Result<(), Violation> {
         for store in &status.stores {
             let violation =

@@ -1,4 +1,4 @@
-//! Statuses of a cluster at one moment. They are plain data, which a simulator, a test or a running cluster fills in.
+//! The status of a cluster at one moment. It is plain data, which a simulator, a test or a running cluster fills in.
 
 use types::{
     Configuration, HardState, Incarnation, Index, Instant, LogPosition, PeerId, Region, RegionId, StoreId,

@@ -34,8 +34,8 @@ impl<'a> Handler<'a> for Transaction<'a> {
     }
 
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {
-        // The placement leader's view of the rows belongs to its term. If the entry has another term, another leader may have
-        // written rows that this placement leader does not know, or the placement leader has lost its leadership and regained it.
+        // The placement leader's view of the rows belongs to its term. If the entry has another term, another leader
+        // may have written rows that this one does not know, or this one has lost its leadership and regained it.
         if scope.term != self.0.term {
             return Ok(Outcome::Placement { is_committed: false });
         }

@@ -102,8 +102,8 @@ pub const PLACEMENT_LEADER_SILENT_AFTER: Duration = Duration::from_millis(300);
 /// message every second.
 pub const PLACEMENT_LEADER_TERM_KEPT: Duration = Duration::from_secs(10);
 
-/// The most terms by which the next placement leader can be ahead of one that was heard a moment ago: elections take
-/// milliseconds.
+/// The most terms by which the next placement leader can be ahead of one that was heard a moment ago: elections
+/// take milliseconds.
 pub const PLACEMENT_LEADER_TERMS_MAX: u64 = 1 << 16;
 
 /// The interval of the reports that carry a store's fresh load. While nothing changes they name no region.

@@ -1,4 +1,4 @@
-//! The messages between the stores' agents and the placement leader, the placement leader. `codec` turns them into bytes.
+//! The messages between the stores' agents and the placement leader. `codec` turns them into bytes.
 
 use bytes::Bytes;
 use types::{

@@ -22,7 +22,7 @@ pub(crate) fn identity(record: StoreRecord, seed: u64) -> Identity {
 pub(crate) struct Group {
     pub(crate) rows: BTreeMap<Bytes, Bytes>,
     pub(crate) term: Term,
-    /// True if the group applies transactions without telling their placement leader.
+    /// True if the group applies transactions without telling their proposer.
     pub(crate) is_silent: bool,
     /// True if reads and proofs of leadership fail.
     pub(crate) is_unconfirmed: bool,

@@ -2,8 +2,8 @@
 //!
 //! Every change of voters goes through a joint configuration; learners change in one step. A change may begin only when
 //! the leader has committed an entry of its own term and the previous change is committed. Without the first rule, two
-//! leaders can build on different configurations (checklist 1B-Q5). Only the leader appends C_new, as soon as both
-//! halves have committed an entry of its own term.
+//! leaders can build on different configurations. Only the leader appends C_new, as soon as both halves have committed
+//! an entry of its own term.
 
 use types::{ConfigurationChange, EntryKind, Index, Instant, PeerId};
 

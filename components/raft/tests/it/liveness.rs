@@ -41,7 +41,7 @@ fn the_preferred_peer_leads_next() {
     }
 }
 
-/// jI#993: a peer with a high priority that is down, or lacks committed entries, blocks no election and is not elected.
+/// A peer with a high priority that is down, or lacks committed entries, blocks no election and is not elected.
 #[test]
 fn a_preference_never_blocks_an_election() {
     for seed in 0..40 {
@@ -137,7 +137,7 @@ fn a_dead_store_does_not_prevent_sleep() {
     assert_eq!(cluster.leader(), Some(1));
 }
 
-/// Row 14: a new leader commits the entries of earlier leaders within a round trip and a write after its election.
+/// A new leader commits the entries of earlier leaders within a round trip and a write after its election.
 #[test]
 fn what_is_inherited_is_committed_at_once() {
     let mut cluster = cluster(7, 3);
@@ -187,7 +187,7 @@ fn a_transfer_under_way_ends_with_the_quorum() {
     }
 }
 
-/// Row 45: five peers with 10 ms between them elect a leader in few rounds: in 99 of 100 cases at most three.
+/// Five peers with 10 ms between them elect a leader in few rounds: in 99 of 100 cases at most three.
 #[test]
 fn few_rounds_elect_a_leader() {
     let mut rounds = Vec::new();

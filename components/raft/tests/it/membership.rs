@@ -93,8 +93,8 @@ fn a_change_is_cancelled_before_the_joint_entry() {
     assert_eq!(cluster.group(1).status().peers.len(), 2, "nothing is sent to them any more");
 }
 
-/// Checklist 1B-Q1 and Q2: {1,2,3} becomes {1,4,5} under leader 2, and each peer in turn crashes after each message.
-/// The last configuration is the old or the new one, and it has a leader.
+/// {1,2,3} becomes {1,4,5} under leader 2, and each peer in turn crashes after each message. The last configuration is
+/// the old or the new one, and it has a leader.
 #[test]
 fn a_crash_of_any_peer_at_any_point_of_a_change_heals() {
     let (mut old_count, mut new_count) = (0, 0);
@@ -118,7 +118,7 @@ fn a_crash_of_any_peer_at_any_point_of_a_change_heals() {
     assert!(new_count > old_count, "a change is rarely lost");
 }
 
-/// 1B-Q1 (d): all peers crash after each message of the change, and they always elect a leader again.
+/// All peers crash after each message of the change, and they always elect a leader again.
 #[test]
 fn a_crash_of_all_at_any_point_of_a_change_heals() {
     for step_count in 0..150 {

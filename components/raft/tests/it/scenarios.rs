@@ -59,8 +59,8 @@ fn figure_7() {
     }
 }
 
-/// Checklist 1B-Q5: two leaders that each change the same configuration by one server could end with majorities that do
-/// not overlap. So a leader refuses changes before it has committed an entry of its own term.
+/// Two leaders that each change the same configuration by one server could end with majorities that do not overlap. So
+/// a leader refuses changes before it has committed an entry of its own term.
 #[test]
 fn two_leaders_cannot_build_on_different_configurations() {
     let mut cluster = cluster(5, &[1, 2, 3, 4]);
@@ -87,7 +87,7 @@ fn two_leaders_cannot_build_on_different_configurations() {
     cluster.run_until(5_000, |cluster| cluster.is_settled(&[2, 3, 4]));
 }
 
-/// Checklist 1B-Q1: every voter but one is replaced, and the leader is among the removed ones.
+/// Every voter but one is replaced, and the leader is among the removed ones.
 #[test]
 fn a_leader_removes_itself_and_hands_over() {
     let mut cluster = cluster(5, &[1, 2, 3]);
@@ -120,8 +120,8 @@ fn who_is_removed_may_campaign_until_that_is_committed() {
     cluster.run_until(20_000, |cluster| cluster.is_settled(&[1, 4, 5]));
 }
 
-/// Defect D4 of `components/raft/tests/checklist.md`: a voter must not refuse its vote because the candidate is missing in
-/// its own configuration. Peer 3 does not know peer 4 and must elect it.
+/// A voter must not refuse its vote because the candidate is missing in its own configuration. Peer 3 does not know
+/// peer 4 and must elect it.
 #[test]
 fn a_voter_elects_a_candidate_that_it_does_not_know() {
     let mut cluster = cluster(5, &[1, 2, 3]);
@@ -146,7 +146,7 @@ fn a_voter_elects_a_candidate_that_it_does_not_know() {
     cluster.run_until(20_000, |cluster| cluster.leader() == Some(4));
 }
 
-/// Row 31: a peer that was cut off returns without disturbing the others.
+/// A peer that was cut off returns without disturbing the others.
 #[test]
 fn who_returns_disturbs_nobody() {
     for seed in 0..30 {
@@ -187,7 +187,7 @@ fn suspicion_makes_failover_quick() {
     assert!(worst <= 1_100, "{worst} ms");
 }
 
-/// Row 45: few rounds suffice, even if all peers campaign at the same moment.
+/// Few rounds suffice, even if all peers campaign at the same moment.
 #[test]
 fn simultaneous_campaigns_are_decided_soon() {
     let mut worst = 0;
@@ -204,7 +204,7 @@ fn simultaneous_campaigns_are_decided_soon() {
     assert!(worst <= 1_500, "{worst} ms");
 }
 
-/// Row 55: a learner that has lost its data catches up in a group without new proposals.
+/// A learner that has lost its data catches up in a group without new proposals.
 #[test]
 fn a_wiped_learner_catches_up_in_an_idle_group() {
     let mut cluster = Cluster::new(5, 4, &[1, 2, 3], &[4], &Options::new(PeerId(1), 0));
@@ -331,7 +331,7 @@ fn a_deaf_peer_is_harmless() {
     assert!(cluster.group(1).lease(cluster.host(1).clock(cluster.now)).is_some());
 }
 
-/// Row 48: learners and new peers never campaign.
+/// Learners and new peers never campaign.
 #[test]
 fn a_learner_never_campaigns() {
     let mut cluster = Cluster::new(5, 4, &[1, 2, 3], &[4], &Options::new(PeerId(1), 0));

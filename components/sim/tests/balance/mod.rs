@@ -267,8 +267,8 @@ impl Cluster {
         self.ask(HostId(0), CallBody::Placement(call.into()), Question::Settings);
     }
 
-    /// Checks for a minute that no operation begins while clients write to a few regions, and that the stores stay
-    /// balanced.
+    /// Checks for a minute that no operation begins while clients write to a few regions, and that the stores
+    /// stay balanced.
     fn be_still(&mut self) {
         (self.written_region_count, self.write_interval) = (20, Duration::from_millis(20));
         // Few operations are left at this point.

@@ -57,7 +57,7 @@ fn before_it_is_filled_no_other_may_go() -> Result<(), Violation> {
     scene.world.crash(gone, FOR_GOOD);
     let before = scene.clients.succeeded_count();
     pass(&mut scene, Duration::from_secs(30))?;
-    // Operations that were in flight may have ended.
+    // Requests that were in flight may have ended.
     assert!(scene.clients.succeeded_count() - before <= WORKLOAD.client_count as u64);
     Ok(())
 }
@@ -105,7 +105,7 @@ fn has_three_live_voters(scene: &Scene) -> bool {
     })
 }
 
-/// Waits until `count` more operations have succeeded, including some of every client.
+/// Waits until `count` more requests have succeeded, including some of every client.
 fn serve(scene: &mut Scene, count: u64) -> Result<(), Violation> {
     let (done, each) = (scene.clients.succeeded_count() + count, scene.clients.served_counts());
     reach(scene, 60, |scene| {

@@ -23,7 +23,7 @@ pub enum StoreMessage {
     Heartbeat(StoreHeartbeat),
     /// A part of a snapshot transfer.
     Snapshot(SnapshotMessage),
-    /// Between placement's clients and its placement leader; only placement reads it.
+    /// Between placement's agents and its leader; only placement reads it.
     Placement(PlacementMessage),
     /// Asks or tells whether a peer still belongs to its region.
     Membership(MembershipMessage),
@@ -48,7 +48,7 @@ pub struct RaftEnvelope {
 pub struct StoreHeartbeat {
     /// The sender's.
     pub incarnation: Incarnation,
-    /// Counts the sender's store heartbeats to this receiver.
+    /// Counts the sender's heartbeats to this receiver.
     pub number: u64,
     /// The newest store heartbeat that the sender has received from the receiver; zero if none.
     pub heard_number: u64,

@@ -71,8 +71,7 @@ fn an_empty_peer_that_no_leader_knows_ends() {
     assert!(!cluster.has_remains(fourth));
 }
 
-/// A store calls for peers of regions that do not exist. The number of such peers is limited, and they end by
-/// themselves.
+/// A store calls for peers of regions that do not exist. Their number is limited, and they end by themselves.
 #[test]
 fn empty_peers_are_bounded_and_do_not_stay() {
     let mut cluster = Cluster::with_stores(2);

@@ -488,8 +488,8 @@ fn an_empty_peer_that_has_ended_comes_into_being_again() {
     assert_eq!(cluster.stored(fourth, "a").as_deref(), Some(b"1".as_slice()));
 }
 
-/// Earlier versions sent a removed peer a snapshot from after its removal. The peer cannot distinguish that from one
-/// from before its addition. Only placement can.
+/// A removed peer gets a snapshot from after its removal. The peer cannot distinguish that from one from before its
+/// addition. Only placement can.
 #[test]
 fn a_peer_that_gets_a_snapshot_of_its_region_without_it_ends() {
     let mut cluster = Cluster::with_stores(3);

@@ -124,8 +124,8 @@ fn a_peer_that_is_added_behind_a_split_can_be_removed_again_under_any_leader() {
     assert!(!cluster.has_remains(FOURTH));
 }
 
-/// Earlier versions could send a snapshot from before the receiver's addition. A peer that begins with one then finds a
-/// split in its log in which its store has no part.
+/// A peer begins with a snapshot from before its addition, and then finds a split in its log in which its store has
+/// no part.
 #[test]
 fn a_peer_that_began_before_its_addition_gets_past_a_split() {
     let mut cluster = three_of_four_with_patient_second();

@@ -103,7 +103,7 @@ pub(crate) fn operation_row(summary: OperationSummary) -> OperationRow {
     }
 }
 
-/// Adds stats to a status, and their rates to the stats of its stores.
+/// Adds the stats of the stores to a status, and fills in each store's rates.
 #[expect(clippy::cast_possible_truncation, reason = "rates are rounded, and far below 2^53")]
 pub(crate) fn add_stats(status: &mut admin::ClusterStatusResponse, all: Vec<admin::Vitals>) {
     let rates = |requests: Option<admin::Requests>| {

@@ -1,5 +1,5 @@
-//! The operators' service. Every store takes their requests. Placement decides about them, and the regions' leaders carry them
-//! out.
+//! The operators' service. Every store takes their requests. Placement decides about them, and the regions' leaders
+//! carry them out.
 
 pub(super) mod convert;
 pub(super) mod inspect;
@@ -106,7 +106,7 @@ impl Admin {
                 ));
             }
         };
-        // Earlier versions send no nonce.
+        // A process that does not know the field answers with a nonce of zero.
         let is_it =
             answer.store_id == 0 && [0, record.registration_nonce].contains(&answer.registration_nonce);
         if is_it {

@@ -4,9 +4,9 @@
 //! Each request has its own answer. A malformed one gets an error. One of a kind that this version does not know gets an answer
 //! without a command, which clients report as "unknown command response" for this request alone.
 //!
-//! If the first request of a message finds its region overloaded, the stream refuses all requests of the same method and region
-//! without decoding them, unless its client is light. So overload leaves the store its time for the requests that it has
-//! accepted.
+//! If the first request of a message finds its region overloaded, the stream refuses all requests of the same method
+//! and region without decoding them, unless its client is light. So overload leaves the store its time for the requests
+//! that it has accepted.
 
 use std::{
     pin::Pin,

@@ -1,5 +1,5 @@
-//! Converts the store's errors into TiKV's. A write of unknown fate is answered as such, never with "not leader" (decision
-//! 0022).
+//! Converts the store's errors into TiKV's. A write of unknown fate is answered as such, never with "not
+//! leader" (decision 0022).
 
 use std::time::Duration;
 

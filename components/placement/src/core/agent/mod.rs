@@ -115,7 +115,7 @@ pub(crate) struct Agent {
     routes: Routes,
     splits: Splits,
     ids: IdBlock,
-    /// True if a pending call for more ids is under way.
+    /// True if a call for more ids is pending.
     is_leasing: bool,
     /// The last change of peers whose goal each region's leader here has received.
     last_changes: BTreeMap<RegionId, u64>,
@@ -226,7 +226,7 @@ impl Agent {
         self.finder.on_answer(self.now, from, has_unanswered);
     }
 
-    /// Ends a round: ends the pending calls that are late and sends those that are due. Returns the actions for the shell.
+    /// Ends a round: fails the calls that are late, and sends those that are due. Returns the actions for the shell.
     pub(crate) fn end_round(&mut self, now: Now, load: impl FnOnce() -> StoreLoad) -> Vec<Effect> {
         self.now = now.monotonic;
         self.end_late_pending_calls();

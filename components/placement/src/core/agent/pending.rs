@@ -54,7 +54,7 @@ pub(super) enum Asker {
     Caller(Responder<Answer>),
     /// The agent itself, which leases this number of ids.
     Lease(u64),
-    /// The split pending call with this request id, which needs the leader of its region.
+    /// The split with this request id, which needs the leader of its region.
     Split(u64),
 }
 
@@ -111,7 +111,7 @@ impl Agent {
         Ok(Continue(job))
     }
 
-    /// Begins a pending call. The end of the round sends it.
+    /// Begins a call. The end of the round sends it.
     pub(super) fn begin(&mut self, job: Job, asker: Asker) {
         let id = self.new_request_id();
         self.pending_calls

@@ -1,4 +1,4 @@
-//! The placement leader: the half of placement that decides and remembers. It acts on the store that leads the placement group.
+//! The placement leader: the half of placement that decides and remembers, on the store that leads its group.
 //!
 //! ```text
 //!  leadership ──► Idle ── leads, earlier entries applied ──► Loading ── rows read ──► Serving
@@ -64,8 +64,8 @@ pub(crate) enum Effect {
         /// The last key of the page before; empty for the first page.
         after: Bytes,
     },
-    /// Show that this store still leads the placement group in the tag's term. [`PlacementLeader::on_confirmed`] takes the
-    /// answer.
+    /// Show that this store still leads the placement group in the tag's term. [`PlacementLeader::on_confirmed`] takes
+    /// the answer.
     Confirm(Tag),
     /// Propose a transaction to the placement group. [`PlacementLeader::on_proposed`] takes the answer.
     Propose(Tag, PlacementTxn),
@@ -188,9 +188,9 @@ impl PlacementLeader {
         }
     }
 
-    /// Takes the next page of rows, or the reason why it could not be read. An empty page is the last. `local_regions` are
-    /// this store's descriptors of the placement group and of the first region, of which the first leader ever makes its
-    /// rows.
+    /// Takes the next page of rows, or the reason why it could not be read. An empty page is the last. `local_regions`
+    /// are this store's descriptors of the placement group and of the first region, of which the first placement leader
+    /// makes its rows.
     pub(crate) fn on_rows(
         &mut self,
         now: Now,

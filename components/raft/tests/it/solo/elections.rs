@@ -6,8 +6,8 @@ use types::{Index, Instant, LogPosition, PeerId, Term};
 use super::{ELECTION, Solo, append, disk, entries, granted, heartbeat, options, vote_request};
 use crate::{cluster::first_position, disk::Disk};
 
-/// jI#882, checklist row 33: a leader commits an entry while a vote request of its own term arrives, from a candidate
-/// without that entry. The leader must compare the request with its present log, and must step down before it votes.
+/// A leader commits an entry while a vote request of its own term arrives, from a candidate without that entry. The
+/// leader must compare the request with its present log, and must step down before it votes.
 #[test]
 fn a_vote_is_compared_with_the_log_of_this_moment() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1, 1]);
@@ -200,7 +200,7 @@ fn a_pre_vote_is_refused_while_a_leader_is_believed_alive() {
     assert_eq!(leader.group.role(), Role::Leader);
 }
 
-/// Row 27: a refused pre-vote tells a pre-candidate of a later term, but does not depose a leader.
+/// A refused pre-vote tells a pre-candidate of a later term, but does not depose a leader.
 #[test]
 fn a_late_refusal_of_a_pre_vote_deposes_nobody() {
     let mut leader = Solo::leader(&[1, 2, 3], &[1]);
@@ -398,9 +398,9 @@ fn a_pre_candidate_that_votes_for_another_ends_its_campaign() {
     assert_eq!(solo.group.role(), Role::Follower);
 }
 
-/// Rows 32, 35 and 46: any message of a later term makes its receiver a follower, whatever it says. Exceptions are
-/// pre-votes, which change no state, and vote requests that a promise forbids. A message of an earlier term changes
-/// nothing, but the sender may get an answer.
+/// Any message of a later term makes its receiver a follower, whatever it says. Exceptions are pre-votes, which change
+/// no state, and vote requests that a promise forbids. A message of an earlier term changes nothing, but the sender may
+/// get an answer.
 #[test]
 fn terms_decide_before_anything_else() {
     let echo = raft::Echo::default();

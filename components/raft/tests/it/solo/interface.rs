@@ -205,7 +205,7 @@ fn a_campaign_for_a_leader_that_is_gone() {
     assert_eq!(granted(&solo.step(3, 2, vote_request(true, false, last))), Some(true));
 }
 
-/// Row 63: an answer from outside of the configuration is refused and counted.
+/// An answer from outside of the configuration is refused and counted.
 #[test]
 fn an_answer_of_an_unknown_peer_is_refused() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
@@ -214,7 +214,7 @@ fn an_answer_of_an_unknown_peer_is_refused() {
     assert_eq!(solo.group.rejected_count(), refused_count + 1);
 }
 
-/// Row 106: a leader whose disk hangs transfers the leadership to a voter with a longer durable log.
+/// A leader whose disk hangs transfers the leadership to a voter with a longer durable log.
 #[test]
 fn a_leader_whose_disk_hangs_hands_over() {
     let mut solo = idle_leader();

@@ -64,8 +64,8 @@ fn proposals_between_two_readies_share_an_append() {
     assert_eq!(sizes.collect::<Vec<_>>(), [100, 100]);
 }
 
-/// Row 106: the disks of two followers commit entries that the leader's own disk has not written. The leader does not
-/// hand them out before its disk has.
+/// The disks of two followers commit entries that the leader's own disk has not written. The leader does not hand them
+/// out before its disk has.
 #[test]
 fn followers_commit_while_the_leaders_disk_hangs() {
     let mut solo = Solo::leader(&[1, 2, 3], &[1]);
@@ -312,8 +312,8 @@ fn a_snapshot_that_waits_for_the_log_makes_no_leader_of_its_sender() {
     assert_eq!((solo.group.commit_index(), solo.group.leader()), (Index(3), None));
 }
 
-/// Row 56: a comparison skips divergent entries a term at a time, whether the leader has its log in memory or must read
-/// it. The leader skips where its terms are higher, and the follower where its own are.
+/// A comparison skips divergent entries a term at a time, whether the leader has its log in memory or must read it. The
+/// leader skips where its terms are higher, and the follower where its own are.
 #[test]
 fn divergent_logs_meet_within_a_round_trip_per_term() {
     for (leader_terms, follower_terms) in [

@@ -1,4 +1,5 @@
-//! Liveness: every pair of stores exchanges store heartbeats, so that their regions need none while they sleep (decision 0020).
+//! Liveness: every pair of stores exchanges heartbeats, so that their regions need none while they
+//! sleep (decision 0020).
 //!
 //! A store that is silent is suspected. A suspicion starts elections, and never releases a promise. So neither safety
 //! nor leases depend on it (decision 0023).

@@ -66,9 +66,9 @@ impl Agent {
         self.drive_led_splits();
     }
 
-    /// Sends a request to the store that leads the region, which may be this one. If no leader is known, the agent asks the
-    /// placement leader first. The placement leader waits a moment for a region that it does not know: another split may
-    /// just have made it.
+    /// Sends a request to the store that leads the region, which may be this one. If no leader is known, the agent asks
+    /// the placement leader first. That one waits a moment for a region that it does not know: another split may just
+    /// have made it.
     fn send_split(&mut self, id: u64, job: &mut SplitJob, timing: &mut Timing) {
         let SplitJob { request, hint, .. } = job;
         if request.change_id == 0 {
@@ -99,7 +99,7 @@ impl Agent {
         }
     }
 
-    /// Returns the split pending call with this request id.
+    /// Returns the pending split with this request id.
     pub(super) fn find_split(&mut self, id: u64) -> Option<(&mut SplitJob, &mut Timing)> {
         match self.pending_calls.get_mut(&id) {
             Some(PendingCall { job: Job::Split(job), timing, .. }) => Some((job, timing)),

@@ -78,7 +78,7 @@ fn only_the_answer_to_a_report_brings_older_settings() {
     assert_eq!(bench.agent.settings.revision, 6);
 }
 
-/// The agent forgets a forged term after a while without a message from its placement leader.
+/// The agent forgets a forged term after a while without a message from the leader of that term.
 #[test]
 fn a_placement_leader_is_found_again_after_a_forged_term() {
     let mut bench = Bench::fresh();

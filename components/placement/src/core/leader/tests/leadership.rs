@@ -1,4 +1,4 @@
-//! The beginning and the end of a placement leader's leadership.
+//! The beginning and the end of a store's leadership of placement.
 
 use super::*;
 

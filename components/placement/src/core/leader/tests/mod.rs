@@ -1,5 +1,4 @@
-//! A placement leader with a placement group that is one map. The group carries out the placement leader's effects at once,
-//! or fails on purpose.
+//! A placement leader whose group is one map. The group carries out the leader's effects at once, or fails on purpose.
 
 mod cluster;
 mod directory;
