@@ -41,7 +41,7 @@ impl FromStr for Distribution {
             ("zipfian", theta) => Ok(Distribution::Zipfian { theta: fraction(theta)? }),
             ("hotspot", "") => Ok(Distribution::Hotspot { key_fraction: 0.2, request_fraction: 0.8 }),
             ("hotspot", both) => {
-                let (keys, requests) = both.split_once('/').ok_or("hotspot needs KEYS/OPERATIONS")?;
+                let (keys, requests) = both.split_once('/').ok_or("hotspot needs KEYS/REQUESTS")?;
                 let (key_fraction, request_fraction) = (fraction(keys)?, fraction(requests)?);
                 Ok(Distribution::Hotspot { key_fraction, request_fraction })
             }

@@ -177,11 +177,11 @@ impl Facts<'_> {
             notes.push(format!("client-limited: the generator used {:.2} of its one core", client.cores));
         }
         if let Some(lag) = lag_p99.filter(|lag| *lag > LAG_MAX) {
-            notes.push(format!("operations were sent up to {} late (p99)", short(lag)));
+            notes.push(format!("requests were sent up to {} late (p99)", short(lag)));
         }
         if unsent > 0 {
             notes.push(format!(
-                "the cluster did not keep up with the rate: {unsent} operations were due and not sent"
+                "the cluster did not keep up with the rate: {unsent} requests were due and not sent"
             ));
         }
         if self.is_one_machine {
@@ -194,7 +194,7 @@ impl Facts<'_> {
             notes.push("interrupted".to_owned());
         }
         if done == 0 {
-            notes.push("no operation succeeded".to_owned());
+            notes.push("no request succeeded".to_owned());
         }
         Verdict {
             is_client_limited: client.cores >= CLIENT_CORES_MAX,
@@ -285,13 +285,13 @@ impl Report {
         self.print_servers(&mut print);
         let client = &self.client;
         print(format!(
-            "client     {:.2} cores, {:.1} µs of CPU per operation",
+            "client     {:.2} cores, {:.1} µs of CPU per request",
             client.cores, client.cpu_micros_per_op
         ));
         let verdict = &self.verdict;
         let errors = if verdict.is_within_errors { "ok" } else { "too many errors" };
         print(format!(
-            "verdict    {errors}: {:.3} % of all operations failed, {} % may",
+            "verdict    {errors}: {:.3} % of all requests failed, {} % may",
             100.0 * verdict.error_ratio,
             100.0 * verdict.error_ratio_max
         ));
@@ -338,7 +338,7 @@ impl Report {
         if cpu_seconds > 0.0 {
             let ended = self.client.cpu_seconds * 1e6 / self.client.cpu_micros_per_op.max(1e-9);
             print(format!(
-                "           {cpu_seconds:.1} s of CPU, {:.1} µs per operation",
+                "           {cpu_seconds:.1} s of CPU, {:.1} µs per request",
                 cpu_seconds * 1e6 / ended.max(1.0)
             ));
         }

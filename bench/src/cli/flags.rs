@@ -36,7 +36,7 @@ pub(super) enum Verb {
     /// Read and write single keys. All keys are written before the run.
     #[command(after_help = "Example: sheaf bench mixed --spawn 3 --get-ratio 95% --keys 10k --duration 10s")]
     Mixed {
-        /// The share of reads among all operations.
+        /// The share of reads among all requests.
         #[arg(long, value_name = "RATIO", default_value = "50%", value_parser = units::fraction)]
         get_ratio: f64,
         #[command(flatten)]
@@ -48,7 +48,7 @@ pub(super) enum Verb {
     /// Run one of YCSB's workloads on the keys that `load` has written.
     #[command(after_help = "Example: sheaf bench run --workload e --keys 10k --warmup 1s --duration 3s")]
     Run {
-        /// The mix of operations. Keys are zipfian unless --dist says otherwise.
+        /// The mix of requests. Keys are zipfian unless --dist says otherwise.
         #[arg(long, value_enum)]
         workload: Ycsb,
         #[command(flatten)]
@@ -131,19 +131,19 @@ pub(super) struct Options {
     /// Length of the measurement.
     #[arg(long, default_value = "60s", value_parser = units::duration, conflicts_with = "ops")]
     pub(super) duration: Duration,
-    /// Measure this number of operations instead of a length of time.
+    /// Measure this number of requests instead of a length of time.
     #[arg(long, value_name = "N", value_parser = units::count)]
     pub(super) ops: Option<u64>,
-    /// Length of the warm-up before the measurement. Its operations are in none of the results.
+    /// Length of the warm-up before the measurement. Its requests are in none of the results.
     #[arg(long, default_value = "5s", value_parser = units::duration)]
     pub(super) warmup: Duration,
-    /// Closed loop: keep N operations in flight.
+    /// Closed loop: keep N requests in flight.
     #[arg(long, value_name = "N", default_value = "64", value_parser = units::count, conflicts_with = "rate")]
     pub(super) concurrency: u64,
-    /// Open loop: send N operations per second, whether or not earlier ones have ended.
+    /// Open loop: send N requests per second, whether or not earlier ones have ended.
     #[arg(long, value_name = "N", value_parser = units::rate)]
     pub(super) rate: Option<f64>,
-    /// Open loop: keep at most N operations in flight. Further ones wait, and the wait counts as latency.
+    /// Open loop: keep at most N requests in flight. Further ones wait, and the wait counts as latency.
     #[arg(long, value_name = "N", default_value = "10k", value_parser = units::count)]
     pub(super) in_flight_max: u64,
     /// Number of different keys.
@@ -193,7 +193,7 @@ pub(super) struct Options {
     /// Retry puts that may already have been applied, although they have no sequence numbers.
     #[arg(long, requires = "no_sessions")]
     pub(super) retry_writes: bool,
-    /// Exit with code 1 if a greater share of the operations fails or stays undetermined.
+    /// Exit with code 1 if a greater share of the requests fails or stays undetermined.
     #[arg(long, value_name = "RATIO", default_value = "0", value_parser = units::fraction)]
     pub(super) errors_max: f64,
     /// Format of the report on standard output.

@@ -23,8 +23,8 @@ struct Arguments {
     #[arg(long, value_name = "S", default_value_t = Goal::default().time.as_secs())]
     virtual_seconds: u64,
     /// Let faults go on until N requests of clients have ended.
-    #[arg(long, value_name = "N", default_value_t = Goal::default().operations)]
-    operations: u64,
+    #[arg(long, alias = "operations", value_name = "N", default_value_t = Goal::default().requests)]
+    requests: u64,
     /// Let faults go on until N of them have happened.
     #[arg(long, value_name = "N", default_value_t = Goal::default().faults)]
     faults: u64,
@@ -42,11 +42,7 @@ impl Arguments {
     }
 
     fn goal(&self) -> Goal {
-        Goal {
-            time: Duration::from_secs(self.virtual_seconds),
-            operations: self.operations,
-            faults: self.faults,
-        }
+        Goal { time: Duration::from_secs(self.virtual_seconds), requests: self.requests, faults: self.faults }
     }
 }
 

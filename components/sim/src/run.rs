@@ -29,7 +29,7 @@ const READER_COUNT: usize = 3;
 pub struct Goal {
     /// Virtual time with faults.
     pub time: Duration,
-    pub operations: u64,
+    pub requests: u64,
     pub faults: u64,
 }
 
@@ -40,7 +40,7 @@ pub struct Totals {
     pub time: Duration,
     /// Steps of the world.
     pub steps: u64,
-    pub operations: u64,
+    pub requests: u64,
     /// Successful requests among these.
     pub succeeded: u64,
     /// Reads of sessions that a follower answered alone.
@@ -110,7 +110,7 @@ pub struct Report {
 
 impl Default for Goal {
     fn default() -> Goal {
-        Goal { time: Duration::from_secs(20), operations: 1_000, faults: 5 }
+        Goal { time: Duration::from_secs(20), requests: 1_000, faults: 5 }
     }
 }
 
@@ -197,7 +197,7 @@ fn play(scene: &mut Scene, goal: Goal, time: &mut Duration) -> Result<(), Violat
     let end = Moment::ZERO + goal.time;
     let is_enough = |scene: &Scene| {
         scene.world.now() >= end
-            && scene.clients.finished_count() >= goal.operations
+            && scene.clients.finished_count() >= goal.requests
             && scene.plan.fault_count >= goal.faults
     };
     scene.advance(end + EXTRA, is_enough)?;
@@ -258,7 +258,7 @@ impl Totals {
         Totals {
             time,
             steps: scene.step_count,
-            operations: scene.clients.finished_count(),
+            requests: scene.clients.finished_count(),
             succeeded: scene.clients.succeeded_count(),
             follower_reads: scene.readers.follower_read_count(),
             faults: scene.plan.fault_count,
@@ -295,7 +295,7 @@ impl Totals {
     pub fn add(&mut self, other: &Totals) {
         self.time += other.time;
         self.steps += other.steps;
-        self.operations += other.operations;
+        self.requests += other.requests;
         self.succeeded += other.succeeded;
         self.follower_reads += other.follower_reads;
         self.faults += other.faults;
@@ -336,7 +336,7 @@ impl fmt::Display for Totals {
             "{:6.1}s {:8} {:6} {:6} {:6} {:6} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5}",
             self.time.as_secs_f64(),
             self.steps,
-            self.operations,
+            self.requests,
             self.succeeded,
             self.follower_reads,
             self.faults,

@@ -20,14 +20,14 @@ fn the_first_seeds_hold() {
             Some(failure) => failures.push(format!("cargo sim --seed {}: {failure}", end.seed)),
             None => {
                 assert!(end.totals.time >= goal.time, "seed {} took {:?}", end.seed, end.totals.time);
-                assert!(end.totals.operations >= goal.operations, "seed {}: {}", end.seed, end.totals);
+                assert!(end.totals.requests >= goal.requests, "seed {}: {}", end.seed, end.totals);
                 assert!(end.totals.faults >= goal.faults, "seed {}: {}", end.seed, end.totals);
             }
         }
     });
     println!("         {}\ntotal    {totals}\n{regions_most} regions at the most", Totals::HEADER);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-    assert!(totals.succeeded * 2 > totals.operations, "most operations succeed in spite of everything");
+    assert!(totals.succeeded * 2 > totals.requests, "most requests succeed in spite of everything");
     if by_tier(false, true) {
         assert_covered(&totals, regions_most);
     }

@@ -12,6 +12,10 @@ const BEGINNINGS: &[&str] = &["What", "Who", "Whose", "Whether", "How", "When", 
 const PHRASES: &[&str] =
     &["give up", "gives up", "giving up", "gave up", "given up", "gives it up", "so many", "whoever"];
 
+/// Words for which the field has its own: placement leader, pending call, overloaded, light client, empty peer, balance, timeout.
+const COINED_WORDS: &[&str] =
+    &["placement host", "errand", "crowded", "modest", "blank peer", "levelling", "patience"];
+
 /// Phrases that tell how the project came to be. Pages state the present, and commits keep the history.
 const DIARY_PHRASES: &[&str] = &[
     "before this rule",
@@ -84,7 +88,8 @@ fn comments_and_texts_use_plain_words() {
     for (name, source) in sources_and(&[".md", ".proto"]) {
         for (number, line) in source.lines().enumerate() {
             let text = line.to_lowercase();
-            if let Some(phrase) = PHRASES.iter().find(|phrase| has_phrase(&text, phrase)) {
+            if let Some(phrase) = PHRASES.iter().chain(COINED_WORDS).find(|phrase| has_phrase(&text, phrase))
+            {
                 violations.push(format!("{name}:{}: \"{phrase}\"", number + 1));
             }
         }

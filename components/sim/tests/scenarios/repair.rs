@@ -42,7 +42,7 @@ fn a_store_that_lost_its_disk_is_filled_again_and_any_other_may_go() -> Result<(
         // Clients have read every key many times, from the new store and one of the old ones.
         serve(&mut scene, 400)?;
         end(&mut scene)?;
-        println!("seed {seed}: whole again after {took:?}, {succeeded_count} operations by then");
+        println!("seed {seed}: whole again after {took:?}, {succeeded_count} requests by then");
     }
     Ok(())
 }
