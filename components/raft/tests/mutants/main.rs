@@ -127,16 +127,16 @@ fn check(mutations: &[Mutation]) -> Vec<String> {
 fn document(mutations: &[Mutation]) -> String {
     let mut page = format!(
         "# Faults that the tests of the Raft core find\n\n\
-         {} deliberate faults, each made alone in a copy of [`components/raft`](../components/raft/src/lib.rs), and a test \
+         {} deliberate faults, each made alone in a copy of [`components/raft`](../../src/lib.rs), and a test \
          that fails then.\n`make mutants` makes them all and runs those tests. The lines are in\n\
-         [`mutations.txt`](../components/raft/tests/mutants/mutations.txt), from which this page is written; \
+         [`mutations.txt`](mutations.txt), from which this page is written; \
          `cargo test -p raft --test mutants`\nchecks that both are up to date.\n\n\
          Tests called `model::…` are the model check; most faults that it finds are found by others too.\n\n\
          | fault | what is wrong then | where | found by |\n| --- | --- | --- | --- |\n",
         mutations.len()
     );
     for Mutation { name, what, file, found: (_, test), .. } in mutations {
-        page += &format!("| {name} | {what} | [`{file}`](../components/raft/{file}) | `{test}` |\n");
+        page += &format!("| {name} | {what} | [`{file}`](../../{file}) | `{test}` |\n");
     }
     page
 }
