@@ -15,6 +15,7 @@
 
 mod explanation;
 mod search;
+mod shrink;
 
 use std::collections::BTreeMap;
 
@@ -183,6 +184,13 @@ impl History {
             }
         }
         Ok(summary)
+    }
+
+    /// Returns a few requests that prove the violation on a key by themselves: none of them can be left out. The key must be one
+    /// for which [`History::check`] has found no order.
+    #[must_use]
+    pub fn smallest_violation(&self, key: &[u8]) -> Vec<Record> {
+        shrink::shrink(self.records.iter().filter(|record| record.key == key).cloned().collect())
     }
 
     fn by_key(&self) -> BTreeMap<&[u8], Vec<&Record>> {

@@ -23,9 +23,10 @@ use types::Random;
 
 use super::{Outcome, Record, Request};
 
-/// Steps after which the search ends without a decision. They take seconds, and are far more than a history needs in
-/// which each value is written once.
+/// Steps after which the search ends without a decision, besides [`STEPS_PER_REQUEST`]. They take seconds.
 const STEP_COUNT_MAX: u64 = 1_000_000;
+/// Further steps for each request. A history in which each value is written once needs fewer, however long it is.
+const STEPS_PER_REQUEST: u64 = 2;
 
 /// The most remembered configurations that differ only in their undetermined steps. Without room, a configuration is
 /// entered again if the search returns to it.
@@ -291,7 +292,7 @@ impl<'a, 'b> Search<'a, 'b> {
                 continue;
             };
             self.step_count += 1;
-            if self.step_count > STEP_COUNT_MAX {
+            if self.step_count > STEP_COUNT_MAX + STEPS_PER_REQUEST * self.register.steps.len() as u64 {
                 return Decision::Undecided;
             }
             self.try_write(step);

@@ -439,3 +439,64 @@ fn repeated_values_are_decided_in_histories_of_some_length() {
         history.check().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
+
+/// Returns the requests and outcomes of the smallest violation.
+fn smallest(requests: Vec<Written>) -> Vec<(Request, Outcome)> {
+    let records = history(requests).smallest_violation(b"k");
+    records.into_iter().map(|record| (record.request, record.outcome)).collect()
+}
+
+/// Returns requests of one client, one after the other.
+fn in_turn(requests: impl IntoIterator<Item = (Request, Outcome)>) -> Vec<Written> {
+    let written = |(at, (request, outcome))| Written(1, 2 * at + 1, 2 * at + 2, request, outcome);
+    (0_u64..).zip(requests).map(written).collect()
+}
+
+#[test]
+fn the_smallest_history_of_a_stale_read_has_both_writes() {
+    let rounds = |numbers: std::ops::Range<u32>| {
+        numbers.map(|at| at.to_string()).flat_map(|text| [(put(&text), Done), (Get, found(&text))])
+    };
+    let requests = rounds(0..500).chain([(Get, found("498"))]).chain(rounds(500..900));
+    assert_eq!(smallest(in_turn(requests)), [(put("498"), Done), (put("499"), Done), (Get, found("498"))]);
+}
+
+#[test]
+fn the_smallest_history_of_a_lost_write_has_no_earlier_delete() {
+    let round = |at: u32| [(put(&at.to_string()), Done), (Delete, Done), (Get, found("-"))];
+    let requests = (0..100).flat_map(round).chain([(put("lost"), Done), (Get, found("-"))]);
+    assert_eq!(smallest(in_turn(requests)), [(put("lost"), Done), (Get, found("-"))]);
+}
+
+#[test]
+fn a_chain_of_swaps_is_cut_at_its_beginning_too() {
+    let link = |at: u32| (swap(&at.to_string(), &(at + 1).to_string()), swapped(&at.to_string()));
+    let requests = [(put("0"), Done)].into_iter().chain((0..100).map(link)).chain([(Get, found("99"))]);
+    let few = smallest(in_turn(requests));
+    assert!(few.len() == 3 && few[0] == (put("99"), Done) && few[2] == (Get, found("99")), "{few:?}");
+}
+
+#[test]
+fn no_removal_makes_a_right_history_wrong_and_a_smallest_one_is_wrong() {
+    let is_right = |records: &[Record]| {
+        has_order(&records.iter().filter(|record| record.outcome != Failed).collect::<Vec<_>>(), &None)
+    };
+    let mut shrunk_count = 0;
+    for seed in 0..6_000 {
+        let mut random = Random::new(seed);
+        let (clients, values, undetermined) = (1 + random.below(4), random.below(4), random.below(30));
+        let workload = Workload { clients, requests: 7, values, undetermined, spoilt: seed % 2 * 30 };
+        let history = random_history(&mut random, &workload);
+        let records = history.records();
+        if is_right(records) {
+            let from = random.place(records.len());
+            let rest = shrink::without(records, from..from + 1 + random.place(records.len() - from));
+            assert!(is_right(&rest), "seed {seed}: {records:#?}\n{rest:#?}");
+        } else {
+            let few = history.smallest_violation(&records[0].key);
+            assert!(!is_right(&few), "seed {seed}: {few:#?}");
+            shrunk_count += u32::from(few.len() <= 3);
+        }
+    }
+    assert!(shrunk_count > 1_000, "{shrunk_count}");
+}
