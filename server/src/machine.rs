@@ -16,6 +16,13 @@ pub(crate) fn process_use() -> Option<(f64, f64)> {
     Some(((number(11)? + number(12)?) / TICKS_PER_SECOND, number(21)? * 4_096.0))
 }
 
+/// Returns the bytes that the process has read from disks, and those that it has written to them.
+pub(crate) fn disk_use() -> Option<(u64, u64)> {
+    let io = fs::read_to_string("/proc/self/io").ok()?;
+    let number = |name: &str| io.lines().find_map(|line| line.strip_prefix(name)?.parse().ok());
+    Some((number("read_bytes: ")?, number("write_bytes: ")?))
+}
+
 /// Returns the time for which the present threads have run, and the time for which they have waited for a processor.
 pub(crate) fn thread_times() -> [Duration; 2] {
     let mut times = [Duration::ZERO; 2];

@@ -115,6 +115,11 @@ pub trait KvEngine: Send + Sync {
     /// Returns the bytes that this engine's files take.
     fn disk_bytes(&self) -> u64;
 
+    /// Returns an estimate of the bytes that compactions still have to rewrite.
+    fn pending_compaction_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns the free bytes on the device, or `u64::MAX` if the device has no limit.
     fn free_bytes(&self) -> u64;
 }

@@ -115,6 +115,11 @@ pub trait LogEngine: Send + Sync {
     /// Returns the bytes that this engine's files take.
     fn disk_bytes(&self) -> u64;
 
+    /// Returns an estimate of the bytes that compactions still have to rewrite.
+    fn pending_compaction_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns the room on the disk that this engine needs for its own flushes and compactions, and for its next start.
     fn room_bytes(&self) -> u64 {
         0

@@ -328,6 +328,10 @@ impl LogEngine for RocksLog {
         folder::disk_bytes(self.files.path())
     }
 
+    fn pending_compaction_bytes(&self) -> u64 {
+        files::pending_compaction_bytes(&self.db)
+    }
+
     fn room_bytes(&self) -> u64 {
         files::memtable_bytes(&self.db) + self.files.compaction_room_bytes(&self.db)
     }

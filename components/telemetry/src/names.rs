@@ -44,6 +44,7 @@ metrics! {
     LOG_REGIONS = "sheaf_log_regions_total", Counter, [], "Regions in the log engine's batches, counted once per batch.";
     LOG_ENTRY_BYTES = "sheaf_log_entry_bytes_total", Counter, [], "Bytes of the entries written by the log engine.";
     LOG_DISK_BYTES = "sheaf_log_disk_bytes", Gauge, [], "Size of the log engine's files in bytes.";
+    LOG_PENDING_COMPACTION_BYTES = "sheaf_log_pending_compaction_bytes", Gauge, [], "Estimate of the bytes that the log engine's compactions still have to rewrite.";
 
     PROPOSE_REQUESTS = "sheaf_propose_requests_total", Counter, [], "Client writes that were proposed.";
     PROPOSE_ENTRIES = "sheaf_propose_entries_total", Counter, [], "Log entries made of client writes.";
@@ -77,6 +78,7 @@ metrics! {
     KV_FLUSH_SECONDS = "sheaf_kv_flush_seconds", Histogram, [], "Time of one flush of the KV engine.";
     KV_UNFLUSHED_BYTES = "sheaf_kv_unflushed_bytes", Gauge, [], "Applied bytes that are not flushed yet; a restart after a crash applies them again.";
     KV_DISK_BYTES = "sheaf_kv_disk_bytes", Gauge, [], "Size of the KV engine's files in bytes.";
+    KV_PENDING_COMPACTION_BYTES = "sheaf_kv_pending_compaction_bytes", Gauge, [], "Estimate of the bytes that the KV engine's compactions still have to rewrite.";
     TRASH_BYTES = "sheaf_trash_bytes", Gauge, [], "Bytes of removed peers' data that the store keeps for an hour.";
 
     SNAPSHOTS_SENT = "sheaf_snapshots_sent_total", Counter, [], "Snapshots sent completely.";
@@ -156,6 +158,8 @@ metrics! {
 
     PROCESS_CPU_SECONDS = "process_cpu_seconds_total", Counter, [], "User and system CPU time of the process, in seconds.";
     PROCESS_CPU_WAIT_SECONDS = "sheaf_process_cpu_wait_seconds_total", Counter, [], "Time for which threads of the process were ready to run and waited for a processor, in seconds.";
+    PROCESS_READ_BYTES = "sheaf_process_disk_read_bytes_total", Counter, [], "Bytes that the process has read from disks, and not from the page cache.";
+    PROCESS_WRITTEN_BYTES = "sheaf_process_disk_written_bytes_total", Counter, [], "Bytes that the process has written to disks.";
     PROCESS_RESIDENT_BYTES = "process_resident_memory_bytes", Gauge, [], "Resident memory of the process.";
     PROCESS_OPEN_FILES = "process_open_fds", Gauge, [], "Open files and sockets of the process.";
     PROCESS_OPEN_FILES_MAX = "process_max_fds", Gauge, [], "Limit of the open files and sockets of the process.";

@@ -1,6 +1,6 @@
 //! The metrics of this store, as Prometheus reads them.
 
-use metrics::gauge;
+use metrics::{counter, gauge};
 use store::{RegionStatus, Stages};
 use telemetry::names;
 use types::StoreState;
@@ -36,6 +36,10 @@ pub(crate) fn metrics_text(state: &State) -> String {
     if let Some((count, limit)) = machine::open_files() {
         gauge!(names::PROCESS_OPEN_FILES).set(count as f64);
         gauge!(names::PROCESS_OPEN_FILES_MAX).set(limit as f64);
+    }
+    if let Some((read_bytes, written_bytes)) = machine::disk_use() {
+        counter!(names::PROCESS_READ_BYTES).absolute(read_bytes);
+        counter!(names::PROCESS_WRITTEN_BYTES).absolute(written_bytes);
     }
     let mut seconds = vec![(names::PROCESS_CPU_WAIT_SECONDS, state.sampler.lock().waited.as_secs_f64())];
     if let Some((cpu_seconds, resident_bytes)) = machine::process_use() {

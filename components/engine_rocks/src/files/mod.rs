@@ -143,6 +143,11 @@ pub(crate) fn memtable_bytes(db: &DB) -> u64 {
     room::property(db, properties::CUR_SIZE_ALL_MEM_TABLES)
 }
 
+/// Returns the bytes that compactions have to rewrite until no level is above its size.
+pub(crate) fn pending_compaction_bytes(db: &DB) -> u64 {
+    room::property(db, properties::ESTIMATE_PENDING_COMPACTION_BYTES)
+}
+
 /// Fails if the files of a folder reach less far than the note beside it says.
 fn check_reach(path: &Path, Reach(reached): Reach, synced: &Path) -> Result<()> {
     let noted = SyncedFile::read(synced).map_err(|failure| error::of(DiskAction::Open, failure))?;

@@ -206,6 +206,10 @@ impl KvEngine for RocksKv {
         folder::disk_bytes(self.files.path())
     }
 
+    fn pending_compaction_bytes(&self) -> u64 {
+        files::pending_compaction_bytes(&self.database.db)
+    }
+
     fn free_bytes(&self) -> u64 {
         folder::free_bytes(self.files.path())
     }

@@ -133,6 +133,8 @@ impl Upkeep {
         metrics::gauge!(names::KV_DISK_BYTES).set(kv.disk_bytes() as f64);
         metrics::gauge!(names::TRASH_BYTES).set(self.trash.size_bytes() as f64);
         metrics::gauge!(names::LOG_DISK_BYTES).set(log.disk_bytes() as f64);
+        metrics::gauge!(names::KV_PENDING_COMPACTION_BYTES).set(kv.pending_compaction_bytes() as f64);
+        metrics::gauge!(names::LOG_PENDING_COMPACTION_BYTES).set(log.pending_compaction_bytes() as f64);
         metrics::gauge!(names::STORE_AVAILABLE_BYTES).set(kv.free_bytes() as f64);
         let ledger = &self.shared.ledger;
         metrics::gauge!(names::LEDGER_LIMIT_BYTES).set(ledger.limit_bytes() as f64);
