@@ -107,6 +107,21 @@ impl Context {
         Ok(self.store(store_id).await?.0.address)
     }
 
+    /// Returns the id of the store that leads a region.
+    pub async fn leader_of(&self, region_id: u64) -> Result<u64> {
+        let leader = leader_store(&self.region(region_id).await?.view);
+        leader.ok_or_else(|| Failure::new(Code::Unavailable, format!("region {region_id} has no leader")))
+    }
+
+    /// Returns the version of each store's binary, with its commit if the binary knows it.
+    pub async fn builds(&self) -> Result<Vec<String>> {
+        let build = |line: StoreLine| match line.commit {
+            Some(commit) => format!("{} ({commit})", line.version),
+            None => line.version,
+        };
+        Ok(store_lines(&self.status().await?).into_iter().map(build).collect())
+    }
+
     /// Begins or ends the drain of a store's leaders. Returns the id of the operation that it begins.
     pub(crate) async fn set_resigned(&self, store_id: u64, is_resigned: bool) -> Result<u64> {
         let request = DrainRequest { store_id, is_undone: !is_resigned };

@@ -91,6 +91,15 @@ async fn answer(context: &Context, args: &Args) -> Result<Answer> {
         .code_if(is_partial, Code::Partial))
 }
 
+impl Context {
+    /// Returns the events since a moment, as `sheaf events` shows them.
+    pub async fn events_since(&self, moment: Moment) -> Result<Vec<(Moment, String)>> {
+        let mut events = ask(self, moment.age() + Duration::from_secs(1), false).await?.events;
+        events.retain(|event| event.at_millis >= moment.0);
+        Ok(folded(&story(events)).into_iter().map(|line| (line.at, line.text)).collect())
+    }
+}
+
 pub(crate) async fn ask(context: &Context, since: Duration, has_details: bool) -> Result<ListEventsResponse> {
     let request = ListEventsRequest { has_details, ..request(since) };
     context.inspect("ask for the events", async |mut store| store.list_events(request).await).await

@@ -36,6 +36,8 @@ pub enum Code {
     Unavailable,
     /// The cluster works, and needs attention.
     Attention,
+    /// The answers of the cluster are wrong.
+    Violation,
     /// Ctrl-C ended the command.
     Interrupted,
 }
@@ -106,6 +108,7 @@ impl Code {
             Code::TimedOut => 7,
             Code::Unavailable => 10,
             Code::Attention => 11,
+            Code::Violation => 13,
             Code::Interrupted => 130,
         }
     }

@@ -59,9 +59,11 @@ pub use self::{
     generate::{Verb as Generate, generate},
     init::{Keys, init},
     key::{delete_prefix, restore_keys},
+    moment::Moment,
     output::Output,
     overview::overview,
     print::{print_error, print_line},
+    units::{count, counted, size},
 };
 
 /// The commands that ask a running cluster for something.

@@ -9,10 +9,10 @@ use crate::units;
 
 /// A time in milliseconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Moment(pub(crate) u64);
+pub struct Moment(pub u64);
 
 impl Moment {
-    pub(crate) fn now() -> Moment {
+    pub fn now() -> Moment {
         Moment(units::now_millis())
     }
 
@@ -23,6 +23,12 @@ impl Moment {
     /// Returns the time until then; zero if it has passed.
     pub(crate) fn left(self) -> Duration {
         Duration::from_millis(self.0.saturating_sub(Moment::now().0))
+    }
+
+    /// Returns the moment as RFC 3339 writes it, in UTC.
+    pub fn rfc3339(self) -> String {
+        let utc = self.utc();
+        format!("{}T{}.{:03}Z", utc.date(), clock(utc), utc.millisecond())
     }
 
     fn utc(self) -> OffsetDateTime {
@@ -50,8 +56,7 @@ impl fmt::Display for Moment {
 
 impl Serialize for Moment {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let utc = self.utc();
-        serializer.serialize_str(&format!("{}T{}.{:03}Z", utc.date(), clock(utc), utc.millisecond()))
+        serializer.serialize_str(&self.rfc3339())
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) fn exactly(duration: Duration) -> String {
 }
 
 /// Returns a size with two or three digits, such as `7.5 MiB`.
-pub(crate) fn size(bytes: u64) -> String {
+pub fn size(bytes: u64) -> String {
     let mut value = bytes as f64;
     let mut unit = "B";
     for next in ["KiB", "MiB", "GiB", "TiB", "PiB"] {
@@ -40,7 +40,7 @@ pub(crate) fn size(bytes: u64) -> String {
 }
 
 /// Returns a number with commas between thousands.
-pub(crate) fn count(number: u64) -> String {
+pub fn count(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
     for (at, digit) in digits.chars().enumerate() {
@@ -53,7 +53,7 @@ pub(crate) fn count(number: u64) -> String {
 }
 
 /// Returns a number with its noun: `1 region`, `2 keys`, `2 entries`.
-pub(crate) fn counted(number: u64, noun: &str) -> String {
+pub fn counted(number: u64, noun: &str) -> String {
     match noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e', 'o', 'u'])) {
         _ if number == 1 => format!("1 {noun}"),
         Some(stem) => format!("{} {stem}ies", count(number)),
