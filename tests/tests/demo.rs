@@ -104,9 +104,10 @@ async fn a_demo_that_is_interrupted_leaves_nothing_behind() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_write_on_while_the_demo_breaks_its_stores() -> Result<()> {
     let folder = TempDir::new()?;
-    let mut demo = demo(folder.path(), &["--kill", "1", "--pause", "2", "--load-seconds", "60"])?;
-    let text = read_to(&mut demo, "store 2 runs again").await?;
-    assert!(text.contains("store 1 is killed") && text.contains("store 2 is frozen"), "{text}");
+    let mut demo = demo(folder.path(), &["--kill-leader", "--pause", "2", "--load-seconds", "60"])?;
+    let text =
+        read_to(&mut demo, "store 2 is frozen").await? + &read_to(&mut demo, "store 2 runs again").await?;
+    assert!(text.contains("is killed; it was the leader"), "{text}");
     assert!(
         text.lines().filter(|line| line.contains("writes/s")).all(|line| line.ends_with("failed 0")),
         "{text}"

@@ -101,7 +101,7 @@ struct StartArgs {
 }
 
 #[derive(Args)]
-#[command(after_help = "Example: sheaf demo --kill 2 --exit-after 15s")]
+#[command(after_help = "Example: sheaf demo --kill-leader --exit-after 15s")]
 struct DemoArgs {
     /// The number of stores.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
@@ -115,6 +115,9 @@ struct DemoArgs {
     /// Kill this store while clients write, and start it again after five seconds.
     #[arg(long, value_name = "ID")]
     kill: Option<u64>,
+    /// Do the same to the store that takes the writes, so that another one has to take over.
+    #[arg(long, conflicts_with = "kill")]
+    kill_leader: bool,
     /// Freeze this store for five seconds while clients write.
     #[arg(long, value_name = "ID")]
     pause: Option<u64>,
@@ -135,7 +138,14 @@ pub fn run(commit: Option<&'static str>) -> ExitCode {
         Verb::Demo(args) => demo::demo(&demo::Options {
             store_count: args.stores.into(),
             exit_after: args.exit_after,
-            faults: args.kill.map(Fault::Kill).into_iter().chain(args.pause.map(Fault::Pause)).collect(),
+            faults: [
+                args.kill.map(Fault::Kill),
+                args.kill_leader.then_some(Fault::KillLeader),
+                args.pause.map(Fault::Pause),
+            ]
+            .into_iter()
+            .flatten()
+            .collect(),
             load: Duration::from_secs(args.load_seconds.into()),
         })
         .map(|()| Code::Done),

@@ -16,10 +16,14 @@ const FAULT_LENGTH: Duration = Duration::from_secs(5);
 /// The interval at which the demo looks for stores that have ended.
 const WATCH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A fault of the store with this id.
+/// The region that takes the demo's writes.
+const WRITTEN_REGION: u64 = 2;
+
+/// A fault of the store with this id, or of the one that leads the written region.
 #[derive(Clone, Copy)]
 pub(crate) enum Fault {
     Kill(u64),
+    KillLeader,
     Pause(u64),
 }
 
@@ -28,18 +32,22 @@ pub(super) async fn cause(faults: &[Fault], cluster: &mut DemoCluster) -> Result
     let mut asked = cluster.addresses().to_vec();
     for fault in faults {
         sleep(CALM).await;
+        let context = Context::new(&asked, &client::Credentials::Loopback)?;
         let (id, signal, state) = match *fault {
             Fault::Kill(id) => (id, Signal::KILL, "killed"),
+            Fault::KillLeader => {
+                (context.leader_of(WRITTEN_REGION).await?, Signal::KILL, "killed; it was the leader")
+            }
             Fault::Pause(id) => (id, Signal::STOP, "frozen"),
         };
-        let address = Context::new(&asked, &client::Credentials::Loopback)?.address_of(id).await?;
+        let address = context.address_of(id).await?;
         // A store that is still starting knows no other, so the next question goes to this one last.
         asked.sort_by_key(|other| *other == address);
         cluster.signal(&address, signal)?;
         print_line(&format!("store {id} is {state}"));
         sleep(FAULT_LENGTH).await;
         match fault {
-            Fault::Kill(_) => cluster.restart(&address).await?,
+            Fault::Kill(_) | Fault::KillLeader => cluster.restart(&address).await?,
             Fault::Pause(_) => cluster.signal(&address, Signal::CONT)?,
         }
         print_line(&format!("store {id} runs again, and catches up"));
