@@ -12,7 +12,7 @@ struct Cli {
 }
 
 fn main() -> ExitCode {
-    let ended =
-        bench::cli::run(Cli::parse().args).inspect_err(|failure| ctl::print_error(&failure.to_string()));
+    let ended = bench::cli::run(Cli::parse().args, None)
+        .inspect_err(|failure| ctl::print_error(&failure.to_string()));
     ended.map_or_else(|failure| failure.exit_code(), ctl::Code::number).into()
 }

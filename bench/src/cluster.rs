@@ -1,24 +1,28 @@
 //! The cluster that gets the load.
 
-use std::{path::PathBuf, pin::pin};
+use std::{path::PathBuf, pin::pin, rc::Rc};
 
-use anyhow::{Result, anyhow};
-use client::{Client, Credentials, Options, core::RetryPolicy};
-use ctl::{Code, Failure};
-use tokio::time::{Instant, timeout};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use bytes::Bytes;
+use client::{Client, Credentials, KeyRange, Options, PeerIdentity, Region, core::RetryPolicy};
+use ctl::{Code, Failure, Moment};
+use net::address_of;
+use proto::pdpb::{GetAllStoresRequest, GetMembersRequest, RequestHeader, pd_client::PdClient};
+use tokio::time::timeout;
 
 use crate::{
-    limits::{CLUSTER_POLL, CLUSTER_WAIT_MAX, SILENCE_REPORTED_AFTER},
-    load,
-    spawn::Spawned,
+    limits::{CLUSTER_WAIT_MAX, LOOKUP_WAIT_MAX, SCRAPE_TIMEOUT, SILENCE_REPORTED_AFTER},
+    scrape,
+    spawn::{Spawn, Spawned, voter_count},
+    system::System,
+    target::{Driver, Etcd},
+    wait::poll_for,
 };
-
-/// Voters of a region if the cluster has enough stores.
-const VOTERS: usize = 3;
 
 /// The stores of a cluster, and the options of its client.
 #[derive(Clone, Debug)]
 pub(crate) struct Description {
+    pub(crate) system: System,
     pub(crate) stores: Stores,
     pub(crate) retry: RetryPolicy,
     pub(crate) streams_per_store: usize,
@@ -30,91 +34,227 @@ pub(crate) enum Stores {
     /// Stores that run already. Their client learns of the others from those at `seeds`.
     Given { seeds: Vec<String>, certs: Option<PathBuf>, is_insecure: bool },
     /// Child processes, which end with the [`Cluster`].
-    Spawned { count: usize, dir: Option<PathBuf>, settings: Vec<String>, has_tls: bool },
+    Spawned(Spawn),
 }
 
-/// A cluster that is ready for runs.
+/// A cluster that is ready for a run.
 pub(crate) struct Cluster {
-    pub(crate) client: Client,
+    pub(crate) system: System,
+    pub(crate) driver: Driver,
     pub(crate) credentials: Credentials,
-    pub(crate) addresses: Vec<String>,
+    /// In the order of their ids; those of etcd in the order of their addresses.
+    pub(crate) stores: Vec<Store>,
     pub(crate) spawned: Option<Spawned>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Store {
+    pub(crate) id: u64,
+    pub(crate) address: String,
+    pub(crate) metrics_address: String,
+    /// The version of its binary, with the commit if the store names one.
+    pub(crate) build: String,
+}
+
+impl Description {
+    pub(crate) fn spawn(&self) -> Option<&Spawn> {
+        match &self.stores {
+            Stores::Spawned(spawn) => Some(spawn),
+            Stores::Given { .. } => None,
+        }
+    }
 }
 
 impl Cluster {
     /// Connects to a given cluster, or starts one and waits until it is fully replicated.
     pub(crate) async fn open(description: &Description) -> Result<Cluster> {
-        let deadline = Instant::now() + CLUSTER_WAIT_MAX;
         match &description.stores {
             Stores::Given { seeds, certs, is_insecure } => {
-                let credentials = Credentials::load(certs.as_deref(), *is_insecure)?;
-                let client = connect(description, seeds, &credentials, deadline).await?;
-                let addresses = client.endpoints().to_vec();
-                Ok(Cluster { client, credentials, addresses, spawned: None })
+                connect(description, seeds, &Credentials::load(certs.as_deref(), *is_insecure)?).await
             }
-            Stores::Spawned { count, dir, settings, has_tls } => {
-                let spawned = Spawned::start(*count, dir.as_deref(), settings, *has_tls).await?;
-                let credentials = Credentials::load(spawned.certs.as_deref(), false)?;
-                let addresses = spawned.addresses();
-                let client = connect(description, &addresses, &credentials, deadline).await?;
-                wait_for_replication(&client, &spawned, deadline).await?;
-                Ok(Cluster { client, credentials, addresses, spawned: Some(spawned) })
+            Stores::Spawned(spawn) => {
+                let spawned = Spawned::start(description.system, spawn).await?;
+                let cluster = tokio::select! {
+                    cluster = Box::pin(assemble(description, &spawned, spawn.count)) => cluster?,
+                    exit = spawned.next_exit() => bail!("start the cluster: {exit}"),
+                };
+                Ok(Cluster { spawned: Some(spawned), ..cluster })
             }
         }
+    }
+
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        self.stores.iter().map(|store| store.address.clone()).collect()
     }
 
     /// Returns whether all stores run on this machine.
     pub(crate) fn is_here(&self) -> bool {
-        self.addresses.iter().all(|address| is_loopback(address))
+        self.stores.iter().all(|store| is_loopback(&store.address))
+    }
+
+    /// Returns the region that holds a key, with its leader.
+    pub(crate) async fn region_of(&self, key: &Bytes) -> Result<(Region, PeerIdentity)> {
+        let client = self.driver.client().context("there are no regions")?;
+        let range = KeyRange { start_key: key.clone(), end_key: [key.as_ref(), &[0]].concat().into() };
+        let (region, leader) =
+            client.regions(range).await?.into_iter().next().context("no region holds the key")?;
+        Ok((region, leader.context("the region has no leader")?))
+    }
+
+    /// Returns the id of the store that takes the writes of a key.
+    pub(crate) async fn leader_of(&self, key: &Bytes) -> Result<u64> {
+        match &self.driver {
+            Driver::Regions(_) => Ok(self.region_of(key).await?.1.store_id.0),
+            Driver::Etcd(etcd) => Ok(etcd.find_leader().await?.id),
+        }
+    }
+
+    /// Returns the events since a moment. Only Sheaf lists them, and only to a caller with the role.
+    pub(crate) async fn events_since(&self, moment: Moment) -> Vec<(Moment, String)> {
+        let Some(context) = self.operator() else { return Vec::new() };
+        timeout(LOOKUP_WAIT_MAX, context.events_since(moment))
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or_default()
+    }
+
+    /// Returns the different builds of the stores.
+    pub(crate) async fn builds(&self) -> Vec<String> {
+        // Sheaf tells stock clients a version of TiKV, and its own one only to operators.
+        let mut builds = match self.operator() {
+            Some(context) => {
+                timeout(SCRAPE_TIMEOUT, context.builds()).await.ok().and_then(Result::ok).unwrap_or_default()
+            }
+            None => self.stores.iter().map(|store| store.build.clone()).collect(),
+        };
+        builds.sort();
+        builds.dedup();
+        builds
+    }
+
+    fn operator(&self) -> Option<ctl::Context> {
+        ctl::Context::new(&self.addresses(), &self.credentials).ok().filter(|_| self.system == System::Sheaf)
     }
 }
 
-async fn connect(
-    description: &Description,
-    addresses: &[String],
-    credentials: &Credentials,
-    deadline: Instant,
-) -> Result<Client> {
-    let options = Options {
-        retry: description.retry,
-        streams_per_store: description.streams_per_store,
-        credentials: credentials.clone(),
-    };
+/// Connects to a given cluster, and says so if that takes long.
+async fn connect(description: &Description, seeds: &[String], credentials: &Credentials) -> Result<Cluster> {
+    let addresses = seeds.join(", ");
     let attempt = async || {
-        let connected = Client::connect_with(addresses, options.clone()).await;
-        connected.map_err(|error| error.to_string())
+        // The client would retry writes on TiKV as if it had sessions.
+        let other =
+            scrape::recognise(credentials, &seeds[0]).await.filter(|found| *found != description.system);
+        let Some(other) = other else { return look(description, seeds, credentials).await.map(Ok) };
+        let failure =
+            Failure::new(Code::Usage, format!("{other} answers at {}, not {}", seeds[0], description.system));
+        Ok(Err(failure.hint(format!("say --system {}", other.word()))))
     };
-    let mut connecting = pin!(load::poll_until(deadline, CLUSTER_POLL, attempt));
+    let mut connecting = pin!(poll_for(CLUSTER_WAIT_MAX, attempt));
     let connected = match timeout(SILENCE_REPORTED_AFTER, &mut connecting).await {
         Ok(connected) => connected,
         Err(_) => {
-            let left = deadline.duration_since(Instant::now()).as_secs();
+            let left = (CLUSTER_WAIT_MAX - SILENCE_REPORTED_AFTER).as_secs();
             ctl::print_error(&format!(
-                "no store answers at {} yet; retrying for {left} more seconds",
-                addresses.join(", ")
+                "no store answers at {addresses} yet; retrying for {left} more seconds"
             ));
             connecting.await
         }
     };
-    connected.map_err(|reason| {
-        Failure::new(Code::Unreachable, format!("connect to {}: {reason}", addresses.join(", "))).into()
-    })
+    Ok(connected
+        .map_err(|error| Failure::new(Code::Unreachable, format!("connect to {addresses}: {error:#}")))??)
 }
 
-/// Waits for the voters of the first region. A write to a region without all its replicas is cheaper than a replicated one,
-/// and would flatter the result.
-async fn wait_for_replication(client: &Client, spawned: &Spawned, deadline: Instant) -> Result<()> {
-    let store_count = spawned.addresses().len();
-    let replicated = load::poll_until(deadline, CLUSTER_POLL, async || {
-        spawned.check().map_err(|error| error.to_string())?;
-        let region = client.find_region(Vec::new()).await.map_err(|error| error.to_string())?;
-        let voter_count = region.configuration().voters.len();
-        if voter_count >= store_count.min(VOTERS) && region.configuration().outgoing.is_empty() {
-            return Ok(());
+/// Makes started stores a cluster, and waits for all of them and for the voters of the first region. A write to a region
+/// without all its replicas is cheaper than a replicated one, and would flatter the result.
+async fn assemble(description: &Description, spawned: &Spawned, store_count: usize) -> Result<Cluster> {
+    if description.system == System::Sheaf {
+        poll_for(CLUSTER_WAIT_MAX, async || spawned.operate("init").await)
+            .await
+            .context("initialize the cluster")?;
+    }
+    let credentials = Credentials::load(spawned.certs.as_deref(), false)?;
+    let complete = poll_for(CLUSTER_WAIT_MAX, async || {
+        let cluster = look(description, &spawned.seeds(), &credentials).await?;
+        ensure!(cluster.stores.len() == store_count, "only {} stores have joined", cluster.stores.len());
+        if cluster.driver.client().is_some() {
+            let peers = cluster.region_of(&Bytes::new()).await?.0.configuration();
+            let is_whole = peers.voters.len() >= voter_count(store_count) && peers.outgoing.is_empty();
+            ensure!(is_whole, "the first region has only {} voters", peers.voters.len());
         }
-        Err(format!("the first region has only {voter_count} voters"))
+        Ok(cluster)
     });
-    replicated.await.map_err(|reason| anyhow!("wait for replication: {reason}"))
+    complete.await.context("wait for replication")
+}
+
+/// Connects once, and asks for the stores.
+async fn look(description: &Description, seeds: &[String], credentials: &Credentials) -> Result<Cluster> {
+    let Description { system, retry, streams_per_store, .. } = *description;
+    let (driver, stores) = match system {
+        System::Sheaf | System::Tikv => {
+            let retry = RetryPolicy { has_sessions: retry.has_sessions && system == System::Sheaf, ..retry };
+            let options = Options { retry, streams_per_store, credentials: credentials.clone() };
+            let leader =
+                if system == System::Tikv { Some(find_pd_leader(seeds, credentials).await?) } else { None };
+            let seeds: Vec<_> = leader.iter().chain(seeds).collect();
+            let client = Client::connect_with(&seeds, options).await?;
+            let stores = list_stores(&client, credentials).await?;
+            (Driver::Regions(client), stores)
+        }
+        System::Etcd => {
+            let etcd = Etcd::new(seeds, credentials, retry)?;
+            let build = etcd.follow_leader().await?;
+            let store = |(id, address): (u64, String)| Store {
+                id,
+                metrics_address: address.clone(),
+                address,
+                build: build.clone(),
+            };
+            let mut stores: Vec<_> = etcd.members().await?.into_iter().map(store).collect();
+            stores.sort_by(|one, other| one.address.cmp(&other.address));
+            (Driver::Etcd(Rc::new(etcd)), stores)
+        }
+    };
+    Ok(Cluster { system, driver, credentials: credentials.clone(), stores, spawned: None })
+}
+
+/// Returns the address of PD's leader. Any store of Sheaf answers for placement, but the other members of PD refuse.
+async fn find_pd_leader(seeds: &[String], credentials: &Credentials) -> Result<String> {
+    for address in seeds {
+        let mut pd = PdClient::new(credentials.channel(address).map_err(|reason| anyhow!(reason))?);
+        let Ok(Ok(answer)) = timeout(SCRAPE_TIMEOUT, pd.get_members(GetMembersRequest::default())).await
+        else {
+            continue;
+        };
+        if let Some(url) = answer.into_inner().leader.and_then(|leader| leader.client_urls.into_iter().next())
+        {
+            return Ok(address_of(&url).to_owned());
+        }
+    }
+    bail!("no member of PD names a leader")
+}
+
+/// Asks placement, or PD, for the stores that are not removed.
+async fn list_stores(client: &Client, credentials: &Credentials) -> Result<Vec<Store>> {
+    let header = Some(RequestHeader { cluster_id: client.cluster_id().0, sender_id: 0 });
+    for address in client.endpoints() {
+        let mut placement = PdClient::new(credentials.channel(address).map_err(|reason| anyhow!(reason))?);
+        let question =
+            placement.get_all_stores(GetAllStoresRequest { header, exclude_tombstone_stores: true });
+        let Ok(Ok(answer)) = timeout(SCRAPE_TIMEOUT, question).await else { continue };
+        let mut stores = answer.into_inner().stores;
+        stores.sort_by_key(|store| store.id);
+        let store = |store: proto::metapb::Store| Store {
+            id: store.id,
+            build: format!("{} ({:.7})", store.version, store.git_hash),
+            address: store.address,
+            metrics_address: store.status_address,
+        };
+        if !stores.is_empty() {
+            return Ok(stores.into_iter().map(store).collect());
+        }
+    }
+    bail!("placement lists no stores")
 }
 
 fn is_loopback(address: &str) -> bool {

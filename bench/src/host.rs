@@ -1,17 +1,18 @@
-//! The environment of a run: the machine, the disk, and the CPU time of processes.
+//! The environment of a run: the machine, the disk, and the resources that processes use.
 
 use std::{
     fs::{self, File},
     io::{Seek, SeekFrom, Write},
+    os::unix::fs::MetadataExt,
     path::Path,
     time::{Duration, Instant},
 };
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::{limits::FSYNC_PROBES, record::Latencies};
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Host {
     pub(crate) cpu_model: String,
     pub(crate) cores: usize,
@@ -38,7 +39,7 @@ impl Host {
 }
 
 /// The latency of a small synced write.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FsyncProbe {
     pub(crate) p50_seconds: f64,
     pub(crate) p99_seconds: f64,
@@ -61,17 +62,66 @@ pub(crate) fn probe_fsync(dir: &Path) -> std::io::Result<FsyncProbe> {
     Ok(FsyncProbe { p50_seconds: seconds(0.5), p99_seconds: seconds(0.99) })
 }
 
-/// Returns the user and system time of a process, or of this one for `None`. The result is `None` if the process has
-/// ended.
-pub(crate) fn cpu_time(process: Option<u32>) -> Option<Duration> {
-    let path = process.map_or_else(|| "/proc/self/stat".to_owned(), |id| format!("/proc/{id}/stat"));
-    parse_stat(&fs::read_to_string(path).ok()?)
+/// The resources that a process has used since its start.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Usage {
+    /// User and system time.
+    pub(crate) cpu: Duration,
+    /// Bytes from disks, and not from the page cache.
+    pub(crate) read_bytes: u64,
+    pub(crate) written_bytes: u64,
+    /// The number of times that its present threads have got a processor.
+    pub(crate) switch_count: u64,
+    pub(crate) peak_memory_bytes: u64,
 }
 
-/// Returns whether a process has ended.
-pub(crate) fn is_gone(process: u32) -> bool {
-    fs::read_to_string(format!("/proc/{process}/stat"))
-        .map_or(true, |stat| stat.rsplit_once(") ").is_none_or(|(_, rest)| rest.starts_with('Z')))
+impl Usage {
+    /// Returns `None` if the process has ended.
+    pub(crate) fn of(process: u32) -> Option<Usage> {
+        let read = |name: &str| fs::read_to_string(format!("/proc/{process}/{name}")).ok();
+        let number = |text: &str, name: &str| {
+            text.lines()
+                .find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse::<u64>().ok())
+        };
+        let io = read("io").unwrap_or_default();
+        let threads = fs::read_dir(format!("/proc/{process}/task")).ok()?.flatten();
+        let schedules = threads.flat_map(|thread| fs::read_to_string(thread.path().join("schedstat")));
+        Some(Usage {
+            cpu: parse_stat(&read("stat")?)?,
+            read_bytes: number(&io, "read_bytes:").unwrap_or(0),
+            written_bytes: number(&io, "write_bytes:").unwrap_or(0),
+            switch_count: schedules
+                .filter_map(|text| text.split_whitespace().nth(2)?.parse::<u64>().ok())
+                .sum(),
+            peak_memory_bytes: number(&read("status")?, "VmHWM:")? * 1_024,
+        })
+    }
+
+    /// Returns the usage of two processes, of which one has followed the other.
+    pub(crate) fn then(self, later: Usage) -> Usage {
+        Usage {
+            cpu: self.cpu + later.cpu,
+            read_bytes: self.read_bytes + later.read_bytes,
+            written_bytes: self.written_bytes + later.written_bytes,
+            switch_count: self.switch_count + later.switch_count,
+            peak_memory_bytes: self.peak_memory_bytes.max(later.peak_memory_bytes),
+        }
+    }
+}
+
+/// Returns the user and system time of this process.
+pub(crate) fn own_cpu_time() -> Duration {
+    Usage::of(std::process::id()).unwrap_or_default().cpu
+}
+
+/// Returns the bytes that the files below a directory take on the disk.
+pub(crate) fn disk_bytes(dir: &Path) -> u64 {
+    let bytes = |file: fs::DirEntry| match file.metadata() {
+        Ok(metadata) if metadata.is_dir() => disk_bytes(&file.path()),
+        Ok(metadata) => metadata.blocks() * 512,
+        Err(_) => 0,
+    };
+    fs::read_dir(dir).into_iter().flatten().flatten().map(bytes).sum()
 }
 
 /// Parses `/proc/<id>/stat`. The process name may hold any character, so the fields are counted from its closing
@@ -93,9 +143,8 @@ mod tests {
             "5768 (a ) b) R 9986 9986 9986 0 -1 4194368 107 0 0 0 250 50 0 0 20 0 1 0 309187 6082560 850";
         assert_eq!(parse_stat(stat), Some(Duration::from_secs(3)));
         assert_eq!(parse_stat("nonsense"), None);
-        assert!(cpu_time(None).is_some());
-        assert!(!is_gone(std::process::id()));
-        assert!(is_gone(u32::MAX));
+        assert!(Usage::of(std::process::id()).unwrap().peak_memory_bytes > 1 << 20);
+        assert!(Usage::of(u32::MAX).is_none());
     }
 
     #[test]

@@ -2,12 +2,12 @@
 //! The load generator, `sheaf bench`.
 //!
 //! ```text
-//!   cli ─▶ Cluster (given, or spawned) ─┐
-//!       └▶ Plan ────────────────────────┴▶ run ─▶ load: generator ─▶ Target (the client) ─▶ Recorder ─▶ live line, report
-//!                                                 closed: N workers    open: a request each 1/R, latency from when it was due
+//!   cli ─▶ sweep ─▶ run ─┬▶ load: generator ─▶ verify ─▶ target (a client) ─▶ cluster (given, or spawned)
+//!                        ├▶ fault, costs: beside the load
+//!                        └▶ report, with its verdict ─▶ document ─▶ text, compare, export
 //! ```
 //!
-//! It talks to a cluster as an application does, through the client, and reads `GET /metrics` of each store. It must not
+//! It talks to a cluster as an application does, through a client, and reads `GET /metrics` of each store. It must not
 //! know a store's internals.
 //!
 //! The results must not flatter the stores:
@@ -16,12 +16,18 @@
 //! - Requests of the warm-up are in none of the results.
 //! - An open loop never skips a request.
 //! - The report says so if the generator, and not the cluster, was the limit.
+//! - The verdict names each outage, each store that was absent, reads that found nothing, and work that the stores put off.
 //!
 //! Start with [`cli::run`], then `run/mod.rs` and `load/mod.rs`.
 
 pub mod cli;
 mod cluster;
-mod distribution;
+mod compare;
+mod costs;
+mod document;
+mod export;
+mod fault;
+mod figures;
 mod host;
 mod limits;
 mod live;
@@ -31,7 +37,11 @@ mod report;
 mod run;
 mod scrape;
 mod spawn;
+mod sweep;
+mod system;
 mod target;
+mod verify;
+mod wait;
 mod workload;
 
 pub use spawn::free_addresses;

@@ -1,8 +1,8 @@
-//! The counters of the stores before and after a run, from `GET /metrics`.
+//! The figures of a store at one moment, from `GET /metrics`.
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use client::Credentials;
 use http_body_util::{BodyExt, Empty, Limited};
@@ -12,13 +12,25 @@ use prometheus_parse::{Scrape, Value};
 use telemetry::names;
 use tokio::time::timeout;
 
-use crate::limits::{SCRAPE_BYTES_MAX, SCRAPE_TIMEOUT};
+use crate::{
+    limits::{SCRAPE_BYTES_MAX, SCRAPE_TIMEOUT},
+    system::System,
+};
 
-/// The counters of one store at one moment, by name. Samples that differ only in their labels are added up.
-pub(crate) type Counters = BTreeMap<String, f64>;
+/// The figures of a store, by their keys in a report.
+pub(crate) type Sample = BTreeMap<&'static str, f64>;
 
-/// The metrics that a report contains, each with its key in the report.
-const REPORTED: [(&str, &str); 17] = [
+pub(crate) const CPU_SECONDS: &str = "cpu_seconds";
+pub(crate) const READ_BYTES: &str = "read_bytes";
+pub(crate) const WRITTEN_BYTES: &str = "written_bytes";
+pub(crate) const MEMORY_BYTES: &str = "memory_bytes";
+pub(crate) const DISK_BYTES: &str = "disk_bytes";
+pub(crate) const PENDING_COMPACTION_BYTES: &str = "pending_compaction_bytes";
+/// The start of the process, by which a restart shows.
+pub(crate) const STARTED: &str = "started";
+
+/// The counters of Sheaf that a report contains, each with its key in the report.
+pub(crate) const REPORTED: [(&str, &str); 16] = [
     ("fsyncs", names::LOG_FSYNCS),
     ("log_batches", names::LOG_BATCHES),
     ("log_entries", names::LOG_ENTRIES),
@@ -35,40 +47,55 @@ const REPORTED: [(&str, &str); 17] = [
     ("client_batches", names::SERVER_BATCHES_RECEIVED),
     ("client_commands", names::SERVER_COMMANDS_RECEIVED),
     ("elections", names::RAFT_ELECTIONS),
-    ("cpu_seconds", names::PROCESS_CPU_SECONDS),
 ];
 
-/// Quotients that a report adds. They show how well batches form at each stage.
-const QUOTIENTS: [(&str, &str, &str); 8] = [
-    ("requests_per_log_batch", "apply_requests", "log_batches"),
-    ("requests_per_frame", "apply_requests", "frames_sent"),
-    ("entries_per_log_batch", "log_entries", "log_batches"),
-    ("requests_per_entry", "propose_requests", "propose_entries"),
-    ("requests_per_apply_batch", "apply_requests", "apply_batches"),
-    ("messages_per_frame", "messages_sent", "frames_sent"),
-    ("commands_per_client_batch", "client_commands", "client_batches"),
-    ("requests_per_fsync", "propose_requests", "fsyncs"),
+/// A key, and a metric that adds to it: its name, and the label that its samples must have.
+type Source = (&'static str, &'static str, &'static str);
+
+/// The metrics that all systems have.
+const PROCESS: [Source; 3] = [
+    (CPU_SECONDS, names::PROCESS_CPU_SECONDS, ""),
+    (MEMORY_BYTES, names::PROCESS_RESIDENT_BYTES, ""),
+    (STARTED, names::PROCESS_START_SECONDS, ""),
 ];
 
-/// Reads the counters of the store at an address.
-async fn scrape(credentials: &Credentials, address: &str) -> Result<Counters> {
-    let page =
-        timeout(SCRAPE_TIMEOUT, fetch(credentials, address)).await.context("the store does not answer")??;
-    parse(&String::from_utf8_lossy(&page))
+const SHEAF: [Source; 6] = [
+    (READ_BYTES, names::PROCESS_READ_BYTES, ""),
+    (WRITTEN_BYTES, names::PROCESS_WRITTEN_BYTES, ""),
+    (DISK_BYTES, names::KV_DISK_BYTES, ""),
+    (DISK_BYTES, names::LOG_DISK_BYTES, ""),
+    (PENDING_COMPACTION_BYTES, names::KV_PENDING_COMPACTION_BYTES, ""),
+    (PENDING_COMPACTION_BYTES, names::LOG_PENDING_COMPACTION_BYTES, ""),
+];
+
+const TIKV: [Source; 4] = [
+    (READ_BYTES, "tikv_threads_io_bytes_total", "io=\"read\""),
+    (WRITTEN_BYTES, "tikv_threads_io_bytes_total", "io=\"write\""),
+    (DISK_BYTES, "tikv_store_size_bytes", "type=\"used\""),
+    (PENDING_COMPACTION_BYTES, "tikv_engine_pending_compaction_bytes", ""),
+];
+
+const ETCD: [Source; 1] = [(DISK_BYTES, "etcd_mvcc_db_total_size_in_bytes", "")];
+
+/// Reads the figures of a store. They are empty if it answers and shows no metrics, such as to a client without the role.
+pub(crate) async fn scrape(system: System, credentials: &Credentials, address: &str) -> Result<Sample> {
+    parse(system, &page(credentials, address).await?)
 }
 
-/// Reads the counters of all stores. Stores that do not answer are left out.
-pub(crate) async fn scrape_all(
-    credentials: &Credentials,
-    addresses: &[String],
-) -> BTreeMap<String, Counters> {
-    let mut counters = BTreeMap::new();
-    for address in addresses {
-        if let Ok(found) = scrape(credentials, address).await {
-            counters.insert(address.clone(), found);
-        }
-    }
-    counters
+/// Returns the system that answers at an address, if its metrics tell.
+pub(crate) async fn recognise(credentials: &Credentials, address: &str) -> Option<System> {
+    let page = page(credentials, address).await.ok()?;
+    // PD has an etcd inside.
+    let marks = [("sheaf_", System::Sheaf), ("pd_", System::Tikv), ("etcd_", System::Etcd)];
+    marks
+        .into_iter()
+        .find(|(mark, _)| page.lines().any(|line| line.starts_with(mark)))
+        .map(|(_, system)| system)
+}
+
+async fn page(credentials: &Credentials, address: &str) -> Result<String> {
+    let page = timeout(SCRAPE_TIMEOUT, fetch(credentials, address)).await.context("it is silent")??;
+    Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
 async fn fetch(credentials: &Credentials, address: &str) -> Result<Bytes> {
@@ -77,7 +104,9 @@ async fn fetch(credentials: &Credentials, address: &str) -> Result<Bytes> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     let exchange = async move {
         let response = sender.send_request(request).await?;
-        ensure!(response.status() == StatusCode::OK, "the store answers {}", response.status());
+        if response.status() != StatusCode::OK {
+            return Ok(Bytes::new());
+        }
         let body = Limited::new(response.into_body(), SCRAPE_BYTES_MAX).collect().await;
         Ok(body.map_err(|error| anyhow!(error))?.to_bytes())
     };
@@ -85,53 +114,28 @@ async fn fetch(credentials: &Credentials, address: &str) -> Result<Bytes> {
     tokio::join!(exchange, connection).0
 }
 
-/// Adds up the samples of each name, except for buckets and quantiles.
-fn parse(text: &str) -> Result<Counters> {
-    let mut counters = Counters::new();
-    for sample in Scrape::parse(text.lines().map(|line| Ok(line.to_owned())))?.samples {
-        if let Value::Counter(value) | Value::Gauge(value) | Value::Untyped(value) = sample.value {
-            *counters.entry(sample.metric).or_default() += value;
+/// Adds up the samples of each key.
+fn parse(system: System, page: &str) -> Result<Sample> {
+    let own = match system {
+        System::Sheaf => REPORTED.iter().map(|(key, name)| (*key, *name, "")).chain(SHEAF).collect(),
+        System::Tikv => TIKV.to_vec(),
+        System::Etcd => ETCD.to_vec(),
+    };
+    // The generator's thread waits meanwhile, so the parser gets only the few lines that matter.
+    let sources: Vec<Source> = PROCESS.into_iter().chain(own).collect();
+    let mut lines: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for line in page.lines() {
+        let name = line.split(['{', ' ']).next().unwrap_or_default();
+        for (key, ..) in sources.iter().filter(|(_, own, label)| *own == name && line.contains(label)) {
+            lines.entry(key).or_default().push(line);
         }
     }
-    Ok(counters)
-}
-
-/// Returns the increase of the counters between two moments, under the keys of a report, and the quotients. For a store
-/// that was restarted in between, it returns the counts since the restart.
-pub(crate) fn difference(before: &Counters, after: &Counters) -> BTreeMap<&'static str, f64> {
-    let nothing = Counters::new();
-    let started =
-        |counters: &Counters| counters.get(names::PROCESS_START_SECONDS).map(|seconds| seconds.to_bits());
-    let before = if started(before) == started(after) { before } else { &nothing };
-    let value = |counters: &Counters, name: &str| counters.get(name).copied();
-    let grown = |name| Some(value(after, name)? - value(before, name).unwrap_or(0.0));
-    let counted = REPORTED.iter().filter_map(|(key, name)| Some((*key, grown(name)?)));
-    let mut counted: BTreeMap<_, _> = counted.collect();
-    add_quotients(&mut counted);
-    counted
-}
-
-/// Returns the sums over all stores, with quotients of these sums.
-pub(crate) fn total(stores: &[&BTreeMap<&'static str, f64>]) -> BTreeMap<&'static str, f64> {
-    let mut sums = BTreeMap::new();
-    for (key, _) in REPORTED {
-        let values: Vec<f64> = stores.iter().filter_map(|store| store.get(key).copied()).collect();
-        if !values.is_empty() {
-            sums.insert(key, values.iter().sum());
-        }
-    }
-    add_quotients(&mut sums);
-    sums
-}
-
-fn add_quotients(counted: &mut BTreeMap<&'static str, f64>) {
-    for (key, dividend, divisor) in QUOTIENTS {
-        if let (Some(dividend), Some(divisor)) = (counted.get(dividend), counted.get(divisor))
-            && *divisor > 0.0
-        {
-            counted.insert(key, dividend / divisor);
-        }
-    }
+    let sum = |(key, lines): (&'static str, Vec<&str>)| {
+        let samples = Scrape::parse(lines.into_iter().map(|line| Ok(line.to_owned())))?.samples;
+        let number = |value| if let Value::Untyped(number) = value { number } else { 0.0 };
+        Ok((key, samples.into_iter().map(|sample| number(sample.value)).filter(|it| it.is_finite()).sum()))
+    };
+    lines.into_iter().map(sum).collect()
 }
 
 #[cfg(test)]
@@ -140,43 +144,15 @@ mod tests {
 
     use super::*;
 
-    const BEFORE: &str = "# HELP x y 5\n# TYPE sheaf_log_fsyncs_total counter\n\
-        sheaf_log_fsyncs_total 10\nsheaf_log_batches_total 10\nsheaf_log_entries_total 30\n\
-        sheaf_transport_frames_sent_total{lane=\"append\"} 5\nsheaf_transport_frames_sent_total{lane=\"beat\"} 2\n";
-    const AFTER: &str = "sheaf_log_fsyncs_total 30\nsheaf_log_batches_total 20\nsheaf_log_entries_total 130\n\
-        sheaf_transport_frames_sent_total{lane=\"append\"} 15\nsheaf_transport_frames_sent_total{lane=\"beat\"} 3\n\
-        sheaf_raft_elections_total 2\n";
-
     #[test]
-    fn counters_are_added_up_and_subtracted() {
-        let counted = difference(&parse(BEFORE).unwrap(), &parse(AFTER).unwrap());
-        let wanted = [
-            ("elections", 2.0),
-            ("entries_per_log_batch", 10.0),
-            ("frames_sent", 11.0),
-            ("fsyncs", 20.0),
-            ("log_batches", 10.0),
-            ("log_entries", 100.0),
-        ];
-        assert_eq!(counted.into_iter().collect::<Vec<_>>(), wanted);
-    }
-
-    #[test]
-    fn a_store_that_was_started_anew_counts_from_zero() {
-        let run = |started: u64, fsyncs: u64| {
-            parse(&format!("process_start_time_seconds {started}\nsheaf_log_fsyncs_total {fsyncs}\n"))
-                .unwrap()
-        };
-        assert_eq!(difference(&run(100, 2_000), &run(200, 8))["fsyncs"].to_bits(), 8.0_f64.to_bits());
-        assert_eq!(difference(&run(100, 2_000), &run(200, 2_100))["fsyncs"].to_bits(), 2_100.0_f64.to_bits());
-        assert_eq!(difference(&run(100, 2_000), &run(100, 2_100))["fsyncs"].to_bits(), 100.0_f64.to_bits());
-    }
-
-    #[test]
-    fn quotients_of_a_total_are_not_sums() {
-        let one = difference(&parse(BEFORE).unwrap(), &parse(AFTER).unwrap());
-        let sum = total(&[&one, &one]);
-        assert_eq!((sum["log_entries"], sum["entries_per_log_batch"]), (200.0, 10.0));
+    fn samples_are_added_up_by_key_and_label() {
+        let page = "# TYPE sheaf_log_fsyncs_total counter\nsheaf_log_fsyncs_total 10\nsheaf_log_fsyncs_total_x 1\n\
+            sheaf_kv_disk_bytes 1.5e3\nsheaf_log_disk_bytes 2\nprocess_cpu_seconds_total 0.5\n\
+            tikv_threads_io_bytes_total{io=\"write\",name=\"a\"} 5\ntikv_threads_io_bytes_total{io=\"write\",name=\"b\"} 2\n\
+            tikv_threads_io_bytes_total{io=\"read\",name=\"a\"} 1\n";
+        let parsed = |system| parse(system, page).unwrap().into_iter().collect::<Vec<_>>();
+        assert_eq!(parsed(System::Sheaf), [(CPU_SECONDS, 0.5), (DISK_BYTES, 1_502.0), ("fsyncs", 10.0)]);
+        assert_eq!(parsed(System::Tikv), [(CPU_SECONDS, 0.5), (READ_BYTES, 1.0), (WRITTEN_BYTES, 7.0)]);
     }
 
     #[tokio::test]
@@ -195,12 +171,10 @@ mod tests {
                 stream.write_all(answer.as_bytes()).await.unwrap();
             }
         });
-        assert_eq!(
-            scrape(&Credentials::Loopback, &address).await.unwrap()["sheaf_log_entries_total"].to_bits(),
-            30.0_f64.to_bits()
-        );
-        assert!(scrape(&Credentials::Loopback, &address).await.unwrap_err().to_string().contains("404"));
+        let ask = async || scrape(System::Sheaf, &Credentials::Loopback, &address).await;
+        assert_eq!(ask().await.unwrap(), Sample::from([("log_entries", 30.0)]));
+        assert_eq!(ask().await.unwrap(), Sample::new());
         server.await.unwrap();
-        assert!(scrape_all(&Credentials::Loopback, &[address]).await.is_empty());
+        ask().await.unwrap_err();
     }
 }

@@ -2,12 +2,15 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::ValueEnum;
+use clap::{ValueEnum, builder::ArgPredicate};
 
 use super::units;
 use crate::{
-    distribution::Distribution,
-    workload::{KeyOrder, Kind, Mix},
+    export::Exports,
+    fault::Fault,
+    sweep::Axis,
+    system::System,
+    workload::{Distribution, KeyOrder, Named},
 };
 
 /// The beginning of the keys in a cluster that the run has not started.
@@ -45,12 +48,25 @@ pub(super) enum Verb {
     /// Write every key once, for later runs.
     #[command(after_help = "Example: sheaf bench load --keys 10k")]
     Load(Options),
-    /// Run one of YCSB's workloads on the keys that `load` has written.
-    #[command(after_help = "Example: sheaf bench run --workload e --keys 10k --warmup 1s --duration 3s")]
+    /// Run a workload that has a name. In a given cluster, those of YCSB use the keys that `load` has written.
+    #[command(
+        after_help = "Example: sheaf bench run --workload e --keys 10k --warmup 1s --duration 3s\nExample: sheaf bench run --workload cas --spawn 3 --keys 100 --duration 10s --fault 'kill leader at 2s for 3s' --verify"
+    )]
     Run {
-        /// The mix of requests. Keys are zipfian unless --dist says otherwise.
-        #[arg(long, value_enum)]
-        workload: Ycsb,
+        /// The mix of requests. With YCSB's letters, keys are zipfian unless --dist says otherwise.
+        #[arg(long, value_enum, ignore_case = true)]
+        workload: Named,
+        #[command(flatten)]
+        options: Options,
+    },
+    /// Find the highest rate that keeps a p99, or run a workload with each of some values of a setting.
+    #[command(
+        mut_arg("duration", |flag| flag.default_value("10s")),
+        after_help = "Example: sheaf bench sweep --spawn 3 --over concurrency --values 1,64 --warmup 1s --duration 3s --html sweep.html"
+    )]
+    Sweep {
+        #[command(flatten)]
+        sweeping: Sweeping,
         #[command(flatten)]
         options: Options,
     },
@@ -61,6 +77,23 @@ pub(super) enum Verb {
         before: PathBuf,
         /// The report of the second run.
         after: PathBuf,
+        /// The change of throughput between two single runs that counts as noise at least. Latencies get a multiple of it.
+        #[arg(long, value_name = "RATIO", default_value = "15%", value_parser = units::fraction)]
+        noise_min: f64,
+        /// Compare even if the loads differ.
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        output: ctl::Output,
+    },
+    /// Print reports again, or lay them over one another in a page.
+    #[command(after_help = "Example: sheaf bench report before.json after.json --html both.html")]
+    Report {
+        /// The files that --report has written.
+        #[arg(value_name = "FILE", required = true)]
+        files: Vec<PathBuf>,
+        #[command(flatten)]
+        exports: Exports,
         #[command(flatten)]
         output: ctl::Output,
     },
@@ -75,37 +108,20 @@ pub(super) enum Verb {
     },
 }
 
-/// The workloads of YCSB. The number of keys is fixed here, so its inserts overwrite keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Ycsb {
-    /// Half gets, half puts.
-    A,
-    /// 95 % gets.
-    B,
-    /// Only gets.
-    C,
-    /// 95 % gets, mostly of the newest keys.
-    D,
-    /// 95 % scans of up to 100 keys.
-    E,
-    /// Half gets, half a get followed by a put.
-    F,
-}
-
-impl Ycsb {
-    pub(super) fn mix(self) -> Mix {
-        match self {
-            Ycsb::A => Mix::plain(0.5),
-            Ycsb::B | Ycsb::D => Mix::plain(0.95),
-            Ycsb::C => Mix::plain(1.0),
-            Ycsb::E => Mix { read: Kind::Scan, ..Mix::plain(0.95) },
-            Ycsb::F => Mix { write: Kind::Update, ..Mix::plain(0.5) },
-        }
-    }
-
-    pub(super) fn distribution(self) -> Distribution {
-        if self == Ycsb::D { Distribution::Latest } else { Distribution::Zipfian { theta: 0.99 } }
-    }
+#[derive(Clone, Debug, clap::Args)]
+pub(super) struct Sweeping {
+    /// The mix of requests.
+    #[arg(long, value_enum, ignore_case = true, default_value_t = Named::Put)]
+    pub(super) workload: Named,
+    /// The setting to vary.
+    #[arg(long, value_enum, ignore_case = true, default_value_t = Axis::Rate)]
+    pub(super) over: Axis,
+    /// Its values. [default: a search from --rate or 1k on, or some usual values of another setting]
+    #[arg(long, value_name = "N,…")]
+    pub(super) values: Option<String>,
+    /// The p99 of the response time that a run must keep.
+    #[arg(long, value_name = "DURATION", value_parser = input::duration)]
+    pub(super) p99: Option<Duration>,
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -113,7 +129,10 @@ pub(super) struct Options {
     /// Stores of the cluster that gets the load. [default: those of SHEAF_CLUSTER]
     #[arg(long = "addr", alias = "endpoints", value_name = "HOST:PORT,…", value_delimiter = ',')]
     pub(super) endpoints: Vec<String>,
-    /// Start N stores as child processes for the run.
+    /// The kind of the cluster.
+    #[arg(long, value_enum, ignore_case = true, default_value_t = System::Sheaf)]
+    pub(super) system: System,
+    /// Start N stores as child processes for each run. Those of another system come from the PATH.
     #[arg(long, value_name = "N", conflicts_with = "endpoints", value_parser = clap::value_parser!(u8).range(1..=9))]
     pub(super) spawn: Option<u8>,
     /// Directory for the files of the started stores. They are removed after the run.
@@ -137,6 +156,9 @@ pub(super) struct Options {
     /// Length of the warm-up before the measurement. Its requests are in none of the results.
     #[arg(long, default_value = "5s", value_parser = units::duration)]
     pub(super) warmup: Duration,
+    /// Repeat the run N times, and report medians with their spread.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=100))]
+    pub(super) runs: u16,
     /// Closed loop: keep N requests in flight.
     #[arg(long, value_name = "N", default_value = "64", value_parser = units::count, conflicts_with = "rate")]
     pub(super) concurrency: u64,
@@ -155,12 +177,24 @@ pub(super) struct Options {
     /// Length of each key behind its prefix.
     #[arg(long, value_name = "BYTES", default_value = "16", value_parser = units::bytes)]
     pub(super) key_len: usize,
-    /// Order of the keys: whether consecutive numbers get neighbouring keys. [default: hashed; ordered for a hotspot]
+    /// Order of the keys: whether consecutive numbers get neighbouring keys. [default: hashed; ordered for a hotspot and for ascending keys]
     #[arg(long, value_enum)]
     pub(super) key_order: Option<KeyOrder>,
-    /// Length of each value. Values do not compress.
+    /// Length of each value.
     #[arg(long, value_name = "BYTES", default_value = "256", value_parser = units::bytes)]
     pub(super) value_size: usize,
+    /// The share of its size to which a value compresses, such as 0.5.
+    #[arg(long, value_name = "RATIO", default_value = "1", value_parser = units::fraction)]
+    pub(super) compress_ratio: f64,
+    /// Let values expire after this time, in whole seconds.
+    #[arg(long, value_name = "DURATION", value_parser = units::duration)]
+    pub(super) ttl: Option<Duration>,
+    /// The keys of each batch put.
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1_024))]
+    pub(super) batch: u16,
+    /// The most keys of a scan.
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub(super) scan_len: u32,
     /// Split the keyspace into N regions before the run, and wait until each store leads its share.
     #[arg(long, value_name = "N", default_value = "1", value_parser = units::count)]
     pub(super) regions: u64,
@@ -170,7 +204,7 @@ pub(super) struct Options {
     /// Put load on N of the regions, evenly spaced among the others. [default: all]
     #[arg(long, value_name = "N", value_parser = units::count)]
     pub(super) active: Option<u64>,
-    /// Distribution of the keys: uniform (default), zipfian[:0.99], sequential, latest, hotspot[:0.2/0.8].
+    /// Distribution of the keys: uniform (default), zipfian[:0.99], sequential, ascending, latest, hotspot[:0.2/0.8].
     #[arg(long)]
     pub(super) dist: Option<Distribution>,
     /// Seed of all random choices.
@@ -193,15 +227,30 @@ pub(super) struct Options {
     /// Retry puts that may already have been applied, although they have no sequence numbers.
     #[arg(long, requires = "no_sessions")]
     pub(super) retry_writes: bool,
-    /// Exit with code 1 if a greater share of the requests fails or stays undetermined.
-    #[arg(long, value_name = "RATIO", default_value = "0", value_parser = units::fraction)]
+    /// Harm the started stores under load: 'kill leader at 10s for 5s', 'pause 2 at random', 'restart follower at 1min', 'split
+    /// every 5s', 'move at 9s', 'transfer at 9s' or 'random every 10s'. Times count from the end of the warm-up.
+    #[arg(long)]
+    pub(super) fault: Vec<Fault>,
+    /// Read every written key back, and check that all answers are linearizable. A violation exits with code 13.
+    #[arg(long)]
+    pub(super) verify: bool,
+    /// Exit with code 1 if a greater share of the requests fails or stays undetermined. With --fault the default is 100%.
+    #[arg(long, value_name = "RATIO", default_value = "0", default_value_if("fault", ArgPredicate::IsPresent, "1"), value_parser = units::fraction)]
     pub(super) errors_max: f64,
+    /// Exit with code 1 if a greater share of the reads finds no value. With --ttl the default is 100%.
+    #[arg(long, value_name = "RATIO", default_value = "1%", default_value_if("ttl", ArgPredicate::IsPresent, "1"), value_parser = units::fraction)]
+    pub(super) misses_max: f64,
+    /// Exit with code 11 if the verdict is a warning.
+    #[arg(long)]
+    pub(super) strict: bool,
     /// Format of the report on standard output.
     #[arg(short, long, value_enum, default_value_t = Output::Text)]
     pub(super) output: Output,
     /// Also write the report to a file, as JSON.
     #[arg(long, value_name = "FILE")]
     pub(super) report: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) exports: Exports,
     /// Do not print a line each second.
     #[arg(long)]
     pub(super) quiet: bool,

@@ -1,98 +1,60 @@
 //! `sheaf bench`: its verbs, and what they ask and print.
 
-mod compare;
 mod flags;
+mod loads;
 mod units;
 mod validate;
 
-use std::{
-    io::{self, Write},
-    time::Duration,
-};
+use std::{path::PathBuf, time::Duration};
 
-use anyhow::{Context, Result, bail};
 use ctl::Code;
+use serde_json::json;
 
 pub use self::flags::Args;
-use self::flags::{Options, Output, Verb};
+use self::{
+    flags::{Options, Verb},
+    loads::Job,
+};
 use crate::{
-    cluster::{Cluster, Description, Stores},
-    distribution::Distribution,
-    run::{Plan, measure},
-    workload::Mix,
+    compare::compare,
+    document::Labelled,
+    export::{self, Exports},
+    workload::{Distribution, Mix},
 };
 
-/// Runs a verb to its end. A run fails if more requests failed than `--errors-max` allows. Call it outside of any tokio
-/// runtime.
-pub fn run(args: Args) -> ctl::Result<Code> {
-    Ok(match args.load {
-        Verb::Put(options) => run_load(Mix::plain(0.0), &options)?,
-        Verb::Get(options) => run_load(Mix::plain(1.0), &options)?,
-        Verb::Mixed { get_ratio, options } => run_load(Mix::plain(get_ratio), &options)?,
+/// Runs a verb to its end. `commit` is the one from which the program was built. Call it outside of any tokio runtime.
+pub fn run(args: Args, commit: Option<&'static str>) -> ctl::Result<Code> {
+    let (mix, options, sweeping) = match args.load {
+        Verb::Put(options) => (Mix::plain(0.0), options, None),
+        Verb::Get(options) => (Mix::plain(1.0), options, None),
+        Verb::Mixed { get_ratio, options } => (Mix::plain(get_ratio), options, None),
         Verb::Load(options) => {
             let (ops, dist) = (Some(options.keys), Some(Distribution::Sequential));
-            run_load(Mix::plain(0.0), &Options { ops, dist, warmup: Duration::ZERO, ..options })?
+            (Mix::plain(0.0), Options { ops, dist, warmup: Duration::ZERO, ..options }, None)
         }
-        Verb::Run { workload, options } => {
-            let dist = options.dist.or_else(|| Some(workload.distribution()));
-            run_load(workload.mix(), &Options { dist, no_preload: options.spawn.is_none(), ..options })?
+        Verb::Run { workload, options } => (workload.mix(), options.for_workload(workload), None),
+        Verb::Sweep { sweeping, options } => {
+            (sweeping.workload.mix(), options.for_workload(sweeping.workload), Some(sweeping))
         }
-        Verb::Compare { before, after, output } => compare::run(&before, &after, &output)?,
-        Verb::Clean { prefix, changing } => ctl::delete_prefix(&changing, &prefix)?,
-    })
+        Verb::Compare { before, after, noise_min, force, output } => {
+            let comparison = compare(&[Labelled::read(&before)?, Labelled::read(&after)?], noise_min, force)?;
+            return output.print("sheaf.bench.compare/v1", &json!(comparison), &comparison.text());
+        }
+        Verb::Report { files, exports, output } => return report(&files, &exports, &output),
+        Verb::Clean { prefix, changing } => return ctl::delete_prefix(&changing, &prefix),
+    };
+    Ok(Job { course: options.course(sweeping.as_ref())?, mix, options, commit }.run()?)
 }
 
-fn run_load(mix: Mix, options: &Options) -> Result<Code> {
-    if cfg!(debug_assertions) && !options.allow_debug && !options.dry_run {
-        bail!("the results of a debug build are meaningless: run `make build`, or pass --allow-debug");
-    }
-    let (plan, description) = (options.plan(mix)?, options.cluster()?);
-    // The generator has one thread. It takes CPU from the stores on the same machine, and a second thread would cost
-    // more in kernel wake-ups than it brings.
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().context("start the runtime")?;
-    if options.dry_run {
-        ctl::print_dry_run(&runtime.block_on(consequences(options, &plan, &description))?);
-        return Ok(Code::Done);
-    }
-    let report = runtime.block_on(async {
-        let cluster = Cluster::open(&description).await?;
-        if cluster.spawned.is_none()
-            && let Some(remains) = plan.remains()
-        {
-            // `bench clean` takes the keys away, but no command takes back all splits.
-            ctl::ask_consent(&remains, options.yes || !plan.has_split)?;
-        }
-        measure(&plan, &cluster).await
-    })?;
-    let json = serde_json::to_string_pretty(&report).context("encode the report as JSON")?;
-    if let Some(path) = &options.report {
-        std::fs::write(path, &json).with_context(|| format!("write {}", path.display()))?;
-    }
-    let text = match options.output {
-        Output::Text => input::escaped_lines(&report.text()),
-        Output::Json => input::escaped_json(&json) + "\n",
-    };
-    io::stdout().write_all(text.as_bytes()).context("print the report")?;
-    Ok(if report.verdict.is_within_errors { Code::Done } else { Code::Failed })
-}
-
-/// Returns the answer of a dry run. It connects to a given cluster, and starts none.
-async fn consequences(options: &Options, plan: &Plan, description: &Description) -> Result<String> {
-    let mut lines = match description.stores {
-        Stores::Spawned { count, .. } => {
-            vec![format!("this run starts stores of its own ({count}), and removes them with their data")]
-        }
-        Stores::Given { .. } => vec![
-            format!(
-                "this run puts load on the stores at {}",
-                Cluster::open(description).await?.addresses.join(", ")
-            ),
-            plan.remains().unwrap_or_else(|| "this run only reads keys".to_owned()),
-        ],
-    };
-    lines.extend(options.report.iter().map(|path| format!("its report goes to {}", path.display())));
-    Ok(lines.join("\n"))
+/// Prints the reports of some files, and writes the files that are made of them.
+fn report(paths: &[PathBuf], exports: &Exports, output: &ctl::Output) -> ctl::Result<Code> {
+    let documents = paths.iter().map(|path| Labelled::read(path)).collect::<ctl::Result<Vec<_>>>()?;
+    export::check(&exports.files(), paths)?;
+    export::write(&exports.files(), &documents)?;
+    let texts: Vec<_> = documents.iter().map(|it| format!("{}\n{}", it.label, it.document.text())).collect();
+    let reports: Vec<_> =
+        documents.iter().map(|it| json!({ "file": it.label, "report": it.document })).collect();
+    output.print("sheaf.bench.report/v1", &json!({ "reports": reports }), &texts.join("\n\n"))
 }
 
 #[cfg(test)]
@@ -122,20 +84,20 @@ mod tests {
         let args = parse("bench put --endpoints a:1,b:2 --rate 20k --duration 30s --warmup 2s").unwrap();
         let Verb::Put(options) = args.load else { panic!("another verb") };
         assert_eq!(options.endpoints, ["a:1", "b:2"]);
-        let load = options.plan(Mix::plain(0.0)).unwrap().load;
+        let load = options.plan(Mix::plain(0.0), None).unwrap().load;
         assert!(matches!(load.pace, Pace::Open { per_second: 20_000.0, in_flight_max: 10_000, .. }));
         assert!(matches!(load.extent, Extent::Duration(length) if length == Duration::from_secs(30)));
         assert_eq!(load.warmup, Duration::from_secs(2));
 
         let args = parse("bench put --spawn 3 --regions 10k --active 10").unwrap();
         let Verb::Put(options) = args.load else { panic!("another verb") };
-        let workload = options.plan(Mix::plain(0.0)).unwrap().workload;
+        let workload = options.plan(Mix::plain(0.0), None).unwrap().workload;
         assert_eq!((workload.region_count, workload.active_count), (10_000, 10));
 
         let args = parse("bench mixed --spawn 3 --get-ratio 95% --ops 1M --dist hotspot:0.1/0.9").unwrap();
         let Verb::Mixed { get_ratio, options } = args.load else { panic!("another verb") };
         assert!((get_ratio - 0.95).abs() < 1e-9);
-        let load = options.plan(Mix::plain(0.0)).unwrap().load;
+        let load = options.plan(Mix::plain(0.0), None).unwrap().load;
         assert!(matches!(load.pace, Pace::Closed { concurrency: 64 }));
         assert!(matches!(load.extent, Extent::Requests(1_000_000)));
     }
@@ -147,11 +109,13 @@ mod tests {
                 panic!("another verb")
             };
             let mix = Mix::plain(if line.contains("get") { 1.0 } else { 0.0 });
-            options.plan(mix).unwrap().remains().unwrap_or_default()
+            options.plan(mix, None).unwrap().remains(options.system).unwrap_or_default()
         };
         assert!(remains("bench put --endpoints a:1 --keys 10").contains("10 keys below \"bench/\""));
         assert!(remains("bench get --endpoints a:1 --regions 12").ends_with(", and 12 regions"));
         assert_eq!(remains("bench get --endpoints a:1 --no-preload"), "");
+        assert!(remains("bench put --endpoints a:1 --prefix it's/").contains(r"clean --prefix='it'\''s/'"));
+        assert!(!remains("bench put --endpoints a:1 --prefix=").contains("clean"));
     }
 
     #[test]
@@ -169,11 +133,35 @@ mod tests {
         }
     }
 
+    /// No store runs at the address, so a line that passed the checks would fail in another way.
+    #[test]
+    fn impossible_runs_are_refused_before_any_load() {
+        for (line, cause) in [
+            ("put --fault=kill\tat\t1s", "--fault needs --spawn"),
+            ("put --report /no/such/folder/a.json", "cannot be written"),
+            ("put --verify --ttl 5s", "expired"),
+            ("put --verify --value-size 8", "at least 16"),
+            ("put --verify --rate 1M --duration 1h", "20,000,000"),
+            ("get --verify --replicas any", "--replicas leader"),
+            ("put --ttl 1500ms", "whole seconds"),
+            ("put --system etcd --regions 2", "no regions"),
+            ("run --workload QUEUE --dist uniform", "no other --dist"),
+            ("sweep", "--p99 10ms"),
+            ("sweep --over regions", "needs --spawn"),
+            ("sweep --over value-size --values 1,1GiB", "--value-size must be at most"),
+        ] {
+            let failure =
+                run(parse(&format!("bench {line} --addr 127.0.0.1:1 --allow-debug")).unwrap(), None)
+                    .unwrap_err();
+            assert!(failure.exit_code() == 2 && failure.to_string().contains(cause), "{line}: {failure}");
+        }
+    }
+
     #[test]
     fn a_debug_build_measures_nothing_unasked() {
         let args = parse("bench put --endpoints 127.0.0.1:1").unwrap();
         if cfg!(debug_assertions) {
-            assert!(run(args).unwrap_err().to_string().contains("debug build"));
+            assert!(run(args, None).unwrap_err().to_string().contains("debug build"));
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::figures::float;
+
 /// The bound of counts, bytes and microseconds. Below it a float holds each one exactly, and sums do not overflow.
 const NUMBER_END: u64 = 1_000_000_000_000_000;
 
@@ -23,8 +25,7 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
 /// Parses a rate: a count, optionally followed by `/s`.
 pub(super) fn rate(text: &str) -> Result<f64, String> {
     let number = count(text.trim().strip_suffix("/s").unwrap_or(text))?;
-    #[expect(clippy::cast_precision_loss, reason = "rates are far below 2^53")]
-    if number == 0 { Err("the rate must be at least 1 per second".to_owned()) } else { Ok(number as f64) }
+    if number == 0 { Err("the rate must be at least 1 per second".to_owned()) } else { Ok(float(number)) }
 }
 
 /// Parses a fraction: `0.001`, or `0.1%`.
@@ -33,6 +34,22 @@ pub(super) fn fraction(text: &str) -> Result<f64, String> {
     let number: f64 = number.trim().parse().map_err(|_| "it is no share such as 0.001 or 0.1%")?;
     let fraction = number / divisor;
     if (0.0..=1.0).contains(&fraction) { Ok(fraction) } else { Err(format!("{text} is not between 0 and 1")) }
+}
+
+/// Parses a list of different counts, or of sizes. None is zero.
+pub(super) fn values(list: &str, are_sizes: bool) -> Result<Vec<u64>, String> {
+    let mut values = Vec::new();
+    for text in list.split(',').map(str::trim) {
+        let value = if are_sizes { bytes(text).map(|bytes| bytes as u64) } else { count(text) };
+        let value = value.map_err(|reason| format!("{text:?}: {reason}"))?;
+        if value == 0 || values.contains(&value) {
+            return Err(format!(
+                "{text:?} is zero, or there twice; commas separate the values, so write 2000 or 2k"
+            ));
+        }
+        values.push(value);
+    }
+    Ok(values)
 }
 
 fn bounded<T: PartialOrd>(value: T, end: T) -> Result<T, String> {
@@ -60,5 +77,9 @@ mod tests {
         }
         rate("0").unwrap_err();
         fraction("2").unwrap_err();
+        assert_eq!(values("64, 1KiB", true), Ok(vec![64, 1_024]));
+        for list in ["", "1,,2", "1,000", "5,5"] {
+            values(list, false).unwrap_err();
+        }
     }
 }

@@ -1,26 +1,80 @@
-//! The checks that turn flags into the plan of a run and the description of its cluster.
+//! The checks that turn flags into the plan of a run, the description of its cluster, and the course of a sweep.
+
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use client::{ReadFrom, core::RetryPolicy};
 use ctl::{Code, Failure};
 
-use super::flags::{Options, PREFIX, Replicas};
+use super::{
+    flags::{Options, PREFIX, Replicas, Sweeping},
+    units,
+};
 use crate::{
     cluster::{Description, Stores},
-    distribution::Distribution,
+    fault,
+    figures::{float, whole},
+    limits::{BULK_KEYS_MAX, HISTORY_LEN_MAX, SWEEP_POINTS_MAX},
     load::{Extent, Load, Pace},
     run::Plan,
-    workload::{KeyOrder, Mix, Workload},
+    spawn::{self, Spawn},
+    sweep::{Axis, Course},
+    system::System,
+    verify::STAMP_BYTES,
+    workload::{Distribution, KeyOrder, Kind, Mix, Named, Workload},
 };
 
+/// The time to live in the workload `ttl`, unless a flag names one.
+const TTL: Duration = Duration::from_secs(10);
+
+/// The rate at which a search begins, unless a flag names one.
+const FIRST_RATE: f64 = 1_000.0;
+
+/// Fails with the first reason whose condition holds.
+fn refuse<const N: usize>(reasons: [(bool, &str); N]) -> Result<()> {
+    reasons.into_iter().find(|(holds, _)| *holds).map_or(Ok(()), |(_, reason)| Err(usage(reason)))
+}
+
+fn usage(reason: impl Into<String>) -> anyhow::Error {
+    Failure::new(Code::Usage, reason).into()
+}
+
 impl Options {
-    /// Returns the plan of the run, unless its workload is impossible.
-    pub(super) fn plan(&self, mix: Mix) -> Result<Plan> {
+    /// Returns these options with the defaults of a workload.
+    pub(super) fn for_workload(self, named: Named) -> Options {
+        Options {
+            dist: self.dist.or_else(|| Some(named.distribution())),
+            ttl: self.ttl.or_else(|| (named == Named::Ttl).then_some(TTL)),
+            no_preload: self.no_preload || (named.is_of_ycsb() && self.spawn.is_none()),
+            ..self
+        }
+    }
+
+    /// Returns these options with a value for the setting that a sweep varies.
+    pub(super) fn with(&self, axis: Option<Axis>, value: u64) -> Options {
+        let options = self.clone();
+        match axis {
+            None => options,
+            Some(Axis::Rate) => Options { rate: Some(float(value)), ..options },
+            Some(Axis::Concurrency) => Options { concurrency: value, ..options },
+            Some(Axis::ValueSize) => {
+                Options { value_size: usize::try_from(value).unwrap_or(usize::MAX), ..options }
+            }
+            Some(Axis::Regions) => Options { regions: value, ..options },
+        }
+    }
+
+    /// Returns the plan of the run, unless it is impossible.
+    pub(super) fn plan(&self, mix: Mix, commit: Option<&'static str>) -> Result<Plan> {
         let workload = self.workload(mix);
-        workload.check().map_err(|reason| Failure::new(Code::Usage, reason))?;
+        workload.check().map_err(usage)?;
+        let has_preload = mix.needs_keys() && !self.no_preload;
+        self.check(mix, has_preload)?;
+        let (store_count, extent) =
+            (self.spawn.unwrap_or(0).into(), self.ops.is_none().then_some(self.duration));
         Ok(Plan {
             has_split: self.regions > 1 && !self.no_split,
-            has_preload: workload.mix.read_fraction > 0.0 && !self.no_preload,
+            has_preload,
             workload,
             load: self.load(),
             session_reads: match self.replicas {
@@ -28,20 +82,86 @@ impl Options {
                 Replicas::Nearest => Some(ReadFrom::Nearest),
                 Replicas::Any => Some(ReadFrom::Any),
             },
+            faults: self.fault.iter().map(ToString::to_string).collect(),
+            steps: fault::schedule(&self.fault, self.system, store_count, extent, self.seed)
+                .map_err(usage)?,
+            is_verified: self.verify,
             error_ratio_max: self.errors_max,
+            miss_ratio_max: self.misses_max,
+            commit,
             is_quiet: self.quiet,
         })
     }
 
-    /// Returns the description of the cluster, unless none is named.
+    /// Refuses flags that do not fit one another, or the system.
+    fn check(&self, mix: Mix, has_preload: bool) -> Result<()> {
+        let (is_other, is_etcd) = (self.system != System::Sheaf, self.system == System::Etcd);
+        let has_replicas = self.replicas != Replicas::Leader;
+        let batch = if mix.write == Kind::BatchPut { self.batch.into() } else { 1 };
+        let rate = self.rate.unwrap_or(0.0);
+        let request_count =
+            self.ops.map_or(rate * self.duration.as_secs_f64(), float) + rate * self.warmup.as_secs_f64();
+        let history_len = request_count * float(batch) + if has_preload { float(self.keys) } else { 0.0 };
+        refuse([
+            (
+                !self.fault.is_empty() && self.spawn.is_none(),
+                "--fault needs --spawn: a run harms only the stores that it has started",
+            ),
+            (
+                self.ttl.is_some_and(|ttl| ttl.is_zero() || ttl.subsec_nanos() > 0),
+                "--ttl takes whole seconds, from 1 on",
+            ),
+            (is_other && self.tls, "--tls starts only stores of Sheaf"),
+            (is_other && has_replicas, "--replicas needs the sessions of Sheaf"),
+            (is_etcd && self.regions > 1, "etcd has no regions"),
+            (
+                is_etcd && (self.retry_writes || self.streams > 1),
+                "the driver for etcd has neither --retry-writes nor --streams",
+            ),
+            (
+                is_etcd && batch > BULK_KEYS_MAX as u64,
+                &format!("etcd takes a --batch of at most {BULK_KEYS_MAX}"),
+            ),
+            (
+                is_other && self.store_set.iter().any(|setting| !setting.contains('=')),
+                "--store-set takes KEY=VALUE",
+            ),
+            (
+                self.verify && has_replicas,
+                "--verify needs --replicas leader: reads of other replicas may be old",
+            ),
+            (
+                self.verify && self.ttl.is_some(),
+                "--verify cannot tell a value that has expired from one that is lost",
+            ),
+            (
+                self.verify && self.value_size < STAMP_BYTES,
+                &format!("--verify needs a --value-size of at least {STAMP_BYTES}, to tell values apart"),
+            ),
+            (
+                self.verify && history_len >= float(HISTORY_LEN_MAX),
+                &format!(
+                    "--verify records fewer than {} requests, and this run has more",
+                    ctl::count(HISTORY_LEN_MAX)
+                ),
+            ),
+        ])
+    }
+
+    /// Returns the description of the cluster, unless none is named or its programs are missing.
     pub(super) fn cluster(&self) -> Result<Description> {
         let stores = match self.spawn {
-            Some(count) => Stores::Spawned {
-                count: count.into(),
-                dir: self.spawn_dir.clone(),
-                settings: self.store_set.clone(),
-                has_tls: self.tls,
-            },
+            Some(count) => {
+                spawn::programs(self.system)?;
+                let (dir, settings) = (self.spawn_dir.clone(), self.store_set.clone());
+                Stores::Spawned(Spawn {
+                    count: count.into(),
+                    dir,
+                    settings,
+                    has_tls: self.tls,
+                    has_ttl: self.ttl.is_some(),
+                })
+            }
             None => {
                 Stores::Given { seeds: self.seeds()?, certs: self.certs.clone(), is_insecure: self.insecure }
             }
@@ -51,7 +171,39 @@ impl Options {
             retry_idempotent: self.retry_writes,
             ..RetryPolicy::default()
         };
-        Ok(Description { stores, retry, streams_per_store: self.streams.into() })
+        Ok(Description { system: self.system, stores, retry, streams_per_store: self.streams.into() })
+    }
+
+    /// Returns the runs to make: those of a sweep, or else `--runs` of one plan.
+    pub(super) fn course(&self, sweeping: Option<&Sweeping>) -> Result<Course> {
+        let run_count = self.runs;
+        let Some(Sweeping { over, values, p99, .. }) = sweeping else {
+            return Ok(Course { axis: None, values: vec![0], is_search: false, p99_max: None, run_count });
+        };
+        let is_search = *over == Axis::Rate && values.is_none();
+        let values = match (values, over) {
+            (Some(list), _) => units::values(list, *over == Axis::ValueSize)
+                .map_err(|reason| usage(format!("--values: {reason}")))?,
+            (None, Axis::Rate) => vec![whole(self.rate.unwrap_or(FIRST_RATE))],
+            (None, Axis::Concurrency) => vec![1, 4, 16, 64, 256, 1_024],
+            (None, Axis::ValueSize) => vec![64, 256, 1_024, 4_096, 16_384],
+            (None, Axis::Regions) => vec![1, 10, 100, 1_000],
+        };
+        refuse([
+            (
+                is_search && p99.is_none(),
+                "name the p99 that a rate must keep, such as --p99 10ms, or the rates with --values",
+            ),
+            (p99.is_some_and(|p99| p99.is_zero()), "no run keeps a --p99 of zero"),
+            (values.len() > SWEEP_POINTS_MAX, &format!("a sweep has at most {SWEEP_POINTS_MAX} values")),
+            (*over == Axis::Concurrency && self.rate.is_some(), "a sweep of the concurrency has no --rate"),
+            (
+                *over == Axis::Regions && self.spawn.is_none(),
+                "a sweep of regions needs --spawn: no run takes its splits back",
+            ),
+            (*over == Axis::Regions && self.no_split, "a sweep of regions has to split"),
+        ])?;
+        Ok(Course { axis: Some(*over), values, is_search, p99_max: *p99, run_count })
     }
 
     fn seeds(&self) -> Result<Vec<String>> {
@@ -69,18 +221,22 @@ impl Options {
     fn workload(&self, mix: Mix) -> Workload {
         let usual_prefix = if self.spawn.is_some() { "" } else { PREFIX };
         // Hashed keys would spread a hotspot over all regions.
-        let is_hotspot = matches!(self.dist, Some(Distribution::Hotspot { .. }));
+        let is_ordered = matches!(self.dist, Some(Distribution::Hotspot { .. } | Distribution::Ascending));
         Workload {
             mix,
             prefix: self.prefix.as_deref().unwrap_or(usual_prefix).to_owned(),
             key_count: self.keys,
             key_bytes: self.key_len,
-            key_order: self.key_order.unwrap_or(if is_hotspot {
+            key_order: self.key_order.unwrap_or(if is_ordered {
                 KeyOrder::Ordered
             } else {
                 KeyOrder::Hashed
             }),
             value_bytes: self.value_size,
+            compress_ratio: self.compress_ratio,
+            ttl_seconds: self.ttl.map_or(0, |ttl| ttl.as_secs()),
+            batch_keys: self.batch,
+            scan_pairs_max: self.scan_len,
             distribution: self.dist.unwrap_or(Distribution::Uniform),
             seed: self.seed,
             region_count: self.regions,

@@ -1,6 +1,8 @@
 //! The two kinds of load. In a closed loop, each of N workers sends a request when its last one has ended. In an
 //! open loop, requests are due at a fixed rate, whether or not earlier ones have ended.
 
+mod request;
+
 use std::{
     cell::{Cell, RefCell},
     pin::pin,
@@ -16,14 +18,14 @@ use futures::future::join_all;
 use tokio::{
     sync::Notify,
     task::{LocalSet, spawn_local},
-    time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout_at},
+    time::{Instant, MissedTickBehavior, interval_at, sleep_until},
 };
 
 use crate::{
     limits::{DRAIN_MAX, PACER_TICK_MAX, PACER_TICK_MIN},
     record::{Ended, Recorder, Second},
     target::Target,
-    workload::{Generator, Kind, Request},
+    workload::{Generator, Request},
 };
 
 /// The shape of the load.
@@ -68,6 +70,8 @@ struct Run<T> {
     recorder: RefCell<Recorder>,
     /// Requests that a closed loop has sent since the warm-up.
     given_count: Cell<u64>,
+    /// The time at which the last request was sent.
+    last_sent: Cell<Duration>,
     is_stopped: Cell<bool>,
     /// Wakes the dispatcher of an open loop.
     wake: Arc<Notify>,
@@ -90,6 +94,7 @@ pub(crate) async fn run<T: Target>(
         recorder: RefCell::new(Recorder::new(load.warmup)),
         load,
         given_count: Cell::new(0),
+        last_sent: Cell::new(Duration::ZERO),
         is_stopped: Cell::new(false),
         wake: Arc::new(Notify::new()),
         next_due: Cell::new(Duration::MAX),
@@ -100,8 +105,11 @@ pub(crate) async fn run<T: Target>(
     let was_interrupted = run.is_stopped.get();
     let run = Rc::into_inner(run).expect("the tasks that shared it are gone");
     let measured_end = match run.load.extent {
-        // Requests still in flight at the end are counted, but the time that they take is not part of the run.
-        Extent::Duration(length) if !was_interrupted => ended.min(run.load.warmup + length),
+        // Requests still in flight at the end are counted, but the time that they take is not part of the run. The time in
+        // which an open loop sends its backlog is.
+        Extent::Duration(length) if !was_interrupted => {
+            ended.min(run.last_sent.get().max(run.load.warmup + length))
+        }
         Extent::Duration(_) | Extent::Requests(_) => ended,
     };
     Outcome {
@@ -164,9 +172,7 @@ impl<T: Target> Run<T> {
     async fn work(self: Rc<Self>) {
         let mut now = self.now();
         while self.may_send(now) {
-            let request = self.generator.borrow_mut().next();
-            self.recorder.borrow_mut().in_flight += 1;
-            now = self.carry_out(request, now, now).await;
+            now = self.carry_out(self.begin(now), now, now).await;
         }
     }
 
@@ -187,17 +193,26 @@ impl<T: Target> Run<T> {
         }
     }
 
+    /// Returns the next request, and counts it as in flight.
+    fn begin(&self, now: Duration) -> Request {
+        let request = self.generator.borrow_mut().next();
+        self.recorder.borrow_mut().on_sent(request.part, now);
+        self.last_sent.set(now);
+        request
+    }
+
     /// Carries out one request and returns the time at which it ended.
     async fn carry_out(&self, request: Request, due: Duration, sent: Duration) -> Duration {
-        let Request { kind, size_bytes, part, work } = request;
-        let fate = if kind == Kind::Update {
-            Box::pin(self.target.update(work)).await
-        } else {
-            self.target.execute(work).await
-        };
+        let Request { kind, size_bytes, part, .. } = request;
+        let result = request::perform(&self.target, request).await;
         let ended = self.now();
         let mut recorder = self.recorder.borrow_mut();
-        recorder.in_flight -= 1;
+        let fate = result.unwrap_or_else(|error| {
+            if due >= self.load.warmup {
+                recorder.first_error.get_or_insert_with(|| error.to_string());
+            }
+            request::fate_of(kind, &error)
+        });
         recorder.on_ended(Ended { kind, size_bytes, part, due, sent, ended, fate });
         ended
     }
@@ -238,12 +253,8 @@ impl<T: Target> Run<T> {
     }
 
     fn send(self: Rc<Self>, due: Duration, now: Duration) {
-        let request = self.generator.borrow_mut().next();
-        {
-            let mut recorder = self.recorder.borrow_mut();
-            recorder.in_flight += 1;
-            recorder.on_sent(due, now);
-        }
+        let request = self.begin(now);
+        self.recorder.borrow_mut().on_due(due, now);
         spawn_local(async move {
             let ended = self.carry_out(request, due, now).await;
             if self.next_due.get() <= ended {
@@ -306,26 +317,6 @@ impl Pacer {
 impl Drop for Pacer {
     fn drop(&mut self) {
         self.is_stopped.store(true, Ordering::Relaxed);
-    }
-}
-
-/// Repeats `attempt` until it succeeds or the deadline passes. For preparations, which are not measured.
-pub(crate) async fn poll_until<V>(
-    deadline: Instant,
-    pause: Duration,
-    mut attempt: impl AsyncFnMut() -> Result<V, String>,
-) -> Result<V, String> {
-    let mut last = "no attempt was made".to_owned();
-    loop {
-        match timeout_at(deadline, attempt()).await {
-            Ok(Ok(value)) => return Ok(value),
-            Ok(Err(reason)) => last = reason,
-            Err(_) => return Err(last),
-        }
-        if Instant::now() + pause > deadline {
-            return Err(last);
-        }
-        tokio::time::sleep(pause).await;
     }
 }
 

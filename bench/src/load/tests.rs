@@ -1,14 +1,12 @@
 //! The loops against targets of known behaviour, in virtual time.
 
-use client::core::Work;
+use client::core::{Reply, Work};
 use tokio::time::sleep;
 
 use super::*;
 use crate::{
-    distribution::Distribution,
     record::Tally,
-    target::Fate,
-    workload::{KeyOrder, Kind, Mix, Workload},
+    workload::{Kind, Workload},
 };
 
 const MILLI: Duration = Duration::from_millis(1);
@@ -28,28 +26,17 @@ impl Fake {
 }
 
 impl Target for Fake {
-    async fn execute(&self, _work: Work) -> Fate {
+    async fn execute(&self, _work: Work) -> client::Result<Reply> {
         sleep(self.service).await;
         if self.stall.contains(&self.started.elapsed()) {
             sleep_until(self.started + self.stall.end).await;
         }
-        Fate::Done { read_bytes: 0 }
+        Ok(Reply::Written(types::Outcome::Done))
     }
 }
 
 fn generator() -> Generator {
-    Generator::new(Workload {
-        mix: Mix::plain(0.0),
-        prefix: String::new(),
-        key_count: 100,
-        key_bytes: 16,
-        key_order: KeyOrder::Hashed,
-        value_bytes: 10,
-        distribution: Distribution::Uniform,
-        seed: 1,
-        region_count: 1,
-        active_count: 1,
-    })
+    Generator::new(Workload::small(), Vec::new())
 }
 
 fn open(per_second: f64, in_flight_max: usize) -> Pace {
@@ -85,6 +72,9 @@ async fn a_stall_is_seen_by_every_request_that_was_due_in_it() {
                 "{count} of {wanted} took {at_least} ms at least"
             );
         }
+        let gaps = outcome.recorder.series.iter().filter_map(|second| second.longest_gap);
+        let gap = gaps.max_by(|one, other| one.seconds.total_cmp(&other.seconds)).unwrap();
+        assert!((gap.at_seconds - 1.0).abs() < 0.01 && (gap.seconds - 1.0).abs() < 0.01, "{gap:?}");
         let late = tally.service.count_from(100 * MILLI);
         if in_flight_max == 10 {
             assert_eq!(late, 10, "a closed view of the same run sees ten slow requests");
@@ -121,6 +111,7 @@ async fn a_rate_that_cannot_be_kept_leaves_a_backlog() {
     // A hundred per second for sixty seconds, and for the ten that are allowed for the backlog. The timer's resolution
     // may add a little to each.
     assert!((6_000..=7_000).contains(&done_count), "{done_count}");
+    assert!(outcome.measured > 69 * SECOND, "the time of the backlog counts, or the rate would be too high");
     assert!(puts(&outcome).response.max() > 30 * SECOND);
     assert!(puts(&outcome).service.max() < 20 * MILLI);
 }

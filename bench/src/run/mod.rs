@@ -1,152 +1,233 @@
-//! One run: split, preload, warm-up and measurement, and the report on them.
+//! One run: its cluster, split and preload; the load with its faults; the check of its answers; and the report on them.
 
 mod plan;
 mod preload;
 mod regions;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
+use bytes::Bytes;
 use client::{Client, SessionOptions};
+use ctl::Moment;
 use tokio::time::Instant;
 
 pub(crate) use self::plan::Plan;
 use self::preload::preload;
 use crate::{
-    cluster::Cluster,
-    host::{self, Host},
+    cluster::{Cluster, Description},
+    costs::Meter,
+    fault::{self, Injector},
+    figures::float,
+    host::{self, FsyncProbe, Host},
     live::Live,
-    load::{self, Pace},
-    report::{Facts, Meta, Phase, Report, SCHEMA, Servers},
-    scrape,
-    spawn::Spawned,
+    load::{self, Outcome, Pace},
+    report::{self, ClientUse, Event, Facts, Meta, Phase, Report, SCHEMA},
+    spawn::Process,
+    target::Driver,
+    verify::Recording,
+    wait::Interrupts,
     workload::Generator,
 };
 
-/// Carries out a plan. It asks for no consent, and leaves its keys and regions in the cluster.
-pub(crate) async fn measure(plan: &Plan, cluster: &Cluster) -> Result<Report> {
-    let Plan { workload, load, .. } = plan;
-    let fsync = match &cluster.spawned {
-        Some(spawned) => Some(host::probe_fsync(spawned.dir()).context("probe the disk")?),
-        None => None,
-    };
-    let mut phases = Vec::new();
-    if plan.has_split {
-        phases.extend(regions::divide(&cluster.client, workload, cluster.addresses.len()).await?);
+/// A cluster in which the load can begin.
+struct Prepared {
+    cluster: Cluster,
+    target: Recording<Driver>,
+    boundaries: Vec<Bytes>,
+    meta: Meta,
+    phases: Vec<Phase>,
+}
+
+/// Carries out a plan. It asks for no consent, and leaves its keys and regions in a given cluster. A signal during the load ends
+/// only the load.
+pub(crate) async fn measure(
+    plan: &Plan,
+    description: &Description,
+    interrupts: &mut Interrupts,
+) -> Result<Report> {
+    let prepared = interrupts.guard(prepare(plan, description)).await?;
+    let (mut report, outcome) = Box::pin(drive(plan, &prepared, interrupts)).await;
+    let Prepared { cluster, target, .. } = &prepared;
+    let processes = || cluster.spawned.iter().flat_map(|spawned| spawned.processes());
+    let exits = processes().filter_map(Process::find_exit).collect();
+    if plan.is_verified {
+        let started = Instant::now();
+        let verify = async {
+            for process in processes() {
+                process.restore().await?;
+            }
+            Ok(target.verify(plan.workload.bulk_keys()).await)
+        };
+        report.verification = interrupts.guard(verify).await?;
+        report.phases.push(Phase::new("verify", started.elapsed()));
     }
-    let target = target(plan, &cluster.client);
+    let facts = Facts {
+        unsent_count: outcome.unsent_count,
+        was_interrupted: outcome.was_interrupted,
+        lag_p99: outcome.recorder.lag.quantile_of_few(0.99),
+        first_error: outcome.recorder.first_error,
+        exits,
+        error_ratio_max: plan.error_ratio_max,
+        miss_ratio_max: plan.miss_ratio_max,
+    };
+    report.verdict = report::judge(&report, &facts);
+    Ok(report)
+}
+
+async fn prepare(plan: &Plan, description: &Description) -> Result<Prepared> {
+    let (cluster, workload) = (Cluster::open(description).await?, &plan.workload);
+    let fsync = cluster.spawned.as_ref().map(|spawned| host::probe_fsync(spawned.dir()));
+    let fsync = fsync.transpose().context("probe the disk")?;
+    let (mut phases, client) = (Vec::new(), cluster.driver.client());
+    if let Some(client) = client.filter(|_| plan.has_split) {
+        phases.extend(regions::divide(client, &cluster, workload).await?);
+    }
+    // The reads of a session find the keys that it has written before the run.
+    let driver = client.zip(plan.session_reads).map_or_else(
+        || cluster.driver.clone(),
+        |(client, read_from)| {
+            Driver::Regions(Client::clone(&client.session(SessionOptions { read_from, staleness_max: None })))
+        },
+    );
+    let target = Recording::new(driver, plan.is_verified, cluster.spawned.is_none());
     if plan.has_preload {
         let started = Instant::now();
         preload(&target, workload).await?;
-        phases.push(Phase { name: "preload", seconds: started.elapsed().as_secs_f64() });
+        phases.push(Phase::new("preload", started.elapsed()));
     }
-    let before = scrape::scrape_all(&cluster.credentials, &cluster.addresses).await;
-    let cpu_before = cluster.spawned.as_ref().map(Spawned::cpu_times).unwrap_or_default();
-    let client_before = host::cpu_time(None).unwrap_or_default();
-    let started = Instant::now();
+    let boundaries = match client {
+        Some(client) => regions::boundaries(client, workload).await?,
+        None => Vec::new(),
+    };
+    let meta = meta(plan, description, &cluster, boundaries.len() as u64 + 1, fsync).await;
+    Ok(Prepared { cluster, target, boundaries, meta, phases })
+}
 
-    let mut live = Live::new(!plan.is_quiet);
-    let interrupt = async {
-        if tokio::signal::ctrl_c().await.is_err() {
-            std::future::pending::<()>().await;
+/// Drives the load, and returns a report without a verdict.
+async fn drive(plan: &Plan, prepared: &Prepared, interrupts: &mut Interrupts) -> (Report, Outcome) {
+    let (Plan { workload, load, .. }, Prepared { cluster, target, .. }) = (plan, prepared);
+    let generator = Generator::new(workload.clone(), prepared.boundaries.clone());
+    let (mut meter, mut live) = (Meter::start(cluster).await, Live::new(!plan.is_quiet));
+    let (cpu_before, date, started) = (host::own_cpu_time(), Moment::now(), Instant::now());
+    target.mark_start();
+    let injector = Injector::new(cluster, workload, started, plan.is_quiet);
+    let stop = async {
+        tokio::select! {
+            () = interrupts.next() => {}
+            () = target.until_full() => {}
         }
     };
-    let generator = Generator::new(workload.clone());
-    let outcome =
-        load::run(target, generator, load.clone(), |second| live.on_second(second), interrupt).await;
-
-    let elapsed = started.elapsed();
-    let client_cpu = host::cpu_time(None).unwrap_or_default().saturating_sub(client_before);
-    let servers = servers(cluster, &before, &cpu_before).await;
-    if let Some(spawned) = &cluster.spawned {
-        spawned.check()?;
-    }
-    phases.push(Phase { name: "warmup", seconds: load.warmup.min(elapsed).as_secs_f64() });
-    phases.push(Phase { name: "run", seconds: outcome.measured.as_secs_f64() });
-    let meta = Meta { fsync, ..meta(plan, cluster) };
-    let facts = Facts {
-        outcome: &outcome,
-        is_open: matches!(load.pace, Pace::Open { .. }),
-        client_cpu,
-        elapsed,
-        error_ratio_max: plan.error_ratio_max,
-        is_one_machine: meta.is_one_machine,
-        cores: meta.host.cores,
+    let loading = async {
+        let outcome = tokio::select! {
+            outcome = load::run(target.clone(), generator, load.clone(), |second| live.on_second(second), stop) => outcome,
+            never = meter.watch(started, load.warmup) => match never {},
+        };
+        injector.end();
+        let client = client_use(&outcome, host::own_cpu_time().saturating_sub(cpu_before), started.elapsed());
+        let warmup = load.warmup.min(started.elapsed());
+        meter.sample(started.elapsed()).await;
+        (outcome, client, warmup)
     };
-    Ok(report(meta, phases, servers, &facts))
+    let ((outcome, client, warmup), injections) =
+        tokio::join!(loading, injector.run(&plan.steps, load.warmup));
+
+    let recorder = &outcome.recorder;
+    let (request_count, user_bytes) = recorder.done_and_written();
+    let (servers, costs) = meter.finish(request_count, user_bytes);
+    let event =
+        |(at, text): (Moment, String)| Event { at_seconds: float(at.0.saturating_sub(date.0)) / 1e3, text };
+    let lengths = [Phase::new("warmup", warmup), Phase::new("run", outcome.measured)];
+    let gaps = recorder.longest_gaps();
+    let report = Report {
+        schema: SCHEMA.to_owned(),
+        meta: Meta { date: Some(date.rfc3339()), ..prepared.meta.clone() },
+        phases: prepared.phases.iter().cloned().chain(lengths).collect(),
+        ops: report::requests(recorder.tallies(), outcome.measured),
+        region_gaps: gaps.percentiles().filter(|_| gaps.count() > 1),
+        schedule_lag: recorder.lag.percentiles(),
+        series: recorder.series.clone(),
+        servers,
+        costs,
+        client,
+        faults: fault::impacts(injections, &recorder.series),
+        events: cluster.events_since(date).await.into_iter().map(event).collect(),
+        verification: None,
+        verdict: report::Verdict::default(),
+    };
+    (report, outcome)
 }
 
-/// Returns the client that carries out the requests. If it is a session, its reads find the keys that it has written
-/// before the run.
-fn target(plan: &Plan, client: &Client) -> Client {
-    match plan.session_reads {
-        Some(read_from) => Client::clone(&client.session(SessionOptions { read_from, staleness_max: None })),
-        None => client.clone(),
+/// Returns the generator's use of CPU during the whole load, with the warm-up.
+fn client_use(outcome: &Outcome, cpu: Duration, elapsed: Duration) -> ClientUse {
+    let ended_count =
+        outcome.recorder.series.iter().map(|second| second.done_count + second.error_count()).sum();
+    ClientUse {
+        cpu_seconds: cpu.as_secs_f64(),
+        cores: cpu.as_secs_f64() / elapsed.as_secs_f64().max(1e-9),
+        cpu_micros_per_op: cpu.as_secs_f64() * 1e6 / float(ended_count).max(1.0),
     }
 }
 
-/// Returns the counters of the stores since `before`.
-async fn servers(
+async fn meta(
+    plan: &Plan,
+    description: &Description,
     cluster: &Cluster,
-    before: &BTreeMap<String, scrape::Counters>,
-    cpu_before: &[(String, Duration)],
-) -> Servers {
-    let after = scrape::scrape_all(&cluster.credentials, &cluster.addresses).await;
-    let nothing = scrape::Counters::new();
-    let counted = after.iter().map(|(address, after)| {
-        (address.clone(), scrape::difference(before.get(address).unwrap_or(&nothing), after))
-    });
-    let stores: BTreeMap<_, _> = counted.collect();
-    let cpu_after = cluster.spawned.as_ref().map(Spawned::cpu_times).unwrap_or_default();
-    let used = cpu_after.into_iter().filter_map(|(address, after)| {
-        let (_, before) = cpu_before.iter().find(|(other, _)| *other == address)?;
-        Some((address, after.saturating_sub(*before).as_secs_f64()))
-    });
-    Servers {
-        total: scrape::total(&stores.values().collect::<Vec<_>>()),
-        cpu_seconds: used.collect(),
-        stores,
-    }
-}
-
-fn meta(plan: &Plan, cluster: &Cluster) -> Meta {
+    regions: u64,
+    fsync: Option<FsyncProbe>,
+) -> Meta {
     let workload = &plan.workload;
+    let active_regions =
+        if workload.active_count < workload.region_count { workload.active_count } else { regions };
     Meta {
-        argv: std::env::args().collect(),
-        version: env!("CARGO_PKG_VERSION"),
-        profile: env!("BENCH_PROFILE"),
-        rustc: env!("BENCH_RUSTC"),
+        argv: std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect(),
+        date: None,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        commit: plan.commit.map(str::to_owned),
+        profile: env!("BENCH_PROFILE").to_owned(),
+        rustc: env!("BENCH_RUSTC").to_owned(),
+        system: cluster.system,
+        store_builds: cluster.builds().await,
         seed: workload.seed,
+        requests: Some(workload.describe()),
         loop_kind: match plan.load.pace {
             Pace::Open { per_second, .. } => format!("open, {per_second} a second"),
             Pace::Closed { concurrency } => format!("closed, {concurrency} at a time"),
         },
+        rate: match plan.load.pace {
+            Pace::Open { per_second, .. } => Some(per_second),
+            Pace::Closed { .. } => None,
+        },
         distribution: workload.distribution.to_string(),
         keys: workload.key_count,
         key_bytes: workload.key_bytes,
+        key_order: Some(format!("{:?}", workload.key_order).to_lowercase()),
         value_bytes: workload.value_bytes,
-        regions: workload.region_count,
-        active_regions: workload.active_count,
-        cluster: if cluster.spawned.is_some() { "spawned" } else { "given" },
-        stores: cluster.addresses.clone(),
-        store_settings: cluster.spawned.as_ref().map(|spawned| spawned.settings.clone()).unwrap_or_default(),
+        compress_ratio: Some(workload.compress_ratio),
+        ttl_seconds: Some(workload.ttl_seconds),
+        regions,
+        active_regions,
+        faults: plan.faults.clone(),
+        client_settings: Some(client_settings(plan, description, cluster)),
+        cluster: if cluster.spawned.is_some() { "spawned" } else { "given" }.to_owned(),
+        stores: cluster.addresses(),
+        store_settings: description.spawn().map(|spawn| spawn.settings.clone()).unwrap_or_default(),
         host: Host::look(),
-        fsync: None,
+        fsync,
         is_one_machine: cluster.is_here(),
     }
 }
 
-fn report(meta: Meta, phases: Vec<Phase>, servers: Servers, facts: &Facts<'_>) -> Report {
-    Report {
-        schema: SCHEMA,
-        meta,
-        phases,
-        ops: facts.requests(),
-        region_gaps: facts.region_gaps(),
-        schedule_lag: facts.schedule_lag(),
-        series: facts.outcome.recorder.series.clone(),
-        servers,
-        client: facts.client(),
-        verdict: facts.verdict(),
-    }
+/// Returns the ways in which the client differs from the usual one.
+fn client_settings(plan: &Plan, description: &Description, cluster: &Cluster) -> Vec<String> {
+    let Description { retry, streams_per_store, .. } = description;
+    let settings = [
+        cluster.credentials.tls().map(|_| "TLS".to_owned()),
+        (!retry.has_sessions).then(|| "no sessions".to_owned()),
+        retry.retry_idempotent.then(|| "retries of writes".to_owned()),
+        (*streams_per_store > 1).then(|| format!("{streams_per_store} streams")),
+        plan.session_reads.map(|from| format!("reads from {from:?} replica").to_lowercase()),
+        plan.is_verified.then(|| "verified".to_owned()),
+    ];
+    settings.into_iter().flatten().collect()
 }

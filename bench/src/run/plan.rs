@@ -2,7 +2,13 @@
 
 use client::ReadFrom;
 
-use crate::{load::Load, workload::Workload};
+use crate::{
+    fault::Step,
+    figures::quoted,
+    load::Load,
+    system::System,
+    workload::{Distribution, Workload},
+};
 
 /// Everything that shapes a run, except for its cluster.
 #[derive(Clone, Debug)]
@@ -15,21 +21,39 @@ pub(crate) struct Plan {
     pub(crate) has_preload: bool,
     /// The peers that answer reads, in one session. Absent: leaders answer, without a session.
     pub(crate) session_reads: Option<ReadFrom>,
+    /// The faults as they were asked for, and each of their occurrences.
+    pub(crate) faults: Vec<String>,
+    pub(crate) steps: Vec<Step>,
+    /// True if the run records all requests, and checks their answers.
+    pub(crate) is_verified: bool,
     /// The share of requests that may fail or stay undetermined.
     pub(crate) error_ratio_max: f64,
+    /// The share of reads that may find nothing.
+    pub(crate) miss_ratio_max: f64,
+    /// The commit from which this program was built.
+    pub(crate) commit: Option<&'static str>,
     /// True if the run prints no line each second.
     pub(crate) is_quiet: bool,
 }
 
 impl Plan {
     /// Returns a notice of the keys and regions that the run leaves behind in a cluster that it did not start.
-    pub(crate) fn remains(&self) -> Option<String> {
+    pub(crate) fn remains(&self, system: System) -> Option<String> {
         let workload = &self.workload;
         let is_written = workload.mix.read_fraction < 1.0 || self.has_preload;
-        let keys = format!(
-            "up to {} keys below {:?} (see `sheaf bench clean`)",
-            workload.key_count, workload.prefix
-        );
+        let prefix = &workload.prefix;
+        let quoted = quoted(prefix);
+        let removal = match system {
+            _ if prefix.is_empty() => "without a prefix, no command tells them from yours".to_owned(),
+            System::Etcd => format!("to remove them: etcdctl del --prefix -- {quoted}"),
+            System::Sheaf | System::Tikv => format!("to remove them: sheaf bench clean --prefix={quoted}"),
+        };
+        let count = if workload.distribution == Distribution::Ascending {
+            "ever more keys".to_owned()
+        } else {
+            format!("up to {}", ctl::counted(workload.key_count, "key"))
+        };
+        let keys = format!("{count} below {prefix:?} ({removal})");
         let regions = format!("{} regions", workload.region_count);
         let remains = match (is_written, self.has_split) {
             (true, true) => format!("{keys}, and {regions}"),

@@ -1,24 +1,31 @@
-//! The split of the keyspace before a run.
+//! The regions of a run, and the split of the keyspace before it.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow, bail};
+use bytes::Bytes;
 use client::{Client, KeyRange};
 use tokio::time::Instant;
 use types::{PeerIdentity, Region, StoreId};
 
 use crate::{
-    limits::{CLUSTER_POLL, SPREAD_WAIT_MAX},
-    load,
+    cluster::Cluster,
+    limits::{CLUSTER_WAIT_MAX, SPREAD_WAIT_MAX},
     report::Phase,
+    system::System,
+    wait::poll_for,
     workload::Workload,
 };
 
 /// The least share of regions that each store must lead, in per cent of an even share.
 const SHARE_PERCENT_MIN: usize = 80;
 
+/// The number of leaders by which a store of TiKV may stay short of its share. PD does not balance more finely unless it is told to.
+const TIKV_SLACK: usize = 7;
+
 /// Splits the keyspace as the workload wants it, and waits until every store leads its share.
-pub(super) async fn divide(client: &Client, workload: &Workload, store_count: usize) -> Result<[Phase; 2]> {
+pub(super) async fn divide(client: &Client, cluster: &Cluster, workload: &Workload) -> Result<[Phase; 2]> {
+    let slack = if cluster.system == System::Tikv && cluster.spawned.is_none() { TIKV_SLACK } else { 0 };
     let started = Instant::now();
     let split = client.split(workload.boundaries()).await.context("split the keyspace")?;
     if split.finished_percent < 100 {
@@ -31,23 +38,32 @@ pub(super) async fn divide(client: &Client, workload: &Workload, store_count: us
     let divided = started.elapsed();
     let wanted = usize::try_from(workload.region_count).unwrap_or(usize::MAX);
     let is_spread = async || {
-        let regions = all_regions(client).await.map_err(|error| error.to_string())?;
-        check_spread(&regions, wanted, store_count)
+        check_spread(&all_regions(client, KeyRange::ALL).await?, wanted, cluster.stores.len(), slack)
+            .map_err(|reason| anyhow!(reason))
     };
-    let spread = load::poll_until(started + divided + SPREAD_WAIT_MAX, CLUSTER_POLL, is_spread).await;
-    spread.map_err(|reason| anyhow!("wait until every store leads its share of the regions: {reason}"))?;
-    let phase = |name, length: Duration| Phase { name, seconds: length.as_secs_f64() };
-    Ok([phase("split", divided), phase("spread", started.elapsed() - divided)])
+    poll_for(SPREAD_WAIT_MAX, is_spread)
+        .await
+        .context("wait until every store leads its share of the regions")?;
+    Ok([Phase::new("split", divided), Phase::new("spread", started.elapsed() - divided)])
 }
 
-async fn all_regions(client: &Client) -> client::Result<Vec<(Region, Option<PeerIdentity>)>> {
+/// Returns the keys at which the regions of the workload begin, without the first region's.
+pub(super) async fn boundaries(client: &Client, workload: &Workload) -> Result<Vec<Bytes>> {
+    let regions = poll_for(CLUSTER_WAIT_MAX, async || Ok(all_regions(client, workload.range()).await?));
+    let regions = regions.await.context("list the regions")?;
+    Ok(regions.into_iter().skip(1).map(|(region, _)| region.range.start_key).collect())
+}
+
+async fn all_regions(
+    client: &Client,
+    mut range: KeyRange,
+) -> client::Result<Vec<(Region, Option<PeerIdentity>)>> {
     let mut regions: Vec<(Region, Option<PeerIdentity>)> = Vec::new();
-    let mut range = KeyRange::ALL;
     loop {
         let page = client.regions(range.clone()).await?;
         let end_key = page.last().map(|(region, _)| region.range.end_key.clone()).unwrap_or_default();
         regions.extend(page);
-        if end_key.is_empty() {
+        if end_key.is_empty() || !range.contains_key(&end_key) {
             return Ok(regions);
         }
         range.start_key = end_key;
@@ -55,11 +71,12 @@ async fn all_regions(client: &Client) -> client::Result<Vec<(Region, Option<Peer
 }
 
 /// Returns an error that names what is missing, unless all wanted regions exist, each has a leader, and each store
-/// leads its share.
+/// leads its share but for `slack` regions.
 fn check_spread(
     regions: &[(Region, Option<PeerIdentity>)],
     wanted: usize,
     store_count: usize,
+    slack: usize,
 ) -> std::result::Result<(), String> {
     let mut led: BTreeMap<StoreId, usize> = BTreeMap::new();
     for leader in regions.iter().filter_map(|(_, leader)| *leader) {
@@ -69,8 +86,9 @@ fn check_spread(
     if regions.len() < wanted || led_count < regions.len() {
         return Err(format!("{} of {wanted} regions exist, {led_count} have a leader", regions.len()));
     }
-    let share = regions.len() / store_count * SHARE_PERCENT_MIN / 100;
-    let is_short = led.len() < store_count.min(regions.len()) || led.values().any(|count| *count < share);
+    let share = (regions.len() / store_count * SHARE_PERCENT_MIN / 100).saturating_sub(slack);
+    let leading_count = store_count.min(regions.len()).saturating_sub(if share == 0 { slack } else { 0 });
+    let is_short = led.len() < leading_count || led.values().any(|count| *count < share);
     if !is_short {
         return Ok(());
     }
@@ -110,8 +128,10 @@ mod tests {
             (&[1, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3], 12, true),
             (&[1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 3, 3], 12, false),
         ] {
-            let checked = check_spread(&led_by(stores), wanted, 3);
+            let checked = check_spread(&led_by(stores), wanted, 3, 0);
             assert_eq!(checked.is_ok(), is_spread, "{stores:?}: {checked:?}");
         }
+        let by_one_store = |count| check_spread(&led_by(&vec![1; count]), count, 3, TIKV_SLACK).is_ok();
+        assert!(by_one_store(9) && !by_one_store(90));
     }
 }

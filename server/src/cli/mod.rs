@@ -149,7 +149,7 @@ pub fn run(commit: Option<&'static str>) -> ExitCode {
             load: Duration::from_secs(args.load_seconds.into()),
         })
         .map(|()| Code::Done),
-        Verb::Bench(args) => bench::cli::run(*args),
+        Verb::Bench(args) => bench::cli::run(*args, commit),
         Verb::Version(output) => print_version(&output, commit),
     };
     ExitCode::from(exit_code(result))

@@ -26,8 +26,8 @@ const OTHERS: &[&str] =
     &["docs/manual/monitor.md", "docs/manual/deploy.md", "docs/manual/upgrade.md", "docs/manual/measure.md"];
 
 /// The flags that make a measurement long or large, and the ones that replace them.
-const LONG_FLAGS: [&str; 7] =
-    ["--duration", "--ops", "--warmup", "--keys", "--regions", "--active", "--rate"];
+const LONG_FLAGS: [&str; 9] =
+    ["--duration", "--ops", "--warmup", "--keys", "--regions", "--active", "--rate", "--p99", "--values"];
 const SHORT_FLAGS: &str = "--ops 200 --warmup 0s --keys 100";
 
 /// Stores that a document starts. They end with it.
@@ -127,7 +127,7 @@ pub(crate) async fn run_all(cluster: &Cluster, documents: &[&str]) -> Result<()>
 
 /// Returns a measurement with a small load, and any other line as it is.
 pub(crate) fn shortened(line: &str) -> String {
-    if !["put", "get", "mixed", "load", "run"]
+    if !["put", "get", "mixed", "load", "run", "sweep"]
         .iter()
         .any(|verb| line.starts_with(&format!("sheaf bench {verb} ")))
     {
@@ -137,10 +137,14 @@ pub(crate) fn shortened(line: &str) -> String {
     while let Some(word) = words.next() {
         if LONG_FLAGS.contains(&word) {
             words.next();
+        } else if word == "--runs" {
+            words.next();
+            kept.push("--runs 2");
         } else {
             kept.push(word);
         }
     }
+    kept.extend(line.starts_with("sheaf bench sweep").then_some("--values 100"));
     format!("{} {SHORT_FLAGS}", kept.join(" "))
 }
 

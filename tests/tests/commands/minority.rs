@@ -50,7 +50,7 @@ async fn every_reading_command_answers_without_a_majority_and_names_the_age() ->
     .await?;
     lose_majority(&mut cluster, folder.path()).await?;
 
-    // `bench compare` needs the reports of two runs, and no cluster.
+    // `bench compare` and `bench report` need reports of runs, and no cluster.
     let mut reading = commands().await?;
     reading.retain(|command| command.has_flag("--watch") && command.path[0] != "bench");
     ensure!(reading.len() > 20, "the help is not read any more");

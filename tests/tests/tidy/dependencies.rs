@@ -31,7 +31,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "sim",
         &["types", "raft", "kv", "engine", "actor", "store", "placement", "client", "check", "engine_rocks"],
     ),
-    ("bench", &["types", "input", "client", "ctl", "check", "telemetry", "proto"]),
+    ("bench", &["types", "input", "client", "ctl", "check", "telemetry", "proto", "net"]),
     (
         "server",
         &[

@@ -1,100 +1,34 @@
 //! The measurements of a run.
 
+mod gaps;
+mod latencies;
+
 use std::{collections::BTreeMap, time::Duration};
 
-use hdrhistogram::Histogram;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use crate::{
-    limits::{LATENCY_MICROS_MAX, SAMPLES_BEYOND_MIN},
-    target::Fate,
-    workload::Kind,
+use self::gaps::Gaps;
+pub(crate) use self::{
+    gaps::Gap,
+    latencies::{Latencies, Percentiles},
 };
+use crate::{figures::float, workload::Kind};
 
-/// Latencies, in microseconds with three digits.
-#[derive(Clone, Debug)]
-pub(crate) struct Latencies(Histogram<u64>);
-
-/// Percentiles of latencies, in seconds. A percentile beyond which too few samples lie is left out.
-#[derive(Clone, Debug, PartialEq, Serialize)]
-pub(crate) struct Percentiles {
-    pub(crate) min_seconds: f64,
-    pub(crate) mean_seconds: f64,
-    pub(crate) p50_seconds: f64,
-    pub(crate) p90_seconds: Option<f64>,
-    pub(crate) p95_seconds: Option<f64>,
-    pub(crate) p99_seconds: Option<f64>,
-    pub(crate) p999_seconds: Option<f64>,
-    pub(crate) p9999_seconds: Option<f64>,
-    pub(crate) max_seconds: f64,
-    /// Every latency that occurred, in microseconds, with its count: percentiles of several runs can be merged from
-    /// these.
-    pub(crate) histogram_micros: Vec<(u64, u64)>,
-}
-
-impl Latencies {
-    pub(crate) fn new() -> Latencies {
-        let histogram = Histogram::new_with_bounds(1, LATENCY_MICROS_MAX, 3);
-        Latencies(histogram.expect("the bounds are in order and three digits are allowed"))
-    }
-
-    pub(crate) fn record(&mut self, latency: Duration) {
-        let micros = u64::try_from(latency.as_nanos().div_ceil(1_000)).unwrap_or(u64::MAX);
-        self.0.saturating_record(micros.max(1));
-    }
-
-    pub(crate) fn count(&self) -> u64 {
-        self.0.len()
-    }
-
-    pub(crate) fn clear(&mut self) {
-        self.0.reset();
-    }
-
-    /// Returns the number of samples that are at least this long.
-    #[cfg(test)]
-    #[cfg(test)]
-    pub(crate) fn count_from(&self, latency: Duration) -> u64 {
-        self.0.count_between(u64::try_from(latency.as_micros()).unwrap(), LATENCY_MICROS_MAX)
-    }
-
-    /// Returns the latency that a fraction of the samples does not exceed, unless too few samples lie beyond it.
-    #[expect(clippy::cast_precision_loss, reason = "numbers of samples are far below 2^53")]
-    pub(crate) fn quantile(&self, fraction: f64) -> Option<Duration> {
-        let beyond = self.0.len() as f64 * (1.0 - fraction);
-        // Without the addition, rounding could hide a percentile beyond which exactly enough samples lie.
-        (beyond + 1e-6 >= SAMPLES_BEYOND_MIN as f64).then(|| self.quantile_of_few(fraction))
-    }
-
-    /// Returns the same as [`Latencies::quantile`] for any number of samples: the live line shows it.
-    pub(crate) fn quantile_of_few(&self, fraction: f64) -> Duration {
-        Duration::from_micros(self.0.value_at_quantile(fraction))
-    }
-
-    pub(crate) fn max(&self) -> Duration {
-        Duration::from_micros(self.0.max())
-    }
-
-    /// Returns `None` if there are no samples.
-    pub(crate) fn percentiles(&self) -> Option<Percentiles> {
-        let seconds = |fraction| self.quantile(fraction).map(|latency| latency.as_secs_f64());
-        (self.count() > 0).then(|| Percentiles {
-            min_seconds: Duration::from_micros(self.0.min()).as_secs_f64(),
-            mean_seconds: self.0.mean() / 1e6,
-            p50_seconds: self.quantile_of_few(0.5).as_secs_f64(),
-            p90_seconds: seconds(0.9),
-            p95_seconds: seconds(0.95),
-            p99_seconds: seconds(0.99),
-            p999_seconds: seconds(0.999),
-            p9999_seconds: seconds(0.9999),
-            max_seconds: self.max().as_secs_f64(),
-            histogram_micros: self
-                .0
-                .iter_recorded()
-                .map(|step| (step.value_iterated_to(), step.count_at_value()))
-                .collect(),
-        })
-    }
+/// The end of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fate {
+    Done {
+        /// Length of the values that were read.
+        read_bytes: u64,
+    },
+    /// A read succeeded, and found nothing.
+    Missing,
+    /// A compare-and-swap was answered, and found another value.
+    Conflict,
+    /// The request was not applied. The text names the reason.
+    Failed(&'static str),
+    /// The request may have been applied. The text names the reason.
+    Undetermined(&'static str),
 }
 
 /// The results of the requests of one kind.
@@ -102,6 +36,7 @@ impl Latencies {
 pub(crate) struct Tally {
     pub(crate) done_count: u64,
     pub(crate) missing_count: u64,
+    pub(crate) conflict_count: u64,
     pub(crate) bytes: u64,
     pub(crate) failed: BTreeMap<&'static str, u64>,
     pub(crate) undetermined: BTreeMap<&'static str, u64>,
@@ -116,6 +51,7 @@ impl Tally {
         Tally {
             done_count: 0,
             missing_count: 0,
+            conflict_count: 0,
             bytes: 0,
             failed: BTreeMap::new(),
             undetermined: BTreeMap::new(),
@@ -123,18 +59,10 @@ impl Tally {
             service: Latencies::new(),
         }
     }
-
-    pub(crate) fn failed_count(&self) -> u64 {
-        self.failed.values().sum()
-    }
-
-    pub(crate) fn undetermined_count(&self) -> u64 {
-        self.undetermined.values().sum()
-    }
 }
 
 /// One second of a run.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Second {
     /// The end of the second, from the start of the run.
     pub(crate) at_seconds: f64,
@@ -155,6 +83,34 @@ pub(crate) struct Second {
     pub(crate) lag_seconds: f64,
     /// Requests per second since the end of the warm-up.
     pub(crate) cumulative_per_second: f64,
+    /// The longest gap of any region that reaches into this second, as far as it has lasted.
+    pub(crate) longest_gap: Option<Gap>,
+    /// The response times in microseconds, as the logs of HdrHistogram have them.
+    pub(crate) histogram: Option<String>,
+}
+
+impl Second {
+    pub(crate) fn began_seconds(&self) -> f64 {
+        self.at_seconds - self.length_seconds
+    }
+
+    pub(crate) fn per_second(&self) -> f64 {
+        float(self.done_count) / self.length_seconds.max(1e-9)
+    }
+
+    pub(crate) fn error_count(&self) -> u64 {
+        self.failed_count.saturating_add(self.undetermined_count)
+    }
+
+    /// Returns false for the rest at the end of a run, whose rate would look like a change.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.length_seconds >= 0.5
+    }
+
+    /// Returns a latency of this second, unless no request has succeeded in it.
+    pub(crate) fn latency(&self, seconds: f64) -> Option<f64> {
+        (self.done_count > 0).then_some(seconds)
+    }
 }
 
 /// A request that has ended. Times count from the start of the run.
@@ -162,7 +118,7 @@ pub(crate) struct Second {
 pub(crate) struct Ended {
     pub(crate) kind: Kind,
     pub(crate) size_bytes: u64,
-    /// The part of the keyspace that holds the key.
+    /// The place of the region that holds the key.
     pub(crate) part: usize,
     pub(crate) due: Duration,
     pub(crate) sent: Duration,
@@ -178,29 +134,11 @@ pub(crate) struct Recorder {
     pub(crate) lag: Latencies,
     pub(crate) in_flight: usize,
     pub(crate) series: Vec<Second>,
+    /// The text of the first error after the warm-up.
+    pub(crate) first_error: Option<String>,
     second: CurrentSecond,
     measured_done_count: u64,
     gaps: Gaps,
-}
-
-/// For each part of the keyspace, the longest time between two successful requests.
-#[derive(Debug, Default)]
-struct Gaps {
-    parts: BTreeMap<usize, Gap>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Gap {
-    last: Duration,
-    longest: Duration,
-}
-
-impl Gaps {
-    fn on_success(&mut self, part: usize, at: Duration) {
-        let gap = self.parts.entry(part).or_insert(Gap { last: at, longest: Duration::ZERO });
-        gap.longest = gap.longest.max(at.saturating_sub(gap.last));
-        gap.last = gap.last.max(at);
-    }
 }
 
 #[derive(Debug)]
@@ -222,6 +160,7 @@ impl Recorder {
             lag: Latencies::new(),
             in_flight: 0,
             series: Vec::new(),
+            first_error: None,
             second: CurrentSecond {
                 began: Duration::ZERO,
                 done_count: 0,
@@ -232,19 +171,19 @@ impl Recorder {
                 lag_max: Duration::ZERO,
             },
             measured_done_count: 0,
-            gaps: Gaps::default(),
+            gaps: Gaps::new(warmup),
         }
     }
 
-    /// Returns the longest time between two successes in each part of the keyspace. The last success in any part ends the
-    /// gap of every other, so that a part whose requests all fail from some time on shows a long gap.
+    /// Returns the longest time without a success of each region.
     pub(crate) fn longest_gaps(&self) -> Latencies {
-        let mut latencies = Latencies::new();
-        let last = self.gaps.parts.values().map(|gap| gap.last).max().unwrap_or_default();
-        for gap in self.gaps.parts.values() {
-            latencies.record(gap.longest.max(last.saturating_sub(gap.last)));
-        }
-        latencies
+        self.gaps.longest()
+    }
+
+    /// Returns the number of requests that have succeeded after the warm-up, and the bytes that they have written.
+    pub(crate) fn done_and_written(&self) -> (u64, u64) {
+        let writes = self.tallies.iter().filter(|(kind, _)| !matches!(kind, Kind::Get | Kind::Scan));
+        (self.measured_done_count, writes.map(|(_, tally)| tally.bytes).sum())
     }
 
     /// Returns the measurements by kind of request. Kinds that did not occur are missing.
@@ -252,8 +191,13 @@ impl Recorder {
         &self.tallies
     }
 
-    /// Records that a request of an open loop has been sent.
-    pub(crate) fn on_sent(&mut self, due: Duration, sent: Duration) {
+    pub(crate) fn on_sent(&mut self, part: usize, sent: Duration) {
+        self.in_flight += 1;
+        self.gaps.on_sent(part, sent);
+    }
+
+    /// Records the delay with which an open loop has sent a request.
+    pub(crate) fn on_due(&mut self, due: Duration, sent: Duration) {
         let lag = sent.saturating_sub(due);
         self.second.lag_max = self.second.lag_max.max(lag);
         if due >= self.warmup {
@@ -262,35 +206,39 @@ impl Recorder {
     }
 
     pub(crate) fn on_ended(&mut self, end: Ended) {
+        self.in_flight -= 1;
         let is_measured = end.due >= self.warmup;
         let response = end.ended.saturating_sub(end.due);
         let service = end.ended.saturating_sub(end.sent);
         let tally = is_measured.then(|| self.tallies.entry(end.kind).or_insert_with(Tally::new));
         let second = &mut self.second;
         match end.fate {
-            Fate::Done { .. } | Fate::Missing => {
+            Fate::Done { .. } | Fate::Missing | Fate::Conflict => {
+                self.gaps.on_success(end.part, end.ended);
                 let read_bytes = if let Fate::Done { read_bytes } = end.fate { read_bytes } else { 0 };
                 let bytes = end.size_bytes + read_bytes;
                 second.done_count += 1;
                 second.bytes += bytes;
                 second.response.record(response);
                 if let Some(tally) = tally {
-                    self.gaps.on_success(end.part, end.ended);
                     self.measured_done_count += 1;
                     tally.done_count += 1;
                     tally.missing_count += u64::from(end.fate == Fate::Missing);
+                    tally.conflict_count += u64::from(end.fate == Fate::Conflict);
                     tally.bytes += bytes;
                     tally.response.record(response);
                     tally.service.record(service);
                 }
             }
             Fate::Failed(name) => {
+                self.gaps.on_failure(end.part, end.ended);
                 second.failed_count += 1;
                 if let Some(tally) = tally {
                     *tally.failed.entry(name).or_default() += 1;
                 }
             }
             Fate::Undetermined(name) => {
+                self.gaps.on_failure(end.part, end.ended);
                 second.undetermined_count += 1;
                 if let Some(tally) = tally {
                     *tally.undetermined.entry(name).or_default() += 1;
@@ -304,9 +252,8 @@ impl Recorder {
         let current = &mut self.second;
         let measured_seconds = now.saturating_sub(self.warmup).as_secs_f64();
         let quantile = |fraction| current.response.quantile_of_few(fraction).as_secs_f64();
-        #[expect(clippy::cast_precision_loss, reason = "numbers of requests are far below 2^53")]
         let cumulative =
-            if measured_seconds > 0.0 { self.measured_done_count as f64 / measured_seconds } else { 0.0 };
+            if measured_seconds > 0.0 { float(self.measured_done_count) / measured_seconds } else { 0.0 };
         self.series.push(Second {
             at_seconds: now.as_secs_f64(),
             length_seconds: now.saturating_sub(current.began).as_secs_f64(),
@@ -323,6 +270,8 @@ impl Recorder {
             in_flight: self.in_flight,
             lag_seconds: current.lag_max.as_secs_f64(),
             cumulative_per_second: cumulative,
+            longest_gap: self.gaps.on_second(now),
+            histogram: Some(current.response.encoded()),
         });
         current.began = now;
         current.done_count = 0;
@@ -354,66 +303,22 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_lies_between_successes_of_one_part() {
-        let mut recorder = Recorder::new(5 * MILLI);
-        let done = Fate::Done { read_bytes: 0 };
-        for (part, at, fate) in [
-            (0, 3, done),
-            (0, 10, done),
-            (1, 11, done),
-            (0, 20, Fate::Failed("x")),
-            (0, 30, done),
-            (1, 31, done),
-            (0, 60, done),
-        ] {
-            recorder.on_ended(Ended { part, ..end(at, at, at, fate) });
-        }
-        let gaps = recorder.longest_gaps();
-        assert_eq!(gaps.count(), 2);
-        // Latencies keep three digits.
-        assert!((30 * MILLI..31 * MILLI).contains(&gaps.max()), "{:?}", gaps.max());
-        // A part without any further success has a gap until the last success of the others.
-        recorder.on_ended(Ended { part: 0, ..end(90, 90, 90, done) });
-        let gaps = recorder.longest_gaps();
-        assert!(gaps.max() >= 59 * MILLI && gaps.count_from(50 * MILLI) == 1, "{:?}", gaps.max());
-    }
-
-    #[test]
-    fn percentiles_are_those_of_the_samples() {
-        let mut latencies = Latencies::new();
-        for millis in 1..=1_000 {
-            latencies.record(millis * MILLI);
-        }
-        let percentiles = latencies.percentiles().unwrap();
-        let near =
-            |actual: f64, wanted: f64| assert!((actual / wanted - 1.0).abs() < 0.002, "{actual} {wanted}");
-        near(percentiles.min_seconds, 0.001);
-        near(percentiles.mean_seconds, 0.5005);
-        near(percentiles.p50_seconds, 0.5);
-        near(percentiles.p90_seconds.unwrap(), 0.9);
-        near(percentiles.p95_seconds.unwrap(), 0.95);
-        near(percentiles.p99_seconds.unwrap(), 0.99);
-        near(percentiles.max_seconds, 1.0);
-        // Only one sample lies beyond this percentile.
-        assert_eq!(percentiles.p999_seconds, None);
-        assert_eq!(percentiles.histogram_micros.iter().map(|(_, count)| count).sum::<u64>(), 1_000);
-        assert_eq!(latencies.count_from(900 * MILLI), 101);
-        assert_eq!(Latencies::new().percentiles(), None);
-    }
-
-    #[test]
     fn errors_and_the_warm_up_are_in_no_latency() {
         let mut recorder = Recorder::new(100 * MILLI);
-        recorder.on_ended(end(99, 99, 500, Fate::Done { read_bytes: 0 }));
-        recorder.on_ended(end(100, 120, 150, Fate::Done { read_bytes: 5 }));
-        recorder.on_ended(end(110, 110, 120, Fate::Missing));
-        recorder.on_ended(end(200, 200, 9_000, Fate::Failed("busy")));
-        recorder.on_ended(end(200, 200, 9_000, Fate::Undetermined("unanswered")));
-        recorder.on_sent(100 * MILLI, 120 * MILLI);
+        for end in [
+            end(99, 99, 500, Fate::Done { read_bytes: 0 }),
+            end(100, 120, 150, Fate::Done { read_bytes: 5 }),
+            end(110, 110, 120, Fate::Missing),
+            end(200, 200, 9_000, Fate::Failed("busy")),
+            end(200, 200, 9_000, Fate::Undetermined("unanswered")),
+        ] {
+            recorder.on_sent(end.part, end.sent);
+            recorder.on_ended(end);
+        }
+        recorder.on_due(100 * MILLI, 120 * MILLI);
         let tally = &recorder.tallies()[&Kind::Put];
         assert_eq!((tally.done_count, tally.missing_count, tally.bytes), (2, 1, 25));
         assert_eq!((tally.failed["busy"], tally.undetermined["unanswered"]), (1, 1));
-        assert_eq!((tally.failed_count(), tally.undetermined_count()), (1, 1));
         assert_eq!(tally.response.count(), 2);
         // Latencies keep three digits.
         assert!((50 * MILLI..51 * MILLI).contains(&tally.response.max()));

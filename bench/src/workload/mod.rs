@@ -1,40 +1,24 @@
-//! Keys, values and the order of requests, all from one seed.
+//! The keys and values of a run, and its requests.
+
+mod distribution;
+mod generator;
+mod mix;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use client::core::Work;
-use types::{KeyRange, Pair, Random, Scan};
+use types::KeyRange;
 
+pub(crate) use self::{
+    distribution::Distribution,
+    generator::{Generator, Request},
+    mix::{Kind, Mix, Named},
+};
 use crate::{
-    distribution::{Chooser, Distribution},
-    limits::VALUE_POOL_BYTES,
+    figures::percent,
+    limits::{BULK_BYTES_MAX, BULK_KEYS_MAX, VALUE_POOL_BYTES},
 };
 
-/// The least number of digits of a key if only some parts of the keyspace get load: each part then has enough keys.
+/// The least number of digits of a key if keys ascend, or only some parts of the keyspace get load: keys then do not run out.
 const SCALED_DIGITS_MIN: usize = 12;
-
-/// The most pairs of a scan, as in YCSB.
-const SCAN_PAIRS_MAX: u64 = 100;
-
-/// The kinds of requests, which are measured separately.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
-    Put,
-    Get,
-    Scan,
-    /// A get, and then a put of the same key.
-    Update,
-}
-
-impl Kind {
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Kind::Put => "put",
-            Kind::Get => "get",
-            Kind::Scan => "scan",
-            Kind::Update => "update",
-        }
-    }
-}
 
 /// The relation between the number of a key and its place in the keyspace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -43,21 +27,6 @@ pub(crate) enum KeyOrder {
     Hashed,
     /// Consecutive numbers are neighbours in the keyspace.
     Ordered,
-}
-
-/// The share of reads among all requests, and the kinds of reads and writes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Mix {
-    pub(crate) read_fraction: f64,
-    pub(crate) read: Kind,
-    pub(crate) write: Kind,
-}
-
-impl Mix {
-    /// Returns a mix of gets and puts.
-    pub(crate) fn plain(read_fraction: f64) -> Mix {
-        Mix { read_fraction, read: Kind::Get, write: Kind::Put }
-    }
 }
 
 /// The properties of keys and values, and their frequencies.
@@ -70,31 +39,20 @@ pub(crate) struct Workload {
     pub(crate) key_bytes: usize,
     pub(crate) key_order: KeyOrder,
     pub(crate) value_bytes: usize,
+    /// The share of its size to which a value compresses.
+    pub(crate) compress_ratio: f64,
+    /// Zero means that values do not expire.
+    pub(crate) ttl_seconds: u64,
+    /// The keys of a batch put.
+    pub(crate) batch_keys: u16,
+    /// The most pairs of a scan. Each length up to this one is equally likely, as in YCSB.
+    pub(crate) scan_pairs_max: u32,
     pub(crate) distribution: Distribution,
     pub(crate) seed: u64,
     /// Equal parts of the keyspace, of which each is a region. 1 means that the run knows nothing of regions.
     pub(crate) region_count: u64,
     /// Parts that get requests, evenly spaced among the others.
     pub(crate) active_count: u64,
-}
-
-#[derive(Debug)]
-pub(crate) struct Request {
-    pub(crate) kind: Kind,
-    /// Bytes of key and value.
-    pub(crate) size_bytes: u64,
-    /// The part of the keyspace that holds the key.
-    pub(crate) part: usize,
-    pub(crate) work: Work,
-}
-
-/// The source of requests.
-pub(crate) struct Generator {
-    workload: Workload,
-    chooser: Chooser,
-    random: Random,
-    /// Random bytes. Values are slices of it: they cost nothing to make, and do not compress.
-    pool: Bytes,
 }
 
 impl Workload {
@@ -122,7 +80,45 @@ impl Workload {
         if self.value_bytes > VALUE_POOL_BYTES {
             return Err(format!("--value-size must be at most {VALUE_POOL_BYTES}"));
         }
+        let is_ascending = self.distribution == Distribution::Ascending;
+        if self.mix.read == Kind::Pop && !is_ascending {
+            return Err("a queue has no other --dist than ascending".to_owned());
+        }
+        if is_ascending && (self.key_order != KeyOrder::Ordered || self.digits() < SCALED_DIGITS_MIN) {
+            return Err(format!("ascending keys need --key-order ordered and --key-len {SCALED_DIGITS_MIN}"));
+        }
         Ok(())
+    }
+
+    /// Returns the kinds of requests that occur, with their sizes and shares.
+    pub(crate) fn describe(&self) -> String {
+        let Mix { read_fraction, read, write } = self.mix;
+        let scan = (read == Kind::Scan).then(|| format!(" of up to {} keys", self.scan_pairs_max));
+        let batch = (write == Kind::BatchPut).then(|| format!(" of {} keys", self.batch_keys));
+        let (read, write) = (
+            read.name().to_owned() + &scan.unwrap_or_default(),
+            write.name().to_owned() + &batch.unwrap_or_default(),
+        );
+        match read_fraction {
+            0.0 => write,
+            1.0 => read,
+            share => format!("{} {read}, else {write}", percent(share)),
+        }
+    }
+
+    /// Returns the range that holds all keys. It ends behind the last hexadecimal digit.
+    pub(crate) fn range(&self) -> KeyRange {
+        KeyRange { start_key: self.prefix.clone().into(), end_key: format!("{}g", self.prefix).into() }
+    }
+
+    /// Returns a key that gets at least as many writes as any other.
+    pub(crate) fn busy_key(&self) -> Bytes {
+        self.key(if self.distribution == Distribution::Ascending { self.key_count } else { 0 })
+    }
+
+    /// Returns the number of keys in each batch that writes or reads all keys.
+    pub(crate) fn bulk_keys(&self) -> usize {
+        (BULK_BYTES_MAX / (self.key_bytes + self.value_bytes).max(1)).clamp(1, BULK_KEYS_MAX)
     }
 
     /// Returns the keys at which the regions begin, without the first region's. They split the keyspace evenly.
@@ -142,12 +138,6 @@ impl Workload {
     fn place_of_part(&self, part: u64) -> u64 {
         let place = (u128::from(self.places()) * u128::from(part)).div_ceil(u128::from(self.region_count));
         u64::try_from(place).unwrap_or(u64::MAX)
-    }
-
-    /// Returns the part that holds a place.
-    fn part_of(&self, place: u64) -> usize {
-        let part = u128::from(place) * u128::from(self.region_count) / u128::from(self.places());
-        usize::try_from(part).unwrap_or(usize::MAX)
     }
 
     /// Returns the place of the key with a number. If only some parts are active, all places lie in these.
@@ -214,51 +204,26 @@ fn scatter(number: u64, bits: u32) -> u64 {
     mixed
 }
 
-impl Generator {
-    pub(crate) fn new(workload: Workload) -> Generator {
-        let mut random = Random::new(workload.seed);
-        let mut pool = BytesMut::with_capacity(VALUE_POOL_BYTES);
-        while pool.len() < VALUE_POOL_BYTES {
-            pool.put_u64(random.draw());
+#[cfg(test)]
+impl Workload {
+    /// Returns puts of a hundred small pairs.
+    pub(crate) fn small() -> Workload {
+        Workload {
+            mix: Mix::plain(0.0),
+            prefix: String::new(),
+            key_count: 100,
+            key_bytes: 16,
+            key_order: KeyOrder::Hashed,
+            value_bytes: 16,
+            compress_ratio: 1.0,
+            ttl_seconds: 0,
+            batch_keys: 4,
+            scan_pairs_max: 10,
+            distribution: Distribution::Uniform,
+            seed: 1,
+            region_count: 1,
+            active_count: 1,
         }
-        let chooser = Chooser::new(workload.distribution, workload.key_count);
-        Generator { workload, chooser, random, pool: pool.freeze() }
-    }
-
-    /// Returns the next request.
-    pub(crate) fn next(&mut self) -> Request {
-        let Mix { read_fraction, read, write } = self.workload.mix;
-        let is_read = read_fraction > 0.0 && self.random.fraction() < read_fraction;
-        let number = self.chooser.next(&mut self.random, !is_read);
-        let place = self.workload.place(number);
-        let (key, part) = (self.workload.spell(place), self.workload.part_of(place));
-        let key_bytes = u64::try_from(key.len()).unwrap_or(u64::MAX);
-        if is_read {
-            let work = if read == Kind::Scan { self.scan_from(key) } else { Work::Get { key } };
-            return Request { kind: read, size_bytes: key_bytes, part, work };
-        }
-        let value = self.value();
-        let size_bytes = key_bytes + u64::try_from(value.len()).unwrap_or(u64::MAX);
-        Request { kind: write, size_bytes, part, work: Work::Put(Pair { key, value, ttl_seconds: 0 }) }
-    }
-
-    /// Returns pairs with the keys of these numbers, for the preload.
-    pub(crate) fn pairs(&mut self, numbers: std::ops::Range<u64>) -> Work {
-        let pair = |number| Pair { key: self.workload.key(number), value: self.value(), ttl_seconds: 0 };
-        Work::BatchPut { pairs: numbers.map(pair).collect() }
-    }
-
-    fn scan_from(&mut self, start_key: Bytes) -> Work {
-        let range = KeyRange { start_key, ..KeyRange::with_prefix(self.workload.prefix.as_bytes()) };
-        let limit = u32::try_from(1 + self.random.below(SCAN_PAIRS_MAX)).expect("scans are short");
-        Work::Scan(Scan { range, limit, is_key_only: false, is_reverse: false })
-    }
-
-    fn value(&mut self) -> Bytes {
-        let len = self.workload.value_bytes;
-        let spare = u64::try_from(self.pool.len() - len).unwrap_or(u64::MAX);
-        let from = usize::try_from(self.random.below(spare + 1)).expect("it is an offset into the pool");
-        self.pool.slice(from..from + len)
     }
 }
 
@@ -269,18 +234,11 @@ mod tests {
     use super::*;
 
     fn workload(key_bytes: usize, key_count: u64, key_order: KeyOrder) -> Workload {
-        Workload {
-            mix: Mix::plain(0.5),
-            prefix: String::new(),
-            key_count,
-            key_bytes,
-            key_order,
-            value_bytes: 100,
-            distribution: Distribution::Uniform,
-            seed: 1,
-            region_count: 1,
-            active_count: 1,
-        }
+        Workload { key_count, key_bytes, key_order, ..Workload::small() }
+    }
+
+    fn part_of(boundaries: &[Bytes], key: &Bytes) -> usize {
+        boundaries.partition_point(|boundary| boundary <= key)
     }
 
     #[test]
@@ -296,10 +254,7 @@ mod tests {
             assert!(boundaries.is_sorted());
             let mut counts = vec![0; 300];
             for number in 0..60_000 {
-                let place = workload.place(number);
-                let part = boundaries.partition_point(|boundary| *boundary <= workload.spell(place));
-                assert_eq!(part, workload.part_of(place));
-                counts[part] += 1;
+                counts[part_of(&boundaries, &workload.key(number))] += 1;
             }
             assert!(counts.iter().all(|count| (120..300).contains(count)), "{counts:?}");
         }
@@ -311,9 +266,9 @@ mod tests {
             Workload { region_count: 10_000, active_count: 10, ..workload(16, 20_000, KeyOrder::Hashed) };
         workload.check().unwrap();
         let mut counts = std::collections::BTreeMap::new();
-        let mut keys = BTreeSet::new();
+        let (boundaries, mut keys) = (workload.boundaries(), BTreeSet::new());
         for number in 0..20_000 {
-            *counts.entry(workload.part_of(workload.place(number))).or_insert(0) += 1;
+            *counts.entry(part_of(&boundaries, &workload.key(number))).or_insert(0) += 1;
             keys.insert(workload.key(number));
         }
         assert_eq!(keys.len(), 20_000, "keys stay different");
@@ -356,18 +311,5 @@ mod tests {
             buckets[digit as usize] += 1;
         }
         assert!(buckets.iter().all(|count| (5_500..7_000).contains(count)), "{buckets:?}");
-    }
-
-    #[test]
-    fn a_seed_fixes_every_request() {
-        let mut left = Generator::new(workload(16, 1_000, KeyOrder::Hashed));
-        let mut right = Generator::new(workload(16, 1_000, KeyOrder::Hashed));
-        let mut get_count = 0;
-        for _ in 0..2_000 {
-            let (one, other) = (left.next(), right.next());
-            assert_eq!(one.work, other.work);
-            get_count += u32::from(one.kind == Kind::Get);
-        }
-        assert!((900..1_100).contains(&get_count));
     }
 }

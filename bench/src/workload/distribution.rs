@@ -4,6 +4,8 @@ use std::{fmt, str::FromStr};
 
 use types::Random;
 
+use crate::figures::float;
+
 /// The frequency with which each key is chosen.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Distribution {
@@ -13,6 +15,8 @@ pub(crate) enum Distribution {
     Zipfian { theta: f64 },
     /// One key after the other, then from the beginning.
     Sequential,
+    /// Each write has a new key behind all others; reads go through the keys from the oldest one on.
+    Ascending,
     /// Writes go through the keys one after the other; reads prefer the newest writes, with a zipfian distribution of
     /// 0.99.
     Latest,
@@ -36,6 +40,7 @@ impl FromStr for Distribution {
         match (name, parameter) {
             ("uniform", "") => Ok(Distribution::Uniform),
             ("sequential", "") => Ok(Distribution::Sequential),
+            ("ascending", "") => Ok(Distribution::Ascending),
             ("latest", "") => Ok(Distribution::Latest),
             ("zipfian", "") => Ok(Distribution::Zipfian { theta: 0.99 }),
             ("zipfian", theta) => Ok(Distribution::Zipfian { theta: fraction(theta)? }),
@@ -45,7 +50,10 @@ impl FromStr for Distribution {
                 let (key_fraction, request_fraction) = (fraction(keys)?, fraction(requests)?);
                 Ok(Distribution::Hotspot { key_fraction, request_fraction })
             }
-            _ => Err("use uniform, zipfian[:0.99], sequential, latest or hotspot[:0.2/0.8]".to_owned()),
+            _ => {
+                Err("use uniform, zipfian[:0.99], sequential, ascending, latest or hotspot[:0.2/0.8]"
+                    .to_owned())
+            }
         }
     }
 }
@@ -56,6 +64,7 @@ impl fmt::Display for Distribution {
             Distribution::Uniform => f.write_str("uniform"),
             Distribution::Zipfian { theta } => write!(f, "zipfian:{theta}"),
             Distribution::Sequential => f.write_str("sequential"),
+            Distribution::Ascending => f.write_str("ascending"),
             Distribution::Latest => f.write_str("latest"),
             Distribution::Hotspot { key_fraction, request_fraction } => {
                 write!(f, "hotspot:{key_fraction}/{request_fraction}")
@@ -64,7 +73,7 @@ impl fmt::Display for Distribution {
     }
 }
 
-/// Chooses keys, given as numbers below `key_count`.
+/// Chooses keys, given as numbers. Only ascending ones reach `key_count`.
 #[derive(Clone, Debug)]
 pub(crate) struct Chooser {
     key_count: u64,
@@ -76,6 +85,7 @@ enum Kind {
     Uniform,
     Zipfian(Zipf),
     Sequential { next: u64 },
+    Ascending { read: u64, written: u64 },
     Latest { zipf: Zipf, newest: u64 },
     Hotspot { hot_count: u64, request_fraction: f64 },
 }
@@ -88,6 +98,7 @@ impl Chooser {
             Distribution::Uniform => Kind::Uniform,
             Distribution::Zipfian { theta } => Kind::Zipfian(Zipf::new(key_count, theta)),
             Distribution::Sequential => Kind::Sequential { next: 0 },
+            Distribution::Ascending => Kind::Ascending { read: 0, written: key_count },
             Distribution::Latest => Kind::Latest { zipf: Zipf::new(key_count, 0.99), newest: key_count - 1 },
             Distribution::Hotspot { key_fraction, request_fraction } => {
                 let hot_count = floor(float(key_count) * key_fraction).clamp(1, key_count);
@@ -107,6 +118,11 @@ impl Chooser {
                 let key = *next;
                 *next = (key + 1) % key_count;
                 key
+            }
+            Kind::Ascending { read, written } => {
+                let next = if is_write { written } else { read };
+                *next += 1;
+                *next - 1
             }
             Kind::Latest { newest, .. } if is_write => {
                 *newest = (*newest + 1) % key_count;
@@ -170,11 +186,6 @@ fn zeta(count: u64, theta: f64) -> f64 {
     let (from, to) = (float(EXACT), float(count));
     let integral = (to.powf(1.0 - theta) - from.powf(1.0 - theta)) / (1.0 - theta);
     exact + integral + (to.powf(-theta) - from.powf(-theta)) / 2.0
-}
-
-#[expect(clippy::cast_precision_loss, reason = "numbers of keys are far below 2^53")]
-fn float(number: u64) -> f64 {
-    number as f64
 }
 
 #[expect(

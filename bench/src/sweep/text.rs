@@ -1,0 +1,111 @@
+//! A sweep for people.
+
+use clap::ValueEnum;
+
+use super::{Axis, Point, Spread, Sweep};
+use crate::{
+    figures::{Table, float, rounded, short, whole},
+    report::{Report, Status},
+};
+
+/// The length of the bar of the highest p99, in characters.
+const BAR_LEN_MAX: u64 = 24;
+
+impl Axis {
+    /// Returns the word for `--over`, which is also the name of the setting's flag.
+    pub(crate) fn word(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// Returns the setting with a value, such as `rate 2,000`.
+    pub(crate) fn with(self, value: u64) -> String {
+        format!("{} {}", self.word(), ctl::count(value))
+    }
+}
+
+impl Sweep {
+    pub(crate) fn text(&self) -> String {
+        let mut table = self.table();
+        // The bars draw the curve. Their scale is logarithmic, and begins at half of the lowest p99.
+        let p99s = || self.points.iter().map(|point| point.p99_seconds.map_or(f64::NAN, |p99| p99.median));
+        let (base, top) = (p99s().fold(f64::NAN, f64::min) / 2.0, p99s().fold(f64::NAN, f64::max));
+        if self.points.len() > 1 {
+            table.word_columns.push(table.headers.len());
+            table.headers.push("p99, logarithmic".to_owned());
+            for (row, p99) in table.rows.iter_mut().zip(p99s()) {
+                let len = whole(float(BAR_LEN_MAX) * (p99 / base).ln() / (top / base).ln()).min(BAR_LEN_MAX);
+                row.push((0..len).map(|_| '█').collect());
+            }
+        }
+        [self.heading(), table.lines(), self.conclusions()].map(|lines| lines.join("\n")).join("\n\n")
+    }
+
+    /// Returns the lines that say what was measured, where and when.
+    pub(crate) fn heading(&self) -> Vec<String> {
+        let varied =
+            self.over.map(|axis| format!("a sweep of --{}; the run with its lowest value had:", axis.word()));
+        varied.into_iter().chain(self.runs().take(1).flat_map(Report::heading)).collect()
+    }
+
+    /// Returns a row for each point. The figures of several runs are medians, with their least and greatest one.
+    pub(crate) fn table(&self) -> Table {
+        let cell = |spread: Option<Spread>, format: fn(f64) -> String| match spread {
+            None => "-".to_owned(),
+            Some(Spread { median, min, max }) if min < max => {
+                format!("{} ({} to {})", format(median), format(min), format(max))
+            }
+            Some(Spread { median, .. }) => format(median),
+        };
+        let row = |point: &Point| {
+            let remark = if point.is_kept == Some(false) { ", not kept" } else { "" };
+            [
+                point.value.map_or_else(|| point.runs.len().to_string(), ctl::count),
+                cell(point.per_second, rounded),
+                cell(point.p50_seconds, short),
+                cell(point.p99_seconds, short),
+                cell(point.cpu_micros_per_op, |micros| short(micros / 1e6)),
+                format!("{}{remark}", point.status),
+            ]
+        };
+        let first = self.over.map_or_else(|| "runs".to_owned(), Axis::word);
+        Table::new(
+            [&first, "ops/s", "p50", "p99", "CPU per request", "verdict"],
+            &[5],
+            self.points.iter().map(row),
+        )
+    }
+
+    /// Returns the answer of the sweep, and the findings of its runs.
+    pub(crate) fn conclusions(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for point in &self.points {
+            let place =
+                self.over.zip(point.value).map(|(axis, value)| axis.with(value) + ": ").unwrap_or_default();
+            let mut findings: Vec<_> = point.runs.iter().flat_map(|run| &run.verdict.findings).collect();
+            findings.retain(|finding| finding.status > Status::Ok);
+            findings.sort_by_key(|finding| &finding.kind);
+            findings.dedup_by_key(|finding| &finding.kind);
+            lines.extend(findings.iter().map(|finding| format!("{place}{}", finding.text)));
+            let wrong = point.runs.iter().find(|run| run.verdict.status() == Status::Violation);
+            lines.extend(wrong.iter().flat_map(|run| run.verification_lines()));
+        }
+        lines.extend(self.stopped.iter().map(|reason| format!("runs are missing: {reason}")));
+        lines.extend(self.answer());
+        lines.push(format!("verdict: {}", self.status()));
+        lines
+    }
+
+    /// Returns the best value that keeps the p99, in a sentence, if the sweep has such a limit.
+    pub(crate) fn answer(&self) -> Option<String> {
+        let (axis, limit) = (self.over?, short(self.p99_max_seconds?));
+        Some(match self.best_value {
+            Some(rate) if axis == Axis::Rate => {
+                format!("{} ops/s is the highest rate that keeps a p99 of {limit}", ctl::count(rate))
+            }
+            Some(value) => {
+                format!("{} has the highest throughput that keeps a p99 of {limit}", axis.with(value))
+            }
+            None => format!("no run keeps a p99 of {limit}"),
+        })
+    }
+}

@@ -1,0 +1,44 @@
+//! The receiver of the load.
+
+mod etcd;
+
+use std::rc::Rc;
+
+use client::{
+    Client, Result,
+    core::{Reply, Work},
+};
+
+pub(crate) use self::etcd::Etcd;
+
+/// Something that carries out requests.
+pub(crate) trait Target: 'static {
+    fn execute(&self, work: Work) -> impl Future<Output = Result<Reply>>;
+}
+
+/// The client of a cluster.
+#[derive(Clone)]
+pub(crate) enum Driver {
+    /// Our client, which speaks to Sheaf and to TiKV.
+    Regions(Client),
+    Etcd(Rc<Etcd>),
+}
+
+impl Driver {
+    /// Returns the client that knows regions, if the system has any.
+    pub(crate) fn client(&self) -> Option<&Client> {
+        match self {
+            Driver::Regions(client) => Some(client),
+            Driver::Etcd(_) => None,
+        }
+    }
+}
+
+impl Target for Driver {
+    async fn execute(&self, work: Work) -> Result<Reply> {
+        match self {
+            Driver::Regions(client) => client.run(work).await,
+            Driver::Etcd(etcd) => Box::pin(etcd.execute(work)).await,
+        }
+    }
+}
