@@ -11,7 +11,7 @@ PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
-        ext4 upgrade seeds model mutants fuzz deny power-loss bench bench-raft
+        ext4 tikv upgrade seeds model mutants fuzz deny power-loss bench bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -67,7 +67,7 @@ PROCESSES := cargo test $(ALL) --test processes --
 # These tests load every core, or ask a store what limits it.
 HEAVY     := overload:: commands::answers::
 # These need other programs, and have targets of their own.
-APART     := clients:: upgrades::rolling:: disks::full::
+APART     := clients:: upgrades::rolling:: disks::full:: tikv::
 # Most process tests wait for stores, so a core serves several of them.
 JOBS      ?= $(shell echo $$((3 * $$(nproc))))
 
@@ -82,10 +82,13 @@ processes: compile            ## real stores, side by side (JOBS=1 for one after
 process-test: build           ## those with NAME in their names, at full size on the optimised binary, with their output
 	TEST_TIER=full SHEAF_BIN=$(SHEAF) $(PROCESSES) --test-threads 1 --show-output $(addprefix --skip ,$(APART)) $(NAME)
 
-clients: build                ## the manual's examples, stock clients, promtool and a browser against real stores (needs python3, go, a JDK, mvn and chromium)
+clients: build                ## the manual's examples, stock clients, promtool, a browser and etcd with real stores (needs python3, go, a JDK, mvn and chromium)
 	scripts/clients.sh $(abspath $(TARGET))/clients
 	scripts/examples.sh build $(TARGET)/clients/examples
-	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients $(PROCESSES) clients::
+	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients PATH="$$PATH:$(abspath $(TARGET))/clients" $(PROCESSES) clients::
+
+tikv: build                   ## `sheaf bench` against TiKV (needs tikv-server and pd-server on the PATH)
+	SHEAF_BIN=$(SHEAF) $(PROCESSES) --test-threads 1 tikv::
 
 ext4: build                   ## a store fills real file systems of 500 MiB to 4 GiB (needs root, and mkfs.ext4)
 	SHEAF_BIN=$(SHEAF) $(PROCESSES) --show-output disks::full::
@@ -128,9 +131,9 @@ mutants:                      ## deliberate faults in a copy of the Raft core, w
 power-loss: build             ## a store on real ext4 and XFS that are shut down under load (needs root and xfsprogs)
 	scripts/power-loss.sh $(SHEAF) 200
 
-bench: build                  ## Sheaf beside etcd, if that is installed; also writes sheaf-bench-table.json
-	cargo build --release $(ALL) --example measure
-	SHEAF_BIN=$(SHEAF) $(TARGET)/release/examples/measure table $(ARGS)
+bench: build                  ## Sheaf beside TiKV and etcd, if they are on the PATH; writes the table of benchmarks.md, and sheaf-bench-table.json
+	cargo build --quiet $(ALL) --example measure
+	SHEAF_BIN=$(SHEAF) $(TARGET)/debug/examples/measure table $(ARGS)
 
 bench-raft:                   ## the Raft core beside another implementation
 	cargo bench $(MIXED)

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the stock clients of tests/clients into a folder: a virtual environment for Python, two programs for Go, one for
-# Java, and promtool.
+# Java, promtool and etcd.
 set -euo pipefail
 folder=$1
 sources=$(cd "$(dirname "$0")/../tests/clients" && pwd)
@@ -29,10 +29,18 @@ fi
 mvn --batch-mode --quiet --file "$sources/java/pom.xml" -DoutputDirectory="$folder/java" \
     org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies
 javac -Xlint:all,-classfile,-path,-processing -Werror -cp "$folder/java/*" -d "$folder/java" "$sources/java/Main.java"
-if command -v promtool >/dev/null; then
-    ln -sf "$(command -v promtool)" "$folder/promtool"
-elif [ ! -x "$folder/promtool" ]; then
-    # The package is only unpacked, because installing it would start a server.
-    (cd "$folder" && { apt-get download promtool || apt-get download prometheus; } && dpkg -x prom*.deb unpacked)
-    mv "$folder/unpacked/usr/bin/promtool" "$folder" && rm -r "$folder"/unpacked "$folder"/prom*.deb
-fi
+
+# Usage: provide PROGRAM PACKAGE…. Puts a program into the folder: from the PATH, or from the first Debian package that exists.
+provide() {
+    local program=$1 package
+    shift
+    if command -v "$program" >/dev/null; then
+        ln -sf "$(command -v "$program")" "$folder/$program"
+    elif [ ! -x "$folder/$program" ]; then
+        # The package is only unpacked, because installing it would start a server.
+        (cd "$folder" && for package; do apt-get download "$package" && break; done && dpkg -x ./*.deb unpacked)
+        mv "$folder/unpacked/usr/bin/$program" "$folder" && rm -r "$folder"/unpacked "$folder"/*.deb
+    fi
+}
+provide promtool promtool prometheus
+provide etcd etcd-server

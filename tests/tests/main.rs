@@ -8,6 +8,7 @@
 
 mod access;
 mod bad_input;
+mod bench;
 mod blocked_log;
 mod clients;
 mod commands;
@@ -22,4 +23,5 @@ mod released;
 mod restarts;
 mod rust_client;
 mod stock_client;
+mod tikv;
 mod upgrades;

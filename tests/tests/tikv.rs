@@ -1,0 +1,30 @@
+//! `sheaf bench` against TiKV. `make tikv` runs these tests, with the `tikv-server` and `pd-server` that are on the `PATH`.
+
+use anyhow::Result;
+
+use crate::{
+    bench::{Bench, check_verified, outlive_store_faults},
+    clients::systems::run_workloads,
+};
+
+#[tokio::test]
+async fn tikv_takes_every_workload() -> Result<()> {
+    run_workloads("tikv").await
+}
+
+#[tokio::test]
+async fn tikv_takes_the_faults_of_stores() -> Result<()> {
+    outlive_store_faults("tikv").await
+}
+
+#[tokio::test]
+async fn tikv_is_split_before_and_during_a_run() -> Result<()> {
+    let line = "mixed --keys 1k --rate 200 --duration 5s --regions 12 --fault split_at_1s --verify --system tikv --spawn 3";
+    let report = Bench::run(line, 0).await?;
+    assert!(
+        report["meta"]["regions"] == 12 && report["faults"][0]["error"].is_null(),
+        "{:#}",
+        report["faults"]
+    );
+    check_verified(&report)
+}
