@@ -4,12 +4,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use bytes::Bytes;
 use client::Client;
+use futures::future::try_join_all;
 use tests::Cluster;
 use types::Random;
 
-use crate::table::{Target, divide};
-
+const KEY_COUNT: u64 = 20_000;
 const IN_FLIGHT: usize = 512;
 const TURN: Duration = Duration::from_millis(100);
 const WARM_UP: Duration = Duration::from_secs(2);
@@ -28,25 +29,25 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     let plain = Cluster::start(tests::Options::default()).await?;
     if !options.no_tls {
         let secure = Cluster::start(tests::Options { has_tls: true, ..tests::Options::default() }).await?;
-        let sides = [plain.client().await?, secure.client().await?].map(Target::Sheaf);
+        let sides = [plain.client().await?, secure.client().await?];
         compare("TLS, puts", &sides, true, options.turns).await?;
         compare("TLS, gets", &sides, false, options.turns).await?;
     }
 
     let mut without = client::Options::default();
     without.retry.has_sessions = false;
-    let sides =
-        [Client::connect_with(&plain.addresses(), without).await?, plain.client().await?].map(Target::Sheaf);
+    let sides = [Client::connect_with(&plain.addresses(), without).await?, plain.client().await?];
     compare("sessions, puts", &sides, true, options.turns).await?;
-    divide(&plain, 1_000).await?;
+    sides[0].split((1..1_000).map(|part| key(part * KEY_COUNT / 1_000))).await?;
+    plain.whole(3).await?;
     compare("sessions, puts over 1,000 regions", &sides, true, options.turns).await
 }
 
 /// Prints the medians of both throughputs, and the median ratio with its 95 % confidence interval. A mean would depend on
 /// the few turns that meet a flush.
-async fn compare(name: &str, sides: &[Target; 2], is_put: bool, turns: u32) -> Result<()> {
+async fn compare(name: &str, sides: &[Client; 2], is_put: bool, turns: u32) -> Result<()> {
     for side in sides {
-        side.drive(IN_FLIGHT, is_put, WARM_UP).await?;
+        drive(side, is_put, WARM_UP, 0).await?;
     }
     let (mut random, mut rates) = (Random::new(1), Vec::new());
     for _ in 0..turns {
@@ -54,7 +55,7 @@ async fn compare(name: &str, sides: &[Target; 2], is_put: bool, turns: u32) -> R
         let (first, mut pair) = (random.place(2), [0.0; 2]);
         for at in [first, 1 - first] {
             let began = Instant::now();
-            let count = sides[at].drive(IN_FLIGHT, is_put, TURN).await?.len();
+            let count = drive(&sides[at], is_put, TURN, random.draw()).await?;
             pair[at] = count as f64 / began.elapsed().as_secs_f64();
         }
         rates.push(pair);
@@ -74,4 +75,31 @@ async fn compare(name: &str, sides: &[Target; 2], is_put: bool, turns: u32) -> R
         without[middle], with[middle]
     );
     Ok(())
+}
+
+/// Keeps calls under way for a time, and returns their number.
+async fn drive(client: &Client, is_put: bool, length: Duration, seed: u64) -> Result<u64> {
+    let (end, mut seeds) = (Instant::now() + length, Random::new(seed));
+    let workers =
+        (0..IN_FLIGHT).map(|_| tokio::spawn(work(client.clone(), is_put, end, Random::new(seeds.draw()))));
+    try_join_all(workers).await?.into_iter().sum()
+}
+
+/// Calls until `end`, and returns the number of calls.
+async fn work(client: Client, is_put: bool, end: Instant, mut random: Random) -> Result<u64> {
+    let (value, mut count): (Bytes, _) = ((0..32).flat_map(|_| random.draw().to_le_bytes()).collect(), 0);
+    while Instant::now() < end {
+        let key = key(random.below(KEY_COUNT));
+        if is_put {
+            client.put(key, value.clone()).await?
+        } else {
+            drop(client.get(key).await?)
+        }
+        count += 1;
+    }
+    Ok(count)
+}
+
+fn key(number: u64) -> String {
+    format!("{number:016}")
 }

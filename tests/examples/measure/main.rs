@@ -31,7 +31,7 @@ use clap::Parser;
 
 #[derive(Parser)]
 enum Verb {
-    /// Puts and gets of Sheaf and, if it is installed, of etcd: throughput, latency, and their cost.
+    /// Puts and gets of Sheaf and, if they are installed, of TiKV and etcd: throughput, latency, and their cost.
     Table(table::Options),
     /// Loads with and without sessions or TLS, in many short turns: ratio of their throughputs.
     Costs(costs::Options),

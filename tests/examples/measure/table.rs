@@ -1,237 +1,228 @@
-//! The table of `make bench`: the same loads against Sheaf and etcd, each with three processes, fsync, and 256-byte values.
+//! The table of `make bench`: `sheaf bench` against Sheaf, and against TiKV and etcd if they are installed. The systems take
+//! turns, so that a drift of the machine hits all alike.
 
-use std::{
-    fs,
-    hash::{BuildHasher, RandomState},
-    path::PathBuf,
-    process::Stdio,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, fs, path::PathBuf, process::Output};
 
-use anyhow::{Context, Result};
-use bytes::Bytes;
-use futures::future::try_join_all;
-use prost::Message;
+use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
-use tests::{Cluster, eventually, free_address, unary};
-use tokio::{process::Command, time::sleep};
-use tonic::transport::{Channel, Endpoint};
+use tokio::process::Command;
 
-const KEY_COUNT: u64 = 20_000;
-const PAIR_BYTES: f64 = 16.0 + 256.0;
-const TIMEOUT: Duration = Duration::from_secs(60);
+/// The lines between which the page has the table.
+const MARKS: [&str; 2] =
+    ["<!-- `make bench` writes from here. -->\n", "<!-- `make bench` writes up to here. -->"];
+
+/// The names of the systems. In lower case they are the words of `--system`.
+const SYSTEMS: [&str; 3] = ["Sheaf", "TiKV", "etcd"];
+
+/// The verb, the requests in flight and the regions of each load.
+type Load = (&'static str, u32, u32);
+
+const LOADS: [Load; 6] =
+    [("put", 512, 1), ("put", 512, 32), ("put", 512, 1_000), ("put", 1, 1), ("get", 512, 1), ("get", 1, 1)];
+
+/// The flags of all runs.
+const FLAGS: &str = "--spawn 3 --keys 20k --warmup 2s";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The length of each load.
+    /// The length of each run.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
+    /// The number of runs of each load against each system.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
+    runs: u32,
     /// The file for the figures as JSON.
     #[arg(long, default_value = "sheaf-bench-table.json")]
     report: PathBuf,
+    /// The page whose table is replaced.
+    #[arg(long, default_value = "docs/reference/benchmarks.md")]
+    page: PathBuf,
 }
 
-#[derive(Clone)]
-pub(crate) enum Target {
-    Sheaf(client::Client),
-    Etcd(Channel),
-}
-
-/// The fields that etcd's requests to put and to get share, as long as a get leaves the second one empty.
-#[derive(Message)]
-struct EtcdRequest {
-    #[prost(bytes, tag = "1")]
-    key: Vec<u8>,
-    #[prost(bytes = "bytes", tag = "2")]
-    value: Bytes,
-}
-
-/// A running system, and the figures so far.
-struct Bench<'a> {
-    name: &'static str,
-    target: Target,
-    pids: Vec<u32>,
-    length: Duration,
-    rows: &'a mut Vec<Value>,
-}
+/// The reports of one load against one system.
+struct Runs(Vec<Value>);
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    let (length, mut rows) = (Duration::from_secs(options.seconds), Vec::new());
-    println!(
-        "{:<40}{:>9}{:>9}{:>9}{:>11}{:>13}{:>15}",
-        "", "ops/s", "p50 ms", "p99 ms", "CPU µs/op", "switches/op", "written/byte"
+    let page =
+        fs::read_to_string(&options.page).with_context(|| format!("read {}", options.page.display()))?;
+    let parts = page.split_once(MARKS[0]).and_then(|(head, rest)| Some((head, rest.split_once(MARKS[1])?.1)));
+    let (head, tail) = parts.context("the page has no place for the table")?;
+    let mut systems = Vec::new();
+    for (at, system) in SYSTEMS.iter().enumerate() {
+        match bench(options, system, "put --dry-run").await? {
+            found if found.status.success() => systems.push(at),
+            missing => print!("{system} is left out: {}", String::from_utf8_lossy(&missing.stderr)),
+        }
+    }
+    // The keys are the places of load and system.
+    let mut results: BTreeMap<(usize, usize), Runs> = BTreeMap::new();
+    for round in 1..=options.runs {
+        for (place, load @ (verb, in_flight, regions)) in LOADS.into_iter().enumerate() {
+            for at in systems.iter().copied().filter(|at| regions == 1 || SYSTEMS[*at] != "etcd") {
+                let report = report(
+                    options,
+                    SYSTEMS[at],
+                    &format!("{verb} --concurrency {in_flight} --regions {regions}"),
+                )
+                .await?;
+                println!(
+                    "round {round}: {}, {}: {:.0}/s",
+                    name(load),
+                    SYSTEMS[at],
+                    number(&report, &format!("/ops/{verb}/per_second"))
+                );
+                results.entry((place, at)).or_insert_with(|| Runs(Vec::new())).0.push(report);
+            }
+        }
+    }
+    let mut rows: Vec<_> =
+        results.iter().map(|((place, at), runs)| runs.row(LOADS[*place], SYSTEMS[*at])).collect();
+    let idle = report(options, SYSTEMS[0], "put --rate 1 --regions 1000").await?;
+    let core_percent = 100.0 * number(&idle, "/costs/total/cpu_seconds") / options.seconds as f64;
+    rows.push(json!({ "system": "sheaf", "load": "idle", "core_percent": core_percent }));
+    fs::write(&options.report, format!("{:#}\n", json!({ "schema": "sheaf.bench.table/v1", "rows": rows })))?;
+    let table = table(options, &results);
+    print!("{table}");
+    Ok(fs::write(&options.page, [head, MARKS[0], &table, MARKS[1], tail].concat())?)
+}
+
+async fn bench(options: &Options, system: &str, line: &str) -> Result<Output> {
+    let line =
+        format!("bench {line} {FLAGS} --duration {}s --system {system} --quiet -o json", options.seconds);
+    Ok(Command::new(tests::binary()?).args(line.split(' ')).kill_on_drop(true).output().await?)
+}
+
+async fn report(options: &Options, system: &str, line: &str) -> Result<Value> {
+    let ended = bench(options, system, line).await?;
+    let report: Value = serde_json::from_slice(&ended.stdout).unwrap_or_default();
+    ensure!(
+        ended.status.success(),
+        "{system}, {line}: {} {}",
+        String::from_utf8_lossy(&ended.stderr),
+        report["verdict"]["notes"]
     );
-    for regions in [1, 32, 1_000] {
-        let cluster = Cluster::start(tests::Options::default()).await?;
-        let (client, pids) =
-            (cluster.client().await?, (0..3).map(|at| cluster.pid(at)).collect::<Result<_>>()?);
-        let mut bench = Bench { name: "sheaf", target: Target::Sheaf(client), pids, length, rows: &mut rows };
-        if regions == 1 {
-            bench.run_all().await?;
-            continue;
-        }
-        divide(&cluster, regions).await?;
-        bench.run(&format!("put, {regions} regions"), 512, true).await?;
-        if regions == 1_000 {
-            bench.rest().await?;
-        }
-    }
-    if Command::new("etcd").arg("--version").output().await.is_ok() {
-        etcd(length, &mut rows).await?;
-    } else {
-        println!("etcd is not installed (Debian: etcd-server)");
-    }
-    Ok(fs::write(
-        &options.report,
-        format!("{:#}\n", json!({ "schema": "sheaf.bench.table/v1", "rows": rows })),
-    )?)
+    Ok(report)
 }
 
-async fn etcd(length: Duration, rows: &mut Vec<Value>) -> Result<()> {
-    let (folder, mut members) = (tempfile::tempdir()?, Vec::new());
-    let urls: Vec<String> =
-        (0..6).map(|_| Ok(format!("http://{}", free_address()?))).collect::<Result<_>>()?;
-    for at in 0..3 {
-        // The first member campaigns first, so that the load goes to the leader, as that of Sheaf does.
-        let (peer, client, election) = (&urls[at], &urls[3 + at], if at == 0 { 1_000 } else { 30_000 });
-        let flags = format!(
-            "--name {at} --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} --listen-client-urls {client} \
-             --advertise-client-urls {client} --election-timeout {election} --initial-election-tick-advance=false \
-             --initial-cluster 0={},1={},2={}",
-            urls[0], urls[1], urls[2]
-        );
-        members.push(
-            Command::new("etcd")
-                .args(flags.split(' '))
-                .current_dir(&folder)
-                .stderr(Stdio::null())
-                .kill_on_drop(true)
-                .spawn()?,
-        );
+fn table(options: &Options, results: &BTreeMap<(usize, usize), Runs>) -> String {
+    let firsts = results
+        .iter()
+        .filter(|((place, _), _)| *place == 0)
+        .map(|((_, at), runs)| (SYSTEMS[*at], &runs.0[0]));
+    let version = |report: &Value| {
+        text(report, "/meta/store_builds/0").split(' ').next().unwrap_or_default().to_owned()
+    };
+    let versions: Vec<_> = firsts.map(|(system, report)| format!("{system} {}", version(report))).collect();
+    let first = &results[&(0, 0)].0[0];
+    let mut table = format!(
+        "\n{}, on {:.10}: {} cores ({}), {:.0} GiB, fsync {:.0} µs at p50. Medians of {} runs of\n\
+         `sheaf bench put|get {FLAGS} --duration {}s --concurrency N --regions N --system NAME`.\n\n\
+         | load | system | per second | least to most | Sheaf's lead | p50 | p99 | CPU per request | bytes written per byte | warnings |\n\
+         | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | --- |\n",
+        versions.join(", "),
+        text(first, "/meta/date"),
+        number(first, "/meta/host/cores"),
+        text(first, "/meta/host/cpu_model"),
+        number(first, "/meta/host/memory_bytes") / f64::from(1 << 30),
+        number(first, "/meta/fsync/p50_seconds") * 1e6,
+        options.runs,
+        options.seconds,
+    );
+    for ((place, at), runs) in results {
+        table += &runs.line(LOADS[*place], *at, &results[&(*place, 0)]);
     }
-    let target = Target::Etcd(Endpoint::new(urls[3].clone())?.connect_lazy());
-    eventually("etcd", TIMEOUT, async || target.call(key(0), "first".into()).await).await?;
-    Bench {
-        name: "etcd",
-        target,
-        pids: members.iter().filter_map(|member| member.id()).collect(),
-        length,
-        rows,
-    }
-    .run_all()
-    .await
+    table + "\n"
 }
 
-/// Divides the keys of the loads evenly among regions.
-pub(crate) async fn divide(cluster: &Cluster, regions: u64) -> Result<()> {
-    let keys: Vec<_> = (1..regions).map(|part| Bytes::from(key(part * KEY_COUNT / regions))).collect();
-    cluster.client().await?.split(keys).await?;
-    cluster.whole(3).await.map(drop)
-}
-
-fn key(number: u64) -> Vec<u8> {
-    format!("{number:016}").into()
-}
-
-impl Target {
-    /// Puts a value, or gets the key if the value is empty.
-    async fn call(&self, key: Vec<u8>, value: Bytes) -> Result<()> {
-        match self {
-            Target::Sheaf(client) if value.is_empty() => drop(client.get(key).await?),
-            Target::Sheaf(client) => client.put(key, value).await?,
-            Target::Etcd(channel) => {
-                let method = if value.is_empty() { "/etcdserverpb.KV/Range" } else { "/etcdserverpb.KV/Put" };
-                unary(channel, method, EtcdRequest { key, value }.encode_to_vec()).await?;
-            }
-        }
-        Ok(())
+impl Runs {
+    /// Returns a figure of each run, ascending.
+    fn sorted(&self, figure: impl Fn(&Value) -> f64) -> Vec<f64> {
+        let mut figures: Vec<_> = self.0.iter().map(figure).collect();
+        figures.sort_by(f64::total_cmp);
+        figures
     }
 
-    /// Keeps `in_flight` calls under way for a time, and returns their latencies.
-    pub(crate) async fn drive(
-        &self,
-        in_flight: usize,
-        is_put: bool,
-        length: Duration,
-    ) -> Result<Vec<Duration>> {
-        let end = Instant::now() + length;
-        let workers = (0..in_flight).map(|_| tokio::spawn(self.clone().work(is_put, end)));
-        Ok(try_join_all(workers).await?.into_iter().collect::<Result<Vec<_>>>()?.concat())
+    fn median_of(&self, figure: impl Fn(&Value) -> f64) -> f64 {
+        let figures = self.sorted(figure);
+        f64::midpoint(figures[(figures.len() - 1) / 2], figures[figures.len() / 2])
     }
 
-    /// Calls until `end`, and returns the latencies.
-    async fn work(self, is_put: bool, end: Instant) -> Result<Vec<Duration>> {
-        let (random, mut latencies) = (RandomState::new(), Vec::new());
-        let value: Bytes =
-            (0..32).filter(|_| is_put).flat_map(|at| random.hash_one(at).to_le_bytes()).collect();
-        while let Some(began) = Some(Instant::now()).filter(|now| *now < end) {
-            self.call(key(random.hash_one(latencies.len()) % KEY_COUNT), value.clone()).await?;
-            latencies.push(began.elapsed());
-        }
-        Ok(latencies)
+    fn median(&self, pointer: &str) -> f64 {
+        self.median_of(|report| number(report, pointer))
+    }
+
+    fn row(&self, (verb, in_flight, regions): Load, system: &str) -> Value {
+        let count = format!("/ops/{verb}/count");
+        json!({
+            "system": system.to_lowercase(),
+            "load": if regions == 1 { verb.to_owned() } else { format!("{verb}, {regions} regions") },
+            "in_flight": in_flight,
+            "per_second": self.median(&format!("/ops/{verb}/per_second")),
+            "p50_millis": 1e3 * self.median(&format!("/ops/{verb}/response/p50_seconds")),
+            "p99_millis": 1e3 * self.median(&format!("/ops/{verb}/response/p99_seconds")),
+            "cpu_micros": self.median("/costs/cpu_micros_per_op"),
+            "context_switches": self.median_of(|it| number(it, "/costs/total/context_switches") / number(it, &count)),
+            "written_per_user_byte": if verb == "put" { self.median("/costs/written_per_user_byte") } else { 0.0 },
+        })
+    }
+
+    /// Returns the line of the table. `ours` has Sheaf's runs of the same load.
+    fn line(&self, load: Load, at: usize, ours: &Runs) -> String {
+        let (row, rate) = (self.row(load, SYSTEMS[at]), format!("/ops/{}/per_second", load.0));
+        let rates = self.sorted(|report| number(report, &rate));
+        let millis = |pointer| {
+            Some(number(&row, pointer))
+                .filter(|it| it.is_finite())
+                .map_or_else(|| "-".to_owned(), |it| format!("{it:.*} ms", if it < 10.0 { 2 } else { 0 }))
+        };
+        let findings = self.0.iter().flat_map(|report| report["verdict"]["findings"].as_array()).flatten();
+        let mut warnings: Vec<_> = findings
+            .filter(|it| it["status"] != "ok")
+            .map(|it| text(it, "/kind").replace('_', " "))
+            .collect();
+        warnings.sort();
+        warnings.dedup();
+        let cells = [
+            if at == 0 { name(load) } else { String::new() },
+            SYSTEMS[at].to_owned(),
+            grouped(self.median(&rate)),
+            format!("{} to {}", grouped(rates[0]), grouped(rates[rates.len() - 1])),
+            if at == 0 {
+                String::new()
+            } else {
+                format!("{:.1} ×", ours.median(&rate) / self.median(&rate))
+            },
+            millis("/p50_millis"),
+            millis("/p99_millis"),
+            format!("{} µs", grouped(number(&row, "/cpu_micros"))),
+            if load.0 == "put" {
+                format!("{:.1}", number(&row, "/written_per_user_byte"))
+            } else {
+                String::new()
+            },
+            warnings.join(", "),
+        ];
+        format!("| {} |\n", cells.join(" | ")).replace("  |", " |")
     }
 }
 
-impl Bench<'_> {
-    async fn run_all(&mut self) -> Result<()> {
-        for (load, in_flight, is_put) in
-            [("put", 512, true), ("put", 1, true), ("get", 512, false), ("get", 1, false)]
-        {
-            self.run(load, in_flight, is_put).await?;
-        }
-        Ok(())
-    }
+fn name((verb, in_flight, regions): Load) -> String {
+    let regions = if regions == 1 { String::new() } else { format!(", {} regions", grouped(regions.into())) };
+    format!("{verb}s, {in_flight} in flight{regions}")
+}
 
-    async fn run(&mut self, load: &str, in_flight: usize, is_put: bool) -> Result<()> {
-        self.target.drive(in_flight, is_put, Duration::from_secs(1)).await?;
-        let (before, began) = (self.used()?, Instant::now());
-        let mut latencies = self.target.drive(in_flight, is_put, self.length).await?;
-        let (after, count) = (self.used()?, latencies.len() as f64);
-        let rate = count / began.elapsed().as_secs_f64();
-        latencies.sort_unstable();
-        let [p50, p99] =
-            [50, 99].map(|percent| latencies[latencies.len() * percent / 100].as_secs_f64() * 1e3);
-        let [cpu, switches, written] =
-            [(0, 1e3), (1, 1.0), (2, PAIR_BYTES)].map(|(at, unit)| (after[at] - before[at]) / count / unit);
-        println!(
-            "{:<40}{rate:>9.0}{p50:>9.2}{p99:>9.2}{cpu:>11.0}{switches:>13.1}{written:>15.1}",
-            format!("{} {load}, {in_flight} in flight", self.name)
-        );
-        self.rows.push(json!({
-            "system": self.name, "load": load, "in_flight": in_flight, "per_second": rate, "p50_millis": p50,
-            "p99_millis": p99, "cpu_micros": cpu, "context_switches": switches,
-            "written_per_user_byte": written,
-        }));
-        Ok(())
-    }
+/// Returns a figure of a report. It is not a number if the report lacks it.
+fn number(report: &Value, pointer: &str) -> f64 {
+    report.pointer(pointer).and_then(Value::as_f64).unwrap_or(f64::NAN)
+}
 
-    async fn rest(&mut self) -> Result<()> {
-        sleep(self.length).await;
-        let [before, ..] = self.used()?;
-        sleep(self.length).await;
-        let percent = (self.used()?[0] - before) / 1e7 / self.length.as_secs_f64();
-        println!("{} idle with these regions: {percent:.1} % of a core", self.name);
-        self.rows.push(json!({ "system": self.name, "load": "idle", "core_percent": percent }));
-        Ok(())
-    }
+fn text<'a>(report: &'a Value, pointer: &str) -> &'a str {
+    report.pointer(pointer).and_then(Value::as_str).unwrap_or("unknown")
+}
 
-    /// Returns the nanoseconds on a processor, the context switches, and the bytes written to disk, of all servers.
-    fn used(&self) -> Result<[f64; 3]> {
-        let mut used = [0.0; 3];
-        for pid in &self.pids {
-            used[0] += tests::cpu_time(&pid.to_string())?.as_nanos() as f64;
-            let threads = fs::read_dir(format!("/proc/{pid}/task"))?.flatten();
-            for text in threads.flat_map(|thread| fs::read_to_string(thread.path().join("schedstat"))) {
-                let figures: Vec<f64> = text.split_whitespace().flat_map(str::parse).collect();
-                used[1] += figures[2];
-            }
-            let io = fs::read_to_string(format!("/proc/{pid}/io"))?;
-            used[2] += io
-                .lines()
-                .find_map(|line| line.strip_prefix("write_bytes: "))
-                .context("written bytes")?
-                .parse::<f64>()?;
-        }
-        Ok(used)
-    }
+/// Formats a whole number with commas between thousands.
+fn grouped(number: f64) -> String {
+    let digits = format!("{number:.0}");
+    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
+    groups.join(",")
 }
