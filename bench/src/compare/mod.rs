@@ -79,7 +79,7 @@ pub(crate) fn compare(sides: &[Labelled; 2], noise_min: f64, is_forced: bool) ->
         verdict: decisive.verdict(),
         judged_by: decisive.figure.name(),
         change_percent: in_percent(decisive.step),
-        noise_percent: in_percent(decisive.noise),
+        noise_percent: decisive.noise_percent(),
         per_second: changes[0].values,
         p50_seconds: changes[1].values,
         p99_seconds: changes[2].values,
@@ -117,6 +117,11 @@ fn in_percent(logarithm: f64) -> f64 {
 }
 
 impl Change {
+    /// Returns the greatest change in the direction of this one that noise explains.
+    fn noise_percent(&self) -> f64 {
+        in_percent(self.noise.copysign(self.step)).abs()
+    }
+
     fn verdict(&self) -> &'static str {
         match (self.step.abs() > self.noise, (self.step > 0.0) == (self.figure == Figure::Throughput)) {
             (false, _) => NOISE,
@@ -131,7 +136,7 @@ impl Comparison {
         let row = |change: &Change| {
             let [before, after] =
                 change.values.map(if change.figure == Figure::Throughput { rounded } else { short });
-            let (step, noise) = (in_percent(change.step), in_percent(change.noise));
+            let (step, noise) = (in_percent(change.step), change.noise_percent());
             [
                 change.figure.name().to_owned(),
                 before,
@@ -203,6 +208,16 @@ mod tests {
             .unwrap()
             .p99_seconds[1];
         assert!((p99 - 3.17).abs() < 0.01, "{p99}");
+    }
+
+    #[test]
+    fn one_stall_is_noise_and_stalls_that_repeat_are_not() {
+        let with_stalls = |count: usize| {
+            let mut seconds = [(300, 20); 10];
+            seconds.iter_mut().step_by(3).take(count).for_each(|second| second.1 = 400);
+            verdict("open", &[&[(300, 20); 10]], &[&seconds]).0
+        };
+        assert_eq!([1, 3].map(with_stalls), [NOISE, "slower"]);
     }
 
     #[test]

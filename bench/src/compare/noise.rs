@@ -38,13 +38,18 @@ impl Figure {
         let drift = noise_min.ln_1p()
             * match self {
                 Figure::Throughput => 1.0,
-                Figure::P50 => 2.0,
+                Figure::P50 => 3.0,
                 Figure::P99 => 4.0,
             };
         let floor = drift / float(sides[0].len().min(sides[1].len()) as u64).sqrt();
         let noise = NOISE_ERRORS * (self.variance(&sides[0]) + self.variance(&sides[1])).sqrt();
+        let stall = if self == Figure::P99 {
+            sides.iter().map(|runs| single_stall(runs)).fold(0.0, f64::max)
+        } else {
+            0.0
+        };
         let medians = sides.each_ref().map(|runs| median(runs.iter().filter_map(|run| self.of_run(run))));
-        (medians.map(|median| median.expect("each run has a success")), noise.max(floor))
+        (medians.map(|median| median.expect("each run has a success")), noise.max(floor) + stall)
     }
 
     /// Returns the square of the standard error.
@@ -81,4 +86,17 @@ impl Figure {
         };
         (figure > 0.0).then_some(figure)
     }
+}
+
+/// Returns the logarithm of the ratio by which one stall, such as a slow fsync, may have raised the p99 of a single run. It reaches
+/// into two seconds at most. Stalls that repeat are no noise, and neither is an outage.
+fn single_stall(runs: &[&Report]) -> f64 {
+    let [run] = runs else { return 0.0 };
+    let mut p99s: Vec<_> = run.measured_seconds().map(|second| second.p99_seconds).collect();
+    p99s.sort_by(|one, other| other.total_cmp(one));
+    let has_outage = !run.verdict.outages.is_empty() || p99s.last() == Some(&0.0);
+    run.quantile(0.99)
+        .zip(p99s.get(2))
+        .filter(|_| !has_outage)
+        .map_or(0.0, |(p99, usual)| (p99 / usual).ln().max(0.0))
 }
