@@ -117,7 +117,7 @@ fn table(options: &Options, results: &BTreeMap<(usize, usize), Runs>) -> String 
     let mut table = format!(
         "\n{}, on {:.10}: {} cores ({}), {:.0} GiB, fsync {:.0} µs at p50. Medians of {} runs of\n\
          `sheaf bench put|get {FLAGS} --duration {}s --concurrency N --regions N --system NAME`.\n\n\
-         | load | system | per second | least to most | Sheaf's lead | p50 | p99 | CPU per request | bytes written per byte | warnings |\n\
+         | load | system | per second | least to most | Sheaf ÷ system | p50 | p99 | CPU per request | bytes written per byte | warnings |\n\
          | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | --- |\n",
         versions.join(", "),
         text(first, "/meta/date"),
