@@ -72,7 +72,7 @@ impl RocksLog {
     /// since it was never acknowledged. Fails if the files are damaged.
     pub fn open(path: &Path, options: &Options) -> Result<RocksLog> {
         let lock = FolderLock::take(path)?;
-        let (db, files) = Files::open(path, &options.log()?, options)?;
+        let (db, files) = Files::open(path, &options.log()?, options, 1)?;
         let mut synced = WriteOptions::default();
         synced.set_sync(true);
         Ok(RocksLog {

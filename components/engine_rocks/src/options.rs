@@ -1,7 +1,7 @@
 //! The options of both databases.
 
 use engine::{DiskAction, Result};
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode};
+use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, Env};
 
 use crate::error;
 
@@ -24,6 +24,8 @@ pub struct Options {
     pub kv_memtable_count: u8,
     /// The most files that each engine keeps open, apart from about a dozen of its own.
     pub open_files_max: u16,
+    /// The most compactions of the KV that run at once. The log has a thread of its own for its one.
+    pub compaction_thread_count: u8,
     /// The size at which a compaction begins a new table file. A compaction may need room for 25 of them.
     pub table_bytes: u64,
     /// True if a file beside each engine's folder notes its durable writes, so that the loss of any is found.
@@ -57,6 +59,7 @@ impl Default for Options {
             kv_memtable_count: 4,
             // With this number, three stores of a demo in one process stay below the usual limit of 1,024.
             open_files_max: 100,
+            compaction_thread_count: 1,
             table_bytes: TABLE_BYTES,
             has_synced_file: false,
         }
@@ -65,11 +68,16 @@ impl Default for Options {
 
 impl Options {
     /// Shrinks table files and memtables for a device of less than 8 GiB, so that flushes and compactions leave most of it to
-    /// the data. A capacity of zero is unknown.
+    /// the data. For the same reason at most one compaction runs for each 8 GiB. A capacity of zero is unknown.
     #[must_use]
-    pub fn fit_to(self, capacity_bytes: u64) -> Options {
+    pub fn fit_to(mut self, capacity_bytes: u64) -> Options {
+        if capacity_bytes == 0 {
+            return self;
+        }
         let table_bytes = (capacity_bytes / TABLES_PER_DEVICE).max(TABLE_BYTES_MIN);
-        if capacity_bytes == 0 || table_bytes >= self.table_bytes {
+        let fitting_count = u8::try_from(table_bytes / self.table_bytes).unwrap_or(u8::MAX).max(1);
+        self.compaction_thread_count = self.compaction_thread_count.min(fitting_count);
+        if table_bytes >= self.table_bytes {
             return self;
         }
         let tables = |count: u64| usize::try_from(count * table_bytes).unwrap_or(usize::MAX);
@@ -89,7 +97,8 @@ impl Options {
     pub(crate) fn log(&self) -> Result<rocksdb::Options> {
         // The search for a row's place in the memtable begins at the last row with the same nine bytes (kind and
         // region), because entries are appended. This saves a quarter of the CPU time of small batches.
-        let mut options = self.shared("memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.9")?;
+        let mut options =
+            self.shared(1, "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.9")?;
         // By default RocksDB would silently drop all records after the first damage, of every region.
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
         options.set_track_and_verify_wals_in_manifest(true);
@@ -121,8 +130,10 @@ impl Options {
         // Without the first option, dropping the engine would flush. That would do no harm, but in tests an unclean
         // stop should equal a crash in every respect. The second option keeps reads fast if there are many deleted
         // ranges.
-        let mut options =
-            self.shared("avoid_flush_during_shutdown=true;memtable_max_range_deletions=2000")?;
+        let mut options = self.shared(
+            self.compaction_thread_count,
+            "avoid_flush_during_shutdown=true;memtable_max_range_deletions=2000",
+        )?;
         options.set_write_buffer_size(self.kv_memtable_bytes);
         options.set_max_write_buffer_number(self.kv_memtable_count.into());
         options.set_compression_type(DBCompressionType::Lz4);
@@ -133,11 +144,17 @@ impl Options {
         Ok(options)
     }
 
-    fn shared(&self, extra: &str) -> Result<rocksdb::Options> {
+    fn shared(&self, compaction_count: u8, extra: &str) -> Result<rocksdb::Options> {
+        let failed = |failure| error::of(DiskAction::Open, failure);
         // RocksDB would reserve more than two memtables for each write-ahead file, all at once.
-        let mut options = rocksdb::Options::default()
-            .get_options_from_string(format!("allow_fallocate=false;{extra}"))
-            .map_err(|failure| error::of(DiskAction::Open, failure))?;
+        let text = format!(
+            "allow_fallocate=false;max_background_flushes=1;max_background_compactions={compaction_count};{extra}"
+        );
+        let mut options = rocksdb::Options::default().get_options_from_string(text).map_err(failed)?;
+        // The threads belong to the process. With one for each job of both engines, the log never waits for the KV's.
+        let mut threads = Env::new().map_err(failed)?;
+        threads.set_high_priority_background_threads(2);
+        threads.set_low_priority_background_threads(i32::from(self.compaction_thread_count) + 1);
         options.create_if_missing(true);
         options.set_max_open_files(self.open_files_max.into());
         options.set_target_file_size_base(self.table_bytes);
@@ -164,5 +181,20 @@ impl Options {
         table.set_cache_index_and_filter_blocks(true);
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         table
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compactions_run_side_by_side_only_where_the_device_has_room_for_them() {
+        let count = |gibibytes: u64| {
+            Options { compaction_thread_count: 8, ..Options::default() }
+                .fit_to(gibibytes << 30)
+                .compaction_thread_count
+        };
+        assert_eq!([0, 1, 15, 24, 4_000].map(count), [8, 1, 1, 3, 8]);
     }
 }

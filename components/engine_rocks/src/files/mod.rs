@@ -43,8 +43,13 @@ pub(crate) struct LogFile {
 }
 
 impl Files {
-    /// Checks the files of a locked folder, and opens its database.
-    pub(crate) fn open(path: &Path, rocks: &rocksdb::Options, options: &Options) -> Result<(DB, Files)> {
+    /// Checks the files of a locked folder, and opens its database. `rocks` lets `compaction_count` compactions run at once.
+    pub(crate) fn open(
+        path: &Path,
+        rocks: &rocksdb::Options,
+        options: &Options,
+        compaction_count: u8,
+    ) -> Result<(DB, Files)> {
         let failed = |failure: io::Error| error::of(DiskAction::Open, failure);
         let synced_path = options.has_synced_file.then(|| SyncedFile::path_for(path));
         let open = || {
@@ -59,7 +64,7 @@ impl Files {
             path: path.to_owned(),
             synced: synced.transpose().map_err(failed)?.map(Mutex::new),
             manifest: Mutex::new(mend::manifest_of(path).and_then(Appended::open).map_err(failed)?),
-            room: Mutex::new(CompactionRoom::new(options.compaction_bytes_max())),
+            room: Mutex::new(CompactionRoom::new(options.compaction_bytes_max(), compaction_count)),
             is_compacting: Mutex::new(false),
         };
         files.allow_compactions(&db);

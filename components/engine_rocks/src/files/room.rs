@@ -16,16 +16,18 @@ use crate::folder;
 const KEPT_FACTOR: u32 = 50;
 const KEPT_MIN: Duration = Duration::from_millis(10);
 
-/// The estimate of the bytes that the running or the next compaction may still write.
+/// The estimate of the bytes that the running or the next compactions may still write.
 pub(super) struct CompactionRoom {
     compaction_bytes_max: u64,
+    /// The most compactions that run at once.
+    count: u64,
     bytes: u64,
     kept_until: Instant,
 }
 
 impl CompactionRoom {
-    pub(super) fn new(compaction_bytes_max: u64) -> CompactionRoom {
-        CompactionRoom { compaction_bytes_max, bytes: 0, kept_until: Instant::now() }
+    pub(super) fn new(compaction_bytes_max: u64, count: u8) -> CompactionRoom {
+        CompactionRoom { compaction_bytes_max, count: count.into(), bytes: 0, kept_until: Instant::now() }
     }
 
     pub(super) fn bytes(&mut self, db: &DB, folder: &Path) -> u64 {
@@ -37,18 +39,19 @@ impl CompactionRoom {
         self.bytes
     }
 
-    /// Returns the size of the largest possible compaction. The limit does not hold for that of level 0 with the next level.
+    /// Returns the size of the largest compactions that can run at once. The limit does not hold for that of level 0 with the next level.
     fn largest_bytes(&self, db: &DB) -> u64 {
         let mut levels = BTreeMap::from([(0, 0)]);
         for table in db.live_files().unwrap_or_default() {
             *levels.entry(table.level).or_default() += table.size as u64;
         }
         let all_bytes: u64 = levels.values().sum();
-        levels.values().take(2).sum::<u64>().max(all_bytes.min(self.compaction_bytes_max))
+        let largest = levels.values().take(2).sum::<u64>().max(self.compaction_bytes_max);
+        all_bytes.min(largest + self.count.saturating_sub(1) * self.compaction_bytes_max)
     }
 }
 
-/// Returns the bytes that a running compaction has written.
+/// Returns the bytes that running compactions have written.
 fn written_bytes(db: &DB, folder: &Path) -> u64 {
     if property(db, properties::NUM_RUNNING_COMPACTIONS) == 0 {
         return 0;

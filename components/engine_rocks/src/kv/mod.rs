@@ -66,7 +66,7 @@ impl RocksKv {
     /// Opens the KV in this folder, or creates it. Fails if the files are damaged.
     pub fn open(path: &Path, options: &Options) -> Result<RocksKv> {
         let lock = FolderLock::take(path)?;
-        let (db, files) = Files::open(path, &options.kv()?, options)?;
+        let (db, files) = Files::open(path, &options.kv()?, options, options.compaction_thread_count)?;
         let database = Arc::new(Database { db, _lock: lock });
         let health = Arc::new(Health::default());
         let staging = Staging::open(path, options.staged()?, Arc::clone(&health))?;
