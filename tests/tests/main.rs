@@ -22,6 +22,7 @@ mod regions;
 mod released;
 mod restarts;
 mod rust_client;
+mod sizing;
 mod stock_client;
 mod tikv;
 mod upgrades;

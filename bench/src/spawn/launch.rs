@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use ctl::{Code, Failure};
 
 use super::{Spawn, free_addresses, process::Launch, voter_count};
-use crate::system::System;
+use crate::{host::Host, system::System};
 
 /// The processes of a cluster.
 pub(super) struct Launches {
@@ -71,7 +71,12 @@ pub(super) fn certs(dir: &Path, name: &str) -> PathBuf {
 }
 
 fn sheaf(spawn: &Spawn, addresses: &[String], at: usize, dir: &Path) -> Vec<String> {
-    let mut words = words_of(&format!("start --addr {} --join {}", addresses[at], addresses.join(",")));
+    let mut words = words_of(&format!(
+        "start --addr {} --join {} --set stores_per_machine={}",
+        addresses[at],
+        addresses.join(","),
+        spawn.count
+    ));
     if spawn.has_tls {
         words.extend(["--certs".to_owned(), text(&certs(dir, &format!("store-{}", at + 1)))]);
     }
@@ -80,13 +85,16 @@ fn sheaf(spawn: &Spawn, addresses: &[String], at: usize, dir: &Path) -> Vec<Stri
 }
 
 fn tikv(spawn: &Spawn, [address, status, placement]: [&String; 3], dir: &Path) -> Result<Vec<String>> {
-    // By default each store would take gigabytes of the disk, half of the memory, and more open files than most shells allow.
-    // The cache is as large as Sheaf's.
+    // By default each store would take gigabytes of the disk, 45 % of all memory, and more open files than most shells allow.
+    let cache = format!(
+        "storage.block-cache.capacity={}MiB",
+        (Host::look().memory_bytes >> 20) * 45 / 100 / spawn.count as u64
+    );
     let ttl = format!("storage.enable-ttl={}", spawn.has_ttl);
     let usual = [
         "storage.reserve-space=0KiB",
         "storage.reserve-raft-space=0KiB",
-        "storage.block-cache.capacity=256MiB",
+        &cache,
         "rocksdb.max-open-files=4096",
         "raftdb.max-open-files=1024",
         &ttl,

@@ -200,7 +200,13 @@ fn run_start(args: StartArgs, commit: &'static str) -> Result<()> {
     let file = args.config.clone();
     let settings = Settings::load(flags_of(args)?, file.as_deref())?;
     if is_check {
-        return start::check(&settings).map(|()| print_line("The store can start. Nothing was started."));
+        start::check(&settings)?;
+        let (capacity, values) = settings.sizing();
+        print_line(&format!(
+            "The store can start. Nothing was started.\n\n{capacity}:\n  {}",
+            values.join("\n  ")
+        ));
+        return Ok(());
     }
     let format = settings.log_format;
     if let Err(failure) = start::start(settings, commit, exits_with_parent) {

@@ -7,6 +7,9 @@ use super::{
     value::{count, duration, labels, log_filter, size},
 };
 
+/// The value of a key that follows the machine.
+pub(crate) const AUTO: &str = "auto";
+
 /// A key of the configuration.
 pub(crate) struct Key {
     pub(crate) name: &'static str,
@@ -122,32 +125,52 @@ pub(crate) const KEYS: &[Key] = &[
         set: |settings, text| log_filter(text).map(|filter| settings.log_filter = filter),
     },
     Key {
+        name: "stores_per_machine",
+        default: "none",
+        range: "1 to 64",
+        doc: "Stores that share this machine or container. Each takes its part of the cores and the memory for the keys that are `auto`.",
+        set: |settings, text| {
+            count(text, 1, 64).map(|count| settings.capacity = settings.capacity.shared_by(count as u64))
+        },
+    },
+    Key {
         name: "runtime_threads",
-        default: "2",
+        default: AUTO,
         range: "1 to 64",
         doc: "Threads for sockets, encoding and decoding.",
         set: |settings, text| count(text, 1, 64).map(|count| settings.runtime_thread_count = count),
     },
     Key {
         name: "raft_workers",
-        default: "1",
+        default: AUTO,
         range: "1 to 64",
         doc: "Threads that run the Raft groups.",
         set: |settings, text| count(text, 1, 64).map(|count| settings.store.raft_worker_count = count),
     },
     Key {
         name: "apply_workers",
-        default: "1",
+        default: AUTO,
         range: "1 to 64",
         doc: "Threads that apply committed entries.",
         set: |settings, text| count(text, 1, 64).map(|count| settings.store.apply_worker_count = count),
     },
     Key {
         name: "read_workers",
-        default: "1",
+        default: AUTO,
         range: "1 to 64",
         doc: "Threads that answer reads.",
         set: |settings, text| count(text, 1, 64).map(|count| settings.store.read_worker_count = count),
+    },
+    Key {
+        name: "compaction_threads",
+        default: AUTO,
+        range: "1 to 64",
+        doc: "Compactions of the data that run at once; at most one for each 8 GiB of the device. The log has a thread of its own.",
+        set: |settings, text| {
+            settings.engines.compaction_thread_count =
+                u8::try_from(count(text, 1, 64)?).map_err(|error| error.to_string())?;
+            Ok(())
+        },
     },
     Key {
         name: "election_timeout",
@@ -176,7 +199,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "flush_size",
-        default: "48MiB",
+        default: AUTO,
         range: "1MiB to 64GiB",
         doc: "Applied bytes after which the data is flushed; best below `kv_memtable_size`. A restart after a crash applies at most this much again.",
         set: |settings, text| size(text, 1 << 20, 64 << 30).map(|bytes| settings.store.flush_bytes = bytes),
@@ -224,7 +247,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "memory_limit",
-        default: "512MiB",
+        default: AUTO,
         range: "64MiB to 1024GiB",
         doc: "Memory for writes, log entries, snapshots and messages in progress. Above half of it, new writes are refused as busy.",
         set: |settings, text| {
@@ -233,7 +256,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "block_cache_size",
-        default: "256MiB",
+        default: AUTO,
         range: "1MiB to 1024GiB",
         doc: "Memory for blocks read from disk, shared by both engines.",
         set: |settings, text| {
@@ -242,7 +265,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "log_memtable_size",
-        default: "128MiB",
+        default: AUTO,
         range: "1MiB to 4GiB",
         doc: "Size of one memtable of the log; there are up to two. At twice `flush_size` or more, the entries of busy regions are truncated in memory.",
         set: |settings, text| {
@@ -251,7 +274,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "kv_memtable_size",
-        default: "64MiB",
+        default: AUTO,
         range: "1MiB to 4GiB",
         doc: "Size of one memtable of the data; there are up to four.",
         set: |settings, text| {
@@ -260,7 +283,7 @@ pub(crate) const KEYS: &[Key] = &[
     },
     Key {
         name: "open_files_max",
-        default: "100",
+        default: AUTO,
         range: "20 to 65535",
         doc: "Maximum number of files that each engine keeps open.",
         set: |settings, text| {

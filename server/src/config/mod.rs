@@ -1,6 +1,8 @@
 //! The configuration of one store. It comes from the command line, the environment, a file and defaults, in this order.
+//! Some defaults follow the machine.
 //! Settings of the cluster are data of the cluster, and are refused here.
 
+mod capacity;
 mod file;
 mod keys;
 mod value;
@@ -12,8 +14,9 @@ use std::{
     time::Duration,
 };
 
+use capacity::Capacity;
 use ctl::{CERTS_VARIABLE, ENDPOINTS_VARIABLE};
-use keys::KEYS;
+use keys::{AUTO, KEYS};
 use telemetry::LogFormat;
 pub(crate) use value::duration;
 
@@ -36,19 +39,24 @@ pub(crate) struct Settings {
     pub(crate) drain_timeout: Duration,
     pub(crate) store: store::Config,
     pub(crate) engines: EngineSettings,
+    /// The part of the machine that this store has.
+    capacity: Capacity,
     /// True if an address was given with `https://`.
     needs_tls: bool,
     /// The values from the command line, the environment and the file, as their texts.
     given: Given,
+    /// The values of the keys that follow the machine, as their texts.
+    fitted: BTreeMap<&'static str, String>,
 }
 
 /// The options of the two RocksDB engines.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EngineSettings {
     pub(crate) block_cache_bytes: usize,
     pub(crate) log_memtable_bytes: usize,
     pub(crate) kv_memtable_bytes: usize,
     pub(crate) open_files_max: u16,
+    pub(crate) compaction_thread_count: u8,
 }
 
 /// The source of a value, for messages.
@@ -63,8 +71,9 @@ pub(crate) enum Origin {
 /// the file.
 pub(crate) type Given = BTreeMap<&'static str, (String, Origin)>;
 
-impl Default for Settings {
-    fn default() -> Settings {
+impl Settings {
+    /// Returns the defaults. Those that follow the machine are not filled in yet.
+    fn new(capacity: Capacity) -> Settings {
         Settings {
             data_dir: None,
             addr: "127.0.0.1:20160".to_owned(),
@@ -76,22 +85,17 @@ impl Default for Settings {
             labels: Vec::new(),
             log_format: LogFormat::Text,
             log_filter: "info".to_owned(),
-            runtime_thread_count: 2,
+            runtime_thread_count: 0,
             drain_timeout: Duration::from_secs(10),
             store: store::Config::default(),
-            engines: EngineSettings {
-                block_cache_bytes: 256 << 20,
-                log_memtable_bytes: 128 << 20,
-                kv_memtable_bytes: 64 << 20,
-                open_files_max: 100,
-            },
+            engines: EngineSettings::default(),
+            capacity,
             needs_tls: false,
             given: Given::new(),
+            fitted: BTreeMap::new(),
         }
     }
-}
 
-impl Settings {
     /// Reads the configuration from `flags` of the command line, the environment and the file.
     pub(crate) fn load(flags: Vec<(String, String)>, file: Option<&Path>) -> Result<Settings> {
         let mut given = Given::new();
@@ -109,12 +113,16 @@ impl Settings {
         for (name, value) in flags {
             given.insert(find_key(&name)?, (value, Origin::Flag));
         }
-        Settings::from_given(&given)
+        Settings::from_given(given, Capacity::find())
     }
 
-    fn from_given(given: &Given) -> Result<Settings> {
-        let mut settings = Settings::default();
+    fn from_given(mut given: Given, capacity: Capacity) -> Result<Settings> {
+        let mut settings = Settings::new(capacity);
         for key in KEYS {
+            if key.default == AUTO && given.get(key.name).is_some_and(|(text, _)| input::is_same(text, AUTO))
+            {
+                given.remove(key.name);
+            }
             let Some((text, origin)) = given.get(key.name) else { continue };
             (key.set)(&mut settings, text).map_err(|reason| {
                 Failure::new(Code::Usage, format!("{} = {text:?} {}: {reason}", key.name, name_of(origin)))
@@ -124,17 +132,47 @@ impl Settings {
                     ))
             })?;
         }
+        for (name, text) in
+            settings.capacity.values().into_iter().filter(|(name, _)| !given.contains_key(name))
+        {
+            let key = KEYS.iter().find(|key| key.name == name).expect("it is a key");
+            (key.set)(&mut settings, &text).expect("the value is within the range of its key");
+            settings.fitted.insert(name, text);
+        }
         settings.check()?;
-        settings.given = given.clone();
+        settings.given = given;
         Ok(settings)
     }
 
     /// Returns each key with the text of its value, or `None` if it has neither a value nor a default.
     pub(crate) fn texts(&self) -> impl Iterator<Item = (&'static str, Option<&str>)> {
         KEYS.iter().map(|key| {
-            let given = self.given.get(key.name).map(|(text, _)| text.as_str());
+            let given = self
+                .given
+                .get(key.name)
+                .map(|(text, _)| text)
+                .or_else(|| self.fitted.get(key.name))
+                .map(String::as_str);
             (key.name, given.or_else(|| Some(key.default).filter(|text| *text != "none")))
         })
+    }
+
+    /// Returns whether the value of a key follows the machine.
+    pub(crate) fn is_fitted(&self, name: &str) -> bool {
+        self.fitted.contains_key(name)
+    }
+
+    /// Returns a sentence on the store's part of the machine, and then each key that may follow it, with its value.
+    pub(crate) fn sizing(&self) -> (String, Vec<String>) {
+        let keys = KEYS.iter().zip(self.texts()).filter(|(key, _)| key.default == AUTO);
+        let line = |(_, (name, text)): (_, (&str, Option<&str>))| {
+            format!(
+                "{name} = {}{}",
+                text.unwrap_or_default(),
+                if self.is_fitted(name) { "" } else { " (given)" }
+            )
+        };
+        (format!("the store has {}", self.capacity), keys.map(line).collect())
     }
 
     /// Parses a list of addresses, and notes whether one of them needs TLS.
@@ -240,6 +278,12 @@ mod tests {
         values.iter().map(|(key, value)| (*key, ((*value).to_owned(), Origin::Flag))).collect()
     }
 
+    /// Returns the settings of a store on a machine of this size.
+    fn on(cores: u64, memory_bytes: u64, values: &[(&'static str, &str)]) -> Settings {
+        let capacity = Capacity { cores, memory_bytes, open_files: 1_024 };
+        Settings::from_given(given(values), capacity).expect("they are allowed")
+    }
+
     fn load(text: &str) -> Result<Settings> {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("sheaf.toml");
@@ -267,10 +311,36 @@ mod tests {
     fn every_default_is_what_its_key_says() {
         let all: Vec<_> =
             KEYS.iter().map(|key| (key.name, key.default)).filter(|(_, text)| *text != "none").collect();
-        let settings = Settings::from_given(&given(&all)).expect("defaults are allowed");
-        assert!(settings.texts().eq(Settings::default().texts()));
-        assert_eq!(Settings { given: Given::new(), ..settings }, Settings::default());
+        let (settings, defaults) = (on(8, 32 << 30, &all), on(8, 32 << 30, &[]));
+        assert!(settings.texts().eq(defaults.texts()));
+        assert_eq!(Settings { given: Given::new(), ..settings }, defaults);
         assert!(KEYS.len() <= 40, "at most forty keys (decision 0030)");
+    }
+
+    #[test]
+    fn on_any_machine_every_automatic_key_has_a_value_and_a_third_of_the_memory_stays_free() {
+        for (cores, shift) in
+            [1, 2, 3, 16, 1_000].into_iter().flat_map(|cores| (20..46).map(move |shift| (cores, shift)))
+        {
+            let settings = on(cores, 1 << shift, &[]);
+            assert!(KEYS.iter().all(|key| settings.is_fitted(key.name) == (key.default == AUTO)));
+            let EngineSettings { block_cache_bytes, log_memtable_bytes, kv_memtable_bytes, .. } =
+                settings.engines;
+            let sum = settings.store.memory_limit_bytes
+                + (block_cache_bytes + 2 * log_memtable_bytes + 4 * kv_memtable_bytes) as u64;
+            assert!(shift < 28 || sum * 3 <= 2 << shift, "{sum} of {} with {cores} cores", 1_u64 << shift);
+        }
+    }
+
+    #[test]
+    fn given_values_win_and_stores_of_one_machine_share_it() {
+        let settings = on(
+            32,
+            128 << 30,
+            &[("raft_workers", "3"), ("read_workers", "Auto"), ("stores_per_machine", "2")],
+        );
+        assert_eq!((settings.store.raft_worker_count, settings.store.read_worker_count), (3, 4));
+        assert_eq!(settings.engines, on(16, 64 << 30, &[]).engines);
     }
 
     #[test]

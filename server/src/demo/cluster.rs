@@ -55,6 +55,7 @@ impl DemoCluster {
             .arg("--data-dir")
             .arg(self.folder.path().join(format!("store-{at}")));
         command.args(["--addr", &self.addresses[at]]);
+        command.args(["--set", &format!("stores_per_machine={}", self.addresses.len())]);
         match self.addresses.as_slice() {
             [_] => command.arg("--single"),
             several => command.args(["--join", &several.join(",")]),

@@ -107,6 +107,8 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         configuration: state
             .settings
             .texts()
+            // Machines may differ, and `sheaf check` looks for keys that people have set differently.
+            .filter(|(name, _)| !state.settings.is_fitted(name))
             .filter_map(|(name, text)| Some((name.to_owned(), text?.to_owned())))
             .collect(),
         certificate,

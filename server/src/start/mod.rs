@@ -47,6 +47,8 @@ pub(crate) fn start(settings: Settings, commit: &'static str, ends_with_parent: 
     for (variable, nearest) in misspelt_variables() {
         tracing::warn!(variable, nearest, "ignoring an environment variable that is not a setting");
     }
+    let (capacity, values) = settings.sizing();
+    tracing::info!(configuration = values.join(", "), "{capacity}");
     let exporter = Exporter::install().map_err(|error| Failure::new(Code::Failed, error.to_string()))?;
     abort_on_panic(settings.log_format);
     let (runtime, handshakes) =

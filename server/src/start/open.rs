@@ -211,6 +211,7 @@ fn options(settings: &EngineSettings) -> Options {
         log_memtable_bytes: settings.log_memtable_bytes,
         kv_memtable_bytes: settings.kv_memtable_bytes,
         open_files_max: settings.open_files_max,
+        compaction_thread_count: settings.compaction_thread_count,
         has_synced_file: true,
         ..Options::default()
     }

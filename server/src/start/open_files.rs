@@ -68,16 +68,10 @@ fn needed(engines: &EngineSettings) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Settings;
-
-    #[test]
-    fn the_usual_limit_is_enough_for_the_defaults() {
-        assert!(needed(&Settings::default().engines) <= 1_024);
-    }
 
     #[test]
     fn connections_leave_the_engines_their_files() {
-        let engines = Settings::default().engines;
+        let engines = EngineSettings { open_files_max: 100, ..EngineSettings::default() };
         let least = needed(&engines);
         assert_eq!(connections_max(&engines, Some(least)), 96);
         assert_eq!(connections_max(&engines, Some(least + 1_000)), 846);

@@ -281,9 +281,10 @@ async fn health_http_and_operators() {
     let config: serde_json::Value = serde_json::from_str(&config).expect("JSON");
     assert_eq!(config["storage"]["api-version"], 1);
     assert_eq!(
-        (&config["sheaf"]["memory_limit"], &config["sheaf"]["single"]),
-        (&"512MiB".into(), &"true".into())
+        (&config["sheaf"]["reserve_space"], &config["sheaf"]["single"]),
+        (&"256MiB".into(), &"true".into())
     );
+    assert!(config["sheaf"]["memory_limit"].as_str().is_some_and(|size| size.ends_with("MiB")), "{config}");
     assert_eq!(host.http("/pd/api/v1/regions").await, (200, "{\"count\":1}\n".to_owned()));
     let (_, metrics) = host.http("/metrics").await;
     for name in ["sheaf_log_fsyncs_total", "process_cpu_seconds_total", "sheaf_store_regions"] {

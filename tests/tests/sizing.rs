@@ -1,0 +1,67 @@
+//! A store sizes itself by the limits of its process, and works with several threads of each kind.
+
+use std::fs;
+
+use anyhow::Result;
+use tests::{Cluster, Load, Options};
+use tokio::process::Command;
+
+#[tokio::test]
+async fn the_check_prints_the_values_that_follow_from_the_limits() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut command = Command::new("sh");
+    command.args(["-c", "ulimit -n 4000 && exec \"$@\"", "sh"]).arg(tests::binary()?);
+    command.args([
+        "start",
+        "--check",
+        "--single",
+        "--set",
+        "stores_per_machine=64",
+        "--set",
+        "read_workers=3",
+        "--data-dir",
+    ]);
+    let ended = command.arg(folder.path().join("data")).output().await?;
+    let printed = String::from_utf8(ended.stdout)?;
+    for words in [
+        "and 4,000 open files:\n",
+        "open_files_max = 250\n",
+        "read_workers = 3 (given)\n",
+        "raft_workers = 1\n",
+    ] {
+        assert!(printed.contains(words), "{words:?} in {printed}{}", String::from_utf8_lossy(&ended.stderr));
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn several_workers_of_each_kind_lose_nothing_in_splits_merges_and_kills() -> Result<()> {
+    let keys = ["runtime_threads", "raft_workers", "apply_workers", "read_workers", "compaction_threads"];
+    let configuration =
+        keys.map(|key| format!("{key} = 3\n")).concat() + "kv_memtable_size = '1MiB'\nflush_size = '1MiB'\n";
+    let mut cluster = Cluster::start(Options { configuration, ..Options::default() }).await?;
+    cluster.settle(3).await?;
+    assert!(cluster.log(0).contains("raft_workers = 3 (given)"), "{}", cluster.log(0));
+    let names = fs::read_dir(format!("/proc/{}/task", cluster.pid(0)?))?
+        .flatten()
+        .flat_map(|it| fs::read_to_string(it.path().join("comm")));
+    assert_eq!(
+        names.filter(|name| name.starts_with("rocksdb:high")).count(),
+        2,
+        "each engine has a thread for its flushes"
+    );
+
+    let (client, load) = (cluster.client().await?, Load::start(cluster.client().await?, 8, 90));
+    for at in 0..3 {
+        load.run_for(500).await?;
+        client.split((1..9).map(|digit| format!("key-{digit}{at}"))).await?;
+        // These values make flushes, and so compactions.
+        client.batch_put((0..64).map(|number| (format!("large-{number}"), vec![number; 64 << 10]))).await?;
+        crate::protocol::merge_at(&cluster, &[format!("key-4{at}")]).await?;
+        cluster.kill(at)?;
+        load.run_for(500).await?;
+        cluster.spawn(at)?;
+        cluster.whole(3).await?;
+    }
+    load.finish().await.map(drop)
+}
