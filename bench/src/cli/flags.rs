@@ -177,7 +177,8 @@ pub(super) struct Options {
     /// Length of each key behind its prefix.
     #[arg(long, value_name = "BYTES", default_value = "16", value_parser = units::bytes)]
     pub(super) key_len: usize,
-    /// Order of the keys: whether consecutive numbers get neighbouring keys. [default: hashed; ordered for a hotspot and for ascending keys]
+    /// Order of the keys: whether consecutive numbers get neighbouring keys. [default: hashed; ordered for a hotspot
+    /// and for ascending keys]
     #[arg(long, value_enum)]
     pub(super) key_order: Option<KeyOrder>,
     /// Length of each value.
@@ -235,10 +236,12 @@ pub(super) struct Options {
     #[arg(long)]
     pub(super) verify: bool,
     /// Exit with code 1 if a greater share of the requests fails or stays undetermined. With --fault the default is 100%.
-    #[arg(long, value_name = "RATIO", default_value = "0", default_value_if("fault", ArgPredicate::IsPresent, "1"), value_parser = units::fraction)]
+    #[arg(long, value_name = "RATIO", default_value = "0", value_parser = units::fraction)]
+    #[arg(default_value_if("fault", ArgPredicate::IsPresent, "1"))]
     pub(super) errors_max: f64,
     /// Exit with code 1 if a greater share of the reads finds no value. With --ttl the default is 100%.
-    #[arg(long, value_name = "RATIO", default_value = "1%", default_value_if("ttl", ArgPredicate::IsPresent, "1"), value_parser = units::fraction)]
+    #[arg(long, value_name = "RATIO", default_value = "1%", value_parser = units::fraction)]
+    #[arg(default_value_if("ttl", ArgPredicate::IsPresent, "1"))]
     pub(super) misses_max: f64,
     /// Exit with code 11 if the verdict is a warning.
     #[arg(long)]

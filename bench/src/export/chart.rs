@@ -128,10 +128,13 @@ impl Chart {
             @for mark in &self.marks { (mark.draw(across(mark.x), top, bottom)) }
             @for (line, pieces) in &lines {
                 @for piece in pieces {
-                    g.points.shown[(line.points.len() <= DOTS_MAX || piece.len() == 1) && !line.is_faint] stroke=(colour(line.colour)) fill=(colour(line.colour)) {
+                    @let has_dots = (line.points.len() <= DOTS_MAX || piece.len() == 1) && !line.is_faint;
+                    g.points.shown[has_dots] stroke=(colour(line.colour)) fill=(colour(line.colour)) {
                         @for (x, y) in piece {
                             @let (across, down) = chart.backend_coord(&(*x, *y));
-                            circle cx=(across) cy=(down) r="3" { title { (line.label) ": " ((self.y.format)(*y)) " at " ((self.x.format)(*x)) } }
+                            circle cx=(across) cy=(down) r="3" {
+                                title { (line.label) ": " (y_format(y)) " at " (x_format(x)) }
+                            }
                         }
                     }
                 }
@@ -140,9 +143,12 @@ impl Chart {
         area.present()?;
         drop((chart, area));
         // The library escapes the texts of the drawing.
-        Ok(Some(
-            html! { svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } role="img" aria-label={ (self.y.name) " by " (self.x.name) } { (PreEscaped(drawing)) (above) } },
-        ))
+        Ok(Some(html! {
+            svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } role="img" aria-label={ (self.y.name) " by " (self.x.name) } {
+                (PreEscaped(drawing))
+                (above)
+            }
+        }))
     }
 }
 

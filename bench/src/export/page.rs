@@ -96,7 +96,12 @@ fn run_table(runs: &[Run<'_>]) -> Markup {
             @for (at, (label, run)) in runs.iter().enumerate() {
                 @let status = run.verdict.status().to_string();
                 tr {
-                    td.words { label { input #{ "run-" (at) } type="checkbox" checked style={ "accent-color: " (colour(at)) }; " " (label) } }
+                    td.words {
+                        label {
+                            input #{ "run-" (at) } type="checkbox" checked style={ "accent-color: " (colour(at)) };
+                            " " (label)
+                        }
+                    }
                     td.words { (run.meta.system.to_string()) }
                     td { (rounded(run.per_second())) }
                     @for share in [0.5, 0.99, 1.0] { td { (or_dash(run.quantile(share), short)) } }
@@ -162,7 +167,10 @@ fn details((label, run): &Run<'_>) -> Markup {
         @if run.verification.is_some() { pre { (run.verification_lines().join("\n")) } }
         @if !run.faults.is_empty() { (table(&faults)) }
         @if !run.events.is_empty() {
-            details { summary { (ctl::counted(run.events.len() as u64, "event")) } (table(&Table::new(["at", "event"], &[1], events))) }
+            details {
+                summary { (ctl::counted(run.events.len() as u64, "event")) }
+                (table(&Table::new(["at", "event"], &[1], events)))
+            }
         }
     }
 }
@@ -195,7 +203,9 @@ fn table(table: &Table) -> Markup {
     html! {
         table {
             tr { @for (column, header) in table.headers.iter().enumerate() { th.words[has_words(column)] { (header) } } }
-            @for row in &table.rows { tr { @for (column, cell) in row.iter().enumerate() { td.words[has_words(column)] { (cell) } } } }
+            @for row in &table.rows {
+                tr { @for (column, cell) in row.iter().enumerate() { td.words[has_words(column)] { (cell) } } }
+            }
         }
     }
 }

@@ -85,12 +85,14 @@ pub(super) fn of_runs(runs: &[Run<'_>]) -> Result<Markup> {
         marks: Vec::new(),
         shaded_until: None,
     };
+    let throughput = over_time(RATE, vec![lines("errors", true, f64::max, &errors), successes]);
+    let pending = over_time(BYTES, vec![lines("pending", false, f64::max, &debt)]);
     Ok(html! {
-        (section("throughput", "Throughput", "Thin lines are errors. Numbers mark faults, and ticks events.", &over_time(RATE, vec![lines("errors", true, f64::max, &errors), successes]))?)
+        (section("throughput", "Throughput", "Thin lines are errors. Numbers mark faults, and ticks events.", &throughput)?)
         (section("latency", "Latency", "p99 of each second; thin lines are p50.", &over_time(LATENCY, vec![p50, p99]))?)
         (section("percentiles", "Percentiles", "Of all requests after the warm-up.", &curve)?)
         (section("gaps", "Longest wait for a success", "Of any region, in each second.", &over_time(GAP, vec![gaps]))?)
-        @if has_debt { (section("debt", "Pending compactions", "Of all stores.", &over_time(BYTES, vec![lines("pending", false, f64::max, &debt)]))?) }
+        @if has_debt { (section("debt", "Pending compactions", "Of all stores.", &pending)?) }
     })
 }
 
@@ -162,11 +164,13 @@ pub(super) fn of_sweeps(sweeps: &[(&str, &Sweep)], run_count: usize) -> Result<M
         (Axis::ValueSize, "bytes of a value"),
         (Axis::Regions, "regions"),
     ];
+    let curve = chart(RATE, LATENCY, None, &[("p50", true, &p50), ("p99", false, &p99)]);
     Ok(html! {
-        (section("curve", "Latency against throughput", "p99; thin lines are p50.", &chart(RATE, LATENCY, None, &[("p50", true, &p50), ("p99", false, &p99)]))?)
+        (section("curve", "Latency against throughput", "p99; thin lines are p50.", &curve)?)
         @for (axis, name) in axes {
             @let x = Scale { name, is_logarithmic: axis != Axis::Rate, format: rounded };
-            (section(&axis.word(), &format!("Throughput by {name}"), "", &chart(x, RATE, Some(axis), &[("successes", false, &rate)]))?)
+            @let throughput = chart(x, RATE, Some(axis), &[("successes", false, &rate)]);
+            (section(&axis.word(), &format!("Throughput by {name}"), "", &throughput)?)
         }
     })
 }

@@ -39,7 +39,8 @@ impl CompactionRoom {
         self.bytes
     }
 
-    /// Returns the size of the largest compactions that can run at once. The limit does not hold for that of level 0 with the next level.
+    /// Returns the size of the largest compactions that can run at once. The limit does not hold for that of level 0 with the
+    /// next level.
     fn largest_bytes(&self, db: &DB) -> u64 {
         let mut levels = BTreeMap::from([(0, 0)]);
         for table in db.live_files().unwrap_or_default() {
