@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use client::{Client, KeyRange};
 use tokio::time::Instant;
@@ -27,12 +27,15 @@ const TIKV_SLACK: usize = 7;
 pub(super) async fn divide(client: &Client, cluster: &Cluster, workload: &Workload) -> Result<[Phase; 2]> {
     let slack = if cluster.system == System::Tikv && cluster.spawned.is_none() { TIKV_SLACK } else { 0 };
     let started = Instant::now();
-    let split = client.split(workload.boundaries()).await.context("split the keyspace")?;
-    if split.finished_percent < 100 {
-        bail!(
-            "only {} % of the splits are finished after {:.1} s: look for the reason in the stores' logs",
-            split.finished_percent,
-            started.elapsed().as_secs_f64()
+    // PD counts a key at which a region begins already as unfinished.
+    let (mut keys, present) = (workload.boundaries(), boundaries(client, workload).await?);
+    keys.retain(|key| present.binary_search(key).is_err());
+    if !keys.is_empty() {
+        let percent = client.split(keys).await.context("split the keyspace")?.finished_percent;
+        let seconds = started.elapsed().as_secs_f64();
+        ensure!(
+            percent == 100,
+            "only {percent} % of the splits are finished after {seconds:.1} s: look for the reason in the stores' logs"
         );
     }
     let divided = started.elapsed();
