@@ -48,7 +48,7 @@ pub use load::{Load, Tally};
 #[cfg(feature = "processes")]
 pub use machines::Machines;
 #[cfg(feature = "processes")]
-pub use observe::{Page, cpu_time, own_cpu_time};
+pub use observe::{Page, own_cpu_time};
 #[cfg(feature = "processes")]
 pub use operate::refusal;
 #[cfg(feature = "processes")]

@@ -111,7 +111,7 @@ pub fn own_cpu_time() -> Result<Duration> {
 }
 
 /// Parses the CPU time, which the kernel reports in hundredths of a second.
-pub fn cpu_time(process: &str) -> Result<Duration> {
+fn cpu_time(process: &str) -> Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
     // The process name in parentheses may hold any character.
     let (_, fields) = stat.rsplit_once(") ").context("a process has a name")?;
