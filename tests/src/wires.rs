@@ -130,7 +130,7 @@ impl Wires {
 
 /// Determines the owners of connections. The system lists them only together with all other connections of the machine,
 /// which can take longer than a store waits for a new connection. So one query serves all connections that have arrived
-/// in the meantime, on a thread of its own, and a connection waits for it only while there is a fault.
+/// in the meantime, on a thread of its own, and a connection waits for it only while a store is cut off.
 async fn identify(shared: Arc<Shared>, mut asked: mpsc::UnboundedReceiver<Unknown>) {
     let mut round = Vec::new();
     while asked.recv_many(&mut round, CONNECTIONS_MAX).await > 0 {
@@ -232,10 +232,10 @@ impl Cut {
 }
 
 impl Losses {
-    /// Returns whether the next answer on a connection is lost. Only clients lose answers.
-    async fn happens(&self, cut: &Cut) -> bool {
+    /// Returns whether the next answer on a connection is lost. Only connections that are known to be a client's lose answers.
+    fn happens(&self, cut: &Cut) -> bool {
         self.is_on.load(Ordering::Relaxed)
-            && cut.opener().await.is_none()
+            && cut.opener().now_or_never() == Some(None)
             && self.answer_count.fetch_add(1, Ordering::Relaxed) % ANSWERS_PER_LOSS == ANSWERS_PER_LOSS - 1
     }
 }
@@ -268,9 +268,7 @@ async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut cut: Cut, los
             count = from.read(&mut buffer) => count,
         };
         cut.mended().await;
-        if let Some(losses) = losses
-            && losses.happens(&cut).await
-        {
+        if losses.is_some_and(|losses| losses.happens(&cut)) {
             return;
         }
         match count {
