@@ -1,24 +1,27 @@
 //! Answers of many pairs, and their bound.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use crate::{
     Error, Result,
     limits::{ANSWER_BYTES_MAX, PAIR_OVERHEAD_BYTES},
 };
 
+/// The largest allocation that pairs share.
+const CHUNK_BYTES_MAX: usize = 64 << 10;
+
 /// The memory that an answer may still take.
 pub(super) struct Allowance {
     left_bytes: usize,
 }
 
-/// Pairs copied out of a scan. They lie one after the other in a single buffer, so that a long scan makes few
-/// allocations instead of two for each pair.
+/// Pairs copied out of a scan. They lie one after the other in chunks, so that a long scan makes few allocations. A single buffer
+/// would double as it grows, and take several times the memory that the answer has reserved.
 pub(super) struct PairBuffer {
     allowance: Allowance,
-    buffer: Vec<u8>,
-    /// The ends of each key and its value in `buffer`.
-    ends: Vec<(usize, usize)>,
+    pairs: Vec<(Bytes, Bytes)>,
+    /// The unused end of the last chunk.
+    rest: BytesMut,
 }
 
 impl Allowance {
@@ -46,25 +49,35 @@ impl Allowance {
 
 impl PairBuffer {
     pub(super) fn new() -> PairBuffer {
-        PairBuffer { allowance: Allowance::new(), buffer: Vec::new(), ends: Vec::new() }
+        PairBuffer { allowance: Allowance::new(), pairs: Vec::new(), rest: BytesMut::new() }
     }
 
     pub(super) fn push(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         self.allowance.take(key, value)?;
-        self.buffer.extend_from_slice(key);
-        let key_end = self.buffer.len();
-        self.buffer.extend_from_slice(value);
-        self.ends.push((key_end, self.buffer.len()));
+        let pair = (self.copy(key), self.copy(value));
+        self.pairs.push(pair);
         Ok(())
     }
 
+    fn copy(&mut self, bytes: &[u8]) -> Bytes {
+        if bytes.len() > self.rest.capacity() {
+            // At most an eighth of a chunk stays unused.
+            if bytes.len() > CHUNK_BYTES_MAX / 8 {
+                return Bytes::copy_from_slice(bytes);
+            }
+            self.rest = BytesMut::with_capacity(self.taken_bytes().min(CHUNK_BYTES_MAX));
+        }
+        self.rest.extend_from_slice(bytes);
+        self.rest.split().freeze()
+    }
+
     pub(super) fn len(&self) -> usize {
-        self.ends.len()
+        self.pairs.len()
     }
 
     /// Returns the bytes of keys and values.
     pub(super) fn size_bytes(&self) -> usize {
-        self.buffer.len()
+        self.taken_bytes() - self.len() * PAIR_OVERHEAD_BYTES
     }
 
     /// Returns the bytes that the pairs take in an answer.
@@ -73,14 +86,7 @@ impl PairBuffer {
     }
 
     pub(super) fn into_pairs(self) -> Vec<(Bytes, Bytes)> {
-        let bytes = Bytes::from(self.buffer);
-        let mut start = 0;
-        let slice_up_to = |(key_end, value_end)| {
-            let pair = (bytes.slice(start..key_end), bytes.slice(key_end..value_end));
-            start = value_end;
-            pair
-        };
-        self.ends.into_iter().map(slice_up_to).collect()
+        self.pairs
     }
 }
 
@@ -98,6 +104,19 @@ mod tests {
         assert_eq!(buffer.len(), 4);
         let expected: Vec<_> = pairs.map(|(key, value)| (Bytes::from(key), Bytes::from(value))).into();
         assert_eq!(buffer.into_pairs(), expected);
+    }
+
+    #[test]
+    fn pairs_of_any_size_cross_the_ends_of_chunks() {
+        let mut buffer = PairBuffer::new();
+        let pair = |at: u8| (Bytes::from(vec![at]), Bytes::from(vec![at; usize::from(at) * 300]));
+        let pairs: Vec<_> = (0..=u8::MAX).chain((0..=u8::MAX).rev()).map(pair).collect();
+        for (key, value) in &pairs {
+            buffer.push(key, value).unwrap();
+            assert!(buffer.rest.capacity() < CHUNK_BYTES_MAX);
+        }
+        assert_eq!(buffer.size_bytes(), pairs.iter().map(|(key, value)| key.len() + value.len()).sum());
+        assert!(buffer.into_pairs() == pairs);
     }
 
     #[test]
