@@ -17,11 +17,11 @@ flags=(-std=c++20 -w -fPIC -ffunction-sections -fdata-sections -include cstdint 
     -DROCKSDB_{SCHED_GETCPU,AUXV_GETAUXVAL,FALLOCATE,RANGESYNC}_PRESENT)
 # Checksums in hardware: processors have had these instructions since 2011.
 [ "$(uname -m)" != x86_64 ] || flags+=(-msse4.2 -mpclmul)
-cold='^(utilities|options|test_util|tools|trace_replay|logging|db/(blob|wide)|table/(adaptive|cuckoo|plain))/'
+cold='^(utilities|options|test_util|tools|trace_replay|logging|db/wide|table/(adaptive|cuckoo|plain))/'
 cold+='|clock_cache|secondary|readonly|follower|compacted_db|db_impl_(open|debug|experimental)|experimental|repair|dumper'
 cold+='|service_job|picker_(fifo|universal)|import_column|forward_iterator|wal_manager|transaction_log|event_helpers'
 cold+='|mock_env|encryption|chroot|fs_(remap|on_demand)|tracer|ribbon|hash_(link|skip)list|vectorrep|wbwi|stats_history'
-cold+='|internal_stats|version_edit_handler|external_table|sst_file_reader|partitioned_|thread_status_(impl|updater_)'
+cold+='|internal_stats|version_edit_handler|external_table|sst_file_reader|thread_status_(impl|updater_)'
 
 out=$(realpath -m "${CARGO_TARGET_DIR:-target}")/rocksdb-$(cksum <<<"$versions ${flags[*]} $cold" | cut -d' ' -f1)
 

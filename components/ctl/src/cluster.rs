@@ -71,6 +71,12 @@ pub(crate) struct Pace {
     /// The share of their time for which threads with work waited for a processor.
     pub(crate) cpu_wait_percent: u64,
     pub(crate) clock_offset_seconds: f64,
+    pub(crate) level0_files: u64,
+    pub(crate) pending_compaction_bytes: u64,
+    /// The share of the time for which the data engine has held writes back.
+    pub(crate) write_stall_percent: u64,
+    /// The share of the reads that memory has answered.
+    pub(crate) cache_hit_percent: u64,
 }
 
 /// A region with its problems, the worst one first.
@@ -363,7 +369,22 @@ impl Pace {
             cpu_wait_percent: (100.0 * period.waiting_threads
                 / (period.waiting_threads + period.running_threads)) as u64,
             clock_offset_seconds: period.clock_offset_millis as f64 / 1_000.0,
+            level0_files: period.level0_files,
+            pending_compaction_bytes: period.pending_compaction_bytes,
+            write_stall_percent: (100.0 * period.write_stall_share) as u64,
+            cache_hit_percent: (100.0 * (1.0 - period.cache_miss_share)) as u64,
         }
+    }
+
+    /// Returns the state of the data engine in words.
+    pub(crate) fn engine(self) -> String {
+        format!(
+            "{} in level 0, {} of compactions owed, writes stalled {} % of the time, {} % cache hits",
+            units::counted(self.level0_files, "file"),
+            units::size(self.pending_compaction_bytes),
+            self.write_stall_percent,
+            self.cache_hit_percent
+        )
     }
 
     /// Returns the higher of the two percentiles; `None` without requests.

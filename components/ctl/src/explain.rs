@@ -154,6 +154,16 @@ const ENTRIES: &[Entry] = &[
         remedy: "Use SSDs that no other program uses. More writes in flight raise the throughput, for they share an fsync.",
     },
     Entry {
+        word: "compactions",
+        meaning: "Clients write more than compactions can merge, so the stores slow the writes to the rate that they sustain.",
+        remedy: "Write less, or add stores. If cores and disk have room, raise compaction_threads.",
+    },
+    Entry {
+        word: "cache",
+        meaning: "Most reads miss the block cache, and wait for the disk.",
+        remedy: "Add memory or stores, or use faster disks. If the disk takes more reads at once, raise disk_readers.",
+    },
+    Entry {
         word: "slow-store",
         meaning: "One store waits for its disk or its processor, and the others do not. The regions that it leads are slow.",
         remedy: "Let others lead while you look at the machine: sheaf store drain ID --leaders-only",

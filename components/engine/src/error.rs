@@ -50,6 +50,9 @@ pub enum Error {
     /// unknown.
     #[error("an earlier write or sync failed, so the engine accepts no further operations")]
     Poisoned,
+    /// Only [`crate::KvSnapshot::without_waiting`] fails so. The snapshot itself can answer.
+    #[error("the read needs the disk, or has many deleted keys in its way")]
+    WouldWait,
 }
 
 pub type Result<T> = std::result::Result<T, Error>;

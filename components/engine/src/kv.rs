@@ -1,8 +1,9 @@
 //! The port for data.
 
-use std::ops::ControlFlow;
+use std::{ops::ControlFlow, time::Duration};
 
 use bytes::Bytes;
+use types::ClusterVersion;
 
 use crate::{DiskAction, Error, Result};
 
@@ -54,6 +55,31 @@ pub struct StagedFile {
     /// Letters, digits, `-`, `_` and `.`, but no `.` at the beginning.
     pub name: String,
     pub size_bytes: u64,
+}
+
+/// The state of an engine's work in the background.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KvStats {
+    pub level0_count: u64,
+    /// An estimate of the bytes that compactions still have to rewrite.
+    pub pending_compaction_bytes: u64,
+    /// True while the engine slows writes, because compactions are behind.
+    pub is_slowing: bool,
+    /// The time for which it has held writes back, in all.
+    pub stalled: Duration,
+    /// True until the last [`Reclaim::All`] has ended.
+    pub is_reclaiming: bool,
+    /// True if it has left a part out, because the device had no room to rewrite that.
+    pub lacked_room: bool,
+}
+
+/// The effort with which an engine frees the space of deleted data, beyond what it does by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Reclaim {
+    /// The device is full: it works without pauses, and for small gains too.
+    Urgent,
+    /// It also rewrites everything that may hold a deleted or replaced value.
+    All,
 }
 
 /// The store's data: an ordered map of byte strings. Calls block.
@@ -115,9 +141,16 @@ pub trait KvEngine: Send + Sync {
     /// Returns the bytes that this engine's files take.
     fn disk_bytes(&self) -> u64;
 
-    /// Returns an estimate of the bytes that compactions still have to rewrite.
-    fn pending_compaction_bytes(&self) -> u64 {
-        0
+    /// Lets the engine write the files of a cluster version, until it is dropped.
+    fn use_version(&self, _version: ClusterVersion) -> Result<()> {
+        Ok(())
+    }
+
+    /// Begins to free the space of deleted data, and returns at once. No read sees a difference.
+    fn reclaim(&self, _effort: Reclaim) {}
+
+    fn stats(&self) -> KvStats {
+        KvStats::default()
     }
 
     /// Returns the free bytes on the device, or `u64::MAX` if the device has no limit.
@@ -135,6 +168,10 @@ pub trait KvSnapshot: Send + Sync {
     /// Visits the pairs with keys in `[start_key, end_key)`, in ascending or descending order, until the visitor stops.
     /// An empty `end_key` means no bound.
     fn scan(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()>;
+
+    /// Returns the same state, whose reads take little time for each pair: they fail with [`Error::WouldWait`] where they
+    /// would wait for the disk, or pass over many deleted keys. A scan may have visited pairs by then.
+    fn without_waiting(&self) -> Box<dyn KvSnapshot + '_>;
 }
 
 impl StagedFile {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use engine::{DiskAction, Error, Result};
+use parking_lot::Mutex;
 use rocksdb::ErrorKind;
 use rustix::io::Errno;
 
@@ -14,11 +15,28 @@ use rustix::io::Errno;
 #[derive(Default)]
 pub(crate) struct Health {
     is_poisoned: AtomicBool,
+    /// The failure of a thread that has no caller to tell.
+    unreported: Mutex<Option<Error>>,
 }
 
 impl Health {
     pub(crate) fn check(&self) -> Result<()> {
         if self.is_poisoned.load(Ordering::Acquire) { Err(Error::Poisoned) } else { Ok(()) }
+    }
+
+    /// Keeps the failure of a thread of the engine for [`Health::inspect`]. Returns the value, if there is one.
+    pub(crate) fn report_later<T>(&self, result: Result<T>) -> Option<T> {
+        match result {
+            Ok(value) => return Some(value),
+            Err(Error::Poisoned) => {}
+            Err(error) => *self.unreported.lock() = Some(error),
+        }
+        None
+    }
+
+    /// Fails like [`Health::check`], and once with the cause that no caller has got.
+    pub(crate) fn inspect(&self) -> Result<()> {
+        self.unreported.lock().take().map_or_else(|| self.check(), Err)
     }
 
     /// Poisons the engine if `result` is a failure.
@@ -104,8 +122,11 @@ pub(crate) fn while_opening(error: Error) -> Error {
                 "{message}; writes that this store acknowledged may be lost, so it must not vote again"
             ),
         },
-        other
-        @ (Error::Io { .. } | Error::DiskFull { .. } | Error::TooManyFiles { .. } | Error::Poisoned) => other,
+        other @ (Error::Io { .. }
+        | Error::DiskFull { .. }
+        | Error::TooManyFiles { .. }
+        | Error::Poisoned
+        | Error::WouldWait) => other,
     }
 }
 

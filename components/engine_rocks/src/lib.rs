@@ -2,7 +2,7 @@
 #![allow(clippy::mem_forget, reason = "inside the expansion of self_cell")]
 //! RocksDB behind [`engine::LogEngine`] and [`engine::KvEngine`]: one batched log for all regions, and the KV.
 //!
-//! It does not know Raft, and decides neither when to sync the log nor when to flush the KV. It is the only crate that
+//! It does not know Raft, and does not decide when a write must be durable. It is the only crate that
 //! links C++ (decision 0028).
 //!
 //! ```text
@@ -26,7 +26,8 @@
 //!
 //! Each engine's folder is RocksDB's, with two additions: `in-use`, a file that is locked while the engine is open, and
 //! in the KV's folder `staged`, with a file `NAME.sst` for each synced staged file (empty if it has no pairs) and
-//! `NAME.part` for each that is being written. Beside each folder lies a file `FOLDER.synced`, which says how many writes
+//! `NAME.part` for each that is being written. The KV's file `deleted-ranges` names the ranges that still await a
+//! compaction. Beside each folder lies a file `FOLDER.synced`, which says how many writes
 //! the folder must hold.
 //!
 //! Start reading at [`RocksLog`].

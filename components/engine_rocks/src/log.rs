@@ -1,6 +1,10 @@
 //! The log: one database for all regions, with a write-ahead log (decision 0017).
+#![allow(clippy::disallowed_types, reason = "I/O shell: a memtable has an age")]
 
-use std::path::Path;
+use std::{
+    path::Path,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use engine::{
@@ -21,13 +25,20 @@ use crate::{
 
 /// The least number of entries for which one range deletion removes a prefix or a whole log. Fewer entries are deleted
 /// one by one: a range deletion slows every reader until it reaches the last level.
-const RANGE_DELETE_MIN_ENTRIES: u64 = 64;
+const RANGE_DELETE_MIN_ENTRIES: u64 = 16;
 
 /// The least number of bytes for which a range deletion is used, however few entries they belong to.
 const RANGE_DELETE_MIN_BYTES: u64 = 1 << 20;
 
 /// The bytes that a row takes in a memtable beside its key and value.
 const MEMTABLE_ROW_BYTES: usize = 48;
+
+/// The age from which a memtable that holds little but truncations goes to a table file. Only that frees the truncated entries'
+/// space, in the write-ahead log and in older files.
+const MEMTABLE_IDLE_AGE: Duration = Duration::from_secs(30);
+
+/// The bytes of a memtable that count as little.
+const MEMTABLE_FEW_BYTES: u64 = 1 << 20;
 
 /// The log engine of a store. Only one thread may write at a time; others may read.
 ///
@@ -50,20 +61,32 @@ pub struct RocksLog {
 }
 
 /// The writes since the last change of the memtable.
-#[derive(Default)]
 struct Writer {
+    began: Instant,
     memtable_bytes: usize,
-    /// The bytes of the entries that these writes have truncated.
+    /// The bytes of the entries that these writes have truncated, as far as they are known.
     truncated_bytes: u64,
     has_unsynced: bool,
 }
 
+impl Default for Writer {
+    fn default() -> Writer {
+        Writer { began: Instant::now(), memtable_bytes: 0, truncated_bytes: 0, has_unsynced: false }
+    }
+}
+
 impl Writer {
-    /// Returns whether the memtable should go to a table file now. The best moment is right after a truncation, because RocksDB
-    /// leaves the truncated entries out of the file.
-    fn is_change_due(&self, max_bytes: usize) -> bool {
+    /// Returns whether the memtable should go to a table file behind this batch. The best moment is right after a truncation,
+    /// because RocksDB leaves the truncated entries out of the file.
+    fn is_change_due(&self, batch: &LogBatch, max_bytes: usize) -> bool {
         let is_mostly_truncated = self.truncated_bytes >= self.memtable_bytes as u64 / 3 * 2;
-        self.memtable_bytes >= if is_mostly_truncated { max_bytes / 4 } else { max_bytes }
+        let is_idle = || {
+            let frees_much =
+                self.truncated_bytes >= MEMTABLE_FEW_BYTES || batch.writes.iter().any(truncates_range);
+            let holds_little = is_mostly_truncated || (self.memtable_bytes as u64) < MEMTABLE_FEW_BYTES;
+            frees_much && holds_little && self.began.elapsed() >= MEMTABLE_IDLE_AGE
+        };
+        self.memtable_bytes >= if is_mostly_truncated { max_bytes / 4 } else { max_bytes } || is_idle()
     }
 }
 
@@ -239,7 +262,7 @@ impl LogEngine for RocksLog {
         writer.has_unsynced = !is_synced;
         writer.memtable_bytes += bytes;
         writer.truncated_bytes += batch.writes.iter().map(|write| write.truncated_bytes).sum::<u64>();
-        if writer.is_change_due(self.memtable_max_bytes) {
+        if writer.is_change_due(batch, self.memtable_max_bytes) {
             self.change_memtable(&mut writer)?;
         }
         Ok(())
@@ -355,6 +378,12 @@ fn encode_write(write: &LogWrite, rows: &mut WriteBatch, buffer: &mut Vec<u8>) {
     }
 }
 
+/// Returns whether a write clears a log, or truncates many entries. The size of those from an earlier run is not known.
+fn truncates_range(write: &LogWrite) -> bool {
+    write.is_cleared
+        || write.truncate_to.is_some_and(|last| last.since(write.truncate_from) >= RANGE_DELETE_MIN_ENTRIES)
+}
+
 /// Removes the entries from `first` to `last`, both included. `bytes` is the known part of their size.
 fn delete_entries(rows: &mut WriteBatch, region: RegionId, first: Index, last: Index, bytes: u64) {
     let is_much = last.since(first) >= RANGE_DELETE_MIN_ENTRIES - 1 || bytes >= RANGE_DELETE_MIN_BYTES;
@@ -375,6 +404,7 @@ fn of_region(region: RegionId, error: Error) -> Error {
         | Error::Io { .. }
         | Error::DiskFull { .. }
         | Error::TooManyFiles { .. }
-        | Error::Poisoned) => other,
+        | Error::Poisoned
+        | Error::WouldWait) => other,
     }
 }

@@ -1,7 +1,7 @@
 //! The options of both databases.
 
 use engine::{DiskAction, Result};
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, Env};
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, DBRecoveryMode, Env};
 
 use crate::error;
 
@@ -28,6 +28,10 @@ pub struct Options {
     pub compaction_thread_count: u8,
     /// The size at which a compaction begins a new table file. A compaction may need room for 25 of them.
     pub table_bytes: u64,
+    /// The size from which values go to blob files, once the cluster version allows that; zero: never.
+    pub blob_bytes_min: u64,
+    /// Options of the KV in RocksDB's own words, which replace ours. `examples/tuning.rs` compares such variants.
+    pub variant: String,
     /// True if a file beside each engine's folder notes its durable writes, so that the loss of any is found.
     pub has_synced_file: bool,
 }
@@ -61,6 +65,8 @@ impl Default for Options {
             open_files_max: 100,
             compaction_thread_count: 1,
             table_bytes: TABLE_BYTES,
+            blob_bytes_min: 1 << 10,
+            variant: String::new(),
             has_synced_file: false,
         }
     }
@@ -111,6 +117,8 @@ impl Options {
         // `RocksLog` changes memtables itself before they reach this size.
         options.set_write_buffer_size(self.log_memtable_bytes.saturating_mul(2));
         options.set_max_write_buffer_number(self.log_memtable_count.into());
+        // Nearly every entry in a file of this age is truncated, so its compaction costs little, and frees an idle log's space.
+        options.set_ttl(60);
         let (none, lz4) = (DBCompressionType::None, DBCompressionType::Lz4);
         options.set_compression_per_level(&[none, none, lz4, lz4, lz4, lz4, lz4]);
         options.set_block_based_table_factory(&self.table());
@@ -120,26 +128,43 @@ impl Options {
     /// Returns the options of the KV.
     pub(crate) fn kv(&self) -> Result<rocksdb::Options> {
         let mut options = self.staged()?;
-        options.set_bottommost_compression_type(DBCompressionType::Zstd);
-        Ok(options)
+        options.set_min_blob_size(self.blob_bytes_min);
+        options.set_blob_file_size(self.table_bytes);
+        options.set_blob_compression_type(DBCompressionType::Lz4);
+        options.set_blob_cache(&self.block_cache.0);
+        // The reclaimer sets the cutoff. Compactions then begin by themselves.
+        options.set_enable_blob_gc(true);
+        options.set_blob_gc_age_cutoff(0.0);
+        options.set_blob_gc_force_threshold(0.0);
+        options.get_options_from_string(&self.variant).map_err(|failure| error::of(DiskAction::Open, failure))
     }
 
-    /// Returns the options for staged files. They do without the compression of the last level, which takes more than
-    /// half of the time of the thread that receives them. Compactions compress them later.
+    /// Returns the options for staged files, which hold their values themselves.
     pub(crate) fn staged(&self) -> Result<rocksdb::Options> {
         // Without the first option, dropping the engine would flush. That would do no harm, but in tests an unclean
         // stop should equal a crash in every respect. The second option keeps reads fast if there are many deleted
-        // ranges.
+        // ranges. Without the third one, a file of the last level would be rewritten as soon as a short read has ended.
         let mut options = self.shared(
             self.compaction_thread_count,
-            "avoid_flush_during_shutdown=true;memtable_max_range_deletions=2000",
+            "avoid_flush_during_shutdown=true;memtable_max_range_deletions=200;bottommost_file_compaction_delay=3600",
         )?;
+        // The throttle slows writes long before RocksDB does.
+        options.set_level_zero_slowdown_writes_trigger(48);
+        options.set_level_zero_stop_writes_trigger(64);
+        options.set_soft_pending_compaction_bytes_limit(0);
+        options.set_hard_pending_compaction_bytes_limit(0);
         options.set_write_buffer_size(self.kv_memtable_bytes);
         options.set_max_write_buffer_number(self.kv_memtable_count.into());
+        // LZ4 is fast on data that does not compress, and such a block is stored as it is.
         options.set_compression_type(DBCompressionType::Lz4);
         let mut table = self.table();
         table.set_bloom_filter(10.0, false);
         table.set_whole_key_filtering(true);
+        // A miss then reads a few kilobytes of filter and index, and not those of a whole file.
+        table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        table.set_partition_filters(true);
+        table.set_metadata_block_size(4 << 10);
+        table.set_pin_top_level_index_and_filter(true);
         options.set_block_based_table_factory(&table);
         Ok(options)
     }

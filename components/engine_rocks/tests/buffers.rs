@@ -13,7 +13,7 @@ fn open(folder: &TempDir) -> RocksKv {
         .expect("the KV opens")
 }
 
-fn scan(
+pub(crate) fn scan(
     snapshot: &dyn KvSnapshot,
     [start, end]: [&[u8]; 2],
     is_reverse: bool,

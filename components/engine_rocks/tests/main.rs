@@ -3,4 +3,6 @@
 mod buffers;
 mod conformance;
 mod damage;
+mod deletions;
+mod reclaim;
 mod truncation;

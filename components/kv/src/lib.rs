@@ -9,7 +9,7 @@
 //!
 //! Applying is deterministic: the same commands, in the same order, with the same scopes, give the same writes and the
 //! same outcomes on every peer. So this crate has no clock (the region clock and the wall time are arguments), draws no
-//! random numbers, and reads only the keys that a command names. It must not know Raft, peers, leaders, or the way of a
+//! random numbers, and reads only the keys and ranges that a command names. It must not know Raft, peers, leaders, or the way of a
 //! command to the state machine. A region is only a range and an id.
 //!
 //! Start reading at [`keys`] and [`value`] (the disk format), then [`Round`], then `command/put.rs`. Writes that clients
@@ -17,6 +17,7 @@
 
 pub mod command;
 mod error;
+pub mod expiry;
 pub mod keys;
 pub mod limits;
 pub mod read;

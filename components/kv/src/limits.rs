@@ -49,3 +49,10 @@ pub const SESSION_AHEAD_MAX_MS: u64 = 365 * 86_400_000;
 
 /// Parts of one divided write that one region takes. Only merges bring a second one; the bound keeps their row small.
 pub const PARTS_KEPT_MAX: usize = 64;
+
+/// A region is searched for expired values when this part of its bytes may have expired. So searches read each byte about four
+/// times, and expired values take a third more room than live ones at the most.
+pub const EXPIRED_PART: u64 = 4;
+
+/// A region in which less than this part of the bytes will ever expire is not searched again for these alone.
+pub const EXPIRING_PART_MIN: u64 = 32;

@@ -1,6 +1,9 @@
 //! The writes of one apply round, and a view of the data that includes them.
 
-use std::{collections::BTreeMap, ops::Bound};
+use std::{
+    collections::BTreeMap,
+    ops::{Bound, ControlFlow},
+};
 
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine, KvOp};
@@ -60,6 +63,31 @@ impl Round {
                 }
             }
         }
+    }
+
+    /// Returns the engine keys in `[start_key, end_key)` whose values match after this round's writes, in no order.
+    pub(crate) fn find_keys(
+        &mut self,
+        engine: &dyn KvEngine,
+        start_key: &[u8],
+        end_key: &[u8],
+        matches: impl Fn(&[u8]) -> bool,
+    ) -> engine::Result<Vec<Vec<u8>>> {
+        let mut found = Vec::new();
+        self.overlay.catch_up(&self.batch);
+        engine.snapshot().scan(start_key, end_key, false, &mut |key, value| {
+            if matches(value) && matches!(self.overlay.find(key), KeyState::Untouched) {
+                found.push(key.to_vec());
+            }
+            ControlFlow::Continue(())
+        })?;
+        let written = self.overlay.written.range::<[u8], _>((Bound::Included(start_key), Bound::Unbounded));
+        for (key, place) in written.take_while(|(key, _)| key.as_slice() < end_key) {
+            if matches!(self.batch.op(*place), Some(KvOp::Put { value, .. }) if matches(value)) {
+                found.push(key.clone());
+            }
+        }
+        Ok(found)
     }
 
     /// Returns the writes so far.

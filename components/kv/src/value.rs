@@ -19,7 +19,7 @@ const EXPIRY_LEN: usize = 8;
 pub enum Expiry {
     /// Of an entry of version 1. Such a value must never come back, for a snapshot may have left it out.
     ByRegionClock(WallTime),
-    /// The value comes back if it has only expired by a wrong time, so every peer keeps it.
+    /// The value comes back if it has only expired by a wrong time, so only a command in the log removes it.
     ByPresentTime(WallTime),
 }
 
@@ -73,6 +73,15 @@ pub fn decode(bytes: &[u8]) -> Result<Stored<'_>, Malformed> {
     let (end, user_value) =
         rest.split_first_chunk::<EXPIRY_LEN>().ok_or(Malformed { reason: "expiry cut short" })?;
     Ok(Stored { expiry: Some(kind(WallTime(u64::from_be_bytes(*end)))), user_value })
+}
+
+impl Expiry {
+    #[must_use]
+    pub fn end(self) -> WallTime {
+        match self {
+            Expiry::ByRegionClock(end) | Expiry::ByPresentTime(end) => end,
+        }
+    }
 }
 
 impl Header {

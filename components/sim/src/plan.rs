@@ -6,10 +6,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use bytes::Bytes;
 use engine::mem::Fault as DiskFault;
-use types::RegionId;
+use store::RequestContext;
+use types::{ClusterVersion, Command, CompareAndSwap, RegionId, Request};
 
 use crate::{
+    clients,
     operator::Operator,
     world::{Alarm, CallBody, Clocks, HostId, Rng, World, network::Site},
 };
@@ -66,6 +69,12 @@ enum Kind {
     Settings,
     /// An operator compacts a log on one store.
     Compact,
+    /// A client writes and swaps values that expire at once, between the keys of the other clients.
+    Expire,
+    /// An operator lets a store remove its expired values.
+    Reclaim,
+    /// A store's cache lacks half of the keys, so that their reads go to disk readers.
+    ColdCache,
 }
 
 /// A way in which the network is cut.
@@ -86,7 +95,7 @@ enum Cut {
 }
 
 /// The usual weight of each kind.
-const KINDS: [(Kind, u64); 28] = [
+const KINDS: [(Kind, u64); 31] = [
     (Kind::Crash, 10),
     (Kind::CrashLeader, 14),
     (Kind::PowerLoss, 10),
@@ -115,6 +124,9 @@ const KINDS: [(Kind, u64); 28] = [
     (Kind::Merge, 30),
     (Kind::Settings, 8),
     (Kind::Compact, 8),
+    (Kind::Expire, 16),
+    (Kind::Reclaim, 8),
+    (Kind::ColdCache, 8),
 ];
 
 /// The action that ends a fault.
@@ -276,6 +288,9 @@ impl Plan {
             Kind::Compact => {
                 world.call(Site::Operator, self.any(world), CallBody::Compact(self.region(world)));
             }
+            Kind::Expire => self.write_expiring(world),
+            Kind::Reclaim => world.reclaim(self.leader(world)),
+            Kind::ColdCache => world.set_cold(self.leader(world), self.rng.happens(750)),
             Kind::Settings => operator.change_settings(world),
             Kind::Merge => {
                 operator.merge(world);
@@ -363,6 +378,22 @@ impl Plan {
             world.crash(host, Duration::from_millis(20));
         }
         self.mend_later(world, Mend::Clock(host, -by_ms), Duration::from_secs(5));
+    }
+
+    /// Nothing checks the answers. A swap that two replicas decide differently leaves them with different data.
+    fn write_expiring(&mut self, world: &mut World) {
+        let region_id = self.client_region(world);
+        // A snapshot leaves out the expired values of version 1, so replicas then store different rows.
+        let leader = world.leader_of(region_id).filter(|_| world.is_at(ClusterVersion::LATEST));
+        let Some((host, Some(region))) = leader.map(|(host, peer)| (host, peer.region)) else { return };
+        let keys = (0..100).map(|number| Bytes::from([&clients::key(number)[..], b"+"].concat()));
+        for key in keys.filter(|key| region.range.contains_key(key)).take(4) {
+            let expected = self.rng.happens(500).then(|| Bytes::from(vec![b'e'; 60]));
+            let (replacement, ttl_seconds) = (Some(Bytes::from(vec![b'e'; 60])), self.rng.between(1, 3));
+            let command = Command::CompareAndSwap(CompareAndSwap { key, expected, replacement, ttl_seconds });
+            let context = RequestContext { region_id, ..RequestContext::default() };
+            world.call(Site::Operator, host, CallBody::Write(context, Request { session: None, command }));
+        }
     }
 
     fn fail_disk(&mut self, world: &mut World) {

@@ -13,6 +13,8 @@ pub struct Config {
     pub apply_worker_count: usize,
     /// 1 to 64.
     pub read_worker_count: usize,
+    /// 2 to 256. Half of them take gets that need the disk, and the others all further reads that take long.
+    pub disk_reader_count: usize,
     /// The silence of a leader after which its followers elect another one, 500 ms (a promise) to 60 s. Stores may
     /// differ in it, for neither promises nor leases depend on it.
     pub election_timeout: Duration,
@@ -25,7 +27,7 @@ pub struct Config {
     pub sleep_after: Duration,
     /// Un-flushed bytes of the KV engine that start a flush.
     pub flush_bytes: u64,
-    /// Log entries that a region keeps behind its flushed applied index for followers that are briefly behind.
+    /// Log entries that a region keeps behind its flushed applied index for followers that lack them.
     pub log_kept_entries: u64,
     /// Log entries beyond which a lagging follower no longer holds truncation back; it gets a snapshot instead.
     pub log_lag_entries_max: u64,
@@ -47,6 +49,7 @@ impl Default for Config {
             raft_worker_count: 1,
             apply_worker_count: 1,
             read_worker_count: 1,
+            disk_reader_count: 2,
             election_timeout: Duration::from_millis(600),
             heartbeat_interval: Duration::from_millis(100),
             has_lease_reads: true,

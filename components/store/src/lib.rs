@@ -13,7 +13,8 @@
 //!   │ apply workers          ├─────────────▶│ read       │ lease, or read index
 //!   │ one batch a round      │              │ workers    │
 //!   └────────────────────────┘              └────────────┘
-//!   beside them: liveness (store heartbeats), snapshot (transfers), upkeep (flush, free space), sizer (counts regions)
+//!   beside them: liveness (store heartbeats), snapshot (transfers), upkeep (flush, free space), sizer (counts regions),
+//!   remover (expired values), disk readers (reads that take long)
 //! ```
 //!
 //! It must not know the number of threads, nor that gRPC, RocksDB or tokio's runtime exist: the ports hide them.
@@ -28,6 +29,7 @@ mod config;
 mod directory;
 mod disk;
 mod error;
+mod expiry;
 mod handle;
 mod health;
 mod limits;
@@ -54,7 +56,11 @@ pub use admission::{
     policy::is_light_client,
 };
 pub use config::Config;
-pub use disk::{bootstrap, version};
+pub use disk::{
+    bootstrap,
+    reclaim::{DiskState, DiskUse},
+    version,
+};
 pub use engine::StoreIdent;
 pub use error::{Error, Result};
 pub use handle::{

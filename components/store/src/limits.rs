@@ -219,9 +219,13 @@ pub(crate) const LOG_LAG_BYTES_MAX: u64 = 64 << 20;
 /// … and their greatest age: longer than the restart of a machine takes.
 pub(crate) const LOG_LAG_AGE: Duration = Duration::from_secs(600);
 
-/// Bytes of the logs of one raft worker's regions beyond which none is kept for peers that are further behind, so that
-/// a store that is down does not fill the disks of the others.
-pub(crate) const LOG_STORE_BYTES_MAX: u64 = 4 << 30;
+/// Bytes of flushed entries that all peers of a store together keep for peers that are briefly behind: a small part of the log's
+/// memtable, for what stays there is written to a table file.
+pub(crate) const LOG_STORE_KEPT_BYTES_MAX: u64 = 32 << 20;
+
+/// Bytes of a store's logs beyond which none is kept for peers that are further behind, so that a store that is down does not
+/// fill the disks of the others.
+pub(crate) const LOG_STORE_LAG_BYTES_MAX: u64 = 4 << 30;
 
 /// A log's size and age are known in steps of this size …
 pub(crate) const LOG_MARK_BYTES: u64 = 256 << 10;
@@ -229,8 +233,8 @@ pub(crate) const LOG_MARK_BYTES: u64 = 256 << 10;
 /// … or this age.
 pub(crate) const LOG_MARK_AGE: Duration = Duration::from_secs(10);
 
-/// A log is truncated if that frees at least this many bytes, however few entries they are.
-pub(crate) const LOG_TRUNCATE_BYTES_MIN: u64 = 1 << 20;
+/// A log is truncated if that frees at least this many bytes, however few entries they are: twenty times what it writes.
+pub(crate) const LOG_TRUNCATE_BYTES_MIN: u64 = 4 << 10;
 
 /// Bytes that an apply round collects before it writes them. This bounds the memory of a round that catches up.
 pub(crate) const APPLY_BATCH_BYTES_MAX: usize = 16 << 20;
@@ -329,14 +333,14 @@ pub(crate) const READS_PER_ROUND_MAX: usize = 1_024;
 /// Reads that may wait for a worker while an overload lasts: it begins them in a few rounds.
 pub(crate) const READS_WAITING_AMPLE: usize = 4 * READS_PER_ROUND_MAX;
 
-/// A read that has cost this much is a long one, and takes turns with others: in bytes, see [`kv::read::Budget`]. Pages
+/// A read that has cost this much goes to a disk reader, and takes turns with others: in bytes, see [`kv::read::Budget`]. Pages
 /// of a hundred pairs stay below it.
 pub(crate) const SHORT_READ_BYTES: usize = 64 << 10;
 
-/// The cost of the long reads of a worker in one round, and that of the reads that begin in it: a few milliseconds.
+/// The cost of the reads of a disk reader in one round, and that of the reads that a read worker begins in one: a few milliseconds.
 pub(crate) const READ_SLICE_BYTES: usize = 1 << 20;
 
-/// Long reads of one worker that are under way at one time; each holds a part of its answer.
+/// Reads of one disk reader that are under way at one time; each holds a part of its answer.
 pub(crate) const LONG_READS_MAX: usize = 1_024;
 
 /// A long read that is not finished after this is refused: as long as its snapshot exists, the engine cannot drop old
@@ -386,3 +390,16 @@ pub(crate) const COUNT_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Stores outside its region that a peer without a leader asks about its membership at one time, each time other ones.
 pub(crate) const OTHER_STORES_ASKED_MAX: usize = 4;
+
+/// The interval at which an apply worker looks for regions with expired values ...
+pub(crate) const EXPIRY_LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// ... and the number of regions that it looks at each time: a few hundred microseconds.
+pub(crate) const EXPIRY_LOOK_REGIONS_MAX: usize = 2_048;
+
+/// The time for which a store's time must have stayed ahead before values are removed by it. An operator has this long to
+/// correct clocks that have all jumped.
+pub(crate) const EXPIRY_CLOCK_WINDOW: Duration = Duration::from_secs(3_600);
+
+/// The interval at which a store warns while compactions slow its writes.
+pub(crate) const SLOWING_WARNING_INTERVAL: Duration = Duration::from_secs(60);

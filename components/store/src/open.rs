@@ -24,13 +24,14 @@ use crate::{
         upkeep::Upkeep,
         version::ActiveVersion,
     },
+    expiry::Remover,
     handle::Inner,
     health::{damage::Damage, fence::Fence, liveness::Liveness, own::OwnHealth},
     merge_part::MergePart,
     operation::{Trash, delete_stray_files, ending_peers, last_sequence, replay, snapshot::SnapshotWorker},
     peer::{Peer, PeerStart, behaviour, options},
     ports::{PlacementClient, Transport},
-    read::ReadWorker,
+    read::{DiskReader, DiskReaders, ReadWorker},
     round::RaftWorker,
     router::Router,
     session::life::SessionLife,
@@ -68,7 +69,11 @@ impl Store {
     /// Returns the number of actors of a store.
     #[must_use]
     pub fn actor_count(config: &Config) -> usize {
-        config.raft_worker_count + config.apply_worker_count + config.read_worker_count + 5
+        config.raft_worker_count
+            + config.apply_worker_count
+            + config.read_worker_count
+            + config.disk_reader_count
+            + 6
     }
 
     /// Opens a store whose engines are open and whose run has begun ([`crate::disk::bootstrap::start`]). Its actors have the
@@ -85,6 +90,7 @@ impl Store {
         let last_record = last_sequence(&*ports.kv, &records)?;
         let fence = Fence::load(&*ports.log, ports.clock.monotonic())?;
         let version = ActiveVersion::load(&*ports.log)?;
+        ports.kv.use_version(version.get())?;
         let shared = share(config, ident, ports, first_actor, last_record, fence, version);
         let endings = ending_peers(&records);
         let peers = load_peers(&shared, &endings)?;
@@ -107,6 +113,7 @@ impl Store {
                 damage: Arc::clone(&shared.damage),
                 fence: Arc::clone(&shared.fence),
                 version: Arc::clone(&shared.version),
+                reclaiming: Arc::clone(&shared.reclaiming),
             }),
         };
         let trash = Trash::open(&*shared.kv, shared.clock.monotonic())?;
@@ -140,6 +147,10 @@ fn share(
         liveness: Mailbox::new(id(), Arc::clone(scheduler)),
         upkeep: Mailbox::new(id(), Arc::clone(scheduler)),
         sizer: Mailbox::new(id(), Arc::clone(scheduler)),
+        remover: Mailbox::new(id(), Arc::clone(scheduler)),
+        disk_readers: DiskReaders::new(
+            (0..config.disk_reader_count).map(|_| Mailbox::new(id(), Arc::clone(scheduler))).collect(),
+        ),
     });
     let ledger = Ledger::new(config.memory_limit_bytes);
     let health = Arc::new(OwnHealth::new(ports.clock.now(), config.has_lease_reads));
@@ -163,6 +174,7 @@ fn share(
         damage: Arc::new(Damage::new(ports.fatal)),
         fence: Arc::new(fence),
         version: Arc::new(version),
+        reclaiming: Arc::default(),
         last_record: AtomicU64::new(last_record),
     };
     Arc::new(shared)
@@ -296,5 +308,11 @@ fn make_actors(
     actors.push(Box::new(Actor::new("upkeep", Arc::clone(&router.upkeep), upkeep)));
     let sizer = Sizer::new(Arc::clone(shared));
     actors.push(Box::new(Actor::new("sizer", Arc::clone(&router.sizer), sizer)));
+    let remover = Remover::new(Arc::clone(shared));
+    actors.push(Box::new(Actor::new("remover", Arc::clone(&router.remover), remover)));
+    for (at, mailbox) in router.disk_readers.mailboxes.iter().enumerate() {
+        let reader = DiskReader::new(Arc::clone(shared));
+        actors.push(Box::new(Actor::new(format!("disk-read-{at}"), Arc::clone(mailbox), reader)));
+    }
     actors
 }

@@ -9,10 +9,11 @@ use types::{RegionId, StoreId};
 use crate::{
     apply::ApplyMail,
     disk::{log_writer::LogTask, upkeep::UpkeepMail},
+    expiry::RemoverMail,
     health::liveness::LivenessMail,
     message::{SleepMessage, SleepOffer, Sleeper},
     operation::snapshot::SnapshotMail,
-    read::{ConfirmedRead, ReadMail},
+    read::{ConfirmedRead, DiskReaders, ReadMail},
     round::RaftMail,
     size::SizeMail,
 };
@@ -24,11 +25,13 @@ pub(crate) struct Router {
     pub(crate) read: Vec<Arc<Mailbox<ReadMail>>>,
     /// True for a read worker with more reads than it can answer in time: new ones are refused at once.
     pub(crate) is_read_overloaded: Vec<AtomicBool>,
+    pub(crate) disk_readers: DiskReaders,
     pub(crate) log_writer: Arc<Mailbox<LogTask>>,
     pub(crate) snapshot: Arc<Mailbox<SnapshotMail>>,
     pub(crate) liveness: Arc<Mailbox<LivenessMail>>,
     pub(crate) upkeep: Arc<Mailbox<UpkeepMail>>,
     pub(crate) sizer: Arc<Mailbox<SizeMail>>,
+    pub(crate) remover: Arc<Mailbox<RemoverMail>>,
 }
 
 impl Router {

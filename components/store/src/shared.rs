@@ -13,7 +13,7 @@ use crate::{
     Config, Stages,
     admission::ledger::Ledger,
     directory::Meta,
-    disk::version::ActiveVersion,
+    disk::{reclaim::Reclaiming, version::ActiveVersion},
     health::{damage::Damage, fence::Fence, own::OwnHealth},
     load::Loads,
     ports::{PlacementClient, Transport},
@@ -45,6 +45,7 @@ pub(crate) struct Shared {
     pub(crate) damage: Arc<Damage>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) version: Arc<ActiveVersion>,
+    pub(crate) reclaiming: Arc<Reclaiming>,
     /// The sequence of the newest lifecycle record.
     pub(crate) last_record: AtomicU64,
 }

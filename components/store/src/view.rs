@@ -188,8 +188,12 @@ impl RegionView {
         self.read(|state| state.region.clone())
     }
 
+    pub(crate) fn led_term(&self) -> Option<Term> {
+        self.read(|state| state.leader.is_some_and(|leader| leader.id == state.peer.id).then_some(state.term))
+    }
+
     pub(crate) fn is_leader(&self) -> bool {
-        self.read(|state| state.leader.is_some_and(|leader| leader.id == state.peer.id))
+        self.led_term().is_some()
     }
 
     pub(crate) fn status(&self) -> RegionStatus {

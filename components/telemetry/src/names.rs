@@ -73,6 +73,10 @@ metrics! {
     READ_INDEX = "sheaf_read_index_total", Counter, [], "Reads answered after a majority confirmed the read index.";
     READ_APPLIED = "sheaf_read_applied_total", Counter, [], "Reads that a replica answered without its leader, because it had applied the state that the client named.";
 
+    READ_CACHE_HITS = "sheaf_read_cache_hits_total", Counter, [], "Reads that have begun from memory alone.";
+    READ_CACHE_MISSES = "sheaf_read_cache_misses_total", Counter, [], "Reads that went to a disk reader, because the block cache lacked their data or many deleted keys were in their way.";
+    KV_LEVEL0_FILES = "sheaf_kv_level0_files", Gauge, [], "Files in level 0 of the KV engine. From 12 on, writes are slowed.";
+    KV_WRITE_STALL_SECONDS = "sheaf_kv_write_stall_seconds_total", Counter, [], "Time for which the KV engine has held writes back, because its compactions or flushes were behind.";
     KV_DAMAGED_READS = "sheaf_kv_damaged_reads_total", Counter, [], "Reads that have met damaged data on this store.";
     KV_FLUSHES = "sheaf_kv_flushes_total", Counter, [], "Flushes of the KV engine.";
     KV_FLUSH_SECONDS = "sheaf_kv_flush_seconds", Histogram, [], "Time of one flush of the KV engine.";
@@ -113,6 +117,8 @@ metrics! {
     STORE_SERVING = "sheaf_store_serving", Gauge, [], "Set to 1 from the end of this store's start until it begins to stop.";
     SIZE_COUNTS = "sheaf_size_counts_total", Counter, [], "Regions that were read to find their exact size.";
     SIZE_COUNTED_BYTES = "sheaf_size_counted_bytes_total", Counter, [], "Bytes read to find the exact size of regions.";
+    EXPIRY_SEARCHES = "sheaf_expiry_searches_total", Counter, [], "Regions that their leader has read to find expired values.";
+    EXPIRY_REMOVED_BYTES = "sheaf_expiry_removed_bytes_total", Counter, [], "Bytes of expired pairs that this store has removed as a leader.";
     SIZE_SPLITS_WANTED = "sheaf_size_splits_wanted_total", Counter, [], "Reports to placement that a region is too large.";
 
     LIFECYCLE_RECORDS = "sheaf_lifecycle_records_total", Counter, [], "Lifecycle records written.";

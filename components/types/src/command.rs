@@ -24,6 +24,8 @@ pub enum Command {
     CompareAndSwap(CompareAndSwap),
     /// Changes rows of the placement group. Every other region refuses it.
     Placement(PlacementTxn),
+    /// Removes the values of a range that have expired at `expired_by`, and at the time of the entry. Only stores propose it.
+    RemoveExpired { range: KeyRange, expired_by: WallTime },
 }
 
 /// The effect of a command on the size of its region.
@@ -31,7 +33,7 @@ pub enum Command {
 pub enum SizeEffect {
     /// It writes values, so it needs room on the disk.
     Writes,
-    /// It removes the keys that it names.
+    /// It removes single keys.
     RemovesKeys,
     /// It removes every key of a range.
     RemovesRange,
@@ -88,10 +90,29 @@ impl Command {
         match self {
             Command::Put(_) | Command::BatchPut { .. } | Command::Placement(_) => SizeEffect::Writes,
             Command::CompareAndSwap(swap) if swap.replacement.is_some() => SizeEffect::Writes,
-            Command::CompareAndSwap(_) | Command::Delete { .. } | Command::BatchDelete { .. } => {
-                SizeEffect::RemovesKeys
-            }
+            Command::CompareAndSwap(_)
+            | Command::Delete { .. }
+            | Command::BatchDelete { .. }
+            | Command::RemoveExpired { .. } => SizeEffect::RemovesKeys,
             Command::DeleteRange { .. } => SizeEffect::RemovesRange,
+        }
+    }
+
+    /// Returns the shortest time to live of the values that the command may write; `None` if none of them expires.
+    #[must_use]
+    pub fn shortest_ttl_seconds(&self) -> Option<u64> {
+        let expires = |ttl_seconds: &u64| *ttl_seconds > 0;
+        match self {
+            Command::Put(Pair { ttl_seconds, .. })
+            | Command::CompareAndSwap(CompareAndSwap { ttl_seconds, .. }) => {
+                Some(*ttl_seconds).filter(expires)
+            }
+            Command::BatchPut { pairs } => pairs.iter().map(|pair| pair.ttl_seconds).filter(expires).min(),
+            Command::Delete { .. }
+            | Command::BatchDelete { .. }
+            | Command::DeleteRange { .. }
+            | Command::Placement(_)
+            | Command::RemoveExpired { .. } => None,
         }
     }
 
@@ -106,7 +127,7 @@ impl Command {
             Command::BatchPut { pairs } => pairs.iter_mut().try_for_each(|pair| on_key(&mut pair.key)),
             Command::Delete { key } => on_key(key),
             Command::BatchDelete { keys } => keys.iter_mut().try_for_each(on_key),
-            Command::DeleteRange { range } => {
+            Command::DeleteRange { range } | Command::RemoveExpired { range, .. } => {
                 on_range(range);
                 Ok(())
             }

@@ -23,6 +23,12 @@ pub enum Feature {
     CheckedClientIds,
     /// The local row in which a store keeps the ranges of a region that a neighbour has absorbed.
     AbsorbedRow,
+    /// The command that removes expired values, and the estimate of their expiry in a region's apply state.
+    RemoveExpired,
+    /// The index in a leader's messages up to which every peer has the log.
+    ReplicatedIndex,
+    /// Large values in files apart from their keys. Version 1 would never collect the garbage in them.
+    BlobFiles,
 }
 
 impl Feature {
@@ -30,9 +36,13 @@ impl Feature {
     #[must_use]
     pub const fn since(self) -> ClusterVersion {
         match self {
-            Feature::PresentTime | Feature::CheckedClientIds | Feature::VersionRow | Feature::AbsorbedRow => {
-                ClusterVersion(2)
-            }
+            Feature::PresentTime
+            | Feature::CheckedClientIds
+            | Feature::VersionRow
+            | Feature::AbsorbedRow
+            | Feature::RemoveExpired
+            | Feature::ReplicatedIndex
+            | Feature::BlobFiles => ClusterVersion(2),
         }
     }
 }

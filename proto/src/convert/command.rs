@@ -111,6 +111,10 @@ impl From<Command> for wire::request::Command {
             Command::DeleteRange { range } => Wire::DeleteRange(range.into()),
             Command::CompareAndSwap(swap) => Wire::CompareAndSwap(swap.into()),
             Command::Placement(txn) => Wire::Placement(txn.into()),
+            Command::RemoveExpired { range, expired_by } => Wire::RemoveExpired(wire::RemoveExpired {
+                range: Some(range.into()),
+                expired_by_millis: expired_by.0,
+            }),
         }
     }
 }
@@ -130,6 +134,10 @@ impl TryFrom<wire::request::Command> for Command {
             Wire::DeleteRange(range) => Command::DeleteRange { range: range.into() },
             Wire::CompareAndSwap(swap) => Command::CompareAndSwap(swap.into()),
             Wire::Placement(txn) => Command::Placement(txn.try_into()?),
+            Wire::RemoveExpired(removal) => Command::RemoveExpired {
+                range: required(removal.range, "RemoveExpired", "range")?.into(),
+                expired_by: WallTime(removal.expired_by_millis),
+            },
         })
     }
 }
@@ -206,6 +214,7 @@ mod tests {
             Command::Delete { key: "d".into() },
             Command::BatchDelete { keys: vec!["d".into(), Bytes::new()] },
             Command::DeleteRange { range: KeyRange::new("a", "") },
+            Command::RemoveExpired { range: KeyRange::new("a", "b"), expired_by: WallTime(7) },
             // The conversion must not confuse an empty value with a missing one.
             swap(None, Some("")),
             swap(Some(""), None),

@@ -21,6 +21,8 @@ pub struct PeerMessage {
     pub epoch: Option<Epoch>,
     /// The sender's range of the region, in messages that may create the receiving peer.
     pub range: Option<KeyRange>,
+    /// The index up to which every peer has the log, as far as a leader knows.
+    pub replicated_index: Index,
     pub message: Message,
 }
 
@@ -38,6 +40,7 @@ impl TryFrom<PeerMessage> for wire::RaftMessage {
             epoch: message.epoch.map(Into::into),
             range: message.range.map(Into::into),
             term: message.message.term.0,
+            replicated_index: message.replicated_index.0,
             body: Some(message.message.body.try_into()?),
         })
     }
@@ -57,6 +60,7 @@ impl TryFrom<wire::RaftMessage> for PeerMessage {
             to,
             epoch: message.epoch.map(Into::into),
             range: message.range.map(Into::into),
+            replicated_index: Index(message.replicated_index),
             message: Message { from: from.id, to: to.id, term: Term(message.term), body },
         })
     }
@@ -263,6 +267,7 @@ mod tests {
             to: peer(2),
             epoch: Some(Epoch::FIRST),
             range: Some(KeyRange::ALL),
+            replicated_index: Index(4),
             message: Message { from: PeerId(1), to: PeerId(2), term: Term(9), body },
         }
     }

@@ -39,7 +39,7 @@ impl Capacity {
     }
 
     /// Returns the value of each key that follows the machine. docs/manual/deploy.md has these rules as a table.
-    pub(super) fn values(self) -> [(&'static str, String); 11] {
+    pub(super) fn values(self) -> [(&'static str, String); 12] {
         let Capacity { cores, memory_bytes, open_files } = self;
         let threads = |cores_each: u64, min: u64| (cores / cores_each).clamp(min, 64).to_string();
         let size = |bytes: u64| format!("{}MiB", bytes / MIB);
@@ -53,6 +53,7 @@ impl Capacity {
             ("raft_workers", threads(4, 1)),
             ("apply_workers", threads(8, 1)),
             ("read_workers", threads(4, 1)),
+            ("disk_readers", (4 * cores).clamp(8, 64).to_string()),
             ("compaction_threads", threads(4, 1)),
             ("memory_limit", size(ledger)),
             ("block_cache_size", size(cache.clamp(8 * MIB, 1 << 40))),

@@ -162,6 +162,13 @@ pub(crate) const KEYS: &[Key] = &[
         set: |settings, text| count(text, 1, 64).map(|count| settings.store.read_worker_count = count),
     },
     Key {
+        name: "disk_readers",
+        default: AUTO,
+        range: "2 to 256",
+        doc: "Threads for reads that miss the block cache or take long. Half of them take gets only.",
+        set: |settings, text| count(text, 2, 256).map(|count| settings.store.disk_reader_count = count),
+    },
+    Key {
         name: "compaction_threads",
         default: AUTO,
         range: "1 to 64",
@@ -280,6 +287,13 @@ pub(crate) const KEYS: &[Key] = &[
         set: |settings, text| {
             memory(text, 1 << 20, 4 << 30).map(|bytes| settings.engines.kv_memtable_bytes = bytes)
         },
+    },
+    Key {
+        name: "blob_size_min",
+        default: "1KiB",
+        range: "0B to 16MiB",
+        doc: "Values of this size or more are kept apart from their keys, from cluster version 2 on; 0B: none. Such values are rewritten less often, and scanned more slowly.",
+        set: |settings, text| size(text, 0, 16 << 20).map(|bytes| settings.engines.blob_bytes_min = bytes),
     },
     Key {
         name: "open_files_max",

@@ -57,6 +57,7 @@ pub(crate) struct EngineSettings {
     pub(crate) kv_memtable_bytes: usize,
     pub(crate) open_files_max: u16,
     pub(crate) compaction_thread_count: u8,
+    pub(crate) blob_bytes_min: u64,
 }
 
 /// The source of a value, for messages.
@@ -88,7 +89,7 @@ impl Settings {
             runtime_thread_count: 0,
             drain_timeout: Duration::from_secs(10),
             store: store::Config::default(),
-            engines: EngineSettings::default(),
+            engines: EngineSettings { blob_bytes_min: 1 << 10, ..EngineSettings::default() },
             capacity,
             needs_tls: false,
             given: Given::new(),

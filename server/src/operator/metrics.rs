@@ -42,6 +42,8 @@ pub(crate) fn metrics_text(state: &State) -> String {
         counter!(names::PROCESS_WRITTEN_BYTES).absolute(written_bytes);
     }
     let mut seconds = vec![(names::PROCESS_CPU_WAIT_SECONDS, state.sampler.lock().waited.as_secs_f64())];
+    let stalled = state.running().map(|running| running.store.disk_use().state.kv.stalled);
+    seconds.push((names::KV_WRITE_STALL_SECONDS, stalled.unwrap_or_default().as_secs_f64()));
     if let Some((cpu_seconds, resident_bytes)) = machine::process_use() {
         gauge!(names::PROCESS_RESIDENT_BYTES).set(resident_bytes);
         seconds.push((names::PROCESS_CPU_SECONDS, cpu_seconds));

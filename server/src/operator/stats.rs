@@ -7,7 +7,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use proto::admin::{Period, RegionEstimate, RegionLoad, Requests, StoreCertificate, Vitals, VitalsRequest};
+use proto::admin::{
+    DiskUse, Period, RegionEstimate, RegionLoad, Requests, StoreCertificate, Vitals, VitalsRequest,
+};
 use store::{Reason, Stages};
 use telemetry::Samples;
 use types::{RegionId, RegionSize};
@@ -44,6 +46,8 @@ struct Reading {
     latencies: [Samples; 7],
     thread_times: [Duration; 2],
     overload_refusal_count: u64,
+    missed_read_count: u64,
+    stalled: Duration,
     /// The counts since the reading before.
     loads: Vec<RegionLoad>,
 }
@@ -54,8 +58,11 @@ pub(crate) fn sample(state: &State, running: &Running) {
     let [writes, reads] = [true, false].map(|is_write| {
         requests::latencies(is_write).map(|(_, samples)| samples).fold(Samples::default(), Add::add)
     });
+    let disk = running.store.disk_use();
     let reading = Reading {
         at: Instant::now(),
+        missed_read_count: disk.missed_read_count,
+        stalled: disk.state.kv.stalled,
         latencies: [
             writes,
             reads,
@@ -75,6 +82,8 @@ pub(crate) fn sample(state: &State, running: &Running) {
         end_millis: wall_now().0,
         free_bytes: space.available_bytes,
         clock_offset_millis: running.store.condition().clock_offset_ms,
+        level0_files: disk.state.kv.level0_count,
+        pending_compaction_bytes: disk.state.kv.pending_compaction_bytes,
         ..Period::default()
     };
     state.sampler.lock().push(reading, present);
@@ -117,6 +126,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         store: Some(state.record(running.ident.store_id, running.ident.incarnation, 0).into()),
         cluster_version: running.store.cluster_version().0,
         clock_leads: Some(clock_leads),
+        disk_use: Some(disk_use_of(running.store.disk_use())),
         unreadable_rows: state.unreadable_rows.lock().clone().unwrap_or_default(),
         sizes,
         callers: if request.has_callers { state.access.seen_names() } else { Vec::new() },
@@ -150,6 +160,17 @@ pub(crate) fn take_sizes(all: &mut [Vitals]) -> BTreeMap<RegionId, RegionSize> {
 fn load_of((region_id, load): (RegionId, store::RegionLoad)) -> RegionLoad {
     let store::RegionLoad { write_count, read_count, written_bytes, read_bytes } = load;
     RegionLoad { region_id: region_id.0, writes: write_count, reads: read_count, written_bytes, read_bytes }
+}
+
+fn disk_use_of(disk: store::DiskUse) -> DiskUse {
+    DiskUse {
+        used_bytes: disk.state.used_bytes,
+        trash_bytes: disk.state.trash_bytes,
+        regions_left: disk.regions_left,
+        regions_failed: disk.regions_failed,
+        is_compacting: disk.is_compacting,
+        lacked_room: disk.state.kv.lacked_room,
+    }
 }
 
 fn leads_of(leads: store::ClockLeads) -> proto::admin::ClockLeads {
@@ -208,6 +229,10 @@ impl Sampler {
             replication_seconds: replication.mean_seconds(),
             apply_seconds: apply.mean_seconds(),
             running_threads,
+            write_stall_share: (last.stalled.saturating_sub(first.stalled).as_secs_f64() / seconds).min(1.0),
+            cache_miss_share: ((last.missed_read_count - first.missed_read_count) as f64
+                / reads.count().max(1) as f64)
+                .min(1.0),
             waiting_threads,
             overload_refusals_per_second: (last.overload_refusal_count - first.overload_refusal_count) as f64
                 / seconds,
@@ -264,6 +289,8 @@ mod tests {
             latencies: Default::default(),
             thread_times: Default::default(),
             overload_refusal_count: 0,
+            missed_read_count: 0,
+            stalled: Duration::ZERO,
             loads: loads.clone(),
         };
         let mut sampler = Sampler::default();

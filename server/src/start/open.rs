@@ -212,6 +212,7 @@ fn options(settings: &EngineSettings) -> Options {
         kv_memtable_bytes: settings.kv_memtable_bytes,
         open_files_max: settings.open_files_max,
         compaction_thread_count: settings.compaction_thread_count,
+        blob_bytes_min: settings.blob_bytes_min,
         has_synced_file: true,
         ..Options::default()
     }

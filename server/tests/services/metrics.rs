@@ -39,8 +39,8 @@ fn families(page: &str) -> Vec<Family<'_>> {
 
 fn check(family: &Family<'_>) {
     let Family { name, kind, samples } = family;
-    let is_lower = name.chars().all(|letter| letter.is_ascii_lowercase() || letter == '_');
-    assert!(is_lower, "{name} has other characters than a to z and _");
+    let is_lower = name.chars().all(|letter| matches!(letter, 'a'..='z' | '0'..='9' | '_'));
+    assert!(is_lower, "{name} has other characters than a to z, digits and _");
     assert_eq!(name.ends_with("_total"), *kind == "counter", "{name} is a {kind}");
     let is_abbreviated =
         |word| matches!(word, "s" | "ms" | "us" | "ns" | "sec" | "b" | "kb" | "mb" | "gb" | "m" | "h" | "d");

@@ -67,6 +67,7 @@ impl Forgery {
             epoch: region.epoch,
             range: region.range.clone(),
             term,
+            replicated_index: 0,
             body: Some(body),
         };
         let heartbeat = |term| {

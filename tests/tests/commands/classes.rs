@@ -35,7 +35,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Reads, "role", &["list"]),
     (Class::Reads, "recover", &["plan", "show", "verify"]),
     (Class::Reads, "bench", &["compare", "report"]),
-    (Class::Changes, "store", &["drain", "forget", "introduce"]),
+    (Class::Changes, "store", &["drain", "reclaim", "forget", "introduce"]),
     (Class::Changes, "region", &["split", "merge", "move", "compact", "lead"]),
     (Class::Changes, "upgrade", &["finalize"]),
     (Class::Changes, "op", &["cancel"]),

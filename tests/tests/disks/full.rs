@@ -1,14 +1,15 @@
 //! A store with the default settings fills a real ext4. Mounting an image needs root, so only `make ext4` runs these tests.
 
-use std::{fs::File, process::Command};
+use std::{fs::File, process::Command, time::Duration};
 
 use anyhow::{Result, bail, ensure};
 use client::{
-    Cause, Client, Error,
+    Cause, Client, Error, KeyRange,
     core::{RegionError, RetryPolicy},
 };
 use futures::future::try_join_all;
 use rustix::process::Signal;
+use tempfile::NamedTempFile;
 use tests::{Cluster, Options, eventually};
 
 use super::{TIMEOUT, key, value};
@@ -33,23 +34,34 @@ async fn a_disk_of_4_gib_fills_up() -> Result<()> {
     fill(4_096).await
 }
 
-async fn fill(size_mib: u64) -> Result<()> {
-    let image = tempfile::NamedTempFile::new()?;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_disk_that_is_full_of_expired_values_takes_writes_again() -> Result<()> {
+    let (cluster, _image) = start_on_image(1_400).await?;
+    let client = cluster.client().await?;
+    let written = fill_up(&client, Duration::from_secs(90)).await?;
+    await_room(&client, written.len() as u64 / 2).await
+}
+
+async fn start_on_image(size_mib: u64) -> Result<(Cluster, NamedTempFile)> {
+    let image = NamedTempFile::new()?;
     File::create(image.path())?.set_len(size_mib << 20)?;
     ensure!(Command::new("mkfs.ext4").args(["-qF", "-m0"]).arg(image.path()).status()?.success());
     // Only the store's process sees the mount, which vanishes with it.
     let mount = format!("mount -o loop {} \"$DATA_DIR\" && exec \"$@\"", image.path().display());
     let launcher = ["unshare", "--mount", "--propagation", "private", "sh", "-c", &mount, "sh"];
     let options = Options { stores: 1, launcher: launcher.map(str::to_owned).to_vec(), ..Options::default() };
-    let mut cluster = Cluster::start(options).await?;
+    Ok((Cluster::start(options).await?, image))
+}
+
+async fn fill(size_mib: u64) -> Result<()> {
+    let (mut cluster, _image) = start_on_image(size_mib).await?;
     let mounted = format!("/proc/{}/root{}", cluster.pid(0)?, cluster.data_dir(0).display());
     let counted = String::from_utf8(Command::new("du").args(["-sB1", &mounted]).output()?.stdout)?;
     let used_bytes: u64 = counted.split_whitespace().next().unwrap_or_default().parse()?;
     ensure!(used_bytes < 8 << 20, "an empty store takes {used_bytes} bytes");
 
     let client = cluster.client().await?;
-    let written =
-        try_join_all((0..WRITER_COUNT).map(|writer| write_until_full(&client, writer))).await?.concat();
+    let written = fill_up(&client, Duration::ZERO).await?;
     let written_mib = (written.len() * VALUE_BYTES) as u64 >> 20;
     println!("{written_mib} MiB of values on {size_mib} MiB");
     ensure!(written_mib > (size_mib - 300) / 4, "only {written_mib} MiB fit");
@@ -59,18 +71,39 @@ async fn fill(size_mib: u64) -> Result<()> {
     cluster.kill(0)?;
     cluster.spawn(0)?;
     read_and_delete(&cluster, after).await?;
+    // A third goes by its keys, and a third as a range.
+    client.batch_delete(written.iter().copied().filter(|number| *number < 333_333).map(key)).await?;
+    client.delete_range(KeyRange::new(key(666_666), "")).await?;
+    await_room(&client, written.len() as u64 / 3).await?;
     cluster.signal(0, Signal::TERM)?;
     ensure!(cluster.wait(0)?.success());
     ensure!(!cluster.log(0).contains("no space left"), "{}", cluster.log(0));
     Ok(())
 }
 
+/// Returns the numbers of the keys that fit.
+async fn fill_up(client: &Client, ttl: Duration) -> Result<Vec<u64>> {
+    Ok(try_join_all((0..WRITER_COUNT).map(|writer| write_until_full(client, writer, ttl))).await?.concat())
+}
+
+/// Waits until this many new values fit.
+async fn await_room(client: &Client, count: u64) -> Result<()> {
+    let write = async |writer| {
+        for number in (writer..count).step_by(WRITER_COUNT as usize) {
+            let put = async || Ok(client.put(format!("new-{number}"), value(number, VALUE_BYTES)).await?);
+            eventually("room for a value", 2 * TIMEOUT, put).await?;
+        }
+        anyhow::Ok(())
+    };
+    try_join_all((0..WRITER_COUNT).map(write)).await.map(drop)
+}
+
 /// Returns the numbers of the keys that it has written. They lie all over the key space, so that compactions have work.
-async fn write_until_full(client: &Client, writer: u64) -> Result<Vec<u64>> {
+async fn write_until_full(client: &Client, writer: u64, ttl: Duration) -> Result<Vec<u64>> {
     let (mut written, mut refusal_count) = (Vec::new(), 0);
     while refusal_count < REFUSALS_MIN {
         let number = (written.len() as u64 * WRITER_COUNT + writer) * 7_919 % 1_000_000;
-        match client.put(key(number), value(number, VALUE_BYTES)).await {
+        match client.put_with_ttl(key(number), value(number, VALUE_BYTES), ttl).await {
             Ok(()) => {
                 written.push(number);
                 refusal_count = 0;

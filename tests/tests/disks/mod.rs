@@ -1,8 +1,9 @@
-//! Disks that lose files, damage them, or fill up.
+//! Disks that lose files, damage them, fill up, or get their space back.
 
 mod damage;
 mod files;
 mod full;
+mod space;
 
 use std::time::Duration;
 

@@ -418,7 +418,7 @@ fn apply(state: &mut State, command: Command) -> Outcome {
             }
             return Outcome::Swapped { is_swapped, previous };
         }
-        Command::Placement(_) => unreachable!("clients do not send it"),
+        Command::Placement(_) | Command::RemoveExpired { .. } => unreachable!("clients do not send it"),
     }
     Outcome::Done
 }

@@ -105,9 +105,13 @@ fn answer(status: &ClusterStatusResponse, topics: &[Topic]) -> Answer {
         [Left("SEVERITY"), Wide("CODE"), Left("WHAT"), Left("SINCE"), Left("NEXT")],
         found.iter().map(row),
     );
+    let is_asked = topics.is_empty() || topics.contains(&Topic::Speed);
+    let stores = store_lines(status).into_iter().filter(|_| is_asked);
+    let engines = stores.filter_map(|store| Some(format!("store {}: {}", store.id, store.pace?.engine())));
     Answer::new("sheaf.check/v1", json!({ "problems": found }), head)
         .table("problems", table)
         .dated(status)
+        .foot(engines)
         .foot(found.first().map(|worst| format!("For more: sheaf explain {}", worst.code)))
         .code_if(!found.is_empty(), Code::Attention)
         .code_if(found.iter().any(|finding| finding.severity == Severity::Unavailable), Code::Unavailable)

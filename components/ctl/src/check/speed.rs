@@ -1,4 +1,4 @@
-//! The limit of a slow cluster: the processors, the disks, one store, or one region.
+//! The limit of a slow cluster: the processors, the disks, compactions, the cache, one store, or one region.
 
 use proto::admin::{Period, Vitals};
 
@@ -11,6 +11,11 @@ const FSYNC_SLOW_SECONDS: f64 = 0.010;
 const FSYNC_BUSY_SHARE: f64 = 0.5;
 /// The mean number of waiting threads from which the processor limits a store.
 const WAITING_THREADS_MANY: f64 = 0.25;
+/// The share of the time for which writes are held back if compactions limit a store.
+const STALL_SHARE_HIGH: f64 = 0.25;
+/// The share of the reads that miss the cache if it limits a store, and their mean time then: the page cache answers sooner.
+const MISS_SHARE_HIGH: f64 = 0.5;
+const READ_SLOW_SECONDS: f64 = 0.005;
 /// The least number of requests a second of a hot region.
 const HOT_RATE_MIN: u64 = 100;
 
@@ -24,7 +29,23 @@ pub(super) fn limits(all: &[Vitals], region_count: u64) -> impl Iterator<Item = 
         ("processor", "add cores or stores, or stop other programs"),
         |pace| format!("threads wait for a processor {} % of their time", pace.cpu_wait_percent),
     );
-    [disk, processor, hot_region(all, region_count)].into_iter().flatten()
+    let compactions = shortage(
+        all,
+        |period| period.write_stall_share >= STALL_SHARE_HIGH,
+        ("compactions", "write less, add stores, or raise compaction_threads"),
+        |pace| {
+            format!(
+                "writes are slowed {} % of the time: compactions owe {}",
+                pace.write_stall_percent,
+                units::size(pace.pending_compaction_bytes)
+            )
+        },
+    );
+    let cache =
+        shortage(all, waits_for_reads, ("cache", "add memory or stores, or use faster disks"), |pace| {
+            format!("the cache answers {} % of the reads, and the others are slow", pace.cache_hit_percent)
+        });
+    [disk, processor, compactions, cache, hot_region(all, region_count)].into_iter().flatten()
 }
 
 fn waits_for_disk(period: &Period) -> bool {
@@ -32,6 +53,14 @@ fn waits_for_disk(period: &Period) -> bool {
     // The wait for a processor makes an fsync look long, too.
     fsyncs.mean_seconds >= FSYNC_SLOW_SECONDS
         && fsyncs.mean_seconds * fsyncs.per_second >= FSYNC_BUSY_SHARE.max(period.waiting_threads / 2.0)
+}
+
+fn waits_for_reads(period: &Period) -> bool {
+    let reads = period.reads.unwrap_or_default();
+    period.cache_miss_share >= MISS_SHARE_HIGH
+        && reads.mean_seconds >= READ_SLOW_SECONDS
+        && reads.per_second >= HOT_RATE_MIN as f64
+        && !waits_for_processor(period)
 }
 
 fn waits_for_processor(period: &Period) -> bool {
@@ -107,6 +136,20 @@ mod tests {
             ..Vitals::default()
         });
         limits(&vitals.collect::<Vec<_>>(), region_count).map(|finding| finding.code).collect()
+    }
+
+    #[test]
+    fn stalls_and_slow_misses_are_limits_and_fast_misses_are_not() {
+        let codes = |write_stall_share, cache_miss_share, mean_seconds| {
+            let reads = Some(Requests { per_second: 500.0, mean_seconds, ..Requests::default() });
+            let recent = Some(Period { write_stall_share, cache_miss_share, reads, ..Period::default() });
+            limits(&[Vitals { recent, ..Vitals::default() }], 1)
+                .map(|finding| finding.code)
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(codes(0.1, 0.9, 0.001), [""; 0]);
+        assert_eq!(codes(0.6, 0.1, 0.02), ["compactions"]);
+        assert_eq!(codes(0.0, 0.9, 0.02), ["cache"]);
     }
 
     #[test]

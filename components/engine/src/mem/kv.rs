@@ -73,7 +73,8 @@ impl KvEngine for MemKv {
 
     fn snapshot(&self) -> Box<dyn KvSnapshot> {
         let state = self.disk.lock();
-        Box::new(MemSnapshot { rows: self.check(&state).ok().map(|()| Arc::clone(&state.kv.applied)) })
+        let rows = self.check(&state).ok().map(|()| Arc::clone(&state.kv.applied));
+        Box::new(MemSnapshot { rows, is_cold: state.is_cold, may_wait: true })
     }
 
     fn flush(&self) -> Result<()> {
@@ -277,10 +278,13 @@ impl Staged {
 /// A snapshot of the KV. It has no rows if its handle had already died.
 struct MemSnapshot {
     rows: Option<Rows>,
+    is_cold: bool,
+    may_wait: bool,
 }
 
 impl KvSnapshot for MemSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.check_cached(key)?;
         Ok(self.rows()?.get(key).cloned())
     }
 
@@ -292,15 +296,25 @@ impl KvSnapshot for MemSnapshot {
         let end = if end_key.is_empty() { Bound::Unbounded } else { Bound::Excluded(end_key) };
         let mut range = rows.range::<[u8], _>((Bound::Included(start_key), end));
         while let Some((key, value)) = if is_reverse { range.next_back() } else { range.next() } {
+            self.check_cached(key)?;
             if visit(key, value).is_break() {
                 break;
             }
         }
         Ok(())
     }
+
+    fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {
+        Box::new(MemSnapshot { rows: self.rows.clone(), may_wait: false, ..*self })
+    }
 }
 
 impl MemSnapshot {
+    fn check_cached(&self, key: &[u8]) -> Result<()> {
+        let is_missing = self.is_cold && key.last().is_some_and(|byte| byte % 2 == 1);
+        if is_missing && !self.may_wait { Err(Error::WouldWait) } else { Ok(()) }
+    }
+
     fn rows(&self) -> Result<&Rows> {
         self.rows.as_ref().ok_or(Error::Poisoned)
     }

@@ -78,6 +78,7 @@ struct DiskState {
     generation: u64,
     is_open: bool,
     is_full: bool,
+    is_cold: bool,
     free_bytes: u64,
     faults: Vec<Fault>,
     counters: MemCounters,
@@ -99,6 +100,7 @@ impl MemDisk {
             generation: 0,
             is_open: false,
             is_full: false,
+            is_cold: false,
             free_bytes: u64::MAX,
             faults: Vec::new(),
             counters: MemCounters::default(),
@@ -154,6 +156,11 @@ impl MemDisk {
     /// without any effect.
     pub fn set_full(&self, is_full: bool) {
         self.lock().is_full = is_full;
+    }
+
+    /// Lets the cache lack every key whose last byte is odd, or none. New snapshots then refuse to read these without waiting.
+    pub fn set_cold(&self, is_cold: bool) {
+        self.lock().is_cold = is_cold;
     }
 
     /// Sets the result of [`KvEngine::free_bytes`].

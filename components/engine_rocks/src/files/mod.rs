@@ -22,7 +22,7 @@ use engine::{DiskAction, Result};
 use parking_lot::Mutex;
 use rocksdb::{DB, properties};
 
-pub(crate) use self::mend::END_MARK;
+pub(crate) use self::{mend::END_MARK, room::property};
 use self::{room::CompactionRoom, sequence::Reach, synced::SyncedFile, watch::Appended};
 use crate::{Options, error, folder};
 
@@ -94,7 +94,9 @@ impl Files {
     pub(crate) fn inspect(&self, db: &DB) -> Result<Option<String>> {
         let find_loss = || {
             let manifest = self.manifest.lock().follow_manifest(&self.path).ok().flatten();
-            manifest.or_else(|| watch::find_lost_table(db, &self.path))
+            manifest
+                .or_else(|| watch::find_lost_table(db, &self.path))
+                .or_else(|| watch::find_lost_blobs(db, &self.path))
         };
         // RocksDB may replace a file during one look.
         if let Some(loss) = find_loss().filter(|loss| find_loss().as_ref() == Some(loss)) {
@@ -105,12 +107,14 @@ impl Files {
     }
 
     pub(crate) fn compaction_room_bytes(&self, db: &DB) -> u64 {
-        self.room.lock().bytes(db, &self.path)
+        let mut room = self.room.lock();
+        room.bytes(db, &self.path) + room.collection_bytes(db)
     }
 
     /// Lets compactions begin if the device has room for one beside a flush, and stops new ones otherwise.
     fn allow_compactions(&self, db: &DB) {
-        let has_room = folder::free_bytes(&self.path) > self.compaction_room_bytes(db) + memtable_bytes(db);
+        let has_room =
+            folder::free_bytes(&self.path) > self.room.lock().bytes(db, &self.path) + memtable_bytes(db);
         let mut is_compacting = self.is_compacting.lock();
         let option = [("disable_auto_compactions", if has_room { "false" } else { "true" })];
         if has_room != *is_compacting && db.set_options(&option).is_ok() {
@@ -145,12 +149,17 @@ impl LogFile {
 
 /// Returns the bytes of all memtables, which bound what their flushes write.
 pub(crate) fn memtable_bytes(db: &DB) -> u64 {
-    room::property(db, properties::CUR_SIZE_ALL_MEM_TABLES)
+    property(db, properties::CUR_SIZE_ALL_MEM_TABLES)
+}
+
+/// Returns the bytes of the blob files in use.
+pub(crate) fn blob_bytes(db: &DB) -> u64 {
+    property(db, "rocksdb.live-blob-file-size")
 }
 
 /// Returns the bytes that compactions have to rewrite until no level is above its size.
 pub(crate) fn pending_compaction_bytes(db: &DB) -> u64 {
-    room::property(db, properties::ESTIMATE_PENDING_COMPACTION_BYTES)
+    property(db, properties::ESTIMATE_PENDING_COMPACTION_BYTES)
 }
 
 /// Fails if the files of a folder reach less far than the note beside it says.

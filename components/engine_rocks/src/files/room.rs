@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rocksdb::{DB, properties};
+use rocksdb::{CStrLike, DB, properties};
 
 use crate::folder;
 
@@ -39,6 +39,11 @@ impl CompactionRoom {
         self.bytes
     }
 
+    /// Returns the room that the collection of blob files needs beyond that. It takes no more than it finds.
+    pub(super) fn collection_bytes(&self, db: &DB) -> u64 {
+        (super::blob_bytes(db) / 2).min(self.compaction_bytes_max / 2)
+    }
+
     /// Returns the size of the largest compactions that can run at once. The limit does not hold for that of level 0 with the
     /// next level.
     fn largest_bytes(&self, db: &DB) -> u64 {
@@ -62,6 +67,6 @@ fn written_bytes(db: &DB, folder: &Path) -> u64 {
     bytes.saturating_sub(property(db, properties::TOTAL_SST_FILES_SIZE))
 }
 
-pub(super) fn property(db: &DB, name: &properties::PropName) -> u64 {
+pub(crate) fn property(db: &DB, name: impl CStrLike) -> u64 {
     db.property_int_value(name).ok().flatten().unwrap_or(0)
 }

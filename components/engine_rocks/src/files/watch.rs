@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rocksdb::DB;
+use rocksdb::{DB, properties};
 
 use super::mend::manifest_of;
 use crate::folder;
@@ -93,6 +93,19 @@ pub(super) fn find_lost_table(db: &DB, folder: &Path) -> Option<String> {
         };
         is_lost.then(|| lost(&path))
     })
+}
+
+/// Returns the loss of a blob file, if there is one. RocksDB tells only the sum of their sizes, so a file that is being written
+/// may hide a loss for a while.
+pub(super) fn find_lost_blobs(db: &DB, folder: &Path) -> Option<String> {
+    let version = || super::property(db, properties::CURRENT_SUPER_VERSION_NUMBER);
+    let (before, used_bytes) = (version(), super::blob_bytes(db));
+    let paths = Some(used_bytes)
+        .filter(|bytes| *bytes > 0)
+        .and_then(|_| folder::numbered_files(folder, ".blob").ok())?;
+    let found_bytes: u64 = paths.iter().flat_map(fs::metadata).map(|metadata| metadata.len()).sum();
+    (found_bytes < used_bytes && (before, used_bytes) == (version(), super::blob_bytes(db)))
+        .then(|| lost(&folder.join("*.blob")))
 }
 
 /// Returns whether a path still leads to an open file.

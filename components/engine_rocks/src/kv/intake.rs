@@ -17,14 +17,19 @@ use std::{
 };
 
 use crossbeam_channel::{Receiver, Sender};
-use engine::{DiskAction, KvBatch, KvOp, KvSnapshot, Result};
+use engine::{DiskAction, KvBatch, KvOp, Result};
 use parking_lot::{Mutex, RwLock};
 use rocksdb::WriteBatch;
 
 use super::{
     Database,
     buffer::{Buffer, Written},
-    snapshot::{BufferedSnapshot, OwnedSnapshot},
+    empty::{EmptyRanges, Probe},
+    layers::{Buffered, OwnedSnapshot},
+    range_deletion,
+    reclaim::Deletions,
+    snapshot::Snapshot,
+    spans::Span,
 };
 use crate::error::Health;
 
@@ -39,6 +44,10 @@ pub(super) struct Intake {
     /// Locked for a whole write, which may wait for the disk. Readers never take this lock.
     writer: Mutex<Writer>,
     buffers: Mutex<Buffers>,
+    /// Locked after `writer`, and before `buffers`.
+    empty: Mutex<EmptyRanges>,
+    reports: Sender<Option<Probe>>,
+    pub(super) deletions: Mutex<Deletions>,
 }
 
 #[derive(Clone, Default)]
@@ -67,22 +76,49 @@ impl Intake {
         database: Arc<Database>,
         health: Arc<Health>,
         buffer_bytes: usize,
+        reports: Sender<Option<Probe>>,
     ) -> io::Result<Intake> {
         let writer = Writer { inserter: Inserter::start(Arc::clone(&database))?, closed: Vec::new() };
-        Ok(Intake { database, health, buffer_bytes, writer: Mutex::new(writer), buffers: Mutex::default() })
+        Ok(Intake {
+            database,
+            health,
+            buffer_bytes,
+            writer: Mutex::new(writer),
+            buffers: Mutex::default(),
+            empty: Mutex::default(),
+            reports,
+            deletions: Mutex::default(),
+        })
     }
 
     pub(super) fn write(&self, batch: &KvBatch) -> Result<()> {
         let mut writer = self.writer.lock();
         self.health.check()?;
+        self.empty.lock().before_write(batch);
+        if !deletes_range(batch) {
+            return self.insert(batch, &mut writer);
+        }
+        let narrowed = range_deletion::narrow(batch, &self.snapshot());
+        self.insert(&narrowed, &mut writer)?;
+        self.empty.lock().after_write(batch);
+        Ok(())
+    }
+
+    fn insert(&self, batch: &KvBatch, writer: &mut Writer) -> Result<()> {
         writer.closed.retain(|buffer| buffer.strong_count() > 0);
-        let deletes_range = batch.ops().any(|op| matches!(op, KvOp::DeleteRange { .. }));
+        let deletes_range = deletes_range(batch);
         if deletes_range || batch.size_bytes() >= self.buffer_bytes || writer.closed.len() >= KEPT_BUFFERS_MAX
         {
-            self.empty_buffers(&mut writer)?;
-            return self.health.keep(DiskAction::Write, self.database.write(rows_of(batch, deletes_range)));
+            self.empty_buffers(writer)?;
+            self.health.keep(DiskAction::Write, self.database.write(rows_of(batch, deletes_range)))?;
+        } else {
+            self.append(batch, writer)?;
         }
+        self.deletions.lock().note(batch);
+        Ok(())
+    }
 
+    fn append(&self, batch: &KvBatch, writer: &mut Writer) -> Result<()> {
         let open = Arc::clone(&self.buffers.lock().open);
         open.write().append(batch);
         if open.read().size_bytes() >= self.buffer_bytes {
@@ -94,15 +130,49 @@ impl Intake {
         Ok(())
     }
 
-    /// Moves all writes so far into the database.
-    pub(super) fn drain(&self) -> Result<()> {
-        let mut writer = self.writer.lock();
-        // Under the lock, so that no buffer follows one whose insertion has failed.
-        self.health.check()?;
-        self.empty_buffers(&mut writer)
+    /// Makes all writes so far durable. Returns their sequence number.
+    pub(super) fn flush(&self) -> Result<u64> {
+        self.deletions.lock().unflushed_count = 0;
+        self.empty_buffers(&mut self.writer.lock())?;
+        let sequence = self.database.db.latest_sequence_number();
+        self.health.keep(DiskAction::Flush, self.database.db.flush())?;
+        Ok(sequence)
     }
 
+    /// Lets `ingest` add pairs to the database, behind all writes so far.
+    pub(super) fn ingest(&self, ingest: impl FnOnce() -> Result<()>) -> Result<()> {
+        {
+            let mut writer = self.writer.lock();
+            // An earlier write in a buffer would hide the pairs of the files.
+            self.empty_buffers(&mut writer)?;
+            self.empty.lock().begin_ingestion();
+        }
+        let result = ingest();
+        // A deletion of a range that began before must not count as empty afterwards.
+        let _writer = self.writer.lock();
+        self.empty.lock().end_ingestion();
+        result
+    }
+
+    /// Returns a snapshot, and watches the puts into the probe's range from that moment on.
+    pub(super) fn begin_probe(&self, probe: Probe) -> Option<Snapshot> {
+        let mut writer = self.writer.lock();
+        // A scan looks for the database's next pair before it visits one of a buffer, which would hide the end of its way.
+        self.health.report_later(self.empty_buffers(&mut writer))?;
+        self.empty.lock().begin_probe(probe);
+        Some(self.snapshot())
+    }
+
+    /// Takes a range that had no pair in the probe's snapshot.
+    pub(super) fn end_probe(&self, empty: Span) {
+        let _writer = self.writer.lock();
+        self.empty.lock().end_probe(empty);
+    }
+
+    /// Moves all writes so far into the database.
     fn empty_buffers(&self, writer: &mut Writer) -> Result<()> {
+        // Under the lock, so that no buffer follows one whose insertion has failed.
+        self.health.check()?;
         self.health.keep(DiskAction::Write, writer.inserter.wait())?;
         let open = Arc::clone(&self.buffers.lock().open);
         let rows = open.read().to_rows();
@@ -125,11 +195,14 @@ impl Intake {
         [open, sealed].iter().map(|buffer| buffer.read().size_bytes()).sum()
     }
 
-    pub(super) fn snapshot(&self) -> Box<dyn KvSnapshot> {
+    pub(super) fn snapshot(&self) -> Snapshot {
+        // No put can leave the empty ranges meanwhile, and so none that lies in one of them can be written.
+        let empty = self.empty.lock();
         let buffers = self.buffers.lock();
         // The database comes first. The open buffer may grow and be drained meanwhile, and must not show less than it.
         let database = Box::new(OwnedSnapshot::take(&self.database));
-        BufferedSnapshot::cover(BufferedSnapshot::cover(database, &buffers.sealed), &buffers.open)
+        let layers = Buffered::cover(Buffered::cover(database, &buffers.sealed), &buffers.open);
+        Snapshot { layers, empty: empty.known(), reports: self.reports.clone() }
     }
 }
 
@@ -166,6 +239,10 @@ impl Drop for Inserter {
         drop(self.tasks.send(None));
         drop(self.thread.take().map(JoinHandle::join));
     }
+}
+
+fn deletes_range(batch: &KvBatch) -> bool {
+    batch.ops().any(|op| matches!(op, KvOp::DeleteRange { .. }))
 }
 
 /// Returns the rows of a batch that bypasses the buffers. An overloaded store has such batches, so they are sorted too, unless

@@ -1,9 +1,15 @@
 //! The KV: a database without a write-ahead log (decision 0018).
 
 mod buffer;
+mod empty;
 mod intake;
+mod layers;
+mod range_deletion;
+mod reclaim;
 mod snapshot;
+mod spans;
 mod staged;
+mod throttle;
 
 use std::{
     path::{Path, PathBuf},
@@ -14,14 +20,18 @@ use std::{
 };
 
 use bytes::Bytes;
-use engine::{DiskAction, KvBatch, KvEngine, KvSnapshot, Result, StagedFile};
+use engine::{DiskAction, KvBatch, KvEngine, KvSnapshot, KvStats, Reclaim, Result, StagedFile};
 use parking_lot::Mutex;
 use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
+use types::{ClusterVersion, Feature};
 
 use self::{
+    empty::{Prober, REPORTS_MAX},
     intake::Intake,
+    reclaim::Reclaimer,
     snapshot::NoSnapshot,
     staged::{Staging, folder_in, synced_paths},
+    throttle::Throttle,
 };
 use crate::{
     Options,
@@ -42,7 +52,11 @@ pub struct RocksKv {
     files: Files,
     health: Arc<Health>,
     staging: Mutex<Staging>,
-    intake: Intake,
+    intake: Arc<Intake>,
+    throttle: Arc<Throttle>,
+    reclaimer: Reclaimer,
+    _prober: Prober,
+    has_blob_files: bool,
     /// Bytes of keys and values written so far, and at the start of the last finished flush.
     written_bytes: AtomicU64,
     flushed_bytes: AtomicU64,
@@ -71,14 +85,30 @@ impl RocksKv {
         let health = Arc::new(Health::default());
         let staging = Staging::open(path, options.staged()?, Arc::clone(&health))?;
         let buffer_bytes = options.kv_memtable_bytes / BUFFERS_PER_MEMTABLE;
-        let intake = Intake::start(Arc::clone(&database), Arc::clone(&health), buffer_bytes)
-            .map_err(|failure| error::of(DiskAction::Open, failure))?;
+        let failed = |failure| error::of(DiskAction::Open, failure);
+        let reports = crossbeam_channel::bounded(REPORTS_MAX);
+        let intake =
+            Intake::start(Arc::clone(&database), Arc::clone(&health), buffer_bytes, reports.0.clone());
+        let intake = Arc::new(intake.map_err(failed)?);
+        let throttle = Arc::new(Throttle::new(options.table_bytes));
+        let reclaimer = Reclaimer::start(
+            Arc::clone(&intake),
+            Arc::clone(&database),
+            Arc::clone(&throttle),
+            Arc::clone(&health),
+            path,
+            options,
+        );
         Ok(RocksKv {
+            reclaimer: reclaimer.map_err(failed)?,
+            _prober: Prober::start(Arc::clone(&intake), reports).map_err(failed)?,
             database,
             files,
             health,
             staging: Mutex::new(staging),
             intake,
+            throttle,
+            has_blob_files: options.blob_bytes_min > 0,
             written_bytes: AtomicU64::new(0),
             flushed_bytes: AtomicU64::new(0),
         })
@@ -86,7 +116,7 @@ impl RocksKv {
 
     /// Checks that the files in use are still in the folder. Returns the losses that it has made up for, and fails at any other.
     pub fn inspect(&self) -> Result<Vec<String>> {
-        self.health.check()?;
+        self.health.inspect()?;
         Ok(Vec::from_iter(self.files.inspect(&self.database.db)?))
     }
 
@@ -98,10 +128,8 @@ impl RocksKv {
 
     /// Adds the pairs of table files to the data, like [`KvEngine::ingest`]. The files may be staged files of another KV.
     pub fn ingest_files(&self, paths: Vec<PathBuf>) -> Result<()> {
-        // An earlier write in a buffer would hide the pairs of the files.
-        self.intake.drain()?;
         if paths.is_empty() {
-            return Ok(());
+            return self.health.check();
         }
         let mut options = IngestExternalFileOptions::default();
         options.set_move_files(false);
@@ -109,7 +137,9 @@ impl RocksKv {
         options.set_snapshot_consistency(true);
         options.set_allow_blocking_flush(true);
         options.set_ingest_behind(false);
-        self.health.keep(DiskAction::Ingest, self.database.db.ingest_external_file_opts(&options, paths))
+        self.intake.ingest(|| {
+            self.health.keep(DiskAction::Ingest, self.database.db.ingest_external_file_opts(&options, paths))
+        })
     }
 
     fn get_in(&self, key: &[u8], tier: ReadTier) -> Result<Option<Bytes>> {
@@ -131,7 +161,7 @@ impl RocksKv {
 
 impl KvEngine for RocksKv {
     fn write(&self, batch: &KvBatch) -> Result<()> {
-        self.intake.write(batch)?;
+        self.throttle.pace(&self.database.db, batch.size_bytes(), || self.intake.write(batch))?;
         self.written_bytes.fetch_add(batch.size_bytes() as u64, Ordering::Relaxed);
         Ok(())
     }
@@ -149,17 +179,15 @@ impl KvEngine for RocksKv {
 
     fn snapshot(&self) -> Box<dyn KvSnapshot> {
         match self.health.check() {
-            Ok(()) => self.intake.snapshot(),
+            Ok(()) => Box::new(self.intake.snapshot()),
             Err(_) => Box::new(NoSnapshot),
         }
     }
 
     fn flush(&self) -> Result<()> {
         let written_bytes = self.written_bytes.load(Ordering::Relaxed);
-        self.intake.drain()?;
-        let sequence = self.database.db.latest_sequence_number();
-        self.health.keep(DiskAction::Flush, self.database.db.flush())?;
-        self.files.note_flushed(sequence);
+        self.reclaimer.save_ranges();
+        self.files.note_flushed(self.intake.flush()?);
         self.flushed_bytes.fetch_max(written_bytes, Ordering::Relaxed);
         Ok(())
     }
@@ -206,8 +234,27 @@ impl KvEngine for RocksKv {
         folder::disk_bytes(self.files.path())
     }
 
-    fn pending_compaction_bytes(&self) -> u64 {
-        files::pending_compaction_bytes(&self.database.db)
+    fn use_version(&self, version: ClusterVersion) -> Result<()> {
+        if self.has_blob_files && version.has(Feature::BlobFiles) {
+            self.health
+                .keep(DiskAction::Write, self.database.db.set_options(&[("enable_blob_files", "true")]))?;
+        }
+        Ok(())
+    }
+
+    fn reclaim(&self, effort: Reclaim) {
+        self.reclaimer.ask(effort);
+    }
+
+    fn stats(&self) -> KvStats {
+        let backlog = self.throttle.backlog(&self.database.db);
+        KvStats {
+            level0_count: backlog.level0_count,
+            pending_compaction_bytes: backlog.pending_bytes,
+            is_slowing: backlog.rate.is_some(),
+            stalled: self.throttle.stalled(),
+            ..self.reclaimer.stats()
+        }
     }
 
     fn free_bytes(&self) -> u64 {

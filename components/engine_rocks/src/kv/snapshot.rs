@@ -1,124 +1,142 @@
-//! A snapshot of the KV.
+//! A snapshot of the KV. Its scans leap over the ranges that are known to be empty, and report those in which they have met
+//! many deleted keys ([`super::empty`]).
 
-use std::{
-    ops::{Bound, ControlFlow},
-    sync::Arc,
-};
+use std::{ops::ControlFlow, sync::Arc};
 
 use bytes::Bytes;
-use engine::{DiskAction, Error, KvSnapshot, Result, Visit};
-use parking_lot::RwLock;
-use rocksdb::{ReadOptions, Snapshot};
-use self_cell::self_cell;
+use crossbeam_channel::Sender;
+use engine::{Error, KvSnapshot, Result, Visit};
 
-use super::buffer::Buffer;
-use crate::{error, kv::Database};
+use super::{
+    empty::Probe,
+    layers::{Ending, Layer, Limits},
+    spans::{Span, Spans},
+};
 
-self_cell! {
-    /// A snapshot together with its database.
-    pub(crate) struct OwnedSnapshot {
-        owner: Arc<Database>,
-        #[covariant]
-        dependent: Snapshot,
+/// The most deleted rows that a scan skips between two pairs without a report: some tens of microseconds.
+const SKIPPED_MAX: u64 = 128;
+/// The most seeks between two pairs without a report, which take as long.
+const SEEKS_MAX: usize = 8;
+
+pub(super) struct Snapshot {
+    pub(super) layers: Box<dyn Layer>,
+    /// Ranges without a pair in this snapshot.
+    pub(super) empty: Arc<Spans>,
+    pub(super) reports: Sender<Option<Probe>>,
+}
+
+/// A snapshot whose reads fail where they would take long.
+struct WithoutWaiting<'a>(&'a Snapshot);
+
+impl Snapshot {
+    /// Scans a range, unless it has many deleted keys in a row. `rest` becomes the part behind the last pair that was visited.
+    pub(super) fn scan_or_report(
+        &self,
+        rest: &mut Span,
+        is_reverse: bool,
+        may_wait: bool,
+        visit: Visit<'_>,
+    ) -> Result<Ending> {
+        let limits = Limits { may_wait, skipped_max: Some(SKIPPED_MAX) };
+        let ending = self.scan_within(rest, is_reverse, limits, visit)?;
+        if ending == Ending::TooManySkipped {
+            // If too many reports wait, a later scan repeats this one.
+            drop(self.reports.try_send(Some(Probe { span: rest.clone(), is_reverse })));
+        }
+        Ok(ending)
+    }
+
+    /// Scans a range, however many deleted keys it has.
+    pub(super) fn scan_all(&self, mut span: Span, is_reverse: bool, visit: Visit<'_>) -> Result<()> {
+        self.scan_within(&mut span, is_reverse, Limits { may_wait: true, skipped_max: None }, visit).map(drop)
+    }
+
+    fn scan_within(
+        &self,
+        rest: &mut Span,
+        is_reverse: bool,
+        limits: Limits,
+        visit: Visit<'_>,
+    ) -> Result<Ending> {
+        let whole = rest.clone();
+        let mut gaps = self.empty.overlapping(&whole.start, &whole.end);
+        let (mut start, mut end) = (whole.start.as_slice(), whole.end.as_slice());
+        let (mut flow, mut seek_count) = (ControlFlow::Continue(()), 0);
+        while start < end && flow.is_continue() {
+            seek_count += 1;
+            if seek_count > SEEKS_MAX && limits.skipped_max.is_some() {
+                return Ok(Ending::TooManySkipped);
+            }
+            // The piece up to the next empty range. The scan goes on behind that range.
+            let (from, to) = match if is_reverse { gaps.next_back() } else { gaps.next() } {
+                Some(gap) if is_reverse => (gap.end.as_slice(), std::mem::replace(&mut end, &gap.start)),
+                Some(gap) => (std::mem::replace(&mut start, &gap.end), gap.start.as_slice()),
+                None => (std::mem::replace(&mut start, end), end),
+            };
+            if from >= to {
+                continue;
+            }
+            let ending = self.layers.scan(from, to, is_reverse, limits, &mut |key, value| {
+                rest.keep_behind(key, is_reverse);
+                (flow, seek_count) = (visit(key, value), 0);
+                flow
+            })?;
+            if ending == Ending::TooManySkipped {
+                return Ok(ending);
+            }
+        }
+        Ok(Ending::Done)
+    }
+
+    fn scan_if(
+        &self,
+        may_wait: bool,
+        start_key: &[u8],
+        end_key: &[u8],
+        is_reverse: bool,
+        visit: Visit<'_>,
+    ) -> Result<()> {
+        if end_key.is_empty() {
+            // Only tools scan without an end.
+            return self
+                .layers
+                .scan(start_key, end_key, is_reverse, Limits { may_wait, skipped_max: None }, visit)
+                .map(drop);
+        }
+        let mut rest = Span::new(start_key, end_key);
+        match self.scan_or_report(&mut rest, is_reverse, may_wait, visit)? {
+            Ending::Done => Ok(()),
+            Ending::TooManySkipped if may_wait => self.scan_all(rest, is_reverse, visit),
+            Ending::TooManySkipped => Err(Error::WouldWait),
+        }
     }
 }
 
-impl OwnedSnapshot {
-    pub(crate) fn take(database: &Arc<Database>) -> OwnedSnapshot {
-        OwnedSnapshot::new(Arc::clone(database), |database| database.db.snapshot())
-    }
-}
-
-impl KvSnapshot for OwnedSnapshot {
+impl KvSnapshot for Snapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        let value = self.borrow_dependent().get_pinned(key);
-        let value = value.map_err(|failure| error::of(DiskAction::Read, failure))?;
-        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+        self.layers.get(key, Limits { may_wait: true, skipped_max: None })
     }
 
     fn scan(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()> {
-        if !end_key.is_empty() && start_key >= end_key {
-            return Ok(());
-        }
-        let mut options = ReadOptions::default();
-        options.set_iterate_lower_bound(start_key);
-        if !end_key.is_empty() {
-            options.set_iterate_upper_bound(end_key);
-        }
-        let mut rows = self.borrow_dependent().raw_iterator_opt(options);
-        if is_reverse {
-            rows.seek_to_last();
-        } else {
-            rows.seek_to_first();
-        }
-        while let Some((key, value)) = rows.item() {
-            if visit(key, value).is_break() {
-                return Ok(());
-            }
-            if is_reverse {
-                rows.prev();
-            } else {
-                rows.next();
-            }
-        }
-        rows.status().map_err(|failure| error::of(DiskAction::Read, failure))
+        self.scan_if(true, start_key, end_key, is_reverse, visit)
+    }
+
+    fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {
+        Box::new(WithoutWaiting(self))
     }
 }
 
-/// A snapshot with the first `len` writes of a buffer on top.
-pub(super) struct BufferedSnapshot {
-    below: Box<dyn KvSnapshot>,
-    buffer: Arc<RwLock<Buffer>>,
-    len: usize,
-}
-
-impl BufferedSnapshot {
-    /// Returns `below` with the writes that the buffer has now.
-    pub(super) fn cover(below: Box<dyn KvSnapshot>, buffer: &Arc<RwLock<Buffer>>) -> Box<dyn KvSnapshot> {
-        let len = buffer.read().len();
-        if len == 0 { below } else { Box::new(BufferedSnapshot { below, buffer: Arc::clone(buffer), len }) }
-    }
-}
-
-impl KvSnapshot for BufferedSnapshot {
+impl KvSnapshot for WithoutWaiting<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        let written = self.buffer.read().find(key, self.len);
-        written.map_or_else(|| self.below.get(key), Ok)
+        self.0.layers.get(key, Limits { may_wait: false, skipped_max: None })
     }
 
     fn scan(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()> {
-        if !self.buffer.read().is_sorted(self.len) {
-            self.buffer.write().sort();
-        }
-        // Each step takes the lock anew, so that no write waits for a visitor or for the disk.
-        let find_next = |from: Bound<&[u8]>| {
-            let next = self.buffer.read().find_next(from, is_reverse, self.len);
-            next.filter(|(key, _)| &key[..] >= start_key && (end_key.is_empty() || &key[..] < end_key))
-        };
-        let end = if end_key.is_empty() { Bound::Unbounded } else { Bound::Excluded(end_key) };
-        let mut next = find_next(if is_reverse { end } else { Bound::Included(start_key) });
+        self.0.scan_if(false, start_key, end_key, is_reverse, visit)
+    }
 
-        // Visits the buffer's pairs up to a pair from below, and then that pair, unless the buffer replaces it.
-        let mut visit_up_to = |mut below: Option<(&[u8], &[u8])>| {
-            let limit = below.map(|(key, _)| key);
-            let is_due =
-                |key: &[u8]| limit.is_none_or(|limit| if is_reverse { key >= limit } else { key <= limit });
-            while let Some((key, written)) = next.take_if(|(key, _)| is_due(key)) {
-                below.take_if(|(replaced, _)| *replaced == key);
-                written.iter().try_for_each(|value| visit(&key, value))?;
-                next = find_next(Bound::Excluded(&key));
-            }
-            below.into_iter().try_for_each(|(key, value)| visit(key, value))
-        };
-        let mut flow = ControlFlow::Continue(());
-        self.below.scan(start_key, end_key, is_reverse, &mut |key, value| {
-            flow = visit_up_to(Some((key, value)));
-            flow
-        })?;
-        if flow.is_continue() {
-            let _is_stopped = visit_up_to(None).is_break();
-        }
-        Ok(())
+    fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {
+        self.0.without_waiting()
     }
 }
 
@@ -132,5 +150,9 @@ impl KvSnapshot for NoSnapshot {
 
     fn scan(&self, _: &[u8], _: &[u8], _: bool, _: Visit<'_>) -> Result<()> {
         Err(Error::Poisoned)
+    }
+
+    fn without_waiting(&self) -> Box<dyn KvSnapshot + '_> {
+        Box::new(NoSnapshot)
     }
 }

@@ -11,6 +11,7 @@ mod delete_range;
 mod invalid;
 mod placement;
 mod put;
+mod remove_expired;
 
 use engine::KvEngine;
 use types::{ClusterVersion, Command, Feature, KeyRange, Outcome, RegionId, Term, WallTime};
@@ -126,6 +127,9 @@ fn with_handler<'a, T>(command: &'a Command, ask: impl FnOnce(&dyn Handler<'a>) 
         Command::DeleteRange { range } => ask(&delete_range::DeleteRange(range)),
         Command::CompareAndSwap(swap) => ask(&compare_and_swap::Swap(swap)),
         Command::Placement(txn) => ask(&placement::Transaction(txn)),
+        Command::RemoveExpired { range, expired_by } => {
+            ask(&remove_expired::RemoveExpired { range, expired_by: *expired_by })
+        }
     }
 }
 

@@ -9,7 +9,7 @@
 //!
 //! # Caveats
 //!
-//! A scan passes over expired values without counting them. Until the engine has dropped these, the work of a scan is
+//! A scan passes over expired values without counting them. Until their leader has removed these, the work of a scan is
 //! bounded by the size of the region, and not by the limit of the scan.
 
 mod answer_size;
@@ -70,6 +70,12 @@ impl Reading {
                 Work::Checksum(Checksum::new(ranges))
             }
         }))
+    }
+
+    /// Returns whether one slice answers the query, whatever its budget.
+    #[must_use]
+    pub fn is_short(&self) -> bool {
+        matches!(self.0, Work::Short(_))
     }
 
     /// Returns the bytes of an incomplete answer that are held in memory.

@@ -11,7 +11,7 @@ use crate::{Error, RegionTime, Result, read::Budget};
 
 /// A position in a region's rows, in the order of their engine keys.
 ///
-/// Every slice must get the same engine snapshot. The time is fixed, so a clone repeats the same slices.
+/// The slices show one state if all get the same engine snapshot. The time is fixed, so a clone repeats the same slices.
 #[derive(Clone, Debug)]
 pub struct Walk {
     region_id: RegionId,

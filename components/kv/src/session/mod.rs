@@ -368,7 +368,8 @@ fn effect_of(command: &Command) -> Outcome {
         | Command::BatchPut { .. }
         | Command::Delete { .. }
         | Command::BatchDelete { .. }
-        | Command::DeleteRange { .. } => Outcome::Done,
+        | Command::DeleteRange { .. }
+        | Command::RemoveExpired { .. } => Outcome::Done,
     }
 }
 

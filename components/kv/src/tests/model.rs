@@ -1,6 +1,6 @@
 //! Random commands and queries, answered by this crate and by a map, which must agree.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use types::{
@@ -10,6 +10,7 @@ use types::{
 use crate::{
     Error, RegionTime, Round,
     command::{self, Scope},
+    keys,
     read::{self, ReadScope},
     testing::{byte_below, engine_with},
 };
@@ -68,6 +69,15 @@ fn run(seed: u64) {
         }
         engine.write(round.batch()).unwrap();
         round.clear();
+        let mut stored = Vec::new();
+        engine
+            .snapshot()
+            .scan(b"", b"", false, &mut |key, _| {
+                stored.extend(keys::parse_user(key).map(Bytes::copy_from_slice));
+                ControlFlow::Continue(())
+            })
+            .unwrap();
+        assert!(stored.iter().eq(model.map.keys()), "seed {seed}, step {step}: the engine has {stored:?}");
         let scope = ReadScope {
             region_id: REGION_ID,
             range: &range,
@@ -114,6 +124,14 @@ impl Model {
                 }
                 Outcome::Swapped { is_swapped, previous }
             }),
+            Command::RemoveExpired { range: searched, expired_by } => {
+                range.contains_range(searched).then(|| {
+                    self.map.retain(|key, (_, expiry)| {
+                        !searched.contains_key(key) || *expiry > clock.min(expired_by.0)
+                    });
+                    Outcome::Done
+                })
+            }
             Command::Placement(_) => unreachable!("not generated"),
         }
     }
@@ -188,7 +206,8 @@ impl Model {
 
 fn any_command(random: &mut Random) -> Command {
     let count = random.below(4);
-    match random.below(8) {
+    match random.below(9) {
+        8 => Command::RemoveExpired { range: any_range(random), expired_by: WallTime(random.below(40_000)) },
         0 | 1 => Command::Put(any_pair(random)),
         2 => Command::BatchPut { pairs: (0..count).map(|_| any_pair(random)).collect() },
         3 => Command::Delete { key: any_key(random) },

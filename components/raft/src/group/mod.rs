@@ -221,6 +221,20 @@ impl RaftGroup {
         self.log.position(index)
     }
 
+    /// Returns the index up to which every peer is known to have the log. Only a leader knows it.
+    #[must_use]
+    pub fn replicated_index(&self) -> Option<Index> {
+        match &self.role {
+            RoleState::Leader(leader) => leader
+                .progress
+                .iter()
+                .map(|progress| progress.match_index)
+                .chain([self.log.persisted()])
+                .min(),
+            RoleState::Follower(_) | RoleState::PreCandidate(_) | RoleState::Candidate(_) => None,
+        }
+    }
+
     /// Returns the configuration in force at the truncation point and all later ones, each with the index of its entry.
     #[must_use]
     pub fn configurations(&self) -> &[(Index, ConfigurationChange)] {

@@ -147,6 +147,20 @@ impl World {
         self.hosts[id.0].disk_health = longest.map_or(DiskHealth::Good, DiskHealth::Slow);
     }
 
+    /// Lets the cache of a machine lack half of the keys, or none.
+    pub fn set_cold(&mut self, id: HostId, is_cold: bool) {
+        self.note(format_args!("host {}: the cache is cold: {is_cold}", id.0));
+        self.hosts[id.0].disk.set_cold(is_cold);
+    }
+
+    /// Lets a store remove the expired values of the regions that it leads.
+    pub fn reclaim(&mut self, id: HostId) {
+        self.note(format_args!("host {} removes expired values", id.0));
+        if let Some(store) = self.store(id) {
+            store.remove_expired(store.ident().store_id);
+        }
+    }
+
     /// Fills a disk. Usually a little space is left, so that the store notices it in time and accepts no more writes.
     /// With `is_sudden` there is none, so that the store's next write fails and it stops.
     pub fn fill_disk(&mut self, id: HostId, is_sudden: bool) {

@@ -10,7 +10,7 @@ use std::sync::{
 use engine::{KvEngine, LogEngine};
 use raft::MessageBody;
 use store::StoreMessage;
-use types::ClusterVersion;
+use types::{ClusterVersion, Feature, Index};
 
 use super::{HostId, World};
 
@@ -84,7 +84,9 @@ impl World {
                 && let StoreMessage::Raft(envelope) = message
                 && let MessageBody::Append { entries, .. } = &envelope.message.body
             {
-                let versions = entries.iter().map(|entry| (store::version::of_entry(entry), from));
+                let hint = (envelope.replicated_index > Index(0)).then_some(Feature::ReplicatedIndex.since());
+                let versions =
+                    entries.iter().map(store::version::of_entry).chain(hint).map(|version| (version, from));
                 self.highest_sent = versions.chain(self.highest_sent).max();
             }
         }

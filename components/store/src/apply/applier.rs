@@ -11,6 +11,7 @@ use engine::KvEngine;
 use kv::{RegionTime, command::Scope, keys, session::ForgottenReset};
 use types::{
     Entry, EntryKind, Feature, Index, Instant, LogPosition, Outcome, Region, RegionId, RegionSize, Token,
+    WallTime,
 };
 
 use super::{
@@ -28,7 +29,7 @@ use crate::{
     operation::{self, AppliedOperations, ReachedCommand},
     read::{ConfirmedRead, ReadProof},
     round::stages::StageTimes,
-    size::SizeEstimate,
+    size::{Expiring, SizeEstimate},
     view::RegionView,
 };
 
@@ -188,6 +189,10 @@ impl Applier {
         let term = entry.term;
         let command = codec::decode_command(entry.payload)
             .map_err(|error| ApplyError::Corrupt(format!("entry {}: {error}", entry.index)))?;
+        let is_unwritten = self.state.region_clock == WallTime(0) && self.state.size == SizeEstimate::EMPTY;
+        if is_unwritten && command.version.has(Feature::RemoveExpired) {
+            self.state.size.expiring = Expiring::NEVER;
+        }
         let time = RegionTime::new(self.state.region_clock, command.wall);
         self.state.region_clock = time.clock;
         if let Some((wrong_id, new_id)) =
@@ -228,7 +233,7 @@ impl Applier {
                     sessions.apply(stamp, &request.command, &scope, engine, round)
                 }
             };
-            self.state.size.note(&request.command, before, round.batch());
+            self.state.size.note(&request.command, time.present, before, round.batch());
             let result = self.to_answer(result, engine, round)?;
             if let Some(responder) = responders.next() {
                 if result.is_ok() {

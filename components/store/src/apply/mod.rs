@@ -2,6 +2,7 @@
 
 mod applier;
 mod catch_up;
+mod expiry;
 mod sessions;
 mod size;
 mod token_waits;
@@ -9,7 +10,7 @@ mod token_waits;
 use std::{collections::BTreeMap, sync::Arc};
 
 use actor::{Now, Worker, give_back};
-use types::{Entry, Index, Instant, LogPosition, Outcome, Region, RegionId, Term};
+use types::{Entry, Index, Instant, LogPosition, Outcome, Region, RegionId, Term, WallTime};
 
 use self::{applier::Effects, token_waits::TokenWaits};
 pub(crate) use self::{
@@ -46,6 +47,8 @@ pub(crate) enum ApplyMail {
     Open(RegionId),
     /// A region was counted; `None`: the count failed.
     Measured { region_id: RegionId, measured: Option<Box<Measured>> },
+    /// A search for expired values has ended. The result is the time of the next one, if one is needed.
+    Searched { region_id: RegionId, result: crate::Result<Option<WallTime>> },
     /// Liveness asks whether the worker is at work. The worker answers with the same number.
     Pulse(WatchedActor, u64),
     /// The worker hands the read back to a read worker once the region has applied `index`. A read whose client has
@@ -95,6 +98,7 @@ impl InFlight {
 pub(crate) struct ApplyWorker {
     pub(crate) shared: Arc<Shared>,
     postponed_counts: size::PostponedCounts,
+    searches: expiry::Searches,
     pub(crate) regions: BTreeMap<RegionId, Box<Applier>>,
     /// The writes of the round, which its later commands see.
     pub(crate) round: kv::Round,
@@ -121,13 +125,19 @@ impl Worker for ApplyWorker {
         // 7. Reads that have waited for too long.
         self.end_token_waits();
         self.retry_postponed_counts();
+        self.begin_due_searches();
     }
 
     fn deadline(&self) -> Option<Instant> {
-        [self.effects.sessions.deadline(), self.token_waits.deadline(), self.postponed_counts.deadline()]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.effects.sessions.deadline(),
+            self.token_waits.deadline(),
+            self.postponed_counts.deadline(),
+            Some(self.searches.next_look),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }
 
@@ -136,6 +146,7 @@ impl ApplyWorker {
         ApplyWorker {
             shared,
             postponed_counts: size::PostponedCounts::default(),
+            searches: expiry::Searches::default(),
             regions: BTreeMap::new(),
             round: kv::Round::new(),
             effects: Effects::default(),
@@ -166,6 +177,7 @@ impl ApplyWorker {
             ApplyMail::Close { region_id, closed_by } => self.close(region_id, closed_by),
             ApplyMail::Removed(removed) => self.pass_to_trash(removed),
             ApplyMail::Measured { region_id, measured } => self.on_measured(region_id, measured),
+            ApplyMail::Searched { region_id, result } => self.on_searched(region_id, result),
             ApplyMail::Pulse(actor, number) => {
                 self.shared.router.liveness.send(LivenessMail::Pulse { actor, number, is_at_rest: true });
             }

@@ -80,7 +80,7 @@ impl Sizing {
             },
             written: since.estimate(),
             removed_count: since.removed_count,
-            is_rough: size.is_rough,
+            ..*size
         });
         parts.collect()
     }
@@ -93,10 +93,7 @@ fn equal_parts(size: &SizeEstimate, regions: &[Region]) -> Vec<SizeEstimate> {
 impl Applier {
     /// Decides whether the region is counted now. If so, the count is under way from here on.
     fn begin_counting(&mut self, now: Instant, config: &Config) -> bool {
-        let led_term = self
-            .view
-            .read(|view| view.leader.is_some_and(|leader| leader.id == view.peer.id).then_some(view.term));
-        let Some(term) = led_term else { return false };
+        let Some(term) = self.view.led_term() else { return false };
         let begin =
             |counting: &mut Counting| counting.begin(now, &self.region, &self.state.size, term, config);
         if let Some(sizing) = &mut self.sizing {

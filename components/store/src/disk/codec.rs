@@ -10,7 +10,10 @@ pub(crate) use proto::convert::{
 use proto::{Message, disk};
 use types::{LogPosition, Region, RegionId, RegionSize, SplitTrace, WallTime};
 
-use crate::{merge_part::MergePart, size::SizeEstimate};
+use crate::{
+    merge_part::MergePart,
+    size::{Expiring, SizeEstimate},
+};
 
 /// The row that describes a region.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +97,9 @@ pub(crate) fn encode_apply_state(state: &ApplyState) -> Vec<u8> {
             written_keys: state.size.written.key_count,
             removed_keys: state.size.removed_count,
             is_rough: state.size.is_rough,
+            expiry_due_seconds: state.size.expiring.due_seconds,
+            expiring_bytes: state.size.expiring.written_bytes,
+            earliest_expiry_seconds: state.size.expiring.earliest_seconds,
         }),
     };
     row.encode_to_vec()
@@ -107,6 +113,11 @@ fn decode_apply_state(row: &[u8]) -> Result<ApplyState, String> {
         written: RegionSize { size_bytes: size.written_bytes, key_count: size.written_keys },
         removed_count: size.removed_keys,
         is_rough: size.is_rough,
+        expiring: Expiring {
+            due_seconds: size.expiry_due_seconds,
+            written_bytes: size.expiring_bytes,
+            earliest_seconds: size.earliest_expiry_seconds,
+        },
     });
     Ok(ApplyState { position: position.into(), region_clock: WallTime(row.region_clock_millis), size })
 }

@@ -3,5 +3,6 @@
 pub mod bootstrap;
 pub(crate) mod codec;
 pub(crate) mod log_writer;
+pub(crate) mod reclaim;
 pub(crate) mod upkeep;
 pub mod version;

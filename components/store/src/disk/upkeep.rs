@@ -1,20 +1,26 @@
 //! Upkeep of a store's disk: flushes the KV engine, removes the records and logs that a flush makes unnecessary, watches
 //! the free space, and fills and empties the trash.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use actor::{Now, Worker};
-use engine::{LifecycleRecord, LogBatch};
+use engine::{KvStats, LifecycleRecord, LogBatch, Reclaim};
 use kv::keys;
 use telemetry::names;
 use types::{ClusterVersion, Instant};
 
 use crate::{
     admission::ledger::Account,
-    disk::log_writer::LogTask,
+    disk::{log_writer::LogTask, reclaim::DiskState},
     handle::admin::Compaction,
     health::liveness::LivenessMail,
-    limits::{DISK_CHECK_INTERVAL, DISK_CHECK_INTERVAL_LOW, FLUSH_INTERVAL, SPACE_AMPLE_BYTES},
+    limits::{
+        DISK_CHECK_INTERVAL, DISK_CHECK_INTERVAL_LOW, FLUSH_INTERVAL, SLOWING_WARNING_INTERVAL,
+        SPACE_AMPLE_BYTES,
+    },
     operation::{RemovedPeer, Trash, finish_record, remove_record, snapshot::SnapshotMail},
     round::RaftMail,
     shared::Shared,
@@ -56,6 +62,10 @@ pub(crate) enum UpkeepMail {
     /// A lifecycle record has taken effect, un-flushed.
     RecordApplied(Box<LifecycleRecord>),
     Compact(Compaction),
+    /// An operator wants all space back.
+    Reclaim {
+        empties_trash: bool,
+    },
     /// The data of this peer no longer changes, and goes to the trash.
     Removed(Box<RemovedPeer>),
     /// Placement has made this version active.
@@ -69,6 +79,7 @@ pub(crate) struct Upkeep {
     next_count: Instant,
     last_flush: Instant,
     space: Space,
+    next_slowing_warning: Instant,
     trash: Trash,
     /// Records whose effect is written. The next flush makes them unnecessary.
     applied_records: Vec<LifecycleRecord>,
@@ -82,6 +93,7 @@ impl Upkeep {
             next_count: Instant::ZERO,
             last_flush: Instant::ZERO,
             space: Space::Ample,
+            next_slowing_warning: Instant::ZERO,
             trash,
             applied_records,
         }
@@ -127,13 +139,27 @@ impl Upkeep {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a gauge of bytes may be off by one in 2^53")]
-    fn count(&self, unflushed_bytes: u64) {
+    fn count(&mut self, now: Instant, unflushed_bytes: u64) {
         let (log, kv) = (&self.shared.log, &self.shared.kv);
+        // The sizes come second, so that they show the result of a compaction that has ended.
+        let (stats, kv_bytes, log_bytes) = (kv.stats(), kv.disk_bytes(), log.disk_bytes());
+        *self.shared.reclaiming.state.lock() =
+            DiskState { used_bytes: kv_bytes + log_bytes, trash_bytes: self.trash.size_bytes(), kv: stats };
+        let KvStats { level0_count, pending_compaction_bytes, is_slowing, .. } = stats;
+        if is_slowing && now >= self.next_slowing_warning {
+            self.next_slowing_warning = now + SLOWING_WARNING_INTERVAL;
+            tracing::warn!(
+                level0_files = level0_count,
+                pending_compaction_bytes,
+                "compactions are behind, so writes are slowed: write less, or add stores"
+            );
+        }
+        metrics::gauge!(names::KV_LEVEL0_FILES).set(level0_count as f64);
         metrics::gauge!(names::KV_UNFLUSHED_BYTES).set(unflushed_bytes as f64);
-        metrics::gauge!(names::KV_DISK_BYTES).set(kv.disk_bytes() as f64);
+        metrics::gauge!(names::KV_DISK_BYTES).set(kv_bytes as f64);
         metrics::gauge!(names::TRASH_BYTES).set(self.trash.size_bytes() as f64);
-        metrics::gauge!(names::LOG_DISK_BYTES).set(log.disk_bytes() as f64);
-        metrics::gauge!(names::KV_PENDING_COMPACTION_BYTES).set(kv.pending_compaction_bytes() as f64);
+        metrics::gauge!(names::LOG_DISK_BYTES).set(log_bytes as f64);
+        metrics::gauge!(names::KV_PENDING_COMPACTION_BYTES).set(pending_compaction_bytes as f64);
         metrics::gauge!(names::LOG_PENDING_COMPACTION_BYTES).set(log.pending_compaction_bytes() as f64);
         metrics::gauge!(names::STORE_AVAILABLE_BYTES).set(kv.free_bytes() as f64);
         let ledger = &self.shared.ledger;
@@ -185,14 +211,21 @@ impl Worker for Upkeep {
 
     fn round(&mut self, now: Now, mail: &mut Vec<UpkeepMail>) {
         let now = now.monotonic;
-        let mut compactions = Vec::new();
+        let (mut compactions, mut reclaim_count) = (Vec::new(), 0);
         for mail in mail.drain(..) {
             match mail {
                 UpkeepMail::RecordApplied(record) => self.applied_records.push(*record),
                 UpkeepMail::Compact(compaction) => compactions.push(compaction),
+                UpkeepMail::Reclaim { empties_trash } => {
+                    reclaim_count += 1;
+                    if empties_trash {
+                        self.trash.empty(&self.shared);
+                    }
+                }
                 UpkeepMail::Removed(removed) => self.trash.push(*removed),
                 UpkeepMail::RaiseVersion(version) => {
                     let saved = self.shared.version.raise(&*self.shared.log, version);
+                    let saved = saved.and_then(|()| self.shared.kv.use_version(version));
                     self.shared.or_fatal("save the cluster version", saved);
                 }
             }
@@ -203,14 +236,17 @@ impl Worker for Upkeep {
             let spare_bytes = self.shared.kv.free_bytes().saturating_sub(needed_bytes);
             self.trash.advance(now, spare_bytes, &self.shared);
         }
-        let mut is_flush_due = !compactions.is_empty();
+        let mut is_flush_due = !compactions.is_empty() || reclaim_count > 0;
         if now >= self.next_check {
             let was_full = self.space.is_full();
             self.next_check = now + self.check_space();
             let unflushed = self.shared.kv.unflushed_bytes();
             if now >= self.next_count {
                 self.next_count = now + DISK_CHECK_INTERVAL;
-                self.count(unflushed);
+                self.count(now, unflushed);
+                if self.space.is_full() {
+                    self.shared.kv.reclaim(Reclaim::Urgent);
+                }
             }
             is_flush_due |= unflushed >= self.shared.config.flush_bytes;
             is_flush_due |= now.since(self.last_flush) >= FLUSH_INTERVAL && unflushed > 0;
@@ -224,6 +260,11 @@ impl Worker for Upkeep {
             // Nothing was written, but entries that the logs keep for a while may have become too old.
             self.last_flush = now;
             self.shared.router.broadcast_raft(|| RaftMail::Flushed);
+        }
+        if reclaim_count > 0 {
+            self.shared.kv.reclaim(Reclaim::All);
+            self.count(now, self.shared.kv.unflushed_bytes());
+            self.shared.reclaiming.compactions_left.fetch_sub(reclaim_count, Ordering::SeqCst);
         }
     }
 

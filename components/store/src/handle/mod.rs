@@ -13,7 +13,7 @@ use std::{
 use actor::{Clock, Now};
 use engine::{KvEngine, LogEngine, StoreIdent};
 use raft::MessageBody;
-use types::{Entry, EntryKind, Instant, Outcome, Query, Region, RegionId, StoreId};
+use types::{Entry, EntryKind, Outcome, Query, Region, RegionId, StoreId};
 
 use crate::{
     Error, LeaderPreference, Stages, StoreCondition,
@@ -23,10 +23,10 @@ use crate::{
         waiting::refuse_late,
     },
     directory::Meta,
-    disk::{codec, upkeep::UpkeepMail, version::ActiveVersion},
+    disk::{codec, reclaim::Reclaiming, upkeep::UpkeepMail, version::ActiveVersion},
     handle::{
         admin::{AdminRequest, Compaction, SplitKeys},
-        request::{Admitted, Proposal, ReadRequest, Responder},
+        request::{Proposal, ReadRequest, Responder},
     },
     health::{
         damage::Damage,
@@ -34,7 +34,6 @@ use crate::{
         liveness::{LivenessMail, Unreachable},
         own::OwnHealth,
     },
-    limits::PROPOSAL_OVERHEAD_BYTES,
     load::{LoadMeter, Loads},
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
     operation::{DestroyStage, OperationMail, snapshot::SnapshotMail},
@@ -75,6 +74,7 @@ pub(crate) struct Inner {
     pub(crate) damage: Arc<Damage>,
     pub(crate) fence: Arc<Fence>,
     pub(crate) version: Arc<ActiveVersion>,
+    pub(crate) reclaiming: Arc<Reclaiming>,
 }
 
 impl Store {
@@ -92,7 +92,10 @@ impl Store {
         if !overloaded.is_empty() {
             refuse_late(overloaded, &Error::late(WRITES_OVERLOADED));
         }
-        let admitted = proposals.into_iter().filter_map(|proposal| self.admit(proposal, arrived)).collect();
+        let admitted = proposals
+            .into_iter()
+            .filter_map(|proposal| proposal.admit(arrived, &self.inner.ledger))
+            .collect();
         for (at, group) in
             Router::by_worker(router.raft.len(), admitted, |admitted| admitted.proposal.context.region_id)
         {
@@ -142,20 +145,6 @@ impl Store {
         };
         let overloaded = proposals.extract_if(.., is_refused);
         (overloaded.map(|proposal| proposal.responder).collect(), proposals)
-    }
-
-    /// Reserves memory for a write before any work is done for it.
-    fn admit(&self, proposal: Proposal, arrived: Instant) -> Option<Admitted> {
-        let is_control = proposal.context.region_id == RegionId::PLACEMENT;
-        let account = if is_control { Account::Control } else { Account::Proposals };
-        let size_bytes = kv::command::size_bytes(&proposal.request.command);
-        let reservation = self.inner.ledger.reserve(account, size_bytes + PROPOSAL_OVERHEAD_BYTES);
-        let Some(reservation) = reservation else {
-            metrics::counter!(telemetry::names::PROPOSE_BUSY).increment(1);
-            proposal.responder.reply(Err(Error::busy("too many bytes are under way on this store")));
-            return None;
-        };
-        Some(Admitted { proposal, arrived, size_bytes, reservation })
     }
 
     /// Answers reads, linearizably: under the lease where it holds, else by read index.

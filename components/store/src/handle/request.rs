@@ -1,12 +1,16 @@
 //! Requests of clients, and the answers that they wait for.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use types::{
     Answer, Epoch, Instant, Outcome, PeerId, Query, RegionId, ReplicaRead, Request, StoreId, Term, Token,
 };
 
-use crate::{Error, Result, admission::ledger::Reservation};
+use crate::{
+    Error, Result,
+    admission::ledger::{Account, Ledger, Reservation},
+    limits::PROPOSAL_OVERHEAD_BYTES,
+};
 
 /// The address of a request, checked in the order of [`Error`]'s variants, and the client's timeout.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,6 +106,21 @@ pub struct Proposal {
     pub request: Request,
     /// Answered after the write was applied.
     pub responder: Responder<Outcome>,
+}
+
+impl Proposal {
+    /// Reserves memory for a write before any work is done for it. Refuses the write if there is none.
+    pub(crate) fn admit(self, arrived: Instant, ledger: &Arc<Ledger>) -> Option<Admitted> {
+        let is_control = self.context.region_id == RegionId::PLACEMENT;
+        let account = if is_control { Account::Control } else { Account::Proposals };
+        let size_bytes = kv::command::size_bytes(&self.request.command);
+        let Some(reservation) = ledger.reserve(account, size_bytes + PROPOSAL_OVERHEAD_BYTES) else {
+            metrics::counter!(telemetry::names::PROPOSE_BUSY).increment(1);
+            self.responder.reply(Err(Error::busy("too many bytes are under way on this store")));
+            return None;
+        };
+        Some(Admitted { proposal: self, arrived, size_bytes, reservation })
+    }
 }
 
 /// A write for which the ledger has room.

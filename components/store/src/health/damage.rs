@@ -147,9 +147,10 @@ pub(crate) fn is_damage(error: &engine::Error) -> bool {
         engine::Error::Io { action, .. } | engine::Error::Corruption { action, .. } => {
             *action == DiskAction::Read
         }
-        engine::Error::DiskFull { .. } | engine::Error::TooManyFiles { .. } | engine::Error::Poisoned => {
-            false
-        }
+        engine::Error::DiskFull { .. }
+        | engine::Error::TooManyFiles { .. }
+        | engine::Error::Poisoned
+        | engine::Error::WouldWait => false,
     }
 }
 

@@ -14,6 +14,8 @@ use crate::{Error, Result, Unfitness};
 pub(crate) struct OwnHealth {
     /// The lead of wall time over the monotonic clock, in milliseconds.
     wall_lead_ms: AtomicI64,
+    /// The least such lead of the last hour or two; `i64::MIN` until the first doubt ends.
+    settled_lead_ms: AtomicI64,
     /// True until other stores have checked the time with which this one has started.
     is_time_doubted: AtomicBool,
     /// The newest timestamp of placement that the store has seen, as a client id.
@@ -80,6 +82,7 @@ impl OwnHealth {
         let leases_from = if has_lease_reads { Instant::ZERO } else { Instant::MAX };
         OwnHealth {
             wall_lead_ms: AtomicI64::new(wall_lead_ms(now)),
+            settled_lead_ms: AtomicI64::new(i64::MIN),
             is_time_doubted: AtomicBool::new(true),
             newest_timestamp: AtomicU64::new(0),
             leases_from: AtomicU64::new(leases_from.0),
@@ -98,7 +101,15 @@ impl OwnHealth {
         StoreTime { wall: WallTime((monotonic.0 / 1_000_000).saturating_add_signed(lead_ms)), is_doubted }
     }
 
-    pub(crate) fn set_time(&self, lead_ms: i64, is_doubted: bool) {
+    /// Returns a time that has passed even if all clocks have jumped ahead within the last hour.
+    pub(crate) fn settled_time(&self, monotonic: Instant) -> Option<WallTime> {
+        (monotonic.0 / 1_000_000)
+            .checked_add_signed(self.settled_lead_ms.load(Ordering::Relaxed))
+            .map(WallTime)
+    }
+
+    pub(crate) fn set_time(&self, lead_ms: i64, settled_lead_ms: Option<i64>, is_doubted: bool) {
+        self.settled_lead_ms.store(settled_lead_ms.unwrap_or(i64::MIN), Ordering::Relaxed);
         self.wall_lead_ms.store(lead_ms, Ordering::Relaxed);
         self.is_time_doubted.store(is_doubted, Ordering::Release);
     }

@@ -6,7 +6,7 @@ mod sleep;
 mod snapshot;
 
 use bytes::Bytes;
-use types::{Epoch, Incarnation, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, WallTime};
+use types::{Epoch, Incarnation, Index, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, WallTime};
 
 pub use self::{
     sleep::{Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList},
@@ -40,6 +40,8 @@ pub struct RaftEnvelope {
     pub to: PeerIdentity,
     /// The keys of the region, for a receiver that may have to create the peer; sent until the peer has answered.
     pub range: Option<KeyRange>,
+    /// The index up to which every peer has the log, if a leader tells it; else zero.
+    pub replicated_index: Index,
     pub message: raft::Message,
 }
 

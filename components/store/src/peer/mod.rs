@@ -5,6 +5,7 @@
 
 mod compaction;
 mod fitness;
+mod log_age;
 mod proposals;
 mod reads;
 mod ready;
@@ -20,12 +21,13 @@ use raft::{MessageBody, RaftGroup, Role};
 use telemetry::names;
 use types::{Epoch, Index, Instant, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, Term};
 
-use self::{compaction::LogAge, proposals::Proposals, reads::WaitingReads, report::Reported};
 pub(crate) use self::{
+    compaction::LogRoom,
     proposals::ProposedCounts,
     ready::RoundOutput,
     start::{PeerStart, behaviour, options},
 };
+use self::{log_age::LogAge, proposals::Proposals, reads::WaitingReads, report::Reported};
 use crate::{
     Error, Result,
     apply::AppliedNotice,
@@ -57,7 +59,10 @@ pub(crate) struct Peer {
     applied_term: Term,
     /// The last index that was written to the log engine.
     written_index: Index,
-    log_age: LogAge,
+    /// Absent while this run has written no entry that is still in the log.
+    log_age: Option<Box<LogAge>>,
+    /// The index up to which every peer has the log, as leaders have told.
+    replicated_index: Index,
     /// True while the worker has this peer among those with a log to truncate.
     pub(crate) is_log_noted: bool,
     pub(crate) requests: Option<Box<Requests>>,
@@ -136,7 +141,8 @@ impl Peer {
             hints: hints.map(Box::new),
             applied_term: start.applied_term,
             written_index,
-            log_age: LogAge::default(),
+            log_age: None,
+            replicated_index: Index(0),
             is_log_noted: false,
             requests: None,
             operations: Operations::new(start.last_command),
@@ -226,6 +232,7 @@ impl Peer {
             // Only this store's own snapshot worker may say that a snapshot is here.
             return;
         }
+        self.replicated_index = self.replicated_index.max(envelope.replicated_index);
         self.note_contact(now, &envelope.message);
         self.group.step(now, envelope.message);
     }
@@ -300,7 +307,7 @@ impl Peer {
 
     /// Frees the memory that a sleeping peer does not need: buffers for future work, and hints that its log confirms.
     pub(crate) fn shrink(&mut self) {
-        self.log_age.shrink();
+        self.log_age.iter_mut().for_each(|age| age.shrink());
         self.answered.shrink_to_fit();
         // It has no work: all of them are answered.
         self.requests = None;

@@ -3,7 +3,7 @@
 use actor::Now;
 use engine::{LogBatch, LogWrite, RaftState};
 use raft::{LogReader, NotInMemory, Ready, RoleChange};
-use types::{Entry, Index, Instant, LogPosition, RegionId};
+use types::{Entry, Feature, Index, Instant, LogPosition, RegionId};
 
 use super::Peer;
 use crate::{
@@ -114,11 +114,16 @@ impl Peer {
         if let Some(change) = ready.role_change {
             self.on_role_change(now, change);
         }
+        let replicated_index = self
+            .group
+            .replicated_index()
+            .filter(|_| shared.version.get().has(Feature::ReplicatedIndex))
+            .unwrap_or_default();
         for message in ready.messages.drain(..) {
-            self.send(message, &mut out.messages);
+            self.send(message, replicated_index, &mut out.messages);
         }
         for message in ready.messages_after_persist.drain(..) {
-            self.send(message, &mut out.messages_after_persist);
+            self.send(message, replicated_index, &mut out.messages_after_persist);
         }
         for state in &ready.reads {
             if let Some((index, read)) = self.on_read_state(*state) {
@@ -159,13 +164,13 @@ impl Peer {
                 write.is_cleared = true;
                 write.previous_last_index = Index(0);
                 self.written_index = meta.position.index;
-                self.log_age.on_truncated(Index(u64::MAX));
+                self.log_age = None;
                 if let Some(requests) = &mut self.requests {
                     requests.proposals.abandon_stale();
                 }
             }
-            self.log_age.on_written(now, &ready.entries);
             if let Some(last) = ready.entries.last() {
+                self.log_age.get_or_insert_default().on_written(now, &ready.entries);
                 self.written_index = last.index;
             }
             write.entries = ready.entries;
@@ -229,13 +234,20 @@ impl Peer {
         self.sleep.stay_awake(now);
     }
 
-    fn send(&self, message: raft::Message, outbox: &mut Outbox) {
+    fn send(&self, message: raft::Message, replicated_index: Index, outbox: &mut Outbox) {
         let Some(to) = self.find_identity(message.to) else {
             tracing::debug!(to = message.to.0, "drop a message: no address known for the peer's store");
             return;
         };
         let range = (!self.has_answered(message.to)).then(|| self.range());
-        outbox.push_raft(RaftEnvelope { region_id: self.region_id, from: self.me, to, range, message });
+        outbox.push_raft(RaftEnvelope {
+            region_id: self.region_id,
+            from: self.me,
+            to,
+            range,
+            replicated_index,
+            message,
+        });
     }
 
     /// Returns the state that a start needs to load this peer.

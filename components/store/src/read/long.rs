@@ -1,10 +1,15 @@
-//! Reads that take longer than one slice: large scans and batch gets, checksums.
+//! Reads that a read worker cannot answer at once: those that need the disk or meet many deleted keys, large scans and batch
+//! gets, checksums.
 //!
-//! They take turns, with a slice of a few milliseconds each, and each round of the worker has one slice for them. So
-//! short reads wait for one slice at the most, and long reads make progress among any number of short ones.
+//! Disk readers take them, so that they wait side by side and delay no other read. Gets have readers of their own. The reads of
+//! one reader take turns, with a slice of a few milliseconds each.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::AtomicU64},
+};
 
+use actor::{Mailbox, Now, Worker};
 use engine::KvSnapshot;
 use kv::read::{Budget, ReadScope, Reading};
 use types::{Answer, Instant, Region, Token};
@@ -15,12 +20,30 @@ use crate::{
     health::damage::Damage,
     limits::{LONG_READS_MAX, READ_SLICE_BYTES},
     load::Tally,
+    shared::Shared,
 };
 
-/// The long reads of one worker, in the order of their turns.
-#[derive(Default)]
-pub(super) struct LongReads {
-    reads: VecDeque<LongRead>,
+/// The way to the disk readers.
+pub(crate) struct DiskReaders {
+    pub(crate) mailboxes: Vec<Arc<Mailbox<Assigned>>>,
+    /// Each read holds a clone of its reader's, so the count of references is that reader's load.
+    loads: Vec<Arc<()>>,
+    /// The reads that memory could not answer, in all.
+    pub(crate) missed_count: AtomicU64,
+}
+
+/// A read that counts towards its reader's load.
+pub(crate) struct Assigned {
+    read: LongRead,
+    _load: Arc<()>,
+}
+
+/// The actor that may wait for the disk.
+pub(crate) struct DiskReader {
+    shared: Arc<Shared>,
+    /// In the order of their turns.
+    reads: VecDeque<Assigned>,
+    load: Tally,
 }
 
 /// A read that has begun. Its proof was checked for its snapshot, and is not needed again.
@@ -42,56 +65,96 @@ pub(super) struct LongRead {
     pub(super) ends_by: Instant,
 }
 
-impl LongReads {
-    pub(super) fn is_empty(&self) -> bool {
-        self.reads.is_empty()
+impl DiskReaders {
+    pub(crate) fn new(mailboxes: Vec<Arc<Mailbox<Assigned>>>) -> DiskReaders {
+        DiskReaders {
+            loads: mailboxes.iter().map(|_| Arc::default()).collect(),
+            mailboxes,
+            missed_count: AtomicU64::new(0),
+        }
     }
 
-    /// Adds a read that has used up its slice.
-    pub(super) fn push(&mut self, mut read: LongRead) {
-        if self.reads.len() >= LONG_READS_MAX {
-            return read.responder.reply(Err(Error::late("too many long reads are under way on this store")));
+    /// Gives each read to the reader of its kind with the fewest reads.
+    pub(super) fn send(&self, reads: Vec<LongRead>) {
+        let mut batches: Vec<Vec<Assigned>> = self.loads.iter().map(|_| Vec::new()).collect();
+        let half = self.loads.len() / 2;
+        for read in reads {
+            let places = if read.reading.is_short() { 0..half } else { half..self.loads.len() };
+            let least = places.map(|at| (Arc::strong_count(&self.loads[at]), at)).min();
+            match least.filter(|(count, _)| *count <= LONG_READS_MAX) {
+                Some((_, at)) => batches[at].push(Assigned { read, _load: Arc::clone(&self.loads[at]) }),
+                None => {
+                    read.responder.reply(Err(Error::late("too many long reads are under way on this store")))
+                }
+            }
         }
-        if !read.reserve() {
-            return read.responder.reply(Err(Error::late("too many answers are in memory on this store")));
-        }
-        self.reads.push_back(read);
+        self.mailboxes.iter().zip(batches).for_each(|(mailbox, batch)| mailbox.send_all(batch));
     }
+}
+
+impl Worker for DiskReader {
+    type Mail = Assigned;
 
     /// Works for one slice.
-    pub(super) fn advance(&mut self, now: Instant, damage: &Damage, load: &mut Tally) {
+    fn round(&mut self, now: Now, mail: &mut Vec<Assigned>) {
+        self.reads.extend(mail.drain(..));
         let mut budget = Budget::new(READ_SLICE_BYTES);
         while !budget.is_spent()
-            && let Some(mut read) = self.reads.pop_front()
+            && let Some(Assigned { read, _load }) = self.reads.pop_front()
         {
-            if read.responder.has_left() || read.awaited_until <= now {
-                drop_request(read.responder);
-                continue;
-            }
-            if read.ends_by <= now {
-                let error = Error::late("the read took too long: ask for fewer keys or a smaller range");
-                read.responder.reply(Err(error));
-                continue;
-            }
-            match read.advance(&mut budget, damage) {
-                Ok(Some(answer)) => {
-                    drop(read.room);
-                    load.count_read(read.region.id, &answer);
-                    read.responder.reply_with(Ok(answer), read.token);
-                }
-                Ok(None) => self.push(read),
-                Err(error) => read.responder.reply(Err(error)),
-            }
+            let unfinished = read.take_turn(now.monotonic, &mut budget, &self.shared.damage, &mut self.load);
+            self.reads.extend(unfinished.map(|read| Assigned { read, _load }));
         }
+        self.load.hand_in(&self.shared.loads);
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        (!self.reads.is_empty()).then_some(Instant::ZERO)
+    }
+}
+
+impl DiskReader {
+    pub(crate) fn new(shared: Arc<Shared>) -> DiskReader {
+        DiskReader { shared, reads: VecDeque::new(), load: Tally::default() }
     }
 }
 
 impl LongRead {
-    /// Reserves memory for the results of the last slice; `false` if there is none.
-    fn reserve(&mut self) -> bool {
-        let gathered_bytes = self.reading.gathered_bytes();
+    /// Reserves memory for the results of the last slice. Refuses the read if there is none.
+    pub(super) fn reserve(mut self) -> Option<LongRead> {
         let reserved_bytes = usize::try_from(self.room.bytes()).unwrap_or(usize::MAX);
-        self.room.grow(gathered_bytes.saturating_sub(reserved_bytes))
+        if self.room.grow(self.reading.gathered_bytes().saturating_sub(reserved_bytes)) {
+            return Some(self);
+        }
+        self.responder.reply(Err(Error::late("too many answers are in memory on this store")));
+        None
+    }
+
+    /// Works until the budget is spent. Returns the read unless it is answered.
+    fn take_turn(
+        mut self,
+        now: Instant,
+        budget: &mut Budget,
+        damage: &Damage,
+        load: &mut Tally,
+    ) -> Option<LongRead> {
+        if self.responder.has_left() || self.awaited_until <= now {
+            drop_request(self.responder);
+        } else if self.ends_by <= now {
+            self.responder
+                .reply(Err(Error::late("the read took too long: ask for fewer keys or a smaller range")));
+        } else {
+            match self.advance(budget, damage) {
+                Ok(Some(answer)) => {
+                    drop(self.room);
+                    load.count_read(self.region.id, &answer);
+                    self.responder.reply_with(Ok(answer), self.token);
+                }
+                Ok(None) => return self.reserve(),
+                Err(error) => self.responder.reply(Err(error)),
+            }
+        }
+        None
     }
 
     fn advance(&mut self, budget: &mut Budget, damage: &Damage) -> Result<Option<Answer>> {

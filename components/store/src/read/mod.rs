@@ -15,8 +15,8 @@
 //!
 //! # Reads that take long
 //!
-//! A read that does not finish in its first slice keeps its engine snapshot and goes on later ([`long`]). It needs no
-//! second proof. A read may take effect at any moment between its request and its answer; this one takes effect when
+//! A read that does not finish in its first slice, or would wait for the disk, keeps its engine snapshot and goes to a disk
+//! reader ([`long`]). It needs no second proof. A read may take effect at any moment between its request and its answer; this one takes effect when
 //! its snapshot was taken, and the proof was checked for that moment. What happens afterwards (the lease ends, another
 //! leader writes, the region is divided, replaced or removed) changes neither the snapshot nor that moment. For the
 //! same reason the range of the region and the time by which values expire stay those of the first slice.
@@ -29,6 +29,7 @@ mod shown;
 use std::sync::{Arc, atomic::Ordering};
 
 use actor::{Now, Worker};
+use engine::KvSnapshot;
 use kv::{
     RegionTime,
     read::{Budget, ReadScope, Reading},
@@ -37,11 +38,8 @@ use metrics::{Counter, counter};
 use telemetry::names;
 use types::{Index, Instant, Region, Term, Token};
 
-use self::{
-    long::{LongRead, LongReads},
-    replica::find_own_route,
-    shown::Shown,
-};
+pub(crate) use self::long::{DiskReader, DiskReaders};
+use self::{long::LongRead, replica::find_own_route, shown::Shown};
 use crate::{
     Error, Result,
     admission::{
@@ -95,13 +93,16 @@ pub(crate) struct ReadWorker {
     queue: ReadQueue,
     /// Reads of the round whose data is applied. They share one engine snapshot.
     ready: Vec<Ready>,
-    long: LongReads,
-    counters: ProofCounters,
+    /// Reads of the round that go to disk readers.
+    long: Vec<LongRead>,
+    counters: Counters,
     load: Tally,
 }
 
-/// The counters of answered reads. The worker keeps them, because looking a counter up costs more than adding to it.
-struct ProofCounters {
+/// The counters of begun reads. The worker keeps them, because looking a counter up costs more than adding to it.
+struct Counters {
+    hits: Counter,
+    misses: Counter,
     lease: Counter,
     read_index: Counter,
     applied: Counter,
@@ -142,24 +143,27 @@ impl Worker for ReadWorker {
         self.take_turn(now);
         let is_overloaded = self.queue.judge_overload(now.monotonic);
         self.shared.router.is_read_overloaded[self.at].store(is_overloaded, Ordering::Relaxed);
-        // 3. Short reads, then a slice of the long ones.
+        // 3. Answer what memory can answer at once, and pass the rest on.
         if !self.ready.is_empty() {
             self.answer_ready();
         }
-        self.long.advance(now.monotonic, &self.shared.damage, &mut self.load);
+        if !self.long.is_empty() {
+            self.shared.router.disk_readers.send(std::mem::take(&mut self.long));
+        }
         self.load.hand_in(&self.shared.loads);
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let is_done = self.queue.is_empty() && self.long.is_empty();
-        (!is_done).then_some(Instant::ZERO)
+        (!self.queue.is_empty()).then_some(Instant::ZERO)
     }
 }
 
 impl ReadWorker {
     pub(crate) fn new(at: usize, shared: Arc<Shared>) -> ReadWorker {
-        let (queue, long) = (ReadQueue::default(), LongReads::default());
-        let counters = ProofCounters {
+        let (queue, long) = (ReadQueue::default(), Vec::new());
+        let counters = Counters {
+            hits: counter!(names::READ_CACHE_HITS),
+            misses: counter!(names::READ_CACHE_MISSES),
             lease: counter!(names::READ_LEASE),
             read_index: counter!(names::READ_INDEX),
             applied: counter!(names::READ_APPLIED),
@@ -183,7 +187,8 @@ impl ReadWorker {
     fn answer_ready(&mut self) {
         counter!(names::READ_BATCHES).increment(1);
         // One engine snapshot for the round.
-        let mut shown = Shown::new(self.shared.kv.snapshot().into());
+        let snapshot: Arc<dyn KvSnapshot> = self.shared.kv.snapshot().into();
+        let mut shown = Shown::new(&snapshot);
         // The proof is checked after the snapshot, with a clock read of that moment.
         let now = self.shared.clock.now();
         let mut slice_bytes = READ_SLICE_BYTES;
@@ -202,22 +207,28 @@ impl ReadWorker {
         }
     }
 
-    /// Answers a read from this snapshot, or queues it among the long reads.
+    /// Answers a read from this snapshot, or keeps it for a disk reader.
     fn begin(
         &mut self,
         (now, time): (Instant, RegionTime),
         read: ConfirmedRead,
         region: Arc<Region>,
         token: Option<Token>,
-        shown: &Shown,
+        shown: &Shown<'_>,
         slice_bytes: &mut usize,
     ) {
         let ConfirmedRead { request: ReadRequest { context, query, responder }, arrived, .. } = read;
         let scope = ReadScope { region_id: region.id, range: &region.range, time };
         let mut budget = Budget::new(SHORT_READ_BYTES.min(*slice_bytes));
-        let begun = Reading::new(query).and_then(|mut reading| {
-            let answer = reading.advance(&scope, &*shown.snapshot, &mut budget)?;
-            Ok((reading, answer))
+        let begun = Reading::new(query.clone()).and_then(|mut reading| {
+            let advanced = reading.advance(&scope, &*shown.without_waiting, &mut budget);
+            if matches!(advanced, Err(kv::Error::Engine(engine::Error::WouldWait))) {
+                self.counters.misses.increment(1);
+                self.shared.router.disk_readers.missed_count.fetch_add(1, Ordering::Relaxed);
+                return Ok((Reading::new(query)?, None));
+            }
+            self.counters.hits.increment(1);
+            Ok((reading, advanced?))
         });
         *slice_bytes -= budget.spent_bytes();
         match begun {
@@ -225,17 +236,17 @@ impl ReadWorker {
                 self.load.count_read(region.id, &answer);
                 responder.reply_with(Ok(answer), token);
             }
-            Ok((reading, None)) => self.long.push(LongRead {
+            Ok((reading, None)) => self.long.extend(LongRead::reserve(LongRead {
                 reading,
                 responder,
                 room: self.shared.ledger.empty(Account::Answers),
-                snapshot: Arc::clone(&shown.snapshot),
+                snapshot: Arc::clone(shown.snapshot),
                 token,
                 region,
                 time,
                 awaited_until: awaited_until(arrived, context.timeout),
                 ends_by: now + LONG_READ_TIME_MAX,
-            }),
+            })),
             Err(error) => responder.reply(Err(self.shared.damage.answer(error, &region))),
         }
     }
@@ -377,7 +388,7 @@ fn check_proof(
     Ok(is_proven.then(|| Arc::clone(region)))
 }
 
-impl ProofCounters {
+impl Counters {
     fn of(&self, proof: ReadProof) -> &Counter {
         match proof {
             ReadProof::Lease(_) => &self.lease,

@@ -8,15 +8,16 @@ use types::{LogPosition, Region, RegionId, Token};
 use crate::{disk::codec::ApplyState, view::ViewState};
 
 /// An engine snapshot that serves all reads of a round.
-pub(super) struct Shown {
-    pub(super) snapshot: Arc<dyn KvSnapshot>,
+pub(super) struct Shown<'a> {
+    pub(super) snapshot: &'a Arc<dyn KvSnapshot>,
+    pub(super) without_waiting: Box<dyn KvSnapshot + 'a>,
     /// The region whose position was read last, since most reads of a round are of few regions.
     last: Option<(RegionId, LogPosition)>,
 }
 
-impl Shown {
-    pub(super) fn new(snapshot: Arc<dyn KvSnapshot>) -> Shown {
-        Shown { snapshot, last: None }
+impl<'a> Shown<'a> {
+    pub(super) fn new(snapshot: &'a Arc<dyn KvSnapshot>) -> Shown<'a> {
+        Shown { snapshot, without_waiting: snapshot.without_waiting(), last: None }
     }
 
     /// Returns the state of a region that the snapshot shows. `state` is the region's view, read after the snapshot was

@@ -2,19 +2,31 @@
 
 use types::{Index, Instant, LogPosition, RegionId};
 
-use crate::{Error, disk::codec::ApplyState, limits::LOG_STORE_BYTES_MAX, round::RaftWorker, shared::Shared};
+use crate::{
+    Error,
+    disk::{codec::ApplyState, upkeep::Space},
+    limits::{LOG_STORE_KEPT_BYTES_MAX, LOG_STORE_LAG_BYTES_MAX},
+    peer::LogRoom,
+    round::RaftWorker,
+    shared::Shared,
+};
 
 impl RaftWorker {
     /// Truncates logs after a flush. Regions without a log are not visited.
     pub(super) fn on_flushed(&mut self, now: Instant) {
         let with_log = std::mem::take(&mut self.with_log);
         let peers = with_log.iter().filter_map(|region_id| self.peers.get(region_id));
-        let may_wait = peers.map(|peer| peer.log_bytes()).sum::<u64>() <= LOG_STORE_BYTES_MAX;
+        let log_bytes: u64 = peers.map(|peer| peer.log_bytes()).sum();
+        let worker_count = self.shared.config.raft_worker_count as u64;
+        let room = LogRoom {
+            kept_bytes: LOG_STORE_KEPT_BYTES_MAX / worker_count / with_log.len().max(1) as u64,
+            may_wait: self.space == Space::Ample && log_bytes <= LOG_STORE_LAG_BYTES_MAX / worker_count,
+        };
         for region_id in with_log {
             let Some(peer) = self.peers.get_mut(&region_id) else { continue };
             let Some(position) = flushed_position(&self.shared, region_id) else { return };
             if position.index > Index(0) {
-                peer.truncate_log(now, &self.shared, position, may_wait, &mut self.out);
+                peer.truncate_log(now, &self.shared, position, room, &mut self.out);
             }
             peer.is_log_noted = peer.has_log();
             if peer.is_log_noted {
@@ -26,7 +38,7 @@ impl RaftWorker {
     pub(super) fn compact(&mut self, region_id: RegionId) -> Result<u64, Error> {
         let peer = self.peers.get_mut(&region_id).ok_or(Error::RegionNotFound(region_id))?;
         let flushed = flushed_position(&self.shared, region_id).ok_or(Error::Stopping)?;
-        Ok(peer.compact_log(&self.shared, flushed.index, &mut self.out))
+        Ok(peer.compact_log(&self.shared, flushed, &mut self.out))
     }
 }
 

@@ -6,7 +6,9 @@
 //! *rough*.
 
 use engine::KvBatch;
-use types::{Command, RegionSize, SizeEffect};
+use types::{Command, RegionSize, SizeEffect, WallTime};
+
+use super::Expiring;
 
 /// One peer's estimate. It is stored with the apply state, in one batch with the data that it counts. It differs from
 /// peer to peer, so nothing that is replicated may depend on it.
@@ -21,6 +23,7 @@ pub(crate) struct SizeEstimate {
     pub(crate) removed_count: u64,
     /// True if `measured` is not the result of a count.
     pub(crate) is_rough: bool,
+    pub(crate) expiring: Expiring,
 }
 
 /// The size of a batch before a command was applied.
@@ -40,7 +43,7 @@ impl SizeEstimate {
     /// Returns the estimate after a count.
     pub(crate) const fn measured(measured: RegionSize) -> SizeEstimate {
         let written = RegionSize { size_bytes: 0, key_count: 0 };
-        SizeEstimate { measured, written, removed_count: 0, is_rough: false }
+        SizeEstimate { measured, written, removed_count: 0, is_rough: false, expiring: Expiring::UNKNOWN }
     }
 
     /// Returns the greatest size that the region can have; a guess if the estimate is rough.
@@ -59,12 +62,16 @@ impl SizeEstimate {
     }
 
     /// Counts the writes that a command has added to the batch.
-    pub(crate) fn note(&mut self, command: &Command, before: Before, batch: &KvBatch) {
+    pub(crate) fn note(&mut self, command: &Command, now: WallTime, before: Before, batch: &KvBatch) {
         let key_count = (batch.len() - before.write_count) as u64;
         match command.size_effect() {
             SizeEffect::Writes => {
                 let size_bytes = (batch.size_bytes() - before.size_bytes) as u64;
                 self.written += RegionSize { size_bytes, key_count };
+                if let Some(ttl_seconds) = command.shortest_ttl_seconds() {
+                    self.expiring
+                        .note(size_bytes, WallTime(now.0.saturating_add(ttl_seconds.saturating_mul(1_000))));
+                }
             }
             SizeEffect::RemovesKeys => self.removed_count = self.removed_count.saturating_add(key_count),
             SizeEffect::RemovesRange if key_count > 0 => self.removed_count = self.estimate().key_count,
@@ -79,6 +86,7 @@ impl SizeEstimate {
             written: self.written + other.written,
             removed_count: self.removed_count.saturating_add(other.removed_count),
             is_rough: self.is_rough || other.is_rough,
+            expiring: self.expiring.join(other.expiring),
         }
     }
 
@@ -92,6 +100,8 @@ impl SizeEstimate {
         SizeEstimate {
             is_rough: self.is_rough || whole.key_count > 0,
             removed_count: self.removed_count.div_ceil(count),
+            // Any part may have all that expires.
+            expiring: self.expiring,
             ..SizeEstimate::measured(share)
         }
     }
@@ -125,7 +135,7 @@ mod tests {
                         None => batch.delete(&[key]),
                     }
                 }
-                estimate.note(command, before, &batch);
+                estimate.note(command, WallTime(0), before, &batch);
             };
         apply(&mut estimate, &put("a"), &[(b"ua", Some(b"\0value"))]);
         assert_eq!(estimate.estimate(), size(108, 5));

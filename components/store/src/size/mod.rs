@@ -13,11 +13,13 @@
 
 mod cut;
 mod estimate;
+mod expiring;
 pub(crate) mod policy;
 mod sizer;
 
 pub(crate) use self::{
     cut::{Counted, Cut},
     estimate::SizeEstimate,
+    expiring::Expiring,
     sizer::{Measured, SizeMail, Sizer},
 };

@@ -20,7 +20,7 @@ use crate::{
     get,
 };
 
-const DAY_MS: i64 = 86_400_000;
+pub(crate) const DAY_MS: i64 = 86_400_000;
 
 /// The time that all clocks follow, in nanoseconds.
 #[derive(Default)]
@@ -75,7 +75,7 @@ impl Clock for MachineClock {
     }
 }
 
-fn three_voters(version: ClusterVersion) -> Cluster {
+pub(crate) fn three_voters(version: ClusterVersion) -> Cluster {
     let mut cluster = Cluster::with_stores(3);
     cluster.grow_to_three_voters();
     activate(&mut cluster, version);
@@ -88,7 +88,7 @@ pub(crate) fn activate(cluster: &mut Cluster, version: ClusterVersion) {
 }
 
 /// Sets the error of all wall clocks, and waits until every store goes by it.
-fn set_all_ahead(cluster: &mut Cluster, millis: i64) {
+pub(crate) fn set_all_ahead(cluster: &mut Cluster, millis: i64) {
     STORES.into_iter().for_each(|id| cluster.parts(id).1.set_wall_ahead(millis));
     cluster.pass(Duration::from_secs(15));
 }
@@ -102,7 +102,7 @@ fn submit(cluster: &mut Cluster, command: Command) -> Outcome {
     cluster.submit(leader(cluster), context, command).expect("the region takes writes")
 }
 
-fn put_for(cluster: &mut Cluster, key: &'static str, ttl_seconds: u64) {
+pub(crate) fn put_for(cluster: &mut Cluster, key: &'static str, ttl_seconds: u64) {
     submit(cluster, Command::Put(Pair { key: key.into(), value: "owner".into(), ttl_seconds }));
 }
 
@@ -112,7 +112,7 @@ fn swap(key: &'static str, expected: &'static str, replacement: &'static str) ->
 }
 
 /// Returns whether a key exists, on which a get at each store and a compare-and-swap must agree.
-fn exists(cluster: &mut Cluster, key: &'static str) -> bool {
+pub(crate) fn exists(cluster: &mut Cluster, key: &'static str) -> bool {
     let reads = STORES.map(|id| cluster.read_replica(id, get(key)));
     let Outcome::Swapped { previous, .. } = submit(cluster, swap(key, "nobody", "")) else {
         panic!("no swap")

@@ -22,7 +22,14 @@ fn heartbeat(region_id: RegionId, to: PeerIdentity, term: u64) -> StoreMessage {
     let body = raft::MessageBody::Heartbeat { commit: types::Index(0), echo, offers_sleep: false };
     let message = raft::Message { from: from.id, to: to.id, term: Term(term), body };
     let range = Some(KeyRange::new("m", "n"));
-    StoreMessage::Raft(RaftEnvelope { region_id, from, to, range, message })
+    StoreMessage::Raft(RaftEnvelope {
+        region_id,
+        from,
+        to,
+        range,
+        replicated_index: types::Index(0),
+        message,
+    })
 }
 
 /// The peer learns of its removal while its term is being written to disk. Then its leader calls for it again.

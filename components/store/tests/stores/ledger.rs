@@ -86,8 +86,8 @@ fn a_region_that_rests_keeps_no_log() {
     }
     cluster.pass(Duration::from_secs(30));
     assert!(
-        cluster.stores().iter().all(|store| cluster.log_bytes(*store) > 0),
-        "someone may be a little behind"
+        cluster.stores()[1..].iter().all(|store| cluster.log_bytes(*store) > 0),
+        "a follower of version 1 does not know that nobody is behind"
     );
     cluster.pass(Duration::from_secs(150));
     for store in cluster.stores() {

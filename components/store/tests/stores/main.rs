@@ -5,7 +5,9 @@ mod clocks;
 mod cluster;
 mod crashes;
 mod damage;
+mod disk_readers;
 mod empty_peers;
+mod expiry;
 mod faulty;
 mod fitness;
 mod handovers;
@@ -32,6 +34,7 @@ mod strangers;
 mod suspects;
 mod tokens;
 mod trash;
+mod truncation;
 mod versions;
 mod waiting;
 
@@ -391,6 +394,7 @@ fn a_removed_peer_ends_and_the_region_can_come_back_under_another_id() {
         },
     };
     let envelope = store::RaftEnvelope {
+        replicated_index: types::Index(0),
         region_id: RegionId::FIRST,
         from: leader,
         to: old,

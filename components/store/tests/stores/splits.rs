@@ -306,7 +306,14 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
             last_term: Term(1),
         };
         let message = raft::Message { from: from.id, to: to.id, term: Term(2), body };
-        StoreMessage::Raft(RaftEnvelope { region_id: CHILD, from, to, range: None, message })
+        StoreMessage::Raft(RaftEnvelope {
+            region_id: CHILD,
+            from,
+            to,
+            range: None,
+            replicated_index: types::Index(0),
+            message,
+        })
     };
     cluster.sent.clear();
     for is_pre_vote in [true, false] {

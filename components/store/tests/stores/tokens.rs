@@ -220,8 +220,11 @@ fn a_token_of_the_future_is_refused_after_a_while() {
     for store in cluster.stores() {
         let refused = read(&mut cluster, store, RegionId::FIRST, "a", future);
         assert_eq!(refused, Err(Error::DataNotReady(RegionId::FIRST)), "store {store}");
-        let deadline = cluster.deadline(store, "apply-0");
-        assert_eq!(deadline, None, "the applier of store {store} has nothing to wait for");
+        let is_soon = |deadline| deadline < cluster.now() + Duration::from_millis(100);
+        assert!(
+            !cluster.deadline(store, "apply-0").is_some_and(is_soon),
+            "the applier of store {store} waits for no read"
+        );
     }
 }
 

@@ -216,13 +216,14 @@ pub(crate) fn decode_lane(number: i32) -> Result<Lane> {
 }
 
 fn encode_raft(envelope: RaftEnvelope) -> Result<wire::RaftMessage> {
-    let RaftEnvelope { region_id, from, to, range, message } = envelope;
-    PeerMessage { region_id, from, to, epoch: None, range, message }.try_into()
+    let RaftEnvelope { region_id, from, to, range, replicated_index, message } = envelope;
+    PeerMessage { region_id, from, to, epoch: None, range, replicated_index, message }.try_into()
 }
 
 fn decode_raft(message: wire::RaftMessage) -> Result<RaftEnvelope> {
-    let PeerMessage { region_id, from, to, epoch: _, range, message } = message.try_into()?;
-    Ok(RaftEnvelope { region_id, from, to, range, message })
+    let PeerMessage { region_id, from, to, epoch: _, range, replicated_index, message } =
+        message.try_into()?;
+    Ok(RaftEnvelope { region_id, from, to, range, replicated_index, message })
 }
 
 fn encode_heartbeat(heartbeat: StoreHeartbeat) -> wire::Beat {
@@ -363,6 +364,7 @@ mod tests {
             from: peer(1),
             to: peer(2),
             range: Some(KeyRange::new("a", "b")),
+            replicated_index: Index(5),
             message: Message { from: PeerId(1), to: PeerId(2), term: Term(3), body },
         })
     }

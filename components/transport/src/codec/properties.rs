@@ -59,7 +59,14 @@ fn message() -> impl Strategy<Value = StoreMessage> {
         |(region, id, start_key, (term, body))| {
             let (from, to, range) = (peer(id), peer(id + 1), start_key.map(|key| KeyRange::new(key, "")));
             let message = Message { from: from.id, to: to.id, term, body };
-            StoreMessage::Raft(RaftEnvelope { region_id: RegionId(region), from, to, range, message })
+            StoreMessage::Raft(RaftEnvelope {
+                region_id: RegionId(region),
+                from,
+                to,
+                range,
+                replicated_index: Index(id % 7),
+                message,
+            })
         },
     );
     prop_oneof![raft, select(every_kind())]

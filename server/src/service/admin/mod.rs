@@ -55,6 +55,18 @@ impl Admin {
         self.state.started()
     }
 
+    /// Returns the running store, if it is the one that a request names.
+    fn running_as(&self, store_id: u64) -> Result<&Running, Status> {
+        let running = self.running()?;
+        if store_id != running.ident.store_id.0 {
+            return Err(Status::failed_precondition(format!(
+                "this is store {}: ask the store itself",
+                running.ident.store_id
+            )));
+        }
+        Ok(running)
+    }
+
     /// Returns the placement group and the store of its leader. A store without a peer of the group asks the leader.
     async fn placement_group(&self, running: &Running) -> Result<(Region, Option<StoreId>), Status> {
         if let Some(own) = own_placement_group(running) {
@@ -375,6 +387,25 @@ impl admin_server::Admin for Admin {
         Ok(Response::new(admin::CompactRegionResponse { dropped_entry_count }))
     }
 
+    async fn reclaim(
+        &self,
+        request: Request<admin::ReclaimRequest>,
+    ) -> Result<Response<admin::ReclaimResponse>, Status> {
+        let (request, _) = audited(request, |ask| {
+            format!(
+                "store {}{}",
+                ask.store_id,
+                if ask.compacts && ask.empties_trash { " with its trash" } else { "" }
+            )
+        });
+        if request.compacts {
+            self.running_as(request.store_id)?.store.compact_data(request.empties_trash);
+        } else {
+            self.running()?.store.remove_expired(StoreId(request.store_id));
+        }
+        Ok(Response::new(admin::ReclaimResponse {}))
+    }
+
     async fn allocate_ids(
         &self,
         request: Request<wire::AllocateIds>,
@@ -398,14 +429,8 @@ impl admin_server::Admin for Admin {
         &self,
         request: Request<admin::DrainRequest>,
     ) -> Result<Response<admin::OperationStarted>, Status> {
-        let ((request, caller), running @ Running { ident, .. }) =
-            (audited(request, drain_target), self.running()?);
-        if request.store_id != ident.store_id.0 {
-            return Err(Status::failed_precondition(format!(
-                "this is store {}: ask the store itself",
-                ident.store_id
-            )));
-        }
+        let (request, caller) = audited(request, drain_target);
+        let running = self.running_as(request.store_id)?;
         let noted = if request.is_undone {
             self.state.operations.lock().cancel_drain(running);
             Ok(0)

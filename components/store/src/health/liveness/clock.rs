@@ -11,8 +11,8 @@
 use types::Instant;
 
 use crate::limits::{
-    CLOCK_OFFSET_MAX_MS, CLOCK_SETTLE, CLOCK_START_OFFSET_MAX_MS, LEASE_WALL_GAIN_MAX_MS,
-    STORE_HEARTBEAT_LATE_MAX_MS, WALL_LEAD_WINDOW,
+    CLOCK_OFFSET_MAX_MS, CLOCK_SETTLE, CLOCK_START_OFFSET_MAX_MS, EXPIRY_CLOCK_WINDOW,
+    LEASE_WALL_GAIN_MAX_MS, STORE_HEARTBEAT_LATE_MAX_MS, WALL_LEAD_WINDOW,
 };
 
 /// This store's judgement of its own wall clock.
@@ -26,6 +26,8 @@ pub(super) struct WallClock {
     /// Another time that no majority confirms, as a lead, and since when it has been shown.
     unconfirmed: Option<(i64, Instant)>,
     start: Start,
+    /// The lowest leads that the store has used in this window of time and in the one before; `None` until its first doubt ends.
+    lowest: Option<([i64; 2], Instant)>,
 }
 
 /// The evidence for the time with which the store has started.
@@ -42,7 +44,7 @@ enum Start {
 impl WallClock {
     pub(super) fn new(now: Instant, lead_ms: i64) -> WallClock {
         let start = Start::Unheard { since: now };
-        WallClock { lead_ms, offset_ms: 0, is_off: false, unconfirmed: None, start }
+        WallClock { lead_ms, offset_ms: 0, is_off: false, unconfirmed: None, start, lowest: None }
     }
 
     /// Returns whether the store still waits for other clocks to check the time with which it has started.
@@ -55,6 +57,11 @@ impl WallClock {
 
     pub(super) fn lead_ms(&self) -> i64 {
         self.lead_ms
+    }
+
+    /// Returns the lowest lead of the last hour or two.
+    pub(super) fn settled_lead_ms(&self) -> Option<i64> {
+        self.lowest.map(|([present_ms, before_ms], _)| present_ms.min(before_ms))
     }
 
     pub(super) fn offset_ms(&self) -> i64 {
@@ -85,6 +92,13 @@ impl WallClock {
             self.unconfirmed = None;
         } else {
             self.unconfirmed = Some(shown);
+        }
+        if !self.is_doubted(now) {
+            let (lowest_ms, began) = self.lowest.get_or_insert(([self.lead_ms; 2], now));
+            if now.since(*began) >= EXPIRY_CLOCK_WINDOW {
+                (*lowest_ms, *began) = ([self.lead_ms, lowest_ms[0]], now);
+            }
+            lowest_ms[0] = lowest_ms[0].min(self.lead_ms);
         }
     }
 
@@ -242,6 +256,22 @@ mod tests {
         let mut clock = checked();
         clock.judge(at(100), DAY_MS, &[DAY_MS, 0]);
         assert_eq!(clock.lead_ms(), DAY_MS);
+    }
+
+    #[test]
+    fn a_jump_ahead_is_settled_after_an_hour_or_two_and_a_jump_back_at_once() {
+        const HOUR_MS: u64 = 3_600_000;
+        assert_eq!(WallClock::new(at(0), 0).settled_lead_ms(), None);
+        let mut clock = checked();
+        let mut settled = |millis, lead_ms| {
+            clock.judge(at(millis), lead_ms, &[lead_ms; 2]);
+            clock.settled_lead_ms()
+        };
+        assert_eq!(
+            [HOUR_MS - 1, HOUR_MS, 2 * HOUR_MS - 1, 2 * HOUR_MS].map(|millis| settled(millis, DAY_MS)),
+            [0, 0, 0, DAY_MS].map(Some)
+        );
+        assert_eq!(settled(2 * HOUR_MS + 1, 7), Some(7));
     }
 
     #[test]

@@ -281,7 +281,11 @@ impl Liveness {
         let live = self.stores.values().filter(|store| store.is_live());
         let others_ms: Vec<i64> = live.filter_map(|store| store.clock.lead_ms()).collect();
         self.clock.judge(now.monotonic, own::wall_lead_ms(now), &others_ms);
-        self.shared.health.set_time(self.clock.lead_ms(), self.clock.is_doubted(now.monotonic));
+        self.shared.health.set_time(
+            self.clock.lead_ms(),
+            self.clock.settled_lead_ms(),
+            self.clock.is_doubted(now.monotonic),
+        );
         metrics::gauge!(names::STORE_CLOCK_OFFSET_SECONDS).set(self.clock.offset_ms() as f64 / 1_000.0);
     }
 

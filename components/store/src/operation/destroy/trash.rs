@@ -151,6 +151,12 @@ impl Trash {
         shared.router.send_operation(region, OperationMail::Destroy(DestroyStage::Copied(copying.peer)));
     }
 
+    /// Deletes the finished copies.
+    pub(crate) fn empty(&mut self, shared: &Shared) {
+        self.files.drain(..).for_each(|file| delete(&file.name, shared));
+        self.files_bytes = 0;
+    }
+
     fn delete_oldest(&mut self, now: Instant, bytes_max: u64, shared: &Shared) {
         for _ in 0..TRASH_DELETIONS_MAX {
             let Some(oldest) = self.files.front() else { return };

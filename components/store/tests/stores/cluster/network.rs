@@ -146,6 +146,13 @@ impl Cluster {
         let (from, to) = (find(leader), find(follower));
         let term = self.stores[&leader].store.region(RegionId::FIRST).expect("region 2 lives here").term;
         let message = raft::Message { from: from.id, to: to.id, term, body };
-        StoreMessage::Raft(store::RaftEnvelope { region_id: RegionId::FIRST, from, to, range: None, message })
+        StoreMessage::Raft(store::RaftEnvelope {
+            region_id: RegionId::FIRST,
+            from,
+            to,
+            range: None,
+            replicated_index: types::Index(0),
+            message,
+        })
     }
 }

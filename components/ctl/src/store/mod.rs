@@ -1,5 +1,7 @@
 //! `sheaf store`: the processes of a cluster.
 
+mod reclaim;
+
 use std::collections::BTreeMap;
 
 use client::KeyRange;
@@ -71,6 +73,14 @@ pub enum Verb {
         #[command(flatten)]
         changing: Changing,
     },
+    /// Give the space of expired, deleted and replaced values back to a store's disk now. Stores also do that by themselves.
+    #[command(after_help = "Example: sheaf store reclaim 2 --yes")]
+    Reclaim {
+        #[command(flatten)]
+        store: Id,
+        #[command(flatten)]
+        args: reclaim::Args,
+    },
     /// Retire the id of a store that is empty or dead. It never comes back under this id.
     #[command(after_help = "Example: sheaf store forget 5 --yes")]
     Forget {
@@ -109,6 +119,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
             resign(&changing, &waiting, store.store_id).await
         }
         Verb::Drain { store, waiting, changing, .. } => drain(&changing, &waiting, store.store_id).await,
+        Verb::Reclaim { store, args } => reclaim::run(store.store_id, args).await,
         Verb::Forget { store, changing } => forget(&changing, store.store_id).await,
         Verb::Introduce { changing } => introduce(&changing).await,
     }
@@ -137,6 +148,7 @@ async fn show(context: &Context, store_id: u64) -> Result<Answer> {
         .foot(line.commit.iter().map(|commit| format!("commit {commit}")))
         .foot(disk.map(|(free, all)| format!("disk: {} of {} free", units::size(free), units::size(all))))
         .foot(line.pace.map(|pace| format!("clock: {:+} s from the majority's", pace.clock_offset_seconds)))
+        .foot(line.pace.map(|pace| format!("engine: {}", pace.engine())))
         .foot(line.labels.iter().map(|label| format!("label: {label}")))
         .foot(differing.iter().map(|setting| format!("unlike most stores: {setting}")))
         .foot(line.obstacle.map(|obstacle| format!("It cannot be emptied yet: {obstacle}")))

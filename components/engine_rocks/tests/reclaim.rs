@@ -1,0 +1,112 @@
+//! The space of deleted data comes back although nothing is written afterwards.
+
+use std::{fs, ops::Range, path::PathBuf, thread};
+
+use engine::{Error, KvBatch, KvEngine, Reclaim};
+use engine_rocks::{Options, RocksKv};
+use tempfile::TempDir;
+use types::{ClusterVersion, Random};
+
+use crate::{
+    buffers::scan,
+    deletions::{eventually, key, range_deletion},
+};
+
+const PAIR_COUNT: u64 = 8_000;
+const VALUE_BYTES: usize = 4_096;
+/// Nine of ten keys.
+const DELETED: Range<u64> = 400..7_600;
+
+fn open(folder: &TempDir, version: ClusterVersion) -> RocksKv {
+    let kv = RocksKv::open(folder.path(), &Options { table_bytes: 8 << 20, ..Options::default() })
+        .expect("the KV opens");
+    kv.use_version(version).expect("it takes the version");
+    kv
+}
+
+/// Writes values that do not compress. Returns the size on disk.
+fn fill(kv: &RocksKv, value_bytes: usize) -> u64 {
+    let (random, mut batch) = (&mut Random::new(1), KvBatch::new());
+    for number in 0..PAIR_COUNT {
+        let value: Vec<u8> =
+            (0..value_bytes / 8).flat_map(|_| random.below(u64::MAX).to_be_bytes()).collect();
+        batch.put(&[&key(number)], &[&value]);
+    }
+    kv.write(&batch).expect("the write succeeds");
+    kv.flush().expect("the flush succeeds");
+    kv.disk_bytes()
+}
+
+#[track_caller]
+fn assert_shrinks(kv: &RocksKv, peak_bytes: u64, pair_count: u64) {
+    eventually("the space to come back", || kv.disk_bytes() < peak_bytes / 5);
+    assert_eq!(scan(&*kv.snapshot(), [b"", b""], false, u64::MAX).len() as u64, pair_count);
+}
+
+/// Runs a test with values in tables, and with values in blob files.
+fn in_both_versions(test: impl Fn(&TempDir, ClusterVersion) + Sync) {
+    thread::scope(|scope| {
+        for version in [ClusterVersion::FIRST, ClusterVersion::LATEST] {
+            let test = &test;
+            scope.spawn(move || test(&tempfile::tempdir().expect("a folder"), version));
+        }
+    });
+}
+
+fn blob_files(folder: &TempDir) -> Vec<PathBuf> {
+    let paths = fs::read_dir(folder).expect("it exists").flatten().map(|file| file.path());
+    paths.filter(|path| path.extension().is_some_and(|ending| ending == "blob")).collect()
+}
+
+#[test]
+fn deleted_keys_leave_the_disk_without_a_flush_by_the_caller() {
+    in_both_versions(|folder, version| {
+        let kv = open(folder, version);
+        let peak_bytes = fill(&kv, VALUE_BYTES);
+        assert_eq!(blob_files(folder).is_empty(), version == ClusterVersion::FIRST);
+        let mut batch = KvBatch::new();
+        (0..PAIR_COUNT).filter(|number| number % 10 != 0).for_each(|number| batch.delete(&[&key(number)]));
+        kv.write(&batch).unwrap();
+        assert_shrinks(&kv, peak_bytes, PAIR_COUNT / 10);
+    });
+}
+
+#[test]
+fn a_deleted_range_leaves_the_disk_after_a_restart_too() {
+    in_both_versions(|folder, version| {
+        let kv = open(folder, version);
+        let peak_bytes = fill(&kv, VALUE_BYTES);
+        // The snapshot keeps this run from dropping the pairs.
+        let before = kv.snapshot();
+        kv.write(&range_deletion(DELETED)).unwrap();
+        kv.flush().unwrap();
+        assert_eq!(scan(&*before, [b"", b""], false, u64::MAX).len() as u64, PAIR_COUNT);
+        drop((kv, before));
+        assert_shrinks(&open(folder, version), peak_bytes, PAIR_COUNT / 10);
+    });
+}
+
+#[test]
+fn replaced_values_leave_the_disk_on_request() {
+    in_both_versions(|folder, version| {
+        let kv = open(folder, version);
+        let peak_bytes = fill(&kv, VALUE_BYTES);
+        assert!(fill(&kv, 8) > peak_bytes);
+        kv.reclaim(Reclaim::All);
+        eventually("the end", || !kv.stats().is_reclaiming);
+        assert!(!kv.stats().lacked_room);
+        assert_shrinks(&kv, peak_bytes, PAIR_COUNT);
+    });
+}
+
+#[test]
+fn a_lost_blob_file_is_found_and_its_values_fail() {
+    let folder = tempfile::tempdir().unwrap();
+    let kv = open(&folder, ClusterVersion::LATEST);
+    fill(&kv, VALUE_BYTES);
+    assert!(matches!(kv.snapshot().without_waiting().get(&key(7)), Err(Error::WouldWait)));
+    kv.inspect().unwrap();
+    blob_files(&folder).iter().for_each(|path| fs::remove_file(path).unwrap());
+    assert!(kv.inspect().unwrap_err().to_string().contains("*.blob was deleted"));
+    assert!(kv.get(&key(7)).is_err());
+}

@@ -1,0 +1,72 @@
+//! The choice of the regions that are searched for expired values. No write announces an expiry, so the worker looks at its
+//! regions in turn.
+
+use std::collections::BTreeMap;
+
+use types::{Instant, RegionId, Term, WallTime};
+
+use super::{Applier, ApplyWorker};
+use crate::{
+    Result,
+    expiry::RemoverMail,
+    limits::{EXPIRY_LOOK_INTERVAL, EXPIRY_LOOK_REGIONS_MAX},
+    size::Expiring,
+};
+
+/// The searches that an apply worker has asked for.
+#[derive(Default)]
+pub(super) struct Searches {
+    pub(super) next_look: Instant,
+    /// The region with which the next look begins.
+    next_region: RegionId,
+    running: BTreeMap<RegionId, Leadership>,
+}
+
+/// A term of this peer's leadership, and the version of the region's epoch. While both last, neither a snapshot nor a merge has
+/// brought values that a search has missed.
+#[derive(PartialEq, Eq)]
+struct Leadership(Term, u64);
+
+impl Leadership {
+    fn of(applier: &Applier) -> Option<Leadership> {
+        Some(Leadership(applier.view.led_term()?, applier.region.epoch.version))
+    }
+}
+
+impl ApplyWorker {
+    /// Must follow the round's write, so that a search sees every value that the estimate has counted.
+    pub(super) fn begin_due_searches(&mut self) {
+        let searches = &mut self.searches;
+        if self.now < searches.next_look {
+            return;
+        }
+        searches.next_look = self.now + EXPIRY_LOOK_INTERVAL;
+        let Some(expired_by) = self.shared.removal_time(self.now) else { return };
+        let mut regions = self.regions.range_mut(searches.next_region..);
+        for (region_id, applier) in regions.by_ref().take(EXPIRY_LOOK_REGIONS_MAX) {
+            let size = &applier.state.size;
+            if *region_id != RegionId::PLACEMENT
+                && size.expiring.is_due(expired_by, size.estimate().size_bytes)
+                && !searches.running.contains_key(region_id)
+                && let Some(leadership) = Leadership::of(applier)
+            {
+                applier.state.size.expiring = Expiring::SEARCHING;
+                searches.running.insert(*region_id, leadership);
+                self.shared.router.remover.send(RemoverMail::Due(*region_id));
+            }
+        }
+        searches.next_region = regions.next().map(|(region_id, _)| *region_id).unwrap_or_default();
+    }
+
+    pub(super) fn on_searched(&mut self, region_id: RegionId, result: Result<Option<WallTime>>) {
+        let leadership = self.searches.running.remove(&region_id);
+        if let (Some(applier), Ok(due)) = (self.regions.get_mut(&region_id), result)
+            && leadership == Leadership::of(applier)
+            && !applier.is_paused()
+        {
+            applier.state.size.expiring.on_searched(due);
+            // The end of the round writes the estimate into the row.
+            self.effects.dirty.insert(region_id);
+        }
+    }
+}

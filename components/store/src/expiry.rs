@@ -1,0 +1,185 @@
+//! The removal of expired values (decision 0044).
+//!
+//! ```text
+//!  apply worker                 remover                        every peer
+//!   a search is due ──────────▶ reads a slice of the region
+//!                               proposes `RemoveExpired` ─────▶ deletes the same keys at the same index
+//!   ◀── time of the next one ── … until the region ends
+//! ```
+//!
+//! No peer drops a value by its own judgement, so replicas cannot disagree.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::Ordering},
+};
+
+use actor::{Now, Worker};
+use kv::{expiry::Search, read::Budget};
+use telemetry::names;
+use types::{Epoch, Feature, Instant, RegionId, Request, WallTime};
+
+use crate::{
+    Error, Proposal, RequestContext, Responder, Result, apply::ApplyMail, limits::COUNT_SLICE_BYTES,
+    round::RaftMail, shared::Shared,
+};
+
+/// Mail of the remover.
+pub(crate) enum RemoverMail {
+    /// The region's apply worker wants a search, whenever there is time.
+    Due(RegionId),
+    /// An operator waits for searches of these regions.
+    Asked(Vec<RegionId>),
+    /// The answer to a removal, with the bytes that it has removed.
+    Removed(Result<u64>),
+}
+
+/// The actor that searches one region at a time.
+pub(crate) struct Remover {
+    shared: Arc<Shared>,
+    asked: VecDeque<RegionId>,
+    /// An apply worker asks once for each region, so there are no more than regions.
+    due: VecDeque<RegionId>,
+    running: Option<Running>,
+    /// The earliest time of the next slice.
+    next_slice: Instant,
+}
+
+/// A search that is under way.
+struct Running {
+    region_id: RegionId,
+    epoch: Epoch,
+    is_asked: bool,
+    search: Search,
+    /// True until the last slice's removal is applied.
+    is_removing: bool,
+}
+
+impl Shared {
+    /// Returns the time by which values may be removed for good; `None`: none may.
+    pub(crate) fn removal_time(&self, now: Instant) -> Option<WallTime> {
+        self.health.settled_time(now).filter(|_| self.version.get().has(Feature::RemoveExpired))
+    }
+}
+
+impl Worker for Remover {
+    type Mail = RemoverMail;
+
+    fn round(&mut self, now: Now, mail: &mut Vec<RemoverMail>) {
+        for mail in mail.drain(..) {
+            match mail {
+                RemoverMail::Due(region_id) => self.due.push_back(region_id),
+                RemoverMail::Asked(region_ids) => self.asked.extend(region_ids),
+                RemoverMail::Removed(result) => self.on_removed(result),
+            }
+        }
+        if self.deadline().is_some_and(|deadline| deadline <= now.monotonic) {
+            self.take_step(now.monotonic);
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let is_asked =
+            !self.asked.is_empty() || self.running.as_ref().is_some_and(|running| running.is_asked);
+        let has_work =
+            self.running.as_ref().map_or(is_asked || !self.due.is_empty(), |running| !running.is_removing);
+        has_work.then_some(if is_asked { Instant::ZERO } else { self.next_slice })
+    }
+}
+
+impl Remover {
+    pub(crate) fn new(shared: Arc<Shared>) -> Remover {
+        Remover {
+            shared,
+            asked: VecDeque::new(),
+            due: VecDeque::new(),
+            running: None,
+            next_slice: Instant::ZERO,
+        }
+    }
+
+    fn take_step(&mut self, began: Instant) {
+        let Some(mut running) = self.running.take().or_else(|| self.begin_next(began)) else { return };
+        match self.run_slice(began, &mut running) {
+            Ok(()) if running.is_removing || !running.search.is_done() => self.running = Some(running),
+            result => {
+                self.end(running.region_id, running.is_asked, result.map(|()| running.search.next_due()))
+            }
+        }
+        // Searches that nobody waits for take at most a quarter of a core.
+        let now = self.shared.clock.monotonic();
+        self.next_slice = now + now.since(began) * 3;
+    }
+
+    fn begin_next(&mut self, now: Instant) -> Option<Running> {
+        let is_asked = !self.asked.is_empty();
+        let region_id = self.asked.pop_front().or_else(|| self.due.pop_front())?;
+        let led = self.shared.views.find(region_id).filter(|view| view.is_leader());
+        let Some((region, expired_by)) =
+            led.and_then(|view| view.region()).zip(self.shared.removal_time(now))
+        else {
+            self.end(region_id, is_asked, Err(Error::NotLeader { region_id, leader: None }));
+            return None;
+        };
+        metrics::counter!(names::EXPIRY_SEARCHES).increment(1);
+        let search = Search::new(region_id, &region.range, expired_by);
+        Some(Running { region_id, epoch: region.epoch, is_asked, search, is_removing: false })
+    }
+
+    /// Reads a slice, and proposes the removal of its expired values. Each slice has a snapshot of its own, which then keeps no
+    /// removed value on the disk.
+    fn run_slice(&self, now: Instant, running: &mut Running) -> Result<()> {
+        let (shared, region_id) = (&self.shared, running.region_id);
+        let found = running
+            .search
+            .advance(&*shared.kv.snapshot(), &mut Budget::new(COUNT_SLICE_BYTES))
+            .map_err(|error| {
+                shared.damage.note(region_id, &error);
+                Error::Refused(format!("region {region_id} cannot be read: {error}"))
+            })?;
+        let Some(removal) = found else { return Ok(()) };
+        running.is_removing = true;
+        let (mailbox, size_bytes) = (Arc::clone(&shared.router.remover), removal.size_bytes);
+        let proposal = Proposal {
+            // It has one request at a time, so an overload does not starve it.
+            context: RequestContext {
+                region_id,
+                epoch: Some(running.epoch),
+                is_light: true,
+                ..RequestContext::default()
+            },
+            request: Request { session: None, command: removal.command },
+            responder: Responder::new(move |result| {
+                mailbox.send(RemoverMail::Removed(result.map(|_| size_bytes)))
+            }),
+        };
+        if let Some(admitted) = proposal.admit(now, &shared.ledger) {
+            shared.router.send_raft(region_id, RaftMail::Propose(vec![admitted]));
+        }
+        Ok(())
+    }
+
+    fn on_removed(&mut self, result: Result<u64>) {
+        let Some(running) = self.running.take() else { return };
+        match result {
+            Ok(size_bytes) => {
+                metrics::counter!(names::EXPIRY_REMOVED_BYTES).increment(size_bytes);
+                self.running = Some(Running { is_removing: false, ..running });
+            }
+            Err(error) => self.end(running.region_id, running.is_asked, Err(error)),
+        }
+    }
+
+    fn end(&self, region_id: RegionId, is_asked: bool, result: Result<Option<WallTime>>) {
+        if let Err(error) = &result {
+            tracing::debug!(region = region_id.0, %error, "the search for expired values ends early");
+        }
+        if is_asked {
+            let reclaiming = &self.shared.reclaiming;
+            reclaiming.regions_failed.fetch_add(result.is_err().into(), Ordering::SeqCst);
+            reclaiming.regions_left.fetch_sub(1, Ordering::SeqCst);
+        } else {
+            self.shared.router.send_apply(region_id, ApplyMail::Searched { region_id, result });
+        }
+    }
+}

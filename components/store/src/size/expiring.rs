@@ -1,0 +1,95 @@
+//! The estimate of the time at which a region has enough expired values for a search. The applier reads nothing for it.
+
+use kv::limits::EXPIRED_PART;
+use types::WallTime;
+
+/// One peer's estimate, with times in seconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Expiring {
+    /// The time of the next search, by the values that the last one has seen.
+    pub(crate) due_seconds: u32,
+    /// The bytes that were written with a time to live since that search began ...
+    pub(crate) written_bytes: u32,
+    /// ... and the earliest expiry among them, if there are any.
+    pub(crate) earliest_seconds: u32,
+}
+
+impl Expiring {
+    /// The estimate in a row of format 1. A search is due, and no write changes that.
+    pub(crate) const UNKNOWN: Expiring = Expiring { due_seconds: 0, ..Expiring::NEVER };
+
+    /// The estimate of a region in which nothing expires.
+    pub(crate) const NEVER: Expiring =
+        Expiring { due_seconds: u32::MAX, written_bytes: 0, earliest_seconds: 0 };
+
+    /// The estimate while a search runs. If it fails, the next one is due at once.
+    pub(crate) const SEARCHING: Expiring = Expiring { due_seconds: 1, ..Expiring::NEVER };
+
+    /// Counts bytes that expire at `end` or later.
+    pub(crate) fn note(&mut self, size_bytes: u64, end: WallTime) {
+        let written_bytes = u32::try_from(size_bytes).unwrap_or(u32::MAX);
+        *self = self.join(Expiring { written_bytes, earliest_seconds: seconds(end), ..Expiring::NEVER });
+    }
+
+    /// Takes the result of the search.
+    pub(crate) fn on_searched(&mut self, due: Option<WallTime>) {
+        self.due_seconds = due.map_or(u32::MAX, seconds).max(1);
+    }
+
+    /// Returns whether a region of this size may have enough values that have expired by `now`.
+    pub(crate) fn is_due(self, now: WallTime, size_bytes: u64) -> bool {
+        let is_much =
+            u64::from(self.written_bytes) > (size_bytes / EXPIRED_PART).min(u64::from(u32::MAX) - 1);
+        let due_seconds =
+            if is_much { self.due_seconds.min(self.earliest_seconds) } else { self.due_seconds };
+        due_seconds < u32::MAX && u64::from(due_seconds) <= now.0 / 1_000
+    }
+
+    /// Returns the estimate of two regions together.
+    pub(crate) fn join(self, other: Expiring) -> Expiring {
+        let due_seconds = self.due_seconds.min(other.due_seconds);
+        if due_seconds == 0 {
+            return Expiring::UNKNOWN;
+        }
+        let written = [self, other].into_iter().filter(|part| part.written_bytes > 0);
+        Expiring {
+            due_seconds,
+            written_bytes: self.written_bytes.saturating_add(other.written_bytes),
+            earliest_seconds: written.map(|part| part.earliest_seconds).min().unwrap_or(0),
+        }
+    }
+}
+
+fn seconds(time: WallTime) -> u32 {
+    u32::try_from(time.0.div_ceil(1_000)).unwrap_or(u32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the first second at which a region of 100 bytes is due.
+    fn due(expiring: Expiring) -> Option<u64> {
+        (0..100).find(|second| expiring.is_due(WallTime(second * 1_000), 100))
+    }
+
+    #[test]
+    fn writes_make_a_search_due_when_they_are_a_quarter_and_the_first_has_expired() {
+        let mut expiring = Expiring::NEVER;
+        expiring.note(20, WallTime(29_001));
+        assert_eq!(due(expiring), None);
+        expiring.note(20, WallTime(50_000));
+        assert_eq!(due(expiring), Some(30));
+        expiring.on_searched(Some(WallTime(10_000)));
+        assert_eq!(due(expiring), Some(10));
+        assert!(!Expiring::NEVER.is_due(WallTime(u64::MAX), 0));
+    }
+
+    #[test]
+    fn an_unknown_estimate_is_due_and_stays_unknown() {
+        let mut unknown = Expiring::UNKNOWN;
+        unknown.note(50, WallTime(9_000));
+        assert_eq!([unknown, Expiring::NEVER.join(unknown)], [Expiring::UNKNOWN; 2]);
+        assert_eq!(due(unknown), Some(0));
+    }
+}

@@ -1,0 +1,118 @@
+//! The removal of expired values (decision 0044).
+
+use std::time::Duration;
+
+use types::{ClusterVersion, RegionId};
+
+use crate::{
+    FIRST,
+    clocks::{DAY_MS, activate, exists, put_for, set_all_ahead, three_voters},
+    cluster::{CHILD, Cluster, STORES, led_on},
+};
+
+/// Returns the number of stores that have a row for a key.
+fn copies(cluster: &Cluster, key: &str) -> usize {
+    cluster.stores().into_iter().filter(|id| cluster.stored(*id, key).is_some()).count()
+}
+
+fn pass(cluster: &mut Cluster, seconds: u64) {
+    cluster.pass(Duration::from_secs(seconds));
+}
+
+#[test]
+fn values_leave_every_replica_of_a_region_that_sleeps_each_after_its_expiry() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    for (key, ttl_seconds) in [("early", 10), ("late", 40), ("lasting", 0)] {
+        put_for(&mut cluster, key, ttl_seconds);
+    }
+    let mut copies_after = |seconds| {
+        pass(&mut cluster, seconds);
+        ["early", "late", "lasting"].map(|key| copies(&cluster, key))
+    };
+    assert_eq!([9, 6, 24, 11].map(&mut copies_after), [[3, 3, 3], [0, 3, 3], [0, 3, 3], [0, 0, 3]]);
+    let index = cluster.last_index(FIRST);
+    pass(&mut cluster, 100);
+    assert_eq!(cluster.last_index(FIRST), index, "nothing is left to do");
+    assert!(cluster.status(FIRST, RegionId::FIRST).unwrap().is_asleep);
+}
+
+#[test]
+fn a_removal_survives_a_split_another_leader_and_a_power_loss() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    ["a", "z"].into_iter().for_each(|key| put_for(&mut cluster, key, 20));
+    pass(&mut cluster, 5);
+    cluster.admin(FIRST, cluster.split_at(FIRST, "m", 7)).unwrap();
+    cluster.admin(FIRST, led_on(STORES[1])).unwrap();
+    cluster.lose_power(&STORES, &STORES);
+    pass(&mut cluster, 5);
+    assert!(cluster.leader(CHILD).is_some());
+    assert_eq!(["a", "z"].map(|key| copies(&cluster, key)), [3, 3]);
+    pass(&mut cluster, 20);
+    assert_eq!(["a", "z"].map(|key| copies(&cluster, key)), [0, 0]);
+}
+
+#[test]
+fn a_value_that_is_renewed_between_the_search_and_the_removal_stays() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    cluster.hang(FIRST, "remover");
+    ["lock", "old"].into_iter().for_each(|key| put_for(&mut cluster, key, 1));
+    pass(&mut cluster, 5);
+    cluster.hang(FIRST, "raft-0");
+    let renewal = cluster.start_put(FIRST, "lock", "renewed");
+    cluster.resume(FIRST, "remover");
+    cluster.settle();
+    cluster.resume(FIRST, "raft-0");
+    cluster.finish(renewal).unwrap();
+    pass(&mut cluster, 1);
+    assert_eq!(["lock", "old"].map(|key| copies(&cluster, key)), [3, 0]);
+}
+
+#[test]
+fn nothing_is_removed_by_a_time_to_which_all_clocks_have_just_jumped() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    put_for(&mut cluster, "lock", 3_600);
+    set_all_ahead(&mut cluster, DAY_MS);
+    assert!(!exists(&mut cluster, "lock"));
+    STORES.into_iter().for_each(|id| cluster.store(id).remove_expired(FIRST));
+    pass(&mut cluster, 60);
+    set_all_ahead(&mut cluster, 0);
+    assert!(exists(&mut cluster, "lock"));
+}
+
+#[test]
+fn values_of_version_1_stay_until_version_2_is_active() {
+    let mut cluster = three_voters(ClusterVersion::FIRST);
+    put_for(&mut cluster, "old", 1);
+    let index = cluster.last_index(FIRST);
+    cluster.store(FIRST).remove_expired(FIRST);
+    pass(&mut cluster, 30);
+    assert_eq!((copies(&cluster, "old"), cluster.last_index(FIRST)), (3, index));
+    activate(&mut cluster, ClusterVersion::LATEST);
+    pass(&mut cluster, 5);
+    assert_eq!(copies(&cluster, "old"), 0);
+}
+
+#[test]
+fn a_few_expired_values_among_many_others_go_only_on_request() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    cluster.put(FIRST, "large", &"x".repeat(10_000)).unwrap();
+    put_for(&mut cluster, "small", 1);
+    pass(&mut cluster, 30);
+    assert_eq!(copies(&cluster, "small"), 3);
+    cluster.store(FIRST).remove_expired(STORES[2]);
+    assert_eq!(cluster.store(FIRST).disk_use().regions_left, 1);
+    pass(&mut cluster, 1);
+    let progress = cluster.store(FIRST).disk_use();
+    assert_eq!((copies(&cluster, "small"), progress.regions_left, progress.regions_failed), (0, 0, 0));
+}
+
+#[test]
+fn a_full_disk_does_not_hold_the_removal_up() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    put_for(&mut cluster, "cached", 10);
+    STORES.into_iter().for_each(|id| cluster.set_free_bytes(id, 200 << 20));
+    pass(&mut cluster, 2);
+    assert!(matches!(cluster.put_to(RegionId::FIRST, "more", "1"), Err(store::Error::DiskFull(_))));
+    pass(&mut cluster, 15);
+    assert_eq!(copies(&cluster, "cached"), 0);
+}
