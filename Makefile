@@ -11,7 +11,7 @@ PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
-        ext4 tikv upgrade seeds model mutants fuzz deny power-loss bench bench-raft
+        ext4 tikv upgrade seeds model mutants fuzz deny power-loss bench bench-large bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -134,6 +134,10 @@ power-loss: build             ## a store on real ext4 and XFS that are shut down
 bench: build                  ## Sheaf beside TiKV and etcd, if they are on the PATH; writes the table of benchmarks.md, and sheaf-bench-table.json
 	cargo build --quiet $(ALL) --example measure
 	SHEAF_BIN=$(SHEAF) $(TARGET)/debug/examples/measure table $(ARGS)
+
+bench-large: build            ## the large tier: gigabytes, and 20 minutes of load for each system; two hours and 25 GB of disk
+	cargo build --quiet $(ALL) --example measure
+	SHEAF_BIN=$(SHEAF) $(TARGET)/debug/examples/measure large $(ARGS)
 
 bench-raft:                   ## the Raft core beside another implementation
 	cargo bench $(MIXED)

@@ -109,6 +109,16 @@ impl Usage {
     }
 }
 
+/// Returns the threads of a process: their ids, names and processor times.
+pub(crate) fn threads_of(process: u32) -> Vec<(u32, String, Duration)> {
+    let threads = fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
+    let read = |thread: fs::DirEntry| {
+        let [name, stat] = ["comm", "stat"].map(|file| fs::read_to_string(thread.path().join(file)).ok());
+        Some((thread.file_name().to_str()?.parse().ok()?, name?.trim().to_owned(), parse_stat(&stat?)?))
+    };
+    threads.filter_map(read).collect()
+}
+
 /// Returns the user and system time of this process.
 pub(crate) fn own_cpu_time() -> Duration {
     Usage::of(std::process::id()).unwrap_or_default().cpu

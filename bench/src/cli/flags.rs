@@ -211,6 +211,9 @@ pub(super) struct Options {
     /// Seed of all random choices.
     #[arg(long, default_value_t = 1)]
     pub(super) seed: u64,
+    /// Write every key before the run, also for a workload that reads none.
+    #[arg(long, conflicts_with = "no_preload")]
+    pub(super) preload: bool,
     /// Do not write the keys before the run: they exist already.
     #[arg(long)]
     pub(super) no_preload: bool,

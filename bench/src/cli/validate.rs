@@ -68,7 +68,7 @@ impl Options {
     pub(super) fn plan(&self, mix: Mix, commit: Option<&'static str>) -> Result<Plan> {
         let workload = self.workload(mix);
         workload.check().map_err(usage)?;
-        let has_preload = mix.needs_keys() && !self.no_preload;
+        let has_preload = self.preload || (mix.needs_keys() && !self.no_preload);
         self.check(mix, has_preload)?;
         let (store_count, extent) =
             (self.spawn.unwrap_or(0).into(), self.ops.is_none().then_some(self.duration));

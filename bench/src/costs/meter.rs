@@ -28,6 +28,8 @@ pub(crate) struct Meter<'a> {
     scraped: BTreeMap<String, Track>,
     observed: BTreeMap<String, Track>,
     pending_compactions: Vec<(f64, f64)>,
+    /// The first and the last processor time of each thread of the started stores, by its id and name.
+    threads: BTreeMap<(u32, String), [Duration; 2]>,
 }
 
 /// The samples of one store from one source.
@@ -48,6 +50,7 @@ impl<'a> Meter<'a> {
             scraped: BTreeMap::new(),
             observed: BTreeMap::new(),
             pending_compactions: Vec::new(),
+            threads: BTreeMap::new(),
         };
         meter.sample(Duration::ZERO).await;
         meter
@@ -58,6 +61,7 @@ impl<'a> Meter<'a> {
         if !warmup.is_zero() {
             sleep_until(started + warmup).await;
             self.pending_compactions.clear();
+            self.threads.clear();
             self.sample(warmup).await;
             self.scraped.values_mut().chain(self.observed.values_mut()).for_each(Track::begin_anew);
         }
@@ -82,6 +86,9 @@ impl<'a> Meter<'a> {
                 (DISK_BYTES, float(host::disk_bytes(process.data_dir()))),
             ];
             self.observed.entry(process.address().to_owned()).or_default().add(Some(sample.into()));
+            for (id, name, time) in process.threads() {
+                self.threads.entry((id, name)).or_insert([time; 2])[1] = time;
+            }
         }
         let samples =
             join_all(stores.iter().map(|store| scrape::scrape(*system, credentials, &store.metrics_address)));
@@ -95,7 +102,14 @@ impl<'a> Meter<'a> {
 
     /// Returns the counters, and the costs of `request_count` requests that have written `user_bytes`.
     pub(crate) fn finish(self, request_count: u64, user_bytes: u64) -> (Servers, Costs) {
-        let Meter { scraped, observed, pending_compactions, .. } = self;
+        let Meter { scraped, observed, pending_compactions, threads, .. } = self;
+        let mut thread_micros_per_op = BTreeMap::new();
+        for ((_, name), [first, last]) in
+            threads.into_iter().filter(|(_, [first, last])| last > first && request_count > 0)
+        {
+            let busiest: &mut f64 = thread_micros_per_op.entry(name).or_default();
+            *busiest = busiest.max((last - first).as_secs_f64() * 1e6 / float(request_count));
+        }
         let counters = |(address, track): (&String, &Track)| {
             let keys = REPORTED.iter().map(|(key, _)| *key).chain([CPU_SECONDS]);
             (address.clone(), keys.filter_map(|key| Some((key.to_owned(), *track.grown.get(key)?))).collect())
@@ -124,7 +138,12 @@ impl<'a> Meter<'a> {
         let absent_stores = absent.map(|(address, _)| address.clone()).collect();
         (
             servers,
-            Costs { pending_compactions, absent_stores, ..Costs::new(stores, request_count, user_bytes) },
+            Costs {
+                thread_micros_per_op,
+                pending_compactions,
+                absent_stores,
+                ..Costs::new(stores, request_count, user_bytes)
+            },
         )
     }
 }

@@ -36,6 +36,9 @@ pub(crate) type Counters = BTreeMap<String, f64>;
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Costs {
     pub(crate) cpu_micros_per_op: Option<f64>,
+    /// The processor time of the busiest thread of each name, in stores that this process started.
+    #[serde(default)]
+    pub(crate) thread_micros_per_op: BTreeMap<String, f64>,
     pub(crate) written_bytes_per_op: Option<f64>,
     pub(crate) read_bytes_per_op: Option<f64>,
     /// Bytes written to disks for each byte of the keys and values that the load has written.

@@ -6,6 +6,7 @@ use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
+    time::Duration,
 };
 
 use anyhow::{Context, Result, ensure};
@@ -65,6 +66,13 @@ impl Process {
             self.pid().and_then(|pid| Usage::of(pid.as_raw_nonzero().get().cast_unsigned())).unwrap_or(last);
         self.usages.set((earlier, present));
         earlier.then(present)
+    }
+
+    /// Returns the threads of its present run.
+    pub(crate) fn threads(&self) -> Vec<(u32, String, Duration)> {
+        self.pid()
+            .map(|pid| crate::host::threads_of(pid.as_raw_nonzero().get().cast_unsigned()))
+            .unwrap_or_default()
     }
 
     /// Starts the program. It must not be running.

@@ -16,12 +16,14 @@ mod costs;
 mod figures;
 mod idle;
 mod kill;
+mod large;
 mod moving;
 mod overload;
 mod pair;
 mod presplit;
 mod probe;
 mod restart;
+mod systems;
 mod table;
 mod testbed;
 mod visible;
@@ -33,6 +35,8 @@ use clap::Parser;
 enum Verb {
     /// Puts and gets of Sheaf and, if they are installed, of TiKV and etcd: throughput, latency, and their cost.
     Table(table::Options),
+    /// The same systems with gigabytes of data, large values and a steady load.
+    Large(large::Options),
     /// Loads with and without sessions or TLS, in many short turns: ratio of their throughputs.
     Costs(costs::Options),
     /// Two `sheaf bench` commands at the same time, each with half of the processor: ratio of their throughputs.
@@ -61,6 +65,7 @@ enum Verb {
 async fn main() -> Result<()> {
     match Verb::parse() {
         Verb::Table(options) => table::measure(&options).await,
+        Verb::Large(options) => large::measure(&options).await,
         Verb::Costs(options) => costs::measure(&options).await,
         Verb::Pair(options) => pair::measure(&options).await,
         Verb::Presplit(options) => presplit::measure(&options).await,

@@ -1,18 +1,14 @@
 //! The table of `make bench`: `sheaf bench` against Sheaf, and against TiKV and etcd if they are installed. The systems take
 //! turns, so that a drift of the machine hits all alike.
 
-use std::{collections::BTreeMap, fs, path::PathBuf, process::Output};
+use std::{collections::BTreeMap, fs, path::PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use serde_json::{Value, json};
-use tokio::process::Command;
 
-/// The lines between which the page has the table.
-const MARKS: [&str; 2] =
-    ["<!-- `make bench` writes from here. -->\n", "<!-- `make bench` writes up to here. -->"];
+use crate::systems::{self, SYSTEMS, grouped, millis, number, write_page};
 
-/// The names of the systems. In lower case they are the words of `--system`.
-const SYSTEMS: [&str; 3] = ["Sheaf", "TiKV", "etcd"];
+const COMMAND: &str = "make bench";
 
 /// The verb, the requests in flight and the regions of each load.
 type Load = (&'static str, u32, u32);
@@ -21,7 +17,7 @@ const LOADS: [Load; 6] =
     [("put", 512, 1), ("put", 512, 32), ("put", 512, 1_000), ("put", 1, 1), ("get", 512, 1), ("get", 1, 1)];
 
 /// The flags of all runs.
-const FLAGS: &str = "--spawn 3 --keys 20k --warmup 2s";
+const FLAGS: &str = "--keys 20k --warmup 2s";
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -43,17 +39,8 @@ pub(crate) struct Options {
 struct Runs(Vec<Value>);
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    let page =
-        fs::read_to_string(&options.page).with_context(|| format!("read {}", options.page.display()))?;
-    let parts = page.split_once(MARKS[0]).and_then(|(head, rest)| Some((head, rest.split_once(MARKS[1])?.1)));
-    let (head, tail) = parts.context("the page has no place for the table")?;
-    let mut systems = Vec::new();
-    for (at, system) in SYSTEMS.iter().enumerate() {
-        match bench(options, system, "put --dry-run").await? {
-            found if found.status.success() => systems.push(at),
-            missing => print!("{system} is left out: {}", String::from_utf8_lossy(&missing.stderr)),
-        }
-    }
+    write_page(&options.page, COMMAND, None)?;
+    let systems = systems::installed().await?;
     // The keys are the places of load and system.
     let mut results: BTreeMap<(usize, usize), Runs> = BTreeMap::new();
     for round in 1..=options.runs {
@@ -83,25 +70,11 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     fs::write(&options.report, format!("{:#}\n", json!({ "schema": "sheaf.bench.table/v1", "rows": rows })))?;
     let table = table(options, &results);
     print!("{table}");
-    Ok(fs::write(&options.page, [head, MARKS[0], &table, MARKS[1], tail].concat())?)
-}
-
-async fn bench(options: &Options, system: &str, line: &str) -> Result<Output> {
-    let line =
-        format!("bench {line} {FLAGS} --duration {}s --system {system} --quiet -o json", options.seconds);
-    Ok(Command::new(tests::binary()?).args(line.split(' ')).kill_on_drop(true).output().await?)
+    write_page(&options.page, COMMAND, Some(&table))
 }
 
 async fn report(options: &Options, system: &str, line: &str) -> Result<Value> {
-    let ended = bench(options, system, line).await?;
-    let report: Value = serde_json::from_slice(&ended.stdout).unwrap_or_default();
-    ensure!(
-        ended.status.success(),
-        "{system}, {line}: {} {}",
-        String::from_utf8_lossy(&ended.stderr),
-        report["verdict"]["notes"]
-    );
-    Ok(report)
+    systems::report(system, &format!("{line} --spawn 3 {FLAGS} --duration {}s", options.seconds)).await
 }
 
 fn table(options: &Options, results: &BTreeMap<(usize, usize), Runs>) -> String {
@@ -109,22 +82,12 @@ fn table(options: &Options, results: &BTreeMap<(usize, usize), Runs>) -> String 
         .iter()
         .filter(|((place, _), _)| *place == 0)
         .map(|((_, at), runs)| (SYSTEMS[*at], &runs.0[0]));
-    let version = |report: &Value| {
-        text(report, "/meta/store_builds/0").split(' ').next().unwrap_or_default().to_owned()
-    };
-    let versions: Vec<_> = firsts.map(|(system, report)| format!("{system} {}", version(report))).collect();
-    let first = &results[&(0, 0)].0[0];
     let mut table = format!(
-        "\n{}, on {:.10}: {} cores ({}), {:.0} GiB, fsync {:.0} µs at p50. Medians of {} runs of\n\
-         `sheaf bench put|get {FLAGS} --duration {}s --concurrency N --regions N --system NAME`.\n\n\
+        "\n{} Medians of {} runs of\n\
+         `sheaf bench put|get --spawn 3 {FLAGS} --duration {}s --concurrency N --regions N --system NAME`.\n\n\
          | load | system | per second | least to most | Sheaf ÷ system | p50 | p99 | CPU per request | bytes written per byte | warnings |\n\
          | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | --- |\n",
-        versions.join(", "),
-        text(first, "/meta/date"),
-        number(first, "/meta/host/cores"),
-        text(first, "/meta/host/cpu_model"),
-        number(first, "/meta/host/memory_bytes") / f64::from(1 << 30),
-        number(first, "/meta/fsync/p50_seconds") * 1e6,
+        systems::setting(&firsts.collect::<Vec<_>>()),
         options.runs,
         options.seconds,
     );
@@ -170,18 +133,6 @@ impl Runs {
     fn line(&self, load: Load, at: usize, ours: &Runs) -> String {
         let (row, rate) = (self.row(load, SYSTEMS[at]), format!("/ops/{}/per_second", load.0));
         let rates = self.sorted(|report| number(report, &rate));
-        let millis = |pointer| {
-            Some(number(&row, pointer))
-                .filter(|it| it.is_finite())
-                .map_or_else(|| "-".to_owned(), |it| format!("{it:.*} ms", if it < 10.0 { 2 } else { 0 }))
-        };
-        let findings = self.0.iter().flat_map(|report| report["verdict"]["findings"].as_array()).flatten();
-        let mut warnings: Vec<_> = findings
-            .filter(|it| it["status"] != "ok")
-            .map(|it| text(it, "/kind").replace('_', " "))
-            .collect();
-        warnings.sort();
-        warnings.dedup();
         let cells = [
             if at == 0 { name(load) } else { String::new() },
             SYSTEMS[at].to_owned(),
@@ -192,37 +143,21 @@ impl Runs {
             } else {
                 format!("{:.1} ×", ours.median(&rate) / self.median(&rate))
             },
-            millis("/p50_millis"),
-            millis("/p99_millis"),
+            millis(number(&row, "/p50_millis")),
+            millis(number(&row, "/p99_millis")),
             format!("{} µs", grouped(number(&row, "/cpu_micros"))),
             if load.0 == "put" {
                 format!("{:.1}", number(&row, "/written_per_user_byte"))
             } else {
                 String::new()
             },
-            warnings.join(", "),
+            systems::warnings(&self.0),
         ];
-        format!("| {} |\n", cells.join(" | ")).replace("  |", " |")
+        systems::table_line(&cells)
     }
 }
 
 fn name((verb, in_flight, regions): Load) -> String {
     let regions = if regions == 1 { String::new() } else { format!(", {} regions", grouped(regions.into())) };
     format!("{verb}s, {in_flight} in flight{regions}")
-}
-
-/// Returns a figure of a report. It is not a number if the report lacks it.
-fn number(report: &Value, pointer: &str) -> f64 {
-    report.pointer(pointer).and_then(Value::as_f64).unwrap_or(f64::NAN)
-}
-
-fn text<'a>(report: &'a Value, pointer: &str) -> &'a str {
-    report.pointer(pointer).and_then(Value::as_str).unwrap_or("unknown")
-}
-
-/// Formats a whole number with commas between thousands.
-fn grouped(number: f64) -> String {
-    let digits = format!("{number:.0}");
-    let groups: Vec<_> = digits.as_bytes().rchunks(3).rev().map(String::from_utf8_lossy).collect();
-    groups.join(",")
 }

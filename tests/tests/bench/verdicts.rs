@@ -85,6 +85,11 @@ async fn a_started_store_that_dies_fails_the_run_and_the_report_stays() -> Resul
     let report = bench.report(1).await?;
     assert_eq!(finding(&report, "store_ended"), Some("failed"));
     check_costs(&report, &["/total/disk_bytes"])?;
+    assert!(
+        report["costs"]["thread_micros_per_op"].as_object().is_some_and(|threads| !threads.is_empty()),
+        "{}",
+        report["costs"]
+    );
     assert!(report["costs"]["total"]["pending_compaction_bytes"].is_number(), "{}", report["costs"]);
     assert_eq!(fs::read_dir(&folder)?.count(), 0, "the files of the stores are removed");
     Ok(())

@@ -1,0 +1,157 @@
+//! The tables of `make bench-large`: gigabytes of data, three sizes of values, and a steady load. The systems take turns.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Result;
+use serde_json::Value;
+use tests::Cluster;
+
+use crate::systems::{self, SYSTEMS, grouped, millis, number, table_line, write_page};
+
+const COMMAND: &str = "make bench-large";
+
+/// The flags of all runs. An overloaded system may fail a few requests, which the table shows as a warning.
+const FLAGS: &str = "--preload --warmup 3s --errors-max 5%";
+
+/// The name, the verb and the flags of each load. The last one is the steady load.
+const LOADS: [(&str, &str, &str); 7] = [
+    ("puts of 1 KiB, 0.3 GB", "put", "--keys 300k --value-size 1024 --concurrency 256"),
+    ("gets of 1 KiB, 0.3 GB", "get", "--keys 300k --value-size 1024 --concurrency 256"),
+    ("gets of 1 KiB, 3 GB", "get", "--keys 3M --value-size 1024 --concurrency 256"),
+    ("puts of 256 B, 0.3 GB", "put", "--keys 1M --concurrency 256"),
+    ("puts of 256 B, 0.3 GB, 1,000 regions", "put", "--keys 1M --concurrency 256 --regions 1000"),
+    ("puts of 64 KiB, 1 GB", "put", "--keys 16k --value-size 65536 --concurrency 16"),
+    ("steady puts of 1 KiB, 3 GB", "put", "--keys 3M --value-size 1024 --concurrency 256"),
+];
+
+/// The loads for the ceilings of one store. With 4,096 requests in flight, batches are as large as on a large machine.
+const CEILING_LOADS: [(&str, &str); 3] = [
+    ("puts of 256 B", "--keys 1M"),
+    ("puts of 256 B, 1,000 regions", "--keys 1M --regions 1000"),
+    ("puts of 1 KiB", "--keys 300k --value-size 1024"),
+];
+
+/// The threads of which a store has one, however many cores it has. `rocksdb:high` flushes.
+const SINGLE_THREADS: [&str; 3] = ["log-writer", "inserter", "rocksdb:high"];
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// The length of each run but the steady one.
+    #[arg(long, default_value_t = 40)]
+    seconds: u64,
+    /// The length of Sheaf's steady load ...
+    #[arg(long, default_value_t = 1_200)]
+    steady_seconds: u64,
+    /// ... and that of the other systems'. [default: the same]
+    #[arg(long)]
+    other_steady_seconds: Option<u64>,
+    /// The directory for the reports, and for the page with the plots of the steady load. A report that is there is not measured again.
+    #[arg(long, default_value = "sheaf-bench-large")]
+    reports: PathBuf,
+    /// The page whose tables are replaced.
+    #[arg(long, default_value = "docs/reference/benchmarks.md")]
+    page: PathBuf,
+}
+
+/// The reports, by the places of load and system.
+type Reports = BTreeMap<(usize, usize), Value>;
+
+pub(crate) async fn measure(options: &Options) -> Result<()> {
+    write_page(&options.page, COMMAND, None)?;
+    fs::create_dir_all(&options.reports)?;
+    let (systems, mut reports, mut steady) = (systems::installed().await?, Reports::new(), Vec::new());
+    for (place, (name, verb, flags)) in LOADS.into_iter().enumerate() {
+        for at in systems.iter().copied().filter(|at| !flags.contains("--regions") || SYSTEMS[*at] != "etcd")
+        {
+            let path = options.reports.join(format!("{place}-{}.json", SYSTEMS[at]));
+            let line = format!("{verb} --spawn 3 {flags} --duration {}s", options.seconds_of(place, at));
+            let report = match kept_report(&path, SYSTEMS[at], &line).await {
+                Ok(report) => report,
+                Err(error) if at == 0 => return Err(error),
+                Err(error) => {
+                    println!("left out: {error}");
+                    continue;
+                }
+            };
+            println!("{name}, {}: {:.0}/s", SYSTEMS[at], rate(&report, verb));
+            reports.insert((place, at), report);
+            steady.extend((place == LOADS.len() - 1).then(|| path.display().to_string()));
+        }
+    }
+    let plots = options.reports.join("steady.html").display().to_string();
+    let words = ["bench", "report", "--html", &plots].into_iter().chain(steady.iter().map(String::as_str));
+    Cluster::run_well(&words.collect::<Vec<_>>())?;
+    let tables = loads_table(options, &reports) + &ceilings_table(options).await?;
+    println!("{tables}The plots of the steady load: {plots}");
+    write_page(&options.page, COMMAND, Some(&tables))
+}
+
+impl Options {
+    fn seconds_of(&self, place: usize, at: usize) -> u64 {
+        let other = self.other_steady_seconds.filter(|_| at > 0);
+        if place == LOADS.len() - 1 { other.unwrap_or(self.steady_seconds) } else { self.seconds }
+    }
+}
+
+/// Returns the report at `path`, and measures first if there is none.
+async fn kept_report(path: &Path, system: &str, line: &str) -> Result<Value> {
+    if !path.exists() {
+        fs::write(path, systems::report(system, &format!("{line} {FLAGS}")).await?.to_string())?;
+    }
+    Ok(serde_json::from_slice(&fs::read(path)?)?)
+}
+
+fn rate(report: &Value, verb: &str) -> f64 {
+    number(report, &format!("/ops/{verb}/per_second"))
+}
+
+fn loads_table(options: &Options, reports: &Reports) -> String {
+    let firsts: Vec<_> = reports.range(..(1, 0)).map(|((_, at), report)| (SYSTEMS[*at], report)).collect();
+    let mut table = format!(
+        "\n{} One run of each load.\n\n\
+         | load | system | seconds | per second | Sheaf ÷ system | p99 | CPU per request | bytes written per byte | one store's disk | warnings |\n\
+         | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | --- |\n",
+        systems::setting(&firsts)
+    );
+    for (&(place, at), report) in reports {
+        let (name, verb, _) = LOADS[place];
+        let only_if = |is_shown: bool, text: String| if is_shown { text } else { String::new() };
+        table += &table_line(&[
+            only_if(at == 0, name.to_owned()),
+            SYSTEMS[at].to_owned(),
+            grouped(options.seconds_of(place, at) as f64),
+            grouped(rate(report, verb)),
+            only_if(at > 0, format!("{:.1} ×", rate(&reports[&(place, 0)], verb) / rate(report, verb))),
+            millis(1e3 * number(report, &format!("/ops/{verb}/response/p99_seconds"))),
+            format!("{} µs", grouped(number(report, "/costs/cpu_micros_per_op"))),
+            only_if(verb == "put", format!("{:.1}", number(report, "/costs/written_per_user_byte"))),
+            format!("{:.1} GB", number(report, "/costs/total/disk_bytes") / 3e9),
+            systems::warnings(std::slice::from_ref(report)),
+        ]);
+    }
+    table
+}
+
+/// Returns the time of Sheaf's single threads for each put, and the puts that the slowest one allows in a second.
+async fn ceilings_table(options: &Options) -> Result<String> {
+    let mut table =
+        "\n| one store, 4,096 in flight | log writer | inserter | flush | ceiling, puts a second |\n\
+                     | --- | ---: | ---: | ---: | ---: |\n"
+            .to_owned();
+    for (place, (name, flags)) in CEILING_LOADS.into_iter().enumerate() {
+        let line = format!("put --spawn 1 --concurrency 4096 {flags} --duration {}s", options.seconds / 2);
+        let report =
+            kept_report(&options.reports.join(format!("ceiling-{place}.json")), SYSTEMS[0], &line).await?;
+        let micros =
+            SINGLE_THREADS.map(|name| number(&report, &format!("/costs/thread_micros_per_op/{name}")));
+        let [log, inserter, flush] = micros.map(|micros| format!("{micros:.1} µs"));
+        let ceiling = 1e6 / micros.into_iter().fold(0.0, f64::max);
+        table +=
+            &table_line(&[name.to_owned(), log, inserter, flush, grouped((ceiling / 1e3).round() * 1e3)]);
+    }
+    Ok(table + "\n")
+}
