@@ -285,7 +285,8 @@ impl Cluster {
             command.args(["--labels", labels]);
         }
         if !self.options.configuration.is_empty() {
-            let file = self.directory.path().join("sheaf.toml");
+            // Each store has a file of its own: one that starts would find a shared file empty while it is written again.
+            let file = self.directory.path().join(format!("store-{}.toml", at + 1));
             fs::write(&file, &self.options.configuration)?;
             command.arg("--config").arg(file);
         }
