@@ -110,12 +110,15 @@ impl AddressBook {
         self.replace(stores);
     }
 
-    /// Takes an address that a hello names for a store. It becomes a hint unless the book has it already, or the store has
-    /// answered elsewhere and does not name the new address itself.
+    /// Takes an address that a hello names for a store. The store itself makes it a hint unless it has answered there. Another
+    /// store makes it one if it is new, and the store has answered nowhere.
     pub(crate) fn hint(&self, id: StoreId, address: &str, is_of_itself: bool) {
         let mut entries = self.entries.lock();
+        let is_reached = entries.reached.contains(&id);
         let is_news = match entries.records.get(&id) {
-            Some(record) => record.address != address && (is_of_itself || !entries.reached.contains(&id)),
+            // Only an answer keeps the address when placement has an older one.
+            Some(record) if is_of_itself => record.address != address || !is_reached,
+            Some(record) => record.address != address && !is_reached,
             None => !entries.is_placements,
         };
         let has_room = entries.hints.len() < HINTS_MAX && address.len() <= RECORD_TEXT_BYTES_MAX;
@@ -218,17 +221,32 @@ mod tests {
         let book = AddressBook::default();
         book.load(vec![record(1, "a:1", 3), record(2, "b:1", 1)]);
         book.hint(StoreId(1), "x:1", false);
-        book.hint(StoreId(1), "a:1", true);
+        book.hint(StoreId(1), "a:1", false);
         assert_eq!(book.address_of(StoreId(1)).as_deref(), Some("a:1"));
         assert_eq!(book.take_hints(), BTreeSet::from(["x:1".to_owned()]));
         // Of a store that has answered only itself says something new.
         assert_eq!(book.learn(StoreId(1), "a:1", Incarnation(3)), None);
         book.hint(StoreId(1), "x:1", false);
+        book.hint(StoreId(1), "a:1", true);
         assert_eq!(book.take_hints().len(), 0);
         book.hint(StoreId(1), "c:1", true);
         assert_eq!(book.take_hints(), BTreeSet::from(["c:1".to_owned()]));
         (0..2 * HINTS_MAX).for_each(|at| book.hint(StoreId(2), &format!("x:{at}"), false));
         assert_eq!(book.take_hints().len(), HINTS_MAX);
+    }
+
+    /// The store was still starting when this one said hello, and placement has not heard of its move.
+    #[test]
+    fn a_store_that_starts_later_keeps_its_new_address() {
+        let book = AddressBook::default();
+        book.load(vec![record(1, "new:1", 2)]);
+        book.hint(StoreId(1), "new:1", true);
+        book.replace(vec![record(1, "old:1", 1)]);
+        for address in book.take_hints() {
+            assert_eq!(book.learn(StoreId(1), &address, Incarnation(3)), None);
+        }
+        book.replace(vec![record(1, "old:1", 1)]);
+        assert_eq!(book.address_of(StoreId(1)).as_deref(), Some("new:1"));
     }
 
     /// A book on disk may hold an address that was never checked.
