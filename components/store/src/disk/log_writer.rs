@@ -12,6 +12,10 @@ use crate::{
     shared::Shared,
 };
 
+/// The bytes of entries that count as one item of work for a raft worker. A busy region has few Readies and long rounds, which
+/// must not run on the store's only thread that writes the log.
+const ITEM_BYTES: usize = 2 << 10;
+
 /// The log writes of one worker's round.
 #[derive(Default)]
 pub(crate) struct LogTask {
@@ -63,8 +67,10 @@ impl Worker for LogWriter {
         // 2. The batch is durable: send the votes and acknowledgements that depend on it.
         joined.messages.send(&*self.shared.transport);
         // 3. Tell the workers.
+        let size_count = joined.batch.entry_bytes() / ITEM_BYTES;
         for (worker, persisted) in joined.persisted {
-            self.shared.router.raft[worker].send_or_run(persisted.len(), RaftMail::Persisted(persisted));
+            let item_count = persisted.len().max(size_count);
+            self.shared.router.raft[worker].send_or_run(item_count, RaftMail::Persisted(persisted));
         }
         // After the Readies, so that a peer that ends gets no result later.
         for (worker, recorded) in joined.recorded {
