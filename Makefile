@@ -11,7 +11,7 @@ PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
-        ext4 tikv upgrade seeds model mutants fuzz deny power-loss bench bench-large bench-raft
+        s3 ext4 tikv upgrade seeds model mutants fuzz deny power-loss bench bench-large bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -40,7 +40,7 @@ test:                         ## every kind of test
 	@scripts/steps.sh setup lint compile unit mixed processes
 
 test-full:                    ## the same at full size on the optimised binary, and the long searches
-	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes ext4 upgrade clients seeds model mutants fuzz
+	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes s3 ext4 upgrade clients seeds model mutants fuzz
 
 lint:                         ## format, clippy, documentation, and a program that uses the released client
 	cargo fmt --all --check
@@ -67,12 +67,12 @@ PROCESSES := cargo test $(ALL) --test processes --
 # These tests load every core, or ask a store what limits it.
 HEAVY     := overload:: commands::answers::
 # These need other programs, and have targets of their own.
-APART     := clients:: upgrades::rolling:: disks::full:: tikv::
+APART     := clients:: upgrades::rolling:: disks::full:: tikv:: backups::s3::
 # Most process tests wait for stores, so a core serves several of them.
 JOBS      ?= $(shell echo $$((3 * $$(nproc))))
 
 ifeq ($(TEST_TIER),full)
-processes: export SHEAF_BIN = $(SHEAF)
+processes s3: export SHEAF_BIN = $(SHEAF)
 endif
 
 processes: compile            ## real stores, side by side (JOBS=1 for one after the other)
@@ -86,6 +86,9 @@ clients: build                ## the manual's examples, stock clients, promtool,
 	scripts/clients.sh $(abspath $(TARGET))/clients
 	scripts/examples.sh build $(TARGET)/clients/examples
 	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients PATH="$$PATH:$(abspath $(TARGET))/clients" $(PROCESSES) clients::
+
+s3: compile                   ## backups into a real S3 server (needs rclone, or micromamba to install it)
+	rclone=$$(scripts/s3.sh $(abspath $(TARGET))/tools-s3) && RCLONE=$$rclone $(PROCESSES) backups::s3::
 
 tikv: build                   ## `sheaf bench` against TiKV (needs tikv-server and pd-server on the PATH)
 	SHEAF_BIN=$(SHEAF) $(PROCESSES) --test-threads 1 tikv::

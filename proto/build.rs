@@ -8,7 +8,7 @@ use heck::{ToSnakeCase, ToUpperCamelCase};
 use prost_build::{Config, Service, ServiceGenerator};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, prost::Message as _};
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
     "vocabulary.proto",
     "raft.proto",
     "command.proto",
@@ -17,6 +17,7 @@ const FILES: [&str; 16] = [
     "admin.proto",
     "inspect.proto",
     "recovery.proto",
+    "backup.proto",
     "tikv/metapb.proto",
     "tikv/errorpb.proto",
     "tikv/kvrpcpb.proto",

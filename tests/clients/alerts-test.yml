@@ -5,6 +5,10 @@ tests:
     input_series:
       - { series: 'up{job="sheaf",instance="well"}', values: 1+0x30 }
       - { series: 'up{job="sheaf",instance="ill"}', values: 0+0x30 }
+      - { series: 'sheaf_backup_overdue{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_backup_overdue{job="sheaf",instance="ill"}', values: 1+0x30 }
+      - { series: 'sheaf_restore_open{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_restore_open{job="sheaf",instance="ill"}', values: 1+0x30 }
       - { series: 'sheaf_store_leaderless_regions{job="sheaf",instance="well"}', values: 0+0x30 }
       - { series: 'sheaf_store_leaderless_regions{job="sheaf",instance="ill"}', values: 3+0x30 }
       - { series: 'sheaf_raft_logs_diverged_total{job="sheaf",instance="well"}', values: 0+0x30 }
@@ -101,3 +105,13 @@ tests:
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: warning }
             exp_annotations: { summary: "ill refuses requests as busy: sheaf explain overloaded" }
+      - alertname: SheafBackupOverdue
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, severity: warning }
+            exp_annotations: { summary: "The last backup is older than backup_max_age: sheaf explain backup-overdue" }
+      - alertname: SheafRestoreOpen
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, severity: warning }
+            exp_annotations: { summary: "A restore has not ended, and its range is incomplete: sheaf explain restore-open" }

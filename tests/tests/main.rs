@@ -7,6 +7,7 @@
 //! The tests with real processes. They mostly wait for stores, so they are one program and run side by side.
 
 mod access;
+mod backups;
 mod bad_input;
 mod bench;
 mod blocked_log;

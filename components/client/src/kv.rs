@@ -39,8 +39,8 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct Client {
-    driver: Arc<Driver>,
-    session: Option<SharedCalls>,
+    pub(crate) driver: Arc<Driver>,
+    pub(crate) session: Option<SharedCalls>,
 }
 
 /// A client that reads its own writes, and never goes back in time, while any peer answers its reads.

@@ -21,6 +21,8 @@ mod grpc;
 #[cfg(feature = "grpc")]
 mod kv;
 pub mod limits;
+#[cfg(feature = "grpc")]
+mod loader;
 
 pub use bytes::Bytes;
 #[cfg(feature = "grpc")]
@@ -32,7 +34,9 @@ pub use error::{Cause, Error, Result};
 pub use grpc::{Credentials, Options, Split};
 #[cfg(feature = "grpc")]
 pub use kv::{Checksum, Client, Session, Swap, Ttl, Write};
+#[cfg(feature = "grpc")]
+pub use loader::Loader;
 pub use types::{
-    Answer, ClusterId, CompareAndSwap, Epoch, KeyRange, Outcome, Pair, PeerId, PeerIdentity, PeerRole,
-    Region, RegionId, Scan, SessionRefusal, StoreId,
+    Answer, ClusterId, CompareAndSwap, Epoch, KeyMode, KeyRange, Outcome, Pair, PeerId, PeerIdentity,
+    PeerRole, Region, RegionId, Scan, SessionRefusal, StoreId,
 };

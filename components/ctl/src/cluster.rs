@@ -418,6 +418,11 @@ impl Found {
     }
 }
 
+/// Returns the key mode, as `sheaf init --keys` names it.
+pub(crate) fn keys_of(settings: &SettingsRow) -> String {
+    settings.keys().as_str_name().trim_start_matches("KEYS_MODE_").to_lowercase()
+}
+
 /// Returns the region of a view; stores never leave it out.
 pub(crate) fn region_of(view: &RegionView) -> Region {
     view.region.clone().unwrap_or_default()

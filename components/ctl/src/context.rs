@@ -2,7 +2,7 @@
 
 use std::{error::Error, path::PathBuf, time::Duration};
 
-use client::{Client, Credentials, Options};
+use client::{Client, Credentials, KeyMode, Loader, Options};
 use proto::{
     admin::{admin_client::AdminClient, inspect_client::InspectClient},
     pdpb::{GetMembersRequest, pd_client::PdClient},
@@ -60,6 +60,7 @@ pub struct Endpoints {
 }
 
 /// Connections to the stores that a command may ask.
+#[derive(Clone)]
 pub struct Context {
     stores: Vec<(String, Channel)>,
     credentials: Credentials,
@@ -101,17 +102,28 @@ impl Context {
         Context::new(&[address.to_owned()], &self.credentials)
     }
 
+    /// Adds the stores of `other` behind these.
+    pub(crate) fn or(mut self, other: &Context) -> Context {
+        let known = self.addresses();
+        self.stores.extend(other.stores.iter().filter(|(address, _)| !known.contains(address)).cloned());
+        self
+    }
+
     /// Returns a client for the keys.
     pub(crate) async fn client(&self) -> Result<Client> {
         // The client's error would not tell a refusal from a store that is down.
         let question = async |channel| PdClient::new(channel).get_members(GetMembersRequest::default()).await;
         self.call(ANSWER_TIMEOUT, "use the keys", question).await?;
-        let connected = Client::connect_with(
-            &self.addresses(),
-            Options { credentials: self.credentials.clone(), ..Options::default() },
-        )
-        .await;
-        connected.map_err(|error| Failure::new(Code::Unreachable, "no store answers").because(&error))
+        Client::connect_with(&self.addresses(), self.client_options()).await.map_err(unreachable)
+    }
+
+    /// Returns a writer of keys in their stored form.
+    pub(crate) async fn loader(&self, key_mode: KeyMode) -> Result<Loader> {
+        Loader::connect(&self.addresses(), self.client_options(), key_mode).await.map_err(unreachable)
+    }
+
+    fn client_options(&self) -> Options {
+        Options { credentials: self.credentials.clone(), ..Options::default() }
     }
 
     /// Asks like [`Context::ask`], but the service for stats and events.
@@ -181,6 +193,10 @@ pub fn parse_addresses(text: &str) -> Result<Vec<String>> {
         Failure::new(Code::Usage, reason).hint(format!("correct --addr, or {ENDPOINTS_VARIABLE}"))
     })?;
     Ok(addresses.iter().map(ToString::to_string).collect())
+}
+
+fn unreachable(error: client::Error) -> Failure {
+    Failure::new(Code::Unreachable, "no store answers").because(&error)
 }
 
 fn failure_of(action: &str, address: &str, status: &Status) -> Failure {

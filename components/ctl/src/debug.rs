@@ -32,9 +32,13 @@ pub enum Verb {
 
 pub(crate) async fn run(Verb::Bundle { out, since, changing }: Verb) -> Result<Code> {
     let context = changing.endpoints.context()?;
-    let status = context
+    let mut status = context
         .status_with(Some(VitalsRequest { has_history: true, has_metrics: true, ..VitalsRequest::default() }))
         .await?;
+    // The bounds of a restore are keys of clients.
+    if let Some(restore) = status.settings.as_mut().and_then(|settings| settings.restore.as_mut()) {
+        restore.range = Some(KeyRange::new("?", "?").into());
+    }
     let mut log = events::ask(&context, since, true).await?.events;
     log.iter_mut().for_each(|line| line.fields.retain(|name, _| !QUOTING_FIELDS.contains(&name.as_str())));
     let mut regions =

@@ -23,6 +23,11 @@ struct Entry {
 
 const ENTRIES: &[Entry] = &[
     Entry {
+        word: "backup-overdue",
+        meaning: "The last backup is older than the setting backup_max_age, or there is none. A disaster would lose all writes since it.",
+        remedy: "Read the log of the timer: journalctl -u sheaf-backup. To make one by hand: sheaf backup create REPOSITORY",
+    },
+    Entry {
         word: "behind",
         meaning: "A copy of a region is not up to date. It counts only after it has caught up.",
         remedy: "Wait. If it lasts, look at the disk and the network of its store.",
@@ -137,6 +142,11 @@ const ENTRIES: &[Entry] = &[
         word: "removed",
         meaning: "The id of the store was retired, by an operator or after a long silence. No region needs it.",
         remedy: "To use the machine again, start a store with an empty data directory. It gets a new id.",
+    },
+    Entry {
+        word: "restore-open",
+        meaning: "A restore runs, or was interrupted. Clients find only a part of the keys in its range.",
+        remedy: "Wait, or repeat `sheaf backup restore` with the same backup and range. To keep the range as it is: sheaf backup abandon",
     },
     Entry {
         word: "revoked",

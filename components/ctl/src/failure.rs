@@ -71,6 +71,14 @@ impl Failure {
         self
     }
 
+    /// Removes secrets from the causes.
+    pub(crate) fn without(mut self, secrets: &[String]) -> Failure {
+        for cause in &mut self.causes {
+            secrets.iter().for_each(|secret| *cause = cause.replace(secret, "(secret)"));
+        }
+        self
+    }
+
     /// Returns the exit code of the program.
     pub fn exit_code(&self) -> u8 {
         self.code.number()

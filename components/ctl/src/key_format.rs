@@ -2,6 +2,8 @@
 
 use client::KeyRange;
 
+use crate::{Code, Failure};
+
 /// The form in which keys and values are read and printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum KeyFormat {
@@ -61,6 +63,12 @@ impl RangeArgs {
             return Ok(KeyRange::with_prefix(&parse(&self.prefix)?));
         }
         Ok(KeyRange::new(parse(&self.from)?, parse(&self.to)?))
+    }
+
+    /// Returns the range, unless no key can lie in it.
+    pub(crate) fn filled(&self, format: KeyFormat) -> crate::Result<KeyRange> {
+        let range = self.range(format).map_err(|reason| Failure::new(Code::Usage, reason))?;
+        if range.is_empty() { Err(Failure::new(Code::Usage, "--from is not before --to")) } else { Ok(range) }
     }
 }
 

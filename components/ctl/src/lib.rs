@@ -14,6 +14,7 @@
 //!
 //! Start with [`Verb`], then `context.rs` (how a question reaches a store), then the file of a noun.
 
+mod backup;
 mod cert;
 mod change;
 mod check;
@@ -36,6 +37,7 @@ mod overview;
 mod print;
 mod recover;
 mod region;
+mod request;
 mod restart;
 mod role;
 mod setting;
@@ -91,9 +93,12 @@ pub enum Verb {
     /// Show and change the settings of the cluster.
     #[command(subcommand)]
     Setting(setting::Verb),
-    /// Read, write and count the data of clients.
+    /// Read, write, count, export and import the data of clients.
     #[command(subcommand)]
     Key(key::Verb),
+    /// Take, verify, prune and restore backups.
+    #[command(subcommand)]
+    Backup(backup::Verb),
     /// Make, list and check certificates.
     #[command(subcommand)]
     Cert(cert::Verb),
@@ -128,6 +133,7 @@ impl Verb {
                 Verb::Op(verb) => op::run(verb).await,
                 Verb::Setting(verb) => setting::run(verb).await,
                 Verb::Key(verb) => key::run(verb).await,
+                Verb::Backup(verb) => backup::run(verb).await,
                 Verb::Cert(verb) => cert::run(verb).await,
                 Verb::Role(verb) => role::run(verb).await,
                 Verb::Recover(verb) => recover::run(verb).await,

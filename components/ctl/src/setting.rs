@@ -1,10 +1,11 @@
 //! `sheaf setting`: what is the same for the whole cluster and can be changed while it runs.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use proto::placement::{ChangeSettings, SettingsRow, Zones, rehearse::Change};
 use serde::Serialize;
 use serde_json::json;
+use types::{ClusterVersion, Feature};
 
 use crate::{
     Code, Context, Failure, Result,
@@ -74,6 +75,9 @@ pub enum Name {
     LeaderZones,
     /// The time without clients after which small neighbouring regions are merged, from 10s to 365d, or `never`.
     MergeAfter,
+    /// The age of the last backup at which `sheaf check` and an alert report it, from 1s to 365d, or `never`. It needs cluster
+    /// version 2.
+    BackupMaxAge,
 }
 
 /// A setting, as answers show it.
@@ -135,6 +139,13 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
     let (mut request, context) = (parse(value)?, changing.endpoints.context()?);
     let (settings, _) = context.settings().await?;
     let old = name.line(&settings).value;
+    // A store of version 1 would ignore the field, and report success.
+    if name == Name::BackupMaxAge
+        && !ClusterVersion::of_field(settings.cluster_version).has(Feature::BackupRecords)
+    {
+        let failure = Failure::new(Code::Refused, "nothing was done: backup_max_age needs cluster version 2");
+        return Err(failure.hint("run `sheaf upgrade finalize`"));
+    }
     if let Some(expected) = expected {
         if parse(&expected)? != parse(&old)? {
             return Err(Failure::new(
@@ -155,8 +166,14 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
 }
 
 impl Name {
-    const ALL: [Name; 5] =
-        [Name::Balancing, Name::ReplaceAfter, Name::SessionLife, Name::LeaderZones, Name::MergeAfter];
+    const ALL: [Name; 6] = [
+        Name::Balancing,
+        Name::ReplaceAfter,
+        Name::SessionLife,
+        Name::LeaderZones,
+        Name::MergeAfter,
+        Name::BackupMaxAge,
+    ];
 
     fn text(self) -> &'static str {
         match self {
@@ -165,6 +182,7 @@ impl Name {
             Name::SessionLife => "session_life",
             Name::LeaderZones => "leader_zones",
             Name::MergeAfter => "merge_after",
+            Name::BackupMaxAge => "backup_max_age",
         }
     }
 
@@ -174,7 +192,7 @@ impl Name {
             Name::ReplaceAfter => "30min",
             Name::SessionLife => "10min",
             Name::LeaderZones => "any",
-            Name::MergeAfter => "never",
+            Name::MergeAfter | Name::BackupMaxAge => "never",
         }
     }
 
@@ -184,8 +202,8 @@ impl Name {
             Name::ReplaceAfter => units::exactly(Duration::from_millis(row.replace_after_millis)),
             Name::LeaderZones if row.leader_zones.is_empty() => self.default().to_owned(),
             Name::LeaderZones => row.leader_zones.join(","),
-            Name::MergeAfter if row.merge_after_millis == 0 => self.default().to_owned(),
-            Name::MergeAfter => units::exactly(Duration::from_millis(row.merge_after_millis)),
+            Name::MergeAfter => time_or_never(row.merge_after_millis),
+            Name::BackupMaxAge => time_or_never(row.backup_max_age_millis),
             // Rows of older clusters lack it.
             Name::SessionLife if row.session_life_millis == 0 => self.default().to_owned(),
             Name::SessionLife => units::exactly(Duration::from_millis(row.session_life_millis)),
@@ -214,16 +232,27 @@ impl Name {
                 }
                 request.leader_zones = Some(Zones { names });
             }
-            (Name::MergeAfter, word) if word.eq_ignore_ascii_case("never") => {
-                request.merge_after_millis = Some(0)
-            }
-            // Zero would stand for `never`.
-            (Name::MergeAfter, _) => request.merge_after_millis = Some(millis(value)?.max(1)),
+            (Name::MergeAfter, _) => request.merge_after_millis = Some(millis_or_never(value)?),
+            (Name::BackupMaxAge, _) => request.backup_max_age_millis = Some(millis_or_never(value)?),
             (Name::ReplaceAfter, _) => request.replace_after_millis = Some(millis(value)?),
             (Name::SessionLife, _) => request.session_life_millis = Some(millis(value)?),
         }
         Ok(request)
     }
+}
+
+/// Returns the value of each setting.
+pub(crate) fn values(row: &SettingsRow) -> BTreeMap<String, String> {
+    Name::ALL.map(|name| (name.text().to_owned(), name.line(row).value)).into()
+}
+
+fn time_or_never(millis: u64) -> String {
+    if millis == 0 { "never".to_owned() } else { units::exactly(Duration::from_millis(millis)) }
+}
+
+/// Reads a time. Zero stands for `never`, so the shortest one is a millisecond.
+fn millis_or_never(value: &str) -> std::result::Result<u64, String> {
+    if value.trim().eq_ignore_ascii_case("never") { Ok(0) } else { Ok(millis(value)?.max(1)) }
 }
 
 fn millis(value: &str) -> std::result::Result<u64, String> {

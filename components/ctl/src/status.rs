@@ -4,8 +4,10 @@ use proto::admin::{ClusterStatusResponse, VitalsRequest};
 use serde_json::json;
 
 use crate::{
-    Code, Context, Result, check,
-    cluster::{Pace, memory_remark, store_lines, store_table},
+    Code, Context, Result,
+    backup::records::Records,
+    check,
+    cluster::{Pace, keys_of, memory_remark, store_lines, store_table},
     op,
     output::{Answer, Reading},
     top, units,
@@ -53,6 +55,9 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         summary +=
             "\nINSECURE: without TLS, anybody who reaches a store can read, change and destroy all data.";
     }
+    let records = Records::of(status);
+    summary.extend(records.open_restore().map(|text| format!("\nINCOMPLETE: {text}")));
+    let [last_backup, restore] = records.to_json();
     let data = json!({
         "verdict": verdict,
         "summary": summary,
@@ -63,7 +68,7 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         "answered_by": status.answered_by_store_id,
         // It is above 2^53.
         "cluster_id": settings.cluster_id.to_string(),
-        "keys": settings.keys().as_str_name().trim_start_matches("KEYS_MODE_").to_lowercase(),
+        "keys": keys_of(&settings),
         "copies_wanted": copies_wanted(status),
         "placement_leader": status.placement_leader_store_id,
         "regions": {
@@ -74,6 +79,8 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
             "without_reads": status.regions_without_reads_count,
             "with_few_copies": status.regions_with_few_copies_count,
         },
+        "last_backup": last_backup,
+        "restore": restore,
         "problems": problems,
         "stores": stores,
         "operations": operations,
@@ -89,7 +96,11 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
     let zones = if zones::are_labelled(status) { "" } else { "No store has a zone. " };
     let totals =
         format!("{regions}, {copies} wanted of each. {zones}{running}Cluster {}.", settings.cluster_id);
-    let remarks = status.warnings.iter().map(|warning| format!("warning: {warning}")).chain([totals]);
+    let remarks = status
+        .warnings
+        .iter()
+        .map(|warning| format!("warning: {warning}"))
+        .chain([totals, records.last_backup()]);
     Answer::new("sheaf.status/v1", data, summary)
         .table("stores", store_table(&stores))
         .dated(status)

@@ -88,6 +88,9 @@ pub enum Violation {
     /// A session has read an older state than it had written or read before.
     #[error("session {session} has seen {least} in {key}, and then reads {shown}")]
     WentBack { session: usize, key: String, least: u64, shown: u64 },
+    /// A backup has failed for a reason that no fault explains, or none succeeds without faults.
+    #[error("a backup fails: {0}")]
+    Backup(String),
     /// No order of the requests explains the clients' answers.
     #[error(transparent)]
     History(Box<history::Violation>),

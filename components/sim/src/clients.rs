@@ -202,6 +202,15 @@ impl Clients {
         &self.history
     }
 
+    pub(crate) fn history_mut(&mut self) -> &mut History {
+        &mut self.history
+    }
+
+    /// Returns the keys that the clients share.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = Bytes> + use<> {
+        (0..self.workload.key_count).map(key)
+    }
+
     /// Handles a reminder.
     pub fn on_alarm(&mut self, world: &mut World, at: usize, number: u64) {
         let Some(reminder) = self.clients[at].reminders.remove(&number) else { return };
@@ -524,7 +533,7 @@ fn reply_of(body: AnswerBody) -> Result<Reply, CallError> {
         AnswerBody::Written(Err(error)) | AnswerBody::Read(Err(error)) => Err(call_error(error)),
         AnswerBody::Refused => Err(CallError::NotSent("connection refused".to_owned())),
         AnswerBody::Broken => Err(CallError::Unanswered("connection lost".to_owned())),
-        AnswerBody::Placement(_) | AnswerBody::Admin(_) => {
+        AnswerBody::Placement(_) | AnswerBody::Admin(_) | AnswerBody::Cut(_) | AnswerBody::Page(_) => {
             Err(CallError::Unanswered("no answer to this".to_owned()))
         }
     }
@@ -575,9 +584,12 @@ fn learn(cache: &mut RegionCache, body: AnswerBody) -> Result<(), String> {
         AnswerBody::Placement(Ok(_)) => Err("placement knows no region there".to_owned()),
         AnswerBody::Placement(Err(error)) => Err(error.to_string()),
         AnswerBody::Refused => Err("connection refused".to_owned()),
-        AnswerBody::Written(_) | AnswerBody::Read(_) | AnswerBody::Admin(_) | AnswerBody::Broken => {
-            Err("connection lost".to_owned())
-        }
+        AnswerBody::Written(_)
+        | AnswerBody::Read(_)
+        | AnswerBody::Admin(_)
+        | AnswerBody::Cut(_)
+        | AnswerBody::Page(_)
+        | AnswerBody::Broken => Err("connection lost".to_owned()),
     }
 }
 
@@ -644,6 +656,6 @@ pub fn key(number: u64) -> Bytes {
 }
 
 /// Converts true time to the clients' time. Clients need no clocks of their own, since no check depends on them.
-fn instant(moment: Moment) -> Instant {
+pub(crate) fn instant(moment: Moment) -> Instant {
     Instant(moment.0)
 }

@@ -5,6 +5,7 @@
 //!                                │                                clients: requests, recorded in a history
 //!                                ├──▶ a host: one actor's round   readers: sessions that read from any peer
 //!                                │                                operator: joins, transfers, timestamps
+//!                                │                                backups: each one a read of all keys
 //!                                └──▶ checks, after every event   status: the data for the checkers
 //! ```
 //!
@@ -24,6 +25,7 @@
 //! Actors interleave between rounds and at calls of the KV engine, and nowhere else. [`engine::mem`] chooses the data that
 //! survive a loss of power. Parallel threads and the bytes on the wire are not simulated; tests with real processes cover them.
 
+pub mod backups;
 pub mod checks;
 pub mod clients;
 pub mod operator;

@@ -155,6 +155,8 @@ impl Readers {
             | AnswerBody::Read(_)
             | AnswerBody::Placement(_)
             | AnswerBody::Admin(_)
+            | AnswerBody::Cut(_)
+            | AnswerBody::Page(_)
             | AnswerBody::Refused
             | AnswerBody::Broken => return self.on_result(world, at, running, None),
         };

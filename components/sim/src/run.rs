@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use crate::{
+    backups::Backups,
     checks::{self, Violation},
     clients::{Clients, Workload},
     operator::{Operator, REGIONS_MAX},
@@ -20,6 +21,9 @@ const RECOVERY_MAX: Duration = Duration::from_secs(10);
 
 /// The time without faults and requests in which all peers of a region must become equal.
 const CONVERGENCE_MAX: Duration = Duration::from_secs(15);
+
+/// The time without faults in which a backup must succeed. It may have to end one that faults have delayed.
+const BACKUP_MAX: Duration = Duration::from_secs(120);
 
 /// The number of sessions that read from any peer. They are few, so that the clients still make most of the load.
 const READER_COUNT: usize = 3;
@@ -68,6 +72,8 @@ pub struct Totals {
     pub scatters: u64,
     /// Upgrades that have reached every store.
     pub upgrades: u64,
+    /// Backups that were restored, and entered the history.
+    pub backups: u64,
     /// Scans that a store answered for a region as it was.
     pub past_scans: u64,
     /// Regions that a neighbour has absorbed.
@@ -141,6 +147,9 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     }
     if rng.happens(400) {
         scene.world.stall_engine_calls();
+    }
+    if rng.happens(500) {
+        scene.backups = Some(Backups::begin(&mut scene.world, seed, None));
     }
     let mut time = Duration::ZERO;
     let outcome = play(&mut scene, goal, &mut time);
@@ -223,6 +232,17 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     if !scene.advance(scene.world.now() + RECOVERY_MAX, is_served)? {
         return Err(Violation::NotServed { within: RECOVERY_MAX, statuses: checks::show(&scene.world) });
     }
+    if let Some(before) = scene.backups.as_ref().map(Backups::restored_count) {
+        let has_backup =
+            |scene: &Scene| scene.backups.as_ref().is_some_and(|backups| backups.restored_count() > before);
+        if !scene.advance(scene.world.now() + BACKUP_MAX, has_backup)? {
+            return Err(Violation::Backup(format!(
+                "none succeeds without faults\n{}",
+                checks::show(&scene.world)
+            )));
+        }
+    }
+    scene.backups.iter_mut().for_each(Backups::stop);
     // 3. No requests: all peers become equal.
     scene.clients.stop();
     scene.readers.stop();
@@ -273,6 +293,7 @@ impl Totals {
             divisions: scene.operator.division_count,
             scatters: scene.operator.scatter_count,
             upgrades: scene.operator.upgrade_count,
+            backups: scene.backups.as_ref().map_or(0, Backups::restored_count),
             past_scans: counters.past_scans,
             merges: scene.checks.regions_seen().len().saturating_sub(scene.world.client_regions().len())
                 as u64,
@@ -310,6 +331,7 @@ impl Totals {
         self.divisions += other.divisions;
         self.scatters += other.scatters;
         self.upgrades += other.upgrades;
+        self.backups += other.backups;
         self.past_scans += other.past_scans;
         self.merges += other.merges;
         self.repeats += other.repeats;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::{
+    backups::Backups,
     checks::{Checks, Violation},
     clients::Clients,
     operator::Operator,
@@ -20,6 +21,8 @@ pub struct Scene {
     pub clients: Clients,
     /// At first there are none.
     pub readers: Readers,
+    /// At first there are none.
+    pub backups: Option<Backups>,
     pub operator: Operator,
     pub plan: Plan,
     pub checks: Checks,
@@ -39,6 +42,7 @@ impl Scene {
             world,
             clients,
             readers,
+            backups: None,
             operator,
             plan,
             checks: Checks::new(),
@@ -85,6 +89,7 @@ impl Scene {
                     Site::Client(at) => self.clients.on_answer(&mut self.world, at, *answered),
                     Site::Operator if self.asked == Some(answered.id) => self.answer = Some(answered.body),
                     Site::Operator => self.operator.on_answer(&mut self.world, *answered)?,
+                    Site::Backup => self.feed_backups(|backups| backups.on_answer(*answered))?,
                     Site::Host(_) => {}
                 },
                 Step::Alarm(Alarm::Client(at, number)) if at >= FIRST_READER => {
@@ -92,10 +97,20 @@ impl Scene {
                 }
                 Step::Alarm(Alarm::Client(at, number)) => self.clients.on_alarm(&mut self.world, at, number),
                 Step::Alarm(Alarm::Operator(number)) => self.operator.on_alarm(&mut self.world, number),
+                Step::Alarm(Alarm::Backup(number)) => {
+                    self.feed_backups(|backups| backups.on_alarm(number))?
+                }
                 Step::Alarm(Alarm::Fault(number)) => {
                     self.plan.on_alarm(&mut self.world, &mut self.operator, number)
                 }
             }
         }
+    }
+
+    /// Gives the backups an event, and lets them go on.
+    fn feed_backups(&mut self, event: impl FnOnce(&mut Backups)) -> Result<(), Violation> {
+        let Some(backups) = &mut self.backups else { return Ok(()) };
+        event(backups);
+        backups.advance(&mut self.world, &mut self.clients)
     }
 }

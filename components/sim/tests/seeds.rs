@@ -28,6 +28,7 @@ fn the_first_seeds_hold() {
     println!("         {}\ntotal    {totals}\n{regions_most} regions at the most", Totals::HEADER);
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(totals.succeeded * 2 > totals.requests, "most requests succeed in spite of everything");
+    assert!(totals.backups > 25, "backups succeed too: {}", totals.backups);
     if by_tier(false, true) {
         assert_covered(&totals, regions_most);
     }

@@ -26,6 +26,7 @@
 mod admission;
 mod apply;
 mod config;
+mod cut;
 mod directory;
 mod disk;
 mod error;

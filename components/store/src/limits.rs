@@ -403,3 +403,9 @@ pub(crate) const EXPIRY_CLOCK_WINDOW: Duration = Duration::from_secs(3_600);
 
 /// The interval at which a store warns while compactions slow its writes.
 pub(crate) const SLOWING_WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The time after which a store drops a pin that nobody has used. An interrupted backup that is repeated within it keeps its cut.
+pub(crate) const PIN_LEASE: Duration = Duration::from_secs(10 * 60);
+
+/// The most pins of a store: a backup and an export, and what interrupted ones have left. Each keeps two write buffers in memory.
+pub(crate) const PINS_MAX: usize = 4;

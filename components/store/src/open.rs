@@ -114,6 +114,8 @@ impl Store {
                 fence: Arc::clone(&shared.fence),
                 version: Arc::clone(&shared.version),
                 reclaiming: Arc::clone(&shared.reclaiming),
+                hold: Arc::clone(&shared.hold),
+                pins: Arc::clone(&shared.pins),
             }),
         };
         let trash = Trash::open(&*shared.kv, shared.clock.monotonic())?;
@@ -175,6 +177,8 @@ fn share(
         fence: Arc::new(fence),
         version: Arc::new(version),
         reclaiming: Arc::default(),
+        hold: Arc::default(),
+        pins: Arc::default(),
         last_record: AtomicU64::new(last_record),
     };
     Arc::new(shared)

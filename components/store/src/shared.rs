@@ -12,6 +12,7 @@ use raft::Behaviour;
 use crate::{
     Config, Stages,
     admission::ledger::Ledger,
+    cut::{Hold, Pins},
     directory::Meta,
     disk::{reclaim::Reclaiming, version::ActiveVersion},
     health::{damage::Damage, fence::Fence, own::OwnHealth},
@@ -46,6 +47,8 @@ pub(crate) struct Shared {
     pub(crate) fence: Arc<Fence>,
     pub(crate) version: Arc<ActiveVersion>,
     pub(crate) reclaiming: Arc<Reclaiming>,
+    pub(crate) hold: Arc<Hold>,
+    pub(crate) pins: Arc<Pins>,
     /// The sequence of the newest lifecycle record.
     pub(crate) last_record: AtomicU64,
 }

@@ -85,6 +85,12 @@ metrics! {
     KV_PENDING_COMPACTION_BYTES = "sheaf_kv_pending_compaction_bytes", Gauge, [], "Estimate of the bytes that the KV engine's compactions still have to rewrite.";
     TRASH_BYTES = "sheaf_trash_bytes", Gauge, [], "Bytes of removed peers' data that the store keeps for an hour.";
 
+    BACKUP_HOLDS = "sheaf_backup_holds_total", Counter, [], "Attempts at the cut of a backup. Each keeps writes waiting for at most 200 ms.";
+    BACKUP_LAST_SECONDS = "sheaf_backup_last_timestamp_seconds", Gauge, [], "Time that the cluster's last backup shows, in seconds since 1970; 0 if there is none.";
+    BACKUP_OVERDUE = "sheaf_backup_overdue", Gauge, [], "Set to 1 if backup_max_age is set, and the last backup is older or missing.";
+    BACKUP_PINS = "sheaf_backup_pins", Gauge, [], "Engine snapshots that the store keeps for backups, restores and exports.";
+    RESTORE_OPEN = "sheaf_restore_open", Gauge, [], "Set to 1 while a restore has begun and not ended.";
+
     SNAPSHOTS_SENT = "sheaf_snapshots_sent_total", Counter, [], "Snapshots sent completely.";
     SNAPSHOTS_RECEIVED = "sheaf_snapshots_received_total", Counter, [], "Snapshots received completely.";
     SNAPSHOTS_FAILED = "sheaf_snapshots_failed_total", Counter, ["side"], "Snapshot transfers that failed, by the side that cancelled them.";

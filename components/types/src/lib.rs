@@ -7,6 +7,7 @@
 //! work that an entry gives to the state machine.
 
 mod access;
+mod backup;
 mod chain;
 mod command;
 mod configuration;
@@ -28,6 +29,9 @@ mod token;
 mod version;
 
 pub use access::{AccessRole, Rights};
+pub use backup::{
+    CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, StoredPair,
+};
 pub use chain::Chain;
 pub use command::{
     Answer, Command, CompareAndSwap, Condition, LogCommand, Outcome, Pair, PlacementTxn, Query, Request,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{ClusterId, ClusterVersion, Incarnation, Rights, StoreId, WallTime};
+use crate::{ClusterId, ClusterVersion, Incarnation, LastBackup, OpenRestore, Rights, StoreId, WallTime};
 
 /// The form of clients' keys. `init` chooses it, and it never changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -41,6 +41,10 @@ pub struct ClusterSettings {
     pub leader_zones: Vec<String>,
     /// Placement merges small neighbours that no client has used for this long. Zero: it merges none by itself.
     pub merge_after: Duration,
+    /// The age of the last backup at which operators are alerted. Zero: never.
+    pub backup_max_age: Duration,
+    pub last_backup: Option<LastBackup>,
+    pub restore: Option<Box<OpenRestore>>,
     /// Rights by the name of a certificate. They replace those that the certificate itself names.
     pub grants: BTreeMap<String, Rights>,
     /// The number of changes so far.
@@ -114,6 +118,15 @@ pub struct Drain {
 }
 
 impl ClusterSettings {
+    /// Returns whether the last backup is older than `backup_max_age`, or missing although that is set.
+    #[must_use]
+    pub fn is_backup_overdue(&self, now: WallTime) -> bool {
+        let is_old = |last: &LastBackup| {
+            Duration::from_millis(now.0.saturating_sub(last.taken_at.0)) > self.backup_max_age
+        };
+        !self.backup_max_age.is_zero() && self.last_backup.as_ref().is_none_or(is_old)
+    }
+
     /// Returns whether a store is in a zone that should lead.
     #[must_use]
     pub fn prefers(&self, store: &StoreRecord) -> bool {

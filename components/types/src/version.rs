@@ -29,6 +29,8 @@ pub enum Feature {
     ReplicatedIndex,
     /// Large values in files apart from their keys. Version 1 would never collect the garbage in them.
     BlobFiles,
+    /// The setting `backup_max_age`, and placement's records of the last backup and of an open restore.
+    BackupRecords,
 }
 
 impl Feature {
@@ -42,7 +44,8 @@ impl Feature {
             | Feature::AbsorbedRow
             | Feature::RemoveExpired
             | Feature::ReplicatedIndex
-            | Feature::BlobFiles => ClusterVersion(2),
+            | Feature::BlobFiles
+            | Feature::BackupRecords => ClusterVersion(2),
         }
     }
 }

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::{ClusterId, ClusterVersion, Incarnation, PeerId, RegionId, StoreId, Term, WallTime};
+use types::{ClusterId, ClusterVersion, Incarnation, Index, PeerId, RegionId, StoreId, Term, WallTime};
 
 use super::{Error, Result};
 
@@ -119,7 +119,7 @@ macro_rules! numbers {
     )*};
 }
 
-numbers!(ClusterId, Incarnation, PeerId, RegionId, StoreId, Term, WallTime);
+numbers!(ClusterId, Incarnation, Index, PeerId, RegionId, StoreId, Term, WallTime);
 
 fields! {
     bool => bool: |same| same, Ok;

@@ -23,6 +23,7 @@ macro_rules! same_fields {
 #[macro_use]
 mod field;
 
+mod backup;
 mod command;
 mod context;
 mod error;

@@ -121,6 +121,9 @@ impl From<ClusterSettings> for wire::SettingsRow {
                 .map(|(setting, (author, at))| wire::SettingChange { setting, author, at_millis: at.0 })
                 .collect(),
             merge_after_millis: settings.merge_after.into_wire(),
+            backup_max_age_millis: settings.backup_max_age.into_wire(),
+            last_backup: settings.last_backup.map(Into::into),
+            restore: settings.restore.map(|open| (*open).into()),
             ..wire::SettingsRow::default()
         }
     }
@@ -147,6 +150,9 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
                 .map(|last| (last.setting, (last.author, WallTime(last.at_millis))))
                 .collect(),
             merge_after: Duration::from_millis(row.merge_after_millis),
+            backup_max_age: Duration::from_millis(row.backup_max_age_millis),
+            last_backup: row.last_backup.map(TryInto::try_into).transpose()?,
+            restore: row.restore.map(TryInto::try_into).transpose()?.map(Box::new),
             replace_after: match row.replace_after_millis {
                 0 => REPLACE_AFTER_DEFAULT,
                 millis => Duration::from_millis(millis),
@@ -234,6 +240,13 @@ mod tests {
                 revision: 3,
                 changed: [("balancing".to_owned(), ("ada".to_owned(), WallTime(9)))].into(),
                 merge_after: Duration::from_secs(60),
+                backup_max_age: Duration::from_secs(80),
+                last_backup: Some(types::LastBackup { id: "a".to_owned(), taken_at: WallTime(5) }),
+                restore: Some(Box::new(types::OpenRestore {
+                    backup_id: "b".to_owned(),
+                    origin: "7".to_owned(),
+                    range: types::KeyRange::new("c", "d"),
+                })),
                 cluster_id: ClusterId(1),
                 key_mode,
                 cluster_version: ClusterVersion(1),

@@ -17,7 +17,10 @@ same_fields! {
     Epoch { conf_version, version }
 }
 
-message_fields! { Epoch => wire::Epoch, KeyRange => wire::KeyRange, Region => wire::Region, PeerIdentity => wire::Peer }
+message_fields! {
+    Epoch => wire::Epoch, KeyRange => wire::KeyRange, Region => wire::Region, PeerIdentity => wire::Peer,
+    LogPosition => wire::LogPosition,
+}
 
 impl From<PeerIdentity> for wire::Peer {
     fn from(peer: PeerIdentity) -> wire::Peer {

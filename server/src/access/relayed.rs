@@ -87,6 +87,10 @@ pub(crate) fn settings_target(change: &wire::ChangeSettings) -> String {
         time("replace_after", change.replace_after_millis),
         time("session_life", change.session_life_millis),
         time("merge_after", change.merge_after_millis),
+        time("backup_max_age", change.backup_max_age_millis),
+        change.last_backup.as_ref().map(|last| format!("backup {} is complete", last.id)),
+        change.ended_restore.as_ref().map(|open| format!("the restore of backup {} ends", open.backup_id)),
+        change.begun_restore.as_ref().map(|open| format!("the restore of backup {} begins", open.backup_id)),
         change.leader_zones.as_ref().map(|zones| format!("leader_zones = {}", zones.names.join(","))),
         grant,
     ];

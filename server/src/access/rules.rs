@@ -23,6 +23,7 @@ const TIKV: &str = "/tikvpb.Tikv/";
 const PD: &str = "/pdpb.PD/";
 const ADMIN: &str = "/sheaf.admin.v1.Admin/";
 const INSPECT: &str = "/sheaf.admin.v1.Inspect/";
+const BACKUP: &str = "/sheaf.admin.v1.Backup/";
 const RECOVERY: &str = "/sheaf.admin.v1.Recovery/";
 
 /// Services with methods. `*` stands for any end of a name.
@@ -45,6 +46,9 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     (ADMIN, &["RegisterStore"], Rule::Change(&[Store])),
     (INSPECT, &["GetVitals", "ListEvents", "ListLocalOperations"], LOOK),
     (INSPECT, &["ListAudit"], Rule::For(&[Operator, Store])),
+    (BACKUP, &["Hold", "Pin", "Unpin"], OPERATE),
+    // The line of `Pin` stands for all reads of that pin, which would else rotate every change out of the trail.
+    (BACKUP, &["Look", "Confirm", "Release", "ReadPin"], Rule::For(&[Operator])),
     (RECOVERY, &["Plan", "Verify"], Rule::For(&[Operator])),
     (RECOVERY, &["Advance"], OPERATE),
     (RECOVERY, &["Survey"], Rule::For(&[Store])),

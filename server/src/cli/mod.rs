@@ -45,7 +45,7 @@ enum Verb {
     Demo(DemoArgs),
     /// Put load on a cluster and measure it.
     Bench(Box<bench::cli::Args>),
-    /// Print completions, manual pages, a systemd unit, alert rules or a dashboard.
+    /// Print completions, manual pages, systemd units, alert rules or a dashboard.
     #[command(subcommand)]
     Generate(ctl::Generate),
     /// Print the version of the program and of its formats.
@@ -286,7 +286,6 @@ mod tests {
 
     /// Returns the kind of an argument's value, and each word that it takes.
     fn traits_of(argument: &clap::Arg) -> Vec<String> {
-        let need = if argument.is_required_set() { "required" } else { "optional" };
         if !argument.get_action().takes_values() {
             return vec!["switch".to_owned()];
         }
@@ -299,10 +298,10 @@ mod tests {
             kind.strip_prefix("core::option::Option<").map_or(&*kind, |item| item.trim_end_matches('>'));
         // The name of one of our own types is no part of the interface.
         let is_ours = ["ctl::", "bench::", "server::"].iter().any(|name| kind.starts_with(name));
-        traits.push(format!(
-            "{need} {}",
-            if is_ours { "value" } else { kind.rsplit("::").next().unwrap_or(kind) }
-        ));
+        let kind = if is_ours { "value" } else { kind.rsplit("::").next().unwrap_or(kind) };
+        // An argument that was required may become optional, and not the reverse.
+        traits.push(format!("required {kind}"));
+        traits.extend((!argument.is_required_set()).then(|| format!("optional {kind}")));
         traits.extend(matches!(argument.get_action(), clap::ArgAction::Append).then(|| "repeats".to_owned()));
         traits.extend(argument.get_value_delimiter().map(|delimiter| format!("splits at {delimiter}")));
         traits

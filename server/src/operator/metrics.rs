@@ -3,7 +3,7 @@
 use metrics::{counter, gauge};
 use store::{RegionStatus, Stages};
 use telemetry::names;
-use types::StoreState;
+use types::{ClusterSettings, StoreState, WallTime};
 
 use super::{
     cluster::{copies_wanted, live_store},
@@ -25,6 +25,7 @@ pub(crate) fn metrics_text(state: &State) -> String {
         gauge!(names::STORE_LEADERLESS)
             .set(regions.iter().filter(|region| region.leader.is_none()).count() as f64);
         set_health(state, running, &regions);
+        set_backups(&state.access.settings.borrow(), running.store.now().wall);
         let Stages { queue, log, replication, apply, .. } = running.store.stages();
         let stages = [("queue", queue), ("log", log), ("replication", replication), ("apply", apply)];
         latencies
@@ -49,6 +50,13 @@ pub(crate) fn metrics_text(state: &State) -> String {
         seconds.push((names::PROCESS_CPU_SECONDS, cpu_seconds));
     }
     state.exporter.render(&seconds, &latencies)
+}
+
+fn set_backups(settings: &ClusterSettings, now: WallTime) {
+    let taken_at = settings.last_backup.as_ref().map(|last| last.taken_at).unwrap_or_default();
+    gauge!(names::BACKUP_LAST_SECONDS).set(taken_at.0 as f64 / 1_000.0);
+    gauge!(names::BACKUP_OVERDUE).set(u8::from(settings.is_backup_overdue(now)));
+    gauge!(names::RESTORE_OPEN).set(u8::from(settings.restore.is_some()));
 }
 
 /// Counts the regions in danger by this store's own knowledge, because a scrape must not wait for a placement that is down.

@@ -36,7 +36,8 @@ impl Services {
     pub(crate) fn router(&self, state: &Arc<State>) -> Router {
         use proto::{
             admin::{
-                admin_server::AdminServer, inspect_server::InspectServer, recovery_server::RecoveryServer,
+                admin_server::AdminServer, backup_server::BackupServer, inspect_server::InspectServer,
+                recovery_server::RecoveryServer,
             },
             health::health_server::HealthServer,
             keyspacepb::keyspace_server::KeyspaceServer,
@@ -65,6 +66,7 @@ impl Services {
                     .max_decoding_message_size(limits::HEALTH_BYTES_MAX),
             )
             .add_service(AdminServer::new(admin::Admin::new(state())))
+            .add_service(BackupServer::new(admin::backup::Backup(state())))
             .add_service(InspectServer::new(admin::inspect::Inspect(state())))
             .add_service(
                 RecoveryServer::new(admin::recovery::Recovery(state()))

@@ -11,6 +11,7 @@
 //! writes, or an operation that does not end. `docs/reference/benchmarks.md` has the figures.
 
 mod background;
+mod backup;
 mod change;
 mod costs;
 mod figures;
@@ -55,6 +56,10 @@ enum Verb {
     Change(change::Options),
     /// Move regions to an empty store: bytes per second.
     Moving(moving::Options),
+    /// Back up many busy regions: the attempts at a valid cut, and the time for which writes wait.
+    Cuts(backup::CutOptions),
+    /// Back up and restore much data: time, memory, the upload after a change, and the cost to clients.
+    Backup(backup::SizeOptions),
     /// Send more requests than the stores can take: number of answers in time.
     Overload(overload::Options),
     /// Split regions: time until the directory shows it.
@@ -74,6 +79,8 @@ async fn main() -> Result<()> {
         Verb::Kill(options) => kill::measure(&options).await,
         Verb::Change(options) => change::measure(&options).await,
         Verb::Moving(options) => moving::measure(&options).await,
+        Verb::Cuts(options) => backup::measure_cuts(&options).await,
+        Verb::Backup(options) => backup::measure_size(&options).await,
         Verb::Overload(options) => overload::measure(&options).await,
         Verb::Visible(options) => visible::measure(&options).await,
     }

@@ -10,7 +10,7 @@ pub(crate) enum Class {
     Reads,
     /// It changes what exists, and needs consent.
     Changes,
-    /// It creates a cluster or a certificate. It needs no consent, so that a first day stays easy.
+    /// It creates a cluster, a certificate or a backup. It needs no consent, so that a first day stays easy.
     Creates,
     /// It puts load on a cluster, and prints a report. It needs consent only to split a given cluster.
     Measures,
@@ -31,6 +31,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Reads, "op", &["list", "show"]),
     (Class::Reads, "setting", &["list", "get"]),
     (Class::Reads, "key", &["get", "scan", "count"]),
+    (Class::Reads, "backup", &["list", "show", "verify"]),
     (Class::Reads, "cert", &["list", "check"]),
     (Class::Reads, "role", &["list"]),
     (Class::Reads, "recover", &["plan", "show", "verify"]),
@@ -40,18 +41,22 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Changes, "upgrade", &["finalize"]),
     (Class::Changes, "op", &["cancel"]),
     (Class::Changes, "setting", &["set", "unset"]),
-    (Class::Changes, "key", &["put", "delete"]),
+    (Class::Changes, "key", &["put", "delete", "import"]),
+    (Class::Changes, "backup", &["prune", "restore", "abandon"]),
     (Class::Changes, "role", &["grant", "revoke"]),
     (Class::Changes, "recover", &["apply"]),
     (Class::Changes, "trash", &["restore"]),
     (Class::Changes, "debug", &["bundle"]),
     (Class::Changes, "bench", &["clean"]),
     (Class::Creates, "", &["init"]),
+    (Class::Creates, "backup", &["create"]),
     (Class::Creates, "cert", &["ca", "store", "client", "operator", "reader"]),
     (Class::Measures, "bench", &["put", "get", "mixed", "load", "run", "sweep"]),
     (Class::Waits, "op", &["wait"]),
     (Class::Serves, "", &["start", "demo"]),
     (Class::Generates, "generate", &["completion", "man", "systemd", "alerts", "dashboard"]),
+    (Class::Generates, "generate", &["backup-service", "backup-timer"]),
+    (Class::Generates, "key", &["export"]),
 ];
 
 /// The flags that belong to classes.

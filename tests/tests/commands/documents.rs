@@ -22,8 +22,14 @@ pub(crate) const GUIDES: [&str; 5] = [
 ];
 
 /// The documents whose examples need three stores in the zones a, b and c.
-const OTHERS: &[&str] =
-    &["docs/manual/monitor.md", "docs/manual/deploy.md", "docs/manual/upgrade.md", "docs/manual/measure.md"];
+const OTHERS: &[&str] = &[
+    "docs/manual/monitor.md",
+    "docs/manual/deploy.md",
+    "docs/manual/upgrade.md",
+    "docs/manual/measure.md",
+    "docs/manual/keys.md",
+    "docs/manual/backup.md",
+];
 
 /// The flags that make a measurement long or large, and the ones that replace them.
 const LONG_FLAGS: [&str; 9] =

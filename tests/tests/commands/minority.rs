@@ -50,9 +50,10 @@ async fn every_reading_command_answers_without_a_majority_and_names_the_age() ->
     .await?;
     lose_majority(&mut cluster, folder.path()).await?;
 
-    // `bench compare` and `bench report` need reports of runs, and no cluster.
+    // `bench compare` and `bench report` need reports of runs, `backup list` and its like a repository, and no cluster.
     let mut reading = commands().await?;
-    reading.retain(|command| command.has_flag("--watch") && command.path[0] != "bench");
+    reading
+        .retain(|command| command.has_flag("--watch") && !["bench", "backup"].contains(&&*command.path[0]));
     ensure!(reading.len() > 20, "the help is not read any more");
     // The verbs of one noun go in order, because one may read the file of another.
     let nouns = reading.chunk_by(|one, other| one.path[0] == other.path[0]).map(async |verbs| {

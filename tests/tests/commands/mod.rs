@@ -8,6 +8,7 @@ mod examples;
 mod health;
 mod help;
 mod input;
+mod keys;
 mod minority;
 mod operations;
 mod outputs;

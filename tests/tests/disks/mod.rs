@@ -11,12 +11,12 @@ use bytes::Bytes;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn key(number: u64) -> Bytes {
+pub(crate) fn key(number: u64) -> Bytes {
     format!("key-{number:06}").into()
 }
 
 /// Returns a value that does not compress.
-fn value(number: u64, len: usize) -> Bytes {
+pub(crate) fn value(number: u64, len: usize) -> Bytes {
     let next =
         |state: &u64| Some(state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(0x1405_7b7e_f767_814f));
     let states = std::iter::successors(Some(number), next).skip(1).take(len / 8);

@@ -33,6 +33,10 @@ pub struct Client(pub u64);
 #[derive(Debug)]
 pub struct Call(usize);
 
+/// A moment among the events of a history.
+#[derive(Clone, Copy, Debug)]
+pub struct Mark(u64, Instant);
+
 /// A client's request on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
@@ -157,7 +161,27 @@ impl History {
         record.return_place = Some(place);
     }
 
-    /// Returns the requests, in the order of their calls.
+    /// Returns the present moment.
+    pub fn mark(&mut self, now: Instant) -> Mark {
+        Mark(self.next_place(), now)
+    }
+
+    /// Records a get that has taken effect between two earlier moments, and whose answer has become known later. Gets of several
+    /// keys between two adjacent moments claim to show one instant.
+    pub fn record_get(&mut self, client: Client, key: &[u8], value: Option<Vec<u8>>, from: Mark, to: Mark) {
+        self.records.push(Record {
+            client,
+            key: key.to_vec(),
+            request: Request::Get,
+            outcome: Outcome::Value(value),
+            called_at: from.1,
+            returned_at: Some(to.1),
+            call_place: from.0,
+            return_place: Some(to.0),
+        });
+    }
+
+    /// Returns the requests, in the order in which they were recorded.
     #[must_use]
     pub fn records(&self) -> &[Record] {
         &self.records
@@ -190,7 +214,7 @@ impl History {
     /// for which [`History::check`] has found no order.
     #[must_use]
     pub fn smallest_violation(&self, key: &[u8]) -> Vec<Record> {
-        shrink::shrink(self.records.iter().filter(|record| record.key == key).cloned().collect())
+        shrink::shrink(self.by_key().remove(key).unwrap_or_default().into_iter().cloned().collect())
     }
 
     fn by_key(&self) -> BTreeMap<&[u8], Vec<&Record>> {
@@ -198,6 +222,7 @@ impl History {
         for record in &self.records {
             keys.entry(&record.key).or_default().push(record);
         }
+        keys.values_mut().for_each(|records| records.sort_by_key(|record| record.call_place));
         keys
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::{
-    convert::RequestContext,
+    convert::{ApiVersion, RequestContext},
     errorpb::{self, sheaf_session_refused::Reason},
     kvrpcpb::{self as wire, KvPair},
     tikvpb::{
@@ -14,7 +14,7 @@ use proto::{
 };
 use types::{
     Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, PeerIdentity, Region, Scan, SessionRefusal,
-    Token,
+    Token, memcomparable,
 };
 
 use crate::core::{Attempt, Call, CallError, RegionError, Reply, Work};
@@ -59,12 +59,18 @@ pub(super) fn size_bytes(work: &Work) -> usize {
 
 /// Converts a call to a request of the protocol. After `timeout` the client no longer waits for the answer.
 pub(super) fn encode(
-    call: Call,
+    mut call: Call,
     attempt: Option<&Attempt>,
     cluster_id: ClusterId,
     timeout: Duration,
+    has_keyspaces: bool,
 ) -> Outgoing {
-    let context = Some(context(&call, attempt, cluster_id, timeout));
+    let mut context = context(&call, attempt, cluster_id, timeout);
+    if has_keyspaces {
+        context.api_version = ApiVersion::V2;
+        decode_keys(&mut call.work);
+    }
+    let context = Some(context.into());
     let cf = String::new();
     Outgoing::Batched(match call.work {
         Work::Get { key } => RequestCmd::RawGet(wire::RawGetRequest { context, key, cf }),
@@ -104,12 +110,22 @@ pub(super) fn encode(
     })
 }
 
+/// Gives the keys of a loader's write the form that API V2 has on the wire.
+fn decode_keys(work: &mut Work) {
+    let decode = |key: &mut Bytes| *key = memcomparable::decode_key(key).unwrap_or_else(|| key.clone());
+    if let Work::BatchPut { pairs } = work {
+        pairs.iter_mut().for_each(|pair| decode(&mut pair.key));
+    } else if let Work::DeleteRange { range } = work {
+        [&mut range.start_key, &mut range.end_key].into_iter().for_each(decode);
+    }
+}
+
 fn context(
     call: &Call,
     attempt: Option<&Attempt>,
     cluster_id: ClusterId,
     timeout: Duration,
-) -> wire::Context {
+) -> RequestContext {
     let replica_read = attempt.and_then(|attempt| attempt.replica_read);
     let demands = replica_read.unwrap_or_default();
     RequestContext {
@@ -118,7 +134,7 @@ fn context(
         peer: Some(attempt.map_or(call.peer, |attempt| attempt.peer)),
         term: None,
         cluster_id: Some(cluster_id),
-        api_version: proto::convert::ApiVersion::V1,
+        api_version: ApiVersion::V1,
         is_replica_read: replica_read.is_some(),
         // Only a session wants to know the state that an answer shows.
         token: attempt.map(|_| demands.token.unwrap_or_default()),
@@ -127,7 +143,6 @@ fn context(
         session: call.stamp,
         timeout: Some(timeout),
     }
-    .into()
 }
 
 fn scan_request(context: Option<wire::Context>, scan: Scan) -> wire::RawScanRequest {

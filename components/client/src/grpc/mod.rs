@@ -70,6 +70,8 @@ pub(crate) struct Driver {
     stores: RwLock<BTreeMap<StoreId, Vec<Arc<Link>>>>,
     /// Distributes calls over the streams of a store.
     turn: AtomicUsize,
+    /// True for a [`crate::Loader`] of a cluster with keyspaces.
+    pub(crate) has_keyspaces: bool,
 }
 
 /// A request in progress. When it is dropped, its numbers are given back.
@@ -95,6 +97,7 @@ impl Driver {
             cache: Arc::default(),
             stores: RwLock::default(),
             turn: AtomicUsize::new(0),
+            has_keyspaces: false,
         })
     }
 
@@ -236,7 +239,7 @@ impl Driver {
             call_timeout
         };
         let size_bytes = message::size_bytes(&call.work);
-        match message::encode(call, attempt, self.placement.cluster_id(), call_timeout) {
+        match message::encode(call, attempt, self.placement.cluster_id(), call_timeout, self.has_keyspaces) {
             Outgoing::Batched(cmd) => {
                 let answer = link.call(cmd, size_bytes, call_timeout);
                 answer.await.unwrap_or_else(|_| Err(CallError::Unanswered("the client is closed".to_owned())))

@@ -10,6 +10,7 @@ use serde_json::json;
 
 use crate::{
     Code, Result,
+    backup::records::Records,
     cert::EXPIRY_WARNING,
     cluster::{StoreLine, stats_of, store_lines},
     moment::Moment,
@@ -49,6 +50,7 @@ enum Topic {
     Config,
     Security,
     Speed,
+    Backup,
 }
 
 /// The weight of a finding, the worst one first.
@@ -132,6 +134,7 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
         );
     }
     found.extend(links::findings(status));
+    found.extend(of_backups(&Records::of(status)));
     found.extend(clocks::leads(&status.vitals));
     found.extend(speed::limits(&status.vitals, status.region_count));
     found.sort_by_key(|finding| finding.severity);
@@ -176,6 +179,17 @@ fn of_zones(status: &ClusterStatusResponse, verdict: Verdict) -> impl Iterator<I
     vital
         .into_iter()
         .chain(zones::odd_labels(status).into_iter().map(finding("labels", "restart with other --labels")))
+}
+
+fn of_backups(records: &Records) -> impl Iterator<Item = Finding> {
+    let wrong = |code, what, next| Finding::new((code, Topic::Backup, Severity::Wrong), what, next);
+    let overdue = records
+        .overdue()
+        .map(|(what, since)| wrong("backup-overdue", what, "sheaf backup create REPOSITORY").since(since));
+    let open = records
+        .open_restore()
+        .map(|what| wrong("restore-open", what, "wait for its end, or repeat its command"));
+    overdue.into_iter().chain(open)
 }
 
 fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {

@@ -83,3 +83,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has a certificate that expires within 30 days: sheaf explain expires"
+      - alert: SheafBackupOverdue
+        expr: max without (instance) (sheaf_backup_overdue) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The last backup is older than backup_max_age: sheaf explain backup-overdue"
+      - alert: SheafRestoreOpen
+        expr: max without (instance) (sheaf_restore_open) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A restore has not ended, and its range is incomplete: sheaf explain restore-open"

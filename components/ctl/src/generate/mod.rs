@@ -34,6 +34,40 @@ TimeoutStopSec=90
 WantedBy=multi-user.target
 ";
 
+/// A unit that makes a backup and prunes old ones. A failed backup is resumed, and no backup is pruned after it.
+const BACKUP_SERVICE: &str = "\
+[Unit]
+Description=Sheaf backup
+Wants=network-online.target
+After=network-online.target
+
+[Service]
+Type=oneshot
+User=sheaf
+# REPOSITORY, SHEAF_CLUSTER, SHEAF_CERTS, and the AWS_ variables of a bucket. Only root needs to read this file.
+EnvironmentFile=/etc/sheaf-backup.env
+ExecStart=/usr/local/bin/sheaf backup create ${REPOSITORY}
+ExecStart=/usr/local/bin/sheaf backup prune ${REPOSITORY} --keep-last 7 --keep-within 30d --yes
+Restart=on-failure
+RestartSec=5min
+# These need an operator, or mean that the backup is complete.
+RestartPreventExitStatus=2 5 6
+";
+
+/// A timer for that unit. It makes up for a backup that fell into a downtime.
+const BACKUP_TIMER: &str = "\
+[Unit]
+Description=Daily Sheaf backup
+
+[Timer]
+OnCalendar=daily
+RandomizedDelaySec=30min
+Persistent=true
+
+[Install]
+WantedBy=timers.target
+";
+
 /// The files that can be written.
 #[derive(clap::Subcommand)]
 pub enum Verb {
@@ -53,6 +87,12 @@ pub enum Verb {
     /// Print a systemd unit for a store.
     #[command(after_help = "Example: sheaf generate systemd")]
     Systemd,
+    /// Print a systemd unit that makes a backup, for sheaf-backup.service.
+    #[command(after_help = "Example: sheaf generate backup-service")]
+    BackupService,
+    /// Print a systemd timer that starts it daily, for sheaf-backup.timer.
+    #[command(after_help = "Example: sheaf generate backup-timer")]
+    BackupTimer,
     /// Print alert rules for Prometheus.
     #[command(after_help = "Example: sheaf generate alerts")]
     Alerts,
@@ -71,6 +111,8 @@ pub fn generate(verb: &Verb, mut command: Command) -> Result<Code> {
             written.map_err(|error| Failure::new(Code::Failed, "write the manual page").because(&error))?;
         }
         Verb::Systemd => file.extend_from_slice(SYSTEMD_UNIT.as_bytes()),
+        Verb::BackupService => file.extend_from_slice(BACKUP_SERVICE.as_bytes()),
+        Verb::BackupTimer => file.extend_from_slice(BACKUP_TIMER.as_bytes()),
         Verb::Alerts => file.extend_from_slice(include_bytes!("alerts.yml")),
         Verb::Dashboard => file = format!("{:#}\n", dashboard::dashboard()).into_bytes(),
     }

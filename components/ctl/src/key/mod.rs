@@ -1,8 +1,13 @@
 //! `sheaf key`: the data of clients.
 
+mod export;
+mod file;
+mod import;
+mod single;
+
 use client::{
-    Cause, Client, Error, KeyRange,
-    core::{RegionError, Reply, Work},
+    Client, KeyRange,
+    core::{Reply, Work},
 };
 use serde::Serialize;
 use serde_json::json;
@@ -15,48 +20,31 @@ use crate::{
     key_format::{KeyFormat, RangeArgs},
     output::{Answer, Reading},
     print_line,
+    request::failure,
     table::{Column::Left, Table},
     units,
 };
+
+/// The most bytes of a key, and of a key with its value, that a store takes.
+const KEY_BYTES_MAX: usize = 8 << 10;
+const PAIR_BYTES_MAX: usize = (6 << 20) - 16;
 
 /// The verbs of a key.
 #[derive(clap::Subcommand)]
 pub enum Verb {
     /// Print the value of a key.
     #[command(after_help = "Example: sheaf key get fruit")]
-    Get {
-        /// The key.
-        key: String,
-        /// The form of keys and values.
-        #[arg(long, value_enum, default_value_t)]
-        key_format: KeyFormat,
-        #[command(flatten)]
-        reading: Reading,
-    },
+    Get(single::GetArgs),
     /// Set the value of a key.
-    #[command(after_help = "Example: sheaf key put fruit apple --yes")]
-    Put {
-        /// The key.
-        key: String,
-        /// Its new value.
-        value: String,
-        /// The form of keys and values.
-        #[arg(long, value_enum, default_value_t)]
-        key_format: KeyFormat,
-        #[command(flatten)]
-        changing: Changing,
-    },
-    /// Delete a key.
-    #[command(after_help = "Example: sheaf key delete fruit --yes")]
-    Delete {
-        /// The key.
-        key: String,
-        /// The form of keys and values.
-        #[arg(long, value_enum, default_value_t)]
-        key_format: KeyFormat,
-        #[command(flatten)]
-        changing: Changing,
-    },
+    #[command(
+        after_help = "Example: sheaf key put fruit apple --yes\nExample: sheaf key put fruit pear --ttl 1h --expect apple --yes"
+    )]
+    Put(single::PutArgs),
+    /// Delete a key, or all keys with a prefix.
+    #[command(
+        after_help = "Example: sheaf key delete fruit --yes\nExample: sheaf key delete --prefix user/99 --yes"
+    )]
+    Delete(single::DeleteArgs),
     /// Print keys with their values, in order.
     #[command(after_help = "Example: sheaf key scan --prefix user/ --limit 10")]
     Scan {
@@ -82,6 +70,12 @@ pub enum Verb {
         #[command(flatten)]
         reading: Reading,
     },
+    /// Write keys with their values and expiry as JSON Lines or CSV. Each region is read at a moment of its own.
+    #[command(after_help = "Example: sheaf key export --prefix user/ --out users.jsonl")]
+    Export(export::Args),
+    /// Set the keys of a file of JSON Lines or CSV. It checks every line before the first write.
+    #[command(after_help = "Example: sheaf key import users.jsonl --yes")]
+    Import(import::Args),
 }
 
 /// A key with its value, as answers show them.
@@ -93,13 +87,11 @@ struct Pair {
 
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
-        Verb::Get { key, key_format, reading } => {
-            reading.show(async |context| get(context, &key, key_format).await).await
-        }
-        Verb::Put { key, value, key_format, changing } => {
-            write(&changing, &key, Some(&value), key_format).await
-        }
-        Verb::Delete { key, key_format, changing } => write(&changing, &key, None, key_format).await,
+        Verb::Get(args) => single::get(args).await,
+        Verb::Put(args) => single::put(args).await,
+        Verb::Delete(args) => single::delete(args).await,
+        Verb::Export(args) => Box::pin(export::run(args)).await,
+        Verb::Import(args) => import::run(args).await,
         Verb::Scan { range, limit, key_format, reading } => {
             reading.show(async |context| scan(context, &range, limit, key_format).await).await
         }
@@ -107,41 +99,6 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
             reading.show(async |context| count(context, &range, key_format).await).await
         }
     }
-}
-
-async fn get(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
-    let client = context.client().await?;
-    let value = client.get(key_of(key, format)?).await.map_err(|error| failure("read the key", &error))?;
-    let key = &input::escaped(key);
-    let value = value.ok_or_else(|| Failure::new(Code::NotFound, format!("there is no key \"{key}\"")))?;
-    let pair = Pair { key: key.to_owned(), value: format.show(&value) };
-    Ok(Answer::new("sheaf.key/v1", &pair, &pair.value))
-}
-
-/// Sets a key, or deletes it if there is no value.
-async fn write(changing: &Changing, key: &str, value: Option<&str>, format: KeyFormat) -> Result<Code> {
-    let (bytes, key) = (key_of(key, format)?, input::escaped(key));
-    let new = value.map(|value| bytes_of(value, format)).transpose()?;
-    let client = changing.endpoints.context()?.client().await?;
-    let old = client.get(bytes.clone()).await.map_err(|error| failure("read the key", &error))?;
-    let size = |value: &[u8]| units::size(value.len() as u64);
-    let consequences = match (&old, &new) {
-        (None, None) => "does not exist, so there is nothing to delete".to_owned(),
-        (None, Some(new)) => format!("is new, and gets a value of {}", size(new)),
-        (Some(old), None) => format!("is deleted, with its value of {}", size(old)),
-        (Some(old), Some(new)) => format!("has a value of {}, and gets one of {}", size(old), size(new)),
-    };
-    if !changing.is_agreed(&format!("key \"{key}\" {consequences}"))? {
-        return Ok(Code::Done);
-    }
-    let (done, result) = match new {
-        Some(new) => ("is set", client.put(bytes, new).await),
-        // A client may have written the key while the operator read the question.
-        None => (if old.is_some() { "is deleted" } else { "does not exist" }, client.delete(bytes).await),
-    };
-    result.map_err(|error| failure("write the key", &error))?;
-    print_line(&format!("key \"{key}\" {done}"));
-    Ok(Code::Done)
 }
 
 async fn scan(context: &Context, range: &RangeArgs, limit: u32, format: KeyFormat) -> Result<Answer> {
@@ -183,19 +140,19 @@ async fn count(context: &Context, range: &RangeArgs, format: KeyFormat) -> Resul
 
 /// Deletes all keys that begin with `prefix`, once the operator has seen their number.
 pub fn delete_prefix(changing: &Changing, prefix: &str) -> Result<Code> {
-    crate::block_on(async {
-        let (client, range) =
-            (changing.endpoints.context()?.client().await?, KeyRange::with_prefix(prefix.as_bytes()));
-        let sum = client.checksum(range.clone()).await.map_err(|error| failure("count the keys", &error))?;
-        let keys = format!("{} below \"{}\"", units::counted(sum.total_pairs, "key"), input::escaped(prefix));
-        if changing.is_agreed(&format!("This deletes {keys} ({})", units::size(sum.total_bytes)))? {
-            client.delete_range(range).await.map_err(|error| failure("delete the keys", &error))?;
-            print_line(&format!(
-                "Deleted {keys}\nTo merge empty regions: sheaf setting set merge_after 10min"
-            ));
-        }
-        Ok(Code::Done)
-    })
+    crate::block_on(delete_below(changing, prefix.as_bytes()))
+}
+
+async fn delete_below(changing: &Changing, prefix: &[u8]) -> Result<Code> {
+    let (client, range) = (changing.endpoints.context()?.client().await?, KeyRange::with_prefix(prefix));
+    let sum = client.checksum(range.clone()).await.map_err(|error| failure("count the keys", &error))?;
+    let keys =
+        format!("{} below \"{}\"", units::counted(sum.total_pairs, "key"), KeyFormat::Text.show(prefix));
+    if changing.is_agreed(&format!("This deletes {keys} ({})", units::size(sum.total_bytes)))? {
+        client.delete_range(range).await.map_err(|error| failure("delete the keys", &error))?;
+        print_line(&format!("Deleted {keys}\nTo merge empty regions: sheaf setting set merge_after 10min"));
+    }
+    Ok(Code::Done)
 }
 
 /// Writes the pairs of `source` whose keys do not exist, once the operator has seen their number. `read_page` returns the next
@@ -254,33 +211,4 @@ async fn put_absent(client: &Client, pairs: Vec<types::Pair>) -> client::Result<
     }
     let is_written = |reply| matches!(reply, Reply::Written(Outcome::Swapped { is_swapped: true, .. }));
     swaps.join_all().await.into_iter().map(|reply| Ok(u64::from(is_written(reply?)))).sum()
-}
-
-fn bytes_of(text: &str, format: KeyFormat) -> Result<Vec<u8>> {
-    format.parse(text).map_err(|reason| Failure::new(Code::Usage, reason))
-}
-
-fn key_of(text: &str, format: KeyFormat) -> Result<Vec<u8>> {
-    let key = Some(bytes_of(text, format)?).filter(|key| !key.is_empty());
-    key.ok_or_else(|| Failure::new(Code::Usage, "the key is empty: a key has at least one byte"))
-}
-
-fn failure(action: &str, error: &Error) -> Failure {
-    let action = format!("could not {action}");
-    if error.is_undetermined() {
-        return Failure::new(Code::Failed, action).because(error).hint("look with `sheaf key get`");
-    }
-    match error.cause() {
-        cause @ (Cause::Refused(_)
-        | Cause::Region(RegionError::EntryTooLarge { .. } | RegionError::Session(_))) => {
-            Failure::new(Code::Refused, action).because(cause)
-        }
-        // The client has repeated the request for as long as it may.
-        cause @ (Cause::Region(_) | Cause::NotSent(_) | Cause::Unanswered(_) | Cause::Placement(_)) => {
-            Failure::new(Code::Unavailable, action)
-                .because(cause)
-                .hint("`sheaf status` says whether every region serves")
-        }
-        cause @ Cause::Malformed(_) => Failure::new(Code::Failed, action).because(cause),
-    }
 }

@@ -7,7 +7,7 @@ use engine::KvSnapshot;
 use types::{Answer, KeyRange};
 
 use super::{Budget, ReadScope, live};
-use crate::Result;
+use crate::{Result, value::Stored};
 
 /// The algorithm, with tables for 16 bytes at a time.
 static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_XZ);
@@ -37,12 +37,19 @@ impl Checksum {
             if budget.is_spent() {
                 return Ok(None);
             }
-            let rest = live::visit(range, false, scope, snapshot, budget, &mut |key, value| {
-                *checksum ^= crc64(&[key, value]);
-                *total_pairs += 1;
-                *total_bytes += (key.len() + value.len()) as u64;
-                Ok(ControlFlow::Continue(()))
-            })?;
+            let rest = live::visit(
+                range,
+                false,
+                scope,
+                snapshot,
+                budget,
+                &mut |key, Stored { user_value: value, .. }| {
+                    *checksum ^= crc64(&[key, value]);
+                    *total_pairs += 1;
+                    *total_bytes += (key.len() + value.len()) as u64;
+                    Ok(ControlFlow::Continue(()))
+                },
+            )?;
             match rest {
                 Some(rest) => *range = rest,
                 None => drop(ranges.pop_front()),

@@ -9,8 +9,8 @@ use types::KeyRange;
 use super::{Budget, ReadScope};
 use crate::{Error, Result, keys, value};
 
-/// A function that gets each user key and user value, and may end the visit.
-pub(super) type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> Result<ControlFlow<()>> + 'a;
+/// A function that gets each user key with its value, and may end the visit.
+pub(super) type Visitor<'a> = dyn FnMut(&[u8], value::Stored<'_>) -> Result<ControlFlow<()>> + 'a;
 
 /// Visits the pairs of `range` that lie in the region and have not expired, in ascending or descending order. Returns
 /// the rest of the range if the budget was spent before its end.
@@ -33,7 +33,7 @@ pub(super) fn visit(
         let user_key = keys::parse_user(key).expect("the engine visits keys of the range that it was given");
         let stored = value::decode(bytes)
             .map_err(|malformed| Error::corruption(scope.region_id, user_key, malformed))?;
-        if scope.time.is_live(&stored) && visitor(user_key, stored.user_value)?.is_break() {
+        if scope.time.is_live(&stored) && visitor(user_key, stored)?.is_break() {
             return Ok(ControlFlow::Break(()));
         }
         if budget.is_spent() {

@@ -16,6 +16,7 @@ mod answer_size;
 mod budget;
 mod checksum;
 mod live;
+mod page;
 mod placement_rows;
 mod point;
 mod scan;
@@ -23,7 +24,7 @@ mod scan;
 use engine::KvSnapshot;
 use types::{Answer, KeyRange, Query, RegionId};
 
-pub use self::budget::Budget;
+pub use self::{budget::Budget, page::page};
 use self::{checksum::Checksum, point::BatchGet, scan::Scans};
 use crate::{
     Error, RegionTime, Result,

@@ -60,8 +60,8 @@ fn advance_one(
     // A scan must never return more pairs than its limit: stock clients subtract the count from the limit as unsigned
     // numbers.
     let full_at = buffer.len() + limit_of(scan);
-    let rest = live::visit(&scan.range, scan.is_reverse, scope, snapshot, budget, &mut |key, value| {
-        let value = if scan.is_key_only { &[] } else { value };
+    let rest = live::visit(&scan.range, scan.is_reverse, scope, snapshot, budget, &mut |key, stored| {
+        let value = if scan.is_key_only { &[] } else { stored.user_value };
         buffer.push(key, value)?;
         Ok(if buffer.len() == full_at { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;

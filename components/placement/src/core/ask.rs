@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    ClusterSettings, ClusterVersion, Epoch, KeyRange, Region, RegionId, RegionRoute, Rights, StoreId,
-    StoreRecord, StoreState, StoreStatus,
+    ClusterSettings, ClusterVersion, Epoch, KeyRange, LastBackup, OpenRestore, Region, RegionId, RegionRoute,
+    Rights, StoreId, StoreRecord, StoreState, StoreStatus,
 };
 
 use super::api::{
@@ -315,6 +315,14 @@ pub struct ChangeSettings {
     pub leader_zones: Option<Vec<String>>,
     /// Placement merges small neighbours that no client has used for this long; zero: never.
     pub merge_after: Option<Duration>,
+    /// The age of the last backup at which operators are alerted; zero: never.
+    pub backup_max_age: Option<Duration>,
+    /// A backup that has just become complete.
+    pub last_backup: Option<LastBackup>,
+    /// Placement refuses it while another restore is open.
+    pub begun_restore: Option<Box<OpenRestore>>,
+    /// Placement ignores it unless this restore is open.
+    pub ended_restore: Option<Box<OpenRestore>>,
     /// The new rights of a certificate's name.
     pub grant: Option<(String, Rights)>,
     /// Placement refuses the change if the settings have another revision.

@@ -323,3 +323,10 @@ pub const STORE_IDS_PER_RECOVERY: u64 = 10_000;
 
 /// The most bytes of names and prefixes in the table of roles, which every store receives once a second.
 pub const GRANTS_BYTES_MAX: usize = 64 << 10;
+
+/// The bounds of the setting `backup_max_age`.
+pub const BACKUP_AGE_MIN: Duration = Duration::from_secs(1);
+pub const BACKUP_AGE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// The most bytes of the record of a backup or of a restore: two of the longest keys, and the names.
+pub const BACKUP_RECORD_BYTES_MAX: usize = 20 << 10;

@@ -121,6 +121,13 @@ impl RaftGroup {
         proposed
     }
 
+    /// Lets followers learn at once of the commit of every entry so far, also of quiet ones. Returns false if they do anyway.
+    pub fn announce_commits(&mut self) -> bool {
+        let (last_index, is_asleep) = (self.log.last().index, self.is_asleep());
+        let RoleState::Leader(leader) = &mut self.role else { return false };
+        !is_asleep && std::mem::replace(&mut leader.last_urgent, last_index) < last_index
+    }
+
     /// Proposes a change of the region itself.
     pub fn propose_region(&mut self, now: Instant, payload: Bytes) -> Result<(Index, Term)> {
         self.propose_as(now, EntryKind::Region, payload)

@@ -215,6 +215,8 @@ impl Splits {
             | AnswerBody::Broken
             | AnswerBody::Written(_)
             | AnswerBody::Read(_)
+            | AnswerBody::Cut(_)
+            | AnswerBody::Page(_)
             | AnswerBody::Placement(_) => {}
         }
         Ok(())

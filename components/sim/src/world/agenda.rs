@@ -47,6 +47,8 @@ pub enum Alarm {
     Client(usize, u64),
     /// A reminder for the operator.
     Operator(u64),
+    /// The end of a backup's sleep.
+    Backup(u64),
     /// The next step of the plan of faults.
     Fault(u64),
 }

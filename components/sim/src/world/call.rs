@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use store::{AdminAction, RequestContext};
-use types::{Answer, Outcome, Query, RecoveryOrder, RegionId, Request, Token};
+use types::{
+    Answer, CutReport, CutStep, Outcome, Page, PinRead, Query, RecoveryOrder, RegionId, Request, Token,
+};
 
 use super::{HostId, network::Site};
 
@@ -30,6 +32,9 @@ pub enum CallBody {
     Admin(RegionId, AdminAction),
     Compact(RegionId),
     Recover(RecoveryOrder),
+    /// A step of the cut with this pin.
+    Cut(CutStep, u64),
+    ReadPin(PinRead),
 }
 
 /// The result of a call.
@@ -41,6 +46,8 @@ pub enum AnswerBody {
     Placement(placement::Result<placement::Answer>),
     /// The answer to a request of an operator.
     Admin(store::Result<()>),
+    Cut(store::Result<CutReport>),
+    Page(store::Result<Page>),
     /// No process listened, so the call was not carried out.
     Refused,
     /// The connection broke, and the fate of the call is unknown.

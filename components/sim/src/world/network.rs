@@ -23,6 +23,8 @@ pub enum Site {
     Client(usize),
     /// The operator's machine.
     Operator,
+    /// The machine that takes backups.
+    Backup,
 }
 
 /// The fate of a batch of messages.
@@ -61,6 +63,8 @@ pub struct Network {
     rates: Rates,
     is_calm: bool,
     cuts: BTreeSet<(Site, Site)>,
+    /// The delay that a link adds to every batch.
+    slow: BTreeMap<(Site, Site), Duration>,
     last_arrivals: BTreeMap<(Site, Site, Lane), Moment>,
 }
 
@@ -91,7 +95,14 @@ impl Network {
     /// Returns a network with these rates, in which no link is cut.
     #[must_use]
     pub fn new(rng: Rng, rates: Rates) -> Network {
-        Network { rng, rates, is_calm: false, cuts: BTreeSet::new(), last_arrivals: BTreeMap::new() }
+        Network {
+            rng,
+            rates,
+            is_calm: false,
+            cuts: BTreeSet::new(),
+            slow: BTreeMap::new(),
+            last_arrivals: BTreeMap::new(),
+        }
     }
 
     pub fn set_rates(&mut self, rates: Rates) {
@@ -102,11 +113,17 @@ impl Network {
     pub fn calm(&mut self) {
         self.is_calm = true;
         self.cuts.clear();
+        self.slow.clear();
     }
 
     /// Cuts one direction of a link.
     pub fn cut(&mut self, from: Site, to: Site) {
         self.cuts.insert((from, to));
+    }
+
+    /// Delays every batch in one direction of a link.
+    pub fn slow_down(&mut self, from: Site, to: Site, delay: Duration) {
+        self.slow.insert((from, to), delay);
     }
 
     /// Restores one direction of a link.
@@ -139,7 +156,8 @@ impl Network {
         let is_stalled =
             !self.is_calm && lane != Lane::Liveness && self.rng.happens(self.rates.stall_permille);
         let delay_max = if is_stalled { STALL_MAX } else { self.rates.delay_max };
-        let drawn = now + self.rng.skewed(self.rates.delay_min, delay_max);
+        let added = self.slow.get(&(from, to)).copied().unwrap_or_default();
+        let drawn = now + added + self.rng.skewed(self.rates.delay_min, delay_max);
         if !self.is_calm && self.rng.happens(self.rates.overtake_permille) {
             return drawn;
         }

@@ -153,6 +153,12 @@ impl Process {
             CallBody::Recover(order) => {
                 self.answers.responder(id, AnswerBody::Admin).reply(self.store.recover(order))
             }
+            CallBody::Cut(step, pin_id) => {
+                self.answers.responder(id, AnswerBody::Cut).reply(Ok(self.store.cut(step, pin_id)))
+            }
+            CallBody::ReadPin(read) => {
+                self.answers.responder(id, AnswerBody::Page).reply(self.store.read_pin(&read))
+            }
             CallBody::Placement(call) => self.placement.call(call, self.answers.placement_responder(id)),
             CallBody::Admin(region_id, action) => {
                 let responder = self.answers.responder(id, AnswerBody::Admin);

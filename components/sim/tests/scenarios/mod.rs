@@ -1,6 +1,7 @@
 //! Situations that random faults seldom reach, each brought about on purpose under several seeds. As in every run, nothing
 //! is lost, no read is stale, and the cluster recovers.
 
+mod backups;
 mod clocks;
 mod links;
 mod load;

@@ -86,7 +86,7 @@ impl WriteQueue {
         self.policy.judge_overload(now, self.waiting(region_id))
     }
 
-    /// Notes that a hand-over of the leadership or a merge keeps the writes waiting.
+    /// Notes that a hand-over of the leadership, a merge or a hold keeps the writes waiting.
     pub(crate) fn pause(&mut self, now: Instant) {
         self.policy.pause(now);
     }

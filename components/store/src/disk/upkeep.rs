@@ -238,8 +238,11 @@ impl Worker for Upkeep {
         }
         let mut is_flush_due = !compactions.is_empty() || reclaim_count > 0;
         if now >= self.next_check {
-            let was_full = self.space.is_full();
+            let (space_before, was_full) = (self.space, self.space.is_full());
             self.next_check = now + self.check_space();
+            // A pin that is taken on a full disk stays, so that such a cluster can still be backed up.
+            let pin_count = self.shared.pins.expire(now, self.space.is_full() && self.space != space_before);
+            metrics::gauge!(names::BACKUP_PINS).set(pin_count as f64);
             let unflushed = self.shared.kv.unflushed_bytes();
             if now >= self.next_count {
                 self.next_count = now + DISK_CHECK_INTERVAL;

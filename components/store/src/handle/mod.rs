@@ -22,6 +22,7 @@ use crate::{
         policy::{Overload, refuses_unseen},
         waiting::refuse_late,
     },
+    cut::{Hold, Pins},
     directory::Meta,
     disk::{codec, reclaim::Reclaiming, upkeep::UpkeepMail, version::ActiveVersion},
     handle::{
@@ -75,6 +76,8 @@ pub(crate) struct Inner {
     pub(crate) fence: Arc<Fence>,
     pub(crate) version: Arc<ActiveVersion>,
     pub(crate) reclaiming: Arc<Reclaiming>,
+    pub(crate) hold: Arc<Hold>,
+    pub(crate) pins: Arc<Pins>,
 }
 
 impl Store {

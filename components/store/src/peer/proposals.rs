@@ -235,6 +235,12 @@ impl Peer {
         }
     }
 
+    /// Notes that the waiting writes wait for another reason than load. Returns false if there are none.
+    pub(crate) fn pause_writes(&mut self, now: Instant) -> bool {
+        let queue = self.requests.as_deref_mut().map(|requests| &mut requests.proposals.waiting);
+        queue.filter(|queue| !queue.is_empty()).map(|queue| queue.pause(now)).is_some()
+    }
+
     pub(crate) fn judge_overload(&mut self, now: Instant) -> Overload {
         let requests = self.requests.as_deref_mut();
         requests

@@ -21,6 +21,7 @@ use crate::{
     Error, LeaderPreference,
     admission::waiting::{drop_request, is_awaited},
     apply::AppliedNotice,
+    cut::HeldRegions,
     disk::{log_writer::LogTask, upkeep::Space},
     handle::{
         admin::Compaction,
@@ -81,6 +82,8 @@ pub(crate) enum RaftMail {
     Space(Space),
     /// The ledger needs the memory of entries that can be read back from the disk.
     Relieve,
+    /// The hold of a backup has begun or ended.
+    Hold,
 }
 
 /// The actor that owns the peers of every n-th region.
@@ -104,6 +107,7 @@ pub(crate) struct RaftWorker {
     time: StoreTime,
     pub(crate) id_check: IdCheck,
     pub(crate) sleepers: Sleepers,
+    pub(crate) held: HeldRegions,
     space: Space,
     /// The reasons for which this store should lead nothing now.
     unfitness: Unfitness,
@@ -132,6 +136,7 @@ impl Worker for RaftWorker {
             self.on_mail(now, mail);
         }
         self.fire_timers(now);
+        self.follow_hold(now.monotonic);
         // 2. Propose; Ready → messages, log batch, committed entries.
         let touched = std::mem::take(&mut self.touched);
         self.collect(now, &touched);
@@ -154,7 +159,10 @@ impl Worker for RaftWorker {
             return Some(Instant::ZERO);
         }
         let timer = self.timers.first().map(|(at, _)| *at);
-        [timer, self.next_hand_over, self.sleepers.deadline()].into_iter().flatten().min()
+        [timer, self.next_hand_over, self.sleepers.deadline(), self.held.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 }
 
@@ -174,6 +182,7 @@ impl RaftWorker {
             lease_clock: LeaseClock::default(),
             id_check: IdCheck::default(),
             sleepers: Sleepers::default(),
+            held: HeldRegions::default(),
             space: Space::Ample,
             unfitness: Unfitness::default(),
             preference: LeaderPreference::default(),
@@ -225,6 +234,8 @@ impl RaftWorker {
             }
             RaftMail::Space(space) => self.space = space,
             RaftMail::Relieve => self.relieve(),
+            // Every round looks at the hold.
+            RaftMail::Hold => {}
         }
     }
 
@@ -384,7 +395,9 @@ impl RaftWorker {
         let mut proposed = ProposedCounts::default();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
-            peer.propose_waiting(now, &self.shared, &mut proposed);
+            if !self.held.keeps(now.monotonic, peer) {
+                peer.propose_waiting(now, &self.shared, &mut proposed);
+            }
             peer.collect_ready(now, &self.shared, &mut self.out);
             if peer.has_log() && !std::mem::replace(&mut peer.is_log_noted, true) {
                 self.with_log.insert(*region_id);

@@ -1,6 +1,7 @@
 //! The operators' service. Every store takes their requests. Placement decides about them, and the regions' leaders
 //! carry them out.
 
+pub(super) mod backup;
 pub(super) mod convert;
 pub(super) mod inspect;
 pub(super) mod introduce;

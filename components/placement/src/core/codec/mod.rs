@@ -43,6 +43,7 @@ proto::messages! {
     ChangeSettings => wire::ChangeSettings {
         is_balancing, replace_after as replace_after_millis, session_life as session_life_millis,
         merge_after as merge_after_millis, leader_zones, grant, expected_revision, author,
+        backup_max_age as backup_max_age_millis, last_backup, begun_restore, ended_restore,
     }
     StoreReport => wire::StoreReport {
         record as store if has_id, number, follows, is_full, has_more, load as stats, leads, leads_no_longer,

@@ -2,15 +2,15 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use types::{AccessRole, ClusterSettings, Rights, WallTime};
+use types::{AccessRole, ClusterSettings, Feature, Rights, WallTime};
 
 use super::serving::Serving;
 use crate::core::{
     api::Error,
     ask::ChangeSettings,
     limits::{
-        GRANTS_BYTES_MAX, MERGE_AFTER_MAX, MERGE_AFTER_MIN, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN,
-        SESSION_LIFE_MAX, SESSION_LIFE_MIN,
+        BACKUP_AGE_MAX, BACKUP_AGE_MIN, BACKUP_RECORD_BYTES_MAX, GRANTS_BYTES_MAX, MERGE_AFTER_MAX,
+        MERGE_AFTER_MIN, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN, SESSION_LIFE_MAX, SESSION_LIFE_MIN,
     },
 };
 
@@ -23,6 +23,11 @@ impl Serving {
             ask.merge_after.filter(|time| !time.is_zero()),
             MERGE_AFTER_MIN..=MERGE_AFTER_MAX,
             "unused regions cannot be merged",
+        )?;
+        check_time(
+            ask.backup_max_age.filter(|time| !time.is_zero()),
+            BACKUP_AGE_MIN..=BACKUP_AGE_MAX,
+            "a backup cannot be overdue",
         )?;
         let zones = ask.leader_zones.as_deref().unwrap_or_default();
         for (at, zone) in zones.iter().enumerate() {
@@ -50,13 +55,16 @@ pub(super) fn changed(
     }
     let mut new = old.clone();
     new.grants.extend(ask.grant.clone());
+    record_backups(&mut new, &ask)?;
     let changes = [
         ("balancing", set(&mut new.is_balancing, ask.is_balancing)),
         ("replace_after", set(&mut new.replace_after, ask.replace_after)),
         ("session_life", set(&mut new.session_life, ask.session_life)),
         ("leader_zones", set(&mut new.leader_zones, ask.leader_zones)),
         ("merge_after", set(&mut new.merge_after, ask.merge_after)),
+        ("backup_max_age", set(&mut new.backup_max_age, ask.backup_max_age)),
     ];
+    check_records(&new)?;
     if new == *old {
         return Ok(new);
     }
@@ -79,6 +87,41 @@ pub(super) fn changed(
         new.changed.insert(name.to_owned(), (ask.author.clone(), now));
     }
     Ok(new)
+}
+
+/// Notes a complete backup, and the beginning or the end of a restore.
+fn record_backups(settings: &mut ClusterSettings, ask: &ChangeSettings) -> Result<(), Error> {
+    if ask.last_backup.is_some() {
+        settings.last_backup.clone_from(&ask.last_backup);
+    }
+    settings.restore.take_if(|open| ask.ended_restore.as_ref() == Some(open));
+    match &ask.begun_restore {
+        Some(begun) if settings.restore.get_or_insert_with(|| begun.clone()) != begun => {
+            Err(Error::Invalid("another restore has not ended: `sheaf status` names it".to_owned()))
+        }
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Refuses records of backups that an older binary would drop, or that are too large for the row.
+fn check_records(settings: &ClusterSettings) -> Result<(), Error> {
+    let ClusterSettings { backup_max_age, last_backup, restore, cluster_version, .. } = settings;
+    let is_used = !backup_max_age.is_zero() || last_backup.is_some() || restore.is_some();
+    if is_used && !cluster_version.has(Feature::BackupRecords) {
+        return Err(Error::Invalid("this needs cluster version 2: run `sheaf upgrade finalize`".to_owned()));
+    }
+    let restore = restore
+        .iter()
+        .map(|it| it.backup_id.len() + it.origin.len() + it.range.start_key.len() + it.range.end_key.len());
+    if restore
+        .chain(last_backup.iter().map(|last| last.id.len()))
+        .any(|bytes| bytes > BACKUP_RECORD_BYTES_MAX)
+    {
+        return Err(Error::Invalid(format!(
+            "the record of a backup or a restore takes at most {BACKUP_RECORD_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(())
 }
 
 /// Refuses a grant after which its author would be no operator, so that one operator always remains. The placement leader sees no
@@ -127,6 +170,31 @@ mod tests {
         assert!(revoke(&first, "ada", "bob", Some(0)).is_err());
         assert!(revoke(&first, "carol", "bob", Some(0)).is_err(), "the revision alone refuses it");
         assert_eq!(revoke(&first, "bob", "ada", Some(0)), Ok(first), "a retry succeeds, and changes nothing");
+    }
+
+    #[test]
+    fn one_restore_is_open_at_a_time_from_version_2_on() {
+        let restore =
+            |id: &str| Some(Box::new(types::OpenRestore { backup_id: id.to_owned(), ..Default::default() }));
+        let change = |settings: &ClusterSettings, begun_restore, ended_restore| {
+            changed(
+                settings,
+                ChangeSettings { begun_restore, ended_restore, ..Default::default() },
+                WallTime(1),
+            )
+        };
+        assert!(change(&ClusterSettings::default(), restore("a"), None).is_err(), "version 1 would drop it");
+        let settings =
+            ClusterSettings { cluster_version: Feature::BackupRecords.since(), ..Default::default() };
+        let open = change(&settings, restore("a"), None).expect("none is open");
+        assert_eq!(change(&open, restore("a"), None).as_ref(), Ok(&open), "a retry changes nothing");
+        assert!(change(&open, restore("b"), None).is_err());
+        assert_eq!(
+            change(&open, None, restore("b")).as_ref(),
+            Ok(&open),
+            "a late end leaves another restore open"
+        );
+        assert_eq!(change(&open, None, restore("a")).map(|ended| ended.restore), Ok(None));
     }
 
     #[test]

@@ -1,0 +1,247 @@
+//! A cut: one engine snapshot on each store, the *pin*, and the proof that these show all regions at one instant.
+//!
+//! | round | each store |
+//! | --- | --- |
+//! | `Hold` | stops proposing writes, for 200 ms at the most. The command polls until the writes under way are applied |
+//! | `Pin` | takes an engine snapshot |
+//! | `Confirm` | reports the end of each peer's log |
+//! | `Release` | proposes again, and lists the peers in its pin |
+//!
+//! A pinned peer is *proven* if a majority of its voters report a log that ends at or before its applied index. A cut is
+//! valid if proven peers cover all keys.
+//!
+//! # Proof
+//!
+//! Take an instant after the last accepted answer to `Pin`, and before the first `Confirm`. Everything in a pin was applied
+//! before it. Everything that was committed before it is in the logs of a majority, and so in a proven peer. This needs no
+//! clock and no absent store: the hold only makes a valid cut likely. `Release` is a round of its own, because the appends of a
+//! leader that resumes would overtake the `Confirm` to its followers.
+//!
+//! A cut [per region](Guarantee::PerRegion) has no hold, and confirms first. Then a proven peer has everything that was
+//! committed before the cut began, and perhaps more.
+
+mod judge;
+pub(crate) mod reader;
+
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    pin::pin,
+    time::Duration,
+};
+
+use futures::future::{Either, join_all, select};
+use serde::{Deserialize, Serialize};
+use types::{CutReport, CutStep, KeyRange, Page, PinRead, RegionId, StoreId};
+
+use crate::{
+    Error, Result, Stores,
+    limits::{
+        APPLY_WAIT, CUT_ATTEMPTS_MAX, CUT_PAUSE, DRAIN_MAX, DRAIN_POLL, PIN_TIMEOUT, READ_PASSES, READ_PAUSE,
+        READ_TIMEOUT, STEP_TIMEOUT,
+    },
+    repository::encoded,
+};
+
+/// The moments that a cut shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Guarantee {
+    /// All regions at one instant: with every write that was acknowledged before it, and none that began after it.
+    OneInstant,
+    /// Each region at a moment of its own, with every write that was acknowledged before the cut began.
+    PerRegion,
+}
+
+/// A valid cut.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Cut {
+    pin_id: u64,
+    /// The stores that may have the pin.
+    stores: Vec<u64>,
+    pub(crate) guarantee: Guarantee,
+    /// The median of the stores' clocks.
+    pub(crate) taken_at_millis: u64,
+    /// The time for which writes waited, at most.
+    pub(crate) held_millis: u64,
+    /// Ascending, without a gap.
+    pub(crate) pieces: Vec<Piece>,
+    /// The stores whose last read has failed. They are asked last.
+    #[serde(skip)]
+    failed: RefCell<BTreeSet<u64>>,
+}
+
+/// The keys that one region gives to a cut.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Piece {
+    #[serde(with = "encoded::range")]
+    pub(crate) range: KeyRange,
+    region_id: u64,
+    /// The name of the region's data: its id and its applied position.
+    pub(crate) state: String,
+    /// The stores with a proven peer in this state.
+    stores: Vec<u64>,
+    /// An estimate.
+    pub(crate) size_bytes: u64,
+}
+
+/// The answers to one round.
+type Reports = BTreeMap<StoreId, CutReport>;
+
+/// The rounds of one attempt.
+struct Rounds<'a, S> {
+    stores: &'a S,
+    members: Vec<StoreId>,
+    pin_id: u64,
+}
+
+impl Cut {
+    /// Takes a cut that covers `range`.
+    pub(crate) async fn take(stores: &impl Stores, range: &KeyRange, guarantee: Guarantee) -> Result<Cut> {
+        let mut attempt = 1;
+        loop {
+            match Cut::attempt(stores, range, guarantee, attempt).await {
+                Err(Error::NoCut { .. } | Error::Silent(_)) if attempt < CUT_ATTEMPTS_MAX => {}
+                taken => return taken,
+            }
+            stores.sleep(CUT_PAUSE * attempt).await;
+            attempt += 1;
+        }
+    }
+
+    async fn attempt(
+        stores: &impl Stores,
+        range: &KeyRange,
+        guarantee: Guarantee,
+        number: u32,
+    ) -> Result<Cut> {
+        let all = stores.find().await?;
+        let mut rounds = Rounds { stores, members: all.clone(), pin_id: stores.draw_pin_id() };
+        rounds.drop_silent().await?;
+        let began = stores.now();
+        let (pinned, confirmed, held) = match guarantee {
+            Guarantee::OneInstant => {
+                rounds.hold().await;
+                let pinned = rounds.ask(CutStep::Pin, PIN_TIMEOUT * number).await;
+                let confirmed = rounds.ask(CutStep::Confirm, STEP_TIMEOUT).await;
+                (pinned, confirmed, stores.now().since(began).min(CutStep::HOLD_MAX))
+            }
+            Guarantee::PerRegion => {
+                let confirmed = rounds.ask(CutStep::Confirm, STEP_TIMEOUT).await;
+                stores.sleep(APPLY_WAIT * number * number).await;
+                (rounds.ask(CutStep::Pin, STEP_TIMEOUT).await, confirmed, Duration::ZERO)
+            }
+        };
+        let mut listed = rounds.ask(CutStep::Release, READ_TIMEOUT).await;
+        // A late pin may be younger than the confirmations.
+        listed.retain(|store_id, _| pinned.contains_key(store_id));
+        match judge::cover(range, &listed, &confirmed) {
+            Ok(pieces) => {
+                let mut walls: Vec<_> = pinned.values().map(|report| report.wall.0).collect();
+                walls.sort_unstable();
+                Ok(Cut {
+                    pin_id: rounds.pin_id,
+                    stores: rounds.members.iter().map(|store_id| store_id.0).collect(),
+                    guarantee,
+                    taken_at_millis: walls.get(walls.len() / 2).copied().unwrap_or_default(),
+                    held_millis: u64::try_from(held.as_millis()).unwrap_or(u64::MAX),
+                    pieces,
+                    failed: RefCell::default(),
+                })
+            }
+            Err(judge::Gap { key, regions }) => {
+                rounds.ask(CutStep::Unpin, STEP_TIMEOUT).await;
+                let is_silent = |id: &StoreId| !listed.contains_key(id) || !confirmed.contains_key(id);
+                Err(Error::NoCut { key, regions, silent: all.into_iter().filter(is_silent).collect() })
+            }
+        }
+    }
+
+    /// Returns the first pairs of `range`, which lies in `piece`, from any store that has them.
+    pub(crate) async fn read(&self, stores: &impl Stores, piece: &Piece, range: KeyRange) -> Result<Page> {
+        let read = PinRead { pin_id: self.pin_id, region_id: RegionId(piece.region_id), range };
+        let mut cause = Error::port("the cut names no store");
+        for pass in 0..READ_PASSES {
+            stores.sleep(READ_PAUSE * pass).await;
+            let mut order = piece.stores.clone();
+            order.sort_by_key(|store| self.failed.borrow().contains(store));
+            for store_id in order.into_iter().map(StoreId) {
+                match within(stores, store_id, READ_TIMEOUT, stores.read(store_id, read.clone())).await {
+                    Ok(page) => return Ok(page),
+                    Err(error) => cause = error,
+                }
+                self.failed.borrow_mut().insert(store_id.0);
+            }
+        }
+        Err(Error::PinLost { region_id: read.region_id, cause: Box::new(cause) })
+    }
+
+    /// Renews the pins. Returns whether every piece still has one.
+    pub(crate) async fn renew(&self, stores: &impl Stores) -> bool {
+        let reports = self.rounds(stores).ask(CutStep::Look, STEP_TIMEOUT).await;
+        let has_pin = |store: &u64| reports.get(&StoreId(*store)).is_some_and(|report| report.has_pin);
+        self.pieces.iter().all(|piece| piece.stores.iter().any(has_pin))
+    }
+
+    /// Drops the pins. A store that misses this drops its pin at the end of the lease.
+    pub(crate) async fn unpin(&self, stores: &impl Stores) {
+        self.rounds(stores).ask(CutStep::Unpin, STEP_TIMEOUT).await;
+    }
+
+    fn rounds<'a, S>(&self, stores: &'a S) -> Rounds<'a, S> {
+        Rounds { stores, members: self.stores.iter().copied().map(StoreId).collect(), pin_id: self.pin_id }
+    }
+}
+
+impl<S: Stores> Rounds<'_, S> {
+    /// Leaves out the stores that do not answer, so that no write waits for them. Fails if none answers.
+    async fn drop_silent(&mut self) -> Result<()> {
+        let (mut members, mut failure) = (Vec::new(), None);
+        for (store_id, answer) in self.call(CutStep::Look, STEP_TIMEOUT).await {
+            match answer {
+                Ok(_) => members.push(store_id),
+                Err(error) => failure = Some(error),
+            }
+        }
+        self.members = members;
+        failure.filter(|_| self.members.is_empty()).map_or(Ok(()), Err)
+    }
+
+    /// Holds the writes, and waits until all peers have applied their logs.
+    async fn hold(&self) {
+        let end = self.stores.now() + DRAIN_MAX;
+        self.ask(CutStep::Hold, DRAIN_MAX).await;
+        while self.stores.now() < end {
+            self.stores.sleep(DRAIN_POLL).await;
+            let reports = self.ask(CutStep::Look, end.since(self.stores.now())).await;
+            if reports.values().all(|report| report.lagging_count == 0) {
+                break;
+            }
+        }
+    }
+
+    async fn ask(&self, step: CutStep, timeout: Duration) -> Reports {
+        let answers = self.call(step, timeout).await.into_iter();
+        answers.filter_map(|(store_id, answer)| Some((store_id, answer.ok()?))).collect()
+    }
+
+    async fn call(&self, step: CutStep, timeout: Duration) -> Vec<(StoreId, Result<CutReport>)> {
+        let call = |&store_id| async move {
+            let answer = self.stores.step(store_id, step, self.pin_id);
+            (store_id, within(self.stores, store_id, timeout, answer).await)
+        };
+        join_all(self.members.iter().map(call)).await
+    }
+}
+
+async fn within<T>(
+    stores: &impl Stores,
+    store_id: StoreId,
+    timeout: Duration,
+    answer: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    match select(pin!(answer), pin!(stores.sleep(timeout))).await {
+        Either::Left((answer, _)) => answer,
+        Either::Right(_) => Err(Error::Silent(store_id)),
+    }
+}

@@ -1,0 +1,94 @@
+//! The reader of a cluster's pairs with their expiry, which scans do not show.
+
+use std::{cell::Cell, rc::Rc};
+
+use bytes::Bytes;
+use futures::lock::Mutex;
+use types::{Instant, KeyRange, Page, WallTime};
+
+use super::{Cut, Guarantee};
+use crate::{Error, Result, Stores, limits::CUTS_LOST_MAX};
+
+/// A reader of one range. Each page has every write that was acknowledged before the first read, or before the first one after
+/// [`Reader::close`]. It holds no write, and takes another cut if a store loses its pin.
+pub struct Reader<'a, S> {
+    stores: &'a S,
+    range: KeyRange,
+    cut: Mutex<Option<Rc<Cut>>>,
+    /// The stores' time at the last cut, with the instant here. The clock of this machine may be wrong.
+    clock: Cell<Option<(WallTime, Instant)>>,
+}
+
+impl<'a, S: Stores> Reader<'a, S> {
+    /// # Panics
+    ///
+    /// If the range is empty.
+    pub fn new(stores: &'a S, range: KeyRange) -> Reader<'a, S> {
+        assert!(!range.is_empty(), "a cut covers at least one key");
+        Reader { stores, range, cut: Mutex::default(), clock: Cell::default() }
+    }
+
+    /// Returns the first pairs of a part of the range that have not expired. A page may be empty although more follow.
+    pub async fn read(&self, range: &KeyRange) -> Result<Page> {
+        assert!(self.range.contains_range(range) && !range.is_empty(), "the cut covers the part");
+        let mut lost_count = 0;
+        loop {
+            let cut = self.cut().await?;
+            let piece = &cut.pieces
+                [cut.pieces.partition_point(|piece| !piece.range.end().is_behind(&range.start_key))];
+            match cut.read(self.stores, piece, piece.range.intersection(range)).await {
+                Ok(Page { mut pairs, next_key }) => {
+                    let now = self.now().await?;
+                    pairs.retain(|pair| pair.is_live(now));
+                    let next_piece = (piece.range.end() < range.end()).then(|| piece.range.end_key.clone());
+                    return Ok(Page { pairs, next_key: next_key.or(next_piece) });
+                }
+                Err(Error::PinLost { .. }) if lost_count < CUTS_LOST_MAX => lost_count += 1,
+                Err(error) => return Err(error),
+            }
+            if self.cut.lock().await.take_if(|own| Rc::ptr_eq(own, &cut)).is_some() {
+                cut.unpin(self.stores).await;
+            }
+        }
+    }
+
+    /// Returns the first key of the range, if it has one.
+    pub async fn first_key(&self) -> Result<Option<Bytes>> {
+        let mut rest = self.range.clone();
+        loop {
+            let Page { pairs, next_key } = self.read(&rest).await?;
+            match (pairs.into_iter().next(), next_key) {
+                (None, Some(next_key)) => rest.start_key = next_key,
+                (first, _) => return Ok(first.map(|pair| pair.key)),
+            }
+        }
+    }
+
+    /// Returns the present time of the stores.
+    pub async fn now(&self) -> Result<WallTime> {
+        if self.clock.get().is_none() {
+            self.cut().await?;
+        }
+        let (wall, at) = self.clock.get().expect("each cut sets the clock");
+        Ok(WallTime(wall.0 + u64::try_from(self.stores.now().since(at).as_millis()).unwrap_or_default()))
+    }
+
+    /// Drops the pins.
+    pub async fn close(&self) {
+        let cut = self.cut.lock().await.take();
+        if let Some(cut) = cut {
+            cut.unpin(self.stores).await;
+        }
+    }
+
+    async fn cut(&self) -> Result<Rc<Cut>> {
+        // Concurrent reads wait here, and share the cut.
+        let mut own = self.cut.lock().await;
+        if let Some(cut) = &*own {
+            return Ok(Rc::clone(cut));
+        }
+        let cut = Cut::take(self.stores, &self.range, Guarantee::PerRegion).await?;
+        self.clock.set(Some((WallTime(cut.taken_at_millis), self.stores.now())));
+        Ok(Rc::clone(own.insert(Rc::new(cut))))
+    }
+}

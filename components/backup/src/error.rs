@@ -1,0 +1,56 @@
+//! The errors of backups.
+
+use bytes::Bytes;
+use types::{RegionId, StoreId};
+
+use crate::BackupId;
+
+/// The reason for which a procedure has ended early.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The failure of a port, as the port has described it.
+    #[error(transparent)]
+    Port(Box<dyn std::error::Error + Send + Sync>),
+    #[error("store {0} does not answer")]
+    Silent(StoreId),
+    /// No attempt has proven a copy of every region.
+    #[error("no cut has a proven copy of every region")]
+    NoCut {
+        /// The first key without such a copy.
+        key: Bytes,
+        /// The regions without one, as far as a store has named them.
+        regions: Vec<RegionId>,
+        /// The stores that have missed the last attempt.
+        silent: Vec<StoreId>,
+    },
+    /// No store has the pinned state of a region any more.
+    #[error("no store can read region {region_id} as it was at the cut")]
+    PinLost {
+        region_id: RegionId,
+        #[source]
+        cause: Box<Error>,
+    },
+    #[error("{object} {cause}")]
+    Damaged { object: String, cause: String },
+    #[error("{object} has format {format}, which only a later version reads")]
+    LaterFormat { object: String, format: u32 },
+    #[error("the repository has backups of cluster {0}")]
+    OtherCluster(String),
+    #[error("another command has finished or pruned backup {0}")]
+    Overtaken(BackupId),
+    /// The cluster differs from the backup after a restore.
+    #[error("a key {how}")]
+    Differs { key: Bytes, how: &'static str },
+}
+
+pub type Result<T> = std::result::Result<T, Error>;
+
+impl Error {
+    pub fn port(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+        Error::Port(error.into())
+    }
+
+    pub(crate) fn damaged(object: &str, cause: impl Into<String>) -> Error {
+        Error::Damaged { object: object.to_owned(), cause: cause.into() }
+    }
+}

@@ -1,0 +1,41 @@
+//! Backups: a cut through all regions, a repository of chunks, and the way back into a cluster (decision 0046).
+//!
+//! ```text
+//!            cut: hold, pin, confirm          create                    verify, prune
+//!  Stores ─────────────────────────▶ pages ──────────▶ Repository ◀───────────────────
+//!     ▲                                                  │ Objects
+//!     └────────────── Target ◀────── restore ◀───────────┘
+//! ```
+//!
+//! The procedures are futures over the [ports](Stores), and need no runtime. The command line gives them gRPC and S3, and the
+//! simulator polls the same code under its faults. The crate must not know sockets, files, clocks, or the inside of a store.
+//!
+//! Start reading at `cut/mod.rs`, then `repository/mod.rs` and `create.rs`.
+
+mod create;
+mod cut;
+mod error;
+mod limits;
+pub mod mem;
+mod ports;
+mod progress;
+mod prune;
+mod repository;
+mod restore;
+mod verify;
+
+pub use self::{
+    create::{CreateOptions, Created},
+    cut::{Guarantee, reader::Reader},
+    error::{Error, Result},
+    ports::{Objects, Stores, Target},
+    progress::Progress,
+    prune::{Pruned, Pruning, Retention},
+    repository::{
+        Listing, Repository,
+        id::BackupId,
+        manifest::{Manifest, Origin, Totals},
+    },
+    restore::{RestoreOptions, Restored},
+    verify::{Damage, Verified},
+};

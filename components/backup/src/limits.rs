@@ -1,0 +1,59 @@
+//! The bounds of this crate, each with its unit and its reason.
+
+use std::time::Duration;
+
+/// The attempts at a valid cut. An election or a split during the hold spoils one.
+pub(crate) const CUT_ATTEMPTS_MAX: u32 = 10;
+
+/// The pause after the first invalid cut. It grows by as much with each further one, so all of them outlast an election.
+pub(crate) const CUT_PAUSE: Duration = Duration::from_millis(200);
+
+/// The longest wait for the writes under way. The rest of a store's hold is for the pin and its confirmation.
+pub(crate) const DRAIN_MAX: Duration = Duration::from_millis(130);
+
+/// The interval at which the stores are asked for their writes under way.
+pub(crate) const DRAIN_POLL: Duration = Duration::from_millis(2);
+
+/// The longest wait for a pin in the first attempt. It is short, so that one slow store does not outlast the others' holds,
+/// and grows by as much with each attempt.
+pub(crate) const PIN_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// The time that peers get to apply their logs in the first attempt at a cut without a hold. It grows likewise.
+pub(crate) const APPLY_WAIT: Duration = Duration::from_millis(30);
+
+/// The longest wait for a step that reads no data.
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest wait for a step or a page that a store reads from its disk.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The passes over a region's stores before its pin counts as lost, and the pause between two of them.
+pub(crate) const READ_PASSES: u32 = 3;
+pub(crate) const READ_PAUSE: Duration = Duration::from_millis(300);
+
+/// The cuts that one backup or one read may lose. A rolling restart costs a few.
+pub(crate) const CUTS_LOST_MAX: u32 = 10;
+
+/// The interval at which pins are renewed: a tenth of their lease.
+pub(crate) const RENEW_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The regions or chunks in progress at a time. Each holds a chunk in memory.
+pub(crate) const CONCURRENCY: usize = 4;
+
+/// The least bytes of a chunk, unless its region ends ...
+pub(crate) const CHUNK_BYTES_MIN: usize = 512 << 10;
+/// ... the mean number of further bytes. Smaller chunks make a change cheaper, and the manifest longer ...
+pub(crate) const CHUNK_BYTES_SPREAD: u64 = 1_536 << 10;
+/// ... and the bytes at which it ends in any case.
+pub(crate) const CHUNK_BYTES_FULL: usize = 8 << 20;
+/// The most bytes of a chunk: a full one and the largest pair.
+pub(crate) const CHUNK_BYTES_MAX: u64 = 16 << 20;
+
+/// The most bytes of a manifest or a cut: enough for 40 TB of data.
+pub(crate) const MANIFEST_BYTES_MAX: u64 = 4 << 30;
+
+/// The milliseconds by which the clocks of two stores may differ.
+pub(crate) const CLOCK_SKEW_MS: u64 = 2_000;
+
+/// The milliseconds by which a restored expiry may differ. A time to live counts from its write, which retries delay.
+pub(crate) const EXPIRY_DRIFT_MS: u64 = 120_000;

@@ -1,0 +1,49 @@
+//! The ports: the storage of a repository, and the cluster that is read or written.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use bytes::Bytes;
+use types::{CutReport, CutStep, Instant, KeyRange, Page, Pair, PinRead, StoreId};
+
+use crate::Result;
+
+/// A directory or a bucket. A put is atomic, and durable when it returns.
+pub trait Objects {
+    fn put(&self, name: &str, bytes: Bytes) -> impl Future<Output = Result<()>>;
+
+    /// Returns `None` if there is no such object.
+    fn get(&self, name: &str) -> impl Future<Output = Result<Option<Bytes>>>;
+
+    /// Returns the whole names of the objects below a folder, with their sizes.
+    fn list(&self, folder: &str) -> impl Future<Output = Result<BTreeMap<String, u64>>>;
+
+    /// Succeeds also if there is no such object.
+    fn delete(&self, name: &str) -> impl Future<Output = Result<()>>;
+}
+
+/// The stores of a cluster, and the time. A call may never return.
+pub trait Stores {
+    /// Returns the stores that are not removed.
+    fn find(&self) -> impl Future<Output = Result<Vec<StoreId>>>;
+
+    fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> impl Future<Output = Result<CutReport>>;
+
+    fn read(&self, store_id: StoreId, read: PinRead) -> impl Future<Output = Result<Page>>;
+
+    fn now(&self) -> Instant;
+
+    fn sleep(&self, time: Duration) -> impl Future<Output = ()>;
+
+    /// Returns a number that no other command has for a pin.
+    fn draw_pin_id(&self) -> u64;
+}
+
+/// The cluster that a restore writes. Keys are in their stored form, and each write happens once.
+pub trait Target {
+    /// Lets regions begin at these keys, and spreads them over the stores.
+    fn split(&self, keys: Vec<Bytes>) -> impl Future<Output = Result<()>>;
+
+    fn put(&self, pairs: Vec<Pair>) -> impl Future<Output = Result<()>>;
+
+    fn delete(&self, range: KeyRange) -> impl Future<Output = Result<()>>;
+}

@@ -1,0 +1,208 @@
+//! The restore of a range: split, write, compare.
+//!
+//! A restore keeps no cursor. A repeated one compares each span with its chunk, and writes those that differ.
+
+use std::{cell::Cell, cmp::Ordering};
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use types::{KeyRange, Pair, StoredPair, WallTime};
+
+use crate::{
+    Error, Manifest, Objects, Progress, Reader, Repository, Result, Stores, Target,
+    limits::{CLOCK_SKEW_MS, CONCURRENCY, EXPIRY_DRIFT_MS},
+    repository::{
+        chunk::{self, Content},
+        manifest::Chunk,
+    },
+};
+
+/// The choices for a restore.
+#[derive(Clone, Debug)]
+pub struct RestoreOptions {
+    /// The keys in their stored form.
+    pub range: KeyRange,
+    /// The bytes of keys and values for each new region.
+    pub region_bytes: u64,
+    /// True if an interrupted restore has written a part of the range.
+    pub is_resumed: bool,
+    /// True if the keys that the backup lacks are deleted.
+    pub replaces: bool,
+}
+
+/// The pairs that a range has after its restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Restored {
+    pub key_count: u64,
+    pub data_bytes: u64,
+    /// The pairs that this command has written.
+    pub written_count: u64,
+}
+
+/// A part of the range, with the chunk that has its pairs.
+type Span<'a> = (KeyRange, Option<&'a Chunk>);
+
+struct Restore<'a, O, C> {
+    repository: &'a Repository<O>,
+    cluster: &'a C,
+    options: &'a RestoreOptions,
+    reader: Reader<'a, C>,
+    restored: Cell<Restored>,
+}
+
+impl<O: Objects> Repository<O> {
+    /// Writes a range of a backup into a cluster, and checks that the cluster then has exactly these pairs.
+    pub async fn restore(
+        &self,
+        cluster: &(impl Stores + Target),
+        manifest: &Manifest,
+        options: &RestoreOptions,
+        progress: &Progress,
+    ) -> Result<Restored> {
+        let spans = manifest.spans(&options.range);
+        if options.replaces && !options.is_resumed {
+            cluster.delete(options.range.clone()).await?;
+        }
+        cluster.split(split_keys(&spans, options.region_bytes)).await?;
+        let reader = Reader::new(cluster, options.range.clone());
+        let restore = Restore { repository: self, cluster, options, reader, restored: Cell::default() };
+        let done = restore.run(&spans, progress).await;
+        restore.reader.close().await;
+        done.map(|()| restore.restored.get())
+    }
+}
+
+impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
+    async fn run(&self, spans: &[Span<'_>], progress: &Progress) -> Result<()> {
+        self.reader.now().await?;
+        if !self.options.is_resumed {
+            self.reader.close().await;
+        }
+        for_each(spans, "writing", progress, async |span| self.write(span).await).await?;
+        self.reader.close().await;
+        for_each(spans, "comparing", progress, async |span| {
+            let present = self.read(span).await?;
+            self.compare(span, &present).await?;
+            self.restored.update(|sum| Restored {
+                key_count: sum.key_count + present.len() as u64,
+                data_bytes: sum.data_bytes + present.iter().map(StoredPair::size_bytes).sum::<u64>(),
+                ..sum
+            });
+            Ok(())
+        })
+        .await
+    }
+
+    async fn write(&self, span: &Span<'_>) -> Result<()> {
+        let present = if self.options.is_resumed { self.read(span).await? } else { Vec::new() };
+        if !present.is_empty() {
+            match self.compare(span, &present).await {
+                Err(Error::Differs { .. }) if self.options.replaces => {
+                    self.cluster.delete(span.0.clone()).await?
+                }
+                Err(Error::Differs { .. }) => {}
+                compared => return compared,
+            }
+        }
+        let pairs = self.expected(span).await?;
+        let now = self.reader.now().await?;
+        let pairs: Vec<Pair> = pairs.into_iter().filter_map(|pair| pair.into_pair(now)).collect();
+        self.restored.update(|sum| Restored { written_count: sum.written_count + pairs.len() as u64, ..sum });
+        self.cluster.put(pairs).await
+    }
+
+    /// Returns the cluster's pairs of a span. It ends early once they are more than the chunk can have.
+    async fn read(&self, (range, chunk): &Span<'_>) -> Result<Vec<StoredPair>> {
+        let (mut pairs, mut bytes, mut next_key) = (Vec::new(), 0, Some(range.start_key.clone()));
+        while let Some(start_key) = next_key.filter(|_| bytes <= chunk.map_or(0, |chunk| chunk.data_bytes)) {
+            let page = self.reader.read(&KeyRange { start_key, ..range.clone() }).await?;
+            bytes += page.pairs.iter().map(StoredPair::size_bytes).sum::<u64>();
+            pairs.extend(page.pairs);
+            next_key = page.next_key;
+        }
+        Ok(pairs)
+    }
+
+    /// Fails with the first difference between a span of the backup and of the cluster.
+    async fn compare(&self, span: &Span<'_>, present: &[StoredPair]) -> Result<()> {
+        let mut content = Content::default();
+        for pair in present {
+            content.push(pair);
+        }
+        // The hash in the manifest saves the download, unless a value expires or the range ends inside the chunk.
+        if span.1.is_some_and(|own| own.sha256 == chunk::hash(&content.bytes)) {
+            return Ok(());
+        }
+        let expected = self.expected(span).await?;
+        find_difference(&expected, present, self.reader.now().await?).map_or(Ok(()), Err)
+    }
+
+    async fn expected(&self, (range, chunk): &Span<'_>) -> Result<Vec<StoredPair>> {
+        let Some(chunk) = chunk else { return Ok(Vec::new()) };
+        let mut pairs = self.repository.pairs(chunk).await?;
+        pairs.retain(|pair| range.contains_key(&pair.key));
+        Ok(pairs)
+    }
+}
+
+/// Works on all spans, in a few distant parts of the range at a time, so that several leaders share the load.
+async fn for_each<'a>(
+    spans: &[Span<'a>],
+    stage: &'static str,
+    progress: &Progress,
+    work: impl AsyncFn(&Span<'a>) -> Result<()>,
+) -> Result<()> {
+    progress.begin(stage, spans.iter().map(bytes_of).sum());
+    let work = &work;
+    let parts = spans.chunks(spans.len().div_ceil(CONCURRENCY)).map(|part| async move {
+        for span in part {
+            work(span).await?;
+            progress.advance(bytes_of(span));
+        }
+        Ok(())
+    });
+    try_join_all(parts).await.map(drop)
+}
+
+fn bytes_of((_, chunk): &Span<'_>) -> u64 {
+    chunk.map_or(0, |chunk| chunk.data_bytes)
+}
+
+/// Returns the first keys of chunks, about `region_bytes` apart.
+fn split_keys(spans: &[Span<'_>], region_bytes: u64) -> Vec<Bytes> {
+    let (mut keys, mut bytes) = (Vec::new(), 0);
+    for span in spans {
+        if bytes >= region_bytes.max(1) {
+            keys.push(span.0.start_key.clone());
+            bytes = 0;
+        }
+        bytes += bytes_of(span);
+    }
+    keys
+}
+
+fn find_difference(mut expected: &[StoredPair], mut present: &[StoredPair], now: WallTime) -> Option<Error> {
+    let differs = |pair: &StoredPair, how| Some(Error::Differs { key: pair.key.clone(), how });
+    while let [wanted, rest @ ..] = expected {
+        match present.first().map_or(Ordering::Less, |found| wanted.key.cmp(&found.key)) {
+            Ordering::Less if wanted.is_live(WallTime(now.0 + CLOCK_SKEW_MS)) => {
+                return differs(wanted, "is missing");
+            }
+            Ordering::Less => {}
+            Ordering::Equal if wanted.value != present[0].value => {
+                return differs(wanted, "has another value");
+            }
+            Ordering::Equal => {
+                let [one, other] =
+                    [wanted, &present[0]].map(|pair| pair.expires.map_or(u64::MAX, |end| end.0));
+                if one.abs_diff(other) > EXPIRY_DRIFT_MS {
+                    return differs(wanted, "has another expiry");
+                }
+                present = &present[1..];
+            }
+            Ordering::Greater => break,
+        }
+        expected = rest;
+    }
+    differs(present.first()?, "is not in the backup")
+}

@@ -1,0 +1,136 @@
+//! `sheaf backup create`.
+
+use backup::{CreateOptions, Created, Guarantee, Origin, Progress};
+use client::KeyRange;
+use proto::placement::{ChangeSettings, LastBackup};
+use types::{Feature, WallTime};
+
+use super::{
+    moments,
+    storage::{IfMissing, Place},
+    stores::Cluster,
+    watch,
+};
+use crate::{
+    Code, Endpoints, Moment, Result, cluster::keys_of, print_dry_run, print_error, print_line, role, setting,
+    units,
+};
+
+/// The least rate. Below it a page would take longer than its pin lives.
+const RATE_MIN: u64 = 64 << 10;
+
+/// The flags of `backup create`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    place: Place,
+    /// Hold no write. Each region then shows a moment of its own.
+    #[arg(long)]
+    per_region: bool,
+    /// The most bytes to read from the cluster in a second, from 64KiB on; 0 for no limit.
+    #[arg(long, value_name = "SIZE", default_value = "32MiB", value_parser = parse_rate)]
+    rate: u64,
+    /// Reuse no chunk of an earlier backup, as is needed after `backup verify` has found damage.
+    #[arg(long)]
+    full: bool,
+    /// Show what would happen, and do nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+pub(super) async fn run(args: Args) -> Result<Code> {
+    let repository = args.place.open(if args.dry_run { IfMissing::Pretend } else { IfMissing::Create })?;
+    let cluster = Cluster::connect(&args.endpoints).await?;
+    let options = CreateOptions {
+        origin: origin(&cluster),
+        now: WallTime(Moment::now().0),
+        guarantee: if args.per_region { Guarantee::PerRegion } else { Guarantee::OneInstant },
+        bytes_per_second: args.rate,
+        is_full: args.full,
+    };
+    if args.dry_run {
+        let (id, is_resumed) = repository.plan_backup(&options).await?;
+        let (verb, regions) = (
+            if is_resumed { "resumes" } else { "makes" },
+            units::counted(cluster.status.region_count, "region"),
+        );
+        print_dry_run(&format!(
+            "This {verb} backup {id} of cluster {}, with {regions}",
+            options.origin.cluster_id
+        ));
+        return Ok(Code::Done);
+    }
+    let progress = Progress::default();
+    let created = watch(&progress, repository.create(&cluster, &options, &progress)).await?;
+    print_line(&summary(&created));
+    print_line(&format!("To read it back: {} --id {}", args.place.command("verify"), created.manifest.id));
+    Ok(record(&cluster, &created).await)
+}
+
+fn origin(cluster: &Cluster) -> Origin {
+    let row = cluster.status.settings.clone().unwrap_or_default();
+    Origin {
+        cluster_id: row.cluster_id.to_string(),
+        keys: keys_of(&row),
+        settings: setting::values(&row),
+        roles: cluster
+            .settings
+            .grants
+            .iter()
+            .map(|(name, rights)| (name.clone(), role::described(rights)))
+            .collect(),
+    }
+}
+
+fn summary(Created { manifest, is_resumed, uploaded_bytes }: &Created) -> String {
+    let totals = manifest.totals(&KeyRange::ALL);
+    let waited = match manifest.guarantee {
+        Guarantee::OneInstant => format!(" Writes waited at most {} ms.", manifest.held_millis),
+        Guarantee::PerRegion => String::new(),
+    };
+    format!(
+        "Backup {} is {}complete: {}, {} in {}. Uploaded {} of its {}.\n{}{waited}",
+        manifest.id,
+        if *is_resumed { "resumed and " } else { "" },
+        units::counted(totals.keys, "key"),
+        units::size(totals.bytes),
+        units::counted(totals.regions, "region"),
+        units::size(*uploaded_bytes),
+        units::size(totals.stored_bytes),
+        moments(manifest),
+    )
+}
+
+/// Tells placement of the backup, which is complete whatever happens here.
+async fn record(cluster: &Cluster, Created { manifest, .. }: &Created) -> Code {
+    if !cluster.settings.cluster_version.has(Feature::BackupRecords) {
+        print_error("`sheaf status` shows backups only after `sheaf upgrade finalize`.");
+        return Code::Done;
+    }
+    if cluster.settings.backup_max_age.is_zero() {
+        print_line("To be alerted when backups stop: sheaf setting set backup_max_age 26h");
+    }
+    let last_backup =
+        Some(LastBackup { id: manifest.id.to_string(), taken_at_millis: manifest.taken_at_millis });
+    let change = ChangeSettings { last_backup, ..ChangeSettings::default() };
+    cluster.record("note the backup in the cluster", change).await.map_or_else(
+        |failure| {
+            print_error(
+                &failure.hint("the backup is complete, but `sheaf status` does not show it").to_string(),
+            );
+            Code::Partial
+        },
+        |()| Code::Done,
+    )
+}
+
+fn parse_rate(text: &str) -> std::result::Result<u64, String> {
+    let rate = input::size(text.trim().trim_end_matches("/s"))?;
+    if (1..RATE_MIN).contains(&rate) {
+        Err("it is below 64KiB: write a unit, as in 32MiB".to_owned())
+    } else {
+        Ok(rate)
+    }
+}

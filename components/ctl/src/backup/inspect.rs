@@ -1,0 +1,192 @@
+//! `sheaf backup list`, `show` and `verify`. They need no cluster.
+
+use backup::{BackupId, Damage, Error, Guarantee, Manifest, Progress, Totals, Verified};
+use client::KeyRange;
+use serde::Serialize;
+use serde_json::json;
+
+use super::{
+    moments,
+    storage::{IfMissing, Place},
+    watch,
+};
+use crate::{
+    Code, Moment, Output, Result,
+    output::Answer,
+    table::{
+        Cell,
+        Column::{Left, Right, Wide},
+        Table,
+    },
+    units,
+};
+
+/// The flags of `backup list`.
+#[derive(Debug, clap::Args)]
+pub struct ListArgs {
+    #[command(flatten)]
+    place: Place,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// The flags of `backup show` and `backup verify`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    place: Place,
+    /// The backup, as `backup list` names it.
+    #[arg(long)]
+    id: Option<BackupId>,
+    #[command(flatten)]
+    output: Output,
+}
+
+/// A backup, as answers show it. Only a complete one has a time, a guarantee and totals.
+#[derive(Serialize)]
+struct Line {
+    id: BackupId,
+    state: &'static str,
+    taken_at: Option<Moment>,
+    guarantee: Option<Guarantee>,
+    #[serde(flatten)]
+    totals: Option<Totals>,
+}
+
+pub(super) async fn list(ListArgs { place, output }: ListArgs) -> Result<Code> {
+    let repository = place.open(IfMissing::Fail)?;
+    let answer = async || {
+        let listing = repository.list().await?;
+        let mut lines: Vec<_> = listing.unfinished.iter().map(|id| Line::bare(*id, "unfinished")).collect();
+        for id in listing.complete {
+            lines.push(match repository.manifest(id).await {
+                Err(Error::Damaged { .. }) => Line::bare(id, "damaged"),
+                manifest => Line::of(&manifest?),
+            });
+        }
+        lines.sort_by_key(|line| line.id);
+        let head = units::counted(lines.len() as u64, "backup");
+        let answer = Answer::new("sheaf.backup.list/v1", json!({ "backups": lines }), head);
+        Ok(answer
+            .table("backups", table(&lines))
+            .foot([format!("To check their objects: {}", place.command("verify"))]))
+    };
+    output.show(answer).await
+}
+
+pub(super) async fn show(Args { place, id, output }: Args) -> Result<Code> {
+    let answer = async || {
+        let (_, manifest) = place.find(id).await?;
+        let (line, origin) = (Line::of(&manifest), &manifest.origin);
+        let head = format!(
+            "Backup {} of cluster {}, with {} keys. {}",
+            line.id,
+            origin.cluster_id,
+            origin.keys,
+            moments(&manifest)
+        );
+        let settings = origin.settings.iter().map(|(name, value)| format!("setting {name}: {value}"));
+        let roles = origin.roles.iter().map(|(name, role)| format!("role of {name}: {role}"));
+        let mut data = json!(line);
+        data["cluster"] = json!(origin);
+        data["writes_waited_seconds"] = json!(manifest.held_millis as f64 / 1_000.0);
+        Ok(Answer::new("sheaf.backup/v1", data, head)
+            .table("", table(&[line]))
+            .foot(settings.chain(roles).map(|text| input::escaped(&text))))
+    };
+    output.show(answer).await
+}
+
+pub(super) async fn verify(Args { place, id, output }: Args) -> Result<Code> {
+    let repository = place.open(IfMissing::Fail)?;
+    let answer = async || {
+        let (listing, progress) = (repository.list().await?, Progress::default());
+        let is_asked = |own: &BackupId| id.is_none_or(|id| id == *own);
+        let ids: Vec<_> = listing.complete.into_iter().filter(is_asked).collect();
+        let unfinished: Vec<_> = listing.unfinished.into_iter().filter(is_asked).collect();
+        if ids.is_empty() {
+            return Err(place.no_backup(id));
+        }
+        let verified = watch(&progress, repository.verify(&ids, &KeyRange::ALL, &progress)).await?;
+        Ok(verdict(&place, &ids, &unfinished, &verified))
+    };
+    output.show(answer).await
+}
+
+fn verdict(place: &Place, ids: &[BackupId], unfinished: &[BackupId], verified: &Verified) -> Answer {
+    let Verified { chunk_count, stored_bytes, damage } = verified;
+    let sound: Vec<_> = ids.iter().filter(|id| damage.iter().all(|it| !it.backups.contains(id))).collect();
+    let (backups, chunks) =
+        (units::counted(ids.len() as u64, "backup"), units::counted(*chunk_count, "chunk"));
+    let head = match damage.len() {
+        0 => format!("Sound: {backups} with {chunks}, {}.", units::size(*stored_bytes)),
+        count => format!(
+            "DAMAGED: {}. {} of {backups} cannot be restored whole.",
+            units::counted(count as u64, "object"),
+            ids.len() - sound.len()
+        ),
+    };
+    let row = |damage: &Damage| {
+        let backups: Vec<_> = damage.backups.iter().map(BackupId::to_string).collect();
+        [damage.object.clone().into(), backups.join(",").into(), damage.cause.clone().into()]
+    };
+    let data = json!({ "sound": sound, "unfinished": unfinished, "chunks": chunk_count, "stored_bytes": stored_bytes, "damage": damage });
+    let remark =
+        |id| format!("Backup {id} has no manifest: it runs, was interrupted, or has lost that object.");
+    Answer::new("sheaf.backup.verify/v1", data, head)
+        .table("damage", Table::new([Left("OBJECT"), Left("BACKUPS"), Left("CAUSE")], damage.iter().map(row)))
+        .foot(unfinished.iter().map(remark))
+        .foot(
+            (!damage.is_empty()).then(|| {
+                format!("To make a backup that needs none of them: {} --full", place.command("create"))
+            }),
+        )
+        .code_if(!unfinished.is_empty(), Code::Attention)
+        .code_if(!damage.is_empty(), Code::Failed)
+}
+
+fn table(lines: &[Line]) -> Table {
+    let row = |line: &Line| {
+        let total = |cell: fn(Totals) -> Cell| line.totals.map(cell).into();
+        let shows =
+            line.guarantee.map(|it| if it == Guarantee::OneInstant { "one-instant" } else { "per-region" });
+        [
+            line.id.to_string().into(),
+            line.state.into(),
+            shows.map(Cell::from).into(),
+            total(|totals| Cell::count(totals.keys)),
+            total(|totals| Cell::size(totals.bytes)),
+            total(|totals| Cell::size(totals.stored_bytes)),
+            total(|totals| Cell::size(totals.new_bytes)),
+            total(|totals| Cell::count(totals.chunks)),
+            line.taken_at.map(Cell::moment).into(),
+        ]
+    };
+    let columns = [
+        Left("ID"),
+        Left("STATE"),
+        Left("SHOWS"),
+        Right("KEYS"),
+        Right("DATA"),
+        Right("STORED"),
+        Right("NEW"),
+        Wide("CHUNKS"),
+        Left("TAKEN"),
+    ];
+    Table::new(columns, lines.iter().map(row))
+}
+
+impl Line {
+    fn of(manifest: &Manifest) -> Line {
+        Line {
+            taken_at: Some(Moment(manifest.taken_at_millis)),
+            guarantee: Some(manifest.guarantee),
+            totals: Some(manifest.totals(&KeyRange::ALL)),
+            ..Line::bare(manifest.id, "complete")
+        }
+    }
+
+    fn bare(id: BackupId, state: &'static str) -> Line {
+        Line { id, state, taken_at: None, guarantee: None, totals: None }
+    }
+}

@@ -1,0 +1,159 @@
+//! `sheaf backup`. The crate `backup` has the procedures. Here they get their ports, and their results get words.
+
+mod create;
+mod inspect;
+mod prune;
+pub(crate) mod records;
+mod restore;
+mod storage;
+pub(crate) mod stores;
+
+use std::{pin::pin, time::Duration};
+
+use backup::{Error, Manifest, Progress};
+use tokio::{
+    signal::ctrl_c,
+    time::{Instant, sleep},
+};
+
+use crate::{Changing, Code, Failure, Moment, Result, key_format::KeyFormat, print_error, units};
+
+/// The interval at which progress is looked at, and that at which it is shown although its percentage stands still.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The most regions that an error names.
+const NAMED_MAX: usize = 10;
+
+/// The verbs of a backup.
+#[derive(clap::Subcommand)]
+pub enum Verb {
+    /// Copy all keys at one instant, while clients work. Repeated after an interruption, it resumes.
+    #[command(after_help = "Example: sheaf backup create backups")]
+    Create(create::Args),
+    /// List the backups of a repository.
+    #[command(after_help = "Example: sheaf backup list backups")]
+    List(inspect::ListArgs),
+    /// Show one backup, by default the newest, with the settings and roles of its cluster.
+    #[command(after_help = "Example: sheaf backup show backups")]
+    Show(inspect::Args),
+    /// Read every object of all backups, or of one, and name those that are missing, cut or changed.
+    #[command(after_help = "Example: sheaf backup verify backups")]
+    Verify(inspect::Args),
+    /// Remove old backups, and the chunks that only they need. The newest backup always stays.
+    #[command(after_help = "Example: sheaf backup prune backups --keep-last 7 --keep-within 30d --yes")]
+    Prune(prune::Args),
+    /// Write a backup, by default the newest, into a cluster, and compare the two. Repeated, it resumes.
+    #[command(after_help = "Example: sheaf backup restore backups --prefix user/ --replace --yes")]
+    Restore(restore::Args),
+    /// End an interrupted restore, and leave its range as it is.
+    #[command(after_help = "Example: sheaf backup abandon --yes")]
+    Abandon(Changing),
+}
+
+pub(crate) async fn run(verb: Verb) -> Result<Code> {
+    match verb {
+        Verb::Create(args) => Box::pin(create::run(args)).await,
+        Verb::List(args) => inspect::list(args).await,
+        Verb::Show(args) => inspect::show(args).await,
+        Verb::Verify(args) => inspect::verify(args).await,
+        Verb::Prune(args) => prune::run(args).await,
+        Verb::Restore(args) => Box::pin(restore::run(args)).await,
+        Verb::Abandon(changing) => restore::abandon(changing).await,
+    }
+}
+
+/// Awaits a procedure, and shows its progress meanwhile.
+async fn watch<T>(progress: &Progress, work: impl Future<Output = backup::Result<T>>) -> Result<T> {
+    let (mut work, mut interrupt) = (Box::pin(work), pin!(ctrl_c()));
+    let (mut stage, mut began, mut shown) = ("", (Instant::now(), 0), (None, Instant::now()));
+    loop {
+        tokio::select! {
+            done = &mut work => return Ok(done?),
+            _ = &mut interrupt => {
+                return Err(Failure::new(Code::Interrupted, "interrupted").hint("repeat the command to go on"));
+            }
+            () = sleep(LOOK_INTERVAL) => {}
+        }
+        let (done, total) = progress.bytes();
+        if std::mem::replace(&mut stage, progress.stage()) != stage || done < began.1 {
+            began = (Instant::now(), done);
+        }
+        let Some(percent) = (100 * done).checked_div(total) else { continue };
+        if shown.0 != Some((stage, percent)) || shown.1.elapsed() >= REPEAT_INTERVAL {
+            shown = (Some((stage, percent)), Instant::now());
+            let left = Duration::try_from_secs_f64(
+                began.0.elapsed().as_secs_f64() * (total - done) as f64 / (done - began.1) as f64,
+            );
+            let left = left.map(|left| format!("  {} left", units::about(left))).unwrap_or_default();
+            print_error(&format!(
+                "{percent} %  {stage}  {} of {}{left}",
+                units::size(done),
+                units::size(total)
+            ));
+        }
+    }
+}
+
+/// Returns the sentence that says which moments a backup shows.
+fn moments(manifest: &Manifest) -> String {
+    let at = Moment(manifest.taken_at_millis);
+    match manifest.guarantee {
+        backup::Guarantee::OneInstant => format!("It shows one instant, {at}."),
+        backup::Guarantee::PerRegion => {
+            format!("It does NOT show one instant: each region has a moment of its own, near {at}.")
+        }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        let key_text = |key: &[u8]| KeyFormat::Text.show(key);
+        match error {
+            Error::Port(error) => error
+                .downcast()
+                .map_or_else(|other| Failure::new(Code::Failed, other.to_string()), |own| *own),
+            Error::Silent(_) => Failure::new(Code::Unreachable, error.to_string()),
+            Error::NoCut { key, regions, silent } => {
+                let named: Vec<_> = regions.iter().take(NAMED_MAX).map(|id| id.0).collect();
+                let mut text = format!(
+                    "no store can show that it has the latest state of the keys from \"{}\" on",
+                    key_text(&key)
+                );
+                if !named.is_empty() {
+                    text += &format!(
+                        "\nIt concerns {}, such as {}.",
+                        units::counted(regions.len() as u64, "region"),
+                        units::listed(&named)
+                    );
+                }
+                if !silent.is_empty() {
+                    let ids: Vec<_> = silent.iter().map(|id| id.0).collect();
+                    text += &format!("\nNo answer came in time from {}.", units::stores(&ids));
+                }
+                Failure::new(Code::Unavailable, text).hint(
+                    "look at `sheaf status`. On an overloaded cluster, or far from its stores, `backup create` needs --per-region",
+                )
+            }
+            Error::PinLost { .. } => Failure::new(Code::Unavailable, "the stores have lost too many cuts")
+                .because(&error)
+                .hint("look at `sheaf check`"),
+            Error::Damaged { .. } => Failure::new(Code::Failed, "the repository is damaged")
+                .because(&error)
+                .hint("`sheaf backup verify` names the backups that this concerns"),
+            Error::LaterFormat { .. } => {
+                Failure::new(Code::Refused, error.to_string()).hint("use a newer binary")
+            }
+            Error::OtherCluster(_) => Failure::new(Code::Refused, error.to_string())
+                .hint("give each cluster a directory or a prefix of its own"),
+            Error::Overtaken(_) => {
+                Failure::new(Code::Failed, error.to_string()).hint("look at `sheaf backup list`")
+            }
+            Error::Differs { key, how } => Failure::new(
+                Code::Failed,
+                format!("the cluster differs from the backup: key \"{}\" {how}", key_text(&key)),
+            )
+            .hint("stop the clients that write this range, and repeat the command with --replace"),
+        }
+    }
+}

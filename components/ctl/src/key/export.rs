@@ -1,0 +1,107 @@
+//! `sheaf key export`. It reads from pins, because a scan does not show when a value expires.
+
+use std::{
+    io::{self, BufWriter, Write},
+    path::{Path, PathBuf},
+};
+
+use backup::Reader;
+use client::{KeyMode, KeyRange};
+use tempfile::NamedTempFile;
+
+use super::file::{Format, RowWriter};
+use crate::{
+    Code, Endpoints, Failure, Result,
+    backup::stores::Cluster,
+    key_format::{KeyFormat, RangeArgs},
+    print_line, units,
+};
+
+/// The flags of `key export`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    range: RangeArgs,
+    /// A new file. It appears only when it is complete. Default: standard output.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// The form of the file. Default: `csv` if its name ends so, else `jsonl`.
+    #[arg(long, value_enum)]
+    format: Option<Format>,
+    /// The form of keys.
+    #[arg(long, value_enum, default_value_t)]
+    key_format: KeyFormat,
+    #[command(flatten)]
+    endpoints: Endpoints,
+}
+
+pub(super) async fn run(args: Args) -> Result<Code> {
+    let (range, out) = (args.range.filled(args.key_format)?, args.out.filter(|path| path != Path::new("-")));
+    let is_csv = out
+        .as_ref()
+        .and_then(|path| path.extension())
+        .is_some_and(|ending| ending.eq_ignore_ascii_case("csv"));
+    let format = args.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl });
+    let Some(path) = out else {
+        return match export(&args.endpoints, range, format, io::stdout().lock()).await? {
+            // The reader may have gone away (`| head`), which is no failure.
+            Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(unwritable("the keys", &error)),
+            Ok(_) | Err(_) => Ok(Code::Done),
+        };
+    };
+    let name = path.display().to_string();
+    if path.symlink_metadata().is_ok() {
+        return Err(Failure::new(Code::Refused, format!("nothing was done: {name} exists"))
+            .hint("remove it, or name another file"));
+    }
+    let file =
+        NamedTempFile::new_in(path.parent().unwrap_or(&path)).map_err(|error| unwritable(&name, &error))?;
+    let written = export(&args.endpoints, range, format, file.as_file()).await?;
+    let key_count = written.and_then(|key_count| {
+        file.as_file().sync_all()?;
+        file.persist_noclobber(&path)?;
+        Ok(key_count)
+    });
+    print_line(&format!(
+        "{name} has {}.",
+        units::counted(key_count.map_err(|error| unwritable(&name, &error))?, "key")
+    ));
+    Ok(Code::Done)
+}
+
+/// Returns the number of keys. The inner error is that of `sink`.
+async fn export(
+    endpoints: &Endpoints,
+    range: KeyRange,
+    format: Format,
+    sink: impl Write,
+) -> Result<io::Result<u64>> {
+    let cluster = Cluster::connect(endpoints).await?;
+    if cluster.settings.key_mode != KeyMode::Raw {
+        return Err(Failure::new(Code::Refused, "`sheaf key` needs a cluster with raw keys")
+            .hint("`sheaf backup` copies the keys of any cluster"));
+    }
+    let (reader, mut rows) =
+        (Reader::new(&cluster, range.clone()), RowWriter::new(format, BufWriter::new(sink)));
+    let copy = async {
+        let (mut key_count, mut next_key) = (0, Some(range.start_key.clone()));
+        while let Some(start_key) = next_key {
+            let page = reader.read(&KeyRange { start_key, ..range.clone() }).await?;
+            if let Err(error) = rows.write(&page.pairs) {
+                return Ok(Err(error));
+            }
+            (key_count, next_key) = (key_count + page.pairs.len() as u64, page.next_key);
+        }
+        Ok(rows.flush().map(|()| key_count))
+    };
+    let copied = tokio::select! {
+        copied = Box::pin(copy) => copied,
+        _ = tokio::signal::ctrl_c() => Err(Failure::new(Code::Interrupted, "interrupted: the export is incomplete")),
+    };
+    reader.close().await;
+    copied
+}
+
+fn unwritable(name: &str, error: &io::Error) -> Failure {
+    Failure::new(Code::Failed, format!("could not write {name}")).because(error)
+}

@@ -1,0 +1,50 @@
+//! Requests for clients' keys: their failures in words, and the repetition of writes.
+
+use std::time::Duration;
+
+use client::{
+    Cause, Error,
+    core::{RegionError, Reply},
+};
+use tokio::time::{Instant, sleep};
+
+use crate::{Code, Failure, Result};
+
+/// The time for which a write of a long command is repeated, and the pause before each repetition.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE_PAUSE: Duration = Duration::from_millis(500);
+
+/// Repeats a write while its cause may pass, for longer than the client does by itself.
+pub(crate) async fn patiently(
+    action: &str,
+    mut write: impl AsyncFnMut() -> client::Result<Reply>,
+) -> Result<()> {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        let Err(error) = write().await else { return Ok(()) };
+        if Instant::now() >= end || !failure(action, &Error::Failed(error.cause().clone())).may_pass() {
+            return Err(failure(action, &error));
+        }
+        sleep(PATIENCE_PAUSE).await;
+    }
+}
+
+pub(crate) fn failure(action: &str, error: &Error) -> Failure {
+    let action = format!("could not {action}");
+    if error.is_undetermined() {
+        return Failure::new(Code::Failed, action).because(error).hint("look with `sheaf key get`");
+    }
+    match error.cause() {
+        cause @ (Cause::Refused(_)
+        | Cause::Region(RegionError::EntryTooLarge { .. } | RegionError::Session(_))) => {
+            Failure::new(Code::Refused, action).because(cause)
+        }
+        // The client has repeated the request for as long as it may.
+        cause @ (Cause::Region(_) | Cause::NotSent(_) | Cause::Unanswered(_) | Cause::Placement(_)) => {
+            Failure::new(Code::Unavailable, action)
+                .because(cause)
+                .hint("`sheaf status` says whether every region serves")
+        }
+        cause @ Cause::Malformed(_) => Failure::new(Code::Failed, action).because(cause),
+    }
+}

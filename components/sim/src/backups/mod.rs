@@ -1,0 +1,263 @@
+//! Backups, with the production code of the crate `backup` over the simulated network.
+//!
+//! One command runs at a time, and some are killed midway, so that the next one resumes. Each complete backup is restored into
+//! a map, which enters the history as one read of all keys: at the instant before the cut's first `Confirm`, or during the
+//! whole cut if that is one per region.
+
+mod port;
+
+use std::{
+    collections::BTreeMap,
+    rc::Rc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use backup::{
+    CreateOptions, Error, Guarantee, Origin, Progress, Repository, RestoreOptions, Retention,
+    mem::{MemCluster, MemObjects},
+};
+use bytes::Bytes;
+use check::history::{self, Mark};
+use futures::{
+    FutureExt,
+    channel::oneshot::Sender,
+    future::{AbortHandle, Aborted, LocalBoxFuture, abortable},
+    stream::{FuturesUnordered, StreamExt},
+};
+use types::{CutStep, KeyRange, StoredPair, WallTime};
+
+use self::port::{Order, Port};
+use crate::{
+    checks::Violation,
+    clients::{Clients, instant},
+    world::{Alarm, AnswerBody, Answered, CallBody, CallId, Rng, World, network::Site},
+};
+
+/// The name of the backups in the history.
+const NAME: history::Client = history::Client(u64::MAX);
+
+/// The number of the alarm for the next command. Higher numbers end a sleep, or kill a command.
+const NEXT: u64 = 0;
+
+/// A deliberate fault, which the checks must find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shortcut {
+    /// The backup reads each region at a moment of its own, and claims one instant.
+    NoInstant,
+    /// The backup trusts every pin, as if the hold were a proof.
+    NoProof,
+}
+
+/// The pairs of a restored backup.
+struct Restored {
+    guarantee: Guarantee,
+    pairs: BTreeMap<Bytes, StoredPair>,
+}
+
+/// The moments of one cut.
+#[derive(Clone, Copy)]
+struct Marks {
+    /// The instant before the first `Confirm`, as two adjacent marks.
+    confirmed: [Mark; 2],
+    released: Option<Mark>,
+}
+
+pub struct Backups {
+    rng: Rng,
+    shortcut: Option<Shortcut>,
+    port: Rc<Port>,
+    objects: MemObjects,
+    /// At most one. The set polls it only when it is woken.
+    commands: FuturesUnordered<LocalBoxFuture<'static, Result<backup::Result<Restored>, Aborted>>>,
+    is_next_due: bool,
+    is_stopped: bool,
+    calls: BTreeMap<CallId, Sender<AnswerBody>>,
+    alarms: BTreeMap<u64, Reminder>,
+    last_alarm: u64,
+    /// The moments of each cut, by its pin, and the pin that was dropped last.
+    marks: BTreeMap<u64, Marks>,
+    last_pin_id: u64,
+    restored_count: u64,
+}
+
+enum Reminder {
+    Wake(Sender<()>),
+    Kill(AbortHandle),
+}
+
+impl Backups {
+    /// Begins with the first backup, after the cluster has had time to form.
+    pub fn begin(world: &mut World, seed: u64, shortcut: Option<Shortcut>) -> Backups {
+        world.alarm(world.now() + Duration::from_secs(1), Alarm::Backup(NEXT));
+        Backups {
+            rng: Rng::new(seed, "backups"),
+            shortcut,
+            port: Rc::default(),
+            objects: MemObjects::default(),
+            commands: FuturesUnordered::new(),
+            is_next_due: false,
+            is_stopped: false,
+            calls: BTreeMap::new(),
+            alarms: BTreeMap::new(),
+            last_alarm: NEXT,
+            marks: BTreeMap::new(),
+            last_pin_id: 0,
+            restored_count: 0,
+        }
+    }
+
+    /// Kills the command, and begins no other.
+    pub fn stop(&mut self) {
+        self.is_stopped = true;
+        self.commands.clear();
+    }
+
+    #[must_use]
+    pub fn restored_count(&self) -> u64 {
+        self.restored_count
+    }
+
+    pub(crate) fn on_answer(&mut self, mut answered: Answered) {
+        if let (Some(Shortcut::NoProof), AnswerBody::Cut(Ok(report))) = (self.shortcut, &mut answered.body) {
+            report.log_ends.iter_mut().for_each(|end| end.last_index = types::Index(0));
+        }
+        if let Some(caller) = self.calls.remove(&answered.id) {
+            drop(caller.send(answered.body));
+        }
+    }
+
+    pub(crate) fn on_alarm(&mut self, number: u64) {
+        match self.alarms.remove(&number) {
+            Some(Reminder::Wake(sleeper)) => sleeper.send(()).unwrap_or_default(),
+            Some(Reminder::Kill(command)) => command.abort(),
+            None => self.is_next_due = !self.is_stopped,
+        }
+    }
+
+    /// Runs the command until it waits for the world, and sends its calls.
+    pub(crate) fn advance(&mut self, world: &mut World, clients: &mut Clients) -> Result<(), Violation> {
+        if std::mem::take(&mut self.is_next_due) {
+            self.start(world);
+        }
+        self.port.show(world);
+        let ended = self.poll();
+        for order in self.port.take_orders() {
+            self.carry_out(world, clients, order);
+        }
+        match ended {
+            None => return Ok(()),
+            Some(Ok(Ok(restored))) => self.record(world, clients, &restored),
+            Some(Ok(Err(
+                error @ (Error::Port(_) | Error::Silent(_) | Error::NoCut { .. } | Error::PinLost { .. }),
+            ))) => {
+                world.note(format_args!("the backup fails: {error:?}"));
+            }
+            Some(Ok(Err(error))) => return Err(Violation::Backup(format!("{error:?}"))),
+            Some(Err(Aborted)) => world.note(format_args!("the backup is killed")),
+        }
+        let pause = self.rng.skewed(Duration::from_millis(50), Duration::from_secs(3));
+        world.alarm(world.now() + pause, Alarm::Backup(NEXT));
+        Ok(())
+    }
+
+    /// Polls the command for as long as it wakes itself.
+    fn poll(&mut self) -> Option<Result<backup::Result<Restored>, Aborted>> {
+        loop {
+            if let Poll::Ready(ended) =
+                self.commands.poll_next_unpin(&mut Context::from_waker(&self.port.waker()))
+            {
+                return ended;
+            }
+            if !self.port.take_wake() {
+                return None;
+            }
+        }
+    }
+
+    fn start(&mut self, world: &mut World) {
+        let is_per_region =
+            self.shortcut.map_or_else(|| self.rng.happens(200), |it| it == Shortcut::NoInstant);
+        let options = CreateOptions {
+            origin: Origin::default(),
+            now: WallTime(world.now().0 / 1_000_000),
+            guarantee: if is_per_region { Guarantee::PerRegion } else { Guarantee::OneInstant },
+            // A slow backup meets more faults while it reads.
+            bytes_per_second: self.rng.pick(&[0, 500, 5_000]),
+            is_full: self.rng.happens(100),
+        };
+        world.note(format_args!("a backup begins: {options:?}"));
+        let (command, handle) =
+            abortable(take_and_restore(Rc::clone(&self.port), self.objects.clone(), options));
+        self.commands.push(command.boxed_local());
+        if self.rng.happens(300) {
+            let life = self.rng.skewed(Duration::from_millis(1), Duration::from_secs(2));
+            self.remind(world, life, Reminder::Kill(handle));
+        }
+    }
+
+    fn carry_out(&mut self, world: &mut World, clients: &mut Clients, order: Order) {
+        let (store_id, body, caller) = match order {
+            Order::Sleep(time, sleeper) => return self.remind(world, time, Reminder::Wake(sleeper)),
+            Order::Call(store_id, body, caller) => (store_id, *body, caller),
+        };
+        let mut mark = || clients.history_mut().mark(instant(world.now()));
+        if let CallBody::Cut(step, pin_id) = body {
+            match step {
+                CutStep::Confirm => {
+                    _ = self
+                        .marks
+                        .entry(pin_id)
+                        .or_insert_with(|| Marks { confirmed: [mark(), mark()], released: None })
+                }
+                CutStep::Release => self
+                    .marks
+                    .get_mut(&pin_id)
+                    .into_iter()
+                    .for_each(|marks| _ = marks.released.get_or_insert_with(&mut mark)),
+                // A command drops its cut last.
+                CutStep::Unpin => self.last_pin_id = pin_id,
+                CutStep::Look | CutStep::Hold | CutStep::Pin => {}
+            }
+        }
+        if let Some(host) = world.host_of(store_id) {
+            self.calls.insert(world.call(Site::Backup, host, body), caller);
+        }
+    }
+
+    fn remind(&mut self, world: &mut World, after: Duration, reminder: Reminder) {
+        self.last_alarm += 1;
+        self.alarms.insert(self.last_alarm, reminder);
+        world.alarm(world.now() + after, Alarm::Backup(self.last_alarm));
+    }
+
+    fn record(&mut self, world: &mut World, clients: &mut Clients, restored: &Restored) {
+        world.note(format_args!("the backup of pin {} has {} keys", self.last_pin_id, restored.pairs.len()));
+        let Marks { confirmed: [from, instant], released } = self.marks[&self.last_pin_id];
+        let claims_instant = restored.guarantee == Guarantee::OneInstant || self.shortcut.is_some();
+        let to = released.filter(|_| !claims_instant).unwrap_or(instant);
+        for key in clients.keys() {
+            let value = restored.pairs.get(&key).map(|pair| pair.value.to_vec());
+            clients.history_mut().record_get(NAME, &key, value, from, to);
+        }
+        self.restored_count += 1;
+    }
+}
+
+async fn take_and_restore(
+    port: Rc<Port>,
+    objects: MemObjects,
+    options: CreateOptions,
+) -> backup::Result<Restored> {
+    let (repository, progress, target) =
+        (Repository::new(objects), Progress::default(), MemCluster::default());
+    let id = repository.create(&*port, &options, &progress).await?.manifest.id;
+    repository
+        .prune(&repository.plan_pruning(Retention { last_count: Some(1), ..Retention::default() }).await?)
+        .await?;
+    let manifest = repository.manifest(id).await?;
+    let options =
+        RestoreOptions { range: KeyRange::ALL, region_bytes: u64::MAX, is_resumed: false, replaces: false };
+    repository.restore(&target, &manifest, &options, &progress).await?;
+    Ok(Restored { guarantee: manifest.guarantee, pairs: target.pairs.take() })
+}

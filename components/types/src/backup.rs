@@ -1,0 +1,119 @@
+//! The steps of a backup's cut, the pairs that it reads, and the records that placement keeps of backups and restores.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use crate::{Index, KeyRange, LogPosition, Pair, PeerId, Region, RegionId, WallTime};
+
+/// A store's part in a cut.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CutStep {
+    /// Counts the peers that lag, and renews the pin.
+    Look,
+    /// Stops the proposals of writes until `Release`, and at most for [`CutStep::HOLD_MAX`].
+    Hold,
+    /// Takes an engine snapshot, the pin.
+    Pin,
+    /// Reports the ends of the logs.
+    Confirm,
+    /// Ends the hold, and lists the peers in the pin.
+    Release,
+    Unpin,
+}
+
+/// A store's answer to a step.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CutReport {
+    pub wall: WallTime,
+    /// After `Look`: the peers that have not applied their whole log.
+    pub lagging_count: u64,
+    pub has_pin: bool,
+    /// After `Confirm`.
+    pub log_ends: Vec<LogEnd>,
+    /// After `Release`.
+    pub peers: Vec<PinnedPeer>,
+}
+
+/// The end of a peer's log. The peer has acknowledged no later entry that is committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogEnd {
+    pub region_id: RegionId,
+    pub peer_id: PeerId,
+    pub last_index: Index,
+}
+
+/// The state of a peer in a pin.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PinnedPeer {
+    pub region: Region,
+    pub applied: LogPosition,
+    /// True if a merge has frozen the region.
+    pub is_frozen: bool,
+    /// An estimate.
+    pub size_bytes: u64,
+}
+
+/// A request for the first pairs of a range, which lies in one pinned region.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PinRead {
+    pub pin_id: u64,
+    pub region_id: RegionId,
+    pub range: KeyRange,
+}
+
+/// Consecutive pairs of a range.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Page {
+    pub pairs: Vec<StoredPair>,
+    /// The key at which the next page begins; `None` at the end of the range.
+    pub next_key: Option<Bytes>,
+}
+
+/// A key in its stored form, with its value and the time at which that expires.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredPair {
+    pub key: Bytes,
+    pub value: Bytes,
+    pub expires: Option<WallTime>,
+}
+
+/// The newest complete backup of a cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LastBackup {
+    pub id: String,
+    pub taken_at: WallTime,
+}
+
+/// A restore that has begun and not ended. Its range is incomplete.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OpenRestore {
+    pub backup_id: String,
+    /// The cluster of the backup.
+    pub origin: String,
+    pub range: KeyRange,
+}
+
+impl CutStep {
+    /// The longest hold. It is shorter than the time for which a write may wait in its queue.
+    pub const HOLD_MAX: Duration = Duration::from_millis(200);
+}
+
+impl StoredPair {
+    #[must_use]
+    pub fn size_bytes(&self) -> u64 {
+        (self.key.len() + self.value.len()) as u64
+    }
+
+    #[must_use]
+    pub fn is_live(&self, now: WallTime) -> bool {
+        self.expires.is_none_or(|end| end > now)
+    }
+
+    /// Returns the write that keeps the expiry, rounded up to a second from now; `None` if the value has expired.
+    #[must_use]
+    pub fn into_pair(self, now: WallTime) -> Option<Pair> {
+        let ttl_seconds = self.expires.map_or(0, |end| end.0.saturating_sub(now.0).div_ceil(1_000));
+        self.is_live(now).then_some(Pair { key: self.key, value: self.value, ttl_seconds })
+    }
+}

@@ -1,0 +1,52 @@
+//! The traces of a backup: the timer, the status, the metrics, and the audit trail.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forgotten_backup_is_noticed_and_the_generated_unit_makes_one() -> Result<()> {
+    let cluster = start(1).await?;
+    let shows = async |is_overdue: bool| {
+        eventually("the check and the metric", TIMEOUT, async || {
+            cluster.sheaf("check --only backup", if is_overdue { 11 } else { 0 }).await?;
+            ensure!((cluster.metrics(0, ["sheaf_backup_overdue"]).await?[0] > 0.0) == is_overdue);
+            Ok(())
+        })
+        .await
+    };
+    shows(false).await?;
+    cluster.sheaf("setting set backup_max_age 1h --yes", 0).await?;
+    shows(true).await?;
+
+    let unit =
+        alone("generate backup-service", 0).await?.output.replace("${REPOSITORY}", &repository_of(&cluster));
+    for line in unit.lines().filter_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/sheaf ")) {
+        end(spawn(line, &cluster_variable(&cluster))?, 0).await?;
+    }
+    shows(false).await?;
+    let id = cluster.json("status", 0).await?["last_backup"]["id"].clone();
+    alone(&format!("backup verify {} --id {}", repository_of(&cluster), id.as_str().context("an id")?), 0)
+        .await?;
+    cluster.sheaf("setting set backup_max_age 1s --yes", 0).await?;
+    shows(true).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_operator_copies_the_keys_and_the_trail_shows_it() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, has_tls: true, ..Options::default() }).await?;
+    cluster.cert("reader reader")?;
+    let create = format!("backup create {}", repository_of(&cluster));
+    for line in [&create, "key export"] {
+        ensure!(cluster.sheaf_as("reader", line, 5).await?.error.contains("needs the role"));
+    }
+    cluster.sheaf(&create, 0).await?;
+    cluster.sheaf(&format!("backup restore {} --yes", repository_of(&cluster)), 0).await?;
+    eventually("the trail", TIMEOUT, async || {
+        let trail = cluster.sheaf("events --audit -o jsonl", 0).await?.output;
+        ensure!(
+            ["Hold", "Pin", "is complete", "begins", "ends"].iter().all(|word| trail.contains(word)),
+            "{trail}"
+        );
+        Ok(())
+    })
+    .await
+}

@@ -1,0 +1,151 @@
+//! Restores into clusters of other sizes, of parts, and of keyspaces.
+
+use std::collections::BTreeSet;
+
+use client::Ttl;
+use proto::{kvrpcpb as kv, tikvpb::tikv_client::TikvClient};
+
+use super::*;
+
+const HOUR: Duration = Duration::from_secs(3_600);
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_stores_are_restored_to_one_and_to_five() -> Result<()> {
+    let source = filled(3).await?;
+    let (client, repository) = (source.client().await?, repository_of(&source));
+    client.put(&b"\0\xff"[..], "").await?;
+    client.put_with_ttl("mortal", "it", HOUR).await?;
+    let created = source.sheaf(&format!("backup create {repository}"), 0).await?.output;
+    ensure!(created.contains("2,050 keys") && created.contains("It shows one instant"), "{created}");
+    let again = source.sheaf(&format!("backup create {repository} --per-region"), 0).await?.output;
+    ensure!(again.contains("Uploaded 0 B") && again.contains("NOT show one instant"), "{again}");
+    alone(&format!("backup prune {repository} --keep-last 1 --yes"), 0).await?;
+
+    for stores in [1, 5] {
+        let configuration = "region_split_size = '2MiB'\n".to_owned();
+        let target = Cluster::start(Options { stores, configuration, ..Options::default() }).await?;
+        target.set_balancing(false).await?;
+        eventually("every store, and all copies of the first region", TIMEOUT, async || {
+            let peer_count =
+                target.regions().await?.pop().and_then(|view| view.region).map(|it| it.peers.len());
+            let live_count = target.status().await?.stores.iter().filter(|view| view.is_alive).count();
+            ensure!((live_count, peer_count) == (stores, Some(stores.min(3))));
+            Ok(())
+        })
+        .await?;
+        target.sheaf(&format!("backup restore {repository} --yes"), 0).await?;
+        assert_eq!(sum(&target).await?, sum(&source).await?);
+        let ttls = (target.client().await?.ttl("mortal").await?, client.ttl("mortal").await?);
+        ensure!(
+            matches!(ttls, (Ttl::Left(one), Ttl::Left(other)) if one.abs_diff(other) < TIMEOUT / 2 && one <= HOUR),
+            "{ttls:?}"
+        );
+        // Balancing is off, so only the scatter has moved copies.
+        eventually("a copy on every store", TIMEOUT, async || {
+            let peers = target
+                .regions()
+                .await?
+                .into_iter()
+                .filter_map(|view| view.region)
+                .flat_map(|region| region.peers);
+            ensure!(peers.map(|peer| peer.store_id).collect::<BTreeSet<_>>().len() == stores);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_range_with_keys_is_replaced_only_on_request_and_only_by_a_sound_backup() -> Result<()> {
+    let cluster = filled(1).await?;
+    let (client, repository) = (cluster.client().await?, repository_of(&cluster));
+    cluster.sheaf(&format!("backup create {repository}"), 0).await?;
+    client.batch_put([("key-000100", "changed"), ("key-0001-new", "new"), ("key-000200", "outside")]).await?;
+    let (changed, restore) =
+        (sum(&cluster).await?, format!("backup restore {repository} --prefix key-0001 --yes"));
+    ensure!(cluster.sheaf(&restore, 5).await?.error.contains("--replace"));
+
+    let folder = Path::new(&repository);
+    fs::rename(folder.join("chunks"), folder.join("hidden"))?;
+    ensure!(cluster.sheaf(&format!("{restore} --replace"), 1).await?.error.contains("nothing was done"));
+    assert_eq!(sum(&cluster).await?, changed);
+    fs::rename(folder.join("hidden"), folder.join("chunks"))?;
+
+    ensure!(cluster.sheaf(&format!("{restore} --replace"), 0).await?.output.contains("Restored 100 keys"));
+    let found = client.batch_get(["key-000100", "key-0001-new", "key-000200"]).await?;
+    assert_eq!(found, [(key(100), value(100, VALUE_BYTES)), (key(200), "outside".into())]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keyspaces_are_restored_only_into_keyspaces() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, has_keyspaces: true, ..Options::default() }).await?;
+    cluster.leader().await?;
+    let region_epoch = cluster.first_region().await?.region.context("a region")?.region_epoch;
+    let context = Some(kv::Context { region_id: 2, region_epoch, api_version: 2, ..Default::default() });
+    let (store, repository) = (TikvClient::new(cluster.channel(0).await?), repository_of(&cluster));
+    let put = async |key: &'static str, value: &'static str| {
+        let request = kv::RawPutRequest {
+            context: context.clone(),
+            key: key.into(),
+            value: value.into(),
+            ..Default::default()
+        };
+        let answer = store.clone().raw_put(request).await?.into_inner();
+        ensure!(answer.region_error.is_none() && answer.error.is_empty(), "{answer:?}");
+        Ok(())
+    };
+    eventually("a write", TIMEOUT, async || put("r\0\0\x01a key of more than eight bytes", "old").await)
+        .await?;
+    put("r\0\0\x02b", "old").await?;
+    cluster.sheaf(&format!("backup create {repository}"), 0).await?;
+    for key in ["r\0\0\x01a key of more than eight bytes", "r\0\0\x01new", "r\0\0\x02b"] {
+        put(key, "new").await?;
+    }
+    cluster.sheaf(&format!(r"backup restore {repository} --prefix r\x00\x00\x01 --replace --yes"), 0).await?;
+    let scan = kv::RawScanRequest {
+        context,
+        start_key: "r\0\0\0".into(),
+        end_key: "s".into(),
+        limit: 9,
+        ..Default::default()
+    };
+    let pairs = store.clone().raw_scan(scan).await?.into_inner().kvs;
+    assert_eq!(pairs.iter().map(|pair| &pair.value).collect::<Vec<_>>(), ["old", "new"]);
+
+    let refused = start(1).await?.sheaf(&format!("backup restore {repository} --yes"), 5).await?;
+    ensure!(refused.error.contains("--keys keyspaces"), "{refused:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bad_input_is_named() -> Result<()> {
+    let (cluster, other) = (start(1).await?, start(1).await?);
+    let repository = repository_of(&cluster);
+    cluster.sheaf(&format!("backup create {repository}"), 0).await?;
+    ensure!(
+        other
+            .sheaf(&format!("backup create {repository}"), 5)
+            .await?
+            .error
+            .contains("has backups of cluster")
+    );
+    let endpoint = format!("--s3-endpoint http://{}", tests::free_address()?);
+    for (line, code, words) in [
+        (format!("list {repository}/none"), 4, "no directory"),
+        (format!("show {repository} --id 20200101T000000Z"), 4, "no complete backup"),
+        (format!("show {repository} --id yesterday"), 2, "looks like"),
+        (format!("prune {repository} --yes"), 2, "--keep-last"),
+        (format!("prune {repository} --keep-last 0 --yes"), 2, "--keep-last"),
+        (format!("create {repository} --rate 32"), 2, "write a unit"),
+        (format!("restore {repository} --from b --to a --yes"), 2, "not before"),
+        ("list ftp://vault".to_owned(), 2, "cannot lie at ftp://"),
+        (format!("list s3://vault/prod {endpoint}"), 2, "no keys for S3"),
+        (format!("list s3://id:hush@vault/prod {endpoint}"), 2, "neither credentials"),
+    ] {
+        let error = end(spawn(&format!("backup {line}"), &cluster_variable(&cluster))?, code).await?.error;
+        ensure!(error.contains(words) && !error.contains("hush"), "{line}: {error}");
+    }
+    Ok(())
+}
