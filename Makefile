@@ -128,8 +128,8 @@ fuzz:                         ## invalid messages to a Raft group, for a minute 
 	$(TARGET)/fuzz/$(HOST)/release/messages -max_total_time=$(SECONDS) -max_len=4096 -print_final_stats=1 \
 	    -artifact_prefix=$(TARGET)/fuzz/ $(TARGET)/fuzz/corpus
 
-mutants:                      ## deliberate faults in a copy of the Raft core, which its tests must find
-	cargo test --package raft --test mutants -- --run
+mutants:                      ## deliberate faults in a copy of Raft and of transactions, which their tests must find
+	cargo test --package script --test mutants -- --run
 
 power-loss: build             ## a store on real ext4 and XFS that are shut down under load (needs root and xfsprogs)
 	scripts/power-loss.sh $(SHEAF) 200

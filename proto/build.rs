@@ -8,10 +8,11 @@ use heck::{ToSnakeCase, ToUpperCamelCase};
 use prost_build::{Config, Service, ServiceGenerator};
 use protox::prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor, prost::Message as _};
 
-const FILES: [&str; 17] = [
+const FILES: [&str; 21] = [
     "vocabulary.proto",
     "raft.proto",
     "command.proto",
+    "txn.proto",
     "disk.proto",
     "placement.proto",
     "admin.proto",
@@ -20,11 +21,14 @@ const FILES: [&str; 17] = [
     "backup.proto",
     "tikv/metapb.proto",
     "tikv/errorpb.proto",
+    "tikv/locks.proto",
     "tikv/kvrpcpb.proto",
+    "tikv/txn.proto",
     "tikv/tikvpb.proto",
     "tikv/pdpb.proto",
     "tikv/keyspacepb.proto",
     "tikv/meta_storagepb.proto",
+    "tikv/etcd.proto",
     "health.proto",
 ];
 
@@ -43,6 +47,18 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut config = Config::new();
     if env::var_os("CARGO_FEATURE_GRPC").is_some() {
         config.service_generator(Box::new(Services));
+    }
+    // These are large, and an enum or a list pays for them with every raw request.
+    for arm in ["Prewrite", "PessimisticLock"] {
+        config.boxed(format!(".tikvpb.BatchCommandsRequest.Request.cmd.{arm}"));
+    }
+    config.boxed(".sheaf.command.v1.Request.command.txn");
+    for field in pool.all_messages().flat_map(|message| message.fields().collect::<Vec<_>>()) {
+        let is_large =
+            |it: &MessageDescriptor| ["kvrpcpb.KeyError", "kvrpcpb.LockInfo"].contains(&it.full_name());
+        if !field.is_list() && field.kind().as_message().is_some_and(is_large) {
+            config.boxed(format!(".{}", field.full_name()));
+        }
     }
     config
         // Keys and values are slices of the frame that they came in, never copies.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the stock clients of tests/clients into a folder: a virtual environment for Python, two programs for Go, one for
+# Installs the stock clients of tests/clients into a folder: a virtual environment for Python, programs for Go and
 # Java, promtool and etcd.
 set -euo pipefail
 folder=$1
@@ -22,13 +22,15 @@ fi
 "$folder/python/bin/pip" install --quiet --disable-pip-version-check -r "$sources/python/requirements.txt"
 (
     cd "$sources/go"
-    go vet .
+    go vet ./...
     go build -o "$folder/go-client" .
     go build -modfile newest.mod -o "$folder/go-client-newest" .
+    go build -o "$folder/go-txn" ./txn
+    go build -modfile newest.mod -o "$folder/go-txn-newest" ./txn
 )
 mvn --batch-mode --quiet --file "$sources/java/pom.xml" -DoutputDirectory="$folder/java" \
     org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies
-javac -Xlint:all,-classfile,-path,-processing -Werror -cp "$folder/java/*" -d "$folder/java" "$sources/java/Main.java"
+javac -Xlint:all,-classfile,-path,-processing -Werror -cp "$folder/java/*" -d "$folder/java" "$sources"/java/*.java
 
 # Usage: provide PROGRAM PACKAGE…. Puts a program into the folder: from the PATH, or from the first Debian package that exists.
 provide() {

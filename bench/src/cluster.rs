@@ -15,7 +15,7 @@ use crate::{
     scrape,
     spawn::{Spawn, Spawned, voter_count},
     system::System,
-    target::{Driver, Etcd},
+    target::{Driver, Etcd, Target},
     wait::poll_for,
 };
 
@@ -169,7 +169,9 @@ async fn connect(description: &Description, seeds: &[String], credentials: &Cred
 /// without all its replicas is cheaper than a replicated one, and would flatter the result.
 async fn assemble(description: &Description, spawned: &Spawned, store_count: usize) -> Result<Cluster> {
     if description.system == System::Sheaf {
-        poll_for(CLUSTER_WAIT_MAX, async || spawned.operate("init").await)
+        let has_transactions = description.spawn().is_some_and(|spawn| spawn.has_transactions);
+        let init = if has_transactions { "init --keys txn" } else { "init" };
+        poll_for(CLUSTER_WAIT_MAX, async || spawned.operate(init).await)
             .await
             .context("initialize the cluster")?;
     }

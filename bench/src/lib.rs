@@ -20,6 +20,7 @@
 //!
 //! Start with [`cli::run`], then `run/mod.rs` and `load/mod.rs`.
 
+mod bank;
 pub mod cli;
 mod cluster;
 mod compare;

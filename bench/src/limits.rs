@@ -67,3 +67,6 @@ pub(crate) const SWEEP_RATIO: f64 = 1.1;
 pub(crate) const REPORT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// The most points of a line in a chart: a point for every three pixels.
 pub(crate) const CHART_POINTS_MAX: usize = 300;
+
+/// The pause between two audits of a bank.
+pub(crate) const AUDIT_INTERVAL: Duration = Duration::from_millis(500);

@@ -18,6 +18,9 @@ macro_rules! package {
 pub mod errorpb {
     package!("errorpb");
 }
+pub mod etcdserverpb {
+    package!("etcdserverpb");
+}
 pub mod keyspacepb {
     package!("keyspacepb");
 }

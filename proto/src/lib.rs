@@ -1,6 +1,6 @@
 //! All messages on the network and on disk, and their conversions to domain types.
 //!
-//! The .proto files are beside `src`: our own formats (`vocabulary`, `raft`, `command`, `disk`, `placement`, `admin`)
+//! The .proto files are beside `src`: our own formats (`vocabulary`, `raft`, `command`, `txn`, `disk`, `placement`, `admin`)
 //! and the public protocol of TiKV's clients (`tikv/*`, `health`). `build.rs` generates the modules below; the feature
 //! `grpc` adds the clients and servers of the services. [`convert`] turns messages into domain types and refuses
 //! malformed ones, so that the code behind it needs no protobuf type.
@@ -22,7 +22,7 @@ pub mod size;
 pub mod trim;
 
 pub use generated::{
-    errorpb,
+    errorpb, etcdserverpb,
     grpc::health::v1 as health,
     keyspacepb, kvrpcpb, meta_storagepb, metapb, pdpb,
     sheaf::{
@@ -42,3 +42,6 @@ pub const NO_SESSIONS: &str = "sheaf-no-sessions";
 
 /// The metadata key with which a store says that it has begun none of the unanswered requests of a call.
 pub const NOT_BEGUN: &str = "sheaf-not-begun";
+
+/// The metadata key with which a store tells a client the form of the cluster's keys.
+pub const KEY_MODE: &str = "sheaf-keys";

@@ -77,6 +77,7 @@ fn log_command() -> impl Strategy<Value = LogCommand> {
             wall: WallTime(wall),
             session_horizon: WallTime(horizon),
             forgotten_reset,
+            min_commit_ts: types::txn::Timestamp(wall ^ horizon),
             requests,
         })
 }

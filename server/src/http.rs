@@ -15,7 +15,6 @@ use types::KeyMode;
 
 use crate::{
     console,
-    local_rows::name_of,
     operator::{metrics_text, readiness, visit_regions},
     state::{Phase, State, VERSION},
 };
@@ -83,7 +82,7 @@ async fn config(Extracted(state): Extracted<Arc<State>>) -> Response {
         state.settings.texts().map(|(name, text)| (name.to_owned(), text.into())).collect();
     settings.extend([
         ("version".to_owned(), VERSION.into()),
-        ("keys".to_owned(), name_of(key_mode).into()),
+        ("keys".to_owned(), key_mode.name().into()),
         ("advertise_addr".to_owned(), state.address.as_str().into()),
     ]);
     let body = json!({

@@ -26,6 +26,7 @@ mod demo;
 mod exit;
 mod failure;
 mod http;
+mod janitor;
 mod listener;
 mod local_rows;
 mod log;

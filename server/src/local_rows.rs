@@ -43,7 +43,7 @@ impl LocalRows {
                     }
                 }
             } else if key == KEY_MODE_ROW {
-                rows.key_mode = key_mode_of(&value);
+                rows.key_mode = KeyMode::named(&value);
             } else if key == SETTINGS_ROW {
                 rows.settings = wire::SettingsRow::decode(value)
                     .ok()
@@ -73,7 +73,7 @@ impl LocalRows {
 
     /// Writes the form of clients' keys, durably.
     pub(crate) fn write_key_mode(log: &dyn LogEngine, key_mode: KeyMode) -> engine::Result<()> {
-        write_row(log, KEY_MODE_ROW, Bytes::from_static(name_of(key_mode).as_bytes()))
+        write_row(log, KEY_MODE_ROW, Bytes::from_static(key_mode.name().as_bytes()))
     }
 
     /// Writes the settings of the cluster, durably.
@@ -85,21 +85,6 @@ impl LocalRows {
     pub(crate) fn write_nonce(log: &dyn LogEngine, nonce: u64) -> engine::Result<()> {
         write_row(log, NONCE_ROW, Bytes::copy_from_slice(&nonce.to_be_bytes()))
     }
-}
-
-/// Returns the name of a key mode, on disk and on the command line.
-pub(crate) fn name_of(key_mode: KeyMode) -> &'static str {
-    match key_mode {
-        KeyMode::Raw => "raw",
-        KeyMode::Txn => "txn",
-        KeyMode::Keyspaces => "keyspaces",
-    }
-}
-
-fn key_mode_of(name: &[u8]) -> Option<KeyMode> {
-    [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces]
-        .into_iter()
-        .find(|mode| name_of(*mode).as_bytes() == name)
 }
 
 fn write_row(log: &dyn LogEngine, key: &'static [u8], value: Bytes) -> engine::Result<()> {
@@ -118,8 +103,8 @@ mod tests {
     #[test]
     fn key_modes_have_names() {
         for mode in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces] {
-            assert_eq!(key_mode_of(name_of(mode).as_bytes()), Some(mode));
+            assert_eq!(KeyMode::named(mode.name().as_bytes()), Some(mode));
         }
-        assert_eq!(key_mode_of(b"nonsense"), None);
+        assert_eq!(KeyMode::named(b"nonsense"), None);
     }
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use actor::Clock as _;
+use client::Client;
 use engine::StoreIdent;
 use net::Certificate;
 use parking_lot::Mutex;
@@ -14,7 +15,7 @@ use proto::raft::{Hello, StoreAddress};
 use store::Store;
 use telemetry::{Exporter, Journal};
 use tokio::{
-    sync::{Notify, mpsc, oneshot, watch},
+    sync::{Notify, OnceCell, mpsc, oneshot, watch},
     time::timeout,
 };
 use tonic::{Status, transport::Channel};
@@ -28,7 +29,6 @@ use crate::{
     config::Settings,
     data_dir::DataDir,
     listener::LedgerSlot,
-    local_rows::name_of,
     operator::{Sampler, local_operations::LocalOperations},
 };
 
@@ -97,6 +97,7 @@ pub(crate) struct State {
     /// The nonce under which this process asks for an id.
     registration_nonce: OnceLock<u64>,
     running: OnceLock<Running>,
+    client: OnceCell<Client>,
     /// The ledger of the store, once it runs. Connections reserve memory for requests and answers in it.
     pub(crate) ledger: LedgerSlot,
     init: mpsc::Sender<InitRequest>,
@@ -156,6 +157,7 @@ impl State {
             ident: OnceLock::new(),
             registration_nonce: OnceLock::new(),
             running: OnceLock::new(),
+            client: OnceCell::new(),
             ledger: LedgerSlot::default(),
             init,
             cluster_seen: Notify::new(),
@@ -215,6 +217,14 @@ impl State {
         self.running.get()
     }
 
+    /// Returns a client of this cluster with the store's certificate. It connects when it is first needed.
+    pub(crate) async fn client(&self) -> client::Result<&Client> {
+        let options = client::Options { credentials: self.credentials.clone(), ..client::Options::default() };
+        self.client
+            .get_or_try_init(|| Client::connect_with(std::slice::from_ref(&self.address), options))
+            .await
+    }
+
     /// Returns the store, or the answer of every service until it runs.
     pub(crate) fn started(&self) -> Result<&Running, Status> {
         // The phase is read first: the store runs before the process says that it serves.
@@ -248,7 +258,7 @@ impl State {
             && running.key_mode != key_mode
         {
             let (cluster_id, there, wanted) =
-                (running.ident.cluster_id, name_of(running.key_mode), name_of(key_mode));
+                (running.ident.cluster_id, running.key_mode.name(), key_mode.name());
             return Err(format!(
                 "cluster {cluster_id} was initialized before, with --keys {there}: this never changes, so there are no {wanted} keys"
             ));

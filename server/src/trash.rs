@@ -14,8 +14,17 @@ use bytes::Bytes;
 use ctl::Changing;
 use engine::{KvEngine, KvSnapshot};
 use engine_rocks::{Options, RocksKv};
-use kv::{keys, value};
-use types::{KeyRange, Pair, WallTime};
+use kv::{
+    keys::{self, TxnRow},
+    read::Budget,
+    txn::codec::Version,
+    value,
+};
+use types::{
+    KeyRange, Pair, WallTime,
+    memcomparable::{decode_key, encode_key},
+    txn::LockKind,
+};
 
 use crate::{
     clock::SystemClock,
@@ -48,8 +57,45 @@ pub(crate) fn run(Verb::Restore { file, changing }: Verb) -> Result<Code> {
     let folder = tempfile::tempdir().context("make a temporary directory")?;
     let snapshot = load(&file, folder.path()).map_err(|error| unreadable(Code::Failed, &error))?;
     let clock = SystemClock::new();
-    ctl::restore_keys(&changing, &file.display().to_string(), |start_key| {
-        read_page(&*snapshot, start_key, clock.wall()).map_err(|error| unreadable(Code::Failed, &*error))
+    let has_versions = name_locks(&*snapshot).map_err(|error| unreadable(Code::Failed, &*error))?;
+    ctl::restore_keys(&changing, &file.display().to_string(), has_versions, |start_key| {
+        let page = if has_versions {
+            read_versions(&*snapshot, start_key)
+        } else {
+            read_page(&*snapshot, start_key, clock.wall())
+        };
+        page.map_err(|error| unreadable(Code::Failed, &*error))
+    })
+}
+
+/// Prints the locks, whose transactions may have committed. Returns whether the file has keys of transactions.
+fn name_locks(snapshot: &dyn KvSnapshot) -> anyhow::Result<bool> {
+    let mut rest = Some(KeyRange::ALL);
+    while let Some(range) = rest {
+        let locks;
+        (locks, rest) = kv::txn::find_locks(&range, snapshot, &mut Budget::new(PAGE_BYTES_MAX))?;
+        for lock in locks.iter().filter(|lock| matches!(lock.kind, LockKind::Put | LockKind::Delete)) {
+            let key = decode_key(&lock.key).unwrap_or_default();
+            ctl::print_line(&format!(
+                "left out: the write of transaction {} to \"{}\", which had not ended",
+                lock.start_ts,
+                key.escape_ascii()
+            ));
+        }
+    }
+    Ok(!read_versions(snapshot, &[])?.is_empty())
+}
+
+/// Returns the next keys of transactions from `start_key` on, each with its newest value.
+fn read_versions(snapshot: &dyn KvSnapshot, start_key: &[u8]) -> anyhow::Result<Vec<Pair>> {
+    let rows = TxnRow::Newest.range(&KeyRange::new(encode_key(start_key), ""));
+    read_rows(snapshot, &rows.start_key, &rows.end_key, |key, stored| {
+        let key = decode_key(TxnRow::Newest.split(key).0).context("a row has no key of a client")?;
+        Ok(Version::decode(Bytes::copy_from_slice(stored))?.value.map(|value| Pair {
+            key,
+            value,
+            ttl_seconds: 0,
+        }))
     })
 }
 
@@ -63,9 +109,18 @@ fn load(file: &Path, folder: &Path) -> engine::Result<Box<dyn KvSnapshot>> {
 /// Returns the next pairs of clients from `start_key` on, each with the rest of its time to live.
 fn read_page(snapshot: &dyn KvSnapshot, start_key: &[u8], now: WallTime) -> anyhow::Result<Vec<Pair>> {
     let (start_key, end_key) = keys::user_range(&KeyRange::new(start_key.to_vec(), ""));
+    read_rows(snapshot, &start_key, &end_key, |key, stored| live_pair(key, stored, now))
+}
+
+fn read_rows(
+    snapshot: &dyn KvSnapshot,
+    start_key: &[u8],
+    end_key: &[u8],
+    pair_of: impl Fn(&[u8], &[u8]) -> anyhow::Result<Option<Pair>>,
+) -> anyhow::Result<Vec<Pair>> {
     let (mut rows, mut size_bytes) = (Vec::new(), 0);
-    snapshot.scan(&start_key, &end_key, false, &mut |key, stored| {
-        rows.extend(live_pair(key, stored, now).transpose());
+    snapshot.scan(start_key, end_key, false, &mut |key, stored| {
+        rows.extend(pair_of(key, stored).transpose());
         size_bytes += key.len() + stored.len();
         let is_full = rows.len() == PAGE_PAIRS_MAX || (size_bytes >= PAGE_BYTES_MAX && !rows.is_empty());
         if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }

@@ -37,6 +37,8 @@ impl PlacementClient for Inbox {
 
     fn ask_timestamp(&self, _: store::Responder<u64>) {}
 
+    fn report_wait(&self, _: types::txn::Wait, _: Option<store::Responder<bool>>) {}
+
     fn receive(&self, from: StoreId, message: PlacementMessage) {
         self.0.lock().push((from, message.id));
     }

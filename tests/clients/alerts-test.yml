@@ -7,6 +7,12 @@ tests:
       - { series: 'up{job="sheaf",instance="ill"}', values: 0+0x30 }
       - { series: 'sheaf_backup_overdue{job="sheaf",instance="well"}', values: 0+0x30 }
       - { series: 'sheaf_backup_overdue{job="sheaf",instance="ill"}', values: 1+0x30 }
+      - { series: 'sheaf_txn_safe_point_lag_seconds{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_txn_safe_point_lag_seconds{job="sheaf",instance="ill"}', values: 900+60x30 }
+      - { series: 'sheaf_txn_lock_requests_total{job="sheaf",instance="well"}', values: 0+60000x30 }
+      - { series: 'sheaf_txn_lock_requests_total{job="sheaf",instance="ill"}', values: 0+6000x30 }
+      - { series: 'sheaf_txn_conflicts_total{job="sheaf",instance="well"}', values: 0+3000x30 }
+      - { series: 'sheaf_txn_conflicts_total{job="sheaf",instance="ill"}', values: 0+3000x30 }
       - { series: 'sheaf_restore_open{job="sheaf",instance="well"}', values: 0+0x30 }
       - { series: 'sheaf_restore_open{job="sheaf",instance="ill"}', values: 1+0x30 }
       - { series: 'sheaf_store_leaderless_regions{job="sheaf",instance="well"}', values: 0+0x30 }
@@ -115,3 +121,13 @@ tests:
         exp_alerts:
           - exp_labels: { job: sheaf, severity: warning }
             exp_annotations: { summary: "A restore has not ended, and its range is incomplete: sheaf explain restore-open" }
+      - alertname: SheafSafePointStuck
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, severity: warning }
+            exp_annotations: { summary: "Old versions are not removed: sheaf explain safe-point" }
+      - alertname: SheafContention
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+            exp_annotations: { summary: "ill has many transactions that meet one another: sheaf explain contention" }

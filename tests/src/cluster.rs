@@ -16,7 +16,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use client::{Client, Credentials, core::RetryPolicy};
+use client::{Client, Credentials, KeyMode, core::RetryPolicy};
 use proto::pdpb::{GetRegionByIdRequest, GetRegionResponse, RequestHeader, pd_client::PdClient};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -40,7 +40,7 @@ pub struct Options {
     /// True if the stores speak TLS. Their names are `store-1` and so on, and the test acts as `operator`.
     pub has_tls: bool,
     /// True if the cluster's keys have keyspaces (API V2).
-    pub has_keyspaces: bool,
+    pub keys: KeyMode,
     /// Lines for each store's configuration file.
     pub configuration: String,
     /// A command that starts each store, such as a shell that sets limits first. The variable `DATA_DIR` contains the
@@ -61,7 +61,7 @@ impl Default for Options {
             has_power_supply: false,
             has_wires: false,
             has_tls: false,
-            has_keyspaces: false,
+            keys: KeyMode::Raw,
             configuration: String::new(),
             launcher: Vec::new(),
             labels: Vec::new(),
@@ -87,7 +87,7 @@ kv_memtable_size = \"16MiB\"
 /// A running cluster. Dropping it ends its processes and removes its directory.
 pub struct Cluster {
     stores: Vec<Store>,
-    options: Options,
+    pub(crate) options: Options,
     power: Option<PowerSupply>,
     wires: Option<Wires>,
     directory: TempDir,
@@ -309,7 +309,7 @@ impl Cluster {
     }
 
     async fn init(&self) -> Result<()> {
-        let line = if self.options.has_keyspaces { "init --keys keyspaces" } else { "init" };
+        let line = &format!("init --keys {}", self.options.keys.name());
         eventually("init the cluster", TIMEOUT, async || self.sheaf(line, 0).await.map(drop)).await
     }
 

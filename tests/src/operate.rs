@@ -196,7 +196,7 @@ impl Cluster {
     pub async fn split_at(&self, keys: &[String]) -> Result<()> {
         let request = SplitRegionsRequest {
             header: Some(RequestHeader::default()),
-            split_keys: keys.iter().cloned().map(Into::into).collect(),
+            split_keys: keys.iter().map(|key| self.options.keys.stored_bound(key.clone().into())).collect(),
             retry_limit: 0,
         };
         eventually("the regions to be split", TIMEOUT, async || {

@@ -29,7 +29,7 @@ fn demo(folder: &Path, arguments: &[&str]) -> Result<Child> {
 }
 
 /// Returns the demo's output up to a line that contains these words.
-async fn read_to(demo: &mut Child, words: &str) -> Result<String> {
+pub(crate) async fn read_to(demo: &mut Child, words: &str) -> Result<String> {
     let mut lines = BufReader::new(demo.stdout.as_mut().context("its output")?).lines();
     let mut text = String::new();
     loop {

@@ -26,4 +26,5 @@ mod rust_client;
 mod sizing;
 mod stock_client;
 mod tikv;
+mod transactions;
 mod upgrades;

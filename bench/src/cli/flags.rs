@@ -50,7 +50,7 @@ pub(super) enum Verb {
     Load(Options),
     /// Run a workload that has a name. In a given cluster, those of YCSB use the keys that `load` has written.
     #[command(
-        after_help = "Example: sheaf bench run --workload e --keys 10k --warmup 1s --duration 3s\nExample: sheaf bench run --workload cas --spawn 3 --keys 100 --duration 10s --fault 'kill leader at 2s for 3s' --verify"
+        after_help = "Example: sheaf bench run --workload e --keys 10k --warmup 1s --duration 3s\nExample: sheaf bench run --workload cas --spawn 3 --keys 100 --duration 10s --fault 'kill leader at 2s for 3s' --verify\nExample: sheaf bench run --workload bank --spawn 3 --keys 1k --duration 5s --verify"
     )]
     Run {
         /// The mix of requests. With YCSB's letters, keys are zipfian unless --dist says otherwise.
@@ -144,6 +144,9 @@ pub(super) struct Options {
     /// Let the started stores speak TLS.
     #[arg(long, requires = "spawn", conflicts_with = "endpoints")]
     pub(super) tls: bool,
+    /// Make each request a transaction: started stores get `init --keys txn`. In a given cluster of that kind every request is one.
+    #[arg(long)]
+    pub(super) txn: bool,
     /// Connect with TLS and the certificates in this directory.
     #[arg(long, value_name = "DIR", env = ctl::CERTS_VARIABLE)]
     pub(super) certs: Option<PathBuf>,
@@ -235,7 +238,7 @@ pub(super) struct Options {
     /// every 5s', 'move at 9s', 'transfer at 9s' or 'random every 10s'. Times count from the end of the warm-up.
     #[arg(long)]
     pub(super) fault: Vec<Fault>,
-    /// Read every written key back, and check that all answers are linearizable. A violation exits with code 13.
+    /// Read every written key back, and check that all answers are linearizable; audit the sums of a bank. A violation exits with code 13.
     #[arg(long)]
     pub(super) verify: bool,
     /// Exit with code 1 if a greater share of the requests fails or stays undetermined. With --fault the default is 100%.

@@ -45,6 +45,7 @@ impl Options {
         Options {
             dist: self.dist.or_else(|| Some(named.distribution())),
             ttl: self.ttl.or_else(|| (named == Named::Ttl).then_some(TTL)),
+            txn: self.txn || named.mix().write.is_transfer(),
             no_preload: self.no_preload || (named.is_of_ycsb() && self.spawn.is_none()),
             ..self
         }
@@ -73,6 +74,7 @@ impl Options {
         let (store_count, extent) =
             (self.spawn.unwrap_or(0).into(), self.ops.is_none().then_some(self.duration));
         Ok(Plan {
+            needs_transactions: self.txn,
             has_split: self.regions > 1 && !self.no_split,
             has_preload,
             workload,
@@ -111,6 +113,9 @@ impl Options {
                 self.ttl.is_some_and(|ttl| ttl.is_zero() || ttl.subsec_nanos() > 0),
                 "--ttl takes whole seconds, from 1 on",
             ),
+            (is_other && self.txn, "transactions run only on Sheaf"),
+            (self.txn && self.ttl.is_some(), "the keys of transactions have no --ttl"),
+            (self.txn && has_replicas, "transactions read only from leaders"),
             (is_other && self.tls, "--tls starts only stores of Sheaf"),
             (is_other && has_replicas, "--replicas needs the sessions of Sheaf"),
             (is_etcd && self.regions > 1, "etcd has no regions"),
@@ -139,7 +144,7 @@ impl Options {
                 &format!("--verify needs a --value-size of at least {STAMP_BYTES}, to tell values apart"),
             ),
             (
-                self.verify && history_len >= float(HISTORY_LEN_MAX),
+                self.verify && !mix.write.is_transfer() && history_len >= float(HISTORY_LEN_MAX),
                 &format!(
                     "--verify records fewer than {} requests, and this run has more",
                     ctl::count(HISTORY_LEN_MAX)
@@ -160,6 +165,7 @@ impl Options {
                     settings,
                     has_tls: self.tls,
                     has_ttl: self.ttl.is_some(),
+                    has_transactions: self.txn,
                 })
             }
             None => {

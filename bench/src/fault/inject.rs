@@ -16,6 +16,7 @@ use crate::{
     cluster::{Cluster, Store},
     limits::{CLUSTER_WAIT_MAX, LOOKUP_WAIT_MAX},
     spawn::{Process, Spawned},
+    target::Target,
     wait::poll_for,
     workload::Workload,
 };

@@ -7,6 +7,7 @@ use client::{
 use types::{Answer, CompareAndSwap, Outcome, Pair};
 
 use crate::{
+    bank,
     record::Fate,
     target::Target,
     workload::{Kind, Request},
@@ -15,6 +16,9 @@ use crate::{
 /// Carries out a request, with the read that goes before it.
 pub(super) async fn perform(target: &impl Target, request: Request) -> Result<Fate> {
     let Request { kind, read, mut work, .. } = request;
+    if let (true, Work::BatchPut { pairs }, Some(client)) = (kind.is_transfer(), &work, target.client()) {
+        return Box::pin(bank::transfer(client, pairs, kind == Kind::LockingTransfer)).await;
+    }
     if let Some(read) = read {
         let found = Box::pin(target.execute(*read)).await?;
         if let (Kind::Swap, Reply::Read(Answer::Value(expected)), Work::Put(pair)) = (kind, found, &work) {
@@ -31,7 +35,7 @@ pub(super) async fn perform(target: &impl Target, request: Request) -> Result<Fa
             Fate::Done { read_bytes: pairs.iter().map(|(_, value)| value.len() as u64).sum() }
         }
         Reply::Written(Outcome::Swapped { is_swapped: false, .. }) => Fate::Conflict,
-        Reply::Read(_) | Reply::Written(_) => Fate::Done { read_bytes: 0 },
+        Reply::Read(_) | Reply::Written(_) | Reply::Parts(_) => Fate::Done { read_bytes: 0 },
     })
 }
 

@@ -23,7 +23,7 @@ pub(crate) enum Fate {
     },
     /// A read succeeded, and found nothing.
     Missing,
-    /// A compare-and-swap was answered, and found another value.
+    /// A compare-and-swap has found another value, or a transaction was repeated.
     Conflict,
     /// The request was not applied. The text names the reason.
     Failed(&'static str),

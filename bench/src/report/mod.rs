@@ -47,6 +47,8 @@ pub(crate) struct Report {
     #[serde(default)]
     pub(crate) events: Vec<Event>,
     pub(crate) verification: Option<Verification>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) audits: Option<crate::bank::Audits>,
     pub(crate) verdict: Verdict,
 }
 

@@ -179,6 +179,14 @@ impl Report {
     }
 
     pub(crate) fn verification_lines(&self) -> Vec<String> {
+        if let Some(audits) = &self.audits {
+            return vec![format!(
+                "{}: {} of all accounts; {} acknowledged",
+                audits.violation.as_ref().map_or("the sums are right", |_| "the sums are WRONG"),
+                counted(audits.snapshot_count, "snapshot"),
+                counted(audits.acknowledged_transfer_count, "transfer"),
+            )];
+        }
         let Some(checked) = &self.verification else { return Vec::new() };
         let answer = match (checked.wrong_key_count, checked.undecided_key_count) {
             (0, 0) => "linearizable",

@@ -124,6 +124,16 @@ impl Verdict {
     }
 
     fn judge_answers(&mut self, report: &Report) {
+        if let Some(violation) = report.audits.as_ref().and_then(|audits| audits.violation.clone()) {
+            self.find(Status::Violation, "wrong_sum", violation);
+        }
+        if let Some(error) = report.audits.as_ref().and_then(|audits| audits.error.as_ref()) {
+            self.find(
+                Status::Failed,
+                "not_read_back",
+                format!("the accounts could not be read back: {error}"),
+            );
+        }
         let Some(checked) = &report.verification else { return };
         let keys = |count| counted(count, "key");
         if checked.wrong_key_count > 0 {

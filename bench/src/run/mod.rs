@@ -6,15 +6,17 @@ mod regions;
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
-use client::{Client, SessionOptions};
-use ctl::Moment;
+use client::{Client, KeyMode, SessionOptions};
+use ctl::{Code, Failure, Moment};
+use futures::future::OptionFuture;
 use tokio::time::Instant;
 
 pub(crate) use self::plan::Plan;
 use self::preload::preload;
 use crate::{
+    bank::Auditor,
     cluster::{Cluster, Description},
     costs::Meter,
     fault::{self, Injector},
@@ -24,7 +26,7 @@ use crate::{
     load::{self, Outcome, Pace},
     report::{self, ClientUse, Event, Facts, Meta, Phase, Report, SCHEMA},
     spawn::Process,
-    target::Driver,
+    target::{Driver, Target},
     verify::Recording,
     wait::Interrupts,
     workload::Generator,
@@ -34,6 +36,7 @@ use crate::{
 struct Prepared {
     cluster: Cluster,
     target: Recording<Driver>,
+    auditor: Option<Auditor>,
     boundaries: Vec<Bytes>,
     meta: Meta,
     phases: Vec<Phase>,
@@ -48,7 +51,7 @@ pub(crate) async fn measure(
 ) -> Result<Report> {
     let prepared = interrupts.guard(prepare(plan, description)).await?;
     let (mut report, outcome) = Box::pin(drive(plan, &prepared, interrupts)).await;
-    let Prepared { cluster, target, .. } = &prepared;
+    let Prepared { cluster, target, auditor, .. } = &prepared;
     let processes = || cluster.spawned.iter().flat_map(|spawned| spawned.processes());
     let exits = processes().filter_map(Process::find_exit).collect();
     if plan.is_verified {
@@ -57,9 +60,11 @@ pub(crate) async fn measure(
             for process in processes() {
                 process.restore().await?;
             }
-            Ok(target.verify(plan.workload.bulk_keys()).await)
+            let done_count = report.series.iter().map(|second| second.done_count).sum();
+            let audits = OptionFuture::from(auditor.as_ref().map(|auditor| auditor.finish(done_count))).await;
+            Ok((target.verify(plan.workload.bulk_keys()).await, audits))
         };
-        report.verification = interrupts.guard(verify).await?;
+        (report.verification, report.audits) = interrupts.guard(Box::pin(verify)).await?;
         report.phases.push(Phase::new("verify", started.elapsed()));
     }
     let facts = Facts {
@@ -80,6 +85,10 @@ async fn prepare(plan: &Plan, description: &Description) -> Result<Prepared> {
     let fsync = cluster.spawned.as_ref().map(|spawned| host::probe_fsync(spawned.dir()));
     let fsync = fsync.transpose().context("probe the disk")?;
     let (mut phases, client) = (Vec::new(), cluster.driver.client());
+    if plan.needs_transactions && client.is_none_or(|client| client.key_mode() != KeyMode::Txn) {
+        let failure = Failure::new(Code::Refused, "the cluster has no transactions");
+        bail!(failure.hint("found one with `sheaf init --keys txn`, or say --spawn 3"));
+    }
     if let Some(client) = client.filter(|_| plan.has_split) {
         phases.extend(regions::divide(client, &cluster, workload).await?);
     }
@@ -90,18 +99,22 @@ async fn prepare(plan: &Plan, description: &Description) -> Result<Prepared> {
             Driver::Regions(Client::clone(&client.session(SessionOptions { read_from, staleness_max: None })))
         },
     );
-    let target = Recording::new(driver, plan.is_verified, cluster.spawned.is_none());
+    let is_bank = workload.mix.write.is_transfer();
+    let target = Recording::new(driver, plan.is_verified && !is_bank, cluster.spawned.is_none());
     if plan.has_preload {
         let started = Instant::now();
         preload(&target, workload).await?;
         phases.push(Phase::new("preload", started.elapsed()));
     }
+    let auditor =
+        client.filter(|_| plan.is_verified && is_bank).map(|client| Auditor::begin(client, workload));
+    let auditor = Box::pin(OptionFuture::from(auditor)).await.transpose()?;
     let boundaries = match client {
         Some(client) => regions::boundaries(client, workload).await?,
         None => Vec::new(),
     };
     let meta = meta(plan, description, &cluster, boundaries.len() as u64 + 1, fsync).await;
-    Ok(Prepared { cluster, target, boundaries, meta, phases })
+    Ok(Prepared { cluster, target, auditor, boundaries, meta, phases })
 }
 
 /// Drives the load, and returns a report without a verdict.
@@ -122,6 +135,7 @@ async fn drive(plan: &Plan, prepared: &Prepared, interrupts: &mut Interrupts) ->
         let outcome = tokio::select! {
             outcome = load::run(target.clone(), generator, load.clone(), |second| live.on_second(second), stop) => outcome,
             never = meter.watch(started, load.warmup) => match never {},
+            Some(never) = OptionFuture::from(prepared.auditor.as_ref().map(Auditor::watch)) => match never {},
         };
         injector.end();
         let client = client_use(&outcome, host::own_cpu_time().saturating_sub(cpu_before), started.elapsed());
@@ -153,6 +167,7 @@ async fn drive(plan: &Plan, prepared: &Prepared, interrupts: &mut Interrupts) ->
         faults: fault::impacts(injections, &recorder.series),
         events: cluster.events_since(date).await.into_iter().map(event).collect(),
         verification: None,
+        audits: None,
         verdict: report::Verdict::default(),
     };
     (report, outcome)
@@ -223,6 +238,11 @@ fn client_settings(plan: &Plan, description: &Description, cluster: &Cluster) ->
     let Description { retry, streams_per_store, .. } = description;
     let settings = [
         cluster.credentials.tls().map(|_| "TLS".to_owned()),
+        cluster
+            .driver
+            .client()
+            .filter(|client| client.key_mode() == KeyMode::Txn)
+            .map(|_| "transactions".to_owned()),
         (!retry.has_sessions).then(|| "no sessions".to_owned()),
         retry.retry_idempotent.then(|| "retries of writes".to_owned()),
         (*streams_per_store > 1).then(|| format!("{streams_per_store} streams")),

@@ -15,6 +15,7 @@ use crate::{
 pub(crate) struct Plan {
     pub(crate) workload: Workload,
     pub(crate) load: Load,
+    pub(crate) needs_transactions: bool,
     /// True if the run first splits the keyspace into the workload's regions.
     pub(crate) has_split: bool,
     /// True if the run first writes every key.

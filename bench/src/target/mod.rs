@@ -14,6 +14,11 @@ pub(crate) use self::etcd::Etcd;
 /// Something that carries out requests.
 pub(crate) trait Target: 'static {
     fn execute(&self, work: Work) -> impl Future<Output = Result<Reply>>;
+
+    /// Returns the client that knows regions and transactions, if the system has any.
+    fn client(&self) -> Option<&Client> {
+        None
+    }
 }
 
 /// The client of a cluster.
@@ -24,17 +29,14 @@ pub(crate) enum Driver {
     Etcd(Rc<Etcd>),
 }
 
-impl Driver {
-    /// Returns the client that knows regions, if the system has any.
-    pub(crate) fn client(&self) -> Option<&Client> {
+impl Target for Driver {
+    fn client(&self) -> Option<&Client> {
         match self {
             Driver::Regions(client) => Some(client),
             Driver::Etcd(_) => None,
         }
     }
-}
 
-impl Target for Driver {
     async fn execute(&self, work: Work) -> Result<Reply> {
         match self {
             Driver::Regions(client) => client.run(work).await,

@@ -57,6 +57,10 @@ pub(crate) struct Recording<T> {
 }
 
 impl<T: Target> Target for Recording<T> {
+    fn client(&self) -> Option<&client::Client> {
+        self.target.client()
+    }
+
     async fn execute(&self, mut work: Work) -> client::Result<Reply> {
         let call = self.history.as_deref().map(|(log, _)| Box::new(log.borrow_mut().call(&mut work)));
         let result = self.target.execute(work).await;

@@ -69,6 +69,10 @@ impl Generator {
             Kind::Update | Kind::Swap => {
                 (pair_bytes, Some(Work::Get { key: key.clone() }), Work::Put(self.pair(key)))
             }
+            Kind::Transfer | Kind::LockingTransfer => {
+                let other = self.key();
+                (2 * pair_bytes, None, Work::BatchPut { pairs: vec![self.pair(key), self.pair(other)] })
+            }
             Kind::BatchPut => {
                 let mut pairs = vec![self.pair(key)];
                 while pairs.len() < self.workload.batch_keys.into() {

@@ -18,6 +18,10 @@ pub(crate) enum Kind {
     Swap,
     /// A scan for the first key of all, and then a delete of the oldest key that no other request deletes.
     Pop,
+    /// A transaction that reads two accounts, and moves money between them.
+    Transfer,
+    /// The same with pessimistic locks.
+    LockingTransfer,
 }
 
 impl Kind {
@@ -31,7 +35,13 @@ impl Kind {
             Kind::Update => "update",
             Kind::Swap => "cas",
             Kind::Pop => "pop",
+            Kind::Transfer => "transfer",
+            Kind::LockingTransfer => "locking_transfer",
         }
+    }
+
+    pub(crate) fn is_transfer(self) -> bool {
+        matches!(self, Kind::Transfer | Kind::LockingTransfer)
     }
 }
 
@@ -96,6 +106,10 @@ pub(crate) enum Named {
     Ascending,
     /// A queue of --keys entries: a put at its end, then a scan and a delete at its head.
     Queue,
+    /// Transactions that move money between two of --keys accounts.
+    Bank,
+    /// The same with pessimistic locks.
+    BankLocking,
 }
 
 impl Named {
@@ -112,6 +126,8 @@ impl Named {
             Named::Scan => Mix { read: Kind::Scan, ..Mix::plain(1.0) },
             Named::Delete => writes(Kind::Delete),
             Named::Cas => writes(Kind::Swap),
+            Named::Bank => writes(Kind::Transfer),
+            Named::BankLocking => writes(Kind::LockingTransfer),
             Named::Queue => Mix { read: Kind::Pop, ..Mix::plain(0.5) },
         }
     }
@@ -126,6 +142,8 @@ impl Named {
             | Named::BatchPut
             | Named::Scan
             | Named::Cas
+            | Named::Bank
+            | Named::BankLocking
             | Named::Ttl => Distribution::Uniform,
             Named::Delete => Distribution::Sequential,
             Named::Ascending | Named::Queue => Distribution::Ascending,

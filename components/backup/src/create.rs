@@ -95,9 +95,9 @@ impl<O: Objects> Repository<O> {
             }
             cut.unpin(stores).await;
         };
-        let Cut { guarantee, taken_at_millis, held_millis, .. } = cut;
-        let manifest =
-            Manifest { id, origin: options.origin.clone(), guarantee, taken_at_millis, held_millis, ranges };
+        let Cut { guarantee, taken_at_millis, held_millis, ts, .. } = cut;
+        let (origin, timestamp) = (options.origin.clone(), (ts > 0).then(|| ts.to_string()));
+        let manifest = Manifest { id, origin, guarantee, taken_at_millis, held_millis, timestamp, ranges };
         self.finish(&manifest).await?;
         cut.unpin(stores).await;
         Ok(Created { manifest, is_resumed, uploaded_bytes: upload.uploaded_bytes.get() })

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use types::{
     CutReport, CutStep, Epoch, Index, Instant, KeyRange, LogEnd, LogPosition, Page, Pair, PeerId,
     PeerIdentity, PeerRole, PinRead, PinnedPeer, Region, RegionId, StoreId, StoredPair, WallTime,
+    txn::Timestamp,
 };
 
 use crate::{Error, Objects, Result, Stores, Target};
@@ -90,6 +91,10 @@ impl MemCluster {
 impl Stores for MemCluster {
     fn find(&self) -> impl Future<Output = Result<Vec<StoreId>>> {
         ready(Ok(vec![ONLY_PEER.store_id]))
+    }
+
+    fn settle(&self, _: &KeyRange) -> impl Future<Output = Result<Option<(KeyRange, Timestamp)>>> {
+        ready(Ok(None))
     }
 
     fn step(&self, _: StoreId, step: CutStep, pin_id: u64) -> impl Future<Output = Result<CutReport>> {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use types::{CutReport, CutStep, Instant, KeyRange, Page, Pair, PinRead, StoreId};
+use types::{CutReport, CutStep, Instant, KeyRange, Page, Pair, PinRead, StoreId, txn::Timestamp};
 
 use crate::Result;
 
@@ -25,6 +25,10 @@ pub trait Objects {
 pub trait Stores {
     /// Returns the stores that are not removed.
     fn find(&self) -> impl Future<Output = Result<Vec<StoreId>>>;
+
+    /// Returns the keys of transactions in a range, if there can be some, with a new timestamp. No transaction that commits up to
+    /// that timestamp has a lock there any more.
+    fn settle(&self, range: &KeyRange) -> impl Future<Output = Result<Option<(KeyRange, Timestamp)>>>;
 
     fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> impl Future<Output = Result<CutReport>>;
 

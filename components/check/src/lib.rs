@@ -13,3 +13,4 @@
 
 pub mod cluster;
 pub mod history;
+pub mod txn;

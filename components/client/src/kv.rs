@@ -4,10 +4,12 @@ use std::{ops::Deref, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use types::{Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, PeerIdentity, Region, Scan};
+use types::{
+    Answer, ClusterId, CompareAndSwap, KeyMode, KeyRange, Outcome, Pair, PeerIdentity, Region, Scan,
+};
 
 use crate::{
-    Cause, Error, Result,
+    Cause, Error, Result, TxnOptions,
     core::{Reply, RetryPolicy, SessionCalls, SessionOptions, Work},
     grpc::{Driver, Execution, Options, SharedCalls, Split},
 };
@@ -21,6 +23,9 @@ use crate::{
 /// The error of a write tells whether the write happened. With [`Error::Failed`] and [`Error::TimedOutBeforeSending`] it
 /// did not; with [`Error::Undetermined`] it may have, because no store could tell before the request's timeout. A write
 /// that runs again tells later: see [`Client::begin`].
+///
+/// In a cluster of `sheaf init --keys txn` each request is a transaction. There no value expires, and [`Client::begin`] is
+/// refused. For transactions of several requests, see [`Client::transact`].
 ///
 /// ```no_run
 /// # async fn example() -> client::Result<()> {
@@ -151,6 +156,12 @@ impl Client {
         self.driver.cluster_id()
     }
 
+    /// Returns the form of the cluster's keys. A store of the first version does not tell it, and counts as raw.
+    #[must_use]
+    pub fn key_mode(&self) -> KeyMode {
+        self.driver.key_mode()
+    }
+
     /// Returns the addresses of the cluster's stores that were known when this client connected.
     #[must_use]
     pub fn endpoints(&self) -> &[String] {
@@ -279,23 +290,31 @@ impl Client {
 
     /// Returns the region that holds a key now, with its peers, as placement knows it.
     pub async fn find_region(&self, key: impl Into<Bytes>) -> Result<Region> {
-        self.driver.find_region(key.into()).await
+        let mode = self.key_mode();
+        Ok(mode.named_region(self.driver.find_region(mode.stored_bound(key.into())).await?))
     }
 
     /// Returns the regions that hold keys of a range, in order and without gaps, with their known leaders. It returns
     /// at most some thousand regions; call it again from the last end key for more.
     pub async fn regions(&self, range: KeyRange) -> Result<Vec<(Region, Option<PeerIdentity>)>> {
-        self.driver.regions(range).await
+        let mode = self.key_mode();
+        let regions = self.driver.regions(mode.stored_range(range)).await?;
+        Ok(regions.into_iter().map(|(region, leader)| (mode.named_region(region), leader)).collect())
     }
 
     /// Splits regions so that one begins at each of these keys. Keys at which a region already begins count as
     /// finished, so the call can be repeated for the rest.
     pub async fn split(&self, keys: impl IntoIterator<Item = impl Into<Bytes>>) -> Result<Split> {
-        self.driver.split(keys.into_iter().map(Into::into).collect()).await
+        self.driver
+            .split(keys.into_iter().map(|key| self.key_mode().stored_bound(key.into())).collect())
+            .await
     }
 
     /// Carries out any work, for callers that generate it. The other methods use this, too.
     pub async fn run(&self, work: Work) -> Result<Reply> {
+        if self.key_mode() == KeyMode::Txn && !matches!(work, Work::Txn(_)) {
+            return Box::pin(self.run_as_transactions(work, TxnOptions::default())).await;
+        }
         self.driver.run(work, self.session.clone()).await
     }
 

@@ -23,12 +23,19 @@ mod kv;
 pub mod limits;
 #[cfg(feature = "grpc")]
 mod loader;
+#[cfg(feature = "grpc")]
+mod plain;
+#[cfg(feature = "grpc")]
+mod txn;
 
 pub use bytes::Bytes;
 #[cfg(feature = "grpc")]
 pub use net::{Flaw, Tls};
 
-pub use crate::core::{ReadFrom, SessionOptions};
+pub use crate::core::{
+    ReadFrom, SessionOptions,
+    txn::{CommitMode, TxnError, TxnOptions, TxnResult},
+};
 pub use error::{Cause, Error, Result};
 #[cfg(feature = "grpc")]
 pub use grpc::{Credentials, Options, Split};
@@ -36,7 +43,10 @@ pub use grpc::{Credentials, Options, Split};
 pub use kv::{Checksum, Client, Session, Swap, Ttl, Write};
 #[cfg(feature = "grpc")]
 pub use loader::Loader;
+#[cfg(feature = "grpc")]
+pub use txn::{Heart, Transaction};
 pub use types::{
     Answer, ClusterId, CompareAndSwap, Epoch, KeyMode, KeyRange, Outcome, Pair, PeerId, PeerIdentity,
     PeerRole, Region, RegionId, Scan, SessionRefusal, StoreId,
+    txn::{KeyError, Timestamp},
 };

@@ -72,3 +72,20 @@ pub const SESSIONS_PER_REQUEST: u32 = 1_024;
 /// The age at which a client begins new sessions. A region forgets sessions that are idle for long, and then refuses every
 /// session of that age that it does not know. So this is less than half of the shortest time that a cluster may set.
 pub const SESSIONS_RENEWED_AFTER: Duration = Duration::from_secs(120);
+
+/// The life of a transaction's locks after their client's last sign of life. Others wait this long for a dead client.
+pub const LOCK_TTL: Duration = Duration::from_secs(3);
+/// The interval of those signs.
+pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest pause between two looks at a lock, and between two runs of a transaction. The first one is [`BACKOFF_MIN`].
+pub const LOCK_PAUSE_MAX: Duration = Duration::from_millis(200);
+/// The time for which a store keeps a request for a pessimistic lock waiting. It is below [`CALL_TIMEOUT`].
+pub const LOCK_WAIT: Duration = Duration::from_secs(1);
+/// The most keys of an asynchronous commit, and their bytes. Its primary's lock names them all.
+pub const ASYNC_KEYS_MAX: usize = 256;
+pub const ASYNC_KEY_BYTES_MAX: usize = 16 * 1024;
+/// The most transactions whose locks are ended at once.
+pub const RESOLVED_TXNS_MAX: usize = 16;
+
+/// The transactions that one request of many keys has under way.
+pub const PLAIN_TXNS_MAX: usize = 8;

@@ -2,12 +2,20 @@
 
 use std::sync::Arc;
 
-use types::{KeyMode, KeyRange, Pair};
+use types::{KeyMode, KeyRange, Pair, memcomparable::decode_in_place, txn::Timestamp};
 
-use crate::{Client, Options, Result, Write, core::Work, grpc::Driver};
+use crate::{
+    Client, Options, Result, TxnOptions, Write,
+    core::{
+        Reply, Work,
+        txn::{self, Cluster, Patience},
+    },
+    grpc::Driver,
+    limits::REQUEST_TIMEOUT,
+};
 
-/// A client that writes keys as stores keep them, and as region boundaries show them. With keyspaces that is the memcomparable
-/// form. Applications use [`Client`].
+/// A client that writes keys as stores keep them, and as region boundaries show them. With transactions or keyspaces that is the
+/// memcomparable form. Applications use [`Client`].
 pub struct Loader(Client);
 
 impl Loader {
@@ -18,15 +26,34 @@ impl Loader {
         Ok(Loader(Client { driver: Arc::new(driver), session: None }))
     }
 
-    /// Returns the write that sets these pairs. If a key repeats, its last pair wins.
+    /// Returns the write that sets these raw pairs. If a key repeats, its last pair wins.
     #[must_use]
     pub fn put(&self, pairs: Vec<Pair>) -> Write {
         self.0.begin(Work::BatchPut { pairs })
     }
 
-    /// Returns the write that removes every key of a range.
+    /// Returns the write that removes every raw key of a range.
     #[must_use]
     pub fn delete(&self, range: KeyRange) -> Write {
         self.0.begin(Work::DeleteRange { range })
+    }
+
+    /// Sets keys of transactions. It is safe to repeat while nobody else writes them.
+    pub async fn put_versions(&self, mut pairs: Vec<Pair>) -> Result<Reply> {
+        pairs.iter_mut().for_each(|pair| decode_in_place(&mut pair.key));
+        let options = TxnOptions { keyspace: None, awaits_cleanup: true, ..TxnOptions::default() };
+        self.0.run_as_transactions(Work::BatchPut { pairs }, options).await
+    }
+
+    /// Removes the versions and locks of a range, whatever transactions are under way.
+    pub async fn destroy(&self, range: KeyRange) -> Result<()> {
+        Ok(txn::destroy(&self.0, range).await?)
+    }
+
+    /// Returns a new timestamp, once no transaction that commits up to it has a lock in a range.
+    pub async fn settle(&self, range: KeyRange) -> Result<Timestamp> {
+        let ts = self.0.timestamp().await?;
+        txn::sweep(&self.0, range, ts, Patience::Waits(REQUEST_TIMEOUT)).await?;
+        Ok(ts)
     }
 }

@@ -48,6 +48,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "To see the difference: sheaf store show ID",
     },
     Entry {
+        word: "contention",
+        meaning: "Many transactions want the same keys at the same time. They wait for one another, or fail and begin again.",
+        remedy: "To see the keys: sheaf lock list --older-than 0s. Spread such a key over several, or lock it before reading it.",
+    },
+    Entry {
         word: "damaged",
         meaning: "A read has met damaged data on a store. The store hands over the regions that it leads, and its copies no longer count.",
         remedy: "Keep its data directory, and replace the store: sheaf store drain ID, then sheaf store forget ID",
@@ -152,6 +157,11 @@ const ENTRIES: &[Entry] = &[
         word: "revoked",
         meaning: "An operator has taken every right from the name or the serial number of a certificate.",
         remedy: "To see the table: sheaf role list. To undo it: sheaf role grant NAME ROLE",
+    },
+    Entry {
+        word: "safe-point",
+        meaning: "Stores remove the old versions below the safe point, and refuse reads there. It follows the setting version_life, unless a service holds it or a region does not serve. Until it moves, old versions fill the disks.",
+        remedy: "Let the service that `sheaf check` names go on, or wait until its hold expires. Else: sheaf status",
     },
     Entry {
         word: "sessions-refused",

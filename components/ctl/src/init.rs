@@ -36,7 +36,9 @@ pub struct Args {
 pub enum Keys {
     /// Any bytes (API V1).
     Raw,
-    /// Behind a keyspace (API V2).
+    /// Any bytes, in transactions (API V1).
+    Txn,
+    /// Behind a keyspace, raw or in transactions (API V2).
     Keyspaces,
 }
 
@@ -110,6 +112,7 @@ pub async fn init(context: &Context, keys: Keys) -> Result<(u64, bool)> {
 async fn ask(context: &Context, keys: Keys, is_dry_run: bool) -> Result<InitResponse> {
     let mode = match keys {
         Keys::Raw => KeysMode::Raw,
+        Keys::Txn => KeysMode::Txn,
         Keys::Keyspaces => KeysMode::Keyspaces,
     };
     let request = InitRequest { keys: mode.into(), is_dry_run };

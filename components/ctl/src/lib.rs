@@ -30,6 +30,7 @@ mod init;
 mod key;
 mod key_format;
 mod links;
+mod lock;
 mod moment;
 mod op;
 mod output;
@@ -96,6 +97,9 @@ pub enum Verb {
     /// Read, write, count, export and import the data of clients.
     #[command(subcommand)]
     Key(key::Verb),
+    /// List the locks of transactions, and the waits for them.
+    #[command(subcommand)]
+    Lock(lock::Verb),
     /// Take, verify, prune and restore backups.
     #[command(subcommand)]
     Backup(backup::Verb),
@@ -133,6 +137,7 @@ impl Verb {
                 Verb::Op(verb) => op::run(verb).await,
                 Verb::Setting(verb) => setting::run(verb).await,
                 Verb::Key(verb) => key::run(verb).await,
+                Verb::Lock(verb) => lock::run(verb).await,
                 Verb::Backup(verb) => backup::run(verb).await,
                 Verb::Cert(verb) => cert::run(verb).await,
                 Verb::Role(verb) => role::run(verb).await,

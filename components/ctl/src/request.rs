@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use client::{
-    Cause, Error,
-    core::{RegionError, Reply},
-};
+use client::{Cause, Error, core::RegionError};
 use tokio::time::{Instant, sleep};
 
 use crate::{Code, Failure, Result};
@@ -15,13 +12,16 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PATIENCE_PAUSE: Duration = Duration::from_millis(500);
 
 /// Repeats a write while its cause may pass, for longer than the client does by itself.
-pub(crate) async fn patiently(
+pub(crate) async fn patiently<T>(
     action: &str,
-    mut write: impl AsyncFnMut() -> client::Result<Reply>,
-) -> Result<()> {
+    mut write: impl AsyncFnMut() -> client::Result<T>,
+) -> Result<T> {
     let end = Instant::now() + PATIENCE;
     loop {
-        let Err(error) = write().await else { return Ok(()) };
+        let error = match write().await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
         if Instant::now() >= end || !failure(action, &Error::Failed(error.cause().clone())).may_pass() {
             return Err(failure(action, &error));
         }

@@ -78,6 +78,9 @@ pub enum Name {
     /// The age of the last backup at which `sheaf check` and an alert report it, from 1s to 365d, or `never`. It needs cluster
     /// version 2.
     BackupMaxAge,
+    /// The time for which transactions can read a value after it was replaced, and the longest transaction, from 5s to 365d. It
+    /// needs cluster version 2.
+    VersionLife,
 }
 
 /// A setting, as answers show it.
@@ -140,10 +143,10 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
     let (settings, _) = context.settings().await?;
     let old = name.line(&settings).value;
     // A store of version 1 would ignore the field, and report success.
-    if name == Name::BackupMaxAge
-        && !ClusterVersion::of_field(settings.cluster_version).has(Feature::BackupRecords)
+    if name.feature().is_some_and(|feature| !ClusterVersion::of_field(settings.cluster_version).has(feature))
     {
-        let failure = Failure::new(Code::Refused, "nothing was done: backup_max_age needs cluster version 2");
+        let failure =
+            Failure::new(Code::Refused, format!("nothing was done: {} needs cluster version 2", name.text()));
         return Err(failure.hint("run `sheaf upgrade finalize`"));
     }
     if let Some(expected) = expected {
@@ -166,14 +169,27 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
 }
 
 impl Name {
-    const ALL: [Name; 6] = [
+    const ALL: [Name; 7] = [
         Name::Balancing,
         Name::ReplaceAfter,
         Name::SessionLife,
         Name::LeaderZones,
         Name::MergeAfter,
         Name::BackupMaxAge,
+        Name::VersionLife,
     ];
+
+    fn feature(self) -> Option<Feature> {
+        match self {
+            Name::Balancing
+            | Name::ReplaceAfter
+            | Name::SessionLife
+            | Name::LeaderZones
+            | Name::MergeAfter => None,
+            Name::BackupMaxAge => Some(Feature::BackupRecords),
+            Name::VersionLife => Some(Feature::Transactions),
+        }
+    }
 
     fn text(self) -> &'static str {
         match self {
@@ -183,6 +199,7 @@ impl Name {
             Name::LeaderZones => "leader_zones",
             Name::MergeAfter => "merge_after",
             Name::BackupMaxAge => "backup_max_age",
+            Name::VersionLife => "version_life",
         }
     }
 
@@ -193,6 +210,7 @@ impl Name {
             Name::SessionLife => "10min",
             Name::LeaderZones => "any",
             Name::MergeAfter | Name::BackupMaxAge => "never",
+            Name::VersionLife => "1d",
         }
     }
 
@@ -207,6 +225,8 @@ impl Name {
             // Rows of older clusters lack it.
             Name::SessionLife if row.session_life_millis == 0 => self.default().to_owned(),
             Name::SessionLife => units::exactly(Duration::from_millis(row.session_life_millis)),
+            Name::VersionLife if row.version_life_millis == 0 => self.default().to_owned(),
+            Name::VersionLife => units::exactly(Duration::from_millis(row.version_life_millis)),
         };
         let last = row.changed.iter().find(|last| last.setting == self.text());
         Line {
@@ -236,6 +256,7 @@ impl Name {
             (Name::BackupMaxAge, _) => request.backup_max_age_millis = Some(millis_or_never(value)?),
             (Name::ReplaceAfter, _) => request.replace_after_millis = Some(millis(value)?),
             (Name::SessionLife, _) => request.session_life_millis = Some(millis(value)?),
+            (Name::VersionLife, _) => request.version_life_millis = Some(millis(value)?),
         }
         Ok(request)
     }

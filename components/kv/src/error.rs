@@ -1,7 +1,7 @@
 //! The errors of commands and queries.
 
 use bytes::Bytes;
-use types::{KeyRange, RegionId, SessionRefusal};
+use types::{KeyRange, RegionId, SessionRefusal, txn::Timestamp};
 
 use crate::value::Malformed;
 
@@ -34,6 +34,11 @@ pub enum Error {
         count: usize,
         count_max: usize,
     },
+    /// Versions that a transaction needs may be gone.
+    #[error(
+        "timestamp {ts} is not above the safe point {safe_point}, so its versions may be gone: begin a new transaction, or raise the setting version_life"
+    )]
+    BelowSafePoint { ts: Timestamp, safe_point: Timestamp },
     /// The session of a command does not allow it. None of it was applied this time.
     #[error(transparent)]
     Session(#[from] SessionRefusal),
@@ -65,6 +70,7 @@ impl Error {
             | Error::WrongGroup { .. }
             | Error::AnswerTooLarge { .. }
             | Error::TooManyAsked { .. }
+            | Error::BelowSafePoint { .. }
             | Error::Session(_) => true,
             Error::Corruption { .. } | Error::Engine(_) => false,
         }

@@ -10,16 +10,21 @@
 //! | lifecycle mark | `6c` `6d` sequence:8 | the store's: the record with this sequence has taken effect (decision 0018) |
 //! | tombstone | `6c` `74` region:8 peer:8 | the store's: this peer was destroyed on this store and never returns |
 //! | apply state | `72` region:8 `61` | the store's: the position up to which the region's log is applied |
+//! | safe point | `72` region:8 `67` | the timestamp up to which old versions may be gone; every peer has the same row |
 //! | merge row | `72` region:8 `6d` | the region's part in a merge under way; every peer has the same row |
 //! | region state | `72` region:8 `73` | the store's: the region's descriptor and the state of its peer on this store |
 //! | placement row | `73` row key | placement's: the bytes of a row of `docs/internals/placement.md` |
 //! | user pair | `75` user key | flags, expiry, user value: see [`crate::value`] |
+//! | newest version | `76` user key | see [`crate::txn`], as for the next three |
+//! | older version | `77` user key ~commit:8 | `~` is the complement of a timestamp, so the newest comes first |
+//! | lock | `78` user key | |
+//! | mark | `79` user key ~start:8 | |
 //!
-//! The kind bytes are the letters `c` (clients' sessions), `l` (store-local), `r` (region-local), `s` (system) and `u`
-//! (user); the row bytes are the letters `m`, `t`, `a` and `s`. Kinds and rows that are not listed do not occur. User keys
-//! are stored as they come. [`crate::rows`] describes the rows that regions replicate.
+//! The kind bytes are the letters `c` (clients' sessions), `l` (store-local), `r` (region-local), `s` (system), `u`
+//! (user) and `v` to `y` (transactions); the row bytes are the letters `m`, `t`, `a`, `g` and `s`. Kinds and rows that are not listed do
+//! not occur. User keys are stored as they come; those of transactions come in memcomparable form. [`crate::rows`] describes the rows that regions replicate.
 
-use types::{KeyRange, PeerId, RegionId};
+use types::{KeyRange, PeerId, RegionId, txn::Timestamp};
 
 /// Rows of clients' sessions.
 const KIND_SESSION: u8 = b'c';
@@ -38,6 +43,7 @@ const ROW_TOMBSTONE: u8 = b't';
 const ROW_APPLY_STATE: u8 = b'a';
 const ROW_MERGE: u8 = b'm';
 const ROW_REGION_STATE: u8 = b's';
+const ROW_SAFE_POINT: u8 = b'g';
 
 /// The length of the keys that hold a row byte and a number.
 const FIXED_LEN: usize = 10;
@@ -59,10 +65,56 @@ pub enum Key<'a> {
     ApplyState(RegionId),
     Merge(RegionId),
     RegionState(RegionId),
+    SafePoint(RegionId),
+    /// A row of transactions, by its user key.
+    Txn(TxnRow, &'a [u8]),
     /// A placement row, by its key without the kind byte.
     System(&'a [u8]),
     /// A client's pair, by its user key.
     User(&'a [u8]),
+}
+
+/// A kind of the rows of transactions, with its kind byte.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+pub enum TxnRow {
+    Newest = b'v',
+    Older = b'w',
+    Lock = b'x',
+    Mark = b'y',
+}
+
+impl TxnRow {
+    pub const ALL: [TxnRow; 4] = [TxnRow::Newest, TxnRow::Older, TxnRow::Lock, TxnRow::Mark];
+
+    /// Returns the engine key of a row that a user key has once.
+    #[must_use]
+    pub fn key(self, key: &[u8]) -> Vec<u8> {
+        [&[self as u8], key].concat()
+    }
+
+    /// Returns the engine key of a row that a user key has for each timestamp.
+    #[must_use]
+    pub fn key_at(self, key: &[u8], ts: Timestamp) -> Vec<u8> {
+        [&[self as u8], key, &(!ts.0).to_be_bytes()].concat()
+    }
+
+    /// Returns the engine keys of the rows of a range.
+    #[must_use]
+    pub fn range(self, range: &KeyRange) -> EngineRange {
+        let end_key = if range.end_key.is_empty() { vec![self as u8 + 1] } else { self.key(&range.end_key) };
+        EngineRange { start_key: self.key(&range.start_key), end_key }
+    }
+
+    /// Returns the user key in an engine key of this kind, and its timestamp or zero.
+    #[must_use]
+    pub fn split(self, key: &[u8]) -> (&[u8], Timestamp) {
+        let body = key.get(1..).unwrap_or_default();
+        match (self, body.split_last_chunk()) {
+            (TxnRow::Older | TxnRow::Mark, Some((key, ts))) => (key, Timestamp(!u64::from_be_bytes(*ts))),
+            (TxnRow::Newest | TxnRow::Lock, _) | (_, None) => (body, Timestamp::ZERO),
+        }
+    }
 }
 
 /// The name of a row within the sessions of a region.
@@ -110,6 +162,12 @@ pub fn merge_key(region_id: RegionId) -> [u8; FIXED_LEN] {
     region_row(region_id, ROW_MERGE)
 }
 
+/// Returns the key of the row with the timestamp up to which a region's old versions may be gone.
+#[must_use]
+pub fn safe_point_key(region_id: RegionId) -> [u8; FIXED_LEN] {
+    region_row(region_id, ROW_SAFE_POINT)
+}
+
 /// Returns the key of the row with the past ranges of a region that a neighbour has absorbed.
 #[must_use]
 pub fn absorbed_key(region_id: RegionId) -> [u8; FIXED_LEN] {
@@ -151,11 +209,9 @@ pub fn session_range(region_id: RegionId) -> EngineRange {
     EngineRange { start_key, end_key }
 }
 
-/// Returns the engine keys that hold only a region's merge row.
-pub(crate) fn merge_range(region_id: RegionId) -> EngineRange {
-    let start_key = merge_key(region_id).to_vec();
-    let end_key = prefix_end(&start_key);
-    EngineRange { start_key, end_key }
+/// Returns the engine keys that hold only one row.
+pub(crate) fn single_range(key: [u8; FIXED_LEN]) -> EngineRange {
+    EngineRange { start_key: key.to_vec(), end_key: prefix_end(&key) }
 }
 
 /// Returns the engine keys `[start, end)` of the tombstones of a region's peers.
@@ -234,6 +290,7 @@ pub fn parse(key: &[u8]) -> Option<Key<'_>> {
             let region_id = RegionId(number(region_id)?);
             match *row {
                 ROW_APPLY_STATE => Some(Key::ApplyState(region_id)),
+                ROW_SAFE_POINT => Some(Key::SafePoint(region_id)),
                 ROW_MERGE => Some(Key::Merge(region_id)),
                 ROW_REGION_STATE => Some(Key::RegionState(region_id)),
                 _ => None,
@@ -241,7 +298,9 @@ pub fn parse(key: &[u8]) -> Option<Key<'_>> {
         }
         KIND_SYSTEM => Some(Key::System(body)),
         KIND_USER => Some(Key::User(body)),
-        _ => None,
+        _ => {
+            TxnRow::ALL.into_iter().find(|row| *row as u8 == *kind).map(|row| Key::Txn(row, row.split(key).0))
+        }
     }
 }
 
@@ -298,6 +357,10 @@ mod tests {
         assert_eq!(&apply_state_key(RegionId(0x0102)), b"r\0\0\0\0\0\0\x01\x02a");
         assert_eq!(&region_state_key(RegionId(0x0102)), b"r\0\0\0\0\0\0\x01\x02s");
         assert_eq!(&merge_key(RegionId(0x0102)), b"r\0\0\0\0\0\0\x01\x02m");
+        assert_eq!(&safe_point_key(RegionId(0x0102)), b"r\0\0\0\0\0\0\x01\x02g");
+        assert_eq!([TxnRow::Newest, TxnRow::Lock].map(|row| row.key(b"k")), [b"vk", b"xk"]);
+        assert_eq!(TxnRow::Older.key_at(b"k", Timestamp(1)), b"wk\xff\xff\xff\xff\xff\xff\xff\xfe");
+        assert_eq!(TxnRow::Mark.key_at(b"k", Timestamp(1)), b"yk\xff\xff\xff\xff\xff\xff\xff\xfe");
         assert_eq!(&lifecycle_mark_key(0x0102), b"lm\0\0\0\0\0\0\x01\x02");
         let tombstone = tombstone_key(RegionId(0x0102), PeerId(0x0304));
         assert_eq!(&tombstone, b"lt\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\x03\x04");
@@ -330,7 +393,7 @@ mod tests {
     fn what_is_not_made_is_not_parsed() {
         for key in [
             &b""[..],
-            b"x",
+            b"z",
             b"l",
             b"lm",
             b"lx\0\0\0\0\0\0\0\0",

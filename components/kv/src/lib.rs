@@ -13,7 +13,7 @@
 //! command to the state machine. A region is only a range and an id.
 //!
 //! Start reading at [`keys`] and [`value`] (the disk format), then [`Round`], then `command/put.rs`. Writes that clients
-//! repeat go through [`session`].
+//! repeat go through [`session`]. Transactions have rows, commands and reads of their own, in [`txn`].
 
 pub mod command;
 mod error;
@@ -25,6 +25,7 @@ mod round;
 pub mod rows;
 pub mod session;
 mod time;
+pub mod txn;
 pub mod value;
 
 #[cfg(test)]

@@ -56,3 +56,16 @@ pub const EXPIRED_PART: u64 = 4;
 
 /// A region in which less than this part of the bytes will ever expire is not searched again for these alone.
 pub const EXPIRING_PART_MIN: u64 = 32;
+
+/// The bytes of values that the commits of one entry move from row to row. A commit names only keys, so its own size is no bound.
+pub const MOVED_BYTES_MAX: usize = 8 << 20;
+
+/// The bytes of locks or values in the outcome of one command of a transaction.
+pub const OUTCOME_BYTES_MAX: usize = 8 << 20;
+
+/// The most old versions that one command removes, and the bytes of their keys.
+pub const COLLECT_MARKS_MAX: usize = 1_024;
+pub const COLLECT_BYTES_MAX: usize = 256 << 10;
+
+/// The work for the locks among one slice of a scan's versions, in the bytes of a [`crate::read::Budget`].
+pub const LOCK_SLICE_BYTES: usize = 256 << 10;

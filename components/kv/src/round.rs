@@ -18,6 +18,8 @@ use engine::{KvBatch, KvEngine, KvOp};
 pub struct Round {
     batch: KvBatch,
     overlay: Overlay,
+    /// The bytes that the commits of the present entry have moved.
+    pub(crate) moved_bytes: usize,
 }
 
 /// An index of the first `indexed_count` writes of the batch.
@@ -46,6 +48,11 @@ impl Round {
     #[must_use]
     pub fn new() -> Round {
         Round::default()
+    }
+
+    /// Begins an entry. Peers cut their rounds differently, so a bound that decides an outcome counts from here.
+    pub fn begin_entry(&mut self) {
+        self.moved_bytes = 0;
     }
 
     /// Returns the value of an engine key after this round's writes.

@@ -1,7 +1,7 @@
 //! Properties of the keys and values of the KV engine.
 
 use kv::{
-    keys::{self, Key, SessionRow},
+    keys::{self, Key, SessionRow, TxnRow},
     value,
 };
 use proptest::{collection::vec, prelude::*, sample::select};
@@ -21,6 +21,8 @@ fn encode(key: Key<'_>) -> Vec<u8> {
         Key::ApplyState(region_id) => keys::apply_state_key(region_id).into(),
         Key::Merge(region_id) => keys::merge_key(region_id).into(),
         Key::RegionState(region_id) => keys::region_state_key(region_id).into(),
+        Key::SafePoint(region_id) => keys::safe_point_key(region_id).into(),
+        Key::Txn(row, key) => row.key(key),
         Key::System(key) => keys::join(keys::system_key(key)),
         Key::User(key) => keys::join(keys::user_key(key)),
     }
@@ -40,6 +42,9 @@ proptest! {
             Key::ApplyState(region_id),
             Key::Merge(region_id),
             Key::RegionState(region_id),
+            Key::SafePoint(region_id),
+            Key::Txn(TxnRow::Newest, &body),
+            Key::Txn(TxnRow::Lock, &body),
             Key::System(&body),
             Key::User(&body),
         ] {
@@ -51,7 +56,7 @@ proptest! {
     #[test]
     fn any_bytes_are_refused_or_a_key(bytes in bytes()) {
         for bytes in (0..=bytes.len()).map(|length| &bytes[..length]) {
-            if let Some(key) = keys::parse(bytes) {
+            if let Some(key) = keys::parse(bytes).filter(|key| !matches!(key, Key::Txn(TxnRow::Older | TxnRow::Mark, _))) {
                 prop_assert_eq!(encode(key), bytes);
             }
         }

@@ -59,7 +59,7 @@ impl PlacementWorker {
         let responder = self.mail_back(move |result| {
             let page = match result {
                 Ok(Answer::Pairs(rows)) => Ok(rows),
-                Ok(Answer::Value(_) | Answer::Ttl(_) | Answer::Checksum { .. }) => {
+                Ok(Answer::Value(_) | Answer::Ttl(_) | Answer::Checksum { .. } | Answer::Txn(_)) => {
                     Err("the store answered another query".to_owned())
                 }
                 Err(error) => Err(error.to_string()),
@@ -85,7 +85,7 @@ impl PlacementWorker {
                 Ok(Outcome::Placement { is_committed: false }) => {
                     Err("the group's rows are not those that this store has read".to_owned())
                 }
-                Ok(Outcome::Done | Outcome::Swapped { .. }) => {
+                Ok(Outcome::Done | Outcome::Swapped { .. } | Outcome::Txn(_)) => {
                     Err("the store answered another command".to_owned())
                 }
                 Err(error) => Err(error.to_string()),

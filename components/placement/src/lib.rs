@@ -43,8 +43,8 @@ pub use crate::core::{
     ask::{
         AllocateIds, AllocateTimestamps, Answer, Ask, Call, CancelOperation, ChangeSettings, FinalizeUpgrade,
         FindRegion, GetAllStores, GetCluster, GetStore, LeaderAnswer, LeaderCall, ListOperations,
-        LocalAnswer, LocalCall, RegisterStore, Registered, Rehearse, RelayedChange, RetireLostStore,
-        ScanRegions, Scattered, SetStoreState, SplitRegions,
+        LocalAnswer, LocalCall, MoveSafePoints, RegisterStore, Registered, Rehearse, RelayedChange,
+        ReportWait, RetireLostStore, ScanRegions, Scattered, SetStoreState, SplitRegions,
     },
     division::Division,
     founding::Founding,

@@ -12,14 +12,14 @@ use store::{
 };
 use types::{
     ClusterSettings, ClusterVersion, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord,
-    Term,
+    Term, txn::Wait,
 };
 
 use crate::{
     core::{
         agent::{Agent, Effect, FoundKeys, LocalRegion, Locals},
         api::{Error, Responder, SplitRequest, Timestamp},
-        ask::{AllocateTimestamps, Answer, Ask, Call, LeaderAnswer, LeaderCall, RelayedChange},
+        ask::{AllocateTimestamps, Answer, Ask, Call, LeaderAnswer, LeaderCall, RelayedChange, ReportWait},
         bootstrap::Identity,
         codec,
         leader::PlacementLeader,
@@ -231,6 +231,7 @@ impl PlacementWorker {
                 Effect::Stores(stores) => self.events.on_stores(stores),
                 Effect::Settings(settings) => {
                     self.store.set_session_life(settings.session_life);
+                    self.store.set_safe_points(&settings.safe_points);
                     self.store.set_leader_preference(match settings.prefers(&self.record) {
                         true => LeaderPreference::Here,
                         false if settings.leader_zones.is_empty() => LeaderPreference::Anywhere,
@@ -389,6 +390,14 @@ impl PlacementClient for Client {
             responder.reply(result.map(|timestamp| timestamp.version()).map_err(refused));
         };
         self.ask(AllocateTimestamps { count: 1 }, Responder::new(answer));
+    }
+
+    fn report_wait(&self, Wait { waiter, holder }: Wait, responder: Option<store::Responder<bool>>) {
+        let ask = ReportWait { waiter, holder, is_over: responder.is_none() };
+        let answer = move |result: Result<bool, Error>| {
+            responder.into_iter().for_each(|responder| responder.reply(Ok(result == Ok(true))));
+        };
+        self.ask(ask, Responder::new(answer));
     }
 
     fn receive(&self, from: StoreId, message: PlacementMessage) {

@@ -91,6 +91,9 @@ pub enum Violation {
     /// A backup has failed for a reason that no fault explains, or none succeeds without faults.
     #[error("a backup fails: {0}")]
     Backup(String),
+    /// Transactions have broken snapshot isolation, or have left something behind.
+    #[error("transactions: {0}")]
+    Txn(String),
     /// No order of the requests explains the clients' answers.
     #[error(transparent)]
     History(Box<history::Violation>),

@@ -385,19 +385,8 @@ impl Clients {
         let client = &mut self.clients[at];
         match action {
             Action::Send { part, call } => {
-                let context = RequestContext {
-                    region_id: call.region.id,
-                    peer: Some((call.peer.id, call.peer.store_id)),
-                    epoch: Some(call.region.epoch),
-                    ..RequestContext::default()
-                };
-                let body = match Body::from(call.work) {
-                    Body::Write(command) => {
-                        CallBody::Write(context, types::Request { session: call.stamp, command })
-                    }
-                    Body::Read(query) => CallBody::Read(context, query),
-                };
-                let Some(host) = world.host_of(call.peer.store_id) else {
+                let (store_id, body) = (call.peer.store_id, body_of(call));
+                let Some(host) = world.host_of(store_id) else {
                     let result = Err(CallError::NotSent("there is no such store".to_owned()));
                     return self.feed(world, at, Event::Answer { part, result });
                 };
@@ -501,7 +490,7 @@ impl SimClient {
                 self.seen.insert(swap.key.clone(), value.clone());
             }
             // The seen values only make it likely that a compare-and-swap succeeds, so some may be outdated.
-            (_, Reply::Read(_) | Reply::Written(_)) => {}
+            (_, Reply::Read(_) | Reply::Written(_) | Reply::Parts(_)) => {}
         }
     }
 }
@@ -513,7 +502,7 @@ fn count(counters: &mut BTreeMap<Bytes, Counter>, work: &Work, reply: &Reply) {
         (Work::CompareAndSwap(swap), Reply::Written(Outcome::Swapped { is_swapped, previous })) => {
             (&swap.key, if *is_swapped { &swap.replacement } else { previous }, *is_swapped)
         }
-        (_, Reply::Read(_) | Reply::Written(_)) => return,
+        (_, Reply::Read(_) | Reply::Written(_) | Reply::Parts(_)) => return,
     };
     let counter = counters.entry(key.clone()).or_default();
     counter.value = counter.value.max(number_of(value.as_ref()));
@@ -525,8 +514,22 @@ fn number_of(value: Option<&Bytes>) -> u64 {
     value.and_then(|value| std::str::from_utf8(value).ok()?.parse().ok()).unwrap_or_default()
 }
 
+/// Converts a call in the way that the wire and the server do.
+pub(crate) fn body_of(call: client::core::Call) -> CallBody {
+    let context = RequestContext {
+        region_id: call.region.id,
+        peer: Some((call.peer.id, call.peer.store_id)),
+        epoch: Some(call.region.epoch),
+        ..RequestContext::default()
+    };
+    match Body::from(call.work) {
+        Body::Write(command) => CallBody::Write(context, types::Request { session: call.stamp, command }),
+        Body::Read(query) => CallBody::Read(context, query),
+    }
+}
+
 /// Converts an answer to the client's reply.
-fn reply_of(body: AnswerBody) -> Result<Reply, CallError> {
+pub(crate) fn reply_of(body: AnswerBody) -> Result<Reply, CallError> {
     match body {
         AnswerBody::Written(Ok(outcome)) => Ok(Reply::Written(outcome)),
         AnswerBody::Read(Ok(answer)) => Ok(Reply::Read(answer)),
@@ -566,7 +569,7 @@ fn call_error(error: store::Error) -> CallError {
 }
 
 /// Returns whether placement's answer is a region that begins at a key.
-fn begins_at(body: &AnswerBody, key: &Bytes) -> bool {
+pub(crate) fn begins_at(body: &AnswerBody, key: &Bytes) -> bool {
     matches!(
         body,
         AnswerBody::Placement(Ok(placement::Answer::Local(LocalAnswer::FindRegion(Some(route))))) if route.region.range.start_key == *key
@@ -574,7 +577,7 @@ fn begins_at(body: &AnswerBody, key: &Bytes) -> bool {
 }
 
 /// Puts placement's answer into the cache.
-fn learn(cache: &mut RegionCache, body: AnswerBody) -> Result<(), String> {
+pub(crate) fn learn(cache: &mut RegionCache, body: AnswerBody) -> Result<(), String> {
     match body {
         AnswerBody::Placement(Ok(placement::Answer::Local(LocalAnswer::FindRegion(Some(route))))) => {
             let leader = route.leader_or_stand_in();
@@ -630,7 +633,7 @@ fn recorded_requests(work: &Work, key_count: u64) -> Vec<(Bytes, history::Reques
             .filter(|key| scan.range.contains_key(key))
             .map(|key| (key, history::Request::Get))
             .collect(),
-        Work::KeyTtl { .. } | Work::Checksum { .. } | Work::DeleteRange { .. } => Vec::new(),
+        Work::KeyTtl { .. } | Work::Checksum { .. } | Work::DeleteRange { .. } | Work::Txn(_) => Vec::new(),
     }
 }
 
@@ -644,8 +647,11 @@ fn recorded_outcome(key: &Bytes, reply: &Reply) -> history::Outcome {
         Reply::Written(Outcome::Swapped { is_swapped, previous }) => {
             history::Outcome::Swapped { is_swapped: *is_swapped, previous: bytes(previous.as_ref()) }
         }
-        Reply::Read(Answer::Ttl(_) | Answer::Checksum { .. })
-        | Reply::Written(Outcome::Done | Outcome::Placement { .. }) => history::Outcome::Done,
+        Reply::Read(Answer::Ttl(_) | Answer::Checksum { .. } | Answer::Txn(_))
+        | Reply::Parts(_)
+        | Reply::Written(Outcome::Done | Outcome::Placement { .. } | Outcome::Txn(_)) => {
+            history::Outcome::Done
+        }
     }
 }
 

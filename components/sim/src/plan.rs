@@ -157,6 +157,13 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Returns a plan that changes leaders and ranges several times a second.
+    #[must_use]
+    pub fn of_changes(seed: u64, client_count: usize) -> Plan {
+        let weights = vec![(Kind::Transfer, 12), (Kind::Split, 3), (Kind::Merge, 5), (Kind::SlowDisk, 1)];
+        Plan { weights, interval_max: Duration::from_millis(300), ..Plan::new(seed, client_count) }
+    }
+
     /// Returns the plan of a run.
     #[must_use]
     pub fn new(seed: u64, client_count: usize) -> Plan {

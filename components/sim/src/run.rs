@@ -10,6 +10,7 @@ use crate::{
     plan::Plan,
     readers::Readers,
     scene::Scene,
+    txns::Txns,
     world::{Moment, Rng, Trace, World},
 };
 
@@ -24,6 +25,9 @@ const CONVERGENCE_MAX: Duration = Duration::from_secs(15);
 
 /// The time without faults in which a backup must succeed. It may have to end one that faults have delayed.
 const BACKUP_MAX: Duration = Duration::from_secs(120);
+
+/// The time without faults in which transactions must end, and their locks and old versions must go.
+const SWEEP_MAX: Duration = Duration::from_secs(90);
 
 /// The number of sessions that read from any peer. They are few, so that the clients still make most of the load.
 const READER_COUNT: usize = 3;
@@ -74,6 +78,8 @@ pub struct Totals {
     pub upgrades: u64,
     /// Backups that were restored, and entered the history.
     pub backups: u64,
+    /// Transactions that were committed.
+    pub transactions: u64,
     /// Scans that a store answered for a region as it was.
     pub past_scans: u64,
     /// Regions that a neighbour has absorbed.
@@ -150,6 +156,9 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     }
     if rng.happens(500) {
         scene.backups = Some(Backups::begin(&mut scene.world, seed, None));
+    }
+    if rng.happens(500) {
+        scene.txns = Some(Txns::begin(&mut scene.world, seed, workload.key_count));
     }
     let mut time = Duration::ZERO;
     let outcome = play(&mut scene, goal, &mut time);
@@ -246,6 +255,7 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     // 3. No requests: all peers become equal.
     scene.clients.stop();
     scene.readers.stop();
+    end_transactions(scene)?;
     loop {
         let (deadline, region_count) =
             (scene.world.now() + CONVERGENCE_MAX, scene.world.client_regions().len());
@@ -265,13 +275,24 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     Ok(())
 }
 
+/// Stops the transactions, and checks that their locks and old versions go, and that they had snapshot isolation.
+fn end_transactions(scene: &mut Scene) -> Result<(), Violation> {
+    scene.txns.iter_mut().for_each(Txns::stop);
+    let leftover = |scene: &Scene| scene.txns.as_ref()?.leftover(&scene.world);
+    scene.advance(scene.world.now() + SWEEP_MAX, |scene| leftover(scene).is_none())?;
+    if let Some(what) = leftover(scene) {
+        return Err(Violation::Txn(format!("{what}\n{}", checks::show(&scene.world))));
+    }
+    scene.txns.iter().try_for_each(|txns| txns.check().map(drop))
+}
+
 fn are_idle(scene: &Scene) -> bool {
     scene.clients.are_idle() && scene.readers.are_idle()
 }
 
 impl Totals {
     /// The names of the columns in the output of [`Totals`].
-    pub const HEADER: &str = "   time    steps    ops     ok  reads faults crash power pause  part trans moves learn split merge again  regs   own retur  snap elect sleep  wake    ts  stop";
+    pub const HEADER: &str = "   time    steps    ops     ok  reads faults crash power pause  part trans moves learn split merge again  regs   own retur  snap elect sleep  wake    ts  stop  txns";
 
     fn of(scene: &Scene, time: Duration) -> Totals {
         let counters = scene.world.counters();
@@ -294,6 +315,7 @@ impl Totals {
             scatters: scene.operator.scatter_count,
             upgrades: scene.operator.upgrade_count,
             backups: scene.backups.as_ref().map_or(0, Backups::restored_count),
+            transactions: scene.txns.as_ref().map_or(0, Txns::committed_count),
             past_scans: counters.past_scans,
             merges: scene.checks.regions_seen().len().saturating_sub(scene.world.client_regions().len())
                 as u64,
@@ -332,6 +354,7 @@ impl Totals {
         self.scatters += other.scatters;
         self.upgrades += other.upgrades;
         self.backups += other.backups;
+        self.transactions += other.transactions;
         self.past_scans += other.past_scans;
         self.merges += other.merges;
         self.repeats += other.repeats;
@@ -355,7 +378,7 @@ impl fmt::Display for Totals {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{:6.1}s {:8} {:6} {:6} {:6} {:6} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5}",
+            "{:6.1}s {:8} {:6} {:6} {:6} {:6} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5} {:5}",
             self.time.as_secs_f64(),
             self.steps,
             self.requests,
@@ -380,7 +403,8 @@ impl fmt::Display for Totals {
             self.sleeps,
             self.wakes,
             self.timestamps,
-            self.stops
+            self.stops,
+            self.transactions
         )
     }
 }

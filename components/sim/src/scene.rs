@@ -9,6 +9,7 @@ use crate::{
     operator::Operator,
     plan::Plan,
     readers::{FIRST_READER, Readers},
+    txns::Txns,
     world::{Alarm, AnswerBody, CallBody, CallId, HostId, Moment, Step, World, network::Site},
 };
 
@@ -23,6 +24,8 @@ pub struct Scene {
     pub readers: Readers,
     /// At first there are none.
     pub backups: Option<Backups>,
+    /// At first there are none.
+    pub txns: Option<Txns>,
     pub operator: Operator,
     pub plan: Plan,
     pub checks: Checks,
@@ -43,6 +46,7 @@ impl Scene {
             clients,
             readers,
             backups: None,
+            txns: None,
             operator,
             plan,
             checks: Checks::new(),
@@ -90,6 +94,10 @@ impl Scene {
                     Site::Operator if self.asked == Some(answered.id) => self.answer = Some(answered.body),
                     Site::Operator => self.operator.on_answer(&mut self.world, *answered)?,
                     Site::Backup => self.feed_backups(|backups| backups.on_answer(*answered))?,
+                    Site::Txns => self
+                        .txns
+                        .as_mut()
+                        .map_or(Ok(()), |txns| txns.on_answer(&mut self.world, *answered))?,
                     Site::Host(_) => {}
                 },
                 Step::Alarm(Alarm::Client(at, number)) if at >= FIRST_READER => {
@@ -99,6 +107,9 @@ impl Scene {
                 Step::Alarm(Alarm::Operator(number)) => self.operator.on_alarm(&mut self.world, number),
                 Step::Alarm(Alarm::Backup(number)) => {
                     self.feed_backups(|backups| backups.on_alarm(number))?
+                }
+                Step::Alarm(Alarm::Txn(number)) => {
+                    self.txns.as_mut().map_or(Ok(()), |txns| txns.on_alarm(&mut self.world, number))?
                 }
                 Step::Alarm(Alarm::Fault(number)) => {
                     self.plan.on_alarm(&mut self.world, &mut self.operator, number)
@@ -111,6 +122,6 @@ impl Scene {
     fn feed_backups(&mut self, event: impl FnOnce(&mut Backups)) -> Result<(), Violation> {
         let Some(backups) = &mut self.backups else { return Ok(()) };
         event(backups);
-        backups.advance(&mut self.world, &mut self.clients)
+        backups.advance(&mut self.world, &mut self.clients, self.txns.as_ref())
     }
 }

@@ -227,7 +227,9 @@ impl Asker {
                 Step::Alarm(Alarm::Client(_, reminder::SPLIT)) => self.split(),
                 Step::Alarm(Alarm::Client(..)) => self.kill(),
                 Step::Stopped(host, reason) => panic!("host {} stopped by itself: {reason}", host.0),
-                Step::Still(_) | Step::Started(_) | Step::Alarm(Alarm::Fault(_) | Alarm::Backup(_)) => {}
+                Step::Still(_)
+                | Step::Started(_)
+                | Step::Alarm(Alarm::Fault(_) | Alarm::Backup(_) | Alarm::Txn(_)) => {}
             }
         }
     }

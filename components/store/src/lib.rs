@@ -14,14 +14,14 @@
 //!   │ one batch a round      │              │ workers    │
 //!   └────────────────────────┘              └────────────┘
 //!   beside them: liveness (store heartbeats), snapshot (transfers), upkeep (flush, free space), sizer (counts regions),
-//!   remover (expired values), disk readers (reads that take long)
+//!   remover (expired values), collector (old versions), disk readers (reads that take long)
 //! ```
 //!
 //! It must not know the number of threads, nor that gRPC, RocksDB or tokio's runtime exist: the ports hide them.
 //!
 //! Start reading at `round/mod.rs`, then `peer/ready.rs`, `disk/log_writer.rs`, `apply/mod.rs`, `read/mod.rs`. These know
 //! no operation on regions by name: splits, changes of peers, snapshots and the end of peers are in `operation/`.
-//! `sleep/` makes idle regions free.
+//! `sleep/` makes idle regions free. `txn/` has all that transactions need beside the log.
 
 mod admission;
 mod apply;
@@ -50,6 +50,7 @@ mod shared;
 mod size;
 mod sleep;
 mod time;
+mod txn;
 mod view;
 
 pub use admission::{
@@ -87,4 +88,5 @@ pub use past::scan as past_scan;
 pub use ports::{Lane, PlacementClient, Transport};
 pub use round::stages::Stages;
 pub use shared::Fatal;
+pub use txn::{Contention, LockWait};
 pub use view::RegionStatus;

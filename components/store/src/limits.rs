@@ -97,8 +97,8 @@ pub(crate) const CLOCK_SETTLE: Duration = Duration::from_secs(10);
 /// ahead when placement's leader changes. The time has passed such an id long before its session expires.
 pub(crate) const CLIENT_ID_AHEAD_MAX_MS: u64 = 5_000;
 
-/// The most writes of one raft worker that wait for the next question about their client ids: four full sessions.
-pub(crate) const ID_CHECK_WRITES_MAX: usize = 4_096;
+/// The most writes of one raft worker that wait for the next question for a timestamp: four full sessions.
+pub(crate) const TIMESTAMP_WAITS_MAX: usize = 4_096;
 
 /// The least lead of a region clock, a timestamp or a client id that operators are told of. Smaller ones pass in
 /// seconds, and right clocks cause them too.
@@ -115,8 +115,8 @@ pub(crate) const STORE_HEARTBEAT_LATE_MAX_MS: i64 = 5_000;
 /// Bytes of one snapshot chunk: large enough to amortise a frame, small enough not to delay others in its lane.
 pub(crate) const SNAPSHOT_CHUNK_BYTES: usize = 512 << 10;
 
-/// A chunk takes no more than this part of the ledger's limit.
-pub(crate) const SNAPSHOT_LEDGER_PART: u64 = 64;
+/// A chunk, or a slice of another long task, takes no more than this part of the ledger's limit.
+pub(crate) const SLICE_LEDGER_PART: u64 = 64;
 
 /// Chunks of one transfer that may be under way.
 pub(crate) const SNAPSHOT_WINDOW_CHUNKS: usize = 8;
@@ -409,3 +409,16 @@ pub(crate) const PIN_LEASE: Duration = Duration::from_secs(10 * 60);
 
 /// The most pins of a store: a backup and an export, and what interrupted ones have left. Each keeps two write buffers in memory.
 pub(crate) const PINS_MAX: usize = 4;
+
+/// The longest wait of a request for a lock. Its client then checks whether the holder still lives, and asks again.
+pub(crate) const LOCK_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The locks that one step of a request without keys looks at. Their keys fit into a command.
+pub(crate) const RESOLVED_KEYS_MAX: u32 = 256;
+
+/// The interval at which the collector looks for regions that it has not searched since the safe point moved.
+pub(crate) const COLLECT_LOOK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The most by which a transaction's timestamp may be ahead of the store's time without a question to placement. A client that
+/// makes one up can hide later commits from other readers for this long.
+pub(crate) const TIMESTAMP_AHEAD_MAX_MS: u64 = 250;

@@ -61,6 +61,7 @@ impl Tally {
         let bytes = match answer {
             Answer::Value(value) => value.as_ref().map_or(0, |value| value.len()),
             Answer::Pairs(pairs) => pairs.iter().map(|(key, value)| key.len() + value.len()).sum(),
+            Answer::Txn(answer) => answer.size_bytes(),
             Answer::Ttl(_) | Answer::Checksum { .. } => 0,
         };
         self.add(region_id, RegionLoad { read_count: 1, read_bytes: bytes as u64, ..RegionLoad::default() });

@@ -37,6 +37,7 @@ use crate::{
     session::life::SessionLife,
     shared::{Fatal, Shared},
     size::Sizer,
+    txn::collector::Collector,
     view::{RegionView, ViewState, Views},
 };
 
@@ -73,7 +74,7 @@ impl Store {
             + config.apply_worker_count
             + config.read_worker_count
             + config.disk_reader_count
-            + 6
+            + 7
     }
 
     /// Opens a store whose engines are open and whose run has begun ([`crate::disk::bootstrap::start`]). Its actors have the
@@ -116,6 +117,7 @@ impl Store {
                 reclaiming: Arc::clone(&shared.reclaiming),
                 hold: Arc::clone(&shared.hold),
                 pins: Arc::clone(&shared.pins),
+                txns: Arc::clone(&shared.txns),
             }),
         };
         let trash = Trash::open(&*shared.kv, shared.clock.monotonic())?;
@@ -150,6 +152,7 @@ fn share(
         upkeep: Mailbox::new(id(), Arc::clone(scheduler)),
         sizer: Mailbox::new(id(), Arc::clone(scheduler)),
         remover: Mailbox::new(id(), Arc::clone(scheduler)),
+        collector: Mailbox::new(id(), Arc::clone(scheduler)),
         disk_readers: DiskReaders::new(
             (0..config.disk_reader_count).map(|_| Mailbox::new(id(), Arc::clone(scheduler))).collect(),
         ),
@@ -179,6 +182,7 @@ fn share(
         reclaiming: Arc::default(),
         hold: Arc::default(),
         pins: Arc::default(),
+        txns: Arc::default(),
         last_record: AtomicU64::new(last_record),
     };
     Arc::new(shared)
@@ -314,6 +318,8 @@ fn make_actors(
     actors.push(Box::new(Actor::new("sizer", Arc::clone(&router.sizer), sizer)));
     let remover = Remover::new(Arc::clone(shared));
     actors.push(Box::new(Actor::new("remover", Arc::clone(&router.remover), remover)));
+    let collector = Collector::new(Arc::clone(shared));
+    actors.push(Box::new(Actor::new("collector", Arc::clone(&router.collector), collector)));
     for (at, mailbox) in router.disk_readers.mailboxes.iter().enumerate() {
         let reader = DiskReader::new(Arc::clone(shared));
         actors.push(Box::new(Actor::new(format!("disk-read-{at}"), Arc::clone(mailbox), reader)));

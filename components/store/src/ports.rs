@@ -1,6 +1,6 @@
 //! The ports of the store beside engines and clocks.
 
-use types::{StoreId, Term};
+use types::{StoreId, Term, txn::Wait};
 
 use crate::{LeadChanges, OversizedRegion, PlacementMessage, Responder, StoreMessage};
 
@@ -42,6 +42,9 @@ pub trait PlacementClient: Send + Sync {
 
     /// Asks for a new timestamp of the cluster. The responder gets it as a client id, or an error within seconds.
     fn ask_timestamp(&self, responder: Responder<u64>);
+
+    /// Reports a wait for a lock. The responder learns whether it is a deadlock. Without one, the wait has ended.
+    fn report_wait(&self, wait: Wait, responder: Option<Responder<bool>>);
 
     /// Takes a message of placement's protocol from another store.
     fn receive(&self, from: StoreId, message: PlacementMessage);

@@ -16,6 +16,7 @@ use crate::{
     read::{ConfirmedRead, DiskReaders, ReadMail},
     round::RaftMail,
     size::SizeMail,
+    txn::collector::CollectorMail,
 };
 
 /// The mailboxes of a store's actors.
@@ -32,6 +33,7 @@ pub(crate) struct Router {
     pub(crate) upkeep: Arc<Mailbox<UpkeepMail>>,
     pub(crate) sizer: Arc<Mailbox<SizeMail>>,
     pub(crate) remover: Arc<Mailbox<RemoverMail>>,
+    pub(crate) collector: Arc<Mailbox<CollectorMail>>,
 }
 
 impl Router {

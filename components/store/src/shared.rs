@@ -20,6 +20,7 @@ use crate::{
     ports::{PlacementClient, Transport},
     router::Router,
     session::life::SessionLife,
+    txn::Txns,
     view::Views,
 };
 
@@ -49,6 +50,7 @@ pub(crate) struct Shared {
     pub(crate) reclaiming: Arc<Reclaiming>,
     pub(crate) hold: Arc<Hold>,
     pub(crate) pins: Arc<Pins>,
+    pub(crate) txns: Arc<Txns>,
     /// The sequence of the newest lifecycle record.
     pub(crate) last_record: AtomicU64,
 }

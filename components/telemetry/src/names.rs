@@ -90,6 +90,13 @@ metrics! {
     BACKUP_OVERDUE = "sheaf_backup_overdue", Gauge, [], "Set to 1 if backup_max_age is set, and the last backup is older or missing.";
     BACKUP_PINS = "sheaf_backup_pins", Gauge, [], "Engine snapshots that the store keeps for backups, restores and exports.";
     RESTORE_OPEN = "sheaf_restore_open", Gauge, [], "Set to 1 while a restore has begun and not ended.";
+    TXN_LOCK_REQUESTS = "sheaf_txn_lock_requests_total", Counter, [], "Prewrites and requests for pessimistic locks that this store has decided as a leader.";
+    TXN_CONFLICTS = "sheaf_txn_conflicts_total", Counter, [], "Prewrites and requests for pessimistic locks that met a lock or a newer version.";
+    TXN_LOCK_WAITS = "sheaf_txn_lock_waits_total", Counter, [], "Requests that have waited for a lock.";
+    TXN_DEADLOCKS = "sheaf_txn_deadlocks_total", Counter, [], "Waits for a lock that were ended because of a deadlock.";
+    TXN_EXPIRED_LOCKS = "sheaf_txn_expired_locks_total", Counter, [], "Locks of dead clients that this store's janitor has ended.";
+    TXN_COLLECTED = "sheaf_txn_collected_total", Counter, [], "Old versions and marks of rollbacks that this store has removed as a leader.";
+    TXN_SAFE_POINT_LAG = "sheaf_txn_safe_point_lag_seconds", Gauge, [], "Time by which the removal of old versions is behind the setting version_life.";
 
     SNAPSHOTS_SENT = "sheaf_snapshots_sent_total", Counter, [], "Snapshots sent completely.";
     SNAPSHOTS_RECEIVED = "sheaf_snapshots_received_total", Counter, [], "Snapshots received completely.";

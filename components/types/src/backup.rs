@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::{Index, KeyRange, LogPosition, Pair, PeerId, Region, RegionId, WallTime};
+use crate::{Index, KeyRange, LogPosition, Pair, PeerId, Region, RegionId, WallTime, txn::Timestamp};
 
 /// A store's part in a cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +60,8 @@ pub struct PinRead {
     pub pin_id: u64,
     pub region_id: RegionId,
     pub range: KeyRange,
+    /// The timestamp at which the keys of transactions are read. Zero: they are left out.
+    pub ts: Timestamp,
 }
 
 /// Consecutive pairs of a range.
@@ -97,6 +99,18 @@ pub struct OpenRestore {
 impl CutStep {
     /// The longest hold. It is shorter than the time for which a write may wait in its queue.
     pub const HOLD_MAX: Duration = Duration::from_millis(200);
+}
+
+impl Page {
+    /// Returns the pairs of two pages of one range, as far as both reach.
+    #[must_use]
+    pub fn merged(mut self, other: Page) -> Page {
+        let next_key = self.next_key.into_iter().chain(other.next_key).min();
+        self.pairs.extend(other.pairs);
+        self.pairs.retain(|pair| next_key.as_ref().is_none_or(|next_key| pair.key < next_key));
+        self.pairs.sort_by(|left, right| left.key.cmp(&right.key));
+        Page { pairs: self.pairs, next_key }
+    }
 }
 
 impl StoredPair {

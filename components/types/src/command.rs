@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::{ClusterVersion, KeyRange, Term, WallTime};
+use crate::{
+    ClusterVersion, KeyRange, Term, WallTime,
+    txn::{Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
+};
 
 /// A change of one region's data. Keys are user keys without the kind byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +29,8 @@ pub enum Command {
     Placement(PlacementTxn),
     /// Removes the values of a range that have expired at `expired_by`, and at the time of the entry. Only stores propose it.
     RemoveExpired { range: KeyRange, expired_by: WallTime },
+    /// A step of a client's transaction.
+    Txn(Box<TxnCommand>),
 }
 
 /// The effect of a command on the size of its region.
@@ -33,6 +38,8 @@ pub enum Command {
 pub enum SizeEffect {
     /// It writes values, so it needs room on the disk.
     Writes,
+    /// It finishes work that the region has accepted. A refusal would leave locks, so it passes an overload and a full disk.
+    Finishes,
     /// It removes single keys.
     RemovesKeys,
     /// It removes every key of a range.
@@ -95,7 +102,14 @@ impl Command {
             | Command::BatchDelete { .. }
             | Command::RemoveExpired { .. } => SizeEffect::RemovesKeys,
             Command::DeleteRange { .. } => SizeEffect::RemovesRange,
+            Command::Txn(command) => command.size_effect(),
         }
+    }
+
+    /// Returns the step of a transaction, if the command is one.
+    #[must_use]
+    pub fn txn(&self) -> Option<&TxnCommand> {
+        if let Command::Txn(command) = self { Some(command) } else { None }
     }
 
     /// Returns the shortest time to live of the values that the command may write; `None` if none of them expires.
@@ -112,7 +126,8 @@ impl Command {
             | Command::BatchDelete { .. }
             | Command::DeleteRange { .. }
             | Command::Placement(_)
-            | Command::RemoveExpired { .. } => None,
+            | Command::RemoveExpired { .. }
+            | Command::Txn(_) => None,
         }
     }
 
@@ -132,6 +147,7 @@ impl Command {
                 Ok(())
             }
             Command::CompareAndSwap(swap) => on_key(&mut swap.key),
+            Command::Txn(command) => command.change_keys(on_key, on_range),
             // Its rows are no keys of users.
             Command::Placement(_) => Ok(()),
         }
@@ -142,13 +158,10 @@ impl SessionStamp {
     /// The sequence numbers that a client may use above its low-water mark.
     pub const WINDOW: u64 = 1_024;
 
-    /// The bits of a timestamp that count within its millisecond.
-    const LOGICAL_BITS: u32 = 18;
-
     /// Returns the client id that a timestamp makes.
     #[must_use]
     pub fn client_id(physical_ms: u64, logical: u64) -> u64 {
-        (physical_ms << SessionStamp::LOGICAL_BITS) | logical
+        Timestamp::at(WallTime(physical_ms)).0 | logical
     }
 
     /// Returns the time at which the session began.
@@ -160,7 +173,7 @@ impl SessionStamp {
     /// Returns the time in a client id.
     #[must_use]
     pub fn time_of(client_id: u64) -> WallTime {
-        WallTime(client_id >> SessionStamp::LOGICAL_BITS)
+        Timestamp(client_id).time()
     }
 
     /// Checks that the sequence number lies in the window of its low-water mark.
@@ -172,7 +185,31 @@ impl SessionStamp {
     }
 }
 
+impl From<TxnCommand> for Command {
+    fn from(command: TxnCommand) -> Command {
+        Command::Txn(Box::new(command))
+    }
+}
+
+impl From<TxnOutcome> for Outcome {
+    fn from(outcome: TxnOutcome) -> Outcome {
+        Outcome::Txn(Box::new(outcome))
+    }
+}
+
+impl From<TxnQuery> for Query {
+    fn from(query: TxnQuery) -> Query {
+        Query::Txn(Box::new(query))
+    }
+}
+
 impl Query {
+    /// Returns the read of a transaction, if the query is one.
+    #[must_use]
+    pub fn txn(&self) -> Option<&TxnQuery> {
+        if let Query::Txn(query) = self { Some(query) } else { None }
+    }
+
     /// Changes every user key with `on_key`, and every range of user keys with `on_range`. Ends at the first error.
     pub fn change_keys<E>(
         &mut self,
@@ -182,6 +219,7 @@ impl Query {
         match self {
             Query::Get { key } | Query::KeyTtl { key } => return on_key(key),
             Query::BatchGet { keys } => return keys.iter_mut().try_for_each(on_key),
+            Query::Txn(query) => return query.change_keys(on_key, on_range),
             Query::Scan(scan) => on_range(&mut scan.range),
             Query::BatchScan { scans } => scans.iter_mut().for_each(|scan| on_range(&mut scan.range)),
             Query::Checksum { ranges } => ranges.iter_mut().for_each(on_range),
@@ -252,6 +290,8 @@ pub struct LogCommand {
     pub session_horizon: WallTime,
     /// A highest forgotten client id that placement has not given out, and the id that replaces it before the requests.
     pub forgotten_reset: Option<(u64, u64)>,
+    /// The least commit timestamp that the region may choose in this entry: no read has named it. Zero: it may choose none.
+    pub min_commit_ts: Timestamp,
     /// The requests are applied in order. Each gets an answer of its own.
     pub requests: Vec<Request>,
 }
@@ -273,6 +313,8 @@ pub enum Outcome {
         /// True if the writes happened.
         is_committed: bool,
     },
+    /// A step of a client's transaction was decided.
+    Txn(Box<TxnOutcome>),
 }
 
 /// A question about one region's data.
@@ -296,6 +338,8 @@ pub enum Query {
         /// The last key of the previous page. Empty for the first page.
         after: Bytes,
     },
+    /// A read of a client's transaction.
+    Txn(Box<TxnQuery>),
 }
 
 /// A scan. The store cuts it to its region.
@@ -329,4 +373,6 @@ pub enum Answer {
         /// Bytes of keys and values.
         total_bytes: u64,
     },
+    /// The answer to `Txn`.
+    Txn(TxnAnswer),
 }

@@ -26,6 +26,7 @@ mod report;
 mod route;
 mod store;
 mod token;
+pub mod txn;
 mod version;
 
 pub use access::{AccessRole, Rights};

@@ -3,6 +3,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
+use crate::KeyRange;
+
 /// Bytes that are encoded together.
 const GROUP: usize = 8;
 
@@ -49,6 +51,31 @@ pub fn decode_key(encoded: &[u8]) -> Option<Bytes> {
             return rest.is_empty().then(|| key.freeze());
         }
     }
+}
+
+/// Encodes the bounds of a range. They need not be keys, and an empty one means that there is no bound.
+pub fn encode_range(range: &mut KeyRange) {
+    for bound in [&mut range.start_key, &mut range.end_key].into_iter().filter(|bound| !bound.is_empty()) {
+        *bound = encode_key(bound);
+    }
+}
+
+/// Decodes a key in place. Bytes that are no encoding stay as they are, as the empty bound of a range does.
+pub fn decode_in_place(key: &mut Bytes) {
+    if let Some(decoded) = decode_key(key) {
+        *key = decoded;
+    }
+}
+
+/// Decodes the bounds of a range in place.
+pub fn decode_range(range: &mut KeyRange) {
+    [&mut range.start_key, &mut range.end_key].into_iter().for_each(decode_in_place);
+}
+
+/// Returns the first encoded key after an encoded one.
+#[must_use]
+pub fn next_key(encoded: &[u8]) -> Bytes {
+    encode_key(&[&decode_key(encoded).unwrap_or_default()[..], &[0]].concat())
 }
 
 /// Rounds `key` down to an encoded key, so that a key chosen by size can become a region boundary. The result encodes the

@@ -73,6 +73,16 @@ impl KeyRange {
         let end_key = if self.end() <= other.end() { &self.end_key } else { &other.end_key };
         KeyRange { start_key: start_key.clone(), end_key: end_key.clone() }
     }
+
+    /// Returns the keys that lie in this range and in any range of these prefixes, as ascending and disjoint ranges.
+    #[must_use]
+    pub fn parts_within(&self, prefixes: &[KeyRange]) -> Vec<KeyRange> {
+        let mut ranges: Vec<_> = prefixes.iter().map(|range| range.intersection(self)).collect();
+        ranges.retain(|range| !range.is_empty());
+        ranges.sort_by(|left, right| left.start_key.cmp(&right.start_key).then(right.end().cmp(&left.end())));
+        ranges.dedup_by(|inner, outer| outer.contains_range(inner));
+        ranges
+    }
 }
 
 impl<'a> EndKey<'a> {

@@ -2,7 +2,13 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{ClusterId, ClusterVersion, Incarnation, LastBackup, OpenRestore, Rights, StoreId, WallTime};
+use bytes::Bytes;
+
+use crate::{
+    ClusterId, ClusterVersion, Feature, Incarnation, KeyRange, LastBackup, OpenRestore, Region, Rights,
+    StoreId, WallTime, memcomparable,
+    txn::{SafePoints, Timestamp},
+};
 
 /// The form of clients' keys. `init` chooses it, and it never changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -14,6 +20,71 @@ pub enum KeyMode {
     Txn,
     /// API V2, memcomparable user keys behind a keyspace.
     Keyspaces,
+}
+
+impl KeyMode {
+    /// The first byte of the keys of transactions in a cluster with keyspaces.
+    pub const TXN_PREFIX: u8 = b'x';
+
+    /// Returns the name on disk, on the wire and on the command line.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            KeyMode::Raw => "raw",
+            KeyMode::Txn => "txn",
+            KeyMode::Keyspaces => "keyspaces",
+        }
+    }
+
+    #[must_use]
+    pub fn named(name: &[u8]) -> Option<KeyMode> {
+        [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces]
+            .into_iter()
+            .find(|mode| mode.name().as_bytes() == name)
+    }
+
+    /// Returns a bound that an operator or an application has named, in its stored form. With keyspaces they name that form.
+    #[must_use]
+    pub fn stored_bound(self, key: Bytes) -> Bytes {
+        if self == KeyMode::Txn && !key.is_empty() { memcomparable::encode_key(&key) } else { key }
+    }
+
+    #[must_use]
+    pub fn stored_range(self, range: KeyRange) -> KeyRange {
+        KeyRange { start_key: self.stored_bound(range.start_key), end_key: self.stored_bound(range.end_key) }
+    }
+
+    /// Returns a stored bound as operators and applications name it.
+    #[must_use]
+    pub fn named_bound(self, mut key: Bytes) -> Bytes {
+        if self == KeyMode::Txn {
+            memcomparable::decode_in_place(&mut key);
+        }
+        key
+    }
+
+    #[must_use]
+    pub fn named_range(self, range: KeyRange) -> KeyRange {
+        KeyRange { start_key: self.named_bound(range.start_key), end_key: self.named_bound(range.end_key) }
+    }
+
+    #[must_use]
+    pub fn named_region(self, region: Region) -> Region {
+        Region { range: self.named_range(region.range), ..region }
+    }
+
+    /// Returns the stored keys that transactions may use; `None` if the cluster has no transactions.
+    #[must_use]
+    pub fn txn_range(self) -> Option<KeyRange> {
+        let bound = |first: u8| memcomparable::encode_key(&[first]);
+        match self {
+            KeyMode::Raw => None,
+            KeyMode::Txn => Some(KeyRange::ALL),
+            KeyMode::Keyspaces => {
+                Some(KeyRange::new(bound(KeyMode::TXN_PREFIX), bound(KeyMode::TXN_PREFIX + 1)))
+            }
+        }
+    }
 }
 
 /// The settings of a cluster.
@@ -45,6 +116,9 @@ pub struct ClusterSettings {
     pub backup_max_age: Duration,
     pub last_backup: Option<LastBackup>,
     pub restore: Option<Box<OpenRestore>>,
+    /// `None`: the default. See [`ClusterSettings::version_life`].
+    pub version_life: Option<Duration>,
+    pub safe_points: Box<SafePoints>,
     /// Rights by the name of a certificate. They replace those that the certificate itself names.
     pub grants: BTreeMap<String, Rights>,
     /// The number of changes so far.
@@ -118,6 +192,36 @@ pub struct Drain {
 }
 
 impl ClusterSettings {
+    /// Returns the time for which transactions can read a version after it was replaced.
+    #[must_use]
+    pub fn version_life(&self) -> Duration {
+        self.version_life.unwrap_or(Duration::from_hours(24))
+    }
+
+    /// Returns the safe point that `version_life` and the services allow, if it is a step ahead. Each step has every region with
+    /// transactions look for locks, so a step is a sixteenth of the life.
+    #[must_use]
+    pub fn due_safe_point(&self, now: WallTime) -> Option<Timestamp> {
+        let life_ms = u64::try_from(self.version_life().as_millis()).unwrap_or(u64::MAX);
+        let by_life = Timestamp::at(WallTime(now.0.saturating_sub(life_ms)));
+        let allowed =
+            self.safe_points.oldest_service(now).map_or(by_life, |(_, service)| service.ts.min(by_life));
+        (allowed.time().0 >= self.safe_points.txn.time().max(self.created).0 + life_ms / 16)
+            .then_some(allowed)
+    }
+
+    /// Returns the time by which the removal of old versions is behind `version_life`, beyond its usual step.
+    #[must_use]
+    pub fn safe_point_lag(&self, now: WallTime) -> Duration {
+        let age = Duration::from_millis(now.0.saturating_sub(self.safe_points.gc.time().max(self.created).0));
+        let is_used = self.key_mode != KeyMode::Raw && self.cluster_version.has(Feature::Transactions);
+        if is_used {
+            age.saturating_sub(self.version_life() + self.version_life() / 16)
+        } else {
+            Duration::ZERO
+        }
+    }
+
     /// Returns whether the last backup is older than `backup_max_age`, or missing although that is set.
     #[must_use]
     pub fn is_backup_overdue(&self, now: WallTime) -> bool {

@@ -31,6 +31,8 @@ pub enum Feature {
     BlobFiles,
     /// The setting `backup_max_age`, and placement's records of the last backup and of an open restore.
     BackupRecords,
+    /// The commands and rows of transactions, and placement's safe points.
+    Transactions,
 }
 
 impl Feature {
@@ -45,7 +47,8 @@ impl Feature {
             | Feature::RemoveExpired
             | Feature::ReplicatedIndex
             | Feature::BlobFiles
-            | Feature::BackupRecords => ClusterVersion(2),
+            | Feature::BackupRecords
+            | Feature::Transactions => ClusterVersion(2),
         }
     }
 }

@@ -8,7 +8,7 @@ messages! {
     CutReport => admin::CutReport { wall as wall_millis, lagging_count, has_pin, log_ends, peers }
     LogEnd => admin::LogEnd { region_id, peer_id, last_index }
     PinnedPeer => admin::PinnedPeer { region, applied, is_frozen, size_bytes }
-    PinRead => admin::PinRead { pin_id, region_id, range }
+    PinRead => admin::PinRead { pin_id, region_id, range, ts }
     Page => admin::Page { pairs, next_key }
     StoredPair => admin::StoredPair { key, value, expires as expires_at_millis }
     LastBackup => placement::LastBackup { id, taken_at as taken_at_millis }

@@ -7,6 +7,7 @@ use prost::Message;
 use types::{
     ClusterVersion, Command, CompareAndSwap, Condition, LogCommand, Pair, PlacementTxn, Request,
     SessionStamp, Term, WallTime,
+    txn::{Timestamp, TxnCommand},
 };
 
 use super::{Error, Result, error::required};
@@ -37,6 +38,7 @@ impl From<LogCommand> for wire::LogCommand {
             forgotten_reset: command
                 .forgotten_reset
                 .map(|(wrong_id, new_id)| wire::ForgottenReset { wrong_id, new_id }),
+            min_commit_ts: command.min_commit_ts.0,
             requests: command.requests.into_iter().map(encode).collect(),
         }
     }
@@ -62,6 +64,7 @@ impl TryFrom<wire::LogCommand> for LogCommand {
             forgotten_reset: command
                 .forgotten_reset
                 .map(|wire::ForgottenReset { wrong_id, new_id }| (wrong_id, new_id)),
+            min_commit_ts: Timestamp(command.min_commit_ts),
             requests,
         })
     }
@@ -110,6 +113,7 @@ impl From<Command> for wire::request::Command {
             Command::BatchDelete { keys } => Wire::BatchDelete(wire::BatchDelete { keys }),
             Command::DeleteRange { range } => Wire::DeleteRange(range.into()),
             Command::CompareAndSwap(swap) => Wire::CompareAndSwap(swap.into()),
+            Command::Txn(command) => Wire::Txn(Box::new((*command).into())),
             Command::Placement(txn) => Wire::Placement(txn.into()),
             Command::RemoveExpired { range, expired_by } => Wire::RemoveExpired(wire::RemoveExpired {
                 range: Some(range.into()),
@@ -133,6 +137,7 @@ impl TryFrom<wire::request::Command> for Command {
             Wire::BatchDelete(batch) => Command::BatchDelete { keys: batch.keys },
             Wire::DeleteRange(range) => Command::DeleteRange { range: range.into() },
             Wire::CompareAndSwap(swap) => Command::CompareAndSwap(swap.into()),
+            Wire::Txn(command) => TxnCommand::try_from(*command)?.into(),
             Wire::Placement(txn) => Command::Placement(txn.try_into()?),
             Wire::RemoveExpired(removal) => Command::RemoveExpired {
                 range: required(removal.range, "RemoveExpired", "range")?.into(),
@@ -240,6 +245,7 @@ mod tests {
             wall: WallTime(1_700_000_000_000),
             session_horizon: WallTime(1_600_000_000_000),
             forgotten_reset: Some((9, 8)),
+            min_commit_ts: types::txn::Timestamp(7),
             requests,
         }
     }
@@ -253,6 +259,7 @@ mod tests {
             wall: WallTime(0),
             session_horizon: WallTime(0),
             forgotten_reset: None,
+            min_commit_ts: types::txn::Timestamp::ZERO,
             requests: Vec::new(),
         };
         assert_eq!(decode_command(encode_command(empty.clone())), Ok(empty));
@@ -266,6 +273,7 @@ mod tests {
             wall: WallTime(0),
             session_horizon: WallTime(0),
             forgotten_reset: None,
+            min_commit_ts: types::txn::Timestamp::ZERO,
             requests,
         }
     }
@@ -306,6 +314,7 @@ mod tests {
             wall: WallTime(300),
             session_horizon: WallTime(0),
             forgotten_reset: None,
+            min_commit_ts: types::txn::Timestamp::ZERO,
             requests,
         };
         let expected = [

@@ -9,7 +9,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::{ClusterId, ClusterVersion, Incarnation, Index, PeerId, RegionId, StoreId, Term, WallTime};
+use types::{
+    ClusterId, ClusterVersion, Incarnation, Index, PeerId, RegionId, StoreId, Term, WallTime, txn::Timestamp,
+};
 
 use super::{Error, Result};
 
@@ -109,6 +111,22 @@ macro_rules! fields {
     )*};
 }
 
+/// Implements [`Field`] between enums without data: `Domain => Wire { Variant as WireVariant, … }`.
+macro_rules! enums {
+    ($($domain:ident => $wire:ty { $($variant:ident as $name:ident),* })*) => {$(
+        impl $crate::convert::Field<i32> for $domain {
+            fn into_wire(self) -> i32 {
+                match self { $($domain::$variant => <$wire>::$name.into()),* }
+            }
+
+            fn from_wire(wire: i32, message: &'static str, field: &'static str) -> Result<Self> {
+                $(if wire == i32::from(<$wire>::$name) { return Ok($domain::$variant) })*
+                Err($crate::convert::Error::UnknownNumber { message, field, number: wire.into() })
+            }
+        }
+    )*};
+}
+
 /// Implements [`Field`] for numbers with types of their own. Zero stands for `None`.
 macro_rules! numbers {
     ($($number:ident),*) => {$(
@@ -119,7 +137,7 @@ macro_rules! numbers {
     )*};
 }
 
-numbers!(ClusterId, Incarnation, Index, PeerId, RegionId, StoreId, Term, WallTime);
+numbers!(ClusterId, Incarnation, Index, PeerId, RegionId, StoreId, Term, Timestamp, WallTime);
 
 fields! {
     bool => bool: |same| same, Ok;

@@ -10,9 +10,11 @@ use crate::kvrpcpb as wire;
 
 /// The methods of the data service that become one command or one query. It calls `$callback!` with a line for each:
 ///
-/// `method: read or write, Request => Response, with_text or without_text, in Arm;`
+/// `method: read, write or finish, Request => Response, form, in Arm;`
 ///
-/// - `with_text`: the response has a field for errors that are no region errors.
+/// - `finish`: a write that ends or keeps up accepted work, and so passes an overload.
+/// - `form`: the field of the response for errors that are no region errors. A raw response is `with_text` or `without_text`. That
+///   of a transaction is `with_error`, `with_errors`, `with_pairs` (both an error and pairs that may be errors) or `with_abort` (a text).
 /// - `in Arm`: the method has this arm in `BatchCommands`.
 ///
 /// The server makes its handlers, the arms of its streams and the names of its metrics from this table.
@@ -32,6 +34,21 @@ macro_rules! data_methods {
             raw_get_key_ttl: read RawGetKeyTtlRequest => RawGetKeyTtlResponse, with_text;
             raw_compare_and_swap: write RawCasRequest => RawCasResponse, with_text;
             raw_checksum: read RawChecksumRequest => RawChecksumResponse, with_text;
+            kv_get: read GetRequest => GetResponse, with_error, in Get;
+            kv_scan: read ScanRequest => ScanResponse, with_pairs, in Scan;
+            kv_prewrite: write PrewriteRequest => PrewriteResponse, with_errors, in Prewrite;
+            kv_commit: finish CommitRequest => CommitResponse, with_error, in Commit;
+            kv_cleanup: finish CleanupRequest => CleanupResponse, with_error, in Cleanup;
+            kv_batch_get: read BatchGetRequest => BatchGetResponse, with_pairs, in BatchGet;
+            kv_batch_rollback: finish BatchRollbackRequest => BatchRollbackResponse, with_error, in BatchRollback;
+            kv_scan_lock: read ScanLockRequest => ScanLockResponse, with_error, in ScanLock;
+            kv_resolve_lock: finish ResolveLockRequest => ResolveLockResponse, with_error, in ResolveLock;
+            kv_delete_range: write DeleteRangeRequest => DeleteRangeResponse, with_abort, in DeleteRange;
+            kv_pessimistic_lock: write PessimisticLockRequest => PessimisticLockResponse, with_errors, in PessimisticLock;
+            kv_pessimistic_rollback: finish PessimisticRollbackRequest => PessimisticRollbackResponse, with_errors, in PessimisticRollback;
+            kv_check_txn_status: finish CheckTxnStatusRequest => CheckTxnStatusResponse, with_error, in CheckTxnStatus;
+            kv_txn_heart_beat: finish TxnHeartBeatRequest => TxnHeartBeatResponse, with_error, in TxnHeartBeat;
+            kv_check_secondary_locks: finish CheckSecondaryLocksRequest => CheckSecondaryLocksResponse, with_error, in CheckSecondaryLocks;
         }
     };
 }
@@ -189,7 +206,7 @@ fn stored_key(key: Bytes) -> Result<Bytes> {
 }
 
 /// Returns the range in ascending form: a reverse scan names its upper bound first.
-fn ascending(start_key: Bytes, end_key: Bytes, is_reverse: bool) -> KeyRange {
+pub(super) fn ascending(start_key: Bytes, end_key: Bytes, is_reverse: bool) -> KeyRange {
     if is_reverse {
         KeyRange { start_key: end_key, end_key: start_key }
     } else {

@@ -35,6 +35,7 @@ mod recovery;
 mod region_command;
 mod route;
 mod store;
+mod txn;
 mod vocabulary;
 
 pub use command::{decode_command, encode_command};
@@ -44,3 +45,4 @@ pub use field::{Field, all, is_set};
 pub use raft::PeerMessage;
 pub use region_command::{decode_region_command, encode_region_command};
 pub use store::{has_id, key_mode_of, store_state_of};
+pub use txn::{Decoded, abort, decode_txn_response, txn_query_request, txn_request};

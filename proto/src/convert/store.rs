@@ -5,9 +5,10 @@ use std::time::Duration;
 use types::{
     AccessRole, ClusterId, ClusterSettings, ClusterVersion, Drain, KeyMode, Rights, StoreId, StoreLoad,
     StoreRecord, StoreState, StoreStatus, WallTime,
+    txn::{SafePoints, ServicePoint, Timestamp},
 };
 
-use super::{Error, Field, Result, non_zero};
+use super::{Error, Field, Result, is_set, non_zero};
 use crate::placement as wire;
 
 /// The time after which a silent store is replaced, in settings that name none.
@@ -124,10 +125,42 @@ impl From<ClusterSettings> for wire::SettingsRow {
             backup_max_age_millis: settings.backup_max_age.into_wire(),
             last_backup: settings.last_backup.map(Into::into),
             restore: settings.restore.map(|open| (*open).into()),
+            version_life_millis: settings.version_life.into_wire(),
+            safe_points: Some(*settings.safe_points).filter(is_set).map(Into::into),
             ..wire::SettingsRow::default()
         }
     }
 }
+
+impl From<SafePoints> for wire::SafePoints {
+    fn from(points: SafePoints) -> wire::SafePoints {
+        let service = |(name, ServicePoint { ts, expires })| wire::ServicePoint {
+            name,
+            ts: ts.0,
+            expires_at_millis: expires.0,
+        };
+        wire::SafePoints {
+            txn: points.txn.0,
+            gc: points.gc.0,
+            services: points.services.into_iter().map(service).collect(),
+        }
+    }
+}
+
+impl From<wire::SafePoints> for SafePoints {
+    fn from(points: wire::SafePoints) -> SafePoints {
+        let service = |it: wire::ServicePoint| {
+            (it.name, ServicePoint { ts: Timestamp(it.ts), expires: WallTime(it.expires_at_millis) })
+        };
+        SafePoints {
+            txn: Timestamp(points.txn),
+            gc: Timestamp(points.gc),
+            services: points.services.into_iter().map(service).collect(),
+        }
+    }
+}
+
+crate::message_fields!(SafePoints => wire::SafePoints);
 
 impl TryFrom<wire::SettingsRow> for ClusterSettings {
     type Error = Error;
@@ -153,6 +186,8 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             backup_max_age: Duration::from_millis(row.backup_max_age_millis),
             last_backup: row.last_backup.map(TryInto::try_into).transpose()?,
             restore: row.restore.map(TryInto::try_into).transpose()?.map(Box::new),
+            version_life: Field::from_wire(row.version_life_millis, "SettingsRow", "version_life_millis")?,
+            safe_points: Box::new(row.safe_points.unwrap_or_default().into()),
             replace_after: match row.replace_after_millis {
                 0 => REPLACE_AFTER_DEFAULT,
                 millis => Duration::from_millis(millis),
@@ -247,6 +282,16 @@ mod tests {
                     origin: "7".to_owned(),
                     range: types::KeyRange::new("c", "d"),
                 })),
+                version_life: Some(Duration::from_secs(50)),
+                safe_points: Box::new(types::txn::SafePoints {
+                    txn: types::txn::Timestamp(8),
+                    gc: types::txn::Timestamp(7),
+                    services: [(
+                        "copy".to_owned(),
+                        types::txn::ServicePoint { ts: types::txn::Timestamp(9), expires: WallTime(6) },
+                    )]
+                    .into(),
+                }),
                 cluster_id: ClusterId(1),
                 key_mode,
                 cluster_version: ClusterVersion(1),

@@ -11,7 +11,10 @@ use net::{Certificate, Flaw};
 use proto::convert;
 use tonic::{Request, Status};
 use transport::SenderCheck;
-use types::{AccessRole, Command, KeyRange, Query, Rights};
+use types::{
+    AccessRole, Command, KeyRange, Query, Rights, SizeEffect,
+    txn::{Targets, TxnQuery},
+};
 
 use super::{Access, Rule, audit::Origin};
 
@@ -144,13 +147,43 @@ impl Caller {
             let text = "a client that is limited to prefixes has no sessions: connect again".to_owned();
             return Err(self.refuse(method, "prefix", text));
         }
+        let is_cleanup = command.txn().is_some_and(|command| command.size_effect() != SizeEffect::Writes);
+        self.check_janitor(method, is_cleanup)?;
+        if let Command::Txn(command) = &mut command
+            && let Some(Targets::Ranges(ranges)) = command.targets_mut()
+        {
+            self.cut(ranges);
+        }
         self.check_keys(method, |on_key, on_range| command.change_keys(on_key, on_range)).map(|()| command)
     }
 
     /// Returns a query if the caller may use all of its keys.
     pub(crate) fn permit_read(&self, method: &str, query: convert::Result<Query>) -> Result<Query, String> {
         let mut query = query.map_err(|error| error.to_string())?;
+        self.check_janitor(method, matches!(query.txn(), Some(TxnQuery::Locks(_))))?;
+        if let Query::Txn(query) = &mut query {
+            query.ranges_mut().into_iter().for_each(|ranges| self.cut(ranges));
+        }
         self.check_keys(method, |on_key, on_range| query.change_keys(on_key, on_range)).map(|()| query)
+    }
+
+    /// Lets a store's certificate make only the requests with which its janitor cleans up.
+    fn check_janitor(&self, method: &str, is_cleanup: bool) -> Result<(), String> {
+        if is_cleanup || self.rights.role != Some(AccessRole::Store) {
+            return Ok(());
+        }
+        Err(self.refuse(
+            method,
+            "role",
+            format!("{:?} has the role store, and this request needs the role client", self.name()),
+        ))
+    }
+
+    /// Cuts the ranges of a transaction's request to the caller's keys. Stock clients send open ranges.
+    fn cut(&self, ranges: &mut Vec<KeyRange>) {
+        if self.is_limited() {
+            *ranges = ranges.iter().flat_map(|range| range.parts_within(&self.ranges)).collect();
+        }
     }
 
     /// Checks keys before any data is read, so that a refusal cannot tell whether a key exists.

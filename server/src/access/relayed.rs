@@ -58,6 +58,9 @@ fn describe(call: Call) -> (&'static str, String, String) {
             unsigned("ScatterRegions", format!("regions {}", ids.join(", ")))
         }
         Call::Leader(LeaderCall::AllocateIds(ask)) => unsigned("AllocateIds", format!("{} ids", ask.count)),
+        Call::Leader(LeaderCall::MoveSafePoints(ask)) => {
+            unsigned("MoveSafePoints", format!("timestamp {}", ask.txn))
+        }
         Call::Local(LocalCall::SplitRegion(ask)) => {
             unsigned("SplitRegion", format!("region {}", ask.region_id))
         }
@@ -69,6 +72,7 @@ fn describe(call: Call) -> (&'static str, String, String) {
             | LeaderCall::GetStore(_)
             | LeaderCall::GetAllStores(_)
             | LeaderCall::Rehearse(_)
+            | LeaderCall::ReportWait(_)
             | LeaderCall::ListOperations(_),
         ) => unsigned("Question", String::new()),
     }
@@ -88,6 +92,7 @@ pub(crate) fn settings_target(change: &wire::ChangeSettings) -> String {
         time("session_life", change.session_life_millis),
         time("merge_after", change.merge_after_millis),
         time("backup_max_age", change.backup_max_age_millis),
+        time("version_life", change.version_life_millis),
         change.last_backup.as_ref().map(|last| format!("backup {} is complete", last.id)),
         change.ended_restore.as_ref().map(|open| format!("the restore of backup {} ends", open.backup_id)),
         change.begun_restore.as_ref().map(|open| format!("the restore of backup {} begins", open.backup_id)),

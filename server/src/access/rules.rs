@@ -14,6 +14,8 @@ pub(crate) enum Rule {
 }
 
 const USE: Rule = Rule::For(&[Client, Operator]);
+/// A store's janitor ends locks as a client does.
+const CLEAN: Rule = Rule::For(&[Client, Operator, Store]);
 /// Stores look at one another to answer readers.
 const LOOK: Rule = Rule::For(&[Reader, Operator, Store]);
 const READ: Rule = Rule::For(&[Reader, Client, Operator]);
@@ -28,9 +30,18 @@ const RECOVERY: &str = "/sheaf.admin.v1.Recovery/";
 
 /// Services with methods. `*` stands for any end of a name.
 const RULES: &[(&str, &[&str], Rule)] = &[
-    (TIKV, &["BatchCommands", "Raw*"], USE),
+    (TIKV, &["BatchCommands"], CLEAN),
+    (TIKV, &["Raw*", "Kv*", "KVPessimisticRollback", "UnsafeDestroyRange", "GetStoreSafeTS"], USE),
     (TIKV, &["SplitRegion"], OPERATE),
-    (PD, &["Get*", "Tso", "ScanRegions", "BatchScanRegions", "QueryRegion"], USE),
+    (PD, &["GetMembers", "GetStore", "Tso", "ScanRegions"], CLEAN),
+    (PD, &["Get*", "BatchScanRegions", "QueryRegion"], USE),
+    (
+        PD,
+        &["UpdateGCSafePoint", "UpdateServiceGCSafePoint", "AdvanceTxnSafePoint", "AdvanceGCSafePoint"],
+        USE,
+    ),
+    ("/etcdserverpb.KV/", &["Range"], USE),
+    ("/etcdserverpb.Cluster/", &["MemberList"], USE),
     (PD, &["SplitRegions", "ScatterRegion", "SplitAndScatterRegions"], OPERATE),
     ("/keyspacepb.Keyspace/", &["LoadKeyspace", "GetAllKeyspaces"], USE),
     ("/meta_storagepb.MetaStorage/", &["Get"], USE),
@@ -45,7 +56,7 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     (ADMIN, &["Init"], Rule::Change(&[Operator, Store])),
     (ADMIN, &["RegisterStore"], Rule::Change(&[Store])),
     (INSPECT, &["GetVitals", "ListEvents", "ListLocalOperations"], LOOK),
-    (INSPECT, &["ListAudit"], Rule::For(&[Operator, Store])),
+    (INSPECT, &["ListAudit", "ListLocks"], Rule::For(&[Operator, Store])),
     (BACKUP, &["Hold", "Pin", "Unpin"], OPERATE),
     // The line of `Pin` stands for all reads of that pin, which would else rotate every change out of the trail.
     (BACKUP, &["Look", "Confirm", "Release", "ReadPin"], Rule::For(&[Operator])),

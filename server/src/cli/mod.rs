@@ -106,6 +106,9 @@ struct DemoArgs {
     /// The number of stores.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=9))]
     stores: u8,
+    /// The form of clients' keys: `raw` or `txn`.
+    #[arg(long, value_enum, default_value_t = ctl::Keys::Raw, hide_possible_values = true)]
+    keys: ctl::Keys,
     /// Stop after this time, such as 30s. Default: at Ctrl-C.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     exit_after: Option<Duration>,
@@ -137,6 +140,7 @@ pub fn run(commit: Option<&'static str>) -> ExitCode {
         Verb::Generate(verb) => ctl::generate(&verb, Cli::command()),
         Verb::Demo(args) => demo::demo(&demo::Options {
             store_count: args.stores.into(),
+            keys: args.keys,
             exit_after: args.exit_after,
             faults: [
                 args.kill.map(Fault::Kill),

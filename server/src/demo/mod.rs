@@ -24,6 +24,7 @@ use crate::{
 /// The options of `sheaf demo`.
 pub(crate) struct Options {
     pub(crate) store_count: usize,
+    pub(crate) keys: Keys,
     pub(crate) exit_after: Option<Duration>,
     pub(crate) load: Duration,
     pub(crate) faults: Vec<Fault>,
@@ -37,6 +38,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Runs the demo until it is stopped.
 pub(crate) fn demo(options: &Options) -> Result<()> {
+    if options.keys == Keys::Keyspaces {
+        return Err(
+            Failure::new(Code::Usage, "the demo has no keyspaces").hint("say --keys raw or --keys txn")
+        );
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -69,7 +75,7 @@ async fn run(options: &Options) -> Result<()> {
 async fn show(cluster: &mut DemoCluster, options: &Options, began: Instant) -> Result<()> {
     print_line(&format!("starting {} stores …", options.store_count));
 
-    let (cluster_id, _) = init(cluster).await?;
+    let (cluster_id, _) = init(cluster, options.keys).await?;
     let connecting = Instant::now();
     let client = loop {
         cluster.check()?;
@@ -90,7 +96,7 @@ async fn show(cluster: &mut DemoCluster, options: &Options, began: Instant) -> R
     }
     // The demo's own faults would make the process id stale.
     let victim = cluster.last_pid().filter(|_| options.store_count >= 3 && options.faults.is_empty());
-    print_guide(cluster.addresses(), victim);
+    print_guide(cluster.addresses(), options.keys, victim);
     let load = async {
         if !options.load.is_zero() {
             load::run(&client, options.load).await?;
@@ -107,9 +113,10 @@ async fn show(cluster: &mut DemoCluster, options: &Options, began: Instant) -> R
     tokio::try_join!(load, faults).map(drop)
 }
 
-fn print_guide(addresses: &[String], victim: Option<u32>) {
+fn print_guide(addresses: &[String], keys: Keys, victim: Option<u32>) {
     print_line(&format!("\nthe cluster answers at {}", addresses.join(", ")));
-    print_line("any TiKV client takes these addresses as its PD endpoints, in RAW mode");
+    let mode = if keys == Keys::Txn { "for transactions" } else { "in RAW mode" };
+    print_line(&format!("any TiKV client takes these addresses as its PD endpoints, {mode}"));
     print_line(&format!("the console is at http://{}/\n\ntry, in another terminal:", addresses[0]));
     let folder = std::env::current_exe().unwrap_or_default().with_file_name("");
     print_line(&format!(
@@ -129,12 +136,12 @@ fn print_guide(addresses: &[String], victim: Option<u32>) {
     );
 }
 
-async fn init(cluster: &mut DemoCluster) -> Result<(u64, bool)> {
+async fn init(cluster: &mut DemoCluster, keys: Keys) -> Result<(u64, bool)> {
     let context = Context::new(&cluster.addresses()[..1], &client::Credentials::Loopback)?;
     let began = Instant::now();
     loop {
         cluster.check()?;
-        match ctl::init(&context, Keys::Raw).await {
+        match ctl::init(&context, keys).await {
             Ok(answer) => return Ok(answer),
             Err(failure) if began.elapsed() > STEP_TIMEOUT => return Err(failure),
             Err(_) => sleep(POLL_INTERVAL).await,

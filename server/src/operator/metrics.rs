@@ -25,7 +25,7 @@ pub(crate) fn metrics_text(state: &State) -> String {
         gauge!(names::STORE_LEADERLESS)
             .set(regions.iter().filter(|region| region.leader.is_none()).count() as f64);
         set_health(state, running, &regions);
-        set_backups(&state.access.settings.borrow(), running.store.now().wall);
+        set_by_settings(&state.access.settings.borrow(), running.store.now().wall);
         let Stages { queue, log, replication, apply, .. } = running.store.stages();
         let stages = [("queue", queue), ("log", log), ("replication", replication), ("apply", apply)];
         latencies
@@ -52,10 +52,11 @@ pub(crate) fn metrics_text(state: &State) -> String {
     state.exporter.render(&seconds, &latencies)
 }
 
-fn set_backups(settings: &ClusterSettings, now: WallTime) {
+fn set_by_settings(settings: &ClusterSettings, now: WallTime) {
     let taken_at = settings.last_backup.as_ref().map(|last| last.taken_at).unwrap_or_default();
     gauge!(names::BACKUP_LAST_SECONDS).set(taken_at.0 as f64 / 1_000.0);
     gauge!(names::BACKUP_OVERDUE).set(u8::from(settings.is_backup_overdue(now)));
+    gauge!(names::TXN_SAFE_POINT_LAG).set(settings.safe_point_lag(now));
     gauge!(names::RESTORE_OPEN).set(u8::from(settings.restore.is_some()));
 }
 

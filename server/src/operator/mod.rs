@@ -6,6 +6,7 @@ mod cluster;
 pub(crate) mod drains;
 mod health;
 pub(crate) mod local_operations;
+pub(crate) mod locks;
 mod metrics;
 mod operations;
 mod readiness;

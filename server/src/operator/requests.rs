@@ -13,7 +13,7 @@ macro_rules! methods {
 
         /// The name of each method, with true if it writes.
         const METHODS: &[(&str, bool)] =
-            &[$((stringify!($method), matches!(stringify!($kind).as_bytes(), b"write"))),*];
+            &[$((stringify!($method), !matches!(stringify!($kind).as_bytes(), b"read"))),*];
     };
 }
 proto::data_methods!(methods);

@@ -10,7 +10,7 @@ use std::{
 use proto::admin::{
     DiskUse, Period, RegionEstimate, RegionLoad, Requests, StoreCertificate, Vitals, VitalsRequest,
 };
-use store::{Reason, Stages};
+use store::{Contention, Reason, Stages};
 use telemetry::Samples;
 use types::{RegionId, RegionSize};
 
@@ -48,6 +48,7 @@ struct Reading {
     overload_refusal_count: u64,
     missed_read_count: u64,
     stalled: Duration,
+    contention: Contention,
     /// The counts since the reading before.
     loads: Vec<RegionLoad>,
 }
@@ -63,6 +64,7 @@ pub(crate) fn sample(state: &State, running: &Running) {
         at: Instant::now(),
         missed_read_count: disk.missed_read_count,
         stalled: disk.state.kv.stalled,
+        contention: running.store.contention(),
         latencies: [
             writes,
             reads,
@@ -234,6 +236,10 @@ impl Sampler {
                 / reads.count().max(1) as f64)
                 .min(1.0),
             waiting_threads,
+            lock_requests_per_second: (last.contention.request_count - first.contention.request_count) as f64
+                / seconds,
+            conflicts_per_second: (last.contention.conflict_count - first.contention.conflict_count) as f64
+                / seconds,
             overload_refusals_per_second: (last.overload_refusal_count - first.overload_refusal_count) as f64
                 / seconds,
             ..present
@@ -291,6 +297,7 @@ mod tests {
             overload_refusal_count: 0,
             missed_read_count: 0,
             stalled: Duration::ZERO,
+            contention: Contention::default(),
             loads: loads.clone(),
         };
         let mut sampler = Sampler::default();

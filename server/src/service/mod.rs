@@ -39,6 +39,7 @@ impl Services {
                 admin_server::AdminServer, backup_server::BackupServer, inspect_server::InspectServer,
                 recovery_server::RecoveryServer,
             },
+            etcdserverpb::{cluster_server::ClusterServer, kv_server::KvServer},
             health::health_server::HealthServer,
             keyspacepb::keyspace_server::KeyspaceServer,
             meta_storagepb::meta_storage_server::MetaStorageServer,
@@ -61,6 +62,8 @@ impl Services {
             .add_service(pd)
             .add_service(KeyspaceServer::new(pd::keyspace::Keyspace::new(state())))
             .add_service(MetaStorageServer::new(pd::meta_storage::MetaStorage::new(state())))
+            .add_service(KvServer::new(pd::etcd::Etcd(state())))
+            .add_service(ClusterServer::new(pd::etcd::Etcd(state())))
             .add_service(
                 HealthServer::new(health::Health::new(state()))
                     .max_decoding_message_size(limits::HEALTH_BYTES_MAX),

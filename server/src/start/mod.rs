@@ -143,6 +143,7 @@ async fn run(
     let elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let store = threads.ident.store_id.0;
     tracing::info!(name: telemetry::EVENT, store, elapsed_ms, "store {store} is serving");
+    tokio::spawn(crate::janitor::run(Arc::clone(&state)));
     let greeting = tokio::spawn(greet::greet(Arc::clone(&state), threads.ident));
     let watched = Arc::clone(&state);
     let watching = tokio::spawn(async move { duplicate::watch(&watched).await });

@@ -35,7 +35,11 @@ fn allowed(path: &str) -> &'static [&'static str] {
     match path {
         _ if has(&["Health/", "livez", "readyz"]) => &CALLERS,
         _ if has(&["StoreTransport/", "RegisterStore", "Survey", "Order"]) => &["store-1"],
-        _ if has(&["/Init", "ListAudit"]) => &["store-1", "operator"],
+        _ if has(&["/Init", "ListAudit", "ListLocks"]) => &["store-1", "operator"],
+        // A store's janitor is a client.
+        _ if has(&["BatchCommands", "GetMembers", "/Tso", "/ScanRegions"]) || path.ends_with("/GetStore") => {
+            &["store-1", "client", "operator"]
+        }
         "/pd/api/v1/regions" => &["client", "operator", "reader"],
         _ if has(&["ClusterStatus", "/List", "GetVitals"]) || PAGES.contains(&path) => {
             &["store-1", "operator", "reader"]

@@ -80,7 +80,8 @@ async fn a_range_with_keys_is_replaced_only_on_request_and_only_by_a_sound_backu
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn keyspaces_are_restored_only_into_keyspaces() -> Result<()> {
-    let cluster = Cluster::start(Options { stores: 1, has_keyspaces: true, ..Options::default() }).await?;
+    let cluster =
+        Cluster::start(Options { stores: 1, keys: client::KeyMode::Keyspaces, ..Options::default() }).await?;
     cluster.leader().await?;
     let region_epoch = cluster.first_region().await?.region.context("a region")?.region_epoch;
     let context = Some(kv::Context { region_id: 2, region_epoch, api_version: 2, ..Default::default() });

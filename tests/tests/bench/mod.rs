@@ -3,6 +3,7 @@
 mod faults;
 mod proxy;
 mod sweeps;
+mod transactions;
 mod verdicts;
 mod verify;
 mod workloads;

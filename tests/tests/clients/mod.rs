@@ -4,9 +4,11 @@
 mod browser;
 mod console;
 mod examples;
+mod juicefs;
 mod prometheus;
 mod report;
 pub(crate) mod systems;
+mod transactions;
 
 use std::{path::PathBuf, process::Stdio, time::Duration};
 
@@ -105,8 +107,12 @@ async fn transfer_leader(cluster: &Cluster) -> Result<()> {
 /// Runs a client program through all faults. It scans the thousand keys `PREFIX/span-NNNN` all the time, while their
 /// regions are split and merged.
 async fn work_through_failures(words: &[String], prefix: &str) -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
-    let mut program = Program::start(words, cluster.addresses())?;
+    let cluster = Cluster::start(Options::default()).await?;
+    let program = Program::start(words, cluster.addresses())?;
+    work_through_faults(cluster, program, prefix).await
+}
+
+async fn work_through_faults(mut cluster: Cluster, mut program: Program, prefix: &str) -> Result<()> {
     work_through_changes(&cluster, &mut program, prefix, 2).await?;
     for round in 2..4 {
         let leader = cluster.leader().await?;
@@ -158,8 +164,12 @@ fn installed(name: &str) -> Result<String> {
 }
 
 fn java() -> Result<Vec<String>> {
+    java_class("Main")
+}
+
+fn java_class(name: &str) -> Result<Vec<String>> {
     let folder = installed("java")?;
-    Ok(["java", "-cp", &format!("{folder}:{folder}/*"), "Main"].map(str::to_owned).to_vec())
+    Ok(["java", "-cp", &format!("{folder}:{folder}/*"), name].map(str::to_owned).to_vec())
 }
 
 /// Returns the command that runs a program with a variable in its environment.

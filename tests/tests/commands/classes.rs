@@ -31,6 +31,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Reads, "op", &["list", "show"]),
     (Class::Reads, "setting", &["list", "get"]),
     (Class::Reads, "key", &["get", "scan", "count"]),
+    (Class::Reads, "lock", &["list"]),
     (Class::Reads, "backup", &["list", "show", "verify"]),
     (Class::Reads, "cert", &["list", "check"]),
     (Class::Reads, "role", &["list"]),

@@ -29,6 +29,7 @@ const OTHERS: &[&str] = &[
     "docs/manual/measure.md",
     "docs/manual/keys.md",
     "docs/manual/backup.md",
+    "docs/manual/transactions.md",
 ];
 
 /// The flags that make a measurement long or large, and the ones that replace them.

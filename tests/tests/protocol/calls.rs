@@ -131,7 +131,7 @@ async fn one_call_splits_regions_and_scatters_the_new_ones() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_keyspace_is_listed_and_its_keys_have_the_full_length() -> Result<()> {
-    let cluster = alone(Options { has_keyspaces: true, ..Options::default() }).await?;
+    let cluster = alone(Options { keys: client::KeyMode::Keyspaces, ..Options::default() }).await?;
     let mut keyspaces = KeyspaceClient::new(cluster.channel(0).await?);
     for (start_id, expected) in [(0, vec!["DEFAULT"]), (1, vec![])] {
         let all =

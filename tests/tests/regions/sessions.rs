@@ -154,7 +154,7 @@ async fn drive(client: Client, counts: Arc<Counts>, at: usize) -> Result<()> {
             };
             let is_done = match Attempts::new(&client, work, counts.has_sessions).until_answered().await {
                 Reply::Written(Outcome::Swapped { is_swapped, .. }) => is_swapped,
-                Reply::Written(_) | Reply::Read(_) => true,
+                Reply::Written(_) | Reply::Read(_) | Reply::Parts(_) => true,
             };
             counts.counters[counter].fetch_add(u64::from(is_done), Ordering::Relaxed);
         }

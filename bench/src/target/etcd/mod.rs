@@ -138,7 +138,8 @@ impl Etcd {
             Work::KeyTtl { .. }
             | Work::Checksum { .. }
             | Work::BatchDelete { .. }
-            | Work::DeleteRange { .. } => {
+            | Work::DeleteRange { .. }
+            | Work::Txn(_) => {
                 unreachable!("no workload has this request")
             }
         }

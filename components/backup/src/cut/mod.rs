@@ -19,6 +19,9 @@
 //!
 //! A cut [per region](Guarantee::PerRegion) has no hold, and confirms first. Then a proven peer has everything that was
 //! committed before the cut began, and perhaps more.
+//!
+//! The keys of transactions are read at one timestamp, which is [settled](Stores::settle) before the cut begins. So both kinds
+//! of cut have every version up to it, and no lock needs a look.
 
 mod judge;
 pub(crate) mod reader;
@@ -32,7 +35,7 @@ use std::{
 
 use futures::future::{Either, join_all, select};
 use serde::{Deserialize, Serialize};
-use types::{CutReport, CutStep, KeyRange, Page, PinRead, RegionId, StoreId};
+use types::{CutReport, CutStep, KeyRange, Page, PinRead, RegionId, StoreId, txn::Timestamp};
 
 use crate::{
     Error, Result, Stores,
@@ -64,6 +67,9 @@ pub(crate) struct Cut {
     pub(crate) taken_at_millis: u64,
     /// The time for which writes waited, at most.
     pub(crate) held_millis: u64,
+    /// The timestamp of transactions, or zero.
+    #[serde(default)]
+    pub(crate) ts: u64,
     /// Ascending, without a gap.
     pub(crate) pieces: Vec<Piece>,
     /// The stores whose last read has failed. They are asked last.
@@ -77,7 +83,7 @@ pub(crate) struct Piece {
     #[serde(with = "encoded::range")]
     pub(crate) range: KeyRange,
     region_id: u64,
-    /// The name of the region's data: its id and its applied position.
+    /// The name of the region's data: its id, its applied position, and the timestamp of its transactions.
     pub(crate) state: String,
     /// The stores with a proven peer in this state.
     stores: Vec<u64>,
@@ -116,6 +122,7 @@ impl Cut {
         number: u32,
     ) -> Result<Cut> {
         let all = stores.find().await?;
+        let settled = stores.settle(range).await?;
         let mut rounds = Rounds { stores, members: all.clone(), pin_id: stores.draw_pin_id() };
         rounds.drop_silent().await?;
         let began = stores.now();
@@ -136,7 +143,14 @@ impl Cut {
         // A late pin may be younger than the confirmations.
         listed.retain(|store_id, _| pinned.contains_key(store_id));
         match judge::cover(range, &listed, &confirmed) {
-            Ok(pieces) => {
+            Ok(mut pieces) => {
+                for piece in &mut pieces {
+                    if let Some((_, ts)) =
+                        settled.as_ref().filter(|(keys, _)| !keys.intersection(&piece.range).is_empty())
+                    {
+                        piece.state += &format!("@{ts}");
+                    }
+                }
                 let mut walls: Vec<_> = pinned.values().map(|report| report.wall.0).collect();
                 walls.sort_unstable();
                 Ok(Cut {
@@ -145,6 +159,7 @@ impl Cut {
                     guarantee,
                     taken_at_millis: walls.get(walls.len() / 2).copied().unwrap_or_default(),
                     held_millis: u64::try_from(held.as_millis()).unwrap_or(u64::MAX),
+                    ts: settled.map_or(0, |(_, ts)| ts.0),
                     pieces,
                     failed: RefCell::default(),
                 })
@@ -159,7 +174,12 @@ impl Cut {
 
     /// Returns the first pairs of `range`, which lies in `piece`, from any store that has them.
     pub(crate) async fn read(&self, stores: &impl Stores, piece: &Piece, range: KeyRange) -> Result<Page> {
-        let read = PinRead { pin_id: self.pin_id, region_id: RegionId(piece.region_id), range };
+        let read = PinRead {
+            pin_id: self.pin_id,
+            region_id: RegionId(piece.region_id),
+            range,
+            ts: Timestamp(self.ts),
+        };
         let mut cause = Error::port("the cut names no store");
         for pass in 0..READ_PASSES {
             stores.sleep(READ_PAUSE * pass).await;

@@ -19,6 +19,9 @@ pub struct Manifest {
     pub taken_at_millis: u64,
     /// The time for which writes waited, at most.
     pub held_millis: u64,
+    /// The timestamp at which it shows the keys of transactions. A text, like the cluster's id.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timestamp: Option<String>,
     /// Ascending, and over all keys.
     pub(crate) ranges: Vec<Range>,
 }

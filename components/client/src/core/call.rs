@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use types::{Answer, Outcome, PeerIdentity, Region, SessionRefusal, SessionStamp};
+use types::{Answer, KeyRange, Outcome, PeerIdentity, Region, SessionRefusal, SessionStamp};
 
 use super::Work;
 
@@ -23,6 +23,8 @@ pub struct Call {
 pub enum Reply {
     Written(Outcome),
     Read(Answer),
+    /// The replies of the regions to a step of a transaction, each behind the region's keys, in no order.
+    Parts(Vec<(KeyRange, Reply)>),
 }
 
 /// The reason why a call has no reply.

@@ -2,7 +2,7 @@
 //!
 //! A [`Request`] carries out what an application asks. It takes [`Event`]s and returns [`Action`]s, and uses the
 //! [`RegionCache`] that all requests of a client share. [`Work`] is the content of the request, and a [`Call`] is the
-//! part of it for one region.
+//! part of it for one region. [`txn`] makes transactions of such requests.
 
 mod cache;
 mod call;
@@ -12,6 +12,7 @@ mod request;
 mod retry;
 mod seen;
 mod session;
+pub mod txn;
 mod work;
 
 pub use cache::{RegionCache, Route};

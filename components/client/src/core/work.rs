@@ -3,6 +3,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use types::{Command, CompareAndSwap, KeyRange, Pair, Query, Scan};
 
+use super::txn::TxnWork;
 use crate::limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX};
 
 /// A request of an application. Unlike a [`Command`] or a [`Query`], it may span several regions.
@@ -33,6 +34,8 @@ pub enum Work {
     DeleteRange { range: KeyRange },
     /// Changes one key if it has the expected value.
     CompareAndSwap(CompareAndSwap),
+    /// A step of a transaction. Its reply is [`super::Reply::Parts`].
+    Txn(TxnWork),
 }
 
 /// A [`Work`] in the vocabulary of the stores.
@@ -67,6 +70,7 @@ impl Work {
             | Work::BatchDelete { .. }
             | Work::DeleteRange { .. }
             | Work::CompareAndSwap(_) => true,
+            Work::Txn(work) => matches!(work, TxnWork::Write(_)),
         }
     }
 
@@ -84,6 +88,7 @@ impl Work {
                 keys.sort_unstable();
                 keys.dedup();
             }
+            Work::Txn(work) => work.sort(),
             Work::BatchPut { pairs } => {
                 pairs.reverse();
                 pairs.sort_by(|left, right| left.key.cmp(&right.key));
@@ -105,6 +110,7 @@ impl Work {
         match self {
             Work::BatchGet { keys } | Work::BatchDelete { keys } => keys.is_empty(),
             Work::BatchPut { pairs } => pairs.is_empty(),
+            Work::Txn(work) => work.position().is_none(),
             Work::Scan(scan) => scan.limit == 0 || scan.range.is_empty(),
             Work::Checksum { range } | Work::DeleteRange { range } => range.is_empty(),
             Work::Get { .. }
@@ -120,6 +126,7 @@ impl Work {
         let key = match self {
             Work::Get { key } | Work::KeyTtl { key } | Work::Delete { key } => key,
             Work::Put(pair) => &pair.key,
+            Work::Txn(work) => return work.position().expect("the work is not empty"),
             Work::CompareAndSwap(swap) => &swap.key,
             Work::BatchGet { keys } | Work::BatchDelete { keys } => &keys[0],
             Work::BatchPut { pairs } => &pairs[0].key,
@@ -148,6 +155,7 @@ impl Work {
                 let rest = pairs.split_off(count);
                 (!rest.is_empty()).then_some(Work::BatchPut { pairs: rest })
             }
+            Work::Txn(work) => work.cut(range).map(Work::Txn),
             Work::Checksum { range: own } => cut_range(own, range).map(|range| Work::Checksum { range }),
             Work::DeleteRange { range: own } => {
                 cut_range(own, range).map(|range| Work::DeleteRange { range })
@@ -178,7 +186,8 @@ impl Work {
             | Work::Delete { .. }
             | Work::BatchDelete { .. }
             | Work::DeleteRange { .. }
-            | Work::CompareAndSwap(_) => self.clone(),
+            | Work::CompareAndSwap(_)
+            | Work::Txn(_) => self.clone(),
         }
     }
 }
@@ -210,21 +219,21 @@ fn behind(key: &Bytes) -> Bytes {
 }
 
 /// Cuts `own` at the end of the region, and returns the rest.
-fn cut_range(own: &mut KeyRange, region: &KeyRange) -> Option<KeyRange> {
+pub(super) fn cut_range(own: &mut KeyRange, region: &KeyRange) -> Option<KeyRange> {
     let rest = KeyRange { start_key: region.end_key.clone(), end_key: own.end_key.clone() };
     let is_inside = region.end_key.is_empty() || rest.is_empty();
     *own = own.intersection(region);
     (!is_inside).then_some(rest)
 }
 
-fn cut_keys(keys: &mut Vec<Bytes>, range: &KeyRange, keys_max: usize) -> Option<Vec<Bytes>> {
+pub(super) fn cut_keys(keys: &mut Vec<Bytes>, range: &KeyRange, keys_max: usize) -> Option<Vec<Bytes>> {
     let count = batch_prefix(keys.iter().map(|key| (key, key.len())), range, keys_max);
     let rest = keys.split_off(count);
     (!rest.is_empty()).then_some(rest)
 }
 
 /// Returns the number of sorted keys that one call to the region takes, which is at least one.
-fn batch_prefix<'a>(
+pub(super) fn batch_prefix<'a>(
     sizes: impl Iterator<Item = (&'a Bytes, usize)>,
     range: &KeyRange,
     keys_max: usize,
@@ -252,6 +261,8 @@ impl From<Work> for Body {
             Work::BatchDelete { keys } => Body::Write(Command::BatchDelete { keys }),
             Work::DeleteRange { range } => Body::Write(Command::DeleteRange { range }),
             Work::CompareAndSwap(swap) => Body::Write(Command::CompareAndSwap(swap)),
+            Work::Txn(TxnWork::Write(command)) => Body::Write(Command::Txn(command)),
+            Work::Txn(TxnWork::Read(query)) => Body::Read(Query::Txn(query)),
         }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use proto::{
-    convert::{ApiVersion, RequestContext},
+    convert::{self, ApiVersion, Decoded, RequestContext},
     errorpb::{self, sheaf_session_refused::Reason},
     kvrpcpb::{self as wire, KvPair},
     tikvpb::{
@@ -15,9 +15,10 @@ use proto::{
 use types::{
     Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, PeerIdentity, Region, Scan, SessionRefusal,
     Token, memcomparable,
+    txn::{TxnCommand, TxnQuery},
 };
 
-use crate::core::{Attempt, Call, CallError, RegionError, Reply, Work};
+use crate::core::{Attempt, Call, CallError, RegionError, Reply, Work, txn::TxnWork};
 
 /// A reply, with the state that it shows if the store names one.
 pub(super) type Outcomes = Result<(Reply, Option<Token>), CallError>;
@@ -50,6 +51,18 @@ pub(super) fn size_bytes(work: &Work) -> usize {
         Work::Scan(Scan { range, .. }) | Work::Checksum { range } | Work::DeleteRange { range } => {
             range.start_key.len() + range.end_key.len()
         }
+        Work::Txn(TxnWork::Write(command)) => {
+            let mutations =
+                if let TxnCommand::Prewrite(prewrite) = &**command { &prewrite.mutations[..] } else { &[] };
+            command.keys().chain(mutations.iter().map(|mutation| &mutation.value)).map(Bytes::len).sum()
+        }
+        Work::Txn(TxnWork::Read(query)) => {
+            if let TxnQuery::Get { keys, .. } = &**query {
+                keys.iter().map(Bytes::len).sum()
+            } else {
+                0
+            }
+        }
         Work::CompareAndSwap(swap) => {
             let value_len = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
             swap.key.len() + value_len(&swap.expected) + value_len(&swap.replacement)
@@ -64,15 +77,15 @@ pub(super) fn encode(
     cluster_id: ClusterId,
     timeout: Duration,
     has_keyspaces: bool,
-) -> Outgoing {
+) -> Result<Outgoing, CallError> {
     let mut context = context(&call, attempt, cluster_id, timeout);
     if has_keyspaces {
         context.api_version = ApiVersion::V2;
         decode_keys(&mut call.work);
     }
-    let context = Some(context.into());
-    let cf = String::new();
-    Outgoing::Batched(match call.work {
+    let (context, cf) = (Some(context.into()), String::new());
+    Ok(Outgoing::Batched(match call.work {
+        Work::Txn(work) => txn_request(work, context)?,
         Work::Get { key } => RequestCmd::RawGet(wire::RawGetRequest { context, key, cf }),
         Work::BatchGet { keys } => RequestCmd::RawBatchGet(wire::RawBatchGetRequest { context, keys, cf }),
         Work::Scan(scan) => RequestCmd::RawScan(scan_request(context, scan)),
@@ -95,24 +108,65 @@ pub(super) fn encode(
             RequestCmd::RawDeleteRange(wire::RawDeleteRangeRequest { context, start_key, end_key, cf })
         }
         Work::KeyTtl { key } => {
-            return Outgoing::Alone(Unary::KeyTtl(wire::RawGetKeyTtlRequest { context, key, cf }));
+            return Ok(Outgoing::Alone(Unary::KeyTtl(wire::RawGetKeyTtlRequest { context, key, cf })));
         }
         Work::Checksum { range: KeyRange { start_key, end_key } } => {
-            return Outgoing::Alone(Unary::Checksum(wire::RawChecksumRequest {
+            return Ok(Outgoing::Alone(Unary::Checksum(wire::RawChecksumRequest {
                 context,
                 algorithm: wire::ChecksumAlgorithm::Crc64Xor.into(),
                 ranges: vec![wire::KeyRange { start_key, end_key }],
-            }));
+            })));
         }
         Work::CompareAndSwap(swap) => {
-            return Outgoing::Alone(Unary::CompareAndSwap(cas_request(context, swap)));
+            return Ok(Outgoing::Alone(Unary::CompareAndSwap(cas_request(context, swap))));
         }
-    })
+    }))
+}
+
+/// Converts a step of a transaction, with its keys as the wire has them.
+fn txn_request(work: TxnWork, context: Option<wire::Context>) -> Result<RequestCmd, CallError> {
+    let on_key = |key: &mut Bytes| {
+        memcomparable::decode_in_place(key);
+        Ok::<(), CallError>(())
+    };
+    let on_range = |range: &mut KeyRange| {
+        memcomparable::decode_range(range);
+    };
+    let request = match work {
+        TxnWork::Write(mut command) => {
+            command.change_keys(on_key, on_range)?;
+            convert::txn_request(*command, context)
+        }
+        TxnWork::Read(mut query) => {
+            query.change_keys(on_key, on_range)?;
+            convert::txn_query_request(*query, context)
+        }
+    };
+    request.ok_or_else(|| CallError::Refused("the protocol has no such request".to_owned()))
+}
+
+/// Converts the response to a step of a transaction, with its keys as they are stored.
+fn txn_reply(response: ResponseCmd) -> Outcomes {
+    let on_key = |key: &mut Bytes| *key = memcomparable::encode_key(key);
+    let reply = match convert::decode_txn_response(response)
+        .map_err(|error| CallError::Unanswered(error.to_string()))?
+    {
+        Decoded::RegionError(error) => return Err(CallError::Region(region_error_of(*error))),
+        Decoded::Outcome(mut outcome) => {
+            outcome.change_keys(&on_key);
+            Reply::Written(outcome.into())
+        }
+        Decoded::Answer(mut answer) => {
+            answer.change_keys(&on_key);
+            Reply::Read(Answer::Txn(answer))
+        }
+    };
+    Ok((reply, None))
 }
 
 /// Gives the keys of a loader's write the form that API V2 has on the wire.
 fn decode_keys(work: &mut Work) {
-    let decode = |key: &mut Bytes| *key = memcomparable::decode_key(key).unwrap_or_else(|| key.clone());
+    let decode = memcomparable::decode_in_place;
     if let Work::BatchPut { pairs } = work {
         pairs.iter_mut().for_each(|pair| decode(&mut pair.key));
     } else if let Work::DeleteRange { range } = work {
@@ -216,7 +270,23 @@ pub(super) fn decode(response: Option<ResponseCmd>) -> Outcomes {
         ResponseCmd::RawBatchScan(response) => {
             pairs(response.region_error, response.kvs, response.sheaf_token)
         }
-        ResponseCmd::GetHealthFeedback(_) | ResponseCmd::Empty(_) => {
+        ResponseCmd::Scan(_)
+        | ResponseCmd::Prewrite(_)
+        | ResponseCmd::Commit(_)
+        | ResponseCmd::BatchGet(_)
+        | ResponseCmd::BatchRollback(_)
+        | ResponseCmd::ScanLock(_)
+        | ResponseCmd::ResolveLock(_)
+        | ResponseCmd::DeleteRange(_)
+        | ResponseCmd::PessimisticLock(_)
+        | ResponseCmd::PessimisticRollback(_)
+        | ResponseCmd::CheckTxnStatus(_)
+        | ResponseCmd::TxnHeartBeat(_)
+        | ResponseCmd::CheckSecondaryLocks(_) => txn_reply(response),
+        ResponseCmd::Get(_)
+        | ResponseCmd::Cleanup(_)
+        | ResponseCmd::GetHealthFeedback(_)
+        | ResponseCmd::Empty(_) => {
             // Some stores answer like this to a request that they cannot parse. In any case they did not carry it out.
             Err(CallError::Refused("the answer belongs to another kind of request".to_owned()))
         }

@@ -10,6 +10,7 @@ mod link;
 mod message;
 mod pending;
 mod placement;
+mod timestamps;
 
 use std::{
     collections::BTreeMap,
@@ -29,12 +30,13 @@ pub use placement::Split;
 use proto::tikvpb::tikv_client::TikvClient;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
-use types::{ClusterId, KeyRange, PeerIdentity, Region, StoreId};
+use types::{ClusterId, KeyMode, KeyRange, PeerIdentity, Region, StoreId, txn::Timestamp};
 
 use self::{
     link::Link,
     message::{Outcomes, Outgoing, Unary},
     placement::Placement,
+    timestamps::Timestamps,
 };
 use crate::{
     Cause, Error, Result,
@@ -66,6 +68,7 @@ pub(crate) struct Driver {
     options: Options,
     started: Instant,
     placement: Arc<Placement>,
+    timestamps: Timestamps,
     cache: Arc<Mutex<RegionCache>>,
     stores: RwLock<BTreeMap<StoreId, Vec<Arc<Link>>>>,
     /// Distributes calls over the streams of a store.
@@ -94,6 +97,7 @@ impl Driver {
             options,
             started: Instant::now(),
             placement: Arc::new(placement),
+            timestamps: Timestamps::default(),
             cache: Arc::default(),
             stores: RwLock::default(),
             turn: AtomicUsize::new(0),
@@ -104,6 +108,21 @@ impl Driver {
     /// Returns the cluster that it speaks to.
     pub(crate) fn cluster_id(&self) -> ClusterId {
         self.placement.cluster_id()
+    }
+
+    pub(crate) fn key_mode(&self) -> KeyMode {
+        self.placement.key_mode
+    }
+
+    /// Returns a new timestamp. It waits for an election of placement's leader.
+    pub(crate) async fn timestamp(&self) -> Result<Timestamp> {
+        let (began, retry) = (Instant::now(), &self.options.retry);
+        loop {
+            match self.timestamps.next(&self.placement).await {
+                Err(_) if began.elapsed() < retry.operation_timeout => sleep(limits::LOCK_PAUSE_MAX).await,
+                result => return result.map_err(|reason| Error::Failed(Cause::Placement(reason))),
+            }
+        }
     }
 
     pub(crate) fn retry_policy(&self) -> RetryPolicy {
@@ -183,7 +202,7 @@ impl Driver {
         }
     }
 
-    fn now(&self) -> types::Instant {
+    pub(crate) fn now(&self) -> types::Instant {
         types::Instant::ZERO + self.started.elapsed()
     }
 
@@ -239,7 +258,9 @@ impl Driver {
             call_timeout
         };
         let size_bytes = message::size_bytes(&call.work);
-        match message::encode(call, attempt, self.placement.cluster_id(), call_timeout, self.has_keyspaces) {
+        let has_keyspaces = self.has_keyspaces
+            || (matches!(call.work, Work::Txn(_)) && self.key_mode() == KeyMode::Keyspaces);
+        match message::encode(call, attempt, self.placement.cluster_id(), call_timeout, has_keyspaces)? {
             Outgoing::Batched(cmd) => {
                 let answer = link.call(cmd, size_bytes, call_timeout);
                 answer.await.unwrap_or_else(|_| Err(CallError::Unanswered("the client is closed".to_owned())))

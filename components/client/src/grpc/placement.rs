@@ -16,7 +16,7 @@ use proto::{
 };
 use tokio::{sync::Semaphore, time::timeout};
 use tonic::{Status, transport::Channel};
-use types::{ClusterId, KeyRange, PeerIdentity, Region, RegionId, SessionStamp, StoreId};
+use types::{ClusterId, KeyMode, KeyRange, PeerIdentity, Region, RegionId, SessionStamp, StoreId};
 
 use crate::{core::Position, limits};
 
@@ -37,6 +37,7 @@ pub(super) struct Placement {
     credentials: Credentials,
     /// False for a client that is limited to some keys.
     pub(super) allows_sessions: bool,
+    pub(super) key_mode: KeyMode,
     cluster_id: ClusterId,
     /// Addresses that can be asked, beginning with the given ones.
     endpoints: Vec<String>,
@@ -55,6 +56,7 @@ impl Placement {
         let mut placement = Placement {
             credentials,
             allows_sessions: true,
+            key_mode: KeyMode::Raw,
             cluster_id: ClusterId(0),
             endpoints: seeds.to_vec(),
             current: AtomicUsize::new(0),
@@ -62,14 +64,18 @@ impl Placement {
             addresses: Mutex::default(),
             lookups: Semaphore::new(limits::LOOKUPS_MAX),
         };
-        let (members, allows_sessions) = placement
+        let (members, metadata) = placement
             .ask(limits::PLACEMENT_TIMEOUT, |mut client| async move {
                 let answer = client.get_members(pdpb::GetMembersRequest { header: None }).await?;
-                let allows_sessions = !answer.metadata().contains_key(proto::NO_SESSIONS);
-                Ok(answer.map(|members| (members, allows_sessions)))
+                let metadata = answer.metadata().clone();
+                Ok(answer.map(|members| (members, metadata)))
             })
             .await?;
-        placement.allows_sessions = allows_sessions;
+        placement.allows_sessions = !metadata.contains_key(proto::NO_SESSIONS);
+        placement.key_mode = metadata
+            .get(proto::KEY_MODE)
+            .and_then(|name| KeyMode::named(name.as_bytes()))
+            .unwrap_or_default();
         placement.cluster_id = ClusterId(check_header(members.header)?);
         for url in members.members.into_iter().flat_map(|member| member.client_urls) {
             let address = address_of(&url).to_owned();

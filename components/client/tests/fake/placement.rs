@@ -142,4 +142,11 @@ unused! {
     scatter_region(wire::ScatterRegionRequest) -> wire::ScatterRegionResponse;
     split_and_scatter_regions(wire::SplitAndScatterRegionsRequest) -> wire::SplitAndScatterRegionsResponse;
     get_operator(wire::GetOperatorRequest) -> wire::GetOperatorResponse;
+    get_min_ts(wire::GetMinTsRequest) -> wire::GetMinTsResponse;
+    get_gc_safe_point(wire::GetGcSafePointRequest) -> wire::GetGcSafePointResponse;
+    update_gc_safe_point(wire::UpdateGcSafePointRequest) -> wire::UpdateGcSafePointResponse;
+    update_service_gc_safe_point(wire::UpdateServiceGcSafePointRequest) -> wire::UpdateServiceGcSafePointResponse;
+    get_gc_state(wire::GetGcStateRequest) -> wire::GetGcStateResponse;
+    advance_txn_safe_point(wire::AdvanceTxnSafePointRequest) -> wire::AdvanceTxnSafePointResponse;
+    advance_gc_safe_point(wire::AdvanceGcSafePointRequest) -> wire::AdvanceGcSafePointResponse;
 }

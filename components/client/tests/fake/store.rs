@@ -32,148 +32,177 @@ enum Step {
     Break,
 }
 
-#[tonic::async_trait]
-impl Tikv for Store {
-    type BatchCommandsStream = Pin<Box<dyn Stream<Item = Result<Answers, Status>> + Send>>;
+/// Methods that the client does not use.
+macro_rules! unused {
+    ($($method:ident($request:ident) -> $response:ident;)*) => {
+        #[tonic::async_trait]
+        impl Tikv for Store {
+            type BatchCommandsStream = Pin<Box<dyn Stream<Item = Result<Answers, Status>> + Send>>;
 
-    async fn batch_commands(
-        &self,
-        request: Request<Streaming<Requests>>,
-    ) -> Result<Response<Self::BatchCommandsStream>, Status> {
-        let mut requests = request.into_inner();
-        let (sender, responses) = tokio::sync::mpsc::channel(16);
-        let (id, cluster) = (self.id, self.cluster.clone());
-        tokio::spawn(async move {
-            while let Some(Ok(message)) = requests.next().await {
-                let stopped = check_stop(&mut cluster.state());
-                if let Err(status) = stopped {
-                    return drop(sender.send(Err(status)).await);
-                }
-                let Some(response) = answer_message(&mut cluster.state(), id, message) else { return };
-                if sender.send(Ok(response)).await.is_err() {
-                    return;
-                }
+            async fn batch_commands(
+                &self,
+                request: Request<Streaming<Requests>>,
+            ) -> Result<Response<Self::BatchCommandsStream>, Status> {
+                let mut requests = request.into_inner();
+                let (sender, responses) = tokio::sync::mpsc::channel(16);
+                let (id, cluster) = (self.id, self.cluster.clone());
+                tokio::spawn(async move {
+                    while let Some(Ok(message)) = requests.next().await {
+                        let stopped = check_stop(&mut cluster.state());
+                        if let Err(status) = stopped {
+                            return drop(sender.send(Err(status)).await);
+                        }
+                        let Some(response) = answer_message(&mut cluster.state(), id, message) else { return };
+                        if sender.send(Ok(response)).await.is_err() {
+                            return;
+                        }
+                    }
+                });
+                Ok(Response::new(Box::pin(ReceiverStream::new(responses))))
             }
-        });
-        Ok(Response::new(Box::pin(ReceiverStream::new(responses))))
-    }
 
-    async fn raw_compare_and_swap(
-        &self,
-        request: Request<wire::RawCasRequest>,
-    ) -> Result<Response<wire::RawCasResponse>, Status> {
-        let mut request = request.into_inner();
-        let (key, context) = (request.key.clone(), request.context.take());
-        let stamp = stamp_of(context.as_ref());
-        let mut state = self.cluster.state();
-        check_stop(&mut state)?;
-        let fault = state.faults.pop_front();
-        if fault.as_ref().is_some_and(|fault| *fault != Fault::ApplyAndBreak) {
-            return Err(Status::unavailable("it broke"));
+            async fn raw_compare_and_swap(
+                &self,
+                request: Request<wire::RawCasRequest>,
+            ) -> Result<Response<wire::RawCasResponse>, Status> {
+                let mut request = request.into_inner();
+                let (key, context) = (request.key.clone(), request.context.take());
+                let stamp = stamp_of(context.as_ref());
+                let mut state = self.cluster.state();
+                check_stop(&mut state)?;
+                let fault = state.faults.pop_front();
+                if fault.as_ref().is_some_and(|fault| *fault != Fault::ApplyAndBreak) {
+                    return Err(Status::unavailable("it broke"));
+                }
+                if let Some(region_error) = check(&state, self.id, context, &key) {
+                    return Ok(Response::new(wire::RawCasResponse {
+                        region_error: Some(Box::new(region_error)),
+                        ..Default::default()
+                    }));
+                }
+                let outcome = write(&mut state, stamp, request.try_into().unwrap());
+                if fault.is_some() {
+                    return Err(Status::unavailable("it broke"));
+                }
+                Ok(Response::new(outcome.try_into().unwrap()))
+            }
+
+            async fn raw_get_key_ttl(
+                &self,
+                request: Request<wire::RawGetKeyTtlRequest>,
+            ) -> Result<Response<wire::RawGetKeyTtlResponse>, Status> {
+                let has_key = self.cluster.state().pairs.contains_key(&request.get_ref().key);
+                Ok(Response::new(Answer::Ttl(has_key.then_some(0)).try_into().unwrap()))
+            }
+
+            async fn split_region(
+                &self,
+                _: Request<wire::SplitRegionRequest>,
+            ) -> Result<Response<wire::SplitRegionResponse>, Status> {
+                Err(Status::unimplemented("the client asks placement to split"))
+            }
+
+            /// The result is not a checksum. It counts the pairs, and adds up their lengths.
+            async fn raw_checksum(
+                &self,
+                request: Request<wire::RawChecksumRequest>,
+            ) -> Result<Response<wire::RawChecksumResponse>, Status> {
+                let delay = self.cluster.state().checksum_delay;
+                tokio::time::sleep(delay).await;
+                let mut request = request.into_inner();
+                let context = RequestContext::try_from(request.context.take()).unwrap();
+                let state = self.cluster.state();
+                let region = state.regions.iter().find(|region| region.id == context.region_id).unwrap();
+                let range = request.ranges.pop().unwrap();
+                let range = KeyRange::new(range.start_key, range.end_key);
+                assert!(region.range.contains_range(&range));
+                let pairs: Vec<_> = state.pairs.iter().filter(|(key, _)| range.contains_key(key)).collect();
+                let total_pairs = u64::try_from(pairs.len()).unwrap();
+                let answer =
+                    Answer::Checksum { checksum: 1 << region.id.0, total_pairs, total_bytes: 2 * total_pairs };
+                Ok(Response::new(answer.try_into().unwrap()))
+            }
+
+            async fn raw_get(
+                &self,
+                _: Request<wire::RawGetRequest>,
+            ) -> Result<Response<wire::RawGetResponse>, Status> {
+                Err(Status::unimplemented("the client batches"))
+            }
+            async fn raw_batch_get(
+                &self,
+                _: Request<wire::RawBatchGetRequest>,
+            ) -> Result<Response<wire::RawBatchGetResponse>, Status> {
+                Err(Status::unimplemented("the client batches"))
+            }
+            async fn raw_put(
+                &self,
+                _: Request<wire::RawPutRequest>,
+            ) -> Result<Response<wire::RawPutResponse>, Status> {
+                Err(Status::unimplemented("the client batches"))
+            }
+            async fn raw_batch_put(
+                &self,
+                _: Request<wire::RawBatchPutRequest>,
+            ) -> Result<Response<wire::RawBatchPutResponse>, Status> {
+                Err(Status::unimplemented("the client batches"))
+            }
+            async fn raw_delete(
+                &self,
+                _: Request<wire::RawDeleteRequest>,
+            ) -> Result<Response<wire::RawDeleteResponse>, Status> {
+                Err(Status::unimplemented("the client batches"))
+            }
+            async fn raw_batch_delete(
+                &self,
+                _: Request<wire::RawBatchDeleteRequest>,
+            ) -> Result<Response<wire::RawBatchDeleteResponse>, Status> {
+                Err(Status::unimplemented("the client batches"))
+            }
+            async fn raw_scan(
+                &self,
+                _: Request<wire::RawScanRequest>,
+            ) -> Result<Response<wire::RawScanResponse>, Status> {
+                Err(Status::unimplemented("the client batches"))
+            }
+            async fn raw_delete_range(
+                &self,
+                _: Request<wire::RawDeleteRangeRequest>,
+            ) -> Result<Response<wire::RawDeleteRangeResponse>, Status> {
+                Err(Status::unimplemented("the client batches"))
+            }
+            async fn raw_batch_scan(
+                &self,
+                _: Request<wire::RawBatchScanRequest>,
+            ) -> Result<Response<wire::RawBatchScanResponse>, Status> {
+                Err(Status::unimplemented("the client batches"))
+            }
+
+            $(async fn $method(&self, _: Request<wire::$request>) -> Result<Response<wire::$response>, Status> {
+                Err(Status::unimplemented(stringify!($method)))
+            })*
         }
-        if let Some(region_error) = check(&state, self.id, context, &key) {
-            return Ok(Response::new(wire::RawCasResponse {
-                region_error: Some(Box::new(region_error)),
-                ..Default::default()
-            }));
-        }
-        let outcome = write(&mut state, stamp, request.try_into().unwrap());
-        if fault.is_some() {
-            return Err(Status::unavailable("it broke"));
-        }
-        Ok(Response::new(outcome.try_into().unwrap()))
-    }
+    };
+}
 
-    async fn raw_get_key_ttl(
-        &self,
-        request: Request<wire::RawGetKeyTtlRequest>,
-    ) -> Result<Response<wire::RawGetKeyTtlResponse>, Status> {
-        let has_key = self.cluster.state().pairs.contains_key(&request.get_ref().key);
-        Ok(Response::new(Answer::Ttl(has_key.then_some(0)).try_into().unwrap()))
-    }
-
-    async fn split_region(
-        &self,
-        _: Request<wire::SplitRegionRequest>,
-    ) -> Result<Response<wire::SplitRegionResponse>, Status> {
-        Err(Status::unimplemented("the client asks placement to split"))
-    }
-
-    /// The result is not a checksum. It counts the pairs, and adds up their lengths.
-    async fn raw_checksum(
-        &self,
-        request: Request<wire::RawChecksumRequest>,
-    ) -> Result<Response<wire::RawChecksumResponse>, Status> {
-        let delay = self.cluster.state().checksum_delay;
-        tokio::time::sleep(delay).await;
-        let mut request = request.into_inner();
-        let context = RequestContext::try_from(request.context.take()).unwrap();
-        let state = self.cluster.state();
-        let region = state.regions.iter().find(|region| region.id == context.region_id).unwrap();
-        let range = request.ranges.pop().unwrap();
-        let range = KeyRange::new(range.start_key, range.end_key);
-        assert!(region.range.contains_range(&range));
-        let pairs: Vec<_> = state.pairs.iter().filter(|(key, _)| range.contains_key(key)).collect();
-        let total_pairs = u64::try_from(pairs.len()).unwrap();
-        let answer =
-            Answer::Checksum { checksum: 1 << region.id.0, total_pairs, total_bytes: 2 * total_pairs };
-        Ok(Response::new(answer.try_into().unwrap()))
-    }
-
-    async fn raw_get(
-        &self,
-        _: Request<wire::RawGetRequest>,
-    ) -> Result<Response<wire::RawGetResponse>, Status> {
-        Err(Status::unimplemented("the client batches"))
-    }
-    async fn raw_batch_get(
-        &self,
-        _: Request<wire::RawBatchGetRequest>,
-    ) -> Result<Response<wire::RawBatchGetResponse>, Status> {
-        Err(Status::unimplemented("the client batches"))
-    }
-    async fn raw_put(
-        &self,
-        _: Request<wire::RawPutRequest>,
-    ) -> Result<Response<wire::RawPutResponse>, Status> {
-        Err(Status::unimplemented("the client batches"))
-    }
-    async fn raw_batch_put(
-        &self,
-        _: Request<wire::RawBatchPutRequest>,
-    ) -> Result<Response<wire::RawBatchPutResponse>, Status> {
-        Err(Status::unimplemented("the client batches"))
-    }
-    async fn raw_delete(
-        &self,
-        _: Request<wire::RawDeleteRequest>,
-    ) -> Result<Response<wire::RawDeleteResponse>, Status> {
-        Err(Status::unimplemented("the client batches"))
-    }
-    async fn raw_batch_delete(
-        &self,
-        _: Request<wire::RawBatchDeleteRequest>,
-    ) -> Result<Response<wire::RawBatchDeleteResponse>, Status> {
-        Err(Status::unimplemented("the client batches"))
-    }
-    async fn raw_scan(
-        &self,
-        _: Request<wire::RawScanRequest>,
-    ) -> Result<Response<wire::RawScanResponse>, Status> {
-        Err(Status::unimplemented("the client batches"))
-    }
-    async fn raw_delete_range(
-        &self,
-        _: Request<wire::RawDeleteRangeRequest>,
-    ) -> Result<Response<wire::RawDeleteRangeResponse>, Status> {
-        Err(Status::unimplemented("the client batches"))
-    }
-    async fn raw_batch_scan(
-        &self,
-        _: Request<wire::RawBatchScanRequest>,
-    ) -> Result<Response<wire::RawBatchScanResponse>, Status> {
-        Err(Status::unimplemented("the client batches"))
-    }
+unused! {
+    kv_get(GetRequest) -> GetResponse;
+    kv_scan(ScanRequest) -> ScanResponse;
+    kv_prewrite(PrewriteRequest) -> PrewriteResponse;
+    kv_commit(CommitRequest) -> CommitResponse;
+    kv_cleanup(CleanupRequest) -> CleanupResponse;
+    kv_batch_get(BatchGetRequest) -> BatchGetResponse;
+    kv_batch_rollback(BatchRollbackRequest) -> BatchRollbackResponse;
+    kv_scan_lock(ScanLockRequest) -> ScanLockResponse;
+    kv_resolve_lock(ResolveLockRequest) -> ResolveLockResponse;
+    kv_delete_range(DeleteRangeRequest) -> DeleteRangeResponse;
+    kv_pessimistic_lock(PessimisticLockRequest) -> PessimisticLockResponse;
+    kv_pessimistic_rollback(PessimisticRollbackRequest) -> PessimisticRollbackResponse;
+    kv_check_txn_status(CheckTxnStatusRequest) -> CheckTxnStatusResponse;
+    kv_txn_heart_beat(TxnHeartBeatRequest) -> TxnHeartBeatResponse;
+    kv_check_secondary_locks(CheckSecondaryLocksRequest) -> CheckSecondaryLocksResponse;
+    unsafe_destroy_range(UnsafeDestroyRangeRequest) -> UnsafeDestroyRangeResponse;
+    get_store_safe_ts(StoreSafeTsRequest) -> StoreSafeTsResponse;
 }
 
 fn check_stop(state: &mut State) -> Result<(), Status> {
@@ -324,6 +353,21 @@ fn step(state: &mut State, id: StoreId, cmd: Cmd) -> Step {
             )
         }
         Cmd::RawBatchScan(_) | Cmd::GetHealthFeedback(_) | Cmd::Empty(_) => Step::Silence,
+        Cmd::Get(_)
+        | Cmd::Scan(_)
+        | Cmd::Prewrite(_)
+        | Cmd::Commit(_)
+        | Cmd::Cleanup(_)
+        | Cmd::BatchGet(_)
+        | Cmd::BatchRollback(_)
+        | Cmd::ScanLock(_)
+        | Cmd::ResolveLock(_)
+        | Cmd::DeleteRange(_)
+        | Cmd::PessimisticLock(_)
+        | Cmd::PessimisticRollback(_)
+        | Cmd::CheckTxnStatus(_)
+        | Cmd::TxnHeartBeat(_)
+        | Cmd::CheckSecondaryLocks(_) => unreachable!("the fake has no transactions"),
     }
 }
 
@@ -418,7 +462,9 @@ fn apply(state: &mut State, command: Command) -> Outcome {
             }
             return Outcome::Swapped { is_swapped, previous };
         }
-        Command::Placement(_) | Command::RemoveExpired { .. } => unreachable!("clients do not send it"),
+        Command::Placement(_) | Command::RemoveExpired { .. } | Command::Txn(_) => {
+            unreachable!("not sent here")
+        }
     }
     Outcome::Done
 }
@@ -446,7 +492,8 @@ fn read(state: &mut State, _: Option<(u64, u64)>, query: Query) -> Answer {
         Query::BatchScan { .. }
         | Query::KeyTtl { .. }
         | Query::Checksum { .. }
-        | Query::PlacementRows { .. } => {
+        | Query::PlacementRows { .. }
+        | Query::Txn(_) => {
             unreachable!("not asked here")
         }
     }

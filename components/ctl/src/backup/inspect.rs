@@ -89,6 +89,7 @@ pub(super) async fn show(Args { place, id, output }: Args) -> Result<Code> {
         let roles = origin.roles.iter().map(|(name, role)| format!("role of {name}: {role}"));
         let mut data = json!(line);
         data["cluster"] = json!(origin);
+        data["timestamp"] = json!(manifest.timestamp);
         data["writes_waited_seconds"] = json!(manifest.held_millis as f64 / 1_000.0);
         Ok(Answer::new("sheaf.backup/v1", data, head)
             .table("", table(&[line]))

@@ -15,6 +15,7 @@ use tokio::{
     signal::ctrl_c,
     time::{Instant, sleep},
 };
+use types::KeyMode;
 
 use crate::{Changing, Code, Failure, Moment, Result, key_format::KeyFormat, print_error, units};
 
@@ -98,11 +99,18 @@ async fn watch<T>(progress: &Progress, work: impl Future<Output = backup::Result
 /// Returns the sentence that says which moments a backup shows.
 fn moments(manifest: &Manifest) -> String {
     let at = Moment(manifest.taken_at_millis);
-    match manifest.guarantee {
+    let raw = match manifest.guarantee {
         backup::Guarantee::OneInstant => format!("It shows one instant, {at}."),
         backup::Guarantee::PerRegion => {
             format!("It does NOT show one instant: each region has a moment of its own, near {at}.")
         }
+    };
+    match manifest.timestamp.as_deref().map(input::escaped) {
+        Some(ts) if manifest.origin.keys == KeyMode::Txn.name() => {
+            format!("It shows one snapshot, at timestamp {ts}, {at}.")
+        }
+        Some(ts) => format!("{raw} It shows transactions at timestamp {ts}."),
+        None => raw,
     }
 }
 

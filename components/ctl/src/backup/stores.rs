@@ -1,7 +1,7 @@
 //! The stores of a cluster as the ports of the crate `backup`. The command reaches each store at its own address.
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     collections::BTreeMap,
     hash::{BuildHasher, RandomState},
     time::{Duration, Instant},
@@ -16,7 +16,10 @@ use proto::{
 };
 use tokio::{sync::OnceCell, time::sleep};
 use tonic::{Response, Status, transport::Channel};
-use types::{ClusterSettings, CutReport, CutStep, Page, PinRead, StoreId};
+use types::{
+    ClusterSettings, ClusterVersion, CutReport, CutStep, Feature, KeyMode, Page, PinRead, StoreId,
+    txn::Timestamp,
+};
 
 use crate::{Code, Context, Endpoints, Failure, Result, cluster::store_lines, request::patiently};
 
@@ -36,6 +39,8 @@ pub(crate) struct Cluster {
     given: Context,
     /// The stores as they were last found.
     stores: RefCell<BTreeMap<StoreId, Context>>,
+    /// As last found: an upgrade may end during the command.
+    has_transactions: Cell<bool>,
     loader: OnceCell<Loader>,
     began: Instant,
 }
@@ -52,6 +57,7 @@ impl Cluster {
             settings,
             given,
             stores: RefCell::default(),
+            has_transactions: Cell::default(),
             loader: OnceCell::new(),
             began: Instant::now(),
         };
@@ -87,6 +93,8 @@ impl Cluster {
             stores.insert(StoreId(line.id), known.map_or_else(|| self.given.at(&line.address), Ok)?);
         }
         self.stores.replace(stores);
+        let version = ClusterVersion::of_field(status.settings.as_ref().map_or(0, |row| row.cluster_version));
+        self.has_transactions.update(|has| has || version.has(Feature::Transactions));
         Ok(())
     }
 
@@ -102,13 +110,15 @@ impl Cluster {
         T::try_from(answer.map_err(Error::port)?).map_err(Error::port)
     }
 
-    async fn write(&self, action: &str, begin: impl FnOnce(&Loader) -> client::Write) -> backup::Result<()> {
+    /// Returns the part of a range that has keys of transactions.
+    fn txn_part(&self, range: &KeyRange) -> Option<KeyRange> {
+        let all = self.settings.key_mode.txn_range().filter(|_| self.has_transactions.get())?;
+        Some(all.intersection(range)).filter(|part| !part.is_empty())
+    }
+
+    async fn loader(&self) -> backup::Result<&Loader> {
         let connect = async || self.any().loader(self.settings.key_mode).await;
-        let mut write = begin(self.loader.get_or_try_init(connect).await.map_err(Error::port)?);
-        let written = patiently(action, async || write.run().await).await;
-        written.map_err(|failure| {
-            Error::port(failure.hint("look at `sheaf status`, and repeat the command to go on"))
-        })
+        self.loader.get_or_try_init(connect).await.map_err(Error::port)
     }
 }
 
@@ -116,6 +126,18 @@ impl Stores for Cluster {
     async fn find(&self) -> backup::Result<Vec<StoreId>> {
         self.any().status().await.and_then(|status| self.note_stores(&status)).map_err(Error::port)?;
         Ok(self.stores.borrow().keys().copied().collect())
+    }
+
+    async fn settle(&self, range: &KeyRange) -> backup::Result<Option<(KeyRange, Timestamp)>> {
+        let Some(part) = self.txn_part(range) else { return Ok(None) };
+        let loader = self.loader().await?;
+        let settled = Box::pin(patiently("wait for the locks of transactions", async || {
+            loader.settle(part.clone()).await
+        }));
+        let ts = settled
+            .await
+            .map_err(|failure| Error::port(failure.hint("look at `sheaf status` and `sheaf lock list`")))?;
+        Ok(Some((part, ts)))
     }
 
     async fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> backup::Result<CutReport> {
@@ -167,10 +189,31 @@ impl Target for Cluster {
     }
 
     async fn put(&self, pairs: Vec<Pair>) -> backup::Result<()> {
-        Box::pin(self.write("write the keys", |loader| loader.put(pairs))).await
+        let (loader, part) = (self.loader().await?, self.txn_part(&KeyRange::ALL));
+        let (versions, raw): (Vec<_>, _) = pairs
+            .into_iter()
+            .partition(|pair| part.as_ref().is_some_and(|part| part.contains_key(&pair.key)));
+        let mut put = loader.put(raw);
+        write("write the keys", async || put.run().await).await?;
+        write("write the keys", async || loader.put_versions(versions.clone()).await).await
     }
 
     async fn delete(&self, range: KeyRange) -> backup::Result<()> {
-        Box::pin(self.write("delete the keys", |loader| loader.delete(range))).await
+        let loader = self.loader().await?;
+        if let Some(part) = self.txn_part(&range) {
+            write("delete the keys", async || loader.destroy(part.clone()).await).await?;
+        }
+        if self.settings.key_mode != KeyMode::Txn {
+            let mut delete = loader.delete(range);
+            write("delete the keys", async || delete.run().await).await?;
+        }
+        Ok(())
     }
+}
+
+async fn write<T>(action: &str, attempt: impl AsyncFnMut() -> client::Result<T>) -> backup::Result<()> {
+    let written = Box::pin(patiently(action, attempt)).await.map(drop);
+    written.map_err(|failure| {
+        Error::port(failure.hint("look at `sheaf status`, and repeat the command to go on"))
+    })
 }

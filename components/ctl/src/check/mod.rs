@@ -3,6 +3,7 @@
 mod clocks;
 mod links;
 mod speed;
+mod transactions;
 
 use proto::admin::{ClusterStatusResponse, Period, Vitals, VitalsRequest};
 use serde::Serialize;
@@ -51,6 +52,7 @@ enum Topic {
     Security,
     Speed,
     Backup,
+    Transactions,
 }
 
 /// The weight of a finding, the worst one first.
@@ -135,6 +137,7 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
     }
     found.extend(links::findings(status));
     found.extend(of_backups(&Records::of(status)));
+    found.extend(transactions::findings(status));
     found.extend(clocks::leads(&status.vitals));
     found.extend(speed::limits(&status.vitals, status.region_count));
     found.sort_by_key(|finding| finding.severity);

@@ -95,3 +95,15 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A restore has not ended, and its range is incomplete: sheaf explain restore-open"
+      - alert: SheafSafePointStuck
+        expr: max without (instance) (sheaf_txn_safe_point_lag_seconds) > 600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Old versions are not removed: sheaf explain safe-point"
+      - alert: SheafContention
+        expr: rate(sheaf_txn_conflicts_total[5m]) > 10 and rate(sheaf_txn_conflicts_total[5m]) > 0.2 * rate(sheaf_txn_lock_requests_total[5m])
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has many transactions that meet one another: sheaf explain contention"

@@ -77,8 +77,10 @@ async fn export(
     sink: impl Write,
 ) -> Result<io::Result<u64>> {
     let cluster = Cluster::connect(endpoints).await?;
-    if cluster.settings.key_mode != KeyMode::Raw {
-        return Err(Failure::new(Code::Refused, "`sheaf key` needs a cluster with raw keys")
+    let key_mode = cluster.settings.key_mode;
+    let range = key_mode.stored_range(range);
+    if key_mode == KeyMode::Keyspaces {
+        return Err(Failure::new(Code::Refused, "`sheaf key` needs a cluster without keyspaces")
             .hint("`sheaf backup` copies the keys of any cluster"));
     }
     let (reader, mut rows) =
@@ -86,7 +88,8 @@ async fn export(
     let copy = async {
         let (mut key_count, mut next_key) = (0, Some(range.start_key.clone()));
         while let Some(start_key) = next_key {
-            let page = reader.read(&KeyRange { start_key, ..range.clone() }).await?;
+            let mut page = reader.read(&KeyRange { start_key, ..range.clone() }).await?;
+            page.pairs.iter_mut().for_each(|pair| pair.key = key_mode.named_bound(pair.key.clone()));
             if let Err(error) = rows.write(&page.pairs) {
                 return Ok(Err(error));
             }

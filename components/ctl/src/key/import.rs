@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use client::{Client, Pair, core::Work};
+use client::{Client, KeyMode, Pair, core::Work};
 use types::WallTime;
 
 use super::file::{Flaw, Format, RowReader};
@@ -34,9 +34,14 @@ pub(super) async fn run(Args { file, format, changing }: Args) -> Result<Code> {
     let flawed =
         |flaw: Flaw| Failure::new(Code::Usage, format!("{name}, line {}: {}", flaw.line, flaw.cause));
     let mut source = open(&file).map_err(unreadable)?;
-    let (count, bytes) = count(&source, format)
+    let (count, bytes, has_ttl) = count(&source, format)
         .map_err(|flaw| flawed(flaw).hint("nothing was written: correct the file, and repeat the command"))?;
     let client = changing.endpoints.context()?.client().await?;
+    if has_ttl && client.key_mode() == KeyMode::Txn {
+        let text =
+            format!("nothing was written: {name} has values that expire, and those of transactions cannot");
+        return Err(Failure::new(Code::Refused, text).hint("remove `expires_at` and `ttl` from the file"));
+    }
     let (keys, size) = (units::counted(count, "key"), units::size(bytes));
     if !changing.is_agreed(&format!(
         "This sets {keys} ({size}) from {name}, and replaces the values of those that exist"
@@ -84,11 +89,12 @@ fn open(path: &Path) -> io::Result<File> {
     Ok(copy)
 }
 
-/// Returns the number of rows, and the bytes of their keys and values.
-fn count(source: &File, format: Option<Format>) -> std::result::Result<(u64, u64), Flaw> {
-    let (mut rows, mut sums) = (RowReader::new(source, format)?, (0, 0));
+/// Returns the number of rows, the bytes of their keys and values, and whether a value expires.
+fn count(source: &File, format: Option<Format>) -> std::result::Result<(u64, u64, bool), Flaw> {
+    let (mut rows, mut sums) = (RowReader::new(source, format)?, (0, 0, false));
     while let Some(row) = rows.read()? {
-        sums = (sums.0 + 1, sums.1 + row.pair.size_bytes());
+        let (bytes, pair) = (row.pair.size_bytes(), row.into_pair(WallTime(0)));
+        sums = (sums.0 + 1, sums.1 + bytes, sums.2 || pair.is_none_or(|pair| pair.ttl_seconds > 0));
     }
     Ok(sums)
 }
@@ -102,5 +108,5 @@ async fn write(client: &Client, pairs: Vec<Pair>, written_count: u64) -> Result<
             units::counted(written_count, "key")
         )
     };
-    written.map(|()| count).map_err(|failure| failure.hint(hint()))
+    written.map(|_| count).map_err(|failure| failure.hint(hint()))
 }

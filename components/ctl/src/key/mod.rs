@@ -6,7 +6,7 @@ mod import;
 mod single;
 
 use client::{
-    Client, KeyRange,
+    Client, KeyMode, KeyRange,
     core::{Reply, Work},
 };
 use serde::Serialize;
@@ -160,6 +160,7 @@ async fn delete_below(changing: &Changing, prefix: &[u8]) -> Result<Code> {
 pub fn restore_keys(
     changing: &Changing,
     source: &str,
+    has_versions: bool,
     read_page: impl Fn(&[u8]) -> Result<Vec<types::Pair>>,
 ) -> Result<Code> {
     let pages = || {
@@ -184,6 +185,15 @@ pub fn restore_keys(
     );
     crate::block_on(async {
         let client = changing.endpoints.context()?.client().await?;
+        if has_versions != (client.key_mode() == KeyMode::Txn) {
+            let keys = if has_versions { KeyMode::Txn } else { KeyMode::Raw }.name();
+            let text = format!(
+                "nothing was done: {source} has {keys} keys, and the cluster {}",
+                client.key_mode().name()
+            );
+            return Err(Failure::new(Code::Refused, text)
+                .hint(format!("name a cluster of `sheaf init --keys {keys}`")));
+        }
         if changing.is_agreed(&consequences)? {
             let mut written = 0;
             for page in pages() {

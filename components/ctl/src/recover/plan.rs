@@ -113,6 +113,7 @@ impl Plan {
             "The plan lets {regions} go on without a majority, each from its longest surviving log.\n"
         );
         text += "Writes that only the lost stores had are gone, even if they were acknowledged.\n";
+        text += "A transaction with such a write may be torn: its keys in other regions stay committed.\n";
         if !self.keys_without_copy.is_empty() {
             let ranges = units::counted(self.keys_without_copy.len() as u64, "key range");
             text += &format!(

@@ -23,7 +23,7 @@ pub enum Bounds<'a> {
 
 impl<'a> Bounds<'a> {
     /// Returns the bounds of some keys.
-    pub(super) fn of_keys(keys: impl Iterator<Item = &'a Bytes>) -> Bounds<'a> {
+    pub(crate) fn of_keys(keys: impl Iterator<Item = &'a Bytes>) -> Bounds<'a> {
         let ends = keys.fold(None, |ends: Option<(&Bytes, &Bytes)>, key| match ends {
             None => Some((key, key)),
             Some((first_key, last_key)) => Some((first_key.min(key), last_key.max(key))),
@@ -32,7 +32,7 @@ impl<'a> Bounds<'a> {
     }
 
     /// Returns the bounds of a range.
-    pub(super) fn of_range(range: &'a KeyRange) -> Bounds<'a> {
+    pub(crate) fn of_range(range: &'a KeyRange) -> Bounds<'a> {
         if range.is_empty() { Bounds::Nothing } else { Bounds::Range(range) }
     }
 

@@ -15,10 +15,13 @@ pub enum Invalid {
          divide the batch into smaller ones, or the value over several keys"
     )]
     TooLarge { size_bytes: usize },
+    /// The fields of a transaction's command contradict one another.
+    #[error("{0}")]
+    Txn(&'static str),
 }
 
 /// Checks that a key can be stored. The server has checked the length that it has for its user.
-pub(super) fn check_key(key: &[u8]) -> Result<(), Invalid> {
+pub(crate) fn check_key(key: &[u8]) -> Result<(), Invalid> {
     match key.len() {
         0 => Err(Invalid::EmptyKey),
         1..=STORED_KEY_BYTES_MAX => Ok(()),

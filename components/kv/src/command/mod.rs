@@ -14,13 +14,17 @@ mod put;
 mod remove_expired;
 
 use engine::KvEngine;
-use types::{ClusterVersion, Command, Feature, KeyRange, Outcome, RegionId, Term, WallTime};
+use types::{
+    ClusterVersion, Command, Feature, KeyRange, Outcome, RegionId, Term, WallTime,
+    txn::{Timestamp, TxnCommand},
+};
 
-use crate::{RegionTime, Result, Round, value::Expiry};
+use crate::{RegionTime, Result, Round, txn, value::Expiry};
 
 pub use crate::limits::{COMMAND_BYTES_MAX as SIZE_BYTES_MAX, KEY_BYTES_MAX};
 pub use bounds::Bounds;
 pub use invalid::Invalid;
+pub(crate) use invalid::check_key;
 
 /// The region and the moment in which a command is applied. Every field is the same on each peer of the region.
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +38,8 @@ pub struct Scope<'a> {
     pub time: RegionTime,
     /// The version in the command's entry. A handler whose rule differs between versions asks this one, never the store's.
     pub version: ClusterVersion,
+    /// The least commit timestamp that the region may choose in the command's entry. Zero: it may choose none.
+    pub min_commit_ts: Timestamp,
 }
 
 impl Scope<'_> {
@@ -56,7 +62,7 @@ impl Scope<'_> {
 }
 
 /// The behaviour of one kind of command.
-trait Handler<'a> {
+pub(crate) trait Handler<'a> {
     /// Checks the command before it is proposed, except for its size.
     fn check(&self) -> std::result::Result<(), Invalid>;
 
@@ -115,6 +121,10 @@ pub fn size_bytes(command: &Command) -> usize {
 pub fn clip(command: &mut Command, range: &KeyRange) {
     if let Command::DeleteRange { range: deleted } = command {
         delete_range::clip(deleted, range);
+    } else if let Command::Txn(command) = command
+        && let TxnCommand::DeleteRange(deleted) = &mut **command
+    {
+        delete_range::clip(deleted, range);
     }
 }
 
@@ -126,6 +136,7 @@ fn with_handler<'a, T>(command: &'a Command, ask: impl FnOnce(&dyn Handler<'a>) 
         Command::BatchDelete { keys } => ask(&batch_delete::BatchDelete(keys)),
         Command::DeleteRange { range } => ask(&delete_range::DeleteRange(range)),
         Command::CompareAndSwap(swap) => ask(&compare_and_swap::Swap(swap)),
+        Command::Txn(command) => ask(&txn::Step(command)),
         Command::Placement(txn) => ask(&placement::Transaction(txn)),
         Command::RemoveExpired { range, expired_by } => {
             ask(&remove_expired::RemoveExpired { range, expired_by: *expired_by })

@@ -11,7 +11,7 @@ use crate::{
 const CHUNK_BYTES_MAX: usize = 64 << 10;
 
 /// The memory that an answer may still take.
-pub(super) struct Allowance {
+pub(crate) struct Allowance {
     left_bytes: usize,
 }
 
@@ -25,19 +25,23 @@ pub(super) struct PairBuffer {
 }
 
 impl Allowance {
-    pub(super) fn new() -> Allowance {
+    pub(crate) fn new() -> Allowance {
         Allowance { left_bytes: ANSWER_BYTES_MAX }
     }
 
     /// Returns the bytes that the pairs so far take in an answer.
-    pub(super) fn taken_bytes(&self) -> usize {
+    pub(crate) fn taken_bytes(&self) -> usize {
         ANSWER_BYTES_MAX - self.left_bytes
     }
 
     /// Counts one pair, and fails if the answer becomes too large.
     pub(super) fn take(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
-        let pair_bytes = key.len() + value.len() + PAIR_OVERHEAD_BYTES;
-        match self.left_bytes.checked_sub(pair_bytes) {
+        self.take_bytes(key.len() + value.len())
+    }
+
+    /// Counts one pair with this many bytes, likewise.
+    pub(crate) fn take_bytes(&mut self, bytes: usize) -> Result<()> {
+        match self.left_bytes.checked_sub(bytes + PAIR_OVERHEAD_BYTES) {
             Some(left_bytes) => {
                 self.left_bytes = left_bytes;
                 Ok(())

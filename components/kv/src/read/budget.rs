@@ -38,7 +38,7 @@ impl Budget {
         self.left_bytes == 0
     }
 
-    pub(super) fn spend_seek(&mut self) {
+    pub(crate) fn spend_seek(&mut self) {
         self.spend(SEEK_BYTES);
     }
 

@@ -54,7 +54,7 @@ pub(super) fn visit(
 }
 
 /// Returns the part of `range` that follows `key` in the order of the visit, or `None` if there is none.
-fn behind(key: &[u8], range: &KeyRange, is_reverse: bool) -> Option<KeyRange> {
+pub(crate) fn behind(key: &[u8], range: &KeyRange, is_reverse: bool) -> Option<KeyRange> {
     if !is_reverse {
         return Some(KeyRange { start_key: [key, &[0]].concat().into(), end_key: range.end_key.clone() });
     }

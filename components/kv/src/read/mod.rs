@@ -12,10 +12,10 @@
 //! A scan passes over expired values without counting them. Until their leader has removed these, the work of a scan is
 //! bounded by the size of the region, and not by the limit of the scan.
 
-mod answer_size;
+pub(crate) mod answer_size;
 mod budget;
 mod checksum;
-mod live;
+pub(crate) mod live;
 mod page;
 mod placement_rows;
 mod point;
@@ -29,6 +29,7 @@ use self::{checksum::Checksum, point::BatchGet, scan::Scans};
 use crate::{
     Error, RegionTime, Result,
     limits::{QUERY_PAIRS_MAX, QUERY_RANGES_MAX},
+    txn::TxnReading,
 };
 
 /// The region and the moment in which a query is answered.
@@ -50,6 +51,7 @@ enum Work {
     BatchGet(BatchGet),
     Scans(Scans),
     Checksum(Checksum),
+    Txn(TxnReading),
 }
 
 impl Reading {
@@ -61,6 +63,7 @@ impl Reading {
                 check_count("keys", keys.len(), QUERY_PAIRS_MAX)?;
                 Work::BatchGet(BatchGet::new(keys))
             }
+            Query::Txn(query) => Work::Txn(TxnReading::new(*query)?),
             Query::Scan(scan) => Work::Scans(Scans::new(vec![scan])?),
             Query::BatchScan { scans } => {
                 check_count("ranges", scans.len(), QUERY_RANGES_MAX)?;
@@ -76,7 +79,7 @@ impl Reading {
     /// Returns whether one slice answers the query, whatever its budget.
     #[must_use]
     pub fn is_short(&self) -> bool {
-        matches!(self.0, Work::Short(_))
+        matches!(&self.0, Work::Short(_)) || matches!(&self.0, Work::Txn(work) if work.is_short())
     }
 
     /// Returns the bytes of an incomplete answer that are held in memory.
@@ -86,6 +89,7 @@ impl Reading {
             Work::Short(_) | Work::Checksum(_) => 0,
             Work::BatchGet(work) => work.gathered_bytes(),
             Work::Scans(work) => work.gathered_bytes(),
+            Work::Txn(work) => work.gathered_bytes(),
         }
     }
 
@@ -107,6 +111,7 @@ impl Reading {
             Work::BatchGet(work) => work.advance(scope, snapshot, budget),
             Work::Scans(work) => work.advance(scope, snapshot, budget),
             Work::Checksum(work) => work.advance(scope, snapshot, budget),
+            Work::Txn(work) => Ok(work.advance(scope, snapshot, budget)?.map(Answer::Txn)),
         }
     }
 }
@@ -121,13 +126,17 @@ fn answer_short(
         Query::Get { key } => point::get(key, scope, snapshot, budget),
         Query::KeyTtl { key } => point::key_ttl(key, scope, snapshot, budget),
         Query::PlacementRows { prefix, after } => placement_rows::placement_rows(prefix, after, snapshot),
-        Query::BatchGet { .. } | Query::Scan(_) | Query::BatchScan { .. } | Query::Checksum { .. } => {
+        Query::BatchGet { .. }
+        | Query::Scan(_)
+        | Query::BatchScan { .. }
+        | Query::Checksum { .. }
+        | Query::Txn(_) => {
             unreachable!("these work in slices")
         }
     }
 }
 
-fn check_count(things: &'static str, count: usize, count_max: usize) -> Result<()> {
+pub(crate) fn check_count(things: &'static str, count: usize, count_max: usize) -> Result<()> {
     if count > count_max {
         return Err(Error::TooManyAsked { things, count, count_max });
     }

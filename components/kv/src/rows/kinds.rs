@@ -3,9 +3,34 @@
 use types::RegionId;
 
 use super::RowKind;
-use crate::{keys, value};
+use crate::{
+    keys::{self, TxnRow},
+    value,
+};
 
-pub(super) const ALL: &[RowKind] = &[SESSION, MERGE, PLACEMENT, USER];
+/// Describes rows of transactions. Apply removes the old ones.
+macro_rules! txn_kind {
+    ($row:ident) => {
+        RowKind {
+            range: |region_id, range| (region_id != RegionId::PLACEMENT).then(|| TxnRow::$row.range(range)),
+            user_key: |key| TxnRow::$row.split(key).0,
+            size_bytes: Some(stored_bytes),
+            is_live: |_, _, _| Ok(true),
+        }
+    };
+}
+
+pub(super) const ALL: &[RowKind] = &[
+    SESSION,
+    SAFE_POINT,
+    MERGE,
+    PLACEMENT,
+    USER,
+    txn_kind!(Newest),
+    txn_kind!(Older),
+    txn_kind!(Lock),
+    txn_kind!(Mark),
+];
 
 /// The sessions of a region's clients. Apply removes the old rows.
 const SESSION: RowKind = RowKind {
@@ -15,9 +40,19 @@ const SESSION: RowKind = RowKind {
     is_live: |_, _, _| Ok(true),
 };
 
+/// The timestamp up to which a region's old versions may be gone.
+const SAFE_POINT: RowKind = RowKind {
+    range: |region_id, _| {
+        (region_id != RegionId::PLACEMENT).then(|| keys::single_range(keys::safe_point_key(region_id)))
+    },
+    ..MERGE
+};
+
 /// A region's part in a merge under way.
 const MERGE: RowKind = RowKind {
-    range: |region_id, _| (region_id != RegionId::PLACEMENT).then(|| keys::merge_range(region_id)),
+    range: |region_id, _| {
+        (region_id != RegionId::PLACEMENT).then(|| keys::single_range(keys::merge_key(region_id)))
+    },
     user_key: |_| &[],
     size_bytes: None,
     is_live: |_, _, _| Ok(true),

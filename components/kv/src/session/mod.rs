@@ -38,7 +38,9 @@ use std::{collections::BTreeMap, ops::ControlFlow};
 
 use bytes::Bytes;
 use engine::{KvBatch, KvEngine};
-use types::{Command, Feature, KeyRange, Outcome, RegionId, SessionRefusal, SessionStamp, WallTime};
+use types::{
+    Command, Feature, KeyRange, Outcome, RegionId, SessionRefusal, SessionStamp, WallTime, txn::TxnOutcome,
+};
 
 use self::window::Window;
 use crate::{
@@ -364,6 +366,8 @@ fn effect_of(command: &Command) -> Outcome {
             Outcome::Swapped { is_swapped: true, previous: swap.expected.clone() }
         }
         Command::Placement(_) => Outcome::Placement { is_committed: true },
+        // No leader proposes it with a stamp.
+        Command::Txn(_) => TxnOutcome::Done.into(),
         Command::Put(_)
         | Command::BatchPut { .. }
         | Command::Delete { .. }

@@ -29,6 +29,7 @@ fn client_id(began: u64) -> u64 {
 fn scope(clock: u64) -> Scope<'static> {
     static RANGE: KeyRange = KeyRange::ALL;
     Scope {
+        min_commit_ts: types::txn::Timestamp::ZERO,
         region_id: REGION_ID,
         range: &RANGE,
         term: Term(1),
@@ -218,7 +219,13 @@ fn is_executed(
 ) -> Result<bool, Error> {
     let (mut sessions, mut round) = (Sessions::load(region_id, engine)?, Round::new());
     let command = Command::BatchDelete { keys: keys.iter().copied().map(Bytes::from).collect() };
-    sessions.apply(&stamp, &command, &Scope { region_id, ..scope(clock) }, engine, &mut round)?;
+    sessions.apply(
+        &stamp,
+        &command,
+        &Scope { min_commit_ts: types::txn::Timestamp::ZERO, region_id, ..scope(clock) },
+        engine,
+        &mut round,
+    )?;
     let is_executed = !round.batch().is_empty();
     sessions.end_entry(WallTime(clock.saturating_sub(LIFE)), &mut round);
     engine.write(round.batch())?;

@@ -40,6 +40,7 @@ fn run(seed: u64) {
         clock += random.below(900);
         let range = any_range(&mut random);
         let scope = Scope {
+            min_commit_ts: types::txn::Timestamp::ZERO,
             region_id: REGION_ID,
             range: &range,
             term: Term(1),
@@ -132,7 +133,7 @@ impl Model {
                     Outcome::Done
                 })
             }
-            Command::Placement(_) => unreachable!("not generated"),
+            Command::Placement(_) | Command::Txn(_) => unreachable!("not generated"),
         }
     }
 
@@ -184,7 +185,9 @@ impl Model {
                     |expiry: u64| if expiry == u64::MAX { 0 } else { (expiry - wall).div_ceil(1_000) };
                 Answer::Ttl(expiry.map(seconds_left))
             }),
-            Query::Checksum { .. } | Query::PlacementRows { .. } => unreachable!("not generated"),
+            Query::Checksum { .. } | Query::PlacementRows { .. } | Query::Txn(_) => {
+                unreachable!("not generated")
+            }
         }
     }
 

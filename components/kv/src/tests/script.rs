@@ -7,6 +7,7 @@
 //! stamp: the birth of its session, its number, and the low-water mark. `reload` reads the sessions from their rows.
 //! `at` sets the region clock, the wall time of the following requests (by default the same), and the version of entries.
 //! `reset A B` lowers the highest forgotten session from the one born at A to the one born at B.
+//! `txn.rs` has the words of transactions.
 
 use std::{fmt::Write as _, sync::Arc};
 
@@ -14,9 +15,10 @@ use bytes::Bytes;
 use engine::KvEngine;
 use types::{
     Answer, ClusterVersion, Command, CompareAndSwap, Condition, KeyRange, Outcome, Pair, PlacementTxn, Query,
-    RegionId, Scan, SessionStamp, Term, WallTime,
+    RegionId, Scan, SessionStamp, Term, WallTime, txn::Timestamp,
 };
 
+use super::txn;
 use crate::{
     Error, RegionTime, Round,
     command::{self, Scope},
@@ -42,11 +44,12 @@ struct Machine {
     /// `None` until the first command with a stamp.
     sessions: Option<Sessions>,
     horizon: WallTime,
+    min_commit_ts: Timestamp,
 }
 
 /// The words of a line: plain ones in order, and those of the form `name=value` by name.
-struct Words<'a> {
-    words: Vec<&'a str>,
+pub(super) struct Words<'a> {
+    pub(super) words: Vec<&'a str>,
 }
 
 impl Machine {
@@ -62,6 +65,7 @@ impl Machine {
             version: ClusterVersion::LATEST,
             sessions: None,
             horizon: WallTime(0),
+            min_commit_ts: Timestamp::ZERO,
         }
     }
 
@@ -83,6 +87,11 @@ impl Machine {
         match verb {
             "at" => self.set(&words),
             "dump" => self.dump(),
+            "floor" => {
+                self.min_commit_ts = Timestamp(words.words[0].parse().unwrap()).next();
+                String::new()
+            }
+            "txn" => self.transact(&words),
             "reload" => {
                 self.write_round();
                 self.sessions = None;
@@ -127,6 +136,7 @@ impl Machine {
 
     fn apply(&mut self, command: &Command, stamp: Option<SessionStamp>) -> String {
         let scope = Scope {
+            min_commit_ts: self.min_commit_ts,
             region_id: self.region_id,
             range: &self.range,
             term: self.term,
@@ -165,6 +175,24 @@ impl Machine {
         }
     }
 
+    fn transact(&mut self, words: &Words<'_>) -> String {
+        self.round.begin_entry();
+        if let Some(command) = txn::parse_command(words).map(Command::from) {
+            return command::check(&command)
+                .map_or_else(|invalid| format!("invalid: {invalid}"), |()| self.apply(&command, None));
+        }
+        self.write_round();
+        match words.words[0] {
+            "rows" => txn::show_rows(&*self.engine),
+            "collect" => {
+                let command = txn::collect(self.region_id, words, &*self.engine);
+                command
+                    .map_or_else(|| "nothing is due".to_owned(), |command| self.apply(&command.into(), None))
+            }
+            _ => self.answer(&txn::parse_query(words).into()),
+        }
+    }
+
     fn dump(&mut self) -> String {
         self.write_round();
         let mut lines = Vec::new();
@@ -186,7 +214,7 @@ impl Machine {
 }
 
 impl<'a> Words<'a> {
-    fn named(&self, name: &str) -> Option<&'a str> {
+    pub(super) fn named(&self, name: &str) -> Option<&'a str> {
         self.all_named(name).next()
     }
 
@@ -194,15 +222,15 @@ impl<'a> Words<'a> {
         self.words.iter().filter_map(move |word| word.strip_prefix(name)?.strip_prefix('='))
     }
 
-    fn number(&self, name: &str) -> u64 {
+    pub(super) fn number(&self, name: &str) -> u64 {
         self.named(name).map_or(0, |value| value.parse().unwrap())
     }
 
-    fn has(&self, flag: &str) -> bool {
+    pub(super) fn has(&self, flag: &str) -> bool {
         self.words.contains(&flag)
     }
 
-    fn ranges(&self) -> Vec<KeyRange> {
+    pub(super) fn ranges(&self) -> Vec<KeyRange> {
         self.words.iter().filter(|word| word.contains("..")).map(|word| range(word)).collect()
     }
 }
@@ -307,6 +335,7 @@ fn show_outcome(outcome: &Outcome) -> String {
             format!("{}, was {}", if *is_swapped { "swapped" } else { "kept" }, show_value(previous.as_ref()))
         }
         Outcome::Placement { is_committed } => if *is_committed { "committed" } else { "refused" }.to_owned(),
+        Outcome::Txn(outcome) => txn::show_outcome(outcome),
     }
 }
 
@@ -324,6 +353,7 @@ fn show_answer(answer: &Answer) -> String {
         Answer::Checksum { checksum, total_pairs, total_bytes } => {
             format!("{checksum:016x} of {total_pairs} pairs, {total_bytes} bytes")
         }
+        Answer::Txn(answer) => txn::show_answer(answer),
     }
 }
 

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use types::{
     ClusterSettings, ClusterVersion, Epoch, KeyRange, LastBackup, OpenRestore, Region, RegionId, RegionRoute,
     Rights, StoreId, StoreRecord, StoreState, StoreStatus,
+    txn::{self, SafePoints},
 };
 
 use super::api::{
@@ -134,6 +135,8 @@ calls! {
         Rehearse(Rehearse) => (),
         CancelOperation(CancelOperation) => (),
         ListOperations(ListOperations) => Vec<OperationStatus>,
+        MoveSafePoints(MoveSafePoints) => SafePoints,
+        ReportWait(ReportWait) => bool,
     }
 }
 
@@ -147,6 +150,7 @@ impl LeaderCall {
             | LeaderCall::GetStore(_)
             | LeaderCall::GetAllStores(_)
             | LeaderCall::Rehearse(_)
+            | LeaderCall::ReportWait(_)
             | LeaderCall::ListOperations(_) => false,
             LeaderCall::AllocateIds(_)
             | LeaderCall::RegisterStore(_)
@@ -156,6 +160,7 @@ impl LeaderCall {
             | LeaderCall::RetireLostStore(_)
             | LeaderCall::ChangeSettings(_)
             | LeaderCall::FinalizeUpgrade(_)
+            | LeaderCall::MoveSafePoints(_)
             | LeaderCall::CancelOperation(_) => true,
         }
     }
@@ -323,11 +328,35 @@ pub struct ChangeSettings {
     pub begun_restore: Option<Box<OpenRestore>>,
     /// Placement ignores it unless this restore is open.
     pub ended_restore: Option<Box<OpenRestore>>,
+    /// The time for which transactions can read a version after it was replaced.
+    pub version_life: Option<Duration>,
     /// The new rights of a certificate's name.
     pub grant: Option<(String, Rights)>,
     /// Placement refuses the change if the settings have another revision.
     pub expected_revision: Option<u64>,
     pub author: String,
+}
+
+/// Raises the safe points as far as they may go, and returns them. Zero leaves one as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct MoveSafePoints {
+    /// It stops at the oldest service.
+    pub txn: txn::Timestamp,
+    /// It stops at `txn`. Only a janitor names it, once it has ended the locks up to it.
+    pub gc: txn::Timestamp,
+    /// Not empty: the service whose safe point is set first, unless that is below `txn`.
+    pub service: String,
+    pub service_ts: txn::Timestamp,
+    /// Zero removes the service.
+    pub service_life: Duration,
+}
+
+/// Reports the beginning or the end of a wait for a lock. The answer is true if the wait would be a deadlock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReportWait {
+    pub waiter: txn::Timestamp,
+    pub holder: txn::Timestamp,
+    pub is_over: bool,
 }
 
 /// Begins to make a cluster version the active one. The answer comes before the stores have raised their formats.

@@ -330,3 +330,18 @@ pub const BACKUP_AGE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 /// The most bytes of the record of a backup or of a restore: two of the longest keys, and the names.
 pub const BACKUP_RECORD_BYTES_MAX: usize = 20 << 10;
+
+/// The bounds of the setting `version_life`. No transaction can last longer than it says.
+pub const VERSION_LIFE_MIN: Duration = Duration::from_secs(5);
+pub const VERSION_LIFE_MAX: Duration = Duration::from_hours(24 * 365);
+
+/// The most services with a safe point, and the bytes of a name. They are in the row of the settings.
+pub const SERVICES_MAX: usize = 64;
+pub const SERVICE_NAME_BYTES_MAX: usize = 128;
+
+/// The time after which the placement leader forgets a wait whose end nobody has reported. No store lets a request wait for
+/// more than half of it.
+pub const WAIT_LIFE: Duration = Duration::from_secs(2);
+
+/// The most waits that the placement leader knows. It finds no deadlock among further ones, which then end by their timeouts.
+pub const WAITS_MAX: usize = 65_536;

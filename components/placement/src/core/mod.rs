@@ -16,6 +16,7 @@ pub mod ask;
 pub(crate) mod bootstrap;
 pub(crate) mod codec;
 pub mod contact;
+mod deadlocks;
 mod directory;
 pub mod division;
 pub mod founding;

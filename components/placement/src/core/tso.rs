@@ -40,6 +40,11 @@ pub(crate) enum NotNow {
 }
 
 impl Tso {
+    /// Returns the time below which all timestamps so far lie.
+    pub(crate) fn bound(&self) -> WallTime {
+        WallTime(self.bound_ms)
+    }
+
     /// Begins a leadership that found this bound committed; zero: none yet. Everything below it counts as given.
     pub(crate) fn new(bound_ms: u64) -> Tso {
         let last = match bound_ms.checked_sub(1) {

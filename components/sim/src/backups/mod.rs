@@ -2,16 +2,11 @@
 //!
 //! One command runs at a time, and some are killed midway, so that the next one resumes. Each complete backup is restored into
 //! a map, which enters the history as one read of all keys: at the instant before the cut's first `Confirm`, or during the
-//! whole cut if that is one per region.
+//! whole cut if that is one per region. The accounts of transactions enter theirs as one read at the backup's timestamp.
 
-mod port;
+mod stores;
 
-use std::{
-    collections::BTreeMap,
-    rc::Rc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::{collections::BTreeMap, rc::Rc, time::Duration};
 
 use backup::{
     CreateOptions, Error, Guarantee, Origin, Progress, Repository, RestoreOptions, Retention,
@@ -23,14 +18,15 @@ use futures::{
     FutureExt,
     channel::oneshot::Sender,
     future::{AbortHandle, Aborted, LocalBoxFuture, abortable},
-    stream::{FuturesUnordered, StreamExt},
+    stream::FuturesUnordered,
 };
-use types::{CutStep, KeyRange, StoredPair, WallTime};
+use types::{CutStep, KeyRange, StoredPair, WallTime, txn::Timestamp};
 
-use self::port::{Order, Port};
 use crate::{
     checks::Violation,
     clients::{Clients, instant},
+    port::{Order, Port},
+    txns::Txns,
     world::{Alarm, AnswerBody, Answered, CallBody, CallId, Rng, World, network::Site},
 };
 
@@ -39,6 +35,9 @@ const NAME: history::Client = history::Client(u64::MAX);
 
 /// The number of the alarm for the next command. Higher numbers end a sleep, or kill a command.
 const NEXT: u64 = 0;
+
+/// The number of an alarm that only lets the command go on.
+pub(crate) const POLL: u64 = u64::MAX;
 
 /// A deliberate fault, which the checks must find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +51,7 @@ pub enum Shortcut {
 /// The pairs of a restored backup.
 struct Restored {
     guarantee: Guarantee,
+    ts: Option<Timestamp>,
     pairs: BTreeMap<Bytes, StoredPair>,
 }
 
@@ -131,23 +131,32 @@ impl Backups {
         match self.alarms.remove(&number) {
             Some(Reminder::Wake(sleeper)) => sleeper.send(()).unwrap_or_default(),
             Some(Reminder::Kill(command)) => command.abort(),
-            None => self.is_next_due = !self.is_stopped,
+            None => self.is_next_due |= number == NEXT && !self.is_stopped,
         }
     }
 
     /// Runs the command until it waits for the world, and sends its calls.
-    pub(crate) fn advance(&mut self, world: &mut World, clients: &mut Clients) -> Result<(), Violation> {
+    pub(crate) fn advance(
+        &mut self,
+        world: &mut World,
+        clients: &mut Clients,
+        txns: Option<&Txns>,
+    ) -> Result<(), Violation> {
         if std::mem::take(&mut self.is_next_due) {
             self.start(world);
         }
-        self.port.show(world);
-        let ended = self.poll();
+        let ended = self.port.poll(world, &mut self.commands);
         for order in self.port.take_orders() {
-            self.carry_out(world, clients, order);
+            self.carry_out(world, clients, txns, order);
         }
         match ended {
             None => return Ok(()),
-            Some(Ok(Ok(restored))) => self.record(world, clients, &restored),
+            Some(Ok(Ok(restored))) => {
+                self.record(world, clients, &restored);
+                txns.zip(restored.ts)
+                    .into_iter()
+                    .for_each(|(txns, ts)| txns.record_backup(ts, &restored.pairs));
+            }
             Some(Ok(Err(
                 error @ (Error::Port(_) | Error::Silent(_) | Error::NoCut { .. } | Error::PinLost { .. }),
             ))) => {
@@ -159,20 +168,6 @@ impl Backups {
         let pause = self.rng.skewed(Duration::from_millis(50), Duration::from_secs(3));
         world.alarm(world.now() + pause, Alarm::Backup(NEXT));
         Ok(())
-    }
-
-    /// Polls the command for as long as it wakes itself.
-    fn poll(&mut self) -> Option<Result<backup::Result<Restored>, Aborted>> {
-        loop {
-            if let Poll::Ready(ended) =
-                self.commands.poll_next_unpin(&mut Context::from_waker(&self.port.waker()))
-            {
-                return ended;
-            }
-            if !self.port.take_wake() {
-                return None;
-            }
-        }
     }
 
     fn start(&mut self, world: &mut World) {
@@ -196,9 +191,16 @@ impl Backups {
         }
     }
 
-    fn carry_out(&mut self, world: &mut World, clients: &mut Clients, order: Order) {
+    fn carry_out(&mut self, world: &mut World, clients: &mut Clients, txns: Option<&Txns>, order: Order) {
         let (store_id, body, caller) = match order {
             Order::Sleep(time, sleeper) => return self.remind(world, time, Reminder::Wake(sleeper)),
+            Order::Settle(caller) => {
+                match txns.filter(|_| Txns::are_possible(world)) {
+                    Some(txns) => txns.settle(world, caller),
+                    None => drop(caller.send(None)),
+                }
+                return world.alarm(world.now(), Alarm::Backup(POLL));
+            }
             Order::Call(store_id, body, caller) => (store_id, *body, caller),
         };
         let mut mark = || clients.history_mut().mark(instant(world.now()));
@@ -259,5 +261,6 @@ async fn take_and_restore(
     let options =
         RestoreOptions { range: KeyRange::ALL, region_bytes: u64::MAX, is_resumed: false, replaces: false };
     repository.restore(&target, &manifest, &options, &progress).await?;
-    Ok(Restored { guarantee: manifest.guarantee, pairs: target.pairs.take() })
+    let ts = manifest.timestamp.and_then(|text| text.parse().ok()).map(Timestamp);
+    Ok(Restored { guarantee: manifest.guarantee, ts, pairs: target.pairs.take() })
 }

@@ -25,6 +25,8 @@ pub enum Site {
     Operator,
     /// The machine that takes backups.
     Backup,
+    /// The machine of the transactions' clients.
+    Txns,
 }
 
 /// The fate of a batch of messages.

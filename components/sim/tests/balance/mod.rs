@@ -297,7 +297,9 @@ impl Cluster {
                 Step::Alarm(Alarm::Client(..)) => self.write(),
                 Step::Alarm(Alarm::Operator(_)) => self.list_operations(),
                 Step::Stopped(host, reason) => panic!("host {} stopped by itself: {reason}", host.0),
-                Step::Still(_) | Step::Started(_) | Step::Alarm(Alarm::Fault(_) | Alarm::Backup(_)) => {}
+                Step::Still(_)
+                | Step::Started(_)
+                | Step::Alarm(Alarm::Fault(_) | Alarm::Backup(_) | Alarm::Txn(_)) => {}
             }
         }
     }

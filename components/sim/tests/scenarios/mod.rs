@@ -12,6 +12,7 @@ mod session_reads;
 mod sessions;
 mod slow_disks;
 mod suspects;
+mod transactions;
 mod upgrades;
 mod zones;
 

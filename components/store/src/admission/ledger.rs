@@ -21,6 +21,8 @@ use std::sync::{
 
 use bytes::Bytes;
 
+use crate::limits::SLICE_LEDGER_PART;
+
 /// The purpose of a reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Account {
@@ -174,6 +176,11 @@ impl Ledger {
     #[must_use]
     pub fn limit_bytes(&self) -> u64 {
         self.limit_bytes
+    }
+
+    /// Returns the size for the slices of a long task: the wanted one, or less if the limit is small.
+    pub(crate) fn slice_bytes(&self, wanted: usize) -> usize {
+        wanted.min(usize::try_from(self.limit_bytes / SLICE_LEDGER_PART).unwrap_or(usize::MAX))
     }
 
     /// Returns the bytes that are reserved now.

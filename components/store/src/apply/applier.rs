@@ -10,8 +10,8 @@ use std::{
 use engine::KvEngine;
 use kv::{RegionTime, command::Scope, keys, session::ForgottenReset};
 use types::{
-    Entry, EntryKind, Feature, Index, Instant, LogPosition, Outcome, Region, RegionId, RegionSize, Token,
-    WallTime,
+    Command, Entry, EntryKind, Feature, Index, Instant, LogPosition, Outcome, Region, RegionId, RegionSize,
+    Token, WallTime,
 };
 
 use super::{
@@ -30,6 +30,7 @@ use crate::{
     read::{ConfirmedRead, ReadProof},
     round::stages::StageTimes,
     size::{Expiring, SizeEstimate},
+    txn::{Contention, floors::Claim, waits::Unanswered},
     view::RegionView,
 };
 
@@ -64,6 +65,9 @@ pub(crate) struct Effects {
     pub(crate) dirty: BTreeSet<RegionId>,
     /// Each with the state of the region behind its entry.
     pub(crate) answers: Vec<(Responder<Outcome>, Result<Outcome>, Token)>,
+    pub(super) unanswered: Vec<Unanswered>,
+    /// They end when the batch is written.
+    pub(super) claims: Vec<Claim>,
     pub(crate) reads: Vec<(RegionId, ConfirmedRead)>,
     /// Region commands that were reached.
     pub(crate) reached: Vec<(RegionId, LogPosition, ReachedCommand)>,
@@ -71,8 +75,36 @@ pub(crate) struct Effects {
     /// The entries of clients that this store has proposed, each with the number of its writes.
     pub(super) timed: Vec<(StageTimes, usize)>,
     pub(super) load: Tally,
+    pub(super) contention: Contention,
     entry_count: u64,
     request_count: u64,
+}
+
+impl Effects {
+    /// Counts a request that this store has proposed, and keeps its answer, or the request itself if it has to wait.
+    fn answer(
+        &mut self,
+        region_id: RegionId,
+        command: Command,
+        result: Result<Outcome>,
+        responder: Responder<Outcome>,
+        token: Token,
+    ) {
+        if result.is_ok() {
+            self.load.count_write(region_id, kv::command::size_bytes(&command));
+        }
+        match (command, result) {
+            (Command::Txn(command), Ok(Outcome::Txn(outcome))) => {
+                self.contention.count(&command, &outcome);
+                if Unanswered::is_left_by(&command, &outcome) {
+                    self.unanswered.push(Unanswered::new(region_id, *command, *outcome, responder));
+                } else {
+                    self.answers.push((responder, Ok(Outcome::Txn(outcome)), token));
+                }
+            }
+            (_, result) => self.answers.push((responder, result, token)),
+        }
+    }
 }
 
 /// A failure after which an applier cannot go on. It ends the store.
@@ -207,6 +239,7 @@ impl Applier {
             if self.region.id != RegionId::PLACEMENT {
                 effects.timed.push((proposal.times, proposal.responders.len()));
             }
+            effects.claims.extend(proposal.claim);
             proposal.responders
         });
         assert!(
@@ -216,6 +249,7 @@ impl Applier {
         let mut responders = responders.drain(..);
         let has_session = command.requests.iter().any(|request| request.session.is_some());
         let token = Token::new(&self.region, self.state.position);
+        round.begin_entry();
         for request in command.requests {
             let scope = Scope {
                 region_id: self.region_id(),
@@ -223,6 +257,7 @@ impl Applier {
                 term,
                 time,
                 version: command.version,
+                min_commit_ts: command.min_commit_ts,
             };
             let before = self.state.size.begin(round.batch());
             let result = match &request.session {
@@ -236,10 +271,7 @@ impl Applier {
             self.state.size.note(&request.command, time.present, before, round.batch());
             let result = self.to_answer(result, engine, round)?;
             if let Some(responder) = responders.next() {
-                if result.is_ok() {
-                    effects.load.count_write(self.region.id, kv::command::size_bytes(&request.command));
-                }
-                effects.answers.push((responder, result, token));
+                effects.answer(self.region.id, request.command, result, responder, token);
             }
         }
         if has_session {
@@ -415,9 +447,10 @@ impl Effects {
 pub(crate) fn from_kv(error: kv::Error, region: &Region) -> Error {
     match error {
         kv::Error::NotInRegion { key, region_id, range } => Error::KeyNotInRegion { region_id, key, range },
-        kv::Error::WrongGroup { .. } | kv::Error::AnswerTooLarge { .. } | kv::Error::TooManyAsked { .. } => {
-            Error::Invalid(error.to_string())
-        }
+        kv::Error::WrongGroup { .. }
+        | kv::Error::AnswerTooLarge { .. }
+        | kv::Error::TooManyAsked { .. }
+        | kv::Error::BelowSafePoint { .. } => Error::Invalid(error.to_string()),
         kv::Error::Session(refusal) => Error::Session(refusal),
         kv::Error::Corruption { .. } | kv::Error::Engine(_) => {
             Error::Refused(format!("region {} cannot be read: {error}", region.id))

@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use types::{Instant, RegionId, Term, WallTime};
+use types::{Instant, RegionId, WallTime};
 
-use super::{Applier, ApplyWorker};
+use super::ApplyWorker;
 use crate::{
     Result,
     expiry::RemoverMail,
     limits::{EXPIRY_LOOK_INTERVAL, EXPIRY_LOOK_REGIONS_MAX},
     size::Expiring,
+    txn::Tenure,
 };
 
 /// The searches that an apply worker has asked for.
@@ -19,18 +20,8 @@ pub(super) struct Searches {
     pub(super) next_look: Instant,
     /// The region with which the next look begins.
     next_region: RegionId,
-    running: BTreeMap<RegionId, Leadership>,
-}
-
-/// A term of this peer's leadership, and the version of the region's epoch. While both last, neither a snapshot nor a merge has
-/// brought values that a search has missed.
-#[derive(PartialEq, Eq)]
-struct Leadership(Term, u64);
-
-impl Leadership {
-    fn of(applier: &Applier) -> Option<Leadership> {
-        Some(Leadership(applier.view.led_term()?, applier.region.epoch.version))
-    }
+    /// Within one tenure, neither a snapshot nor a merge brings values that a search has missed.
+    running: BTreeMap<RegionId, Tenure>,
 }
 
 impl ApplyWorker {
@@ -48,10 +39,10 @@ impl ApplyWorker {
             if *region_id != RegionId::PLACEMENT
                 && size.expiring.is_due(expired_by, size.estimate().size_bytes)
                 && !searches.running.contains_key(region_id)
-                && let Some(leadership) = Leadership::of(applier)
+                && let Some(tenure) = applier.view.read(Tenure::of)
             {
                 applier.state.size.expiring = Expiring::SEARCHING;
-                searches.running.insert(*region_id, leadership);
+                searches.running.insert(*region_id, tenure);
                 self.shared.router.remover.send(RemoverMail::Due(*region_id));
             }
         }
@@ -59,9 +50,9 @@ impl ApplyWorker {
     }
 
     pub(super) fn on_searched(&mut self, region_id: RegionId, result: Result<Option<WallTime>>) {
-        let leadership = self.searches.running.remove(&region_id);
+        let tenure = self.searches.running.remove(&region_id);
         if let (Some(applier), Ok(due)) = (self.regions.get_mut(&region_id), result)
-            && leadership == Leadership::of(applier)
+            && tenure == applier.view.read(Tenure::of)
             && !applier.is_paused()
         {
             applier.state.size.expiring.on_searched(due);

@@ -30,6 +30,10 @@ use crate::{
     round::{RaftMail, stages::StageTimes},
     shared::Shared,
     size::Measured,
+    txn::{
+        floors::Claim,
+        waits::{Place, Waits},
+    },
 };
 
 /// Mail of an apply worker.
@@ -49,6 +53,8 @@ pub(crate) enum ApplyMail {
     Measured { region_id: RegionId, measured: Option<Box<Measured>> },
     /// A search for expired values has ended. The result is the time of the next one, if one is needed.
     Searched { region_id: RegionId, result: crate::Result<Option<WallTime>> },
+    /// Placement has found that a request's wait for a lock is a deadlock.
+    Deadlock(Box<Place>),
     /// Liveness asks whether the worker is at work. The worker answers with the same number.
     Pulse(WatchedActor, u64),
     /// The worker hands the read back to a read worker once the region has applied `index`. A read whose client has
@@ -85,6 +91,8 @@ pub(crate) struct InFlight {
     /// Answers to its requests, in their order.
     pub(crate) responders: Vec<Responder<Outcome>>,
     pub(crate) times: StageTimes,
+    /// Keeps reads waiting for the keys that the entry may commit.
+    pub(crate) claim: Option<Claim>,
 }
 
 impl InFlight {
@@ -104,6 +112,7 @@ pub(crate) struct ApplyWorker {
     pub(crate) round: kv::Round,
     pub(crate) effects: Effects,
     token_waits: TokenWaits,
+    lock_waits: Waits,
     /// The time at which the round began.
     now: Instant,
 }
@@ -122,8 +131,9 @@ impl Worker for ApplyWorker {
             }
         }
         self.commit();
-        // 7. Reads that have waited for too long.
+        // 7. Requests that have waited for too long.
         self.end_token_waits();
+        self.lock_waits.expire(self.now, &self.shared);
         self.retry_postponed_counts();
         self.begin_due_searches();
     }
@@ -132,6 +142,7 @@ impl Worker for ApplyWorker {
         [
             self.effects.sessions.deadline(),
             self.token_waits.deadline(),
+            self.lock_waits.deadline(),
             self.postponed_counts.deadline(),
             Some(self.searches.next_look),
         ]
@@ -151,6 +162,7 @@ impl ApplyWorker {
             round: kv::Round::new(),
             effects: Effects::default(),
             token_waits: TokenWaits::default(),
+            lock_waits: Waits::default(),
             now: Instant::ZERO,
         }
     }
@@ -178,6 +190,7 @@ impl ApplyWorker {
             ApplyMail::Removed(removed) => self.pass_to_trash(removed),
             ApplyMail::Measured { region_id, measured } => self.on_measured(region_id, measured),
             ApplyMail::Searched { region_id, result } => self.on_searched(region_id, result),
+            ApplyMail::Deadlock(place) => self.lock_waits.on_deadlock(&place, &self.shared),
             ApplyMail::Pulse(actor, number) => {
                 self.shared.router.liveness.send(LivenessMail::Pulse { actor, number, is_at_rest: true });
             }
@@ -236,7 +249,11 @@ impl ApplyWorker {
         // 4. Views and directory before answers: a client that has its answer reads its write.
         let mut notices: Vec<Vec<AppliedNotice>> =
             self.shared.router.raft.iter().map(|_| Vec::new()).collect();
+        for unanswered in self.effects.unanswered.drain(..) {
+            self.lock_waits.add(self.now, unanswered, &self.shared);
+        }
         for region_id in std::mem::take(&mut self.effects.dirty) {
+            self.lock_waits.wake(self.now, region_id, &self.shared);
             let Some(applier) = self.regions.get_mut(&region_id) else { continue };
             let region = applier.publish(&self.shared.meta);
             self.postponed_counts.count_or_postpone(self.now, applier, &self.shared);
@@ -246,11 +263,13 @@ impl ApplyWorker {
             self.effects.reads.extend(applier.take_ready_reads().map(|read| (region_id, read)));
         }
         // 5. Answers.
+        self.effects.claims.clear();
         let applied = self.shared.clock.monotonic();
         for (times, count) in std::mem::take(&mut self.effects.timed) {
             self.shared.stages.record(times, applied, count);
         }
         self.effects.load.hand_in(&self.shared.loads);
+        self.effects.contention.hand_in(&self.shared.txns);
         let answer_count = self.effects.answers.len();
         for (responder, result, token) in self.effects.answers.drain(..) {
             responder.reply_with(result, Some(token));

@@ -19,7 +19,7 @@ pub(crate) use self::{
 use crate::{
     Error, Result, Store,
     disk::codec::{ApplyState, RegionRow},
-    limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOT_LEDGER_PART},
+    limits::SNAPSHOT_CHUNK_BYTES,
     merge_part::MergePart,
     round::RaftMail,
     view::ViewState,
@@ -83,13 +83,15 @@ impl Store {
         let found = found.filter(|(peer, _)| peer.region.range.contains_range(&read.range));
         let (peer, time) = found
             .ok_or_else(|| Error::Invalid(format!("the pin has no region {region_id} with these keys")))?;
-        let part = usize::try_from(inner.ledger.limit_bytes() / SNAPSHOT_LEDGER_PART).unwrap_or(usize::MAX);
-        let (scope, mut budget) = (
-            ReadScope { region_id, range: &peer.region.range, time },
-            Budget::new(SNAPSHOT_CHUNK_BYTES.min(part)),
-        );
-        kv::read::page(&read.range, &scope, &*pin.snapshot, &mut budget)
-            .map_err(|error| self.failed_read(region_id, &error))
+        let (scope, snapshot) = (ReadScope { region_id, range: &peer.region.range, time }, &*pin.snapshot);
+        let budget = || Budget::new(inner.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES));
+        let page = kv::read::page(&read.range, &scope, snapshot, &mut budget()).and_then(|raw| {
+            if read.ts.is_zero() {
+                return Ok(raw);
+            }
+            Ok(raw.merged(kv::txn::page(&read.range, read.ts, &scope, snapshot, &mut budget())?))
+        });
+        page.map_err(|error| self.failed_read(region_id, &error))
     }
 
     /// Returns a peer as the pin has it, with the time of its values. A value is left out only if it has expired by both clocks,

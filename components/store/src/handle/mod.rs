@@ -13,7 +13,7 @@ use std::{
 use actor::{Clock, Now};
 use engine::{KvEngine, LogEngine, StoreIdent};
 use raft::MessageBody;
-use types::{Entry, EntryKind, Outcome, Query, Region, RegionId, StoreId};
+use types::{Entry, EntryKind, Outcome, Query, Region, RegionId, SizeEffect, StoreId, txn::TxnQuery};
 
 use crate::{
     Error, LeaderPreference, Stages, StoreCondition,
@@ -44,6 +44,7 @@ use crate::{
     router::Router,
     session::life::SessionLife,
     size::SizeMail,
+    txn::Txns,
     view::{RegionStatus, Views},
 };
 
@@ -78,6 +79,7 @@ pub(crate) struct Inner {
     pub(crate) reclaiming: Arc<Reclaiming>,
     pub(crate) hold: Arc<Hold>,
     pub(crate) pins: Arc<Pins>,
+    pub(crate) txns: Arc<Txns>,
 }
 
 impl Store {
@@ -91,6 +93,7 @@ impl Store {
     pub fn submit(&self, proposals: Vec<Proposal>) {
         let router = &self.inner.router;
         let arrived = self.inner.clock.monotonic();
+        let proposals = proposals.into_iter().filter_map(|proposal| self.admit_txn_write(proposal)).collect();
         let (overloaded, proposals) = self.partition_overloaded(proposals);
         if !overloaded.is_empty() {
             refuse_late(overloaded, &Error::late(WRITES_OVERLOADED));
@@ -145,13 +148,15 @@ impl Store {
         let is_refused = |proposal: &mut Proposal| {
             let size_bytes = || kv::command::size_bytes(&proposal.request.command);
             overloads.next().is_some_and(|overload| overload.refuses(proposal.context.is_light, size_bytes))
+                && proposal.request.command.size_effect() != SizeEffect::Finishes
         };
         let overloaded = proposals.extract_if(.., is_refused);
         (overloaded.map(|proposal| proposal.responder).collect(), proposals)
     }
 
     /// Answers reads, linearizably: under the lease where it holds, else by read index.
-    pub fn read(&self, mut reads: Vec<ReadRequest>) {
+    pub fn read(&self, reads: Vec<ReadRequest>) {
+        let mut reads: Vec<_> = reads.into_iter().filter_map(|read| self.admit_txn_read(read)).collect();
         let router = &self.inner.router;
         let arrived = self.inner.clock.monotonic();
         let is_refused =
@@ -161,7 +166,7 @@ impl Store {
             refuse_late(overloaded, &Error::late(READS_OVERLOADED));
         }
         for (at, reads) in Router::by_worker(router.read.len(), reads, |read| read.context.region_id) {
-            if reads.iter().all(|read| matches!(read.query, Query::Get { .. })) {
+            if reads.iter().all(|read| is_of_one_key(&read.query)) {
                 router.read[at].send_or_run(reads.len(), ReadMail::Read { reads, arrived });
             } else {
                 router.read[at].send(ReadMail::Read { reads, arrived });
@@ -407,6 +412,11 @@ impl Store {
     pub fn flush(&self) -> engine::Result<()> {
         self.inner.kv.flush()
     }
+}
+
+fn is_of_one_key(query: &Query) -> bool {
+    matches!(query, Query::Get { .. })
+        || matches!(query.txn(), Some(TxnQuery::Get { keys, .. }) if keys.len() == 1)
 }
 
 /// Checks that this store will be able to apply an entry. (Raft itself decodes configurations.)

@@ -7,7 +7,9 @@ use std::{collections::VecDeque, iter::Peekable, vec};
 
 use kv::session::ForgottenReset;
 use raft::RaftGroup;
-use types::{Command, Entry, Epoch, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime};
+use types::{
+    Command, Entry, Epoch, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime, txn::Timestamp,
+};
 
 use super::{Peer, Requests};
 use crate::{
@@ -23,6 +25,7 @@ use crate::{
     limits::{ENTRY_JOINED_BYTES_MAX, LEDGER_PART, SETTLE_TIMEOUT},
     round::stages::StageTimes,
     shared::Shared,
+    txn::Tenure,
 };
 
 /// The fates of proposals, as committed entries decide them.
@@ -47,6 +50,8 @@ pub(crate) struct Proposals {
     settles_by: Option<Instant>,
     /// For the next entry, if the region still has this epoch then: a merge brings other forgotten sessions.
     forgotten_reset: Option<(ForgottenReset, Epoch)>,
+    /// The tenure in which the floor was raised to a new timestamp of placement.
+    floor_raised_in: Option<Tenure>,
 }
 
 /// Writes that share an entry.
@@ -167,6 +172,25 @@ impl Peer {
         self.requests.get_or_insert_default().proposals.forgotten_reset = Some((reset, epoch));
     }
 
+    /// Returns the present tenure. The view may show it only at the end of the round.
+    pub(crate) fn tenure(&self) -> Option<Tenure> {
+        self.region
+            .as_ref()
+            .filter(|_| self.is_leader())
+            .map(|region| Tenure(self.group.term(), region.epoch.version))
+    }
+
+    /// Returns whether the floor covers every read that any leader has answered for the region's keys.
+    pub(crate) fn may_choose_commit_ts(&self) -> bool {
+        let raised_in = self.requests.as_ref().and_then(|requests| requests.proposals.floor_raised_in);
+        raised_in.is_some() && raised_in == self.tenure()
+    }
+
+    /// Notes that the floor covers a timestamp that was asked for in this tenure.
+    pub(crate) fn on_floor_raised(&mut self, tenure: Tenure) {
+        self.requests.get_or_insert_default().proposals.floor_raised_in = Some(tenure);
+    }
+
     /// Returns the reset that the next entry carries.
     pub(crate) fn forgotten_reset(&self) -> Option<ForgottenReset> {
         let (reset, epoch) = self.requests.as_ref()?.proposals.forgotten_reset?;
@@ -264,7 +288,14 @@ impl Peer {
         let swap = has_swap.then(|| (self.group.term(), index));
         let (wall, has_replica_readers) =
             self.view.update(|view| (view.time.begin_entry(now, swap), view.has_replica_readers));
-        let payload = codec::encode_command(self.command_of(requests, wall, shared));
+        let reader = &shared.router.read[shared.router.read_at(self.region_id)];
+        let (min_commit_ts, claim) = shared
+            .txns
+            .floors
+            .on_entry(self.region_id, &requests, self.may_choose_commit_ts(), reader)
+            .unzip();
+        let command = self.command_of(requests, wall, min_commit_ts.unwrap_or_default(), shared);
+        let payload = codec::encode_command(command);
         // The entry takes over the reservation of its requests, and keeps it as long as it is in memory. The
         // reservation is large enough, except for a batch of thousands of tiny pairs.
         let entry_bytes = (payload.len() + Entry::OVERHEAD_BYTES) as u64;
@@ -283,7 +314,7 @@ impl Peer {
         match proposed {
             Ok((index, term)) => {
                 let times = StageTimes { arrived, proposed: now.monotonic, ..StageTimes::default() };
-                self.track(InFlight { index, term, responders, times });
+                self.track(InFlight { index, term, responders, times, claim });
             }
             Err(error) => {
                 let error = match error {
@@ -300,12 +331,25 @@ impl Peer {
         }
     }
 
-    fn command_of(&mut self, requests: Vec<Request>, wall: WallTime, shared: &Shared) -> LogCommand {
+    fn command_of(
+        &mut self,
+        requests: Vec<Request>,
+        wall: WallTime,
+        min_commit_ts: Timestamp,
+        shared: &Shared,
+    ) -> LogCommand {
         let has_session = requests.iter().any(|request| request.session.is_some());
         let session_horizon = if has_session { shared.session_life.horizon(wall) } else { WallTime(0) };
         let forgotten_reset = self.forgotten_reset().map(|reset| (reset.wrong_id, reset.new_id));
         self.requests.get_or_insert_default().proposals.forgotten_reset = None;
-        LogCommand { version: shared.version.get(), wall, session_horizon, forgotten_reset, requests }
+        LogCommand {
+            version: shared.version.get(),
+            wall,
+            session_horizon,
+            forgotten_reset,
+            min_commit_ts,
+            requests,
+        }
     }
 
     /// Answers the writes of an entry that did not enter the log.
@@ -362,7 +406,9 @@ fn from_invalid(invalid: &kv::Invalid, region_id: RegionId) -> Error {
             size_bytes: size_bytes as u64,
             limit_bytes: kv::limits::COMMAND_BYTES_MAX as u64,
         },
-        kv::Invalid::EmptyKey | kv::Invalid::KeyTooLong { .. } => Error::Invalid(invalid.to_string()),
+        kv::Invalid::EmptyKey | kv::Invalid::KeyTooLong { .. } | kv::Invalid::Txn(_) => {
+            Error::Invalid(invalid.to_string())
+        }
     }
 }
 
@@ -384,6 +430,7 @@ mod tests {
         let responder = Responder::new(move |result| *answered.lock().unwrap() = Some(result));
         (
             InFlight {
+                claim: None,
                 index: Index(index),
                 term: Term(term),
                 responders: vec![responder],

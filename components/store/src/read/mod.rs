@@ -36,7 +36,7 @@ use kv::{
 };
 use metrics::{Counter, counter};
 use telemetry::names;
-use types::{Index, Instant, Region, Term, Token};
+use types::{Index, Instant, Region, Term, Token, txn::TxnQuery};
 
 pub(crate) use self::long::{DiskReader, DiskReaders};
 use self::{long::LongRead, replica::find_own_route, shown::Shown};
@@ -252,7 +252,7 @@ impl ReadWorker {
     }
 
     fn route(&mut self, now: Now, read: PendingRead) {
-        let PendingRead { request, arrived } = read;
+        let Some(PendingRead { request, arrived }) = self.shared.txns.floors.pass(read) else { return };
         if !is_awaited(&request.responder, request.context.timeout, arrived, now.monotonic) {
             return drop_request(request.responder);
         }
@@ -266,7 +266,8 @@ impl ReadWorker {
             check_peer(store_id, state.peer, &request.context)?;
             let route = find_route(state, &request.context, now, &self.shared.health)?;
             state.was_read |= route.needs_lease();
-            state.was_used = true;
+            // Else the janitor's scans would keep every region from being merged.
+            state.was_used |= !matches!(request.query.txn(), Some(TxnQuery::Locks(_)));
             state.has_replica_readers |= request.context.replica_read.is_some();
             Ok(route)
         });

@@ -4,6 +4,7 @@ mod hand_over;
 mod lease_clock;
 pub(crate) mod outbox;
 pub(crate) mod stages;
+mod timestamps;
 mod truncation;
 
 use std::{
@@ -37,7 +38,6 @@ use crate::{
     message::{RaftEnvelope, SleepMessage},
     operation::{Lifecycle, OperationMail},
     peer::{Peer, ProposedCounts, RoundOutput, no_peer},
-    session::client_ids::IdCheck,
     shared::Shared,
     sleep::{AwakeTimes, Sleepers},
 };
@@ -46,7 +46,7 @@ use crate::{
 pub(crate) enum RaftMail {
     /// Writes of clients, for any of the worker's regions.
     Propose(Vec<Admitted>),
-    /// The answer of placement for the writes whose client ids are checked.
+    /// The answer of placement for the writes that wait for a timestamp.
     Timestamp(Option<u64>),
     /// Messages from other stores, for any of the worker's regions.
     Messages(Vec<RaftEnvelope>),
@@ -105,7 +105,7 @@ pub(crate) struct RaftWorker {
     lease_clock: LeaseClock,
     /// The store's time at the beginning of the round.
     time: StoreTime,
-    pub(crate) id_check: IdCheck,
+    timestamp_waits: timestamps::TimestampWaits,
     pub(crate) sleepers: Sleepers,
     pub(crate) held: HeldRegions,
     space: Space,
@@ -180,7 +180,7 @@ impl RaftWorker {
             touched: Vec::new(),
             out: RoundOutput::default(),
             lease_clock: LeaseClock::default(),
-            id_check: IdCheck::default(),
+            timestamp_waits: timestamps::TimestampWaits::default(),
             sleepers: Sleepers::default(),
             held: HeldRegions::default(),
             space: Space::Ample,
@@ -258,7 +258,9 @@ impl RaftWorker {
             return proposal.responder.reply(Err(Error::DiskFull(full)));
         }
         let admitted = Admitted { proposal, arrived, size_bytes, reservation };
-        if let Some(admitted) = self.id_check.pass(admitted, peer, self.time.wall, self.at, &self.shared) {
+        if let Some(admitted) =
+            self.timestamp_waits.pass(admitted, peer, self.time.wall, self.at, &self.shared)
+        {
             peer.enqueue(admitted);
         }
         peer.touch(&mut self.touched);

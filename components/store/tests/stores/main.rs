@@ -33,6 +33,7 @@ mod steps;
 mod strangers;
 mod suspects;
 mod tokens;
+mod transactions;
 mod trash;
 mod truncation;
 mod versions;

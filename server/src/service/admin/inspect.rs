@@ -1,4 +1,4 @@
-//! Stats, events, local operations and the audit trail. Each store has its own, and the one that is asked gathers
+//! Stats, events, local operations, locks and the audit trail. Each store has its own, and the one that is asked gathers
 //! those of the others.
 
 use std::{cmp::Reverse, sync::Arc, time::UNIX_EPOCH};
@@ -7,7 +7,8 @@ use futures::future::join_all;
 use proto::{
     admin::{
         Event, ListEventsRequest, ListEventsResponse, ListLocalOperationsRequest,
-        ListLocalOperationsResponse, Vitals, VitalsRequest, inspect_client::InspectClient, inspect_server,
+        ListLocalOperationsResponse, ListLocksRequest, ListLocksResponse, Vitals, VitalsRequest,
+        inspect_client::InspectClient, inspect_server,
     },
     placement::OperationState,
 };
@@ -17,7 +18,7 @@ use tonic::{Request, Response, Status, transport::Channel};
 use types::StoreId;
 
 use crate::{
-    operator::vitals,
+    operator::{locks, vitals},
     service::{
         admin::convert::operation_row,
         limits::{GATHER_TIMEOUT, SURVEY_BYTES_MAX},
@@ -84,6 +85,29 @@ impl inspect_server::Inspect for Inspect {
         operations.sort_by_key(|row| (row.id, Reverse(ranks.iter().position(|state| *state == row.state()))));
         operations.dedup_by_key(|row| row.id);
         Ok(Response::new(ListLocalOperationsResponse { operations, silent_store_ids }))
+    }
+
+    async fn list_locks(
+        &self,
+        request: Request<ListLocksRequest>,
+    ) -> Result<Response<ListLocksResponse>, Status> {
+        let (request, running) = (request.into_inner(), self.0.started()?);
+        let (store, store_id) = (running.store.clone(), running.ident.store_id);
+        let own = spawn_blocking(move || locks::own(&store, store_id, request)).await;
+        let own = own.map_err(|error| Status::unavailable(error.to_string()))?;
+        let mut all = own.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        if !request.is_local {
+            let local = ListLocksRequest { is_local: true, ..request };
+            for (id, answer) in
+                gather(&self.0, running, |mut other| async move { other.list_locks(local).await }).await
+            {
+                match answer {
+                    Some(answer) => locks::add(&mut all, answer, request),
+                    None => all.silent_store_ids.push(id.0),
+                }
+            }
+        }
+        Ok(Response::new(all))
     }
 }
 

@@ -199,8 +199,7 @@ impl admin_server::Admin for Admin {
             keys => proto::convert::key_mode_of(keys).ok(),
         };
         let key_mode = key_mode
-            .filter(|mode| *mode != KeyMode::Txn)
-            .ok_or_else(|| Status::invalid_argument("keys are raw or keyspaces in this version"))?;
+            .ok_or_else(|| Status::invalid_argument("keys are raw, txn or keyspaces in this version"))?;
         let (cluster_id, was_initialized) =
             self.state.init(key_mode, request.is_dry_run).await.map_err(Status::failed_precondition)?;
         let addresses = BTreeSet::from_iter(self.state.settings.join.iter().chain([&self.state.address]));
@@ -256,7 +255,9 @@ impl admin_server::Admin for Admin {
         let (routes, next_key) = match request.region_id {
             0 => {
                 let filter = RegionFilter {
-                    range: request.range.map(KeyRange::from).unwrap_or_default(),
+                    range: running
+                        .key_mode
+                        .stored_range(request.range.map(KeyRange::from).unwrap_or_default()),
                     limit: request.limit,
                     store_id: (request.store_id != 0).then_some(StoreId(request.store_id)),
                     has_only_own: request.has_only_own,
@@ -270,7 +271,10 @@ impl admin_server::Admin for Admin {
             false => Vec::new(),
         };
         let problems = problems.iter().map(|(id, health)| region_problems(*id, health)).collect();
-        let mut regions: Vec<_> = routes.into_iter().map(Into::into).collect();
+        let named =
+            |route: RegionRoute| RegionRoute { region: running.key_mode.named_region(route.region), ..route };
+        let mut regions: Vec<_> = routes.into_iter().map(named).map(Into::into).collect();
+        let next_key = next_key.map(|key| running.key_mode.named_bound(key));
         if request.has_load {
             let wanted =
                 admin::VitalsRequest { has_all_regions: true, has_sizes: true, ..Default::default() };
@@ -339,8 +343,11 @@ impl admin_server::Admin for Admin {
         request: Request<admin::SplitRegionRequest>,
     ) -> Result<Response<admin::SplitRegionResponse>, Status> {
         let (request, caller) = audited(request, |ask| format!("region {}", ask.region_id));
+        let key_mode = self.running()?.key_mode;
         let at = match (request.split_keys, request.is_at_middle, request.part_count) {
-            (keys, false, None) => SplitAt::Keys(keys),
+            (keys, false, None) => {
+                SplitAt::Keys(keys.into_iter().map(|key| key_mode.stored_bound(key)).collect())
+            }
             (keys, true, None) if keys.is_empty() => SplitAt::Parts(2),
             (keys, false, Some(count)) if keys.is_empty() => SplitAt::Parts(count),
             _ => {
@@ -354,10 +361,9 @@ impl admin_server::Admin for Admin {
             change_id: request.change_id,
             ..SplitRequest::new(RegionId(request.region_id), Vec::new())
         };
-        self.running()?;
         let split = local_operations::split(Arc::clone(&self.state), caller.name(), request).await;
         let split = split.ok_or_else(|| Status::unavailable("the store is stopping"))?.map_err(status_of)?;
-        let regions = split.regions.into_iter().map(Into::into).collect();
+        let regions = split.regions.into_iter().map(|region| key_mode.named_region(region).into()).collect();
         Ok(Response::new(admin::SplitRegionResponse { change_id: split.change_id, regions }))
     }
 

@@ -1,8 +1,10 @@
 //! The placement service, in PD's protocol. Every store answers; placement fetches what only its leader knows.
 
 pub(super) mod convert;
+pub(super) mod etcd;
 pub(super) mod keyspace;
 pub(super) mod meta_storage;
+mod safe_points;
 pub(super) mod scatter;
 
 use std::{
@@ -17,7 +19,7 @@ use placement::{
     AllocateTimestamps, FindRegion, GetAllStores, GetCluster, GetStore, ListOperations, ScanRegions,
 };
 use proto::pdpb::{self, pd_server};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming, metadata::MetadataValue};
 use types::{KeyRange, Region, RegionId, RegionRoute, StoreId};
 
 use self::{
@@ -118,6 +120,7 @@ impl pd_server::Pd for Pd {
             leader: Some(leader.clone()),
             etcd_leader: Some(leader),
         });
+        answer.metadata_mut().insert(proto::KEY_MODE, MetadataValue::from_static(running.key_mode.name()));
         if caller.is_limited() {
             answer.metadata_mut().insert(proto::NO_SESSIONS, 1.into());
         }
@@ -345,6 +348,103 @@ impl pd_server::Pd for Pd {
                 let header = refusal(cluster_id, pdpb::ErrorType::RegionNotFound, text);
                 pdpb::GetOperatorResponse { header: Some(header), ..Default::default() }
             }
+        }))
+    }
+
+    async fn get_min_ts(
+        &self,
+        request: Request<pdpb::GetMinTsRequest>,
+    ) -> Result<Response<pdpb::GetMinTsResponse>, Status> {
+        let ask =
+            pdpb::TsoRequest { header: request.into_inner().header, count: 1, dc_location: String::new() };
+        let pdpb::TsoResponse { header, timestamp, .. } = give_timestamps(&self.state, &ask).await?;
+        Ok(Response::new(pdpb::GetMinTsResponse { header, timestamp }))
+    }
+
+    async fn get_gc_safe_point(
+        &self,
+        request: Request<pdpb::GetGcSafePointRequest>,
+    ) -> Result<Response<pdpb::GetGcSafePointResponse>, Status> {
+        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let running = self.running(request.header.as_ref())?;
+        let safe_point = safe_points::advance(running, &caller, 0).await?.txn.0;
+        Ok(Response::new(pdpb::GetGcSafePointResponse {
+            header: Some(header(running.ident.cluster_id)),
+            safe_point,
+        }))
+    }
+
+    async fn update_gc_safe_point(
+        &self,
+        request: Request<pdpb::UpdateGcSafePointRequest>,
+    ) -> Result<Response<pdpb::UpdateGcSafePointResponse>, Status> {
+        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let running = self.running(request.header.as_ref())?;
+        let new_safe_point = safe_points::advance(running, &caller, request.safe_point).await?.txn.0;
+        Ok(Response::new(pdpb::UpdateGcSafePointResponse {
+            header: Some(header(running.ident.cluster_id)),
+            new_safe_point,
+        }))
+    }
+
+    async fn update_service_gc_safe_point(
+        &self,
+        request: Request<pdpb::UpdateServiceGcSafePointRequest>,
+    ) -> Result<Response<pdpb::UpdateServiceGcSafePointResponse>, Status> {
+        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let running = self.running(request.header.as_ref())?;
+        safe_points::update_service(running, &caller, request).await.map(Response::new)
+    }
+
+    async fn get_gc_state(
+        &self,
+        request: Request<pdpb::GetGcStateRequest>,
+    ) -> Result<Response<pdpb::GetGcStateResponse>, Status> {
+        let request = request.into_inner();
+        let running = self.running(request.header.as_ref())?;
+        // Every client asks again and again, so this store answers with what it knows.
+        let points = self.state.access.settings.borrow().safe_points.clone();
+        let state = pdpb::GcState {
+            keyspace_scope: request.keyspace_scope,
+            txn_safe_point: points.txn.0,
+            gc_safe_point: points.gc.0,
+        };
+        Ok(Response::new(pdpb::GetGcStateResponse {
+            header: Some(header(running.ident.cluster_id)),
+            gc_state: Some(state),
+        }))
+    }
+
+    async fn advance_txn_safe_point(
+        &self,
+        request: Request<pdpb::AdvanceTxnSafePointRequest>,
+    ) -> Result<Response<pdpb::AdvanceTxnSafePointResponse>, Status> {
+        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let running = self.running(request.header.as_ref())?;
+        let old_txn_safe_point = safe_points::advance(running, &caller, 0).await?.txn.0;
+        let points = safe_points::advance(running, &caller, request.target).await?;
+        let blocker =
+            points.oldest_service(running.store.now().wall).filter(|_| points.txn.0 < request.target);
+        Ok(Response::new(pdpb::AdvanceTxnSafePointResponse {
+            header: Some(header(running.ident.cluster_id)),
+            old_txn_safe_point,
+            new_txn_safe_point: points.txn.0,
+            blocker_description: blocker.map(|(name, _)| format!("service {name:?}")).unwrap_or_default(),
+        }))
+    }
+
+    async fn advance_gc_safe_point(
+        &self,
+        request: Request<pdpb::AdvanceGcSafePointRequest>,
+    ) -> Result<Response<pdpb::AdvanceGcSafePointResponse>, Status> {
+        let (caller, request) = (Caller::of(&request), request.into_inner());
+        let running = self.running(request.header.as_ref())?;
+        let points = safe_points::advance(running, &caller, request.target).await?;
+        let new_gc_safe_point = points.txn.0.min(request.target).max(points.gc.0);
+        Ok(Response::new(pdpb::AdvanceGcSafePointResponse {
+            header: Some(header(running.ident.cluster_id)),
+            old_gc_safe_point: points.gc.0,
+            new_gc_safe_point,
         }))
     }
 }

@@ -40,8 +40,11 @@ use crate::{
     service::{
         limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, NO_ROOM_RETRY_AFTER, REQUESTS_PER_TURN},
         tikv::{
-            calls::{Read, Response, Write, answer_bytes, answered, no_room, wants_token, written},
+            calls::{
+                Read, Response, Write, answer_bytes, answered, no_room, outcome_bytes, wants_token, written,
+            },
             gate::Gate,
+            key_codec::decode_outcome,
             region_error::Refusal,
             sink::{Batch, Sink},
         },
@@ -294,16 +297,24 @@ impl BatchStream {
                 let (sink, region_id) = (Arc::clone(&self.sink), context.region_id);
                 let arrived = work.arrived;
                 let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
+                    let bytes = result.as_ref().map_or(0, outcome_bytes);
                     let result = result
                         .inspect(|_| W::METHOD.record(arrived))
+                        .map(decode_outcome)
                         .map_err(|error| Refusal::of(error, region_id));
-                    sink.push(id, Some(wrap(written::<W>(result, sign(token)))));
+                    sink.push_or(id, bytes, Some(wrap(written::<W>(result, sign(token)))), || {
+                        Some(wrap(W::Response::refused(Refusal::of(no_room(), region_id))))
+                    });
                 };
                 let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
                 work.proposals.push(Proposal { context, request, responder });
             }
             Err(refusal) => self.sink.push(id, Some(wrap(W::Response::refused(refusal)))),
         }
+    }
+
+    fn finish<W: Write>(&self, id: u64, request: W, wrap: fn(W::Response) -> Reply, work: &mut Work) {
+        self.write(id, request, wrap, work);
     }
 
     fn read<R: Read>(&self, id: u64, mut request: R, wrap: fn(R::Response) -> Reply, work: &mut Work) {
@@ -361,6 +372,9 @@ impl BatchStream {
 macro_rules! refusal_of {
     (write) => {
         Store::refusal_of_writes
+    };
+    (finish) => {
+        |_, _, _| None
     };
     (read) => {
         Store::refusal_of_reads

@@ -13,7 +13,8 @@ use crate::{
 pub(crate) trait Response: Default + Send + 'static {
     fn refused(refusal: Refusal) -> Self;
 
-    fn set_token(&mut self, token: Token);
+    /// Names the state that the response shows. Only a raw response can.
+    fn set_token(&mut self, _: Token) {}
 }
 
 /// A request that changes data.
@@ -42,8 +43,34 @@ pub(crate) trait Read: Sized + Send {
     fn query(self) -> convert::Result<Query>;
 }
 
-/// `with_text`: the response has a field for errors that are no region errors.
+/// Implements [`Response`] for one of the forms of [`proto::data_methods`].
 macro_rules! response {
+    ($response:ident with_error) => {
+        response!($response, |text| error: Some(Box::new(convert::abort(text))));
+    };
+    ($response:ident with_errors) => {
+        response!($response, |text| errors: vec![convert::abort(text)]);
+    };
+    ($response:ident with_abort) => {
+        response!($response, |text| error: text);
+    };
+    // Some clients look only at the pairs.
+    ($response:ident with_pairs) => {
+        response!($response, |text|
+            error: Some(Box::new(convert::abort(text.clone()))),
+            pairs: vec![wire::KvPair { error: Some(Box::new(convert::abort(text))), ..Default::default() }]
+        );
+    };
+    ($response:ident, |$text:ident| $($field:ident: $value:expr),*) => {
+        impl Response for wire::$response {
+            fn refused(refusal: Refusal) -> Self {
+                match refusal {
+                    Refusal::Region(error) => wire::$response { region_error: Some(error), ..Default::default() },
+                    Refusal::Text($text) | Refusal::Final($text) => wire::$response { $($field: $value,)* ..Default::default() },
+                }
+            }
+        }
+    };
     ($response:ident with_text) => {
         impl Response for wire::$response {
             fn refused(refusal: Refusal) -> Self {
@@ -79,12 +106,28 @@ macro_rules! response {
 macro_rules! calls {
     ($($method:ident: $kind:ident $request:ident => $response:ident, $text:ident $(, in $arm:ident)?;)*) => {$(
         response!($response $text);
-        call!($kind $method $request $response);
+        call!($kind $method $request $response $text);
     )*};
 }
 
+/// Takes the context out of a read. That of a transaction stays too, because it names the locks to pass.
+macro_rules! context_of {
+    ($request:ident with_text) => {
+        $request.context.take()
+    };
+    ($request:ident without_text) => {
+        $request.context.take()
+    };
+    ($request:ident $form:ident) => {
+        $request.context.clone()
+    };
+}
+
 macro_rules! call {
-    (write $method:ident $request:ident $response:ident) => {
+    (finish $($rest:ident)*) => {
+        call!(write $($rest)*);
+    };
+    (write $method:ident $request:ident $response:ident $form:ident) => {
         impl Write for wire::$request {
             type Response = wire::$response;
             const NAME: &'static str = stringify!($method);
@@ -99,14 +142,14 @@ macro_rules! call {
             }
         }
     };
-    (read $method:ident $request:ident $response:ident) => {
+    (read $method:ident $request:ident $response:ident $form:ident) => {
         impl Read for wire::$request {
             type Response = wire::$response;
             const NAME: &'static str = stringify!($method);
             const METHOD: Method = Method::$request;
 
             fn take_context(&mut self) -> Option<wire::Context> {
-                self.context.take()
+                context_of!(self $form)
             }
 
             fn query(self) -> convert::Result<Query> {
@@ -117,6 +160,21 @@ macro_rules! call {
 }
 
 proto::data_methods!(calls);
+
+/// The stream has its largest requests in boxes.
+impl<W: Write> Write for Box<W> {
+    type Response = W::Response;
+    const NAME: &'static str = W::NAME;
+    const METHOD: Method = W::METHOD;
+
+    fn take_context(&mut self) -> Option<wire::Context> {
+        (**self).take_context()
+    }
+
+    fn command(self) -> convert::Result<Command> {
+        (*self).command()
+    }
+}
 
 /// Returns whether a client wants to know the state that its answer shows. Other clients get TiKV's answers, byte for byte.
 pub(crate) fn wants_token(context: Option<&wire::Context>) -> bool {
@@ -161,6 +219,12 @@ pub(crate) fn answer_bytes(answer: &Answer) -> usize {
         Answer::Pairs(pairs) => {
             pairs.iter().map(|(key, value)| key.len() + value.len() + size_of::<wire::KvPair>()).sum()
         }
+        Answer::Txn(answer) => answer.size_bytes(),
         Answer::Ttl(_) | Answer::Checksum { .. } => 0,
     }
+}
+
+/// Returns the bytes of an outcome that may be large. Only a step of a transaction has such an outcome, and it can be repeated.
+pub(crate) fn outcome_bytes(outcome: &Outcome) -> usize {
+    if let Outcome::Txn(outcome) = outcome { outcome.size_bytes() } else { 0 }
 }

@@ -13,7 +13,7 @@ use types::{Answer, ClusterId, Command, KeyMode, Query, RegionId, ReplicaRead, R
 
 use crate::service::tikv::{
     client_kind::ClientKind,
-    keyspace_codec::{PREFIX_BYTES, decode_answer, encode_command, encode_query},
+    key_codec::{PREFIX_BYTES, decode_answer, encode_command, encode_query},
     region_error::Refusal,
 };
 
@@ -38,11 +38,10 @@ impl Gate {
     ) -> Result<(RequestContext, Request), Refusal> {
         let context = self.context(context)?;
         let mut command = command(context.session.is_some()).map_err(Refusal::text)?;
-        command.change_keys(|key| self.check_length(key), |_| {})?;
-        let command = match self.key_mode {
-            KeyMode::Raw | KeyMode::Txn => command,
-            KeyMode::Keyspaces => encode_command(command).map_err(Refusal::text)?,
-        };
+        let is_txn = command.txn().is_some();
+        self.check_kind(is_txn).map_err(Refusal::text)?;
+        command.change_keys(|key| self.check_length(key, is_txn), |_| {})?;
+        let command = encode_command(command, self.key_mode).map_err(Refusal::text)?;
         // Only the leader writes.
         let store_context = RequestContext { replica_read: None, ..self.store_context(&context) };
         Ok((store_context, Request { session: context.session, command }))
@@ -56,10 +55,8 @@ impl Gate {
     ) -> Result<(RequestContext, Query), Refusal> {
         let context = self.context(context)?;
         let query = query().map_err(Refusal::text)?;
-        let query = match self.key_mode {
-            KeyMode::Raw | KeyMode::Txn => query,
-            KeyMode::Keyspaces => encode_query(query).map_err(Refusal::text)?,
-        };
+        self.check_kind(query.txn().is_some()).map_err(Refusal::text)?;
+        let query = encode_query(query, self.key_mode).map_err(Refusal::text)?;
         Ok((self.store_context(&context), query))
     }
 
@@ -72,8 +69,8 @@ impl Gate {
     /// Converts the keys of an answer to the client's form.
     pub(crate) fn answer(self, answer: Answer) -> Answer {
         match self.key_mode {
-            KeyMode::Raw | KeyMode::Txn => answer,
-            KeyMode::Keyspaces => decode_answer(answer),
+            KeyMode::Raw => answer,
+            KeyMode::Txn | KeyMode::Keyspaces => decode_answer(answer),
         }
     }
 
@@ -113,31 +110,46 @@ impl Gate {
         Ok(context)
     }
 
+    /// Checks that the cluster takes transactions, or raw requests.
+    pub(crate) fn check_kind(self, is_txn: bool) -> Result<(), String> {
+        let text = match (self.key_mode, is_txn) {
+            (KeyMode::Raw, true) => {
+                "this cluster has raw keys: transactions need a cluster that `sheaf init --keys txn` or `--keys keyspaces` has founded"
+            }
+            (KeyMode::Txn, false) => {
+                "this cluster is for transactions, and takes no raw requests: use a transactional client"
+            }
+            (KeyMode::Raw, false) | (KeyMode::Txn, true) | (KeyMode::Keyspaces, _) => return Ok(()),
+        };
+        Err(text.to_owned())
+    }
+
     /// Checks the length that a key has for its user: without its keyspace, and before it is encoded.
-    fn check_length(self, key: &Bytes) -> Result<(), Refusal> {
+    fn check_length(self, key: &Bytes, is_txn: bool) -> Result<(), Refusal> {
         let size_bytes = match self.key_mode {
             KeyMode::Raw | KeyMode::Txn => key.len(),
             KeyMode::Keyspaces => key.len().saturating_sub(PREFIX_BYTES),
         };
         if size_bytes > KEY_BYTES_MAX {
-            return Err(Refusal::text(Invalid::KeyTooLong { size_bytes }.to_string()));
+            // Applications search the text of a transaction's error for this word.
+            let word = if is_txn { "KeyTooLarge: " } else { "" };
+            return Err(Refusal::text(format!("{word}{}", Invalid::KeyTooLong { size_bytes })));
         }
         Ok(())
     }
 
     fn check_api_version(self, version: ApiVersion) -> Result<(), Refusal> {
         match (self.key_mode, version) {
-            (KeyMode::Raw, ApiVersion::V1 | ApiVersion::V1Ttl) | (KeyMode::Keyspaces, ApiVersion::V2) => {
-                Ok(())
-            }
+            (KeyMode::Raw | KeyMode::Txn, ApiVersion::V1 | ApiVersion::V1Ttl)
+            | (KeyMode::Keyspaces, ApiVersion::V2) => Ok(()),
             (KeyMode::Raw, ApiVersion::V2) => {
                 Err(Refusal::text("this cluster has raw keys (API V1): connect without a keyspace"))
             }
             (KeyMode::Keyspaces, ApiVersion::V1 | ApiVersion::V1Ttl) => {
                 Err(Refusal::text("this cluster has keyspaces (API V2): connect with one, such as DEFAULT"))
             }
-            (KeyMode::Txn, ApiVersion::V1 | ApiVersion::V1Ttl | ApiVersion::V2) => {
-                Err(Refusal::text("this cluster is for transactions, which this version does not offer"))
+            (KeyMode::Txn, ApiVersion::V2) => {
+                Err(Refusal::text("this cluster has no keyspaces (API V1): connect without one"))
             }
         }
     }

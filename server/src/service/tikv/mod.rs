@@ -3,8 +3,9 @@
 pub(super) mod batch;
 pub(super) mod calls;
 pub(super) mod client_kind;
+mod destroy;
 pub(super) mod gate;
-pub(super) mod keyspace_codec;
+pub(super) mod key_codec;
 pub(super) mod region_error;
 pub(super) mod scan;
 pub(super) mod sink;
@@ -24,6 +25,7 @@ use self::{
     calls::{Read, Response as _, Write, answer_bytes, answered, no_room, wants_token, written},
     client_kind::ClientKind,
     gate::Gate,
+    key_codec::decode_outcome,
     region_error::Refusal,
     scan::follow,
 };
@@ -87,9 +89,15 @@ impl Tikv {
         let (responder, receiver) = responder();
         running.store.submit(vec![Proposal { context, request, responder }]);
         let (result, token) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
-        let result =
-            result.inspect(|_| W::METHOD.record(arrived)).map_err(|error| Refusal::of(error, region_id));
+        let result = result
+            .inspect(|_| W::METHOD.record(arrived))
+            .map(decode_outcome)
+            .map_err(|error| Refusal::of(error, region_id));
         Ok(Response::new(written::<W>(result, sign(token))))
+    }
+
+    async fn finish<W: Write>(&self, request: Request<W>) -> Result<Response<W::Response>, Status> {
+        self.write(request).await
     }
 
     async fn read<R: Read>(&self, request: Request<R>) -> Result<Response<R::Response>, Status> {
@@ -194,6 +202,24 @@ macro_rules! unary {
                     format!("region {}", ask.context.as_ref().map_or(0, |context| context.region_id))
                 });
                 split_for_client(running, gate, request).await.map(Response::new)
+            }
+
+            async fn unsafe_destroy_range(
+                &self,
+                request: Request<wire::UnsafeDestroyRangeRequest>,
+            ) -> Result<Response<wire::UnsafeDestroyRangeResponse>, Status> {
+                let (_, gate, _pending) = self.begin(&request)?;
+                counter!(names::SERVER_REQUESTS, "method" => destroy::NAME).increment(1);
+                let caller = Caller::of(&request);
+                let error = destroy::destroy(&self.state, gate, &caller, request.into_inner()).await.err();
+                Ok(Response::new(wire::UnsafeDestroyRangeResponse { region_error: None, error: error.unwrap_or_default() }))
+            }
+
+            async fn get_store_safe_ts(
+                &self,
+                _: Request<wire::StoreSafeTsRequest>,
+            ) -> Result<Response<wire::StoreSafeTsResponse>, Status> {
+                Ok(Response::new(wire::StoreSafeTsResponse::default()))
             }
 
             $(

@@ -13,7 +13,7 @@ use types::{Answer, KeyMode, KeyRange, Query, Region, Scan};
 
 use crate::service::{
     deadline::responder,
-    tikv::{keyspace_codec::PREFIX_BYTES, region_error::Refusal},
+    tikv::{key_codec::PREFIX_BYTES, region_error::Refusal},
 };
 
 /// Limits a forward scan without an end to the keys that its caller may use, if it begins among them. The answer may then
@@ -28,10 +28,7 @@ pub(crate) fn within_prefixes(scan: Scan, own: &[KeyRange], key_mode: KeyMode) -
         return Query::Scan(scan);
     }
     // A short answer tells the client that the region has no more pairs, so the later prefixes belong to it too.
-    let mut ranges: Vec<_> = own.iter().map(|range| range.intersection(&scan.range)).collect();
-    ranges.retain(|range| !range.is_empty());
-    ranges.sort_by(|left, right| left.start_key.cmp(&right.start_key).then(right.end().cmp(&left.end())));
-    ranges.dedup_by(|inner, outer| outer.contains_range(inner));
+    let ranges = scan.range.parts_within(own);
     match <[KeyRange; 1]>::try_from(ranges) {
         Ok([range]) => Query::Scan(Scan { range, ..scan }),
         Err(ranges) => Query::BatchScan {

@@ -95,7 +95,7 @@ impl Request {
             }
             _ => true,
         };
-        if let Err(cause) = self.gather.add(&part.work, reply) {
+        if let Err(cause) = self.gather.add(&part.work, &target.route.region.range, reply) {
             part.is_unknown = true;
             return self.fail(id, cause);
         }

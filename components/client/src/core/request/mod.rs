@@ -154,12 +154,14 @@ impl Request {
     #[must_use]
     pub fn new(mut work: Work, policy: RetryPolicy) -> Request {
         work.sort();
+        // A step of a transaction finds its own earlier attempt.
+        let is_txn = matches!(work, Work::Txn(_));
         let mut request = Request {
             policy,
             started: Instant::ZERO,
             is_write: work.is_write(),
-            has_session: work.is_write() && policy.has_sessions,
-            may_repeat: !work.is_write() || (policy.retry_idempotent && work.is_idempotent()),
+            has_session: work.is_write() && policy.has_sessions && !is_txn,
+            may_repeat: is_txn || !work.is_write() || (policy.retry_idempotent && work.is_idempotent()),
             parts: Vec::with_capacity(1),
             to_route: VecDeque::with_capacity(1),
             calling_count: 0,

@@ -268,6 +268,7 @@ fn work_text(work: &Work) -> String {
         Work::BatchDelete { keys: all } => format!("batch-delete {}", keys(all)),
         Work::DeleteRange { range: own } => format!("delete-range {}", range(own)),
         Work::CompareAndSwap(swap) => format!("cas {}", text(&swap.key)),
+        Work::Txn(work) => format!("{work:?}"),
     }
 }
 
@@ -307,7 +308,7 @@ fn reply_text(reply: &Reply) -> String {
                 pairs.iter().map(|(key, value)| format!(" {}={}", text(key), text(value))).collect();
             format!("pairs{pairs}")
         }
-        Reply::Read(_) | Reply::Written(_) => format!("{reply:?}"),
+        Reply::Read(_) | Reply::Written(_) | Reply::Parts(_) => format!("{reply:?}"),
     }
 }
 

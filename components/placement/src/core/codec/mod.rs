@@ -16,8 +16,8 @@ use super::{
     api::{self, ScatterRequest, Timestamp},
     ask::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, Found,
-        GetAllStores, GetStore, LeaderAnswer, LeaderCall, ListOperations, RegisterStore, Registered,
-        RetireLostStore, ScanPage, Scattered, SetStoreState, SplitRegions,
+        GetAllStores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints, RegisterStore,
+        Registered, ReportWait, RetireLostStore, ScanPage, Scattered, SetStoreState, SplitRegions,
     },
     protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport},
 };
@@ -44,7 +44,10 @@ proto::messages! {
         is_balancing, replace_after as replace_after_millis, session_life as session_life_millis,
         merge_after as merge_after_millis, leader_zones, grant, expected_revision, author,
         backup_max_age as backup_max_age_millis, last_backup, begun_restore, ended_restore,
+        version_life as version_life_millis,
     }
+    MoveSafePoints => wire::MoveSafePoints { txn, gc, service, service_ts, service_life as service_life_millis }
+    ReportWait => wire::ReportWait { waiter, holder, is_over }
     StoreReport => wire::StoreReport {
         record as store if has_id, number, follows, is_full, has_more, load as stats, leads, leads_no_longer,
         siblings, orphan_peers, used_regions as used_region_ids,
@@ -146,6 +149,8 @@ placement_leader_calls! {
     Rehearse as Rehearse => RehearseResponse {},
     CancelOperation as CancelOperation => CancelOperationResponse {},
     ListOperations as ListOperations => ListOperationsResponse { operations },
+    MoveSafePoints as MoveSafePoints,
+    ReportWait as ReportWait => ReportWaitResponse { is_deadlock },
 }
 
 fn report_from(mut report: wire::StoreReport) -> Result<StoreReport> {

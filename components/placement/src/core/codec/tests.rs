@@ -71,6 +71,16 @@ pub(super) fn settings() -> ClusterSettings {
             origin: "7".to_owned(),
             range: types::KeyRange::new("c", "d"),
         })),
+        version_life: Some(Duration::from_secs(50)),
+        safe_points: Box::new(types::txn::SafePoints {
+            txn: types::txn::Timestamp(8),
+            gc: types::txn::Timestamp(7),
+            services: [(
+                "copy".to_owned(),
+                types::txn::ServicePoint { ts: types::txn::Timestamp(9), expires: WallTime(6) },
+            )]
+            .into(),
+        }),
         cluster_id: ClusterId(9),
         key_mode: KeyMode::Keyspaces,
         cluster_version: types::ClusterVersion(1),
@@ -216,6 +226,7 @@ fn requests_come_back() {
             author: "ada".to_owned(),
             merge_after: Some(Duration::ZERO),
             backup_max_age: Some(Duration::ZERO),
+            version_life: Some(Duration::from_secs(50)),
             last_backup: settings().last_backup,
             begun_restore: settings().restore,
             ended_restore: Some(Box::default()),

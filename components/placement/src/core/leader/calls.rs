@@ -50,6 +50,9 @@ impl Serving {
             LeaderCall::ListOperations(ask) => {
                 LeaderAnswer::ListOperations(self.list_operations(ask.region_id))
             }
+            LeaderCall::ReportWait(ask) => {
+                LeaderAnswer::ReportWait(self.waits.report(self.now.monotonic, ask))
+            }
             LeaderCall::Rehearse(ask) => LeaderAnswer::Rehearse(self.rehearse(ask)?),
             LeaderCall::AllocateTimestamps(ask) => {
                 check_count(u64::from(ask.count), u64::from(TSO_BATCH_MAX), "timestamps")?;
@@ -83,6 +86,7 @@ impl Serving {
             | LeaderCall::SetStoreState(_)
             | LeaderCall::RetireLostStore(_)
             | LeaderCall::FinalizeUpgrade(_)
+            | LeaderCall::MoveSafePoints(_)
             | LeaderCall::CancelOperation(_) => return self.enqueue(Some(caller), call).map(|()| None),
         };
         Ok(Some(answer))

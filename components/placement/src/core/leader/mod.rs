@@ -18,6 +18,7 @@ mod merges;
 mod operations;
 mod reports;
 mod retire;
+mod safe_points;
 mod scatter;
 mod serving;
 mod settings;

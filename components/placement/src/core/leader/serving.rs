@@ -14,6 +14,7 @@ use crate::core::{
     api::{Error, Timestamp},
     ask::{LeaderAnswer, LeaderCall},
     bootstrap::Identity,
+    deadlocks::Waits,
     directory::{Directory, NotTiled},
     ids::IdBlock,
     learners::Learners,
@@ -70,6 +71,7 @@ pub(super) struct Serving {
     pub(super) scatters: Scatters,
     pub(super) stuck_stores: StuckStores,
     pub(super) awaited: Vec<Awaited>,
+    pub(super) waits: Waits,
     pub(super) timers: Timers,
     pub(super) soft: Soft,
 }
@@ -151,6 +153,7 @@ impl Serving {
             scatters: Scatters::default(),
             stuck_stores: StuckStores::default(),
             awaited: Vec::new(),
+            waits: Waits::default(),
             timers: Timers::new(now),
             soft: Soft::default(),
         };

@@ -11,6 +11,7 @@ use crate::core::{
     limits::{
         BACKUP_AGE_MAX, BACKUP_AGE_MIN, BACKUP_RECORD_BYTES_MAX, GRANTS_BYTES_MAX, MERGE_AFTER_MAX,
         MERGE_AFTER_MIN, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN, SESSION_LIFE_MAX, SESSION_LIFE_MIN,
+        VERSION_LIFE_MAX, VERSION_LIFE_MIN,
     },
 };
 
@@ -29,6 +30,7 @@ impl Serving {
             BACKUP_AGE_MIN..=BACKUP_AGE_MAX,
             "a backup cannot be overdue",
         )?;
+        check_time(ask.version_life, VERSION_LIFE_MIN..=VERSION_LIFE_MAX, "old versions cannot be removed")?;
         let zones = ask.leader_zones.as_deref().unwrap_or_default();
         for (at, zone) in zones.iter().enumerate() {
             if zones[..at].contains(zone) {
@@ -63,6 +65,7 @@ pub(super) fn changed(
         ("leader_zones", set(&mut new.leader_zones, ask.leader_zones)),
         ("merge_after", set(&mut new.merge_after, ask.merge_after)),
         ("backup_max_age", set(&mut new.backup_max_age, ask.backup_max_age)),
+        ("version_life", set(&mut new.version_life, ask.version_life.map(Some))),
     ];
     check_records(&new)?;
     if new == *old {
@@ -103,11 +106,12 @@ fn record_backups(settings: &mut ClusterSettings, ask: &ChangeSettings) -> Resul
     }
 }
 
-/// Refuses records of backups that an older binary would drop, or that are too large for the row.
+/// Refuses settings and records that an older binary would drop, or that are too large for the row.
 fn check_records(settings: &ClusterSettings) -> Result<(), Error> {
     let ClusterSettings { backup_max_age, last_backup, restore, cluster_version, .. } = settings;
     let is_used = !backup_max_age.is_zero() || last_backup.is_some() || restore.is_some();
-    if is_used && !cluster_version.has(Feature::BackupRecords) {
+    let lacks_transactions = settings.version_life.is_some() && !cluster_version.has(Feature::Transactions);
+    if lacks_transactions || (is_used && !cluster_version.has(Feature::BackupRecords)) {
         return Err(Error::Invalid("this needs cluster version 2: run `sheaf upgrade finalize`".to_owned()));
     }
     let restore = restore

@@ -251,8 +251,8 @@ impl Serving {
                 (Ok(None), _) => return self.queue.push_front((caller, write)),
                 (Ok(Some(answer)), Some(caller)) => {
                     // The record precedes the commit, which may also happen without this placement leader learning of it.
-                    // Stores lease ids all the time, so the audit trail does not show that.
-                    if !matches!(write, LeaderCall::AllocateIds(_)) {
+                    // Stores lease ids and move safe points all the time, so the audit trail does not show that.
+                    if !matches!(write, LeaderCall::AllocateIds(_) | LeaderCall::MoveSafePoints(_)) {
                         let change = RelayedChange::begun(caller.store_id, Call::Leader(write));
                         self.effects.push(Effect::Record(change));
                     }

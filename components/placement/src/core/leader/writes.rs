@@ -35,6 +35,7 @@ impl Serving {
             | LeaderCall::SetStoreState(_)
             | LeaderCall::ChangeSettings(_)
             | LeaderCall::FinalizeUpgrade(_)
+            | LeaderCall::MoveSafePoints(_)
                 if txn.changes_status() =>
             {
                 return Ok(None);
@@ -55,6 +56,9 @@ impl Serving {
                 txn.add(Row::Settings(settings::changed(&self.settings, ask.clone(), self.now.wall)?));
                 LeaderAnswer::ChangeSettings(())
             }
+            LeaderCall::MoveSafePoints(ask) => {
+                LeaderAnswer::MoveSafePoints(self.draft_safe_points(ask, txn)?)
+            }
             LeaderCall::FinalizeUpgrade(ask) => LeaderAnswer::FinalizeUpgrade(self.draft_target(ask, txn)?),
             LeaderCall::AllocateTimestamps(_)
             | LeaderCall::LookUp(_)
@@ -63,6 +67,7 @@ impl Serving {
             | LeaderCall::GetAllStores(_)
             | LeaderCall::ScatterRegions(_)
             | LeaderCall::Rehearse(_)
+            | LeaderCall::ReportWait(_)
             | LeaderCall::ListOperations(_) => unreachable!("the queue holds only writes"),
         };
         Ok(Some(answer))

@@ -164,6 +164,8 @@ pub(in crate::operation) fn write_effect(
     put_rows(rows, region, Some(&trace), &state);
     rows.delete(&[&keys::merge_key(region.id)]);
     rows.delete(&[&keys::merge_key(source.region_id)]);
+    kv::txn::inherit_safe_point(region.id, source.region_id, kv, rows)?;
+    rows.delete(&[&keys::safe_point_key(source.region_id)]);
     kv::session::join(region.id, source.region_id, kv, rows).map_err(|error| {
         let text = error.to_string();
         match error {
@@ -172,6 +174,7 @@ pub(in crate::operation) fn write_effect(
             | kv::Error::WrongGroup { .. }
             | kv::Error::AnswerTooLarge { .. }
             | kv::Error::TooManyAsked { .. }
+            | kv::Error::BelowSafePoint { .. }
             | kv::Error::Session(_)
             | kv::Error::Corruption { .. } => codec::damaged(source.region_id, "session", &text),
         }

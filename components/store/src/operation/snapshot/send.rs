@@ -13,8 +13,8 @@ use crate::{
     admission::ledger::{Account, Reservation},
     disk::codec::{ApplyState, RegionRow},
     limits::{
-        SNAPSHOT_CHUNK_BYTES, SNAPSHOT_LEDGER_PART, SNAPSHOT_RESEND_AFTER, SNAPSHOT_STALL_MAX,
-        SNAPSHOT_WINDOW_CHUNKS, SNAPSHOTS_MAX,
+        SNAPSHOT_CHUNK_BYTES, SNAPSHOT_RESEND_AFTER, SNAPSHOT_STALL_MAX, SNAPSHOT_WINDOW_CHUNKS,
+        SNAPSHOTS_MAX,
     },
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
     operation::OperationMail,
@@ -218,9 +218,7 @@ impl SnapshotWorker {
     }
 
     fn next_chunk(&mut self, id: u64) -> Option<SnapshotChunk> {
-        let part =
-            usize::try_from(self.shared.ledger.limit_bytes() / SNAPSHOT_LEDGER_PART).unwrap_or(usize::MAX);
-        let chunk_bytes = SNAPSHOT_CHUNK_BYTES.min(part);
+        let chunk_bytes = self.shared.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES);
         let sending = self.sending.get_mut(&id)?;
         let SendStage::Streaming { next_chunk, unacked } = &mut sending.stage else {
             return None;

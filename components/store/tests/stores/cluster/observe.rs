@@ -37,6 +37,8 @@ impl PlacementClient for Placement {
         self.timestamp_questions.lock().expect("no test panics here").push(responder);
     }
 
+    fn report_wait(&self, _: types::txn::Wait, _: Option<store::Responder<bool>>) {}
+
     fn receive(&self, _: StoreId, _: PlacementMessage) {}
 }
 

@@ -41,7 +41,12 @@ impl Cluster {
         self.start_submit(to, context, Command::Put(pair))
     }
 
-    fn start_submit(&mut self, to: StoreId, context: RequestContext, command: Command) -> Pending<Outcome> {
+    pub(crate) fn start_submit(
+        &mut self,
+        to: StoreId,
+        context: RequestContext,
+        command: Command,
+    ) -> Pending<Outcome> {
         self.start_request(to, context, Request { session: None, command })
     }
 

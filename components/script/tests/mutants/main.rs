@@ -1,8 +1,8 @@
 //! Deliberate faults, and a check that the tests find them.
 //!
 //! Without arguments, this program checks that every fault in `mutations.txt` still fits the sources, and that
-//! `components/raft/tests/mutants/README.md` lists them all (`REWRITE=1` writes that page). With `--run`, and names to
-//! select some, it copies the crate out of the tree, makes one fault at a time there, and demands that the named test
+//! the `README.md` beside it lists them all (`REWRITE=1` writes that page). With `--run`, and names to
+//! select some, it copies the workspace out of the tree, makes one fault at a time there, and demands that the named test
 //! fails: `make mutants`.
 #![allow(clippy::print_stdout, reason = "it tells how far it is")]
 
@@ -17,16 +17,16 @@ struct Mutation {
     name: String,
     /// The effect of the fault, as a clause.
     what: String,
-    /// The path of the file, relative to the crate.
+    /// The path of the file, relative to `components`.
     file: String,
-    /// The test target and the test that finds it.
-    found: (String, String),
+    /// The package, the test target and the test that finds it.
+    found: [String; 3],
     old: Vec<String>,
     new: Vec<String>,
 }
 
 /// Seconds after which a test counts as hanging, which also finds the fault.
-const SECONDS_MAX: &str = "300";
+const SECONDS_MAX: &str = "600";
 
 fn main() -> ExitCode {
     let mutations = parse(include_str!("mutations.txt"));
@@ -78,13 +78,12 @@ fn parse_one(block: &str) -> Mutation {
         let lines = rest.lines().filter_map(|line| line.strip_prefix(sign));
         lines.map(|line| line.strip_prefix(' ').unwrap_or(line).to_owned()).collect()
     };
-    let found = field("found: ");
-    let (target, test) = found.split_once(' ').expect("a test has a target and a name");
+    let found: Vec<_> = field("found: ").split(' ').map(str::to_owned).collect();
     Mutation {
         name: name.to_owned(),
         what: field("what: "),
         file: field("in: "),
-        found: (target.to_owned(), test.to_owned()),
+        found: found.try_into().expect("a test has a package, a target and a name"),
         old: lines('-'),
         new: lines('+'),
     }
@@ -112,42 +111,43 @@ impl Mutation {
 
 /// Checks that all faults fit the sources and the documentation page. Returns the problems.
 fn check(mutations: &[Mutation]) -> Vec<String> {
-    let fits = |mutation: &Mutation| mutation.apply(&read(&crate_folder().join(&mutation.file))).err();
+    let fits =
+        |mutation: &Mutation| mutation.apply(&read(&root().join("components").join(&mutation.file))).err();
     let mut failures: Vec<String> = mutations.iter().filter_map(fits).collect();
-    let page = root().join("components/raft/tests/mutants/README.md");
+    let page = crate_folder().join("tests/mutants/README.md");
     let expected = document(mutations);
     if env::var_os("REWRITE").is_some() {
         write(&page, &expected);
     } else if fs::read_to_string(&page).ok().as_deref() != Some(expected.as_str()) {
-        failures.push("components/raft/tests/mutants/README.md is not what REWRITE=1 would write".to_owned());
+        failures.push(format!("{} is not what REWRITE=1 would write", page.display()));
     }
     failures
 }
 
 fn document(mutations: &[Mutation]) -> String {
     let mut page = format!(
-        "# Faults that the tests of the Raft core find\n\n\
-         {} deliberate faults, each made alone in a copy of [`components/raft`](../../src/lib.rs), and a test \
+        "# Faults that the tests of Raft and of transactions find\n\n\
+         {} deliberate faults, each made alone in a copy of the workspace, and a test \
          that fails then.\n`make mutants` makes them all and runs those tests. The lines are in\n\
          [`mutations.txt`](mutations.txt), from which this page is written; \
-         `cargo test -p raft --test mutants`\nchecks that both are up to date.\n\n\
+         `cargo test -p script --test mutants`\nchecks that both are up to date.\n\n\
          Tests called `model::…` are the model check; most faults that it finds are found by others too.\n\n\
          | fault | what is wrong then | where | found by |\n| --- | --- | --- | --- |\n",
         mutations.len()
     );
-    for Mutation { name, what, file, found: (_, test), .. } in mutations {
-        page += &format!("| {name} | {what} | [`{file}`](../../{file}) | `{test}` |\n");
+    for Mutation { name, what, file, found: [.., test], .. } in mutations {
+        page += &format!("| {name} | {what} | [`{file}`](../../../{file}) | `{test}` |\n");
     }
     page
 }
 
-/// Makes one fault after the other in a copy of the crate, and demands that its test fails. Returns the problems.
+/// Makes one fault after the other in a copy of the workspace, and demands that its test fails. Returns the problems.
 fn run(mutations: &[&Mutation]) -> Vec<String> {
     let folder = env::temp_dir().join(format!("sheaf-mutants-{}", std::process::id()));
     copy_workspace(&folder);
     let mut failures = Vec::new();
     for mutation in mutations {
-        let path = folder.join("components/raft").join(&mutation.file);
+        let path = folder.join("components").join(&mutation.file);
         let original = read(&path);
         let result = mutation.apply(&original).and_then(|text| {
             write(&path, &text);
@@ -155,7 +155,7 @@ fn run(mutations: &[&Mutation]) -> Vec<String> {
         });
         write(&path, &original);
         match result {
-            Ok(()) => println!("{}: found by {}", mutation.name, mutation.found.1),
+            Ok(()) => println!("{}: found by {}", mutation.name, mutation.found[2]),
             Err(failure) => failures.push(failure),
         }
     }
@@ -163,18 +163,13 @@ fn run(mutations: &[&Mutation]) -> Vec<String> {
     failures
 }
 
-/// Copies this crate and its dependencies into a workspace of their own.
 fn copy_workspace(folder: &Path) {
-    for name in ["components/raft", "components/script", "components/types"] {
+    for name in ["bench", "components", "proto", "server", "tests"] {
         copy(&root().join(name), &folder.join(name));
     }
-    for name in ["Cargo.lock", "rust-toolchain.toml"] {
+    for name in ["Cargo.lock", "Cargo.toml", "rust-toolchain.toml"] {
         write(&folder.join(name), &read(&root().join(name)));
     }
-    let manifest = read(&root().join("Cargo.toml"));
-    let (_, rest) = manifest.split_once("[workspace.package]").expect("the root manifest has this section");
-    let members = "[workspace]\nresolver = \"3\"\nmembers = [\"components/raft\", \"components/types\"]\n\n";
-    write(&folder.join("Cargo.toml"), &format!("{members}[workspace.package]{rest}"));
 }
 
 fn copy(from: &Path, to: &Path) {
@@ -191,10 +186,10 @@ fn copy(from: &Path, to: &Path) {
 }
 
 fn try_one(folder: &Path, mutation: &Mutation) -> Result<(), String> {
-    let (target, test) = &mutation.found;
+    let [package, target, test] = &mutation.found;
     let cargo = |rest: &[&str]| {
         let mut command = Command::new("timeout");
-        command.args([SECONDS_MAX, env!("CARGO"), "test", "--quiet", "--offline", "--package", "raft"]);
+        command.args([SECONDS_MAX, env!("CARGO"), "test", "--quiet", "--offline", "--package", package]);
         match target.as_str() {
             "lib" => command.arg("--lib"),
             other => command.args(["--test", other]),

@@ -1,0 +1,191 @@
+//! The commit of a transaction.
+
+use bytes::Bytes;
+use types::{
+    WallTime,
+    txn::{
+        Commit, Fate, KeyError, Lock, Prewrite, ReadAt, Rollback, Timestamp, TxnCommand, TxnOutcome, TxnQuery,
+    },
+};
+
+use super::{
+    Backoff, Cluster, CommitMode, Transaction, TxnError, TxnResult, error_of, millis, read,
+    resolve::{decide_by_locks, resolve},
+    write, write_all,
+};
+use crate::{
+    Cause, Error,
+    limits::{ASYNC_KEY_BYTES_MAX, ASYNC_KEYS_MAX},
+};
+
+/// The state of a transaction after its prewrite.
+enum Prewritten {
+    /// It needs a second phase.
+    Locked,
+    /// It is committed, and still has its locks.
+    Async(Timestamp),
+    Committed(Timestamp),
+}
+
+impl<C: Cluster> Transaction<C> {
+    /// Commits the writes, all or none, and returns their timestamp. Every transaction that begins afterwards sees them.
+    pub async fn commit(mut self) -> TxnResult<Timestamp> {
+        if let Some(error) = self.failure.take() {
+            return Err(error);
+        }
+        let result = self.commit_writes().await;
+        self.checked(result)
+    }
+
+    async fn commit_writes(&mut self) -> TxnResult<Timestamp> {
+        let start_ts = self.start_ts;
+        let Some(ask) = self.prewrite_of().await? else { return Ok(start_ts) };
+        self.start_heart(&ask.primary);
+        // From here on the commit or the rollback ends the pessimistic locks.
+        self.locking = None;
+        let mut keys: Vec<_> = self.mutations.keys().cloned().collect();
+        let result = match self.prewrite(&ask).await {
+            Ok(Prewritten::Committed(commit_ts)) => return Ok(commit_ts),
+            Ok(Prewritten::Async(commit_ts)) => Ok(commit_ts),
+            Ok(Prewritten::Locked) => {
+                let committed = self.commit_primary(&ask.primary).await;
+                keys.retain(|key| committed.is_err() || *key != ask.primary);
+                committed
+            }
+            Err(error) => self.settle_prewrite(&ask, keys.clone(), error).await,
+        };
+        let cleanup = match result {
+            Ok(commit_ts) => TxnCommand::Commit(Commit { keys, start_ts, commit_ts }),
+            Err(ref error) if error.is_undetermined() => return result,
+            Err(_) => TxnCommand::Rollback(Rollback { keys, start_ts }),
+        };
+        if self.options.awaits_cleanup {
+            // The fate is decided, and others can finish it.
+            drop(write_all(&self.cluster, cleanup).await);
+        } else if cleanup.keys().next().is_some() {
+            self.cluster.detach(cleanup);
+        }
+        result
+    }
+
+    /// Returns the prewrite of all keys; `None` if there are none.
+    async fn prewrite_of(&mut self) -> TxnResult<Option<Prewrite>> {
+        let first = self.mutations.keys().next().map(|key| (key.clone(), Timestamp::ZERO));
+        let Some((primary, for_update_ts)) = self.locking.clone().or(first) else { return Ok(None) };
+        let mode = self.options.commit_mode;
+        let is_small = self.mutations.len() <= ASYNC_KEYS_MAX
+            && self.mutations.keys().map(Bytes::len).sum::<usize>() <= ASYNC_KEY_BYTES_MAX;
+        let is_async = mode >= CommitMode::Async && is_small;
+        // With a new timestamp, this commit comes after every one that was acknowledged before it.
+        let latest_ts = if mode == CommitMode::TwoPhase {
+            self.start_ts.max(for_update_ts)
+        } else {
+            self.cluster.timestamp().await?
+        };
+        Ok(Some(Prewrite {
+            mutations: self.mutations.values().cloned().collect(),
+            secondaries: self.mutations.keys().filter(|key| is_async && **key != primary).cloned().collect(),
+            primary,
+            start_ts: self.start_ts,
+            ttl_ms: self.ttl_ms(),
+            txn_size: self.mutations.len() as u64,
+            for_update_ts,
+            min_commit_ts: latest_ts.next(),
+            max_commit_ts: Timestamp::at(WallTime(
+                latest_ts.time().0.saturating_add(millis(self.options.commit_window)),
+            )),
+            is_async,
+            is_one_phase: mode == CommitMode::OnePhase,
+        }))
+    }
+
+    async fn prewrite(&mut self, ask: &Prewrite) -> TxnResult<Prewritten> {
+        let mut backoff = Backoff::new(&self.cluster, self.options.timeout);
+        loop {
+            let (mut locks, mut least_timestamps) = (Vec::<Lock>::new(), Vec::new());
+            let attempt = Prewrite { ttl_ms: self.ttl_ms(), ..ask.clone() };
+            for outcome in write(&self.cluster, TxnCommand::Prewrite(attempt)).await? {
+                if let TxnOutcome::Prewritten { min_commit_ts, commit_ts } = outcome {
+                    if !commit_ts.is_zero() {
+                        return Ok(Prewritten::Committed(commit_ts));
+                    }
+                    least_timestamps.push(min_commit_ts);
+                } else if let TxnOutcome::Refused(errors) = &outcome
+                    && errors.first().and_then(KeyError::lock).is_some()
+                {
+                    locks.extend(errors.iter().filter_map(KeyError::lock).cloned());
+                } else {
+                    return Err(error_of(outcome));
+                }
+            }
+            if locks.is_empty() {
+                let latest =
+                    least_timestamps.iter().max().filter(|_| !least_timestamps.contains(&Timestamp::ZERO));
+                return Ok(latest.map_or(Prewritten::Locked, |commit_ts| Prewritten::Async(*commit_ts)));
+            }
+            // Only the younger of two transactions waits, so that they cannot wait for each other.
+            let alive = resolve(&self.cluster, locks, Timestamp::ZERO).await?.alive;
+            if let Some(youngest) = alive.into_iter().max_by_key(|lock| lock.start_ts)
+                && (youngest.start_ts > self.start_ts || !backoff.pause(&self.cluster, self.start_ts).await)
+            {
+                return Err(KeyError::Locked(Box::new(youngest)).into());
+            }
+        }
+    }
+
+    /// Returns the fate after a prewrite that has failed with `error`. An attempt of unknown fate may still commit the transaction.
+    async fn settle_prewrite(
+        &mut self,
+        ask: &Prewrite,
+        keys: Vec<Bytes>,
+        error: TxnError,
+    ) -> TxnResult<Timestamp> {
+        // A key with a newer version never gets its lock.
+        if !(ask.is_async || ask.is_one_phase) || matches!(error, TxnError::Conflict(KeyError::Conflict(_))) {
+            return Err(error);
+        }
+        match decide_by_locks(&self.cluster, ask.start_ts, keys.clone(), Timestamp::ZERO).await {
+            Ok(Some(Fate { commit_ts, .. })) if !commit_ts.is_zero() => Ok(commit_ts),
+            // A region forgets commits below its safe point, and then refuses this read.
+            Ok(_) => {
+                let at = ReadAt { ts: ask.start_ts, ignores_locks: true, ..ReadAt::default() };
+                Err(read(&self.cluster, TxnQuery::Get { at, keys })
+                    .await
+                    .map_or_else(undetermined, |_| error))
+            }
+            // The store refuses every request of this transaction, for its keys or its kind.
+            Err(again @ TxnError::Refused(_)) if again == error => Err(error),
+            Err(again) => Err(undetermined(again)),
+        }
+    }
+
+    async fn commit_primary(&mut self, primary: &Bytes) -> TxnResult<Timestamp> {
+        let mut backoff = Backoff::new(&self.cluster, self.options.timeout);
+        loop {
+            let commit_ts = self.cluster.timestamp().await?;
+            let commit = Commit { keys: vec![primary.clone()], start_ts: self.start_ts, commit_ts };
+            let outcome =
+                write(&self.cluster, TxnCommand::Commit(commit)).await.map_err(TxnError::Request)?.pop();
+            match outcome.filter(|outcome| *outcome != TxnOutcome::Done).map(error_of) {
+                None => return Ok(commit_ts),
+                // A reader has passed the lock meanwhile.
+                Some(error @ TxnError::Refused(KeyError::CommitTsExpired { .. })) => {
+                    if !backoff.pause(&self.cluster, self.start_ts).await {
+                        return Err(error);
+                    }
+                }
+                Some(error @ TxnError::Conflict(_)) => return Err(error),
+                Some(error @ (TxnError::Refused(_) | TxnError::Request(_))) => {
+                    return Err(undetermined(error));
+                }
+            }
+        }
+    }
+}
+
+fn undetermined(error: TxnError) -> TxnError {
+    TxnError::Request(Error::Undetermined(match error {
+        TxnError::Request(error) => error.cause().clone(),
+        TxnError::Conflict(error) | TxnError::Refused(error) => Cause::Refused(error.to_string()),
+    }))
+}

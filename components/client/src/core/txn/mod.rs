@@ -1,0 +1,192 @@
+//! Transactions, as procedures over a [`Cluster`]. Below [`Transaction`], keys are in their stored form.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `transaction.rs` | reads, and keeps writes |
+//! | `commit.rs` | commits them |
+//! | `resolve.rs` | ends the locks of other transactions, also for the stores' janitors |
+//! | `work.rs` | divides a step into regions |
+
+mod commit;
+mod resolve;
+mod transaction;
+mod work;
+
+use std::time::Duration;
+
+use types::{
+    Answer, Instant, KeyRange, Outcome, Random,
+    txn::{Heartbeat, KeyError, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
+};
+
+pub use self::{
+    resolve::{Patience, end_expired, sweep},
+    transaction::{CommitMode, Transaction, TxnOptions},
+    work::TxnWork,
+};
+use super::{Reply, Work};
+use crate::{
+    Cause, Error,
+    limits::{BACKOFF_MIN, HEARTBEAT_INTERVAL, LOCK_PAUSE_MAX},
+};
+
+/// A cluster, and the time.
+pub trait Cluster {
+    /// Ends the heartbeats when it is dropped.
+    type Heart;
+
+    /// Carries out a [`super::Request`].
+    fn carry_out(&self, work: Work) -> impl Future<Output = crate::Result<Reply>>;
+
+    /// Returns a timestamp that placement has given out after this call began.
+    fn timestamp(&self) -> impl Future<Output = crate::Result<Timestamp>>;
+
+    fn has_keyspaces(&self) -> bool;
+
+    fn now(&self) -> Instant;
+
+    fn sleep(&self, time: Duration) -> impl Future<Output = ()>;
+
+    /// Carries out a command in the background. If it fails, readers or janitors do its work.
+    fn detach(&self, command: TxnCommand);
+
+    /// Runs [`keep_alive`] in the background.
+    fn start_heart(&self, first: Heartbeat) -> Self::Heart;
+}
+
+/// The reason why a transaction has no result.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TxnError {
+    /// Another transaction was in the way. Nothing is committed, and a new transaction may succeed.
+    #[error(transparent)]
+    Conflict(KeyError),
+    /// The cluster has refused the transaction. Nothing is committed, and a new one would fail too.
+    #[error(transparent)]
+    Refused(KeyError),
+    /// A request has failed. Only with [`Error::Undetermined`] may the transaction be committed.
+    #[error(transparent)]
+    Request(Error),
+}
+
+pub type TxnResult<T> = Result<T, TxnError>;
+
+/// Growing pauses until a deadline.
+pub(crate) struct Backoff {
+    pause: Duration,
+    deadline: Instant,
+}
+
+const OTHER_KIND: TxnError = TxnError::Request(Error::Failed(Cause::Malformed("it is of another kind")));
+
+/// Lengthens the life of a transaction by the time that passes. It never returns.
+pub async fn keep_alive(cluster: &impl Cluster, first: Heartbeat) {
+    let began = cluster.now();
+    loop {
+        cluster.sleep(HEARTBEAT_INTERVAL).await;
+        let ttl_ms = first.ttl_ms + millis(cluster.now().since(began));
+        // The first prewrite may still be under way, so a missing lock ends nothing.
+        drop(write(cluster, TxnCommand::Heartbeat(Heartbeat { ttl_ms, ..first.clone() })).await);
+    }
+}
+
+/// Removes the versions and locks of a range of stored keys, region by region.
+pub async fn destroy(cluster: &impl Cluster, range: KeyRange) -> TxnResult<()> {
+    write_all(cluster, TxnCommand::DeleteRange(range)).await
+}
+
+impl TxnError {
+    /// Returns whether the transaction may be committed.
+    #[must_use]
+    pub fn is_undetermined(&self) -> bool {
+        matches!(self, TxnError::Request(error) if error.is_undetermined())
+    }
+}
+
+impl From<KeyError> for TxnError {
+    fn from(error: KeyError) -> TxnError {
+        match &error {
+            KeyError::Locked(_)
+            | KeyError::Conflict(_)
+            | KeyError::LockNotFound { .. }
+            | KeyError::Deadlock { .. } => TxnError::Conflict(error),
+            // The protocol has only a text for a pessimistic lock that has expired.
+            KeyError::Abort(text) if text.starts_with("PessimisticLock") => TxnError::Conflict(error),
+            KeyError::Exists { .. }
+            | KeyError::TxnNotFound { .. }
+            | KeyError::CommitTsExpired { .. }
+            | KeyError::AssertionFailed { .. }
+            | KeyError::PrimaryMismatch(_)
+            | KeyError::Abort(_) => TxnError::Refused(error),
+        }
+    }
+}
+
+impl From<Error> for TxnError {
+    /// Converts the error of a step that commits nothing.
+    fn from(error: Error) -> TxnError {
+        TxnError::Request(if let Error::Undetermined(cause) = error { Error::Failed(cause) } else { error })
+    }
+}
+
+impl Backoff {
+    pub(crate) fn new(cluster: &impl Cluster, time: Duration) -> Backoff {
+        Backoff { pause: BACKOFF_MIN, deadline: cluster.now() + time }
+    }
+
+    fn is_over(&self, cluster: &impl Cluster) -> bool {
+        cluster.now() >= self.deadline
+    }
+
+    /// Pauses, or returns false if the time is over. `seed` keeps rivals from meeting again and again.
+    pub(crate) async fn pause(&mut self, cluster: &impl Cluster, seed: Timestamp) -> bool {
+        if self.is_over(cluster) {
+            return false;
+        }
+        let percent = 50 + Random::new(seed.0).below(51);
+        cluster.sleep(self.pause * u32::try_from(percent).unwrap_or(100) / 100).await;
+        self.pause = (self.pause * 2).min(LOCK_PAUSE_MAX);
+        true
+    }
+}
+
+/// Returns the outcome of each region.
+async fn write(cluster: &impl Cluster, command: TxnCommand) -> crate::Result<Vec<TxnOutcome>> {
+    let other = || Error::Undetermined(Cause::Malformed("it is of another kind"));
+    let Reply::Parts(parts) = cluster.carry_out(command.into()).await? else { return Err(other()) };
+    let outcome = |(_, reply)| {
+        if let Reply::Written(Outcome::Txn(outcome)) = reply { Ok(*outcome) } else { Err(other()) }
+    };
+    parts.into_iter().map(outcome).collect()
+}
+
+/// Returns the outcome of a command with one key.
+async fn write_one(cluster: &impl Cluster, command: TxnCommand) -> TxnResult<TxnOutcome> {
+    write(cluster, command).await?.pop().ok_or(OTHER_KIND)
+}
+
+/// Carries out a command that has no other outcome than "done".
+async fn write_all(cluster: &impl Cluster, command: TxnCommand) -> TxnResult<()> {
+    let refusal = write(cluster, command).await?.into_iter().find(|outcome| *outcome != TxnOutcome::Done);
+    refusal.map_or(Ok(()), |outcome| Err(error_of(outcome)))
+}
+
+/// Returns the answer of each region, behind its keys.
+async fn read(cluster: &impl Cluster, query: TxnQuery) -> TxnResult<Vec<(KeyRange, TxnAnswer)>> {
+    let Reply::Parts(parts) = cluster.carry_out(query.into()).await? else { return Err(OTHER_KIND) };
+    let answer = |(range, reply)| match reply {
+        Reply::Read(Answer::Txn(answer)) => Ok((range, answer)),
+        Reply::Written(Outcome::Txn(refusal)) => Err(error_of(*refusal)),
+        Reply::Read(_) | Reply::Written(_) | Reply::Parts(_) => Err(OTHER_KIND),
+    };
+    parts.into_iter().map(answer).collect()
+}
+
+/// Returns the error for an outcome that its caller cannot go on with.
+fn error_of(outcome: TxnOutcome) -> TxnError {
+    let TxnOutcome::Refused(errors) = outcome else { return OTHER_KIND };
+    errors.into_iter().next().map_or(OTHER_KIND, Into::into)
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,173 @@
+//! The requests of [`Client`] for single keys and ranges, carried out as transactions.
+
+use bytes::Bytes;
+use crc::{CRC_64_XZ, Crc};
+use futures::{StreamExt, stream};
+use types::{Answer, CompareAndSwap, KeyRange, Outcome, Pair, Scan};
+
+use crate::{
+    Cause, Client, Error, Result, Transaction, TxnError, TxnOptions, TxnResult,
+    core::{Reply, Work},
+    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, PAGE_BYTES, PAIRS_MAX, PLAIN_TXNS_MAX},
+};
+
+/// The algorithm of the stores' checksums.
+const CRC: Crc<u64> = Crc::<u64>::new(&CRC_64_XZ);
+
+/// A key with its new value, or without one.
+type Change = (Bytes, Option<Bytes>);
+
+impl Client {
+    /// Carries out work in one transaction, or in several if it has many keys.
+    pub(crate) async fn run_as_transactions(&self, work: Work, options: TxnOptions) -> Result<Reply> {
+        let changes = match work {
+            Work::Put(Pair { ttl_seconds: 1.., .. })
+            | Work::CompareAndSwap(CompareAndSwap { ttl_seconds: 1.., .. }) => {
+                return Err(no_ttl());
+            }
+            Work::BatchPut { pairs } if pairs.iter().any(|pair| pair.ttl_seconds > 0) => return Err(no_ttl()),
+            Work::Put(pair) => vec![(pair.key, Some(pair.value))],
+            Work::BatchPut { pairs } => pairs.into_iter().map(|pair| (pair.key, Some(pair.value))).collect(),
+            Work::Delete { key } => vec![(key, None)],
+            Work::BatchDelete { keys } => keys.into_iter().map(|key| (key, None)).collect(),
+            Work::DeleteRange { range } => return self.delete_pages(range, options).await,
+            Work::CompareAndSwap(swap) => return Ok(self.swap(swap, options).await?),
+            Work::Get { .. }
+            | Work::BatchGet { .. }
+            | Work::Scan(_)
+            | Work::KeyTtl { .. }
+            | Work::Checksum { .. }
+            | Work::Txn(_) => {
+                return Ok(Reply::Read(read(self.begin_transaction(options).await?, work).await?));
+            }
+        };
+        self.change(changes, options).await
+    }
+
+    async fn change(&self, mut changes: Vec<Change>, options: TxnOptions) -> Result<Reply> {
+        // The last change of a key wins.
+        changes.reverse();
+        changes.sort_by(|left, right| left.0.cmp(&right.0));
+        changes.dedup_by(|later, first| later.0 == first.0);
+        let batches = batches(changes);
+        let is_one = batches.len() == 1;
+        let commits: Vec<_> = batches.into_iter().map(|batch| self.commit_batch(batch, options)).collect();
+        let mut commits = stream::iter(commits).buffer_unordered(PLAIN_TXNS_MAX);
+        while let Some(committed) = commits.next().await {
+            committed.map_err(Error::from).map_err(|error| if is_one { error } else { partial(&error) })?;
+        }
+        Ok(Reply::Written(Outcome::Done))
+    }
+
+    async fn commit_batch(&self, batch: Vec<Change>, options: TxnOptions) -> TxnResult<()> {
+        let body = async move |txn: &mut Transaction| {
+            batch.iter().cloned().for_each(|(key, value)| txn.set(key, value));
+            Ok(())
+        };
+        self.transact(options, body).await
+    }
+
+    async fn swap(&self, swap: CompareAndSwap, options: TxnOptions) -> TxnResult<Reply> {
+        let body = async move |txn: &mut Transaction| {
+            let previous = txn.get(swap.key.clone()).await?;
+            let is_swapped = previous == swap.expected;
+            if is_swapped {
+                txn.set(swap.key.clone(), swap.replacement.clone());
+            }
+            Ok(Reply::Written(Outcome::Swapped { is_swapped, previous }))
+        };
+        self.transact(options, body).await
+    }
+
+    async fn delete_pages(&self, mut range: KeyRange, options: TxnOptions) -> Result<Reply> {
+        let mut has_deleted = false;
+        loop {
+            let deleted = async {
+                let keys = self.begin_transaction(options).await?.scan_keys(range.clone(), PAIRS_MAX).await?;
+                let last = keys.last().cloned();
+                self.change(keys.into_iter().map(|key| (key, None)).collect(), options).await?;
+                Ok(last)
+            };
+            let last = deleted.await.map_err(|error| if has_deleted { partial(&error) } else { error })?;
+            let Some(last) = last else { return Ok(Reply::Written(Outcome::Done)) };
+            (range.start_key, has_deleted) = (behind(&last), true);
+        }
+    }
+}
+
+impl From<TxnError> for Error {
+    fn from(error: TxnError) -> Error {
+        match error {
+            TxnError::Conflict(error) | TxnError::Refused(error) => {
+                Error::Failed(Cause::Refused(error.to_string()))
+            }
+            TxnError::Request(error) => error,
+        }
+    }
+}
+
+async fn read(mut txn: Transaction, work: Work) -> TxnResult<Answer> {
+    Ok(match work {
+        Work::Get { key } => Answer::Value(txn.get(key).await?),
+        Work::BatchGet { keys } => Answer::Pairs(txn.batch_get(keys).await?),
+        Work::Scan(scan) => Answer::Pairs(txn.scan_with(scan).await?),
+        Work::KeyTtl { key } => Answer::Ttl(txn.get(key).await?.map(|_| 0)),
+        Work::Checksum { range } => checksum(txn, range).await?,
+        Work::Put(_)
+        | Work::BatchPut { .. }
+        | Work::Delete { .. }
+        | Work::BatchDelete { .. }
+        | Work::DeleteRange { .. }
+        | Work::CompareAndSwap(_)
+        | Work::Txn(_) => unreachable!("the work is a plain read"),
+    })
+}
+
+async fn checksum(mut txn: Transaction, range: KeyRange) -> TxnResult<Answer> {
+    let mut scan = Scan { range, limit: 16, is_key_only: false, is_reverse: false };
+    let (mut checksum, mut total_pairs, mut total_bytes) = (0, 0, 0);
+    loop {
+        let pairs = txn.scan_with(scan.clone()).await?;
+        let Some((last, _)) = pairs.last() else {
+            return Ok(Answer::Checksum { checksum, total_pairs, total_bytes });
+        };
+        let bytes: usize = pairs.iter().map(|(key, value)| key.len() + value.len()).sum();
+        checksum =
+            pairs.iter().fold(checksum, |sum, (key, value)| sum ^ CRC.checksum(&[&key[..], value].concat()));
+        (total_pairs, total_bytes) = (total_pairs + pairs.len() as u64, total_bytes + bytes as u64);
+        scan.range.start_key = behind(last);
+        scan.limit = u32::try_from(PAGE_BYTES * pairs.len() / bytes.max(1))
+            .unwrap_or(u32::MAX)
+            .clamp(1, 16 * PAIRS_MAX);
+    }
+}
+
+/// Divides changes into transactions of the size of a batch.
+fn batches(changes: Vec<Change>) -> Vec<Vec<Change>> {
+    let (mut batches, mut bytes) = (Vec::<Vec<Change>>::new(), 0);
+    for change in changes {
+        let size = change.0.len() + change.1.as_ref().map_or(0, Bytes::len);
+        bytes += size;
+        match batches.last_mut().filter(|last| last.len() < BATCH_KEYS_MAX && bytes <= BATCH_BYTES_MAX) {
+            Some(last) => last.push(change),
+            None => {
+                batches.push(vec![change]);
+                bytes = size;
+            }
+        }
+    }
+    batches
+}
+
+fn behind(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
+/// Returns the error of one transaction as that of work whose other transactions may be committed.
+fn partial(error: &Error) -> Error {
+    Error::Undetermined(error.cause().clone())
+}
+
+fn no_ttl() -> Error {
+    Error::Failed(Cause::Refused("the keys of transactions have no time to live".to_owned()))
+}

@@ -1,0 +1,55 @@
+//! The findings about transactions: contention, and a safe point that does not move.
+
+use std::time::Duration;
+
+use proto::admin::{ClusterStatusResponse, Period, Vitals};
+use types::{ClusterSettings, WallTime};
+
+use super::{Finding, Severity, Topic, since};
+use crate::{Moment, units};
+
+/// Contention counts from this share of the requests for locks on, and from this number a second.
+const CONFLICT_SHARE_MIN: f64 = 0.2;
+const CONFLICTS_PER_SECOND_MIN: f64 = 10.0;
+
+/// The lag from which the safe point counts as stuck, unless `version_life` is shorter.
+const LAG_MAX: Duration = Duration::from_mins(10);
+
+pub(super) fn findings(status: &ClusterStatusResponse) -> impl Iterator<Item = Finding> {
+    let settings = status.settings.clone().and_then(|row| row.try_into().ok());
+    let stuck = settings.and_then(|settings| stuck_safe_point(&settings, WallTime(Moment::now().0)));
+    stuck.into_iter().chain(status.vitals.iter().filter_map(contention))
+}
+
+fn contention(vitals: &Vitals) -> Option<Finding> {
+    let share = |period: &Period| period.conflicts_per_second / period.lock_requests_per_second.max(1.0);
+    let began = since(vitals, |period| {
+        period.conflicts_per_second >= CONFLICTS_PER_SECOND_MIN && share(period) >= CONFLICT_SHARE_MIN
+    })?;
+    let what = format!(
+        "on store {}, {:.0} % of the requests for locks meet another transaction",
+        vitals.store_id,
+        100.0 * share(vitals.recent.as_ref()?)
+    );
+    let finding = Finding::new(
+        ("contention", Topic::Transactions, Severity::Slow),
+        what,
+        "sheaf lock list --older-than 0s",
+    );
+    Some(Finding { stores: vec![vitals.store_id], ..finding.since(Some(began)) })
+}
+
+fn stuck_safe_point(settings: &ClusterSettings, now: WallTime) -> Option<Finding> {
+    let lag =
+        Some(settings.safe_point_lag(now)).filter(|lag| *lag > LAG_MAX.min(2 * settings.version_life()))?;
+    let service = settings.safe_points.oldest_service(now).filter(|_| settings.due_safe_point(now).is_none());
+    let (cause, next) = match service.filter(|_| settings.safe_points.gc >= settings.safe_points.txn) {
+        Some((name, point)) => (
+            format!("service \"{}\" holds it until {}", input::escaped(name), Moment(point.expires.0)),
+            "let that service go on, or end it",
+        ),
+        None => ("a region does not serve, or its locks cannot be ended".to_owned(), "sheaf lock list"),
+    };
+    let what = format!("old versions stay, because the safe point is {} late: {cause}", units::about(lag));
+    Some(Finding::new(("safe-point", Topic::Transactions, Severity::Soon), what, next))
+}

@@ -1,0 +1,125 @@
+//! `sheaf lock`: the locks of transactions, and the requests that wait for them.
+
+use std::time::Duration;
+
+use proto::admin::{ListLocksRequest, ListLocksResponse};
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{
+    Code, Context, Result,
+    key_format::KeyFormat,
+    output::{Answer, Reading},
+    table::{
+        Cell,
+        Column::{Left, Right},
+        Table,
+    },
+    units,
+};
+
+/// The verbs of a lock.
+#[derive(clap::Subcommand)]
+pub enum Verb {
+    /// List the locks of old transactions, and the requests that wait for locks.
+    #[command(after_help = "Example: sheaf lock list --older-than 10s")]
+    List(Args),
+}
+
+/// The flags of `lock list`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Only locks of transactions that began at least this long ago.
+    #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = input::duration)]
+    older_than: Duration,
+    /// The most locks, and the most waits.
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    limit: u32,
+    /// The form of keys.
+    #[arg(long, value_enum, default_value_t)]
+    key_format: KeyFormat,
+    #[command(flatten)]
+    reading: Reading,
+}
+
+/// A lock, or a wait for one. Timestamps are texts, because JSON's numbers end at 2^53 in many programs.
+#[derive(Serialize)]
+struct Line {
+    state: &'static str,
+    key: String,
+    transaction: String,
+    seconds: f64,
+    store: u64,
+    primary: Option<String>,
+    waits_for: Option<String>,
+}
+
+pub(crate) async fn run(Verb::List(args): Verb) -> Result<Code> {
+    args.reading.show(async |context| list(context, &args).await).await
+}
+
+async fn list(context: &Context, args: &Args) -> Result<Answer> {
+    let age_min_millis = u64::try_from(args.older_than.as_millis()).unwrap_or(u64::MAX);
+    let request = ListLocksRequest { age_min_millis, limit: args.limit, is_local: false };
+    let found =
+        context.inspect("ask for the locks", async |mut store| store.list_locks(request).await).await?;
+    let (lines, is_partial) = (lines(&found, args.key_format), !found.silent_store_ids.is_empty());
+    let head = format!(
+        "{} older than {}, and {}",
+        units::counted(found.lock_count, "lock"),
+        units::exactly(args.older_than),
+        units::counted(found.wait_count, "wait")
+    );
+    let row = |line: &Line| {
+        [
+            line.key.clone().into(),
+            line.state.into(),
+            line.transaction.clone().into(),
+            Cell::latency(line.seconds),
+            Cell::id(line.store),
+            line.primary.clone().map(Cell::from).into(),
+            line.waits_for.clone().map(Cell::from).into(),
+        ]
+    };
+    let columns = [
+        Left("KEY"),
+        Left("STATE"),
+        Left("TRANSACTION"),
+        Right("AGE"),
+        Left("STORE"),
+        Left("PRIMARY"),
+        Left("WAITS FOR"),
+    ];
+    let data = json!({ "locks": lines, "lock_count": found.lock_count, "wait_count": found.wait_count, "is_partial": is_partial });
+    let is_cut = (lines.len() as u64) < found.lock_count + found.wait_count;
+    Ok(Answer::new("sheaf.lock.list/v1", data, head)
+        .table("locks", Table::new(columns, lines.iter().map(row)))
+        .foot(is_cut.then_some("These are the oldest. For more, raise --limit."))
+        .foot((found.lock_count > 0).then_some("Stores end the locks of dead clients by themselves."))
+        .lacking(is_partial.then(|| {
+            format!("Those of {} are missing: sheaf status", units::stores(&found.silent_store_ids))
+        }))
+        .code_if(is_partial, Code::Partial))
+}
+
+fn lines(found: &ListLocksResponse, format: KeyFormat) -> Vec<Line> {
+    let locks = found.locks.iter().map(|lock| Line {
+        state: if lock.is_pessimistic { "locked" } else { "committing" },
+        key: format.show(&lock.key),
+        transaction: lock.start_ts.to_string(),
+        seconds: lock.age_millis as f64 / 1_000.0,
+        store: lock.store_id,
+        primary: Some(format.show(&lock.primary)),
+        waits_for: None,
+    });
+    let waits = found.waits.iter().map(|wait| Line {
+        state: "waiting",
+        key: format.show(&wait.key),
+        transaction: wait.waiter_ts.to_string(),
+        seconds: wait.waited_millis as f64 / 1_000.0,
+        store: wait.store_id,
+        primary: None,
+        waits_for: Some(wait.holder_ts.to_string()),
+    });
+    locks.chain(waits).collect()
+}

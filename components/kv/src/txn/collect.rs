@@ -1,0 +1,107 @@
+//! The removal of old versions. A leader searches its region's marks, and every peer removes the same rows at the same index.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use engine::{KvBatch, KvEngine, KvSnapshot};
+use types::{
+    KeyRange, RegionId,
+    txn::{Collect, Mark, Timestamp, TxnOutcome},
+};
+
+use super::{codec::MarkRow, rows::Rows};
+use crate::{
+    Error, Result,
+    keys::{self, EngineRange, TxnRow},
+    limits::{COLLECT_BYTES_MAX, COLLECT_MARKS_MAX},
+    read::Budget,
+};
+
+/// A position in the marks of a region.
+pub struct Search {
+    region_id: RegionId,
+    safe_point: Timestamp,
+    /// `None` at the end.
+    rest: Option<EngineRange>,
+}
+
+impl Search {
+    #[must_use]
+    pub fn new(region_id: RegionId, range: &KeyRange, safe_point: Timestamp) -> Search {
+        Search { region_id, safe_point, rest: Some(TxnRow::Mark.range(range)) }
+    }
+
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.rest.is_none()
+    }
+
+    /// Reads the next marks. Returns the command that removes those which are due, if there are some.
+    pub fn advance(&mut self, snapshot: &dyn KvSnapshot, budget: &mut Budget) -> Result<Option<Collect>> {
+        let Some(EngineRange { start_key, end_key }) = self.rest.take() else { return Ok(None) };
+        let (mut marks, mut key_bytes, mut failure) = (Vec::new(), 0, None);
+        snapshot.scan(&start_key, &end_key, false, &mut |engine_key, value| {
+            let (key, start_ts) = TxnRow::Mark.split(engine_key);
+            match MarkRow::decode(value) {
+                Ok(mark) if mark.due_ts <= self.safe_point => {
+                    key_bytes += key.len();
+                    marks.push(Mark { key: Bytes::copy_from_slice(key), start_ts });
+                }
+                Ok(_) => {}
+                Err(malformed) => {
+                    failure = Some(Error::corruption(self.region_id, key, malformed));
+                    return ControlFlow::Break(());
+                }
+            }
+            budget.spend_pair(engine_key, value);
+            if budget.is_spent() || marks.len() == COLLECT_MARKS_MAX || key_bytes >= COLLECT_BYTES_MAX {
+                self.rest =
+                    Some(EngineRange { start_key: [engine_key, &[0]].concat(), end_key: end_key.clone() });
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        })?;
+        failure.map_or_else(
+            || Ok((!marks.is_empty()).then_some(Collect { marks, safe_point: self.safe_point })),
+            Err,
+        )
+    }
+}
+
+/// Gives a region the safe point of one whose keys it takes over, unless its own is later.
+pub fn inherit_safe_point(
+    heir: RegionId,
+    from: RegionId,
+    engine: &dyn KvEngine,
+    batch: &mut KvBatch,
+) -> engine::Result<()> {
+    let key = keys::safe_point_key(heir);
+    // The bytes have the order of the timestamps.
+    if let Some(row) = engine.get(&keys::safe_point_key(from))? {
+        let own = engine.get(&key)?.unwrap_or_default();
+        batch.put(&[&key], &[&row.max(own)]);
+    }
+    Ok(())
+}
+
+pub(super) fn apply(ask: &Collect, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    if ask.safe_point > rows.safe_point()? {
+        rows.set_safe_point(ask.safe_point);
+    }
+    for Mark { key, start_ts } in &ask.marks {
+        // A deletion may have been replaced since the search, which postpones its mark.
+        let Some(mark) = rows.mark(key, *start_ts)?.filter(|mark| mark.due_ts <= ask.safe_point) else {
+            continue;
+        };
+        rows.delete(TxnRow::Mark.key_at(key, *start_ts));
+        let is_newest = |rows: &mut Rows<'_>| {
+            Ok::<_, Error>(rows.newest(key)?.is_some_and(|it| it.start_ts == *start_ts))
+        };
+        if mark.commit_ts == mark.due_ts && is_newest(rows)? {
+            rows.delete(TxnRow::Newest.key(key));
+        } else if !mark.commit_ts.is_zero() {
+            rows.delete(TxnRow::Older.key_at(key, mark.commit_ts));
+        }
+    }
+    Ok(TxnOutcome::Done)
+}

@@ -1,0 +1,113 @@
+//! The commands that end locks for good.
+
+use bytes::Bytes;
+use types::txn::{
+    Commit, Fate, KeyError, LockKind, Resolve, Rollback, Targets, Timestamp, TxnCommand, TxnOutcome,
+};
+
+use super::{
+    codec::LockRow,
+    rows::{Ending, Rows},
+};
+use crate::Result;
+
+pub(super) fn commit(ask: &Commit, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    let &Commit { start_ts, commit_ts, .. } = ask;
+    let keys = primary_first(ask, rows)?;
+    for (at, key) in keys.iter().enumerate() {
+        if rows.is_full() {
+            let keys = keys[at..].iter().copied().cloned().collect();
+            return Ok(TxnOutcome::Unfinished(TxnCommand::Commit(Commit { keys, start_ts, commit_ts })));
+        }
+        let error = match rows.own_lock(key, start_ts)? {
+            Some(row) => commit_lock(row, commit_ts, rows)?,
+            None => match rows.ending(key, start_ts)? {
+                Some(Ending::Committed(_)) => None,
+                ending @ (Some(Ending::RolledBack) | None) => {
+                    if ending.is_none() {
+                        rows.check_above_safe_point(start_ts)?;
+                    }
+                    Some(KeyError::LockNotFound { key: (*key).clone() })
+                }
+            },
+        };
+        if let Some(error) = error {
+            return Ok(error.into());
+        }
+    }
+    Ok(TxnOutcome::Done)
+}
+
+pub(super) fn rollback(ask: &Rollback, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    let start_ts = ask.start_ts;
+    for key in &ask.keys {
+        if rows.own_lock(key, start_ts)?.is_some() {
+            roll_back_lock(key, start_ts, rows);
+            continue;
+        }
+        match rows.ending(key, start_ts)? {
+            Some(Ending::Committed(commit_ts)) => {
+                let text = format!(
+                    "Committed: transaction {start_ts} has committed at {commit_ts}, and cannot be rolled back"
+                );
+                return Ok(KeyError::Abort(text).into());
+            }
+            Some(Ending::RolledBack) => {}
+            None => {
+                rows.check_above_safe_point(start_ts)?;
+                rows.mark_rolled_back(key, start_ts);
+            }
+        }
+    }
+    Ok(TxnOutcome::Done)
+}
+
+pub(super) fn resolve(ask: &Resolve, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    let keys = ask.targets.keys();
+    for (at, key) in keys.iter().enumerate() {
+        if rows.is_full() {
+            let rest = Resolve { targets: Targets::Keys(keys[at..].to_vec()), fates: ask.fates.clone() };
+            return Ok(TxnOutcome::Unfinished(TxnCommand::Resolve(rest)));
+        }
+        let Some(row) = rows.lock(key)? else { continue };
+        match ask.fates.iter().find(|fate| fate.start_ts == row.lock.start_ts) {
+            Some(&Fate { start_ts, commit_ts: Timestamp::ZERO }) => roll_back_lock(key, start_ts, rows),
+            Some(fate) => {
+                if let Some(error) = commit_lock(row, fate.commit_ts, rows)? {
+                    return Ok(error.into());
+                }
+            }
+            None => {}
+        }
+    }
+    Ok(TxnOutcome::Done)
+}
+
+pub(super) fn roll_back_lock(key: &[u8], start_ts: Timestamp, rows: &mut Rows<'_>) {
+    rows.unlock(key);
+    rows.mark_rolled_back(key, start_ts);
+}
+
+/// Commits a lock, or returns the reason against it.
+fn commit_lock(row: LockRow, commit_ts: Timestamp, rows: &mut Rows<'_>) -> Result<Option<KeyError>> {
+    let (key, start_ts, min_commit_ts) = (row.lock.key.clone(), row.lock.start_ts, row.lock.min_commit_ts);
+    if commit_ts < min_commit_ts && row.lock.kind != LockKind::Pessimistic {
+        return Ok(Some(KeyError::CommitTsExpired { key, start_ts, commit_ts, min_commit_ts }));
+    }
+    let newest = rows.newest(&key)?;
+    rows.put_version(row, commit_ts, newest);
+    rows.unlock(&key);
+    Ok(None)
+}
+
+/// Returns the keys with the primary first. A commit may take several entries, and no other key may be committed before it.
+fn primary_first<'a>(ask: &'a Commit, rows: &mut Rows<'_>) -> Result<Vec<&'a Bytes>> {
+    let mut keys: Vec<_> = ask.keys.iter().collect();
+    if let [first, _, ..] = keys[..]
+        && let Some(row) = rows.own_lock(first, ask.start_ts)?
+        && let Some(at) = keys.iter().position(|key| **key == row.lock.primary)
+    {
+        keys.swap(0, at);
+    }
+    Ok(keys)
+}

@@ -1,0 +1,121 @@
+//! Pessimistic locks. The leader's apply worker lets a request wait if it meets a lock.
+
+use bytes::Bytes;
+use types::txn::{
+    Assertion, Conflict, ConflictReason, KeyError, Lock, LockKeys, LockKind, Locking, Mutation, Timestamp,
+    TxnOutcome, Unlock,
+};
+
+use super::{
+    codec::LockRow,
+    rows::{Ending, Rows},
+};
+use crate::{Result, limits::OUTCOME_BYTES_MAX};
+
+/// The findings about one key.
+struct Planned {
+    /// `None`: the key stays as it is.
+    lock: Option<Lock>,
+    value: Option<Bytes>,
+}
+
+pub(super) fn lock(ask: &LockKeys, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    let (mut locks, mut values, mut value_bytes) = (Vec::new(), Vec::new(), 0);
+    let outcome =
+        |result, conflict_ts| TxnOutcome::Locking(Locking { result, is_forced: ask.is_forced, conflict_ts });
+    for mutation in &ask.mutations {
+        let Planned { lock, value } = match plan(ask, mutation, rows)? {
+            Ok(planned) => planned,
+            Err(error) => return Ok(outcome(Err(error), Timestamp::ZERO)),
+        };
+        locks.extend(lock);
+        if ask.wants_values || ask.is_forced {
+            value_bytes += value.as_ref().map_or(0, Bytes::len);
+            values.push(value);
+        } else if ask.wants_existence {
+            values.push(value.map(|_| Bytes::new()));
+        }
+        if value_bytes > OUTCOME_BYTES_MAX {
+            let text =
+                format!("the values of these keys exceed {OUTCOME_BYTES_MAX} bytes: lock fewer keys at once");
+            return Ok(outcome(Err(KeyError::Abort(text)), Timestamp::ZERO));
+        }
+    }
+    let passed =
+        locks.iter().map(|lock| lock.for_update_ts).find(|ts| ask.is_forced && *ts > ask.for_update_ts);
+    locks.into_iter().for_each(|lock| rows.put_lock(LockRow { lock, value: Bytes::new() }));
+    Ok(outcome(Ok(values), passed.unwrap_or_default()))
+}
+
+pub(super) fn unlock(ask: &Unlock, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    for key in ask.targets.keys() {
+        let own = rows.own_lock(key, ask.start_ts)?.map(|row| row.lock);
+        if own
+            .is_some_and(|lock| lock.kind == LockKind::Pessimistic && lock.for_update_ts <= ask.for_update_ts)
+        {
+            rows.unlock(key);
+        }
+    }
+    Ok(TxnOutcome::Done)
+}
+
+fn plan(
+    ask: &LockKeys,
+    mutation: &Mutation,
+    rows: &mut Rows<'_>,
+) -> Result<std::result::Result<Planned, KeyError>> {
+    let (key, start_ts) = (&mutation.key, ask.start_ts);
+    let abort = |text: &str| Ok(Err(KeyError::Abort(text.to_owned())));
+    let own = match rows.lock(key)?.map(|row| row.lock) {
+        Some(lock) if lock.start_ts != start_ts => return Ok(Err(KeyError::Locked(Box::new(lock)))),
+        Some(lock) if lock.kind != LockKind::Pessimistic => {
+            return abort("LockTypeNotMatch: the transaction has prewritten the key already");
+        }
+        own => own,
+    };
+    let newest = rows.newest(key)?;
+    let ending = rows.ending_with(key, start_ts, newest.as_ref())?;
+    let mut for_update_ts = ask.for_update_ts;
+    if let Some(newer) = newest.as_ref().filter(|newest| newest.commit_ts > ask.for_update_ts) {
+        if !ask.is_forced || ending.is_some() {
+            return Ok(Err(KeyError::Conflict(Box::new(Conflict {
+                key: key.clone(),
+                primary: ask.primary.clone(),
+                start_ts,
+                other_start_ts: newer.start_ts,
+                other_commit_ts: newer.commit_ts,
+                reason: ConflictReason::Pessimistic,
+            }))));
+        }
+        for_update_ts = newer.commit_ts;
+    }
+    match ending {
+        Some(Ending::RolledBack) => {
+            return abort("PessimisticLockRolledBack: the transaction is rolled back: repeat it");
+        }
+        Some(Ending::Committed(_)) => {
+            return abort("Committed: the transaction has committed the key already");
+        }
+        None => {}
+    }
+    let value = newest.and_then(|newest| newest.value);
+    if value.is_some() && mutation.assertion == Assertion::Absent {
+        return Ok(Err(KeyError::Exists { key: key.clone() }));
+    } else if value.is_none() && ask.skips_absent {
+        return Ok(Ok(Planned { lock: None, value }));
+    }
+    let before = own.unwrap_or_default();
+    // A late duplicate must not bring back a primary that the transaction has replaced.
+    let primary = if before.for_update_ts > for_update_ts { before.primary } else { ask.primary.clone() };
+    let lock = Lock {
+        key: key.clone(),
+        primary,
+        kind: LockKind::Pessimistic,
+        start_ts,
+        ttl_ms: ask.ttl_ms.max(before.ttl_ms),
+        for_update_ts: for_update_ts.max(before.for_update_ts),
+        min_commit_ts: ask.min_commit_ts.max(before.min_commit_ts),
+        ..Lock::default()
+    };
+    Ok(Ok(Planned { lock: Some(lock), value }))
+}

@@ -1,0 +1,142 @@
+//! The rows, commands and reads of transactions (docs/internals/transactions.md).
+//!
+//! Every peer decides each command at apply, by point reads. So there are no latches, and a change of the leader loses nothing.
+//!
+//! Start with [`codec`] for the rows, then read `rows.rs`, `prewrite.rs` and `finish.rs`.
+
+pub mod codec;
+mod collect;
+mod finish;
+mod lock_keys;
+mod prewrite;
+mod read;
+mod rows;
+mod status;
+
+use bytes::Bytes;
+use engine::KvEngine;
+use types::{
+    Outcome,
+    txn::{LockKeys, Mutation, Prewrite, TxnCommand, TxnOutcome},
+};
+
+pub(crate) use self::read::TxnReading;
+use self::rows::Rows;
+pub use self::{
+    collect::{Search, inherit_safe_point},
+    read::{find_locks, page},
+    rows::is_locked,
+};
+use crate::{
+    Invalid, Result, Round,
+    command::{Bounds, Handler, Scope, check_key},
+    keys::TxnRow,
+    limits::PAIR_OVERHEAD_BYTES,
+};
+
+/// The handler of all commands of transactions.
+pub(crate) struct Step<'a>(pub(crate) &'a TxnCommand);
+
+impl<'a> Handler<'a> for Step<'a> {
+    fn check(&self) -> std::result::Result<(), Invalid> {
+        self.0.keys().chain(self.named_keys()).try_for_each(|key| check_key(key))?;
+        let require = |holds: bool, text| if holds { Ok(()) } else { Err(Invalid::Txn(text)) };
+        require(
+            self.0.locking_ts().is_none_or(|ts| !ts.is_zero()),
+            "the start timestamp is zero: ask placement for one",
+        )?;
+        let too_early = "InvalidTxnTso: the commit timestamp must be above the start timestamp";
+        match self.0 {
+            TxnCommand::Commit(commit) => require(commit.commit_ts > commit.start_ts, too_early),
+            TxnCommand::Resolve(resolve) => require(
+                resolve.fates.iter().all(|fate| fate.commit_ts.is_zero() || fate.commit_ts > fate.start_ts),
+                too_early,
+            ),
+            TxnCommand::LockKeys(ask) => {
+                require(ask.wants_values || !ask.skips_absent, "lock_only_if_exists needs return_values")?;
+                require(!ask.is_forced || ask.mutations.len() == 1, "a forced lock takes exactly one key")
+            }
+            TxnCommand::Prewrite(_)
+            | TxnCommand::Rollback(_)
+            | TxnCommand::Unlock(_)
+            | TxnCommand::Heartbeat(_)
+            | TxnCommand::CheckStatus(_)
+            | TxnCommand::CheckSecondaries(_)
+            | TxnCommand::DeleteRange(_)
+            | TxnCommand::Collect(_) => Ok(()),
+        }
+    }
+
+    fn bounds(&self) -> Bounds<'a> {
+        if let TxnCommand::DeleteRange(range) = self.0 {
+            Bounds::of_range(range)
+        } else {
+            Bounds::of_keys(self.0.keys())
+        }
+    }
+
+    /// Counts the primary for each lock, which repeats it.
+    fn size_bytes(&self) -> usize {
+        let of_locks = |mutations: &[Mutation], primary: &Bytes| {
+            mutations.iter().map(|mutation| mutation.value.len() + primary.len()).sum::<usize>()
+        };
+        let keys = self.0.keys().chain(self.named_keys()).map(|key| key.len() + PAIR_OVERHEAD_BYTES);
+        keys.sum::<usize>()
+            + match self.0 {
+                TxnCommand::Prewrite(Prewrite { mutations, primary, .. })
+                | TxnCommand::LockKeys(LockKeys { mutations, primary, .. }) => of_locks(mutations, primary),
+                TxnCommand::Resolve(resolve) => resolve.fates.len() * PAIR_OVERHEAD_BYTES,
+                TxnCommand::DeleteRange(range) => range.start_key.len() + range.end_key.len(),
+                TxnCommand::Commit(_)
+                | TxnCommand::Rollback(_)
+                | TxnCommand::Unlock(_)
+                | TxnCommand::Heartbeat(_)
+                | TxnCommand::CheckStatus(_)
+                | TxnCommand::CheckSecondaries(_)
+                | TxnCommand::Collect(_) => 0,
+            }
+    }
+
+    fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {
+        let mut rows = Rows::new(scope.region_id, engine, round);
+        if let Some(start_ts) = self.0.locking_ts() {
+            rows.check_above_safe_point(start_ts)?;
+        }
+        let outcome = match self.0 {
+            TxnCommand::Prewrite(ask) => prewrite::apply(ask, scope.min_commit_ts, &mut rows)?,
+            TxnCommand::Commit(ask) => finish::commit(ask, &mut rows)?,
+            TxnCommand::Rollback(ask) => finish::rollback(ask, &mut rows)?,
+            TxnCommand::Resolve(ask) => finish::resolve(ask, &mut rows)?,
+            TxnCommand::LockKeys(ask) => lock_keys::lock(ask, &mut rows)?,
+            TxnCommand::Unlock(ask) => lock_keys::unlock(ask, &mut rows)?,
+            TxnCommand::Heartbeat(ask) => status::heartbeat(ask, &mut rows)?,
+            TxnCommand::CheckStatus(ask) => status::check(ask, &mut rows)?,
+            TxnCommand::CheckSecondaries(ask) => status::check_secondaries(ask, &mut rows)?,
+            TxnCommand::Collect(ask) => collect::apply(ask, &mut rows)?,
+            TxnCommand::DeleteRange(range) => {
+                for range in TxnRow::ALL.map(|row| row.range(range)) {
+                    round.batch_mut().delete_range(&[&range.start_key], &[&range.end_key]);
+                }
+                return Ok(TxnOutcome::Done.into());
+            }
+        };
+        if !matches!(outcome, TxnOutcome::Refused(_)) {
+            rows.write();
+        }
+        Ok(outcome.into())
+    }
+}
+
+impl<'a> Step<'a> {
+    /// Returns the keys that the command stores in locks. They may lie in other regions.
+    fn named_keys(&self) -> impl Iterator<Item = &'a Bytes> {
+        let (primary, secondaries) = if let TxnCommand::Prewrite(prewrite) = self.0 {
+            (Some(&prewrite.primary), &prewrite.secondaries[..])
+        } else if let TxnCommand::LockKeys(ask) = self.0 {
+            (Some(&ask.primary), &[][..])
+        } else {
+            (None, &[][..])
+        };
+        primary.into_iter().chain(secondaries)
+    }
+}

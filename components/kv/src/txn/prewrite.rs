@@ -1,0 +1,291 @@
+//! The first phase of a commit, which may be its only one.
+
+use bytes::Bytes;
+use types::txn::{
+    Assertion, Conflict, ConflictReason, Guard, KeyError, Lock, LockKind, Mutation, MutationKind, Prewrite,
+    Timestamp, TxnCommand, TxnOutcome,
+};
+
+use super::{
+    codec::{LockRow, Version},
+    rows::{Ending, Rows},
+};
+use crate::{
+    Result,
+    limits::{MOVED_BYTES_MAX, OUTCOME_BYTES_MAX},
+};
+
+/// The findings about the keys of a prewrite.
+#[derive(Default)]
+struct Plan<'a> {
+    /// The keys to lock.
+    new: Vec<NewLock<'a>>,
+    /// The locks of an earlier attempt: whether each is asynchronous, and its least commit timestamp.
+    repeated: Vec<(bool, Timestamp)>,
+    /// The bytes of the values that a commit in one phase would move.
+    moved_bytes: usize,
+    locks_in_the_way: Vec<KeyError>,
+    lock_bytes: usize,
+    error: Option<KeyError>,
+    failed_assertion: Option<KeyError>,
+}
+
+struct NewLock<'a> {
+    mutation: &'a Mutation,
+    /// The transaction's own.
+    pessimistic: Option<Lock>,
+    /// It keeps its value only for a commit in one phase.
+    newest: Option<Version>,
+}
+
+/// The way in which the keys of a prewrite are committed.
+#[derive(Clone, Copy)]
+enum Way {
+    TwoPhases,
+    Async(Timestamp),
+    OnePhase(Timestamp),
+}
+
+/// Applies a prewrite. `least_ts` is the least commit timestamp that its entry allows, or zero.
+pub(super) fn apply(ask: &Prewrite, least_ts: Timestamp, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    let mut plan = Plan::default();
+    for mutation in &ask.mutations {
+        let (lock, newest) = (rows.lock(&mutation.key)?.map(|row| row.lock), rows.newest(&mutation.key)?);
+        // The own end comes before every error: a retry must not report a conflict of a committed transaction.
+        match rows.ending_with(&mutation.key, ask.start_ts, newest.as_ref())? {
+            Some(Ending::Committed(commit_ts)) if ask.is_one_phase => {
+                return Ok(Way::OnePhase(commit_ts).into());
+            }
+            Some(Ending::Committed(commit_ts)) if ask.is_async => return Ok(Way::Async(commit_ts).into()),
+            Some(Ending::Committed(_)) => return Ok(Way::TwoPhases.into()),
+            Some(Ending::RolledBack) => {
+                return Ok(
+                    conflict(ask, mutation, (ask.start_ts, ask.start_ts), ConflictReason::RolledBack).into()
+                );
+            }
+            None => plan.add(ask, mutation, lock, newest),
+        }
+    }
+    if let Some(error) = plan.error.take() {
+        return Ok(error.into());
+    } else if !plan.locks_in_the_way.is_empty() {
+        return Ok(TxnOutcome::Refused(plan.locks_in_the_way));
+    } else if let Some(error) = plan.failed_assertion.take() {
+        return Ok(error.into());
+    }
+    let way = plan.choose_way(ask, least_ts);
+    match way {
+        // Such a client would take the answer for a commit.
+        Way::TwoPhases if (ask.is_async || ask.is_one_phase) && ask.max_commit_ts.is_zero() => {
+            let text = "the region cannot choose a commit timestamp for this transaction: repeat it, or commit in two phases";
+            return Ok(KeyError::Abort(text.to_owned()).into());
+        }
+        Way::OnePhase(_) if rows.is_full() => {
+            return Ok(TxnOutcome::Unfinished(TxnCommand::Prewrite(ask.clone())));
+        }
+        Way::TwoPhases | Way::Async(_) | Way::OnePhase(_) => {}
+    }
+    plan.new.into_iter().for_each(|new| new.write(ask, way, rows));
+    Ok(way.into())
+}
+
+impl<'a> Plan<'a> {
+    fn add(
+        &mut self,
+        ask: &Prewrite,
+        mutation: &'a Mutation,
+        lock: Option<Lock>,
+        mut newest: Option<Version>,
+    ) {
+        let is_pessimistic = !ask.for_update_ts.is_zero();
+        let pessimistic = match lock {
+            Some(lock) if lock.start_ts != ask.start_ts && mutation.guard == Guard::Locked => {
+                return self.fail(lock_lost());
+            }
+            // No waiter ends a pessimistic transaction's conflict here, so a TTL of zero tells its client not to wait.
+            Some(lock) if lock.start_ts != ask.start_ts && is_pessimistic => {
+                return self.meet(Lock { ttl_ms: 0, ..lock });
+            }
+            Some(lock) if lock.start_ts != ask.start_ts => return self.meet(lock),
+            Some(lock) if lock.kind != LockKind::Pessimistic => {
+                return self.repeated.push((lock.is_async, lock.min_commit_ts));
+            }
+            Some(_) if !is_pessimistic => {
+                return self.fail(KeyError::Abort(
+                    "LockTypeNotMatch: an optimistic prewrite has met its own pessimistic lock".to_owned(),
+                ));
+            }
+            Some(lock) if ![Timestamp::ZERO, lock.for_update_ts].contains(&mutation.locked_at) => {
+                return self.fail(lock_lost());
+            }
+            own => own,
+        };
+        if let Err(error) = check_versions(ask, mutation, pessimistic.is_some(), newest.as_ref()) {
+            return self.fail(error);
+        }
+        let has_value = newest.as_ref().is_some_and(|newest| newest.value.is_some());
+        if mutation.assertion == if has_value { Assertion::Absent } else { Assertion::Exists } {
+            let existing =
+                newest.as_ref().map(|newest| (newest.start_ts, newest.commit_ts)).unwrap_or_default();
+            let (key, start_ts, assertion) = (mutation.key.clone(), ask.start_ts, mutation.assertion);
+            self.failed_assertion.get_or_insert(KeyError::AssertionFailed {
+                key,
+                start_ts,
+                assertion,
+                existing,
+            });
+        }
+        if mutation.kind == MutationKind::CheckAbsent {
+            return;
+        }
+        if let Some(value) = newest.as_mut().and_then(|newest| newest.value.as_mut()) {
+            self.moved_bytes += value.len();
+            if !ask.is_one_phase || self.moved_bytes > MOVED_BYTES_MAX {
+                *value = Bytes::new();
+            }
+        }
+        self.new.push(NewLock { mutation, pessimistic, newest });
+    }
+
+    fn meet(&mut self, lock: Lock) {
+        if self.lock_bytes < OUTCOME_BYTES_MAX {
+            self.lock_bytes += size_of::<Lock>() + lock.size_bytes();
+            self.locks_in_the_way.push(KeyError::Locked(Box::new(lock)));
+        }
+    }
+
+    fn fail(&mut self, error: KeyError) {
+        self.error.get_or_insert(error);
+    }
+
+    /// Chooses one way for all keys. Locks of an earlier attempt keep their timestamps: their client may have them already.
+    fn choose_way(&self, ask: &Prewrite, least_ts: Timestamp) -> Way {
+        let repeated_ts = self.repeated.iter().map(|(_, ts)| *ts).max();
+        if !(ask.is_async || ask.is_one_phase) || self.repeated.iter().any(|(is_async, _)| !is_async) {
+            return Way::TwoPhases;
+        } else if let Some(ts) = repeated_ts.filter(|_| self.new.is_empty()) {
+            return Way::Async(ts);
+        }
+        let own = self
+            .new
+            .iter()
+            .flat_map(|new| &new.pessimistic)
+            .map(|lock| lock.min_commit_ts.max(lock.for_update_ts.next()));
+        let named = [ask.start_ts.next(), ask.for_update_ts.next(), ask.min_commit_ts];
+        let ts = own.chain(named).chain(repeated_ts).fold(least_ts, Timestamp::max);
+        let is_too_late = !ask.max_commit_ts.is_zero() && ts > ask.max_commit_ts;
+        let is_too_early = self.new.iter().flat_map(|new| &new.newest).any(|newest| newest.commit_ts >= ts);
+        if least_ts.is_zero() || is_too_late || is_too_early {
+            Way::TwoPhases
+        } else if ask.is_one_phase && repeated_ts.is_none() {
+            if self.moved_bytes <= MOVED_BYTES_MAX { Way::OnePhase(ts) } else { Way::TwoPhases }
+        } else if ask.is_async {
+            Way::Async(ts)
+        } else {
+            Way::TwoPhases
+        }
+    }
+}
+
+impl NewLock<'_> {
+    fn write(self, ask: &Prewrite, way: Way, rows: &mut Rows<'_>) {
+        let NewLock { mutation, pessimistic, newest } = self;
+        let (kind, value) = match mutation.kind {
+            MutationKind::Put | MutationKind::Insert => (LockKind::Put, mutation.value.clone()),
+            MutationKind::Delete => (LockKind::Delete, Bytes::new()),
+            MutationKind::Keep | MutationKind::CheckAbsent => (LockKind::Keep, Bytes::new()),
+        };
+        let was_locked = pessimistic.is_some();
+        let before = pessimistic.unwrap_or_default();
+        let mut lock = Lock {
+            key: mutation.key.clone(),
+            primary: ask.primary.clone(),
+            kind,
+            start_ts: ask.start_ts,
+            ttl_ms: ask.ttl_ms.max(before.ttl_ms),
+            txn_size: ask.txn_size,
+            for_update_ts: ask.for_update_ts.max(before.for_update_ts),
+            min_commit_ts: ask.min_commit_ts.max(before.min_commit_ts),
+            is_async: false,
+            secondaries: Vec::new(),
+        };
+        match way {
+            Way::TwoPhases => rows.put_lock(LockRow { lock, value }),
+            Way::Async(ts) => {
+                (lock.is_async, lock.min_commit_ts) = (true, ts);
+                if lock.key == lock.primary {
+                    lock.secondaries.clone_from(&ask.secondaries);
+                }
+                rows.put_lock(LockRow { lock, value });
+            }
+            Way::OnePhase(commit_ts) => {
+                if was_locked {
+                    rows.unlock(&mutation.key);
+                }
+                rows.put_version(LockRow { lock, value }, commit_ts, newest);
+            }
+        }
+    }
+}
+
+impl From<Way> for TxnOutcome {
+    fn from(way: Way) -> TxnOutcome {
+        let (min_commit_ts, commit_ts) = match way {
+            Way::TwoPhases => (Timestamp::ZERO, Timestamp::ZERO),
+            Way::Async(ts) => (ts, Timestamp::ZERO),
+            Way::OnePhase(ts) => (Timestamp::ZERO, ts),
+        };
+        TxnOutcome::Prewritten { min_commit_ts, commit_ts }
+    }
+}
+
+/// Checks a mutation against the key's newest version.
+fn check_versions(
+    ask: &Prewrite,
+    mutation: &Mutation,
+    is_locked: bool,
+    newest: Option<&Version>,
+) -> std::result::Result<(), KeyError> {
+    let Some(newest) = newest else { return Ok(()) };
+    match mutation.guard {
+        Guard::Optimistic if newest.commit_ts > ask.start_ts => {
+            let reason = if ask.for_update_ts.is_zero() {
+                ConflictReason::Optimistic
+            } else {
+                ConflictReason::Deferred
+            };
+            return Err(conflict(ask, mutation, (newest.start_ts, newest.commit_ts), reason));
+        }
+        // A lock that has expired does no harm if nobody has written the key meanwhile.
+        Guard::Locked if !is_locked && newest.commit_ts >= ask.start_ts => return Err(lock_lost()),
+        Guard::Optimistic | Guard::Locked | Guard::Blind => {}
+    }
+    if newest.value.is_some() && matches!(mutation.kind, MutationKind::Insert | MutationKind::CheckAbsent) {
+        return Err(KeyError::Exists { key: mutation.key.clone() });
+    }
+    Ok(())
+}
+
+fn conflict(
+    ask: &Prewrite,
+    mutation: &Mutation,
+    other: (Timestamp, Timestamp),
+    reason: ConflictReason,
+) -> KeyError {
+    let (key, primary, (other_start_ts, other_commit_ts)) =
+        (mutation.key.clone(), ask.primary.clone(), other);
+    KeyError::Conflict(Box::new(Conflict {
+        key,
+        primary,
+        start_ts: ask.start_ts,
+        other_start_ts,
+        other_commit_ts,
+        reason,
+    }))
+}
+
+fn lock_lost() -> KeyError {
+    KeyError::Abort(
+        "PessimisticLockNotFound: a lock of the transaction has expired: repeat the transaction".to_owned(),
+    )
+}

@@ -1,0 +1,110 @@
+//! Changes of the safe points.
+
+use types::{
+    ClusterSettings, Feature, WallTime,
+    txn::{SafePoints, ServicePoint},
+};
+
+use super::{serving::Serving, transact::Transaction};
+use crate::core::{
+    api::{Error, Result},
+    ask::MoveSafePoints,
+    limits::{SERVICE_NAME_BYTES_MAX, SERVICES_MAX},
+    rows::Row,
+};
+
+impl Serving {
+    /// Drafts the change, and returns the safe points after it. It is no change of a setting, so the revision stays.
+    pub(super) fn draft_safe_points(
+        &self,
+        ask: &MoveSafePoints,
+        txn: &mut Transaction,
+    ) -> Result<SafePoints> {
+        if !self.settings.cluster_version.has(Feature::Transactions) {
+            return Err(Error::Invalid(
+                "safe points need cluster version 2: run `sheaf upgrade finalize`".to_owned(),
+            ));
+        }
+        let moved = moved(&self.settings.safe_points, ask, self.now.wall, self.timestamps.tso.bound())?;
+        if moved != *self.settings.safe_points {
+            txn.add(Row::Settings(ClusterSettings {
+                safe_points: Box::new(moved.clone()),
+                ..self.settings.clone()
+            }));
+        }
+        Ok(moved)
+    }
+}
+
+/// Returns the safe points after a change. No timestamp that placement has given out lies after `bound`.
+fn moved(old: &SafePoints, ask: &MoveSafePoints, now: WallTime, bound: WallTime) -> Result<SafePoints> {
+    if ask.txn.time() > now.max(bound) {
+        return Err(Error::Invalid(format!(
+            "the safe point {} lies in the future: take it from a timestamp",
+            ask.txn
+        )));
+    }
+    let mut new = old.clone();
+    new.services.retain(|_, service| service.expires > now);
+    if ask.service_life.is_zero() {
+        new.services.remove(&ask.service);
+    } else if !ask.service.is_empty() && ask.service_ts >= old.txn {
+        let life_ms = u64::try_from(ask.service_life.as_millis()).unwrap_or(u64::MAX);
+        let point = ServicePoint { ts: ask.service_ts, expires: WallTime(now.0.saturating_add(life_ms)) };
+        new.services.insert(ask.service.clone(), point);
+    }
+    if new.services.len() > SERVICES_MAX || ask.service.len() > SERVICE_NAME_BYTES_MAX {
+        return Err(Error::Invalid(format!(
+            "at most {SERVICES_MAX} services have a safe point, with names of at most {SERVICE_NAME_BYTES_MAX} bytes"
+        )));
+    }
+    new.txn = new.oldest_service(now).map_or(ask.txn, |(_, service)| ask.txn.min(service.ts)).max(old.txn);
+    new.gc = ask.gc.min(new.txn).max(old.gc);
+    Ok(new)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use types::txn::Timestamp;
+
+    use super::*;
+
+    fn step(points: &mut SafePoints, ask: MoveSafePoints, now: u64) -> (u64, u64) {
+        *points = moved(points, &ask, WallTime(now), WallTime(0)).unwrap();
+        (points.txn.0, points.gc.0)
+    }
+
+    fn to(txn: u64, gc: u64) -> MoveSafePoints {
+        MoveSafePoints { txn: Timestamp(txn), gc: Timestamp(gc), ..MoveSafePoints::default() }
+    }
+
+    fn service(name: &str, ts: u64, life_ms: u64) -> MoveSafePoints {
+        let (service, service_life) = (name.to_owned(), Duration::from_millis(life_ms));
+        MoveSafePoints { service, service_ts: Timestamp(ts), service_life, ..MoveSafePoints::default() }
+    }
+
+    #[test]
+    fn safe_points_never_fall_and_wait_for_services() {
+        let points = &mut SafePoints::default();
+        assert_eq!(step(points, to(10, 20), 1), (10, 10));
+        assert_eq!(step(points, to(5, 5), 1), (10, 10));
+        step(points, service("too late", 9, 100), 1);
+        step(points, service("dump", 15, 100), 1);
+        step(points, service("feed", 25, 900), 1);
+        assert_eq!(step(points, to(30, 0), 100), (15, 10));
+        assert_eq!(step(points, to(30, 0), 101), (25, 10));
+        step(points, service("feed", 0, 0), 101);
+        assert_eq!(step(points, to(30, 27), 101), (30, 27));
+        assert!(points.services.is_empty());
+    }
+
+    #[test]
+    fn the_future_and_too_many_services_are_refused() {
+        let mut points = SafePoints::default();
+        assert!(moved(&points, &to(Timestamp::at(WallTime(8)).0, 0), WallTime(7), WallTime(0)).is_err());
+        (0..SERVICES_MAX).for_each(|at| _ = step(&mut points, service(&at.to_string(), 1, 9), 1));
+        assert!(moved(&points, &service("one more", 1, 9), WallTime(1), WallTime(0)).is_err());
+    }
+}

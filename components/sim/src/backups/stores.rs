@@ -1,0 +1,56 @@
+//! The stores as a backup sees them.
+
+use std::{future::ready, time::Duration};
+
+use backup::{Error, Result, Stores};
+use futures::channel::oneshot;
+use types::{CutReport, CutStep, Instant, KeyRange, Page, PinRead, StoreId, txn::Timestamp};
+
+use crate::{
+    port::{Order, Port},
+    world::{AnswerBody, CallBody},
+};
+
+impl Stores for Port {
+    fn find(&self) -> impl Future<Output = Result<Vec<StoreId>>> {
+        ready(Ok(self.store_ids()))
+    }
+
+    /// The transactions' janitor does the work, over its own port.
+    async fn settle(&self, range: &KeyRange) -> Result<Option<(KeyRange, Timestamp)>> {
+        let (caller, answer) = oneshot::channel();
+        self.order(Order::Settle(caller));
+        let ts = answer.await.map_err(|_| Error::port("locks are in the way"))?;
+        Ok(ts.map(|ts| (range.clone(), ts)))
+    }
+
+    async fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> Result<CutReport> {
+        let answer = self.call(store_id, CallBody::Cut(step, pin_id)).await;
+        if let AnswerBody::Cut(Ok(report)) = answer {
+            Ok(report)
+        } else {
+            Err(Error::port(format!("{answer:?}")))
+        }
+    }
+
+    async fn read(&self, store_id: StoreId, read: PinRead) -> Result<Page> {
+        let answer = self.call(store_id, CallBody::ReadPin(read)).await;
+        if let AnswerBody::Page(Ok(page)) = answer {
+            Ok(page)
+        } else {
+            Err(Error::port(format!("{answer:?}")))
+        }
+    }
+
+    fn now(&self) -> Instant {
+        self.time()
+    }
+
+    async fn sleep(&self, time: Duration) {
+        self.pass(time).await;
+    }
+
+    fn draw_pin_id(&self) -> u64 {
+        self.new_id()
+    }
+}

@@ -1,0 +1,58 @@
+//! The record of all transactions, and of what is known about their fates.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use check::txn::Record;
+use types::txn::{Prewrite, Timestamp};
+
+#[derive(Default)]
+pub(super) struct Book {
+    pub(super) records: Vec<Record>,
+    /// The primaries of the transactions that have sent a prewrite, by start timestamp.
+    primaries: BTreeMap<Timestamp, Bytes>,
+    /// The commit timestamp of each transaction whose fate is known. Zero: it is rolled back.
+    fates: BTreeMap<Timestamp, Timestamp>,
+    /// The latest commit that was acknowledged.
+    pub(super) known_ts: Timestamp,
+    pub(super) violation: Option<String>,
+}
+
+impl Book {
+    pub(super) fn on_prewrite(&mut self, prewrite: &Prewrite) {
+        self.primaries.insert(prewrite.start_ts, prewrite.primary.clone());
+    }
+
+    /// Takes what a client was told, or a primary has shown. The two must agree.
+    pub(super) fn on_fate(&mut self, start_ts: Timestamp, commit_ts: Timestamp) {
+        let before = *self.fates.entry(start_ts).or_insert(commit_ts);
+        if before != commit_ts {
+            self.fail(format!("transaction {start_ts} has two fates: {before} and {commit_ts}"));
+        }
+    }
+
+    pub(super) fn fail(&mut self, text: String) {
+        self.violation.get_or_insert(text);
+    }
+
+    /// Returns a transaction that began up to a timestamp and has no known fate, with its primary.
+    pub(super) fn find_open(&self, max_ts: Timestamp) -> Option<(Timestamp, Bytes)> {
+        let mut open =
+            self.primaries.range(..=max_ts).filter(|(start_ts, _)| !self.fates.contains_key(start_ts));
+        open.next().map(|(start_ts, primary)| (*start_ts, primary.clone()))
+    }
+
+    pub(super) fn committed_count(&self) -> u64 {
+        self.fates.values().filter(|commit_ts| !commit_ts.is_zero()).count() as u64
+    }
+
+    /// Returns the records with their fates.
+    pub(super) fn history(&self) -> Vec<Record> {
+        let commit_ts =
+            |record: &Record| self.fates.get(&record.start_ts).filter(|_| !record.writes.is_empty()).copied();
+        self.records
+            .iter()
+            .map(|record| Record { commit_ts: commit_ts(record).unwrap_or_default(), ..record.clone() })
+            .collect()
+    }
+}

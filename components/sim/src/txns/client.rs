@@ -1,0 +1,234 @@
+//! The cluster as one life of a transactional client sees it. The client may die or freeze before any call. It loses answers, asks
+//! followers, and its requests may come again seconds later.
+
+use std::{
+    cell::{Cell, RefCell},
+    future::pending,
+    pin::pin,
+    rc::Rc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use client::{
+    Cause, Error,
+    core::{
+        Action, CallError, Event, Position, RegionCache, Reply, Request, RetryPolicy, Work,
+        txn::{self, Cluster, TxnWork},
+    },
+    limits::{CALL_TIMEOUT, PLACEMENT_TIMEOUT},
+};
+use futures::{
+    FutureExt, StreamExt,
+    channel::oneshot,
+    future::{AbortHandle, Either, abortable, select},
+    stream::FuturesUnordered,
+};
+use placement::{AllocateTimestamps, Ask, FindRegion};
+use types::{
+    Instant, ReplicaRead, StoreId,
+    txn::{Heartbeat, Targets, Timestamp, TxnCommand},
+};
+
+use super::Shared;
+use crate::{
+    clients::{begins_at, body_of, learn, reply_of},
+    world::{AnswerBody, CallBody},
+};
+
+#[derive(Clone)]
+pub(super) struct SimClient(Rc<Life>);
+
+struct Life {
+    shared: Rc<Shared>,
+    cache: Rc<RefCell<RegionCache>>,
+    /// The calls until the client dies or freezes.
+    calls_left: Cell<u64>,
+    /// Dropped at its death.
+    alive: Cell<Option<oneshot::Sender<()>>>,
+    frozen_until: Cell<Instant>,
+    /// True if it sends what Rust's stock client sends.
+    is_like_rust: bool,
+}
+
+pub(super) struct Heart(AbortHandle);
+
+impl SimClient {
+    /// Returns a client, and the end of its life.
+    pub(super) fn new(
+        shared: &Rc<Shared>,
+        cache: &Rc<RefCell<RegionCache>>,
+        call_count: u64,
+    ) -> (SimClient, oneshot::Receiver<()>) {
+        let (alive, death) = oneshot::channel();
+        let life = Life {
+            shared: Rc::clone(shared),
+            cache: Rc::clone(cache),
+            calls_left: Cell::new(call_count),
+            alive: Cell::new(Some(alive)),
+            frozen_until: Cell::default(),
+            is_like_rust: shared.happens(300),
+        };
+        (SimClient(Rc::new(life)), death)
+    }
+
+    pub(super) async fn ask<C: Ask>(&self, question: C) -> Option<C::Answer> {
+        let AnswerBody::Placement(Ok(answer)) = self.ask_placement(question.into()).await else {
+            return None;
+        };
+        C::unwrap(answer).ok()
+    }
+
+    async fn ask_placement(&self, call: placement::Call) -> AnswerBody {
+        let stores = self.0.shared.port.store_ids();
+        let store_id = if stores.is_empty() { StoreId(0) } else { self.0.shared.pick(&stores) };
+        self.call(store_id, CallBody::Placement(call), PLACEMENT_TIMEOUT).await
+    }
+
+    async fn call(&self, store_id: StoreId, body: CallBody, timeout: Duration) -> AnswerBody {
+        let Life { shared, calls_left, alive, frozen_until, .. } = &*self.0;
+        if calls_left.replace(calls_left.get().wrapping_sub(1)) == 0 {
+            let dies = shared.happens(600);
+            frozen_until.set(if dies {
+                Instant::MAX
+            } else {
+                self.now() + shared.skewed(Duration::from_secs(8))
+            });
+            alive.set(alive.take().filter(|_| !dies));
+        }
+        match frozen_until.get() {
+            Instant::MAX => pending().await,
+            until if until > self.now() => self.sleep(until.since(self.now())).await,
+            _ => {}
+        }
+        if matches!(body, CallBody::Write(..)) && !shared.is_stopping.get() && shared.happens(30) {
+            let (copy, delay, port) =
+                (body.clone(), shared.skewed(Duration::from_secs(6)), Rc::clone(&shared.port));
+            shared.spawn(async move {
+                port.pass(delay).await;
+                select(pin!(port.call(store_id, copy)), pin!(port.pass(timeout))).await;
+            });
+        }
+        let is_lost = matches!(body, CallBody::Write(..)) && !shared.is_stopping.get() && shared.happens(50);
+        match select(pin!(shared.port.call(store_id, body)), pin!(self.sleep(timeout))).await {
+            Either::Left((answer, _)) if !is_lost => answer,
+            Either::Left(_) | Either::Right(_) => AnswerBody::Broken,
+        }
+    }
+
+    async fn perform(&self, action: Action) -> Event {
+        match action {
+            Action::Send { part, mut call } => {
+                self.vary(&mut call.work);
+                let follower = self.0.shared.happens(100).then(|| self.0.shared.pick(&call.region.peers));
+                let follower = follower.filter(|_| !call.work.is_write());
+                call.peer = follower.unwrap_or(call.peer);
+                let (store_id, mut body) = (call.peer.store_id, body_of(call));
+                if let CallBody::Read(context, _) = &mut body {
+                    context.replica_read = follower.map(|_| ReplicaRead::default());
+                }
+                let result: Result<Reply, CallError> =
+                    reply_of(self.call(store_id, body, CALL_TIMEOUT).await);
+                Event::Answer { part, result }
+            }
+            Action::LookUp { part, position, newer_than } => {
+                let is_known = self.0.cache.borrow().is_newer(&position, newer_than);
+                Event::LookedUp { part, result: if is_known { Ok(()) } else { self.look_up(position).await } }
+            }
+            Action::Wait { part, until } => {
+                self.sleep(until.since(self.now())).await;
+                Event::Wake { part }
+            }
+            Action::BeginSession { .. } | Action::Finish(_) => {
+                unreachable!("a transaction has no session, and the end is taken out")
+            }
+        }
+    }
+
+    /// Gives a request the form that Rust's stock client sends: it resolves whole regions, and expects no pushed locks.
+    fn vary(&self, work: &mut Work) {
+        let (true, Work::Txn(TxnWork::Write(command))) = (self.0.is_like_rust, work) else { return };
+        if let TxnCommand::Resolve(resolve) = &mut **command {
+            resolve.targets = Targets::of(Vec::new());
+        } else if let TxnCommand::Prewrite(prewrite) = &mut **command {
+            (prewrite.min_commit_ts, prewrite.max_commit_ts) = (Timestamp::ZERO, Timestamp::ZERO);
+        }
+    }
+
+    async fn look_up(&self, position: Position) -> Result<(), String> {
+        let (key, end) = match position {
+            Position::At(key) => (key, None),
+            Position::Before(end) if end.is_empty() => (Bytes::from_static(&[0xff]), None),
+            Position::Before(end) => (end.clone(), Some(end)),
+        };
+        let mut answer = self.ask_placement(FindRegion::ByKey(key).into()).await;
+        if let Some(end) = end.filter(|end| begins_at(&answer, end)) {
+            answer = self.ask_placement(FindRegion::BeforeKey(end).into()).await;
+        }
+        learn(&mut self.0.cache.borrow_mut(), answer)
+    }
+}
+
+impl Cluster for SimClient {
+    type Heart = Heart;
+
+    async fn carry_out(&self, work: Work) -> client::Result<Reply> {
+        if let Work::Txn(TxnWork::Write(command)) = &work
+            && let TxnCommand::Prewrite(prewrite) = &**command
+        {
+            self.0.shared.book.borrow_mut().on_prewrite(prewrite);
+        }
+        let (mut request, mut event) = (Request::new(work, RetryPolicy::default()), Event::Start);
+        let (mut under_way, mut actions) = (FuturesUnordered::new(), Vec::new());
+        loop {
+            request.step(self.now(), &mut self.0.cache.borrow_mut(), event, &mut actions);
+            for action in actions.drain(..) {
+                if let Action::Finish(result) = action {
+                    return result;
+                }
+                under_way.push(self.perform(action));
+            }
+            event = under_way.next().await.expect("a request with nothing under way has finished");
+        }
+    }
+
+    async fn timestamp(&self) -> client::Result<Timestamp> {
+        for _ in 0..5 {
+            if let Some(timestamp) = self.ask(AllocateTimestamps { count: 1 }).await {
+                return Ok(Timestamp(timestamp.version()));
+            }
+            self.sleep(Duration::from_millis(50)).await;
+        }
+        Err(Error::Failed(Cause::Placement("no timestamp came".to_owned())))
+    }
+
+    fn has_keyspaces(&self) -> bool {
+        false
+    }
+
+    fn now(&self) -> Instant {
+        self.0.shared.port.time()
+    }
+
+    async fn sleep(&self, time: Duration) {
+        self.0.shared.port.pass(time).await;
+    }
+
+    fn detach(&self, command: TxnCommand) {
+        let client = self.clone();
+        self.0.shared.spawn(async move { drop(client.carry_out(command.into()).await) });
+    }
+
+    fn start_heart(&self, first: Heartbeat) -> Heart {
+        let client = self.clone();
+        let (beating, handle) = abortable(async move { txn::keep_alive(&client, first).await });
+        self.0.shared.spawn(beating.map(drop));
+        Heart(handle)
+    }
+}
+
+impl Drop for Heart {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

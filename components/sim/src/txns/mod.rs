@@ -1,0 +1,327 @@
+//! Transactions, with the production code of `client::core::txn` over the simulated network, beside the raw clients.
+//!
+//! Clients of every commit mode move money, lock keys, die and freeze. A janitor ends expired locks, and raises the safe points to
+//! a few seconds ago. Before versions may go, it asks the primaries for the fates that no client has learnt.
+
+mod bank;
+mod book;
+mod client;
+
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    ops::ControlFlow,
+    pin::pin,
+    rc::Rc,
+    time::Duration,
+};
+
+use ::client::core::{
+    Reply,
+    txn::{self, Cluster, Patience},
+};
+use bytes::Bytes;
+use check::txn::Record;
+use futures::{
+    FutureExt,
+    channel::oneshot::Sender,
+    future::{LocalBoxFuture, select},
+    stream::FuturesUnordered,
+};
+use kv::keys::TxnRow;
+use placement::MoveSafePoints;
+use types::{
+    Feature, KeyRange, Outcome, StoredPair,
+    memcomparable::encode_key,
+    txn::{CheckStatus, Lock, Status, Timestamp, TxnCommand, TxnOutcome},
+};
+
+use self::{book::Book, client::SimClient};
+use crate::{
+    backups::POLL,
+    checks::Violation,
+    clients::key,
+    port::{Order, Port},
+    world::{Alarm, AnswerBody, Answered, CallId, Rng, World, network::Site},
+};
+
+/// The number of the alarm at which the janitor looks at the stores' locks. Higher numbers end a sleep.
+const LOOK: u64 = 0;
+
+const JANITOR_INTERVAL: Duration = Duration::from_secs(1);
+
+pub struct Txns {
+    shared: Rc<Shared>,
+    tasks: FuturesUnordered<LocalBoxFuture<'static, ()>>,
+    calls: BTreeMap<CallId, Sender<AnswerBody>>,
+    sleepers: BTreeMap<u64, Sender<()>>,
+}
+
+/// The state that all tasks share.
+struct Shared {
+    port: Rc<Port>,
+    rng: RefCell<Rng>,
+    key_count: u64,
+    book: RefCell<Book>,
+    spawned: RefCell<Vec<LocalBoxFuture<'static, ()>>>,
+    /// The locks that the janitor has found and not looked at.
+    locks: RefCell<Vec<Lock>>,
+    working_count: Cell<usize>,
+    is_stopping: Cell<bool>,
+    /// True when every fate is known, and every old version may go.
+    is_swept: Cell<bool>,
+    /// True if a backup has an answer that it has not seen.
+    has_settled: Cell<bool>,
+}
+
+impl Txns {
+    /// Begins with clients whose accounts lie between the raw keys. There must be four keys or more.
+    pub fn begin(world: &mut World, seed: u64, key_count: u64) -> Txns {
+        let mut rng = Rng::new(seed, "transactions");
+        let client_count = 2 + rng.place(4);
+        let shared = Rc::new(Shared {
+            port: Rc::default(),
+            rng: RefCell::new(rng),
+            key_count,
+            book: RefCell::default(),
+            spawned: RefCell::default(),
+            locks: RefCell::default(),
+            working_count: Cell::new(client_count),
+            is_stopping: Cell::new(false),
+            is_swept: Cell::new(false),
+            has_settled: Cell::new(false),
+        });
+        (0..client_count).for_each(|_| shared.spawn(work(Rc::clone(&shared))));
+        shared.spawn(end_expired_locks(Rc::clone(&shared)));
+        shared.spawn(advance_safe_points(Rc::clone(&shared)));
+        world.alarm(world.now() + JANITOR_INTERVAL, Alarm::Txn(LOOK));
+        Txns { shared, tasks: FuturesUnordered::new(), calls: BTreeMap::new(), sleepers: BTreeMap::new() }
+    }
+
+    /// Lets the clients begin no further transaction.
+    pub fn stop(&mut self) {
+        self.shared.is_stopping.set(true);
+    }
+
+    #[must_use]
+    pub fn committed_count(&self) -> u64 {
+        self.shared.book.borrow().committed_count()
+    }
+
+    pub(crate) fn are_possible(world: &World) -> bool {
+        let mut stores = world.hosts().filter_map(|host| world.store(host));
+        stores.any(|store| store.cluster_version().has(Feature::Transactions))
+    }
+
+    /// Tells a backup its timestamp, once the locks up to it are gone.
+    pub(crate) fn settle(&self, world: &mut World, caller: Sender<Option<Timestamp>>) {
+        let (shared, (client, _)) =
+            (Rc::clone(&self.shared), SimClient::new(&self.shared, &Rc::default(), u64::MAX));
+        self.shared.spawn(async move {
+            if let Ok(ts) = client.timestamp().await
+                && txn::sweep(&client, KeyRange::ALL, ts, Patience::Waits(Duration::from_secs(10)))
+                    .await
+                    .is_ok()
+            {
+                caller.send(Some(ts)).unwrap_or_default();
+            }
+            shared.has_settled.set(true);
+        });
+        world.alarm(world.now(), Alarm::Txn(POLL));
+    }
+
+    /// Takes the accounts of a backup as a read.
+    pub(crate) fn record_backup(&self, start_ts: Timestamp, pairs: &BTreeMap<Bytes, StoredPair>) {
+        let read = |key: Bytes| (key.to_vec(), pairs.get(&encode_key(&key)).map(|pair| pair.value.to_vec()));
+        let reads = (0..self.shared.key_count).map(key).map(read).collect();
+        self.shared.book.borrow_mut().records.push(Record { start_ts, reads, ..Record::default() });
+    }
+
+    /// Returns what is left of transactions, beside the newest versions, that should be gone after the clients have stopped.
+    #[must_use]
+    pub fn leftover(&self, world: &World) -> Option<String> {
+        if !Txns::are_possible(world) {
+            return None;
+        } else if !self.shared.is_swept.get() {
+            return Some("the last sweep has not ended".to_owned());
+        }
+        world.client_regions().into_iter().find_map(|region_id| {
+            let (host, status) = world.leader_of(region_id)?;
+            let (snapshot, range) = (world.engines(host)?.1.snapshot(), &status.region?.range);
+            let mut found = None;
+            for rows in [TxnRow::Older, TxnRow::Lock, TxnRow::Mark].map(|kind| kind.range(range)) {
+                let mut visit = |key: &[u8], _: &[u8]| {
+                    found = Some(format!("region {region_id} still has the row {}", key.escape_ascii()));
+                    ControlFlow::Break(())
+                };
+                snapshot.scan(&rows.start_key, &rows.end_key, false, &mut visit).ok()?;
+            }
+            found
+        })
+    }
+
+    /// Checks the history. Returns the number of transactions that could be part of a write skew.
+    pub fn check(&self) -> Result<usize, Violation> {
+        check::txn::check(&self.shared.book.borrow().history())
+            .map_err(|violation| Violation::Txn(violation.to_string()))
+    }
+
+    pub(crate) fn on_answer(&mut self, world: &mut World, answered: Answered) -> Result<(), Violation> {
+        self.calls
+            .remove(&answered.id)
+            .into_iter()
+            .for_each(|caller| drop(caller.send(answered.body.clone())));
+        self.advance(world)
+    }
+
+    pub(crate) fn on_alarm(&mut self, world: &mut World, number: u64) -> Result<(), Violation> {
+        if let Some(sleeper) = self.sleepers.remove(&number) {
+            sleeper.send(()).unwrap_or_default();
+        } else if number == LOOK && !self.shared.is_swept.get() {
+            let stores = world.hosts().filter_map(|host| world.store(host));
+            self.shared.locks.replace(
+                stores.flat_map(|store| store.find_locks(&KeyRange::ALL).unwrap_or_default().0).collect(),
+            );
+            world.alarm(world.now() + JANITOR_INTERVAL, Alarm::Txn(LOOK));
+        }
+        self.advance(world)
+    }
+
+    /// Runs the tasks until all wait for the world, and carries out their orders.
+    fn advance(&mut self, world: &mut World) -> Result<(), Violation> {
+        let Shared { port, spawned, book, .. } = &*self.shared;
+        while port.poll(world, &mut self.tasks).is_some() || !spawned.borrow().is_empty() {
+            self.tasks.extend(spawned.take());
+        }
+        if self.shared.has_settled.take() {
+            world.alarm(world.now(), Alarm::Backup(POLL));
+        }
+        for order in port.take_orders() {
+            match order {
+                Order::Settle(_) => unreachable!("only a backup asks for that"),
+                Order::Sleep(time, sleeper) => {
+                    let number = port.new_id();
+                    self.sleepers.insert(number, sleeper);
+                    world.alarm(world.now() + time, Alarm::Txn(number));
+                }
+                Order::Call(store_id, body, caller) => match world.host_of(store_id) {
+                    Some(host) => drop(self.calls.insert(world.call(Site::Txns, host, *body), caller)),
+                    None => {
+                        // The caller learns of the refusal with the next event.
+                        drop(caller);
+                        world.alarm(world.now() + Duration::from_millis(1), Alarm::Txn(POLL));
+                    }
+                },
+            }
+        }
+        book.borrow_mut().violation.take().map_or(Ok(()), |text| Err(Violation::Txn(text)))
+    }
+}
+
+impl Drop for Txns {
+    /// Drops the tasks, which share what holds them.
+    fn drop(&mut self) {
+        self.tasks.clear();
+        while !self.shared.spawned.take().is_empty() {}
+    }
+}
+
+impl Shared {
+    fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.spawned.borrow_mut().push(task.boxed_local());
+    }
+
+    fn happens(&self, permille: u64) -> bool {
+        self.rng.borrow_mut().happens(permille)
+    }
+
+    fn pick<T: Copy>(&self, items: &[T]) -> T {
+        self.rng.borrow_mut().pick(items)
+    }
+
+    fn skewed(&self, max: Duration) -> Duration {
+        self.rng.borrow_mut().skewed(Duration::from_millis(1), max)
+    }
+}
+
+/// Runs the transactions of one client, life after life.
+async fn work(shared: Rc<Shared>) {
+    let cache = Rc::default();
+    while !shared.is_stopping.get() {
+        let call_count = if shared.happens(80) { shared.rng.borrow_mut().below(16) } else { u64::MAX };
+        let (client, death) = SimClient::new(&shared, &cache, call_count);
+        select(pin!(bank::transact(&client, &shared)), death).await;
+        shared.port.pass(shared.skewed(Duration::from_millis(200))).await;
+    }
+    shared.working_count.update(|count| count - 1);
+}
+
+async fn end_expired_locks(shared: Rc<Shared>) {
+    let (client, _) = SimClient::new(&shared, &Rc::default(), u64::MAX);
+    while !shared.is_swept.get() {
+        client.sleep(JANITOR_INTERVAL).await;
+        drop(txn::end_expired(&client, shared.locks.take()).await);
+    }
+}
+
+async fn advance_safe_points(shared: Rc<Shared>) {
+    let (client, _) = SimClient::new(&shared, &Rc::default(), u64::MAX);
+    // The safe point is this many intervals old.
+    let (age, mut timestamps) = (1 + shared.rng.borrow_mut().place(8), Vec::new());
+    // After the clients have stopped, the janitor alone must end their locks, and their late requests come.
+    let mut calm_count = 0;
+    while !shared.is_swept.get() {
+        client.sleep(JANITOR_INTERVAL).await;
+        timestamps.extend(client.timestamp().await);
+        if shared.working_count.get() > 0 {
+            if let Some(ts) = timestamps.len().checked_sub(age + 1).map(|at| timestamps[at]) {
+                advance(&client, &shared, ts).await;
+            }
+            continue;
+        }
+        calm_count += 1;
+        if calm_count > 8
+            && txn::sweep(
+                &client,
+                KeyRange::ALL,
+                *timestamps.last().unwrap_or(&Timestamp::ZERO),
+                Patience::Waits(Duration::ZERO),
+            )
+            .await
+            .is_ok()
+            && bank::audit(&client, &shared, None).await.is_ok()
+            && let Ok(ts) = client.timestamp().await
+        {
+            shared.is_swept.set(advance(&client, &shared, ts).await.is_some());
+        }
+    }
+}
+
+/// Raises both safe points, as a store's janitor does.
+async fn advance(client: &SimClient, shared: &Shared, ts: Timestamp) -> Option<()> {
+    client.ask(MoveSafePoints { txn: ts, ..MoveSafePoints::default() }).await?;
+    txn::sweep(client, KeyRange::ALL, ts, Patience::None).await.ok()?;
+    loop {
+        let Some((start_ts, primary)) = shared.book.borrow().find_open(ts) else { break };
+        let ask = CheckStatus {
+            primary,
+            start_ts,
+            current_ts: Timestamp::MAX,
+            rolls_back_absent: true,
+            ..CheckStatus::default()
+        };
+        let Reply::Parts(mut parts) = client.carry_out(TxnCommand::CheckStatus(ask).into()).await.ok()?
+        else {
+            return None;
+        };
+        let (_, Reply::Written(Outcome::Txn(outcome))) = parts.pop()? else { return None };
+        let TxnOutcome::Status(status) = *outcome else { return None };
+        let commit_ts = match status {
+            Status::Committed(commit_ts) => commit_ts,
+            Status::RolledBack | Status::Expired | Status::Abandoned => Timestamp::ZERO,
+            Status::Locked { .. } | Status::Unlocked | Status::NotLocked => return None,
+        };
+        shared.book.borrow_mut().on_fate(start_ts, commit_ts);
+    }
+    client.ask(MoveSafePoints { gc: ts, ..MoveSafePoints::default() }).await.map(drop)
+}

@@ -1,0 +1,98 @@
+//! The writes of a raft worker that wait for a new timestamp of placement. One question serves all regions.
+
+use std::sync::Arc;
+
+use types::{
+    WallTime,
+    txn::{Timestamp, TxnCommand},
+};
+
+use super::{RaftMail, RaftWorker};
+use crate::{
+    Error, Responder, handle::request::Admitted, limits::TIMESTAMP_WAITS_MAX, peer::Peer,
+    session::client_ids::IdCheck, shared::Shared, txn::Tenure,
+};
+
+#[derive(Default)]
+pub(crate) struct TimestampWaits {
+    /// The writes that came before the open question. Empty if there is none.
+    asked: Vec<(Admitted, Need)>,
+    /// The writes that came after it. Its answer may be too old for them.
+    later: Vec<(Admitted, Need)>,
+}
+
+/// The reason for a wait.
+enum Need {
+    ClientId(IdCheck),
+    /// The leader chooses its first commit timestamp in this tenure.
+    Floor(Tenure),
+}
+
+impl TimestampWaits {
+    /// Returns a write that may be proposed, or holds it until placement has answered.
+    pub(crate) fn pass(
+        &mut self,
+        admitted: Admitted,
+        peer: &Peer,
+        wall: WallTime,
+        worker_at: usize,
+        shared: &Shared,
+    ) -> Option<Admitted> {
+        let request = &admitted.proposal.request;
+        let need = match request.session {
+            Some(stamp) => IdCheck::of(stamp, peer, wall, shared).map(Need::ClientId),
+            None if request.command.txn().is_some_and(TxnCommand::needs_commit_ts)
+                && !peer.may_choose_commit_ts() =>
+            {
+                peer.tenure().map(Need::Floor)
+            }
+            None => None,
+        };
+        let Some(need) = need else { return Some(admitted) };
+        if self.later.len() >= TIMESTAMP_WAITS_MAX {
+            admitted
+                .proposal
+                .responder
+                .reply(Err(Error::busy("too many writes wait for a timestamp of placement")));
+        } else {
+            self.later.push((admitted, need));
+            self.ask(worker_at, shared);
+        }
+        None
+    }
+
+    /// Asks for a timestamp, if writes wait for one and no question is open.
+    fn ask(&mut self, worker_at: usize, shared: &Shared) {
+        if self.asked.is_empty() && !self.later.is_empty() {
+            self.asked = std::mem::take(&mut self.later);
+            let mailbox = Arc::clone(&shared.router.raft[worker_at]);
+            let responder = Responder::new(move |result| mailbox.send(RaftMail::Timestamp(result.ok())));
+            shared.placement.ask_timestamp(responder);
+        }
+    }
+}
+
+impl RaftWorker {
+    /// Decides about the writes that have waited for this timestamp. `None`: placement has given none.
+    pub(super) fn on_timestamp(&mut self, timestamp: Option<u64>) {
+        for (admitted, need) in std::mem::take(&mut self.timestamp_waits.asked) {
+            let region_id = admitted.proposal.context.region_id;
+            let peer = self.peers.get_mut(&region_id).map(|peer| &mut **peer);
+            timestamp.into_iter().for_each(|timestamp| self.shared.health.note_timestamp(timestamp));
+            let decided = match (timestamp, need) {
+                (None, _) => Err(Error::busy("placement gives no timestamp, which this write needs")),
+                (Some(timestamp), Need::ClientId(check)) => check.decide(timestamp, peer),
+                (Some(timestamp), Need::Floor(tenure)) => {
+                    self.shared.txns.floors.raise(region_id, Timestamp(timestamp));
+                    peer.into_iter().for_each(|peer| peer.on_floor_raised(tenure));
+                    Ok(())
+                }
+            };
+            match decided {
+                Ok(()) => self.on_proposal(admitted),
+                Err(error) => admitted.proposal.responder.reply(Err(error)),
+            }
+        }
+        self.timestamp_waits.ask(self.at, &self.shared);
+    }
+}

@@ -1,0 +1,172 @@
+//! The checks of a transaction's request before it goes to a worker.
+
+use std::sync::{Arc, Weak};
+
+use types::{
+    Answer, Command, Feature, KeyRange, Outcome, Query, Request, SizeEffect,
+    memcomparable::next_key,
+    txn::{Lock, LockKind, LockScan, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
+};
+
+use crate::{
+    Error, Proposal, ReadRequest, RequestContext, Responder, Result, Store,
+    handle::Inner,
+    limits::{RESOLVED_KEYS_MAX, TIMESTAMP_AHEAD_MAX_MS},
+};
+
+/// A request that ends a transaction's locks wherever they are in a region.
+struct Sweep {
+    /// Weak, because this waits in mailboxes that the store owns.
+    store: Weak<Inner>,
+    context: RequestContext,
+    command: TxnCommand,
+    /// The part of the region that is still to be searched.
+    ranges: Vec<KeyRange>,
+    responder: Responder<Outcome>,
+}
+
+impl Store {
+    /// Returns a proposal that may go to its raft worker. Else it is answered, or comes back to [`Store::submit`] later.
+    pub(crate) fn admit_txn_write(&self, mut proposal: Proposal) -> Option<Proposal> {
+        let Command::Txn(command) = &mut proposal.request.command else { return Some(proposal) };
+        let safe_point = self.inner.txns.txn_safe_point();
+        let too_old = command.locking_ts().filter(|ts| *ts <= safe_point && !safe_point.is_zero());
+        let checked = self.check_txn(too_old, safe_point).and_then(|()| match proposal.request.session {
+            Some(_) => Err(Error::Invalid(
+                "a request of a transaction has no session: it is safe to repeat".to_owned(),
+            )),
+            None => Ok(()),
+        });
+        proposal.context.is_light |= command.size_effect() == SizeEffect::Finishes;
+        let latest_ts = command.latest_ts();
+        if let Err(error) = checked {
+            proposal.responder.reply(Err(error));
+        } else if !self.is_plausible(latest_ts) {
+            self.confirm(latest_ts, move |confirmed| match confirmed {
+                Ok(store) => store.submit(vec![proposal]),
+                Err(error) => proposal.responder.reply(Err(error)),
+            });
+        } else if let Some(Targets::Ranges(ranges)) = command.targets_mut() {
+            let (ranges, command) = (std::mem::take(ranges), (**command).clone());
+            let Proposal { context, responder, .. } = proposal;
+            Sweep { store: Arc::downgrade(&self.inner), context, command, ranges, responder }.search();
+        } else {
+            return Some(proposal);
+        }
+        None
+    }
+
+    /// Returns a read that may go to its read worker, likewise.
+    pub(crate) fn admit_txn_read(&self, mut read: ReadRequest) -> Option<ReadRequest> {
+        let Query::Txn(query) = &read.query else { return Some(read) };
+        // A follower's answer would not raise the leader's floor.
+        read.context.replica_read = None;
+        let (safe_point, latest_ts) = (self.inner.txns.txn_safe_point(), query.latest_ts());
+        let too_old =
+            Some(query.ts()).filter(|ts| *ts < safe_point && !matches!(**query, TxnQuery::Locks(_)));
+        if let Err(error) = self.check_txn(too_old, safe_point) {
+            read.responder.reply(Err(error));
+        } else if !self.is_plausible(latest_ts) {
+            self.confirm(latest_ts, move |confirmed| match confirmed {
+                Ok(store) => store.read(vec![read]),
+                Err(error) => read.responder.reply(Err(error)),
+            });
+        } else {
+            return Some(read);
+        }
+        None
+    }
+
+    fn check_txn(&self, too_old: Option<Timestamp>, safe_point: Timestamp) -> Result<()> {
+        if !self.inner.version.get().has(Feature::Transactions) {
+            return Err(Error::Invalid(
+                "transactions need cluster version 2: run `sheaf upgrade finalize`".to_owned(),
+            ));
+        }
+        too_old.map_or(Ok(()), |ts| {
+            Err(Error::Invalid(kv::Error::BelowSafePoint { ts, safe_point }.to_string()))
+        })
+    }
+
+    /// Returns whether placement may have given a timestamp out. One from the future would push later commits there.
+    fn is_plausible(&self, ts: Timestamp) -> bool {
+        let health = &self.inner.health;
+        ts <= Timestamp(health.newest_timestamp()).next()
+            || ts.time().0
+                <= health.time(self.inner.clock.monotonic()).wall.0.saturating_add(TIMESTAMP_AHEAD_MAX_MS)
+    }
+
+    /// Asks placement whether a timestamp is past, and gives `go_on` the store if so.
+    fn confirm(&self, ts: Timestamp, go_on: impl FnOnce(Result<Store>) + Send + 'static) {
+        let store = Arc::downgrade(&self.inner);
+        self.inner.placement.ask_timestamp(Responder::new(move |newest: Result<u64>| {
+            go_on(upgrade(&store).and_then(|store| {
+                let newest = newest
+                    .map_err(|_| Error::busy("placement gives no timestamp by which to check the request"))?;
+                store.inner.health.note_timestamp(newest);
+                if ts > Timestamp(newest).next() {
+                    return Err(Error::Invalid(format!(
+                        "timestamp {ts} lies in the future: take timestamps from placement"
+                    )));
+                }
+                Ok(store)
+            }));
+        }));
+    }
+}
+
+impl Sweep {
+    /// Looks up the next locks. The apply workers of all peers would else scan for them.
+    fn search(self) {
+        let store = match upgrade(&self.store) {
+            Ok(store) if !self.ranges.is_empty() => store,
+            stopped => return self.responder.reply(stopped.map(|_| TxnOutcome::Done.into())),
+        };
+        let query = TxnQuery::Locks(LockScan {
+            max_ts: Timestamp::MAX,
+            ranges: self.ranges.clone(),
+            limit: RESOLVED_KEYS_MAX,
+        });
+        let context = self.context;
+        let responder = Responder::new(move |found| match found {
+            Ok(Answer::Txn(TxnAnswer::Locks(locks))) => self.end(locks),
+            Ok(other) => unreachable!("a scan of locks is answered with locks, not {other:?}"),
+            Err(error) => self.responder.reply(Err(error)),
+        });
+        store.read(vec![ReadRequest { context, query: query.into(), responder }]);
+    }
+
+    /// Ends those of these locks that the command means, and searches on.
+    fn end(mut self, locks: Vec<Lock>) {
+        let last = locks.last().filter(|_| locks.len() == RESOLVED_KEYS_MAX as usize);
+        let rest = last.map(|last| KeyRange { start_key: next_key(&last.key), ..KeyRange::ALL });
+        self.ranges =
+            rest.iter().flat_map(|rest| self.ranges.iter().map(|range| range.intersection(rest))).collect();
+        let keys: Vec<_> = locks.into_iter().filter(|lock| self.means(lock)).map(|lock| lock.key).collect();
+        let Some(store) = upgrade(&self.store).ok().filter(|_| !keys.is_empty()) else {
+            return self.search();
+        };
+        let (mut command, context) = (self.command.clone(), self.context);
+        command.targets_mut().into_iter().for_each(|targets| *targets = Targets::Keys(keys.clone()));
+        let responder = Responder::new(move |result| match result {
+            Ok(outcome) if outcome == TxnOutcome::Done.into() => self.search(),
+            ended => self.responder.reply(ended),
+        });
+        store.submit(vec![Proposal {
+            context,
+            request: Request { session: None, command: command.into() },
+            responder,
+        }]);
+    }
+
+    fn means(&self, lock: &Lock) -> bool {
+        if let TxnCommand::Resolve(ask) = &self.command {
+            return ask.fates.iter().any(|fate| fate.start_ts == lock.start_ts);
+        }
+        matches!(&self.command, TxnCommand::Unlock(ask) if ask.start_ts == lock.start_ts && lock.kind == LockKind::Pessimistic)
+    }
+}
+
+fn upgrade(store: &Weak<Inner>) -> Result<Store> {
+    store.upgrade().map(|inner| Store { inner }).ok_or(Error::Stopping)
+}

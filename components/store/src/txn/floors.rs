@@ -1,0 +1,136 @@
+//! The commit timestamps of one-phase and asynchronous commits, which a leader chooses when it proposes them.
+//!
+//! No version may appear at a timestamp at which its key was read already. One lock orders the two steps that see to this:
+//!
+//! - A read raises the *floor* to its timestamp. If an entry under way may commit one of its keys by then, it waits for that entry.
+//! - An entry gets a timestamp above the floor, and its keys count as under way until its writes are visible.
+//!
+//! Other leaders have answered reads too. So a leader raises the floor to a new timestamp of placement before it chooses the first
+//! one in a [`super::Tenure`]. A floor that is too high does no harm, so regions share floors, and none is ever reset.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use actor::Mailbox;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use types::{
+    KeyRange, RegionId, Request,
+    txn::{LockScan, Timestamp, TxnCommand, TxnQuery, TxnScan},
+};
+
+use crate::{Error, handle::request::PendingRead, limits::WAITING_READS_MAX, read::ReadMail};
+
+/// The number of floors. Workers of different regions then seldom wait for one another.
+const FLOOR_COUNT: usize = 32;
+
+#[derive(Default)]
+pub(crate) struct Floors([Arc<Mutex<Floor>>; FLOOR_COUNT]);
+
+#[derive(Default)]
+struct Floor {
+    ts: Timestamp,
+    last_number: u64,
+    entries: BTreeMap<(RegionId, u64), Entry>,
+}
+
+/// An entry that may commit keys.
+struct Entry {
+    min_commit_ts: Timestamp,
+    /// Ascending.
+    keys: Vec<Bytes>,
+    reads: Vec<PendingRead>,
+}
+
+/// The claim of an entry on its keys. Its proposal keeps it until the entry's writes are visible, or its leader has given it up.
+/// Then the reads that have waited begin again.
+pub(crate) struct Claim {
+    floor: Arc<Mutex<Floor>>,
+    place: (RegionId, u64),
+    reader: Arc<Mailbox<ReadMail>>,
+}
+
+impl Floors {
+    pub(crate) fn raise(&self, region_id: RegionId, ts: Timestamp) {
+        self.floor(region_id).lock().raise(ts);
+    }
+
+    /// Returns a read that may take its engine snapshot from now on, or keeps it until an entry is applied.
+    pub(crate) fn pass(&self, read: PendingRead) -> Option<PendingRead> {
+        // A read of the newest versions may miss an entry under way: no client has been told that it is committed.
+        let Some(query) = read.request.query.txn().filter(|query| query.ts() != Timestamp::MAX) else {
+            return Some(read);
+        };
+        let region_id = read.request.context.region_id;
+        let mut floor = self.floor(region_id).lock();
+        floor.raise(query.ts());
+        let mut own = floor.entries.range_mut((region_id, 0)..=(region_id, u64::MAX)).map(|(_, entry)| entry);
+        match own.rfind(|entry| entry.min_commit_ts <= query.ts() && entry.touches(query)) {
+            None => return Some(read),
+            Some(entry) if entry.reads.len() < WAITING_READS_MAX => entry.reads.push(read),
+            Some(_) => {
+                drop(floor);
+                read.request.responder.reply(Err(Error::busy("too many reads wait for a commit")));
+            }
+        }
+        None
+    }
+
+    /// Takes the requests of an entry. If the leader may choose a commit timestamp for some, returns the least one.
+    pub(crate) fn on_entry(
+        &self,
+        region_id: RegionId,
+        requests: &[Request],
+        may_choose: bool,
+        reader: &Arc<Mailbox<ReadMail>>,
+    ) -> Option<(Timestamp, Claim)> {
+        let commands = || requests.iter().filter_map(|request| request.command.txn());
+        let read_ts = commands().map(TxnCommand::read_ts).max()?;
+        let choosing = commands().filter(|command| may_choose && command.needs_commit_ts());
+        let mut keys: Vec<_> = choosing.flat_map(TxnCommand::keys).cloned().collect();
+        keys.sort_unstable();
+        let floor = self.floor(region_id);
+        let mut locked = floor.lock();
+        locked.raise(read_ts);
+        if keys.is_empty() {
+            return None;
+        }
+        locked.last_number += 1;
+        let (place, min_commit_ts) = ((region_id, locked.last_number), locked.ts.next());
+        locked.entries.insert(place, Entry { min_commit_ts, keys, reads: Vec::new() });
+        Some((min_commit_ts, Claim { floor: Arc::clone(floor), place, reader: Arc::clone(reader) }))
+    }
+
+    fn floor(&self, region_id: RegionId) -> &Arc<Mutex<Floor>> {
+        &self.0[usize::try_from(region_id.0 % FLOOR_COUNT as u64).unwrap_or(0)]
+    }
+}
+
+impl Floor {
+    fn raise(&mut self, ts: Timestamp) {
+        self.ts = self.ts.max(ts);
+    }
+}
+
+impl Entry {
+    fn touches(&self, query: &TxnQuery) -> bool {
+        let has_key_in = |range: &KeyRange| {
+            let first = self.keys.get(self.keys.partition_point(|key| *key < range.start_key));
+            first.is_some_and(|key| range.contains_key(key))
+        };
+        match query {
+            TxnQuery::Get { keys, .. } => keys.iter().any(|key| self.keys.binary_search(key).is_ok()),
+            TxnQuery::Scan(TxnScan { ranges, .. }) | TxnQuery::Locks(LockScan { ranges, .. }) => {
+                ranges.iter().any(has_key_in)
+            }
+        }
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        let entry = self.floor.lock().entries.remove(&self.place);
+        let reads = entry.into_iter().flat_map(|entry| entry.reads);
+        self.reader
+            .send_all(reads.map(|read| ReadMail::Read { reads: vec![read.request], arrived: read.arrived }));
+    }
+}

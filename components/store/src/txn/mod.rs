@@ -1,0 +1,137 @@
+//! The part of transactions that only a leader has (docs/internals/transactions.md). `kv::txn` decides their outcomes.
+//!
+//! | file | job |
+//! | --- | --- |
+//! | `admit.rs` | checks requests, and looks up the keys of those that name none |
+//! | `floors.rs` | chooses commit timestamps that no read has passed |
+//! | `waits.rs` | lets requests wait for locks, and goes on with unfinished commits |
+//! | `collector.rs` | removes old versions |
+
+mod admit;
+pub(crate) mod collector;
+pub(crate) mod floors;
+pub(crate) mod waits;
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU64, Ordering},
+};
+
+use bytes::Bytes;
+use kv::read::Budget;
+use parking_lot::Mutex;
+use telemetry::names;
+use types::{
+    Instant, KeyRange, RegionId, Term,
+    txn::{KeyError, Lock, SafePoints, Timestamp, TxnCommand, TxnOutcome, Wait},
+};
+
+use self::{collector::CollectorMail, floors::Floors, waits::Place};
+use crate::{Error, Result, Store, limits::COUNT_SLICE_BYTES, view::ViewState};
+
+/// The state that the actors of a store share for transactions.
+#[derive(Default)]
+pub(crate) struct Txns {
+    pub(crate) floors: Floors,
+    /// As placement has sent them last. A region's own row decides what is safe, so they may be stale.
+    txn_safe_point: AtomicU64,
+    gc_safe_point: AtomicU64,
+    /// The waits of all apply workers, for operators.
+    waits: Mutex<BTreeMap<Place, LockWait>>,
+    contention: Mutex<Contention>,
+}
+
+/// The prewrites and requests for pessimistic locks that a leader has decided.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Contention {
+    pub request_count: u64,
+    /// Those that met a lock or a newer version.
+    pub conflict_count: u64,
+}
+
+/// A request that waits for a lock.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LockWait {
+    pub region_id: RegionId,
+    pub key: Bytes,
+    pub wait: Wait,
+    pub since: Instant,
+}
+
+/// A term of this peer's leadership, and the version of the region's epoch. While both last, no other peer has answered for a
+/// key of the region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Tenure(pub(crate) Term, pub(crate) u64);
+
+impl Tenure {
+    pub(crate) fn of(view: &ViewState) -> Option<Tenure> {
+        let is_leader = view.leader.is_some_and(|leader| leader.id == view.peer.id);
+        view.region.as_ref().filter(|_| is_leader).map(|region| Tenure(view.term, region.epoch.version))
+    }
+}
+
+impl Store {
+    pub fn set_safe_points(&self, points: &SafePoints) {
+        let txns = &self.inner.txns;
+        txns.txn_safe_point.fetch_max(points.txn.0, Ordering::Relaxed);
+        if txns.gc_safe_point.fetch_max(points.gc.0, Ordering::Relaxed) < points.gc.0 {
+            self.inner.router.collector.send(CollectorMail::Look);
+        }
+    }
+
+    /// Returns the first locks of a range in the regions that this store leads, and the rest of the range. It wakes no region,
+    /// and may miss the newest locks. Blocks.
+    pub fn find_locks(&self, range: &KeyRange) -> Result<(Vec<Lock>, Option<KeyRange>)> {
+        let found =
+            kv::txn::find_locks(range, &*self.inner.kv.snapshot(), &mut Budget::new(COUNT_SLICE_BYTES));
+        let (mut locks, rest) =
+            found.map_err(|error| Error::Refused(format!("the locks cannot be read: {error}")))?;
+        let view_of = |lock: &Lock| self.inner.views.find(self.inner.meta.find(&lock.key)?);
+        locks.retain(|lock| view_of(lock).is_some_and(|view| view.is_leader()));
+        Ok((locks, rest))
+    }
+
+    /// Returns the counts since the store has started.
+    #[must_use]
+    pub fn contention(&self) -> Contention {
+        *self.inner.txns.contention.lock()
+    }
+
+    /// Returns the requests that wait for locks here.
+    #[must_use]
+    pub fn lock_waits(&self) -> Vec<LockWait> {
+        self.inner.txns.waits.lock().values().cloned().collect()
+    }
+}
+
+impl Contention {
+    pub(crate) fn count(&mut self, command: &TxnCommand, outcome: &TxnOutcome) {
+        if command.locking_ts().is_some() {
+            self.request_count += 1;
+            self.conflict_count +=
+                u64::from(matches!(outcome.first_error(), Some(KeyError::Locked(_) | KeyError::Conflict(_))));
+        }
+    }
+
+    /// Moves the counts of a round to those of the store.
+    pub(crate) fn hand_in(&mut self, txns: &Txns) {
+        let Contention { request_count, conflict_count } = std::mem::take(self);
+        if request_count > 0 {
+            metrics::counter!(names::TXN_LOCK_REQUESTS).increment(request_count);
+            metrics::counter!(names::TXN_CONFLICTS).increment(conflict_count);
+            let mut total = txns.contention.lock();
+            total.request_count += request_count;
+            total.conflict_count += conflict_count;
+        }
+    }
+}
+
+impl Txns {
+    fn txn_safe_point(&self) -> Timestamp {
+        Timestamp(self.txn_safe_point.load(Ordering::Relaxed))
+    }
+
+    fn gc_safe_point(&self) -> Timestamp {
+        Timestamp(self.gc_safe_point.load(Ordering::Relaxed))
+    }
+}

@@ -1,0 +1,259 @@
+//! The leader's part of transactions: no version appears below a read, and requests wait for locks.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use store::{Error, RequestContext, Result};
+use types::{
+    Answer, ClusterVersion, KeyRange, Outcome, Query, RegionId, StoreId,
+    memcomparable::encode_key,
+    txn::{
+        Commit, Fate, LockKeys, LockScan, Locking, Mutation, Prewrite, ReadAt, Resolve, Targets, Timestamp,
+        TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, Unlock,
+    },
+};
+
+use crate::{
+    CHILD, FIRST,
+    cluster::{Cluster, Pending, STORES, led_on},
+    merges::{merge_of, two_regions},
+};
+
+const SECOND: StoreId = StoreId(1_001);
+
+fn upgraded(mut cluster: Cluster) -> Cluster {
+    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
+    cluster.settle();
+    cluster
+}
+
+/// Returns three stores whose leader has chosen a commit timestamp, and has its floor at 10.
+fn three_stores() -> Cluster {
+    let mut cluster = upgraded(Cluster::with_stores(3));
+    cluster.grow_to_three_voters();
+    assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "b", 10), 11);
+    cluster
+}
+
+fn key(text: &str) -> Bytes {
+    encode_key(text.as_bytes())
+}
+
+fn prewrite(start_ts: u64, keys: &[&str]) -> Prewrite {
+    let mutations =
+        keys.iter().map(|name| Mutation { key: key(name), value: "new".into(), ..Mutation::default() });
+    Prewrite {
+        mutations: mutations.collect(),
+        primary: key(keys[0]),
+        start_ts: Timestamp(start_ts),
+        ..Prewrite::default()
+    }
+}
+
+fn one_phase(name: &str) -> TxnCommand {
+    TxnCommand::Prewrite(Prewrite { is_one_phase: true, ..prewrite(5, &[name]) })
+}
+
+fn get(name: &str, ts: u64) -> Query {
+    TxnQuery::Get { at: ReadAt { ts: Timestamp(ts), ..ReadAt::default() }, keys: vec![key(name)] }.into()
+}
+
+fn locks(ts: Timestamp) -> Query {
+    TxnQuery::Locks(LockScan { max_ts: ts, ranges: vec![KeyRange::ALL], limit: u32::MAX }).into()
+}
+
+fn count(answer: Result<Answer>) -> usize {
+    match answer {
+        Ok(Answer::Txn(TxnAnswer::Pairs(pairs))) => pairs.len(),
+        Ok(Answer::Txn(TxnAnswer::Locks(locks))) => locks.len(),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn is_open<T>(pending: &Pending<T>) -> bool {
+    pending.lock().expect("no test panics here").is_none()
+}
+
+fn start(cluster: &mut Cluster, region_id: RegionId, command: TxnCommand) -> Pending<Outcome> {
+    let leader = cluster.leader(region_id).expect("the region has a leader");
+    cluster.start_submit(leader, RequestContext { region_id, ..RequestContext::default() }, command.into())
+}
+
+fn run(cluster: &mut Cluster, command: TxnCommand) -> Result<Outcome> {
+    let pending = start(cluster, RegionId::FIRST, command);
+    cluster.finish(pending)
+}
+
+fn give_timestamp(cluster: &mut Cluster, timestamp: &Result<u64>) {
+    let questions =
+        std::mem::take(&mut *cluster.placement.timestamp_questions.lock().expect("no test panics here"));
+    questions.into_iter().for_each(|question| question.reply(timestamp.clone()));
+    cluster.settle();
+}
+
+fn commit_ts(cluster: &mut Cluster, pending: Pending<Outcome>) -> u64 {
+    let Ok(Outcome::Txn(outcome)) = cluster.finish(pending) else { panic!("another outcome") };
+    let TxnOutcome::Prewritten { commit_ts, .. } = *outcome else { panic!("{outcome:?}") };
+    commit_ts.0
+}
+
+/// Commits a key in one phase, while placement's newest timestamp is `newest`. Returns the commit timestamp.
+fn commit_at_once(cluster: &mut Cluster, region_id: RegionId, name: &str, newest: u64) -> u64 {
+    let pending = start(cluster, region_id, one_phase(name));
+    give_timestamp(cluster, &Ok(newest));
+    commit_ts(cluster, pending)
+}
+
+#[test]
+fn the_first_version_names_the_next_step() {
+    let mut cluster = Cluster::with_stores(1);
+    for error in
+        [run(&mut cluster, one_phase("a")).unwrap_err(), cluster.read(FIRST, get("a", 9)).unwrap_err()]
+    {
+        assert!(error.to_string().contains("sheaf upgrade finalize"), "{error}");
+    }
+}
+
+#[test]
+fn a_commit_comes_after_every_read_and_scan_of_locks_also_through_sleep() {
+    let mut cluster = three_stores();
+    assert_eq!(count(cluster.read(FIRST, get("a", 100))), 0);
+    cluster.pass(Duration::from_secs(30));
+    assert!(cluster.status(FIRST, RegionId::FIRST).unwrap().is_asleep);
+    assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "a", 100), 101);
+    assert_eq!(count(cluster.read(FIRST, locks(Timestamp(200)))), 0);
+    assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "c", 200), 201);
+    assert!(matches!(cluster.read_replica(SECOND, get("a", 300)), Err(Error::NotLeader { .. })));
+}
+
+#[test]
+fn a_read_waits_until_an_entry_that_it_must_see_is_visible() {
+    let mut cluster = three_stores();
+    cluster.hang(FIRST, "apply-0");
+    let commit = start(&mut cluster, RegionId::FIRST, one_phase("a"));
+    let [earlier, later, other] =
+        [("a", 10), ("a", 60), ("c", 60)].map(|(name, ts)| cluster.start_read(FIRST, get(name, ts)));
+    cluster.advance(Duration::from_millis(20));
+    assert!(is_open(&later) && is_open(&commit));
+    cluster.resume(FIRST, "apply-0");
+    assert_eq!(commit_ts(&mut cluster, commit), 11);
+    assert_eq!([earlier, later, other].map(|read| count(cluster.finish(read))), [0, 1, 0]);
+}
+
+#[test]
+fn a_waiting_read_ends_with_the_leadership() {
+    let mut cluster = three_stores();
+    cluster.cut(FIRST);
+    start(&mut cluster, RegionId::FIRST, one_phase("a"));
+    let [waiting, other] = ["a", "c"].map(|name| cluster.start_read(FIRST, get(name, 60)));
+    assert!(is_open(&waiting) && !is_open(&other));
+    assert!(cluster.finish(waiting).is_err());
+}
+
+#[test]
+fn a_new_leader_commits_after_the_reads_of_the_old_one() {
+    let mut cluster = three_stores();
+    cluster.admin(FIRST, led_on(SECOND)).unwrap();
+    assert_eq!(count(cluster.read(SECOND, get("a", 100))), 0);
+    cluster.admin(SECOND, led_on(FIRST)).unwrap();
+    assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "a", 100), 101);
+}
+
+#[test]
+fn a_timestamp_from_before_the_election_does_not_count() {
+    let mut cluster = upgraded(Cluster::with_stores(3));
+    cluster.grow_to_three_voters();
+    let pending = start(&mut cluster, RegionId::FIRST, one_phase("a"));
+    cluster.admin(FIRST, led_on(SECOND)).unwrap();
+    assert_eq!(count(cluster.read(SECOND, get("a", 100))), 0);
+    cluster.admin(SECOND, led_on(FIRST)).unwrap();
+    give_timestamp(&mut cluster, &Ok(10));
+    give_timestamp(&mut cluster, &Ok(100));
+    assert_eq!(commit_ts(&mut cluster, pending), 101);
+}
+
+#[test]
+fn a_child_and_a_merged_region_commit_after_the_reads_of_their_keys() {
+    let mut cluster = upgraded(two_regions(SECOND));
+    assert_eq!(commit_at_once(&mut cluster, CHILD, "y", 50), 51);
+    assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "b", 60), 61);
+    assert_eq!(count(cluster.read_of(SECOND, CHILD, get("x", 100))), 0);
+    let merge = merge_of(&cluster, 8).unwrap();
+    cluster.admin(FIRST, merge).unwrap();
+    assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "x", 100), 101);
+}
+
+#[test]
+fn without_placement_only_two_phases_go_on() {
+    let mut cluster = upgraded(Cluster::with_stores(1));
+    let pending = start(&mut cluster, RegionId::FIRST, one_phase("a"));
+    assert!(run(&mut cluster, TxnCommand::Prewrite(prewrite(6, &["b"]))).is_ok());
+    give_timestamp(&mut cluster, &Err(Error::Stopping));
+    assert!(matches!(cluster.finish(pending), Err(Error::Busy { .. })));
+}
+
+#[test]
+fn waiters_get_a_lock_in_the_order_of_their_age() {
+    let mut cluster = three_stores();
+    let lock = |cluster: &mut Cluster, start_ts, wait_ms| {
+        let Prewrite { mutations, primary, start_ts, .. } = prewrite(start_ts, &["a"]);
+        let wait = Duration::from_millis(wait_ms);
+        let ask =
+            LockKeys { mutations, primary, start_ts, for_update_ts: start_ts, wait, ..LockKeys::default() };
+        start(cluster, RegionId::FIRST, TxnCommand::LockKeys(ask))
+    };
+    let has_lock = |cluster: &mut Cluster, pending| matches!(cluster.finish(pending), Ok(Outcome::Txn(it)) if matches!(*it, TxnOutcome::Locking(Locking { result: Ok(_), .. })));
+    let unlock = |start_ts| {
+        TxnCommand::Unlock(Unlock {
+            targets: Targets::Keys(vec![key("a")]),
+            start_ts: Timestamp(start_ts),
+            for_update_ts: Timestamp::MAX,
+        })
+    };
+    let [holder, young, old, impatient] =
+        [(20, 0), (23, 900), (22, 900), (21, 50)].map(|(ts, wait)| lock(&mut cluster, ts, wait));
+    assert!(has_lock(&mut cluster, holder) && !has_lock(&mut cluster, impatient));
+    assert_eq!(cluster.store(FIRST).lock_waits().len(), 2);
+    run(&mut cluster, unlock(20)).unwrap();
+    assert!(has_lock(&mut cluster, old) && is_open(&young));
+    run(&mut cluster, unlock(22)).unwrap();
+    assert!(has_lock(&mut cluster, young));
+}
+
+#[test]
+fn a_resolve_without_keys_ends_exactly_the_locks_of_its_transaction() {
+    let mut cluster = upgraded(Cluster::with_much_memory());
+    for start_ts in [20, 21] {
+        let names: Vec<_> = (0..1_500).map(|at| format!("{at:04}/{start_ts}")).collect();
+        let names: Vec<_> = names.iter().map(String::as_str).collect();
+        run(&mut cluster, TxnCommand::Prewrite(prewrite(start_ts, &names))).unwrap();
+    }
+    let fates = vec![Fate { start_ts: Timestamp(21), commit_ts: Timestamp(30) }];
+    let resolve = TxnCommand::Resolve(Resolve { targets: Targets::of(Vec::new()), fates });
+    assert_eq!(run(&mut cluster, resolve), Ok(TxnOutcome::Done.into()));
+    let found = [locks(Timestamp(20)), locks(Timestamp::MAX), get("1499/21", 30)]
+        .map(|query| count(cluster.read(FIRST, query)));
+    assert_eq!(found, [1_500, 1_500, 1]);
+}
+
+#[test]
+fn locks_and_versions_outlive_a_power_loss() {
+    let mut cluster = three_stores();
+    run(&mut cluster, TxnCommand::Prewrite(prewrite(20, &["a", "c"]))).unwrap();
+    run(
+        &mut cluster,
+        TxnCommand::Commit(Commit {
+            keys: vec![key("a")],
+            start_ts: Timestamp(20),
+            commit_ts: Timestamp(30),
+        }),
+    )
+    .unwrap();
+    cluster.lose_power(&STORES, &STORES);
+    cluster.pass(Duration::from_secs(5));
+    let leader = cluster.leader(RegionId::FIRST).unwrap();
+    assert_eq!(
+        [get("a", 29), get("a", 30), locks(Timestamp::MAX)].map(|query| count(cluster.read(leader, query))),
+        [0, 1, 1]
+    );
+}

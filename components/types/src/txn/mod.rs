@@ -1,0 +1,127 @@
+//! The vocabulary of transactions (docs/internals/transactions.md).
+//!
+//! A transaction reads at its start timestamp. To commit, it locks every key that it writes ([`Prewrite`]). One key is its
+//! *primary*, and the fate of that key is the fate of the transaction. Any client that meets a [`Lock`] can therefore end it.
+
+mod command;
+mod outcome;
+mod query;
+mod safe_points;
+
+use std::fmt;
+
+use bytes::Bytes;
+
+pub use self::{
+    command::{
+        Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Fate, Guard, Heartbeat, LockKeys, Mark,
+        Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, Unlock,
+    },
+    outcome::{Conflict, ConflictReason, KeyError, Locking, Status, TxnOutcome},
+    query::{Found, LockScan, ReadAt, TxnAnswer, TxnQuery, TxnScan},
+    safe_points::{SafePoints, ServicePoint},
+};
+use crate::WallTime;
+
+/// A timestamp of the cluster: milliseconds since 1970, and a counter in the low bits. Zero means "none".
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Timestamp(pub u64);
+
+/// The lock of a transaction on one key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lock {
+    pub key: Bytes,
+    pub primary: Bytes,
+    pub kind: LockKind,
+    pub start_ts: Timestamp,
+    /// Counts from the time of `start_ts`.
+    pub ttl_ms: u64,
+    /// The number of the transaction's keys, as its client has named it.
+    pub txn_size: u64,
+    /// Zero in an optimistic transaction.
+    pub for_update_ts: Timestamp,
+    /// The transaction commits at this timestamp or later, so earlier reads pass the lock.
+    pub min_commit_ts: Timestamp,
+    /// True if the transaction is committed as soon as all its keys have such a lock.
+    pub is_async: bool,
+    /// The other keys of such a transaction. Only its primary names them.
+    pub secondaries: Vec<Bytes>,
+}
+
+/// The effect of a lock's commit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LockKind {
+    #[default]
+    Put,
+    Delete,
+    /// The value stays, and other writers conflict as if it had changed.
+    Keep,
+    /// None: the key is locked ahead of its prewrite.
+    Pessimistic,
+}
+
+/// A transaction that waits for a lock of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Wait {
+    pub waiter: Timestamp,
+    pub holder: Timestamp,
+}
+
+impl Timestamp {
+    pub const ZERO: Timestamp = Timestamp(0);
+
+    /// The timestamp of a read that wants the newest version.
+    pub const MAX: Timestamp = Timestamp(u64::MAX);
+
+    const LOGICAL_BITS: u32 = 18;
+
+    /// Returns the first timestamp of a millisecond.
+    #[must_use]
+    pub fn at(time: WallTime) -> Timestamp {
+        Timestamp(time.0.saturating_mul(1 << Timestamp::LOGICAL_BITS))
+    }
+
+    #[must_use]
+    pub fn time(self) -> WallTime {
+        WallTime(self.0 >> Timestamp::LOGICAL_BITS)
+    }
+
+    #[must_use]
+    pub fn next(self) -> Timestamp {
+        Timestamp(self.0.saturating_add(1))
+    }
+
+    #[must_use]
+    pub fn is_zero(self) -> bool {
+        self == Timestamp::ZERO
+    }
+
+    /// Returns the latest of these timestamps that names a moment, which [`Timestamp::MAX`] does not.
+    fn latest(timestamps: impl IntoIterator<Item = Timestamp>) -> Timestamp {
+        timestamps.into_iter().filter(|ts| *ts != Timestamp::MAX).max().unwrap_or_default()
+    }
+}
+
+impl fmt::Display for Timestamp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Lock {
+    /// Returns the last millisecond of the lock's life.
+    #[must_use]
+    pub fn expiry(&self) -> WallTime {
+        WallTime(self.start_ts.time().0.saturating_add(self.ttl_ms))
+    }
+
+    /// Returns the bytes of its keys.
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
+        self.key.len() + self.primary.len() + self.secondaries.iter().map(Bytes::len).sum::<usize>()
+    }
+
+    pub fn change_keys(&mut self, on_key: &impl Fn(&mut Bytes)) {
+        [&mut self.key, &mut self.primary].into_iter().chain(&mut self.secondaries).for_each(on_key);
+    }
+}

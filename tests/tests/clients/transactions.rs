@@ -1,0 +1,32 @@
+//! The transactions of stock clients. Each program moves money between the accounts `PREFIX/span-NNNN`, and checks their sum.
+
+use anyhow::Result;
+
+use super::{Program, installed, python, work_through_faults};
+use crate::transactions::start;
+
+async fn transact_through_failures(words: &[String], prefix: &str) -> Result<()> {
+    let cluster = start(3).await?;
+    let program = Program::start(words, cluster.addresses())?;
+    work_through_faults(cluster, program, prefix).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_go() -> Result<()> {
+    transact_through_failures(&[installed("go-txn")?], "go").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_go_newest() -> Result<()> {
+    transact_through_failures(&[installed("go-txn-newest")?], "go").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_java() -> Result<()> {
+    transact_through_failures(&super::java_class("Bank")?, "java").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn python_tikv_client() -> Result<()> {
+    transact_through_failures(&python("transactions.py")?, "py").await
+}

@@ -1,0 +1,79 @@
+//! The command line in a cluster with transactions.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use client::{KeyRange, core::txn::Cluster as _};
+use tests::Verb;
+use types::txn::{Prewrite, TxnCommand};
+
+use super::{divided, prewrite, start, step};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_and_regions_are_named_as_clients_name_them() -> Result<()> {
+    let (cluster, copy) = tokio::try_join!(start(1), start(1))?;
+    for line in [
+        "put fruit apple",
+        "put fruit pear --expect apple",
+        "put nut hazel --if-absent",
+        "put old/a 1",
+        "delete --prefix old/",
+    ] {
+        cluster.sheaf(&format!("key {line} --yes"), 0).await?;
+    }
+    cluster.sheaf("key put fruit plum --expect apple --yes", 5).await?;
+    cluster.sheaf("key put fruit plum --ttl 1h --yes", 5).await?;
+    ensure!(cluster.sheaf("region split 2 --at nut --yes", 0).await?.output.contains("\"nut\""));
+    assert_eq!(cluster.json("region find nut", 0).await?["start_key"], "nut");
+    assert_eq!(cluster.json("region find nus", 0).await?["end_key"], "nut");
+    assert_eq!(cluster.sheaf("key get fruit", 0).await?.output, "pear\n");
+    assert_eq!(cluster.json("key count", 0).await?["keys"], 2);
+
+    let file = cluster.folder().join("keys.csv").display().to_string();
+    cluster.sheaf(&format!("key export --from fruit --out {file}"), 0).await?;
+    copy.sheaf(&format!("key import {file} --yes"), 0).await?;
+    assert_eq!(copy.json("key scan", 0).await?["pairs"], cluster.json("key scan", 0).await?["pairs"]);
+    fs::write(&file, "key,value,ttl\nherb,sage,\nspice,clove,60\n")?;
+    ensure!(copy.sheaf(&format!("key import {file} --yes"), 5).await?.error.contains("expire"));
+    assert_eq!(copy.json("key count", 0).await?["keys"], 2);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_trash_gives_back_the_newest_values_and_names_the_locks() -> Result<()> {
+    let ((mut cluster, client), copy) = tokio::try_join!(divided(3), start(1))?;
+    client.batch_put([("a", "old"), ("b", "2"), ("c", "3")]).await?;
+    client.put("a", "1").await?;
+    client.delete("c").await?;
+    let lock = Prewrite { ttl_ms: 600_000, ..prewrite(client.timestamp().await?, "d", "d") };
+    step(&client, TxnCommand::Prewrite(lock)).await?;
+    cluster.set_balancing(false).await?;
+    let (region_id, at) = (client.find_region("a").await?.id.0, cluster.add_store()?);
+    let leader = cluster.leader_of(region_id).await?;
+    let mut stores = Vec::new();
+    for at in (0..=at).filter(|at| *at != leader) {
+        stores.push(cluster.store_id(at).await?);
+    }
+    cluster.ended(cluster.move_peers(region_id, &stores).await?).await?;
+    let file = cluster.trash_file(leader, region_id).await?;
+    let restored = copy.sheaf(&format!("trash restore {} --yes", file.display()), 0).await?;
+    ensure!(restored.output.contains("to \"d\", which had not ended"), "{restored:?}");
+    assert_eq!(
+        copy.client().await?.scan(KeyRange::ALL, 10).await?,
+        [("a".into(), "1".into()), ("b".into(), "2".into())]
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_demo_writes_in_transactions() -> Result<()> {
+    let mut command = tokio::process::Command::new(tests::binary()?);
+    command
+        .args("demo --keys txn --stores 1 --load-seconds 600".split(' '))
+        .stdout(std::process::Stdio::piped());
+    let folder = tempfile::tempdir()?;
+    let mut demo = command.env("TMPDIR", folder.path()).kill_on_drop(true).spawn()?;
+    ensure!(crate::demo::read_to(&mut demo, "clients write").await?.contains("for transactions"));
+    assert_eq!(Verb::run(&["demo", "--keys", "keyspaces"]).await?.code, Some(2));
+    Ok(())
+}

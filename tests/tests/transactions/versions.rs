@@ -1,0 +1,88 @@
+//! Safe points, and the removal of old versions.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use client::{Client, Timestamp, core::txn::Cluster as _};
+use proto::etcdserverpb::{
+    MemberListRequest, RangeRequest, cluster_client::ClusterClient, kv_client::KvClient,
+};
+use proto::pdpb::{RequestHeader, UpdateServiceGcSafePointRequest, pd_client::PdClient};
+use tests::{Cluster, eventually};
+
+use super::{TIMEOUT, divided, get_at};
+
+async fn hold(cluster: &Cluster, safe_point: Timestamp, ttl: i64) -> Result<()> {
+    let request = UpdateServiceGcSafePointRequest {
+        header: Some(RequestHeader::default()),
+        service_id: "copy".into(),
+        ttl,
+        safe_point: safe_point.0,
+    };
+    PdClient::new(cluster.channel(0).await?).update_service_gc_safe_point(request).await?;
+    Ok(())
+}
+
+/// Waits for the refusal of a read, which must have its value until then.
+async fn await_refusal(client: &Client, ts: Timestamp, value: &str) -> Result<()> {
+    eventually("the safe point to pass", TIMEOUT, async || match get_at(client, "a", ts).await {
+        Ok(found) => {
+            assert_eq!(found.as_deref(), Some(value));
+            anyhow::bail!("it is answered")
+        }
+        Err(error) if error.to_string().contains("safe point") => Ok(()),
+        Err(error) => Err(error),
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_versions_go_after_their_life_unless_a_service_holds_them() -> Result<()> {
+    let (cluster, client) = divided(1).await?;
+    let mut moments = Vec::new();
+    for value in ["0", "1", "2"] {
+        client.put("a", value).await?;
+        moments.push(client.timestamp().await?);
+    }
+    client.put("z", "gone").await?;
+    client.delete("z").await?;
+    hold(&cluster, moments[1], 3_600).await?;
+    cluster.sheaf("setting set version_life 1s --yes", 5).await?;
+    cluster.sheaf("setting set version_life 5s --yes", 0).await?;
+    eventually("check to name the service", TIMEOUT, async || {
+        let found = cluster.json("check --only transactions", 11).await?;
+        ensure!(
+            found["problems"][0]["what"].as_str().is_some_and(|what| what.contains("service \"copy\"")),
+            "{found}"
+        );
+        Ok(())
+    })
+    .await?;
+    assert_eq!(get_at(&client, "a", moments[1]).await?.as_deref(), Some("1"));
+    hold(&cluster, Timestamp::ZERO, 0).await?;
+    await_refusal(&client, moments[1], "1").await?;
+    eventually("four versions to go", TIMEOUT, async || {
+        ensure!(cluster.metrics(0, ["sheaf_txn_collected_total"]).await? == [4.0]);
+        cluster.sheaf("check --only transactions", 0).await.map(drop)
+    })
+    .await?;
+    assert_eq!(client.batch_get(["a", "z"]).await?, [("a".into(), "2".into())]);
+    Ok(())
+}
+
+/// Without these answers, all reads of client-go fail after 99 seconds.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcds_calls_name_every_store_and_the_safe_point() -> Result<()> {
+    for count in [1, 3] {
+        let cluster = super::start(count).await?;
+        let channel = cluster.channel(0).await?;
+        let members =
+            ClusterClient::new(channel.clone()).member_list(MemberListRequest {}).await?.into_inner().members;
+        let urls: BTreeSet<_> =
+            members.into_iter().filter(|it| !it.name.is_empty()).flat_map(|it| it.client_ur_ls).collect();
+        assert_eq!(urls, cluster.addresses().iter().map(|address| format!("http://{address}")).collect());
+        let request = RangeRequest { key: "/tidb/store/gcworker/saved_safe_point".into() };
+        assert_eq!(KvClient::new(channel).range(request).await?.into_inner().kvs[0].value, "0");
+    }
+    Ok(())
+}
