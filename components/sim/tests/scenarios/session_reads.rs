@@ -19,7 +19,11 @@ fn play(seed: u64, is_forgetful: bool) -> Result<Scene, Violation> {
 #[test]
 fn no_session_goes_back_in_time() -> Result<(), Violation> {
     let (mut reads, mut crashes, mut splits, mut elections) = (0, 0, 0, 0);
-    for seed in 1..6 {
+    for seed in 1..30 {
+        // A run omits some kinds of faults, so five runs may lack one.
+        if seed > 5 && crashes > 0 && splits > 0 {
+            break;
+        }
         let scene = play(seed, false)?;
         reads += scene.readers.follower_read_count();
         crashes += scene.world.counters().crashes;
