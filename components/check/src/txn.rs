@@ -12,6 +12,7 @@ type Value = Option<Vec<u8>>;
 /// One transaction, as its client has seen it.
 #[derive(Clone, Debug, Default)]
 pub struct Record {
+    /// [`Timestamp::MAX`]: it reads the newest values, which are those of any timestamp from `known_ts` on.
     pub start_ts: Timestamp,
     /// The latest commit that was acknowledged before the transaction took its timestamp, or zero.
     pub known_ts: Timestamp,
@@ -53,7 +54,12 @@ pub fn check(records: &[Record]) -> Result<usize, Violation> {
         if start_ts < known_ts {
             return Err(Violation::Stale { start_ts, known_ts });
         }
-        record.reads.iter().try_for_each(|(key, found)| versions.check_read(record, key, start_ts, found))?;
+        let is_newest = start_ts == Timestamp::MAX;
+        for (key, found) in
+            record.reads.iter().filter(|(key, found)| !is_newest || !versions.is_later(key, known_ts, found))
+        {
+            versions.check_read(record, key, if is_newest { known_ts } else { start_ts }, found)?;
+        }
     }
     for record @ &Record { start_ts, commit_ts, .. } in committed() {
         if commit_ts <= start_ts {
@@ -87,6 +93,15 @@ impl Versions<'_> {
     /// Returns a transaction that has written a key between the start and the commit of another.
     fn unseen(&self, record: &Record, key: &Key) -> Option<&Record> {
         self.last(record, key, record.commit_ts).filter(|other| other.commit_ts > record.start_ts)
+    }
+
+    /// Returns whether a commit after a timestamp has given a key this value.
+    fn is_later(&self, key: &Key, ts: Timestamp, value: &Value) -> bool {
+        self.0
+            .get(key)
+            .into_iter()
+            .flatten()
+            .any(|writer| writer.commit_ts > ts && writer.writes[key] == *value)
     }
 
     fn check_read(&self, reader: &Record, key: &Key, ts: Timestamp, found: &Value) -> Result<(), Violation> {

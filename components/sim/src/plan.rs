@@ -160,7 +160,13 @@ impl Plan {
     /// Returns a plan that changes leaders and ranges several times a second.
     #[must_use]
     pub fn of_changes(seed: u64, client_count: usize) -> Plan {
-        let weights = vec![(Kind::Transfer, 12), (Kind::Split, 3), (Kind::Merge, 5), (Kind::SlowDisk, 1)];
+        let weights = vec![
+            (Kind::Transfer, 24),
+            (Kind::Cut(Cut::IsolateLeader), 1),
+            (Kind::Split, 6),
+            (Kind::Merge, 10),
+            (Kind::SlowDisk, 1),
+        ];
         Plan { weights, interval_max: Duration::from_millis(300), ..Plan::new(seed, client_count) }
     }
 

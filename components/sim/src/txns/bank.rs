@@ -10,6 +10,9 @@ use types::{KeyRange, txn::Timestamp};
 use super::{Shared, client::SimClient};
 use crate::clients::key;
 
+/// The beginning of keys that only one transaction writes.
+pub(super) const RECEIPT: &[u8] = b"receipt/";
+
 /// A transaction with its place in the book.
 struct Recorded<'a> {
     txn: Transaction<SimClient>,
@@ -22,10 +25,27 @@ pub(super) async fn transact(client: &SimClient, shared: &Shared) -> TxnResult<(
     if shared.happens(750) {
         return Recorded::begin(client, shared, None).await?.transfer().await;
     }
-    let earlier: Vec<_> =
-        shared.book.borrow().records.iter().rev().take(200).map(|record| record.start_ts).collect();
+    if shared.happens(300) {
+        return read_newest(client, shared).await;
+    }
+    let earlier: Vec<_> = shared
+        .book
+        .borrow()
+        .records
+        .iter()
+        .rev()
+        .take(200)
+        .map(|record| record.start_ts)
+        .filter(|ts| *ts != Timestamp::MAX)
+        .collect();
     let start_ts = (!earlier.is_empty() && shared.happens(400)).then(|| shared.pick(&earlier));
     audit(client, shared, start_ts).await
+}
+
+/// Reads the newest value of an account, without a timestamp, as stock clients do for single keys.
+async fn read_newest(client: &SimClient, shared: &Shared) -> TxnResult<()> {
+    let key = key(shared.rng.borrow_mut().below(shared.key_count));
+    Recorded::begin(client, shared, Some(Timestamp::MAX)).await?.read(&key, false).await.map(drop)
 }
 
 /// Reads all accounts, and checks their sum.
@@ -65,7 +85,8 @@ impl<'a> Recorded<'a> {
             commit_window: Duration::from_millis(if shared.happens(200) { 3 } else { 2_000 }),
             ..TxnOptions::default()
         };
-        let known_ts = if start_ts.is_some() { Timestamp::ZERO } else { shared.book.borrow().known_ts };
+        let is_past = start_ts.is_some_and(|ts| ts != Timestamp::MAX);
+        let known_ts = if is_past { Timestamp::ZERO } else { shared.book.borrow().known_ts };
         let txn = Transaction::begin(client.clone(), options).await?;
         let records = &mut shared.book.borrow_mut().records;
         records.push(Record { start_ts: txn.start_ts(), known_ts, ..Record::default() });
@@ -90,6 +111,10 @@ impl<'a> Recorded<'a> {
             let value = (balance != 0).then(|| format!("{balance} by {start_ts}"));
             self.record().writes.insert(key.to_vec(), value.clone().map(Into::into));
             self.txn.set(key.clone(), value.map(Into::into));
+        }
+        // As an index entry, it needs no lock of its own. It leaves no value.
+        if shared.happens(300) {
+            self.txn.delete(format!("{}{start_ts}", RECEIPT.escape_ascii()));
         }
         // Meanwhile others read these keys at later timestamps, and leaders change.
         if shared.happens(300) {

@@ -9,7 +9,7 @@ use types::txn::{Prewrite, Timestamp};
 #[derive(Default)]
 pub(super) struct Book {
     pub(super) records: Vec<Record>,
-    /// The primaries of the transactions that have sent a prewrite, by start timestamp.
+    /// The primaries of the transactions that have sent a prewrite, by start timestamp, until they have shown their fates.
     primaries: BTreeMap<Timestamp, Bytes>,
     /// The commit timestamp of each transaction whose fate is known. Zero: it is rolled back.
     fates: BTreeMap<Timestamp, Timestamp>,
@@ -20,7 +20,9 @@ pub(super) struct Book {
 
 impl Book {
     pub(super) fn on_prewrite(&mut self, prewrite: &Prewrite) {
-        self.primaries.insert(prewrite.start_ts, prewrite.primary.clone());
+        if !self.fates.contains_key(&prewrite.start_ts) {
+            self.primaries.insert(prewrite.start_ts, prewrite.primary.clone());
+        }
     }
 
     /// Takes what a client was told, or a primary has shown. The two must agree.
@@ -35,11 +37,15 @@ impl Book {
         self.violation.get_or_insert(text);
     }
 
-    /// Returns a transaction that began up to a timestamp and has no known fate, with its primary.
+    /// Takes the fate that a primary has shown.
+    pub(super) fn on_status(&mut self, start_ts: Timestamp, commit_ts: Timestamp) {
+        self.primaries.remove(&start_ts);
+        self.on_fate(start_ts, commit_ts);
+    }
+
+    /// Returns a transaction that began up to a timestamp, with its primary, which has not shown its fate.
     pub(super) fn find_open(&self, max_ts: Timestamp) -> Option<(Timestamp, Bytes)> {
-        let mut open =
-            self.primaries.range(..=max_ts).filter(|(start_ts, _)| !self.fates.contains_key(start_ts));
-        open.next().map(|(start_ts, primary)| (*start_ts, primary.clone()))
+        self.primaries.range(..=max_ts).next().map(|(start_ts, primary)| (*start_ts, primary.clone()))
     }
 
     pub(super) fn committed_count(&self) -> u64 {

@@ -27,10 +27,10 @@ use futures::{
 use placement::{AllocateTimestamps, Ask, FindRegion};
 use types::{
     Instant, ReplicaRead, StoreId,
-    txn::{Heartbeat, Targets, Timestamp, TxnCommand},
+    txn::{Guard, Heartbeat, Targets, Timestamp, TxnCommand},
 };
 
-use super::Shared;
+use super::{Shared, bank::RECEIPT};
 use crate::{
     clients::{begins_at, body_of, learn, reply_of},
     world::{AnswerBody, CallBody},
@@ -145,9 +145,19 @@ impl SimClient {
         }
     }
 
-    /// Gives a request the form that Rust's stock client sends: it resolves whole regions, and expects no pushed locks.
+    /// Gives a request the form that stock clients send. Go's leaves the keys unchecked that no rival writes. Rust's resolves whole
+    /// regions, and expects no pushed locks.
     fn vary(&self, work: &mut Work) {
-        let (true, Work::Txn(TxnWork::Write(command))) = (self.0.is_like_rust, work) else { return };
+        let Work::Txn(TxnWork::Write(command)) = work else { return };
+        if let TxnCommand::Prewrite(prewrite) = &mut **command
+            && !prewrite.for_update_ts.is_zero()
+        {
+            let receipts = prewrite.mutations.iter_mut().filter(|mutation| mutation.key.starts_with(RECEIPT));
+            receipts.for_each(|mutation| mutation.guard = Guard::Blind);
+        }
+        if !self.0.is_like_rust {
+            return;
+        }
         if let TxnCommand::Resolve(resolve) = &mut **command {
             resolve.targets = Targets::of(Vec::new());
         } else if let TxnCommand::Prewrite(prewrite) = &mut **command {
@@ -215,6 +225,10 @@ impl Cluster for SimClient {
     }
 
     fn detach(&self, command: TxnCommand) {
+        // A program may end as soon as it has its answer.
+        if self.0.shared.happens(30) {
+            return;
+        }
         let client = self.clone();
         self.0.shared.spawn(async move { drop(client.carry_out(command.into()).await) });
     }

@@ -1,7 +1,7 @@
 //! Transactions, with the production code of `client::core::txn` over the simulated network, beside the raw clients.
 //!
 //! Clients of every commit mode move money, lock keys, die and freeze. A janitor ends expired locks, and raises the safe points to
-//! a few seconds ago. Before versions may go, it asks the primaries for the fates that no client has learnt.
+//! a few seconds ago. Before versions may go, it asks the primaries for all fates, which must be those that clients were told.
 
 mod bank;
 mod book;
@@ -42,7 +42,7 @@ use crate::{
     checks::Violation,
     clients::key,
     port::{Order, Port},
-    world::{Alarm, AnswerBody, Answered, CallId, Rng, World, network::Site},
+    world::{Alarm, AnswerBody, Answered, CallId, HostId, Rng, World, network::Site},
 };
 
 /// The number of the alarm at which the janitor looks at the stores' locks. Higher numbers end a sleep.
@@ -62,6 +62,8 @@ struct Shared {
     port: Rc<Port>,
     rng: RefCell<Rng>,
     key_count: u64,
+    /// The longest pause of a client. With few requests, a floor that is too low stays so.
+    pause_max: Duration,
     book: RefCell<Book>,
     spawned: RefCell<Vec<LocalBoxFuture<'static, ()>>>,
     /// The locks that the janitor has found and not looked at.
@@ -78,11 +80,12 @@ impl Txns {
     /// Begins with clients whose accounts lie between the raw keys. There must be four keys or more.
     pub fn begin(world: &mut World, seed: u64, key_count: u64) -> Txns {
         let mut rng = Rng::new(seed, "transactions");
-        let client_count = 2 + rng.place(4);
+        let (client_count, pause_max) = (2 + rng.place(4), Duration::from_millis(rng.pick(&[200, 3_000])));
         let shared = Rc::new(Shared {
             port: Rc::default(),
             rng: RefCell::new(rng),
             key_count,
+            pause_max,
             book: RefCell::default(),
             spawned: RefCell::default(),
             locks: RefCell::default(),
@@ -178,10 +181,8 @@ impl Txns {
         if let Some(sleeper) = self.sleepers.remove(&number) {
             sleeper.send(()).unwrap_or_default();
         } else if number == LOOK && !self.shared.is_swept.get() {
-            let stores = world.hosts().filter_map(|host| world.store(host));
-            self.shared.locks.replace(
-                stores.flat_map(|store| store.find_locks(&KeyRange::ALL).unwrap_or_default().0).collect(),
-            );
+            let locks = world.hosts().map(|host| find_locks(world, host)).collect::<Result<Vec<_>, _>>()?;
+            self.shared.locks.replace(locks.concat());
             world.alarm(world.now() + JANITOR_INTERVAL, Alarm::Txn(LOOK));
         }
         self.advance(world)
@@ -244,6 +245,19 @@ impl Shared {
     }
 }
 
+/// Returns the locks of the regions that a store leads. None may be that of a transaction which has ended on its key.
+fn find_locks(world: &World, host: HostId) -> Result<Vec<Lock>, Violation> {
+    let Some((store, (_, kv))) = world.store(host).zip(world.engines(host)) else { return Ok(Vec::new()) };
+    let locks = store.find_locks(&KeyRange::ALL).unwrap_or_default().0;
+    let has_ended = |lock: &&Lock| {
+        kv.get(&TxnRow::Mark.key_at(&lock.key, lock.start_ts)).is_ok_and(|mark| mark.is_some())
+    };
+    match locks.iter().find(has_ended) {
+        Some(lock) => Err(Violation::Txn(format!("a lock has outlived its transaction: {lock:?}"))),
+        None => Ok(locks),
+    }
+}
+
 /// Runs the transactions of one client, life after life.
 async fn work(shared: Rc<Shared>) {
     let cache = Rc::default();
@@ -251,7 +265,7 @@ async fn work(shared: Rc<Shared>) {
         let call_count = if shared.happens(80) { shared.rng.borrow_mut().below(16) } else { u64::MAX };
         let (client, death) = SimClient::new(&shared, &cache, call_count);
         select(pin!(bank::transact(&client, &shared)), death).await;
-        shared.port.pass(shared.skewed(Duration::from_millis(200))).await;
+        shared.port.pass(shared.skewed(shared.pause_max)).await;
     }
     shared.working_count.update(|count| count - 1);
 }
@@ -321,7 +335,7 @@ async fn advance(client: &SimClient, shared: &Shared, ts: Timestamp) -> Option<(
             Status::RolledBack | Status::Expired | Status::Abandoned => Timestamp::ZERO,
             Status::Locked { .. } | Status::Unlocked | Status::NotLocked => return None,
         };
-        shared.book.borrow_mut().on_fate(start_ts, commit_ts);
+        shared.book.borrow_mut().on_status(start_ts, commit_ts);
     }
     client.ask(MoveSafePoints { gc: ts, ..MoveSafePoints::default() }).await.map(drop)
 }
