@@ -57,7 +57,8 @@ pub(crate) fn run(Verb::Restore { file, changing }: Verb) -> Result<Code> {
     let folder = tempfile::tempdir().context("make a temporary directory")?;
     let snapshot = load(&file, folder.path()).map_err(|error| unreadable(Code::Failed, &error))?;
     let clock = SystemClock::new();
-    let has_versions = name_locks(&*snapshot).map_err(|error| unreadable(Code::Failed, &*error))?;
+    let first_versions = name_locks(&*snapshot).and_then(|()| read_versions(&*snapshot, &[]));
+    let has_versions = !first_versions.map_err(|error| unreadable(Code::Failed, &*error))?.is_empty();
     ctl::restore_keys(&changing, &file.display().to_string(), has_versions, |start_key| {
         let page = if has_versions {
             read_versions(&*snapshot, start_key)
@@ -68,8 +69,8 @@ pub(crate) fn run(Verb::Restore { file, changing }: Verb) -> Result<Code> {
     })
 }
 
-/// Prints the locks, whose transactions may have committed. Returns whether the file has keys of transactions.
-fn name_locks(snapshot: &dyn KvSnapshot) -> anyhow::Result<bool> {
+/// Prints the locks, whose transactions may have committed.
+fn name_locks(snapshot: &dyn KvSnapshot) -> anyhow::Result<()> {
     let mut rest = Some(KeyRange::ALL);
     while let Some(range) = rest {
         let locks;
@@ -83,7 +84,7 @@ fn name_locks(snapshot: &dyn KvSnapshot) -> anyhow::Result<bool> {
             ));
         }
     }
-    Ok(!read_versions(snapshot, &[])?.is_empty())
+    Ok(())
 }
 
 /// Returns the next keys of transactions from `start_key` on, each with its newest value.

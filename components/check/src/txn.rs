@@ -14,7 +14,8 @@ type Value = Option<Vec<u8>>;
 pub struct Record {
     /// [`Timestamp::MAX`]: it reads the newest values, which are those of any timestamp from `known_ts` on.
     pub start_ts: Timestamp,
-    /// The latest commit that was acknowledged before the transaction took its timestamp, or zero.
+    /// The latest commit that was acknowledged before the transaction took its timestamp, or zero. For a read of the newest value,
+    /// only the commits of its key count.
     pub known_ts: Timestamp,
     /// Of the snapshot.
     pub reads: Vec<(Key, Value)>,

@@ -7,7 +7,10 @@ use types::{Answer, CompareAndSwap, KeyRange, Outcome, Pair, Scan};
 
 use crate::{
     Cause, Client, Error, Result, Transaction, TxnError, TxnOptions, TxnResult,
-    core::{Reply, Work},
+    core::{
+        Reply, Work,
+        work::{behind, keep_last},
+    },
     limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, PAGE_BYTES, PAIRS_MAX, PLAIN_TXNS_MAX},
 };
 
@@ -45,10 +48,7 @@ impl Client {
     }
 
     async fn change(&self, mut changes: Vec<Change>, options: TxnOptions) -> Result<Reply> {
-        // The last change of a key wins.
-        changes.reverse();
-        changes.sort_by(|left, right| left.0.cmp(&right.0));
-        changes.dedup_by(|later, first| later.0 == first.0);
+        keep_last(&mut changes, |change| &change.0);
         let batches = batches(changes);
         let is_one = batches.len() == 1;
         let commits: Vec<_> = batches.into_iter().map(|batch| self.commit_batch(batch, options)).collect();
@@ -157,10 +157,6 @@ fn batches(changes: Vec<Change>) -> Vec<Vec<Change>> {
         }
     }
     batches
-}
-
-fn behind(key: &[u8]) -> Bytes {
-    [key, &[0]].concat().into()
 }
 
 /// Returns the error of one transaction as that of work whose other transactions may be committed.

@@ -13,7 +13,7 @@ mod retry;
 mod seen;
 mod session;
 pub mod txn;
-mod work;
+pub(crate) mod work;
 
 pub use cache::{RegionCache, Route};
 pub use call::{Call, CallError, RegionError, Reply};

@@ -1,6 +1,6 @@
 //! The content of a request, and its division into regions.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use types::{Command, CompareAndSwap, KeyRange, Pair, Query, Scan};
 
 use super::txn::TxnWork;
@@ -89,11 +89,7 @@ impl Work {
                 keys.dedup();
             }
             Work::Txn(work) => work.sort(),
-            Work::BatchPut { pairs } => {
-                pairs.reverse();
-                pairs.sort_by(|left, right| left.key.cmp(&right.key));
-                pairs.dedup_by(|earlier, later| earlier.key == later.key);
-            }
+            Work::BatchPut { pairs } => keep_last(pairs, |pair| &pair.key),
             Work::Get { .. }
             | Work::Scan(_)
             | Work::KeyTtl { .. }
@@ -211,11 +207,15 @@ pub(super) fn advance(scan: &mut Scan, page: &Scan, count: u32, last_key: Option
 }
 
 /// Returns the first key after `key`.
-fn behind(key: &Bytes) -> Bytes {
-    let mut next = BytesMut::with_capacity(key.len() + 1);
-    next.put_slice(key);
-    next.put_u8(0);
-    next.freeze()
+pub(crate) fn behind(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}
+
+/// Sorts items by their keys. Of those with the same key only the last stays.
+pub(crate) fn keep_last<T>(items: &mut Vec<T>, key: impl Fn(&T) -> &Bytes) {
+    items.reverse();
+    items.sort_by(|left, right| key(left).cmp(key(right)));
+    items.dedup_by(|earlier, later| key(earlier) == key(later));
 }
 
 /// Cuts `own` at the end of the region, and returns the rest.

@@ -136,11 +136,11 @@ fn check_cluster(cluster: &Cluster, manifest: &Manifest, open: &OpenRestore) -> 
 }
 
 /// Returns a range with the bounds that stores compare.
-fn stored(range: KeyRange, key_mode: KeyMode) -> KeyRange {
-    let bound = |key: Bytes| {
-        if key.is_empty() || key_mode == KeyMode::Raw { key } else { memcomparable::encode_key(&key) }
-    };
-    KeyRange { start_key: bound(range.start_key), end_key: bound(range.end_key) }
+fn stored(mut range: KeyRange, key_mode: KeyMode) -> KeyRange {
+    if key_mode != KeyMode::Raw {
+        memcomparable::encode_range(&mut range);
+    }
+    range
 }
 
 async fn first_key(cluster: &Cluster, range: &KeyRange) -> Result<Option<Bytes>> {

@@ -125,7 +125,7 @@ impl MarkRow {
 }
 
 /// Parses a region's safe point. A region without the row has collected nothing.
-pub(super) fn decode_safe_point(row: Option<Bytes>) -> Result<Timestamp, Malformed> {
+pub fn decode_safe_point(row: Option<Bytes>) -> Result<Timestamp, Malformed> {
     row.map_or(Ok(Timestamp::ZERO), |mut bytes| take_timestamps(&mut bytes).map(|[ts]| ts))
 }
 

@@ -2,8 +2,11 @@
 //!
 //! Without arguments, this program checks that every fault in `mutations.txt` still fits the sources, and that
 //! the `README.md` beside it lists them all (`REWRITE=1` writes that page). With `--run`, and names to
-//! select some, it copies the workspace out of the tree, makes one fault at a time there, and demands that the named test
+//! select some, it copies the workspace out of the tree, makes one fault at a time there, and demands that each named test
 //! fails: `make mutants`.
+//!
+//! A fault whose lines have the word `FAULT` is behind a switch: the word is true only while that fault is tried. All of these are
+//! compiled once, together. Those that share a line keep it.
 #![allow(clippy::print_stdout, reason = "it tells how far it is")]
 
 use std::{
@@ -17,13 +20,21 @@ struct Mutation {
     name: String,
     /// The effect of the fault, as a clause.
     what: String,
+    /// The package, the test target and the name of each test that finds it.
+    found: Vec<[String; 3]>,
+    edits: Vec<Edit>,
+}
+
+/// Lines to replace.
+struct Edit {
     /// The path of the file, relative to `components`.
     file: String,
-    /// The package, the test target and the test that finds it.
-    found: [String; 3],
     old: Vec<String>,
     new: Vec<String>,
 }
+
+/// The word of a switch, and the environment variable that names the fault in force.
+const SWITCH: &str = "FAULT";
 
 /// Seconds after which a test counts as hanging, which also finds the fault.
 const SECONDS_MAX: &str = "600";
@@ -70,50 +81,71 @@ fn parse(text: &str) -> Vec<Mutation> {
 
 fn parse_one(block: &str) -> Mutation {
     let (name, rest) = block.split_once('\n').expect("a fault has more than a name");
-    let field = |key: &str| {
-        let line = rest.lines().find_map(|line| line.strip_prefix(key));
-        line.unwrap_or_else(|| panic!("{name} lacks {key}")).to_owned()
+    let fields = |key: &'static str| rest.lines().filter_map(move |line| line.strip_prefix(key));
+    let test = |line: &str| {
+        let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
+        words.try_into().expect("a test has a package, a target and a name")
     };
-    let lines = |sign: char| {
-        let lines = rest.lines().filter_map(|line| line.strip_prefix(sign));
-        lines.map(|line| line.strip_prefix(' ').unwrap_or(line).to_owned()).collect()
-    };
-    let found: Vec<_> = field("found: ").split(' ').map(str::to_owned).collect();
     Mutation {
         name: name.to_owned(),
-        what: field("what: "),
-        file: field("in: "),
-        found: found.try_into().expect("a test has a package, a target and a name"),
-        old: lines('-'),
-        new: lines('+'),
+        what: fields("what: ")
+            .next()
+            .unwrap_or_else(|| panic!("{name} does not say what it does"))
+            .to_owned(),
+        found: fields("found: ").map(test).collect(),
+        edits: rest.split("\nin: ").skip(1).map(parse_edit).collect(),
     }
 }
 
+fn parse_edit(text: &str) -> Edit {
+    let lines = |sign: char| {
+        let lines = text.lines().filter_map(|line| line.strip_prefix(sign));
+        lines.map(|line| line.strip_prefix(' ').unwrap_or(line).to_owned()).collect()
+    };
+    Edit { file: text.lines().next().unwrap_or_default().to_owned(), old: lines('-'), new: lines('+') }
+}
+
 impl Mutation {
-    /// Returns the text with the fault in it. Fails unless the lines to replace occur exactly once.
-    fn apply(&self, text: &str) -> Result<String, String> {
+    fn has_switch(&self) -> bool {
+        self.edits.iter().flat_map(|edit| &edit.new).any(|line| line.contains(SWITCH))
+    }
+
+    /// Returns a file's text with an edit in it. Fails unless the lines to replace occur exactly once.
+    fn apply(&self, edit: &Edit, workspace: &Path) -> Result<String, String> {
+        let text = read(&edit.path(workspace));
         let lines: Vec<&str> = text.lines().collect();
         let matches = |at: &usize| {
-            let window = lines.get(*at..*at + self.old.len()).unwrap_or_default();
-            window.len() == self.old.len()
-                && window.iter().zip(&self.old).all(|(line, old)| line.trim() == old.trim())
+            let window = lines.get(*at..*at + edit.old.len()).unwrap_or_default();
+            window.len() == edit.old.len()
+                && window.iter().zip(&edit.old).all(|(line, old)| line.trim() == old.trim())
         };
         let places: Vec<usize> = (0..lines.len()).filter(matches).collect();
         let [at] = places[..] else {
-            return Err(format!("{}: its lines are {} times in {}", self.name, places.len(), self.file));
+            return Err(format!("{}: its lines are {} times in {}", self.name, places.len(), edit.file));
         };
-        let new = self.new.iter().map(String::as_str);
-        let (before, after) = (&lines[..at], &lines[at + self.old.len()..]);
-        let all: Vec<&str> = before.iter().copied().chain(new).chain(after.iter().copied()).collect();
-        Ok(all.join("\n") + "\n")
+        let is_on = format!("std::env::var_os({SWITCH:?}).is_some_and(|name| name == {:?})", self.name);
+        let new = edit.new.join("\n").replace(SWITCH, &is_on);
+        Ok([&lines[..at], &[new.as_str()], &lines[at + edit.old.len()..]].concat().join("\n") + "\n")
+    }
+
+    fn make(&self, workspace: &Path) -> Result<(), String> {
+        self.edits
+            .iter()
+            .try_for_each(|edit| self.apply(edit, workspace).map(|text| write(&edit.path(workspace), &text)))
+    }
+}
+
+impl Edit {
+    fn path(&self, workspace: &Path) -> PathBuf {
+        workspace.join("components").join(&self.file)
     }
 }
 
 /// Checks that all faults fit the sources and the documentation page. Returns the problems.
 fn check(mutations: &[Mutation]) -> Vec<String> {
-    let fits =
-        |mutation: &Mutation| mutation.apply(&read(&root().join("components").join(&mutation.file))).err();
-    let mut failures: Vec<String> = mutations.iter().filter_map(fits).collect();
+    let misfits =
+        |mutation: &Mutation| mutation.edits.iter().find_map(|edit| mutation.apply(edit, &root()).err());
+    let mut failures: Vec<String> = mutations.iter().filter_map(misfits).collect();
     let page = crate_folder().join("tests/mutants/README.md");
     let expected = document(mutations);
     if env::var_os("REWRITE").is_some() {
@@ -127,16 +159,19 @@ fn check(mutations: &[Mutation]) -> Vec<String> {
 fn document(mutations: &[Mutation]) -> String {
     let mut page = format!(
         "# Faults that the tests of Raft and of transactions find\n\n\
-         {} deliberate faults, each made alone in a copy of the workspace, and a test \
-         that fails then.\n`make mutants` makes them all and runs those tests. The lines are in\n\
+         {} deliberate faults, each made alone in a copy of the workspace, and the tests \
+         that fail then.\n`make mutants` makes them all and runs those tests. The lines are in\n\
          [`mutations.txt`](mutations.txt), from which this page is written; \
          `cargo test -p script --test mutants`\nchecks that both are up to date.\n\n\
-         Tests called `model::…` are the model check; most faults that it finds are found by others too.\n\n\
+         Tests called `model::…` are the model check; most faults that it finds are found by others too.\n\
+         Those called `scenarios::…` are runs of the simulator, with the seeds of the full tier.\n\n\
          | fault | what is wrong then | where | found by |\n| --- | --- | --- | --- |\n",
         mutations.len()
     );
-    for Mutation { name, what, file, found: [.., test], .. } in mutations {
-        page += &format!("| {name} | {what} | [`{file}`](../../../{file}) | `{test}` |\n");
+    for Mutation { name, what, found, edits } in mutations {
+        let (file, tests) =
+            (&edits[0].file, found.iter().map(|[.., test]| format!("`{test}`")).collect::<Vec<_>>());
+        page += &format!("| {name} | {what} | [`{file}`](../../../{file}) | {} |\n", tests.join(", "));
     }
     page
 }
@@ -145,20 +180,17 @@ fn document(mutations: &[Mutation]) -> String {
 fn run(mutations: &[&Mutation]) -> Vec<String> {
     let folder = env::temp_dir().join(format!("sheaf-mutants-{}", std::process::id()));
     copy_workspace(&folder);
+    let try_all =
+        |mutation: &Mutation| mutation.found.iter().try_for_each(|test| try_one(&folder, mutation, test));
+    let (switched, others): (Vec<&Mutation>, Vec<_>) =
+        mutations.iter().partition(|mutation| mutation.has_switch());
     let mut failures = Vec::new();
-    for mutation in mutations {
-        let path = folder.join("components").join(&mutation.file);
-        let original = read(&path);
-        let result = mutation.apply(&original).and_then(|text| {
-            write(&path, &text);
-            try_one(&folder, mutation)
-        });
-        write(&path, &original);
-        match result {
-            Ok(()) => println!("{}: found by {}", mutation.name, mutation.found[2]),
-            Err(failure) => failures.push(failure),
-        }
+    for mutation in others {
+        failures.extend(mutation.make(&folder).and_then(|()| try_all(mutation)).err());
+        mutation.edits.iter().for_each(|edit| write(&edit.path(&folder), &read(&edit.path(&root()))));
     }
+    failures.extend(switched.iter().filter_map(|mutation| mutation.make(&folder).err()));
+    failures.extend(switched.iter().filter_map(|mutation| try_all(mutation).err()));
     fs::remove_dir_all(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     failures
 }
@@ -185,8 +217,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-fn try_one(folder: &Path, mutation: &Mutation) -> Result<(), String> {
-    let [package, target, test] = &mutation.found;
+fn try_one(folder: &Path, mutation: &Mutation, [package, target, test]: &[String; 3]) -> Result<(), String> {
     let cargo = |rest: &[&str]| {
         let mut command = Command::new("timeout");
         command.args([SECONDS_MAX, env!("CARGO"), "test", "--quiet", "--offline", "--package", package]);
@@ -196,6 +227,7 @@ fn try_one(folder: &Path, mutation: &Mutation) -> Result<(), String> {
         };
         let target_folder = env::var_os("CARGO_TARGET_DIR").map(|folder| Path::new(&folder).join("mutants"));
         command.env("CARGO_TARGET_DIR", target_folder.unwrap_or_else(|| folder.join("target")));
+        command.env(SWITCH, &mutation.name).envs((package == "sim").then_some(("TEST_TIER", "full")));
         command.args(rest).current_dir(folder).output().expect("cargo runs")
     };
     let built = cargo(&["--no-run"]);
@@ -215,5 +247,6 @@ fn try_one(folder: &Path, mutation: &Mutation) -> Result<(), String> {
     if tested.status.success() {
         return Err(format!("{} is not found by {test}", mutation.name));
     }
+    println!("{}: found by {test}", mutation.name);
     Ok(())
 }

@@ -45,7 +45,11 @@ pub(super) async fn transact(client: &SimClient, shared: &Shared) -> TxnResult<(
 /// Reads the newest value of an account, without a timestamp, as stock clients do for single keys.
 async fn read_newest(client: &SimClient, shared: &Shared) -> TxnResult<()> {
     let key = key(shared.rng.borrow_mut().below(shared.key_count));
-    Recorded::begin(client, shared, Some(Timestamp::MAX)).await?.read(&key, false).await.map(drop)
+    let mut recorded = Recorded::begin(client, shared, Some(Timestamp::MAX)).await?;
+    // Such a read raises no floor, so the key may yet be committed below the acknowledged commits of other keys.
+    let known_ts = shared.book.borrow().known_of_keys.get(&*key).copied();
+    recorded.record().known_ts = known_ts.unwrap_or_default();
+    recorded.read(&key, false).await.map(drop)
 }
 
 /// Reads all accounts, and checks their sum.
@@ -85,8 +89,7 @@ impl<'a> Recorded<'a> {
             commit_window: Duration::from_millis(if shared.happens(200) { 3 } else { 2_000 }),
             ..TxnOptions::default()
         };
-        let is_past = start_ts.is_some_and(|ts| ts != Timestamp::MAX);
-        let known_ts = if is_past { Timestamp::ZERO } else { shared.book.borrow().known_ts };
+        let known_ts = if start_ts.is_some() { Timestamp::ZERO } else { shared.book.borrow().known_ts };
         let txn = Transaction::begin(client.clone(), options).await?;
         let records = &mut shared.book.borrow_mut().records;
         records.push(Record { start_ts: txn.start_ts(), known_ts, ..Record::default() });
@@ -116,17 +119,14 @@ impl<'a> Recorded<'a> {
         if shared.happens(300) {
             self.txn.delete(format!("{}{start_ts}", RECEIPT.escape_ascii()));
         }
-        // Meanwhile others read these keys at later timestamps, and leaders change.
+        // Meanwhile others read these keys at later timestamps, leaders change, and regions fall asleep.
         if shared.happens(300) {
-            shared.port.pass(shared.skewed(Duration::from_millis(500))).await;
+            shared.port.pass(shared.skewed(shared.pause_max.max(Duration::from_millis(500)))).await;
         }
         let result = self.txn.commit().await;
         let book = &mut shared.book.borrow_mut();
         match &result {
-            Ok(commit_ts) => {
-                book.on_fate(start_ts, *commit_ts);
-                book.known_ts = book.known_ts.max(*commit_ts);
-            }
+            Ok(commit_ts) => book.on_acknowledged(self.place, *commit_ts),
             Err(error) if error.is_undetermined() => {}
             Err(_) => book.on_fate(start_ts, Timestamp::ZERO),
         }

@@ -15,6 +15,8 @@ pub(super) struct Book {
     fates: BTreeMap<Timestamp, Timestamp>,
     /// The latest commit that was acknowledged.
     pub(super) known_ts: Timestamp,
+    /// The same for each key.
+    pub(super) known_of_keys: BTreeMap<Vec<u8>, Timestamp>,
     pub(super) violation: Option<String>,
 }
 
@@ -25,11 +27,23 @@ impl Book {
         }
     }
 
-    /// Takes what a client was told, or a primary has shown. The two must agree.
+    /// Takes what a client was told, or a key has shown. All must agree.
     pub(super) fn on_fate(&mut self, start_ts: Timestamp, commit_ts: Timestamp) {
         let before = *self.fates.entry(start_ts).or_insert(commit_ts);
         if before != commit_ts {
-            self.fail(format!("transaction {start_ts} has two fates: {before} and {commit_ts}"));
+            self.fail(format!(
+                "T2, T17, T18: transaction {start_ts} has two fates: {before} and {commit_ts}"
+            ));
+        }
+    }
+
+    /// Takes the commit of the transaction at `place`, which its client was told.
+    pub(super) fn on_acknowledged(&mut self, place: usize, commit_ts: Timestamp) {
+        self.on_fate(self.records[place].start_ts, commit_ts);
+        self.known_ts = self.known_ts.max(commit_ts);
+        for key in self.records[place].writes.keys() {
+            let known_ts = self.known_of_keys.entry(key.clone()).or_default();
+            *known_ts = commit_ts.max(*known_ts);
         }
     }
 
@@ -46,6 +60,10 @@ impl Book {
     /// Returns a transaction that began up to a timestamp, with its primary, which has not shown its fate.
     pub(super) fn find_open(&self, max_ts: Timestamp) -> Option<(Timestamp, Bytes)> {
         self.primaries.range(..=max_ts).next().map(|(start_ts, primary)| (*start_ts, primary.clone()))
+    }
+
+    pub(super) fn is_committed_by(&self, start_ts: Timestamp, ts: Timestamp) -> bool {
+        self.fates.get(&start_ts).is_some_and(|commit_ts| (Timestamp(1)..=ts).contains(commit_ts))
     }
 
     pub(super) fn committed_count(&self) -> u64 {

@@ -26,11 +26,11 @@ use futures::{
 };
 use placement::{AllocateTimestamps, Ask, FindRegion};
 use types::{
-    Instant, ReplicaRead, StoreId,
-    txn::{Guard, Heartbeat, Targets, Timestamp, TxnCommand},
+    Instant, Outcome, ReplicaRead, StoreId,
+    txn::{Guard, Heartbeat, Prewrite, Targets, Timestamp, TxnCommand},
 };
 
-use super::{Shared, bank::RECEIPT};
+use super::{Shared, bank::RECEIPT, invariants::check_prewritten};
 use crate::{
     clients::{begins_at, body_of, learn, reply_of},
     world::{AnswerBody, CallBody},
@@ -101,7 +101,9 @@ impl SimClient {
             until if until > self.now() => self.sleep(until.since(self.now())).await,
             _ => {}
         }
-        if matches!(body, CallBody::Write(..)) && !shared.is_stopping.get() && shared.happens(30) {
+        let prewrite = prewrite_of(&body).cloned();
+        let repeats = shared.happens(if prewrite.is_some() { 200 } else { 30 });
+        if matches!(body, CallBody::Write(..)) && !shared.is_stopping.get() && repeats {
             let (copy, delay, port) =
                 (body.clone(), shared.skewed(Duration::from_secs(6)), Rc::clone(&shared.port));
             shared.spawn(async move {
@@ -111,7 +113,12 @@ impl SimClient {
         }
         let is_lost = matches!(body, CallBody::Write(..)) && !shared.is_stopping.get() && shared.happens(50);
         match select(pin!(shared.port.call(store_id, body)), pin!(self.sleep(timeout))).await {
-            Either::Left((answer, _)) if !is_lost => answer,
+            Either::Left((answer, _)) if !is_lost => {
+                if let (Some(ask), AnswerBody::Written(Ok(Outcome::Txn(outcome)))) = (&prewrite, &answer) {
+                    check_prewritten(ask, outcome, &mut shared.book.borrow_mut());
+                }
+                answer
+            }
             Either::Left(_) | Either::Right(_) => AnswerBody::Broken,
         }
     }
@@ -245,4 +252,10 @@ impl Drop for Heart {
     fn drop(&mut self) {
         self.0.abort();
     }
+}
+
+fn prewrite_of(body: &CallBody) -> Option<&Prewrite> {
+    let CallBody::Write(_, request) = body else { return None };
+    let TxnCommand::Prewrite(prewrite) = request.command.txn()? else { return None };
+    Some(prewrite)
 }

@@ -6,6 +6,7 @@
 mod bank;
 mod book;
 mod client;
+mod invariants;
 
 use std::{
     cell::{Cell, RefCell},
@@ -36,13 +37,13 @@ use types::{
     txn::{CheckStatus, Lock, Status, Timestamp, TxnCommand, TxnOutcome},
 };
 
-use self::{book::Book, client::SimClient};
+use self::{book::Book, client::SimClient, invariants::Watch};
 use crate::{
     backups::POLL,
     checks::Violation,
     clients::key,
     port::{Order, Port},
-    world::{Alarm, AnswerBody, Answered, CallId, HostId, Rng, World, network::Site},
+    world::{Alarm, AnswerBody, Answered, CallId, Rng, World, network::Site},
 };
 
 /// The number of the alarm at which the janitor looks at the stores' locks. Higher numbers end a sleep.
@@ -55,6 +56,7 @@ pub struct Txns {
     tasks: FuturesUnordered<LocalBoxFuture<'static, ()>>,
     calls: BTreeMap<CallId, Sender<AnswerBody>>,
     sleepers: BTreeMap<u64, Sender<()>>,
+    watch: Watch,
 }
 
 /// The state that all tasks share.
@@ -98,7 +100,13 @@ impl Txns {
         shared.spawn(end_expired_locks(Rc::clone(&shared)));
         shared.spawn(advance_safe_points(Rc::clone(&shared)));
         world.alarm(world.now() + JANITOR_INTERVAL, Alarm::Txn(LOOK));
-        Txns { shared, tasks: FuturesUnordered::new(), calls: BTreeMap::new(), sleepers: BTreeMap::new() }
+        Txns {
+            shared,
+            tasks: FuturesUnordered::new(),
+            calls: BTreeMap::new(),
+            sleepers: BTreeMap::new(),
+            watch: Watch::default(),
+        }
     }
 
     /// Lets the clients begin no further transaction.
@@ -154,7 +162,7 @@ impl Txns {
             let mut found = None;
             for rows in [TxnRow::Older, TxnRow::Lock, TxnRow::Mark].map(|kind| kind.range(range)) {
                 let mut visit = |key: &[u8], _: &[u8]| {
-                    found = Some(format!("region {region_id} still has the row {}", key.escape_ascii()));
+                    found = Some(format!("T26: region {region_id} still has the row {}", key.escape_ascii()));
                     ControlFlow::Break(())
                 };
                 snapshot.scan(&rows.start_key, &rows.end_key, false, &mut visit).ok()?;
@@ -181,8 +189,10 @@ impl Txns {
         if let Some(sleeper) = self.sleepers.remove(&number) {
             sleeper.send(()).unwrap_or_default();
         } else if number == LOOK && !self.shared.is_swept.get() {
-            let locks = world.hosts().map(|host| find_locks(world, host)).collect::<Result<Vec<_>, _>>()?;
-            self.shared.locks.replace(locks.concat());
+            self.watch.look(world, &mut self.shared.book.borrow_mut());
+            let stores = world.hosts().filter_map(|host| world.store(host));
+            let locks = stores.flat_map(|store| store.find_locks(&KeyRange::ALL).unwrap_or_default().0);
+            self.shared.locks.replace(locks.collect());
             world.alarm(world.now() + JANITOR_INTERVAL, Alarm::Txn(LOOK));
         }
         self.advance(world)
@@ -245,19 +255,6 @@ impl Shared {
     }
 }
 
-/// Returns the locks of the regions that a store leads. None may be that of a transaction which has ended on its key.
-fn find_locks(world: &World, host: HostId) -> Result<Vec<Lock>, Violation> {
-    let Some((store, (_, kv))) = world.store(host).zip(world.engines(host)) else { return Ok(Vec::new()) };
-    let locks = store.find_locks(&KeyRange::ALL).unwrap_or_default().0;
-    let has_ended = |lock: &&Lock| {
-        kv.get(&TxnRow::Mark.key_at(&lock.key, lock.start_ts)).is_ok_and(|mark| mark.is_some())
-    };
-    match locks.iter().find(has_ended) {
-        Some(lock) => Err(Violation::Txn(format!("a lock has outlived its transaction: {lock:?}"))),
-        None => Ok(locks),
-    }
-}
-
 /// Runs the transactions of one client, life after life.
 async fn work(shared: Rc<Shared>) {
     let cache = Rc::default();
@@ -313,7 +310,7 @@ async fn advance_safe_points(shared: Rc<Shared>) {
 
 /// Raises both safe points, as a store's janitor does.
 async fn advance(client: &SimClient, shared: &Shared, ts: Timestamp) -> Option<()> {
-    client.ask(MoveSafePoints { txn: ts, ..MoveSafePoints::default() }).await?;
+    let raised = client.ask(MoveSafePoints { txn: ts, ..MoveSafePoints::default() }).await?;
     txn::sweep(client, KeyRange::ALL, ts, Patience::None).await.ok()?;
     loop {
         let Some((start_ts, primary)) = shared.book.borrow().find_open(ts) else { break };
@@ -337,5 +334,9 @@ async fn advance(client: &SimClient, shared: &Shared, ts: Timestamp) -> Option<(
         };
         shared.book.borrow_mut().on_status(start_ts, commit_ts);
     }
-    client.ask(MoveSafePoints { gc: ts, ..MoveSafePoints::default() }).await.map(drop)
+    let last = client.ask(MoveSafePoints { gc: ts, ..MoveSafePoints::default() }).await?;
+    if last.txn < raised.txn || last.gc < raised.gc || last.gc > last.txn {
+        shared.book.borrow_mut().fail(format!("T24: the safe points go from {raised:?} to {last:?}"));
+    }
+    Some(())
 }

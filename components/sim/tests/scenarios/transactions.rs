@@ -18,8 +18,8 @@ fn bank_through(
 ) -> Result<(), Violation> {
     let (mut committed_count, mut skew_count) = (0, 0);
     for seed in by_tier(1..4, 1..80) {
-        let mut scene =
-            scene_of(machines(seed, HOST_COUNT, store::Config::default()), seed, WORKLOAD, region_count);
+        let config = store::Config { sleep_after: Duration::from_millis(20), ..store::Config::default() };
+        let mut scene = scene_of(machines(seed, HOST_COUNT, config), seed, WORKLOAD, region_count);
         scene.txns = Some(Txns::begin(&mut scene.world, seed, WORKLOAD.key_count));
         play(&mut scene, seed).inspect_err(|_| println!("seed {seed}"))?;
         let txns = scene.txns.expect("it has some");
@@ -93,6 +93,16 @@ fn leadership_leaves_and_returns_while_placement_answers() -> Result<(), Violati
             }
             pass(scene, Duration::from_millis(60))?;
         }
+        recover(scene)
+    })
+}
+
+/// A region falls asleep between a read and the commit of an older transaction.
+#[test]
+fn regions_sleep_while_transactions_think() -> Result<(), Violation> {
+    bank_through(4, |scene, _| {
+        settle_in(scene)?;
+        pass(scene, Duration::from_secs(60))?;
         recover(scene)
     })
 }

@@ -8,8 +8,8 @@ use types::{
     Answer, ClusterVersion, KeyRange, Outcome, Query, RegionId, StoreId,
     memcomparable::encode_key,
     txn::{
-        Commit, Fate, LockKeys, LockScan, Locking, Mutation, Prewrite, ReadAt, Resolve, Targets, Timestamp,
-        TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, Unlock,
+        CheckStatus, Commit, Fate, KeyError, LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite,
+        ReadAt, Resolve, Status, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, Unlock,
     },
 };
 
@@ -54,6 +54,33 @@ fn one_phase(name: &str) -> TxnCommand {
     TxnCommand::Prewrite(Prewrite { is_one_phase: true, ..prewrite(5, &[name]) })
 }
 
+/// Commits keys of the transaction 20 at 30.
+fn commit(names: &[&str]) -> TxnCommand {
+    TxnCommand::Commit(Commit {
+        keys: names.iter().copied().map(key).collect(),
+        start_ts: Timestamp(20),
+        commit_ts: Timestamp(30),
+    })
+}
+
+fn lock(start_ts: u64, wait_ms: u64) -> TxnCommand {
+    let Prewrite { mutations, primary, start_ts, .. } = prewrite(start_ts, &["a"]);
+    let wait = Duration::from_millis(wait_ms);
+    TxnCommand::LockKeys(LockKeys {
+        mutations,
+        primary,
+        start_ts,
+        for_update_ts: start_ts,
+        wait,
+        ..LockKeys::default()
+    })
+}
+
+fn unlock(start_ts: u64) -> TxnCommand {
+    let targets = Targets::Keys(vec![key("a")]);
+    TxnCommand::Unlock(Unlock { targets, start_ts: Timestamp(start_ts), for_update_ts: Timestamp::MAX })
+}
+
 fn get(name: &str, ts: u64) -> Query {
     TxnQuery::Get { at: ReadAt { ts: Timestamp(ts), ..ReadAt::default() }, keys: vec![key(name)] }.into()
 }
@@ -82,6 +109,15 @@ fn start(cluster: &mut Cluster, region_id: RegionId, command: TxnCommand) -> Pen
 fn run(cluster: &mut Cluster, command: TxnCommand) -> Result<Outcome> {
     let pending = start(cluster, RegionId::FIRST, command);
     cluster.finish(pending)
+}
+
+fn outcome(cluster: &mut Cluster, command: TxnCommand) -> TxnOutcome {
+    let Ok(Outcome::Txn(outcome)) = run(cluster, command) else { panic!("another outcome") };
+    *outcome
+}
+
+fn has_lock(cluster: &mut Cluster, pending: Pending<Outcome>) -> bool {
+    matches!(cluster.finish(pending), Ok(Outcome::Txn(it)) if matches!(*it, TxnOutcome::Locking(Locking { result: Ok(_), .. })))
 }
 
 fn give_timestamp(cluster: &mut Cluster, timestamp: &Result<u64>) {
@@ -193,25 +229,114 @@ fn without_placement_only_two_phases_go_on() {
 }
 
 #[test]
+fn a_failed_insert_counts_as_a_read() {
+    let mut cluster = three_stores();
+    let mut insert = prewrite(100, &["b"]);
+    insert.mutations[0].kind = MutationKind::Insert;
+    assert!(matches!(
+        outcome(&mut cluster, TxnCommand::Prewrite(insert)).first_error(),
+        Some(KeyError::Exists { .. })
+    ));
+    let later = start(
+        &mut cluster,
+        RegionId::FIRST,
+        TxnCommand::Prewrite(Prewrite { is_one_phase: true, ..prewrite(20, &["b"]) }),
+    );
+    assert_eq!(commit_ts(&mut cluster, later), 101);
+}
+
+/// Its caller has ended the transaction's pessimistic lock, and must not see a commit below its timestamp.
+#[test]
+fn a_question_for_the_status_counts_as_a_read() {
+    let mut cluster = three_stores();
+    outcome(&mut cluster, lock(20, 0));
+    let (start_ts, current_ts) = (Timestamp(20), Timestamp(1 << 30));
+    let status = CheckStatus {
+        primary: key("a"),
+        start_ts,
+        current_ts,
+        has_met_pessimistic: true,
+        ..CheckStatus::default()
+    };
+    assert_eq!(outcome(&mut cluster, TxnCommand::CheckStatus(status)), TxnOutcome::Status(Status::Unlocked));
+    let late = Prewrite {
+        is_async: true,
+        for_update_ts: start_ts,
+        max_commit_ts: current_ts,
+        ..prewrite(20, &["a"])
+    };
+    let in_two_phases = TxnOutcome::Prewritten { min_commit_ts: Timestamp::ZERO, commit_ts: Timestamp::ZERO };
+    assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(late)), in_two_phases);
+}
+
+#[test]
+fn a_release_in_the_entry_of_a_failed_lock_wakes_its_waiter() {
+    let mut cluster = three_stores();
+    outcome(&mut cluster, lock(20, 0));
+    cluster.hang(FIRST, "raft-0");
+    let [waiter, _] =
+        [lock(21, 900), unlock(20)].map(|command| start(&mut cluster, RegionId::FIRST, command));
+    cluster.resume(FIRST, "raft-0");
+    cluster.advance(Duration::from_millis(20));
+    assert!(!is_open(&waiter) && has_lock(&mut cluster, waiter));
+}
+
+#[test]
+fn a_transaction_is_whole_after_a_death_at_each_write_of_its_store() {
+    for step in 0.. {
+        let mut cluster = upgraded(Cluster::with_stores(1));
+        cluster.fuse(FIRST).die_after(step);
+        let commands = || [TxnCommand::Prewrite(prewrite(20, &["a", "c"])), commit(&["a"]), commit(&["c"])];
+        for command in commands() {
+            cluster.start_submit(
+                FIRST,
+                RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() },
+                command.into(),
+            );
+            cluster.advance(Duration::from_millis(20));
+        }
+        if !cluster.fuse(FIRST).is_dead() {
+            return assert!(step >= 3);
+        }
+        cluster.lose_power(&[FIRST], &[FIRST]);
+        cluster.pass(Duration::from_secs(5));
+        // Each key has its lock or its version, or neither has anything.
+        assert_eq!(
+            count(cluster.read(FIRST, get("a", 30))),
+            count(cluster.read(FIRST, get("c", 30))),
+            "step {step}"
+        );
+        commands()
+            .into_iter()
+            .for_each(|command| assert_eq!(outcome(&mut cluster, command).first_error(), None));
+        let found = [get("a", 30), get("c", 30), locks(Timestamp::MAX)]
+            .map(|query| count(cluster.read(FIRST, query)));
+        assert_eq!(found, [1, 1, 0], "step {step}");
+    }
+}
+
+#[test]
+fn a_commit_of_large_values_takes_many_entries() {
+    let mut cluster = upgraded(Cluster::with_much_memory());
+    let names: Vec<_> = (0..script::by_tier(40, 200)).map(|at| format!("{at:03}")).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    for name in &names {
+        let mut ask = Prewrite { primary: key(names[0]), ..prewrite(20, &[name]) };
+        ask.mutations[0].value = vec![7; 1 << 20].into();
+        assert_eq!(outcome(&mut cluster, TxnCommand::Prewrite(ask)).first_error(), None);
+    }
+    let before = cluster.last_index(FIRST);
+    assert_eq!(outcome(&mut cluster, commit(&names)), TxnOutcome::Done);
+    let bytes_per_entry = (names.len() << 20) as u64 / cluster.last_index(FIRST).since(before);
+    assert!(bytes_per_entry <= kv::limits::MOVED_BYTES_MAX as u64, "{bytes_per_entry}");
+    assert_eq!(count(cluster.read(FIRST, locks(Timestamp::MAX))), 0);
+}
+
+#[test]
 fn waiters_get_a_lock_in_the_order_of_their_age() {
     let mut cluster = three_stores();
-    let lock = |cluster: &mut Cluster, start_ts, wait_ms| {
-        let Prewrite { mutations, primary, start_ts, .. } = prewrite(start_ts, &["a"]);
-        let wait = Duration::from_millis(wait_ms);
-        let ask =
-            LockKeys { mutations, primary, start_ts, for_update_ts: start_ts, wait, ..LockKeys::default() };
-        start(cluster, RegionId::FIRST, TxnCommand::LockKeys(ask))
-    };
-    let has_lock = |cluster: &mut Cluster, pending| matches!(cluster.finish(pending), Ok(Outcome::Txn(it)) if matches!(*it, TxnOutcome::Locking(Locking { result: Ok(_), .. })));
-    let unlock = |start_ts| {
-        TxnCommand::Unlock(Unlock {
-            targets: Targets::Keys(vec![key("a")]),
-            start_ts: Timestamp(start_ts),
-            for_update_ts: Timestamp::MAX,
-        })
-    };
-    let [holder, young, old, impatient] =
-        [(20, 0), (23, 900), (22, 900), (21, 50)].map(|(ts, wait)| lock(&mut cluster, ts, wait));
+    let [holder, young, old, impatient] = [(20, 0), (23, 900), (22, 900), (21, 50)]
+        .map(|(ts, wait)| start(&mut cluster, RegionId::FIRST, lock(ts, wait)));
     assert!(has_lock(&mut cluster, holder) && !has_lock(&mut cluster, impatient));
     assert_eq!(cluster.store(FIRST).lock_waits().len(), 2);
     run(&mut cluster, unlock(20)).unwrap();
@@ -240,15 +365,7 @@ fn a_resolve_without_keys_ends_exactly_the_locks_of_its_transaction() {
 fn locks_and_versions_outlive_a_power_loss() {
     let mut cluster = three_stores();
     run(&mut cluster, TxnCommand::Prewrite(prewrite(20, &["a", "c"]))).unwrap();
-    run(
-        &mut cluster,
-        TxnCommand::Commit(Commit {
-            keys: vec![key("a")],
-            start_ts: Timestamp(20),
-            commit_ts: Timestamp(30),
-        }),
-    )
-    .unwrap();
+    run(&mut cluster, commit(&["a"])).unwrap();
     cluster.lose_power(&STORES, &STORES);
     cluster.pass(Duration::from_secs(5));
     let leader = cluster.leader(RegionId::FIRST).unwrap();

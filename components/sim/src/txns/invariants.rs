@@ -1,0 +1,164 @@
+//! The invariants of `docs/internals/transactions.md` that rows and answers show. Their numbers begin the violations' texts.
+
+use std::{collections::BTreeMap, ops::ControlFlow};
+
+use bytes::Bytes;
+use engine::KvSnapshot;
+use kv::{
+    keys::{TxnRow, safe_point_key},
+    txn::codec::{LockRow, MarkRow, Version, decode_safe_point},
+};
+use types::{
+    Instant, KeyRange, RegionId, Term,
+    txn::{Lock, LockKind, Prewrite, Timestamp, TxnOutcome},
+};
+
+use super::book::Book;
+use crate::world::{HostId, World};
+
+/// The number of looks in a row that may find one request waiting. A wait takes a second, unless its worker is held up.
+const WAITING_LOOKS_MAX: u32 = 15;
+
+/// What earlier looks at the leaders have found.
+#[derive(Default)]
+pub(super) struct Watch {
+    /// The prewritten locks, by the term of the leader, the key and the start timestamp.
+    locks: BTreeMap<(RegionId, Term, Bytes, Timestamp), Lock>,
+    /// The least commit timestamp that the lock of each primary has named.
+    least_commits: BTreeMap<Timestamp, Timestamp>,
+    waits: BTreeMap<(HostId, Timestamp, Instant), u32>,
+}
+
+/// The rows of one key.
+#[derive(Default, Debug)]
+struct KeyRows {
+    /// Newest first, each with the commit that has replaced it.
+    versions: Vec<(Option<Timestamp>, Version)>,
+    marks: Vec<(Timestamp, MarkRow)>,
+    lock: Option<Lock>,
+}
+
+impl Watch {
+    /// Checks the rows and the waiting requests of all leaders.
+    pub(super) fn look(&mut self, world: &World, book: &mut Book) {
+        let earlier_locks = std::mem::take(&mut self.locks);
+        for region_id in world.client_regions() {
+            let Some((host, status)) = world.leader_of(region_id) else { continue };
+            let Some(((_, kv), region)) = world.engines(host).zip(status.region) else { continue };
+            let Ok(Ok(safe_point)) = kv.get(&safe_point_key(region_id)).map(decode_safe_point) else {
+                continue;
+            };
+            for (key, rows) in read_rows(&*kv.snapshot(), &region.range).unwrap_or_default() {
+                let mut broken = self.check_rows(&rows, safe_point, book);
+                if let Some(lock) = rows.lock.as_ref().filter(|lock| lock.kind != LockKind::Pessimistic) {
+                    let place = (region_id, status.term, key.clone(), lock.start_ts);
+                    let has_fallen = |earlier: &Lock| {
+                        lock.ttl_ms < earlier.ttl_ms || lock.min_commit_ts < earlier.min_commit_ts
+                    };
+                    if earlier_locks.get(&place).is_some_and(has_fallen) {
+                        broken = Some("T7");
+                    }
+                    self.locks.insert(place, lock.clone());
+                }
+                if let Some(name) = broken {
+                    book.fail(format!(
+                        "{name} is broken on {key:?}, at the safe point {safe_point}: {rows:?}"
+                    ));
+                }
+            }
+        }
+        self.check_waits(world, book);
+    }
+
+    /// Returns the name of an invariant that the rows break.
+    fn check_rows(&mut self, rows: &KeyRows, safe_point: Timestamp, book: &mut Book) -> Option<&'static str> {
+        let commits = rows.versions.iter().map(|(_, version)| (version.start_ts, version.commit_ts));
+        // Below the safe point, a question for the status finds nothing, and leaves the mark of a rollback.
+        let marks = rows
+            .marks
+            .iter()
+            .filter(|(start_ts, _)| *start_ts > safe_point)
+            .map(|(start_ts, mark)| (*start_ts, mark.commit_ts));
+        for (start_ts, commit_ts) in commits.chain(marks) {
+            book.on_fate(start_ts, commit_ts);
+            if rows.lock.as_ref().is_some_and(|lock| lock.start_ts == start_ts) {
+                return Some("T3");
+            } else if (Timestamp(1)..=start_ts).contains(&commit_ts) {
+                return Some("T4");
+            } else if self
+                .least_commits
+                .get(&start_ts)
+                .is_some_and(|least| (Timestamp(1)..*least).contains(&commit_ts))
+            {
+                return Some("T6");
+            }
+        }
+        let mut newer_ts = None;
+        for (replaced_ts, version) in &rows.versions {
+            // Those at the safe point go in any order.
+            if *replaced_ts != newer_ts && replaced_ts.is_none_or(|ts| ts > safe_point) {
+                return Some("T5");
+            }
+            newer_ts = Some(version.commit_ts);
+        }
+        let lock = rows.lock.as_ref().filter(|lock| lock.kind != LockKind::Pessimistic)?;
+        if lock.key == lock.primary {
+            self.least_commits.insert(lock.start_ts, lock.min_commit_ts);
+        }
+        book.is_committed_by(lock.start_ts, safe_point).then_some("T25")
+    }
+
+    fn check_waits(&mut self, world: &World, book: &mut Book) {
+        let earlier = std::mem::take(&mut self.waits);
+        for host in world.hosts().filter(|host| world.is_awake(*host)) {
+            for wait in world.store(host).into_iter().flat_map(store::Store::lock_waits) {
+                let place = (host, wait.wait.waiter, wait.since);
+                let count = earlier.get(&place).map_or(1, |count| count + 1);
+                if count > WAITING_LOOKS_MAX {
+                    book.fail(format!("T21 to T23: a request does not end its wait: {wait:?}"));
+                }
+                self.waits.insert(place, count);
+            }
+        }
+    }
+}
+
+/// Checks the answer to a prewrite.
+pub(super) fn check_prewritten(ask: &Prewrite, outcome: &TxnOutcome, book: &mut Book) {
+    let TxnOutcome::Prewritten { min_commit_ts, commit_ts } = *outcome else { return };
+    let chosen_ts = min_commit_ts.max(commit_ts);
+    let is_declined = (ask.is_async || ask.is_one_phase) && chosen_ts.is_zero();
+    if !chosen_ts.is_zero() && chosen_ts <= ask.start_ts.max(ask.for_update_ts) {
+        book.fail(format!("T13: {ask:?} gets {outcome:?}"));
+    } else if (is_declined && ask.max_commit_ts.is_zero()) || (!commit_ts.is_zero() && !ask.is_one_phase) {
+        book.fail(format!("T19: {ask:?} gets {outcome:?}"));
+    } else if !commit_ts.is_zero() {
+        book.on_fate(ask.start_ts, commit_ts);
+    }
+}
+
+/// Returns `None` if a row cannot be read: damage has checks of its own.
+fn read_rows(snapshot: &dyn KvSnapshot, range: &KeyRange) -> Option<BTreeMap<Bytes, KeyRows>> {
+    let mut keys = BTreeMap::<Bytes, KeyRows>::new();
+    for kind in TxnRow::ALL {
+        let (rows, mut found) = (kind.range(range), Vec::new());
+        let mut visit = |key: &[u8], value: &[u8]| {
+            found.push((key.to_vec(), Bytes::copy_from_slice(value)));
+            ControlFlow::Continue(())
+        };
+        snapshot.scan(&rows.start_key, &rows.end_key, false, &mut visit).ok()?;
+        for (engine_key, value) in found {
+            let (key, ts) = kind.split(&engine_key);
+            let rows = keys.entry(Bytes::copy_from_slice(key)).or_default();
+            match kind {
+                TxnRow::Newest => rows.versions.push((None, Version::decode(value).ok()?)),
+                TxnRow::Older => {
+                    rows.versions.push(Version::decode_older(value).ok().map(|(ts, it)| (Some(ts), it))?)
+                }
+                TxnRow::Lock => rows.lock = Some(LockRow::decode(key, value).ok()?.lock),
+                TxnRow::Mark => rows.marks.push((ts, MarkRow::decode(value).ok()?)),
+            }
+        }
+    }
+    Some(keys)
+}
