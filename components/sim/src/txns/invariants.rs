@@ -19,7 +19,7 @@ use crate::world::{HostId, World};
 /// The number of looks in a row that may find one request waiting. A wait takes a second, unless its worker is held up.
 const WAITING_LOOKS_MAX: u32 = 15;
 
-/// What earlier looks at the leaders have found.
+/// The findings of earlier looks at the leaders.
 #[derive(Default)]
 pub(super) struct Watch {
     /// The prewritten locks, by the term of the leader, the key and the start timestamp.
