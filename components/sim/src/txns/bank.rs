@@ -4,7 +4,7 @@ use std::{cell::RefMut, time::Duration};
 
 use bytes::Bytes;
 use check::txn::Record;
-use client::core::txn::{CommitMode, Transaction, TxnOptions, TxnResult};
+use client::core::txn::{Cluster, CommitMode, Patience, Transaction, TxnOptions, TxnResult, sweep};
 use types::{KeyRange, txn::Timestamp};
 
 use super::{Shared, client::SimClient};
@@ -27,6 +27,10 @@ pub(super) async fn transact(client: &SimClient, shared: &Shared) -> TxnResult<(
     }
     if shared.happens(300) {
         return read_newest(client, shared).await;
+    } else if shared.happens(200) {
+        // As a stock client's garbage collection does.
+        return sweep(client, KeyRange::ALL, client.timestamp().await?, Patience::Waits(Duration::ZERO))
+            .await;
     }
     let earlier: Vec<_> = shared
         .book

@@ -6,6 +6,7 @@ use std::{
     future::pending,
     pin::pin,
     rc::Rc,
+    sync::Arc,
     time::Duration,
 };
 
@@ -27,10 +28,10 @@ use futures::{
 use placement::{AllocateTimestamps, Ask, FindRegion};
 use types::{
     Instant, Outcome, ReplicaRead, StoreId,
-    txn::{Guard, Heartbeat, Prewrite, Targets, Timestamp, TxnCommand},
+    txn::{Guard, Heartbeat, Prewrite, Targets, Timestamp, TxnCommand, TxnQuery},
 };
 
-use super::{Shared, bank::RECEIPT, invariants::check_prewritten};
+use super::{Shared, bank::RECEIPT};
 use crate::{
     clients::{begins_at, body_of, learn, reply_of},
     world::{AnswerBody, CallBody},
@@ -101,26 +102,33 @@ impl SimClient {
             until if until > self.now() => self.sleep(until.since(self.now())).await,
             _ => {}
         }
-        let prewrite = prewrite_of(&body).cloned();
-        let repeats = shared.happens(if prewrite.is_some() { 200 } else { 30 });
-        if matches!(body, CallBody::Write(..)) && !shared.is_stopping.get() && repeats {
-            let (copy, delay, port) =
-                (body.clone(), shared.skewed(Duration::from_secs(6)), Rc::clone(&shared.port));
+        let may_fail = matches!(body, CallBody::Write(..)) && !shared.is_stopping.get();
+        if may_fail && shared.happens(if prewrite_of(&body).is_some() { 200 } else { 30 }) {
+            let (client, copy, delay) = (self.clone(), body.clone(), shared.skewed(Duration::from_secs(6)));
             shared.spawn(async move {
-                port.pass(delay).await;
-                select(pin!(port.call(store_id, copy)), pin!(port.pass(timeout))).await;
+                client.sleep(delay).await;
+                client.exchange(store_id, copy, timeout).await;
             });
         }
-        let is_lost = matches!(body, CallBody::Write(..)) && !shared.is_stopping.get() && shared.happens(50);
-        match select(pin!(shared.port.call(store_id, body)), pin!(self.sleep(timeout))).await {
-            Either::Left((answer, _)) if !is_lost => {
-                if let (Some(ask), AnswerBody::Written(Ok(Outcome::Txn(outcome)))) = (&prewrite, &answer) {
-                    check_prewritten(ask, outcome, &mut shared.book.borrow_mut());
-                }
-                answer
-            }
-            Either::Left(_) | Either::Right(_) => AnswerBody::Broken,
+        let is_lost = may_fail && shared.happens(50);
+        let answer = self.exchange(store_id, body, timeout).await;
+        if is_lost { AnswerBody::Broken } else { answer }
+    }
+
+    /// Sends a request, and checks its answer.
+    async fn exchange(&self, store_id: StoreId, body: CallBody, timeout: Duration) -> AnswerBody {
+        let shared = &self.0.shared;
+        let expected = prewrite_of(&body).map(|ask| shared.answers.borrow_mut().expect(ask));
+        let is_read = matches!(body, CallBody::Read(..));
+        let (call, end) = (pin!(shared.port.call(store_id, body)), pin!(self.sleep(timeout)));
+        let Either::Left((answer, _)) = select(call, end).await else {
+            shared.unanswered_read_count.update(|count| count + u64::from(is_read));
+            return AnswerBody::Broken;
+        };
+        if let (Some(expected), AnswerBody::Written(Ok(Outcome::Txn(outcome)))) = (&expected, &answer) {
+            shared.answers.borrow_mut().check(expected, outcome, &mut shared.book.borrow_mut());
         }
+        answer
     }
 
     async fn perform(&self, action: Action) -> Event {
@@ -130,12 +138,18 @@ impl SimClient {
                 let follower = self.0.shared.happens(100).then(|| self.0.shared.pick(&call.region.peers));
                 let follower = follower.filter(|_| !call.work.is_write());
                 call.peer = follower.unwrap_or(call.peer);
-                let (store_id, mut body) = (call.peer.store_id, body_of(call));
-                if let CallBody::Read(context, _) = &mut body {
+                let (region, store_id, mut body) =
+                    (Arc::clone(&call.region), call.peer.store_id, body_of(call));
+                let mut read_ts = None;
+                if let CallBody::Read(context, query) = &mut body {
+                    read_ts = query.txn().map(TxnQuery::ts).filter(|ts| *ts != Timestamp::MAX);
                     context.replica_read = follower.map(|_| ReplicaRead::default());
                 }
                 let result: Result<Reply, CallError> =
                     reply_of(self.call(store_id, body, CALL_TIMEOUT).await);
+                if let Some(ts) = read_ts.filter(|_| result.is_ok()) {
+                    self.0.shared.answers.borrow_mut().on_read(&region.range, ts);
+                }
                 Event::Answer { part, result }
             }
             Action::LookUp { part, position, newer_than } => {

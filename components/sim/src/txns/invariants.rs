@@ -123,17 +123,62 @@ impl Watch {
     }
 }
 
-/// Checks the answer to a prewrite.
-pub(super) fn check_prewritten(ask: &Prewrite, outcome: &TxnOutcome, book: &mut Book) {
-    let TxnOutcome::Prewritten { min_commit_ts, commit_ts } = *outcome else { return };
-    let chosen_ts = min_commit_ts.max(commit_ts);
-    let is_declined = (ask.is_async || ask.is_one_phase) && chosen_ts.is_zero();
-    if !chosen_ts.is_zero() && chosen_ts <= ask.start_ts.max(ask.for_update_ts) {
-        book.fail(format!("T13: {ask:?} gets {outcome:?}"));
-    } else if (is_declined && ask.max_commit_ts.is_zero()) || (!commit_ts.is_zero() && !ask.is_one_phase) {
-        book.fail(format!("T19: {ask:?} gets {outcome:?}"));
-    } else if !commit_ts.is_zero() {
-        book.on_fate(ask.start_ts, commit_ts);
+/// The answers that clients have got, as far as they bind later answers.
+#[derive(Default)]
+pub(super) struct Answers {
+    /// The latest timestamp at which the keys between two borders were read.
+    reads: BTreeMap<(Bytes, Bytes), Timestamp>,
+    /// The keys for which a transaction has sent a prewrite, with `true` if it was told to commit in two phases.
+    prewrites: BTreeMap<(Timestamp, Bytes), bool>,
+}
+
+/// The limits of the answer to a prewrite, from the answers before it was sent.
+pub(super) struct Expected {
+    ask: Prewrite,
+    /// Zero for a repeated prewrite, which may have got its timestamp earlier.
+    read_ts: Timestamp,
+    was_declined: bool,
+}
+
+impl Answers {
+    pub(super) fn on_read(&mut self, region: &KeyRange, ts: Timestamp) {
+        let latest = self.reads.entry((region.start_key.clone(), region.end_key.clone())).or_default();
+        *latest = ts.max(*latest);
+    }
+
+    /// Takes a prewrite that is about to be sent.
+    pub(super) fn expect(&mut self, ask: &Prewrite) -> Expected {
+        let keys = || ask.mutations.iter().map(|mutation| &mutation.key);
+        let earlier: Vec<_> =
+            keys().filter_map(|key| self.prewrites.get(&(ask.start_ts, key.clone())).copied()).collect();
+        for key in keys() {
+            self.prewrites.entry((ask.start_ts, key.clone())).or_default();
+        }
+        let reads = self.reads.iter().filter(|((start_key, end_key), _)| {
+            let range = KeyRange { start_key: start_key.clone(), end_key: end_key.clone() };
+            earlier.is_empty() && keys().any(|key| range.contains_key(key))
+        });
+        let read_ts = reads.map(|(_, ts)| *ts).max().unwrap_or_default();
+        Expected { ask: ask.clone(), read_ts, was_declined: earlier.contains(&true) }
+    }
+
+    pub(super) fn check(&mut self, expected: &Expected, outcome: &TxnOutcome, book: &mut Book) {
+        let TxnOutcome::Prewritten { min_commit_ts, commit_ts } = *outcome else { return };
+        let Expected { ask, read_ts, was_declined } = expected;
+        let chosen_ts = min_commit_ts.max(commit_ts);
+        let is_declined = (ask.is_async || ask.is_one_phase) && chosen_ts.is_zero();
+        if !chosen_ts.is_zero() && chosen_ts <= ask.start_ts.max(ask.for_update_ts).max(*read_ts) {
+            book.fail(format!("T13, T15: {ask:?} gets {outcome:?} after a read at {read_ts}"));
+        } else if (is_declined && ask.max_commit_ts.is_zero()) || (!commit_ts.is_zero() && !ask.is_one_phase)
+        {
+            book.fail(format!("T19: {ask:?} gets {outcome:?}"));
+        } else if is_declined {
+            let keys = ask.mutations.iter().map(|mutation| (ask.start_ts, mutation.key.clone()));
+            self.prewrites.extend(keys.map(|key| (key, true)));
+        } else if !commit_ts.is_zero() || (*was_declined && !chosen_ts.is_zero()) {
+            // Locks of two phases stay so: only a commit can have given them a timestamp.
+            book.on_fate(ask.start_ts, chosen_ts);
+        }
     }
 }
 

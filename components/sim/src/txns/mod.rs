@@ -37,7 +37,11 @@ use types::{
     txn::{CheckStatus, Lock, Status, Timestamp, TxnCommand, TxnOutcome},
 };
 
-use self::{book::Book, client::SimClient, invariants::Watch};
+use self::{
+    book::Book,
+    client::SimClient,
+    invariants::{Answers, Watch},
+};
 use crate::{
     backups::POLL,
     checks::Violation,
@@ -67,6 +71,8 @@ struct Shared {
     /// The longest pause of a client. With few requests, a floor that is too low stays so.
     pause_max: Duration,
     book: RefCell<Book>,
+    answers: RefCell<Answers>,
+    unanswered_read_count: Cell<u64>,
     spawned: RefCell<Vec<LocalBoxFuture<'static, ()>>>,
     /// The locks that the janitor has found and not looked at.
     locks: RefCell<Vec<Lock>>,
@@ -89,6 +95,8 @@ impl Txns {
             key_count,
             pause_max,
             book: RefCell::default(),
+            answers: RefCell::default(),
+            unanswered_read_count: Cell::new(0),
             spawned: RefCell::default(),
             locks: RefCell::default(),
             working_count: Cell::new(client_count),
@@ -117,6 +125,12 @@ impl Txns {
     #[must_use]
     pub fn committed_count(&self) -> u64 {
         self.shared.book.borrow().committed_count()
+    }
+
+    /// Returns the number of reads that their clients have given up.
+    #[must_use]
+    pub fn unanswered_read_count(&self) -> u64 {
+        self.shared.unanswered_read_count.get()
     }
 
     pub(crate) fn are_possible(world: &World) -> bool {

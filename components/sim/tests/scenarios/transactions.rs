@@ -102,7 +102,11 @@ fn leadership_leaves_and_returns_while_placement_answers() -> Result<(), Violati
 fn regions_sleep_while_transactions_think() -> Result<(), Violation> {
     bank_through(4, |scene, _| {
         settle_in(scene)?;
-        pass(scene, Duration::from_secs(60))?;
+        let unanswered = |scene: &Scene| scene.txns.as_ref().map(Txns::unanswered_read_count);
+        pass(scene, Duration::from_secs(10))?;
+        let before = unanswered(scene);
+        pass(scene, Duration::from_secs(50))?;
+        assert_eq!(unanswered(scene), before, "T16: without a fault, every read gets its answer");
         recover(scene)
     })
 }
