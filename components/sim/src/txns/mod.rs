@@ -349,8 +349,10 @@ async fn advance(client: &SimClient, shared: &Shared, ts: Timestamp) -> Option<(
         shared.book.borrow_mut().on_status(start_ts, commit_ts);
     }
     let last = client.ask(MoveSafePoints { gc: ts, ..MoveSafePoints::default() }).await?;
-    if last.txn < raised.txn || last.gc < raised.gc || last.gc > last.txn {
+    // A placement leader that has been replaced knows older safe points, and moves none.
+    let is_moved = last.gc >= ts;
+    if last.gc > last.txn || (is_moved && (last.txn < raised.txn || last.gc < raised.gc)) {
         shared.book.borrow_mut().fail(format!("T24: the safe points go from {raised:?} to {last:?}"));
     }
-    Some(())
+    is_moved.then_some(())
 }
