@@ -11,7 +11,7 @@ PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
-        s3 ext4 tikv upgrade seeds model mutants fuzz deny power-loss bench bench-large bench-raft
+        s3 ext4 tikv upgrade seeds scale model mutants fuzz deny power-loss bench bench-large bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -40,7 +40,10 @@ test:                         ## every kind of test
 	@scripts/steps.sh setup lint compile unit mixed processes
 
 test-full:                    ## the same at full size on the optimised binary, and the long searches
-	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes s3 ext4 upgrade clients seeds model mutants fuzz
+	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes s3 ext4 upgrade clients seeds scale model mutants fuzz
+
+scale:                        ## placement with 100 simulated stores and 200,000 regions
+	SCALE=1 cargo test --quiet --release -p placement --lib scale:: -- --nocapture
 
 lint:                         ## format, clippy, documentation, and a program that uses the released client
 	cargo fmt --all --check

@@ -110,7 +110,11 @@ impl DataDir {
     }
 
     pub(crate) fn kv(&self) -> PathBuf {
-        self.path.join("kv")
+        DataDir::kv_in(&self.path)
+    }
+
+    pub(crate) fn kv_in(path: &Path) -> PathBuf {
+        path.join("kv")
     }
 
     pub(crate) fn path(&self) -> &Path {

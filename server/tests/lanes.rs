@@ -35,6 +35,8 @@ impl PlacementClient for Inbox {
 
     fn split_wanted(&self, _: OversizedRegion) {}
 
+    fn report_digest(&self, _: types::Digest) {}
+
     fn ask_timestamp(&self, _: store::Responder<u64>) {}
 
     fn report_wait(&self, _: types::txn::Wait, _: Option<store::Responder<bool>>) {}

@@ -1,7 +1,8 @@
-/* A machine with a wrong wall clock, or with a disk that hangs for some files only. The library is preloaded into a store.
+/* A machine with a wrong wall clock, or with a disk that is slow, or hangs for some files only. The library is preloaded into a store.
  *
  *   $DATA_DIR.ahead  has the seconds by which the wall clock of a store that starts is ahead;
- *   $DATA_DIR.hangs  has a pattern of paths. Their fsync waits until this file is emptied.
+ *   $DATA_DIR.hangs  has a pattern of paths. Their fsync waits until this file is emptied;
+ *   $DATA_DIR.slow   has the milliseconds that each fsync takes longer.
  */
 #define _GNU_SOURCE
 #include <fcntl.h>
@@ -43,6 +44,7 @@ static int sync_when_allowed(long call, int fd) {
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     if (readlink(link, path, sizeof path - 1) > 0)
         while (read_control("hangs", pattern) && fnmatch(pattern, path, 0) == 0) usleep(10000);
+    if (read_control("slow", pattern)) usleep(atoi(pattern) * 1000);
     return syscall(call, fd);
 }
 

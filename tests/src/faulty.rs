@@ -1,5 +1,5 @@
-//! Machines with a wrong wall clock, or with a disk that hangs for the data engine only. They use the preload library
-//! `tests/power/machine.c`.
+//! Machines with a wrong wall clock, or with a disk that is slow, or hangs for the data engine only. They use the preload
+//! library `tests/power/machine.c`.
 
 use std::fs;
 
@@ -32,6 +32,10 @@ impl FaultyMachines {
         fs::write(self.cluster.data_dir(at).with_extension("ahead"), seconds.to_string())?;
         self.cluster.kill(at)?;
         self.cluster.spawn(at)
+    }
+
+    pub fn delay_fsyncs(&self, at: usize, millis: u32) -> Result<()> {
+        Ok(fs::write(self.cluster.data_dir(at).with_extension("slow"), millis.to_string())?)
     }
 
     /// Lets the fsync of a store's data engine hang, or go on. The log is not concerned.

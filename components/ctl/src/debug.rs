@@ -35,10 +35,11 @@ pub(crate) async fn run(Verb::Bundle { out, since, changing }: Verb) -> Result<C
     let mut status = context
         .status_with(Some(VitalsRequest { has_history: true, has_metrics: true, ..VitalsRequest::default() }))
         .await?;
-    // The bounds of a restore are keys of clients.
+    // The bounds of a restore are keys of clients, and a hot spot may name one.
     if let Some(restore) = status.settings.as_mut().and_then(|settings| settings.restore.as_mut()) {
         restore.range = Some(KeyRange::new("?", "?").into());
     }
+    status.stores.iter_mut().for_each(|store| store.hot_spot.clear());
     let mut log = events::ask(&context, since, true).await?.events;
     log.iter_mut().for_each(|line| line.fields.retain(|name, _| !QUOTING_FIELDS.contains(&name.as_str())));
     let mut regions =

@@ -13,7 +13,7 @@ pub(crate) fn escape_status(mut status: ClusterStatusResponse) -> ClusterStatusR
     let mut texts: Vec<&mut String> = status.warnings.iter_mut().collect();
     let mut rows = Vec::new();
     for view in &mut status.stores {
-        texts.push(&mut view.obstacle);
+        texts.extend([&mut view.obstacle, &mut view.hot_spot]);
         rows.extend(&mut view.store);
     }
     for vitals in &mut status.vitals {

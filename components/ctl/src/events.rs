@@ -145,7 +145,10 @@ pub(crate) fn folded(lines: &[Line]) -> Vec<Line> {
     let mut last = BTreeMap::<String, (usize, u64)>::new();
     for line in lines {
         let region = line.field("region");
-        let kind = line.text.replacen(&format!("region {region}"), "region", 1);
+        // The figures of a reason change with every move.
+        let what = line.text.strip_suffix(line.field("why")).unwrap_or(&line.text);
+        let kind = what.replacen(&format!("region {region}"), "region", 1)
+            + &line.field("why").replace(char::is_numeric, "");
         let run = last.get(&kind).filter(|(_, at)| !region.is_empty() && line.at.0 <= at + RUN_GAP_MILLIS);
         let place = run.map_or(runs.len(), |(place, _)| *place);
         if place == runs.len() {

@@ -54,8 +54,8 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "damaged",
-        meaning: "A read has met damaged data on a store. The store hands over the regions that it leads, and its copies no longer count.",
-        remedy: "Keep its data directory, and replace the store: sheaf store drain ID, then sheaf store forget ID",
+        meaning: "A copy of a region is damaged, or differs from the others. If a majority is sound, placement replaces it without a command.",
+        remedy: "Check the device: sheaf events. If it lasts, keep all data directories, and ask for the reason: sheaf region verify ID",
     },
     Entry {
         word: "disk_full",
@@ -90,7 +90,12 @@ const ENTRIES: &[Entry] = &[
     Entry {
         word: "hot-region",
         meaning: "One region takes most of the requests, so one store does most of the work.",
-        remedy: "Split it: sheaf region split ID --parts 4. That does not help if the requests are for one key.",
+        remedy: "Placement splits it once it overloads its store, unless balance_by lacks splits. By hand: sheaf region split ID --parts 4",
+    },
+    Entry {
+        word: "hot-spot",
+        meaning: "One key, or the end of ascending keys, overloads a store. One part of any split would get all of that load.",
+        remedy: "Spread the requests over more keys, for example by a prefix from a hash. For reads, cache the value, or read from followers.",
     },
     Entry {
         word: "insecure",
@@ -164,6 +169,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "Let the service that `sheaf check` names go on, or wait until its hold expires. Else: sheaf status",
     },
     Entry {
+        word: "scrub-overdue",
+        meaning: "The copies of a region have not been found equal for twice the setting scrub_every. The scrub needs all of them up to date.",
+        remedy: "Ask for the reason: sheaf region verify ID. If the stores cannot read their data in that time, raise scrub_every.",
+    },
+    Entry {
         word: "sessions-refused",
         meaning: "A region has forgotten a session whose client id was made up, and refuses all lower ids. Writes without a session pass.",
         remedy: "Finalize the upgrade to cluster version 2, in which the region corrects the id.",
@@ -186,7 +196,7 @@ const ENTRIES: &[Entry] = &[
     Entry {
         word: "slow-store",
         meaning: "One store waits for its disk or its processor, and the others do not. The regions that it leads are slow.",
-        remedy: "Let others lead while you look at the machine: sheaf store drain ID --leaders-only",
+        remedy: "A store with a very slow disk hands over by itself. Else let others lead while you look at the machine: sheaf store drain ID --leaders-only",
     },
     Entry {
         word: "timestamps-ahead",
@@ -200,7 +210,7 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "unfit",
-        meaning: "The store should lead nothing now: its disk is full, stuck or damaged, its clock is off, it is stopping, or its leaders are drained.",
+        meaning: "The store should lead nothing now: its disk is full, slow, stuck or damaged, its clock is off, it is stopping, or its leaders are drained.",
         remedy: "Look for \"this store hands over the regions that it leads\" in its log, which names the reason.",
     },
     Entry {

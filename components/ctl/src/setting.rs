@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use proto::placement::{ChangeSettings, SettingsRow, Zones, rehearse::Change};
+use proto::admin::ClusterStatusResponse;
+use proto::placement::{Balancing, ChangeSettings, SettingsRow, Zones, rehearse::Change};
 use serde::Serialize;
 use serde_json::json;
-use types::{ClusterVersion, Feature};
+use types::{Balance, ClusterVersion, Feature};
 
 use crate::{
     Code, Context, Failure, Result,
@@ -64,7 +65,7 @@ pub enum Verb {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub enum Name {
-    /// `on`: copies and leaders are spread evenly over the stores. `off`: only repairs go on.
+    /// `on`: copies, leaders and load are spread over the stores. `off`: only repairs go on, and a slow store hands over.
     Balancing,
     /// The time after which the copies on a silent store are replaced, from 10s to 365d.
     ReplaceAfter,
@@ -81,6 +82,13 @@ pub enum Name {
     /// The time for which transactions can read a value after it was replaced, and the longest transaction, from 5s to 365d. It
     /// needs cluster version 2.
     VersionLife,
+    /// The number of copies of each region: 1, 3, 5 or 7. It needs cluster version 2.
+    Copies,
+    /// The kinds of balancing, separated by commas, of copies, space, leaders, load, splits and speed; or `all`, or `none`. It
+    /// needs cluster version 2.
+    BalanceBy,
+    /// The time in which the copies of all regions are compared once, from 10s to 365d, or `never`. It needs cluster version 2.
+    ScrubEvery,
 }
 
 /// A setting, as answers show it.
@@ -140,7 +148,7 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
         name.request(value).map_err(refused)
     };
     let (mut request, context) = (parse(value)?, changing.endpoints.context()?);
-    let (settings, _) = context.settings().await?;
+    let (settings, status) = context.settings().await?;
     let old = name.line(&settings).value;
     // A store of version 1 would ignore the field, and report success.
     if name.feature().is_some_and(|feature| !ClusterVersion::of_field(settings.cluster_version).has(feature))
@@ -161,7 +169,7 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
     let value = input::escaped(value.trim());
     let action = format!("change the setting {}", name.text());
     changing.rehearse(&context, &action, Change::ChangeSettings(request.clone())).await?;
-    if changing.is_agreed(&format!("{}: {old} becomes {value}", name.text()))? {
+    if changing.is_agreed(&format!("{}: {old} becomes {value}{}", name.text(), warning(&request, &status)))? {
         context.ask(&action, async |mut admin| admin.change_settings(request.clone()).await).await?;
         print_line(&format!("{} is {value}", name.text()));
     }
@@ -169,7 +177,7 @@ async fn change(changing: &Changing, name: Name, value: &str, expected: Option<S
 }
 
 impl Name {
-    const ALL: [Name; 7] = [
+    const ALL: [Name; 10] = [
         Name::Balancing,
         Name::ReplaceAfter,
         Name::SessionLife,
@@ -177,6 +185,9 @@ impl Name {
         Name::MergeAfter,
         Name::BackupMaxAge,
         Name::VersionLife,
+        Name::Copies,
+        Name::BalanceBy,
+        Name::ScrubEvery,
     ];
 
     fn feature(self) -> Option<Feature> {
@@ -188,6 +199,8 @@ impl Name {
             | Name::MergeAfter => None,
             Name::BackupMaxAge => Some(Feature::BackupRecords),
             Name::VersionLife => Some(Feature::Transactions),
+            Name::Copies | Name::BalanceBy => Some(Feature::Balancing),
+            Name::ScrubEvery => Some(Feature::Scrub),
         }
     }
 
@@ -200,6 +213,9 @@ impl Name {
             Name::MergeAfter => "merge_after",
             Name::BackupMaxAge => "backup_max_age",
             Name::VersionLife => "version_life",
+            Name::Copies => "copies",
+            Name::BalanceBy => "balance_by",
+            Name::ScrubEvery => "scrub_every",
         }
     }
 
@@ -209,8 +225,12 @@ impl Name {
             Name::ReplaceAfter => "30min",
             Name::SessionLife => "10min",
             Name::LeaderZones => "any",
-            Name::MergeAfter | Name::BackupMaxAge => "never",
+            Name::MergeAfter => "1h",
+            Name::BackupMaxAge => "never",
             Name::VersionLife => "1d",
+            Name::Copies => "3",
+            Name::BalanceBy => "all",
+            Name::ScrubEvery => "7d",
         }
     }
 
@@ -227,6 +247,11 @@ impl Name {
             Name::SessionLife => units::exactly(Duration::from_millis(row.session_life_millis)),
             Name::VersionLife if row.version_life_millis == 0 => self.default().to_owned(),
             Name::VersionLife => units::exactly(Duration::from_millis(row.version_life_millis)),
+            Name::Copies => row.voter_count.to_string(),
+            Name::BalanceBy => kinds_of(row),
+            Name::ScrubEvery => {
+                row.scrub_every_millis.map_or_else(|| self.default().to_owned(), time_or_never)
+            }
         };
         let last = row.changed.iter().find(|last| last.setting == self.text());
         Line {
@@ -257,6 +282,11 @@ impl Name {
             (Name::ReplaceAfter, _) => request.replace_after_millis = Some(millis(value)?),
             (Name::SessionLife, _) => request.session_life_millis = Some(millis(value)?),
             (Name::VersionLife, _) => request.version_life_millis = Some(millis(value)?),
+            (Name::Copies, count) => {
+                request.voter_count = Some(count.parse().or(Err("a region has 1, 3, 5 or 7 copies"))?)
+            }
+            (Name::BalanceBy, kinds) => request.balance_by = Some(balancing(kinds)?),
+            (Name::ScrubEvery, _) => request.scrub_every_millis = Some(millis_or_never(value)?),
         }
         Ok(request)
     }
@@ -265,6 +295,42 @@ impl Name {
 /// Returns the value of each setting.
 pub(crate) fn values(row: &SettingsRow) -> BTreeMap<String, String> {
     Name::ALL.map(|name| (name.text().to_owned(), name.line(row).value)).into()
+}
+
+fn kinds_of(row: &SettingsRow) -> String {
+    let on = Balance::ALL
+        .map(Balance::name)
+        .into_iter()
+        .filter(|name| row.stopped_balancing.iter().all(|it| it != name));
+    match on.collect::<Vec<_>>() {
+        on if on.is_empty() => "none".to_owned(),
+        on if on.len() == Balance::ALL.len() => "all".to_owned(),
+        on => on.join(","),
+    }
+}
+
+/// Reads kinds of balancing, and puts them in order.
+fn balancing(value: &str) -> std::result::Result<Balancing, String> {
+    let (value, all) = (value.to_lowercase(), Balance::ALL.map(Balance::name));
+    let named: Vec<_> = if value == "all" { all.into() } else { input::items(&value).collect() };
+    if value != "none" && (named.is_empty() || !named.iter().all(|name| all.contains(name))) {
+        return Err(format!("it is not `all`, `none` or a list of {}", all.join(", ")));
+    }
+    Ok(Balancing { kinds: all.into_iter().filter(|name| named.contains(name)).map(str::to_owned).collect() })
+}
+
+/// Returns further lines about a number of copies that is risky, or that the cluster cannot have.
+fn warning(request: &ChangeSettings, status: &ClusterStatusResponse) -> String {
+    let store_count = status.stores.len() as u64;
+    match request.voter_count.map(u64::from) {
+        Some(1) => "\nWarning: with one copy, the loss of any disk loses data.".to_owned(),
+        Some(count) if count > store_count => format!(
+            "\nWarning: the cluster has {} for {count} copies. It is degraded until {} more join.",
+            units::counted(store_count, "store"),
+            count - store_count
+        ),
+        Some(_) | None => String::new(),
+    }
 }
 
 fn time_or_never(millis: u64) -> String {
@@ -292,7 +358,14 @@ mod tests {
         assert!(Name::Balancing.request("maybe").is_err());
         assert!(Name::LeaderZones.request(" , ").is_err());
         assert!(Name::ReplaceAfter.request("soon").is_err());
-        let row = SettingsRow { replace_after_millis: 1_800_000, ..SettingsRow::default() };
+        assert!(["", "load,fun", "none,load"].iter().all(|kinds| Name::BalanceBy.request(kinds).is_err()));
+        assert_eq!(balancing("Load, copies,load").unwrap().kinds, ["copies", "load"]);
+        let row = SettingsRow {
+            replace_after_millis: 1_800_000,
+            merge_after_millis: 3_600_000,
+            voter_count: 3,
+            ..SettingsRow::default()
+        };
         assert!(Name::ALL.iter().all(|name| name.line(&row).value == name.default()));
     }
 }

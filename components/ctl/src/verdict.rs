@@ -12,7 +12,7 @@ use crate::{links::broken_links, units, zones};
 
 /// The reasons for which a store leads nothing and still follows as well as any other. Every other reason is a fault, also one
 /// of a later version.
-const HARMLESS_REASONS: [&str; 2] = ["clock_off", "resigned"];
+const HARMLESS_REASONS: [&str; 3] = ["clock_off", "resigned", "slow"];
 
 /// The least share of refused requests, and their least rate, on a store that is overloaded. The hand-over of a leadership
 /// refuses a few, too.
@@ -124,7 +124,11 @@ fn degradation(status: &ClusterStatusResponse) -> Option<Judgement> {
     let is_overloaded = |vitals: &&Vitals| vitals.recent.as_ref().and_then(refused_percent).is_some();
     let overloaded: Vec<_> =
         status.vitals.iter().filter(is_overloaded).map(|vitals| vitals.store_id).collect();
-    let (problem, lack, next) = if few > 0 {
+    let damaged = status.regions_damaged_count;
+    let (problem, lack, next) = if damaged > 0 {
+        let lack = format!("{damaged} of {} {} a damaged copy", status.region_count, units::have(damaged));
+        (Some(("damaged", damaged)), lack, "sheaf region list --problem damaged")
+    } else if few > 0 {
         let lack = format!("{few} of {} {} fewer copies than wanted", status.region_count, units::have(few));
         (Some(("few-copies", few)), lack, "sheaf region list --problem few-copies")
     } else if status.placement_group_problems().any(|problem| problem == RegionProblem::FewCopies) {
@@ -248,7 +252,7 @@ pub(crate) mod tests {
     #[test]
     fn the_verdict_names_the_worst_problem() {
         type Change = fn(&mut ClusterStatusResponse);
-        let ever_worse: [(Change, &str, &str); 11] = [
+        let ever_worse: [(Change, &str, &str); 12] = [
             (|_| {}, "Healthy. Every region can be read and written. Any one store may fail.", ""),
             (
                 |status| status.push_placement_group_problems(RegionProblem::FewCopies),
@@ -259,6 +263,11 @@ pub(crate) mod tests {
                 |status| status.regions_with_few_copies_count = 12,
                 "Degraded. Every region can be read and written, but 12 of 12 have fewer",
                 "few-copies",
+            ),
+            (
+                |status| status.regions_damaged_count = 1,
+                "Degraded. Every region can be read and written, but 1 of 12 has a damaged copy",
+                "damaged",
             ),
             (
                 |status| status.regions_without_reads_count = 2,

@@ -101,6 +101,11 @@ pub trait KvEngine: Send + Sync {
     /// Returns the present state, which stays readable as long as the snapshot is held.
     fn snapshot(&self) -> Box<dyn KvSnapshot>;
 
+    /// Returns the same for a walk over much data that no client wants: its scans leave the caches alone.
+    fn bulk_snapshot(&self) -> Box<dyn KvSnapshot> {
+        self.snapshot()
+    }
+
     /// Makes all writes so far durable.
     fn flush(&self) -> Result<()>;
 
@@ -253,6 +258,13 @@ impl KvBatch {
         }
         if self.ops.capacity() > KEPT_COUNT.max(4 * used_count) {
             self.ops.shrink_to(KEPT_COUNT.max(2 * used_count));
+        }
+    }
+
+    /// Drops all but the first `len` operations.
+    pub fn truncate(&mut self, len: usize) {
+        while self.ops.len() > len {
+            self.pop();
         }
     }
 

@@ -39,7 +39,9 @@ mod folder;
 mod kv;
 mod log;
 mod options;
+mod salvage;
 
 pub use kv::RocksKv;
 pub use log::RocksLog;
 pub use options::{BlockCache, Options};
+pub use salvage::{Salvage, Suspects};

@@ -5,4 +5,5 @@ mod conformance;
 mod damage;
 mod deletions;
 mod reclaim;
+mod salvage;
 mod truncation;

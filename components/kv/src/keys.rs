@@ -37,6 +37,10 @@ const KIND_SYSTEM: u8 = b's';
 /// Clients' pairs.
 const KIND_USER: u8 = b'u';
 
+/// The ranges with the rows that no other store has, each as its first key and its end.
+pub const OWN_RANGES: [[&[u8]; 2]; 2] =
+    [[&[KIND_LOCAL], &[KIND_LOCAL + 1]], [&[KIND_REGION], &[KIND_REGION + 1]]];
+
 const ROW_ABSORBED: u8 = b'a';
 const ROW_LIFECYCLE_MARK: u8 = b'm';
 const ROW_TOMBSTONE: u8 = b't';

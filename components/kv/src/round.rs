@@ -113,6 +113,12 @@ impl Round {
         self.batch.clear();
         self.overlay = Overlay::default();
     }
+
+    /// Takes back all but the first `len` writes.
+    pub fn truncate(&mut self, len: usize) {
+        self.batch.truncate(len);
+        self.overlay = Overlay::default();
+    }
 }
 
 impl Overlay {

@@ -7,23 +7,23 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use actor::{Mailbox, Now, Worker};
 use store::{
-    AdminAction, AdminRequest, Lane, LeadChanges, LeaderPreference, OversizedRegion, PlacementClient,
-    PlacementMessage, SplitKeys, Store, StoreMessage, Transport,
+    AdminAction, AdminRequest, Lane, LeadChanges, LeaderPreference, LoadMeter, OversizedRegion,
+    PlacementClient, PlacementMessage, SplitKeys, Store, StoreMessage, Transport,
 };
 use types::{
-    ClusterSettings, ClusterVersion, Instant, KeyMode, Region, RegionId, StoreId, StoreLoad, StoreRecord,
-    Term, txn::Wait,
+    Balance, ClusterSettings, ClusterVersion, DamagedPeer, Digest, Instant, KeyMode, Region, RegionId,
+    StoreId, StoreLoad, StoreRecord, Term, txn::Wait,
 };
 
 use crate::{
     core::{
-        agent::{Agent, Effect, FoundKeys, LocalRegion, Locals},
+        agent::{Agent, Effect, FoundKeys, LocalRegion, Locals, Requests},
         api::{Error, Responder, SplitRequest, Timestamp},
         ask::{AllocateTimestamps, Answer, Ask, Call, LeaderAnswer, LeaderCall, RelayedChange, ReportWait},
         bootstrap::Identity,
         codec,
         leader::PlacementLeader,
-        limits::REGION_BYTES,
+        limits::{REGION_BYTES, REQUEST_BYTES},
         protocol::{Caller, Message, OrphanPeer, RegionGoal, Request, Response},
     },
     leader::LeaderMail,
@@ -56,6 +56,8 @@ pub enum PlacementMail {
     KeysFound(u64, store::Result<SplitKeys>),
     /// A region that this store leads and finds too large.
     SplitWanted(OversizedRegion),
+    /// The digest of a peer on this store.
+    Digest(Digest),
 }
 
 /// The events that placement reports to the process. No method but `raise_format` may block.
@@ -130,7 +132,7 @@ impl PlacementWorker {
         let (cluster_id, version) = (store.ident().cluster_id, store.cluster_version());
         let identity = Identity { cluster_id, key_mode, version, record: self_record, seed };
         let placement_leader = PlacementLeader::new(identity.clone(), store.ledger().limit_bytes());
-        let agent = Agent::new(identity, known_stores, Box::new(Here(store.clone())));
+        let agent = Agent::new(identity, known_stores, Box::new(Here(store.clone(), store.meter_load())));
         let (outbox, is_unsettled) = (BTreeMap::new(), false);
         PlacementWorker {
             store,
@@ -165,6 +167,7 @@ impl PlacementWorker {
                 let request = SplitRequest { epoch: Some(epoch), ..SplitRequest::new(region_id, keys) };
                 self.agent.on_split_wanted(now, request);
             }
+            PlacementMail::Digest(digest) => self.agent.on_digest(digest),
         }
     }
 
@@ -226,22 +229,14 @@ impl PlacementWorker {
                     self.store.find_split_keys(region_id, part_count, responder);
                 }
                 Effect::Goal(goal) => self.carry_out(goal),
-                Effect::Destroy(region) => self.end_peer(region.id, AdminAction::DestroyPeer(region)),
-                Effect::ConfirmAbsorbed(region_id) => self.end_peer(region_id, AdminAction::ConfirmAbsorbed),
-                Effect::Stores(stores) => self.events.on_stores(stores),
-                Effect::Settings(settings) => {
-                    self.store.set_session_life(settings.session_life);
-                    self.store.set_safe_points(&settings.safe_points);
-                    self.store.set_leader_preference(match settings.prefers(&self.record) {
-                        true => LeaderPreference::Here,
-                        false if settings.leader_zones.is_empty() => LeaderPreference::Anywhere,
-                        false => LeaderPreference::Elsewhere,
-                    });
-                    if self.record.supports(settings.cluster_version) {
-                        self.store.raise_version(settings.cluster_version);
-                    }
-                    self.events.on_settings(settings);
+                Effect::Destroy(region) => self.order(region.id, AdminAction::DestroyPeer(region)),
+                Effect::ConfirmAbsorbed(region_id) => self.order(region_id, AdminAction::ConfirmAbsorbed),
+                Effect::Digest(region_id, command) => self.order(region_id, AdminAction::Digest(command)),
+                Effect::Quarantine(region_id, peer_id) => {
+                    self.order(region_id, AdminAction::Quarantine(peer_id))
                 }
+                Effect::Stores(stores) => self.events.on_stores(stores),
+                Effect::Settings(settings) => self.take_settings(settings),
                 Effect::RaiseFormat(format) => {
                     if self.events.raise_format(format) {
                         self.agent.on_format(format);
@@ -250,6 +245,21 @@ impl PlacementWorker {
                 Effect::Record(change) => self.record_change(*change),
             }
         }
+    }
+
+    fn take_settings(&self, settings: ClusterSettings) {
+        self.store.set_session_life(settings.session_life);
+        self.store.set_safe_points(&settings.safe_points);
+        self.store.set_hands_over_when_slow(settings.balancing().has(Balance::Speed));
+        self.store.set_leader_preference(match settings.prefers(&self.record) {
+            true => LeaderPreference::Here,
+            false if settings.leader_zones.is_empty() => LeaderPreference::Anywhere,
+            false => LeaderPreference::Elsewhere,
+        });
+        if self.record.supports(settings.cluster_version) {
+            self.store.raise_version(settings.cluster_version);
+        }
+        self.events.on_settings(settings);
     }
 
     /// Reports a change that another store has asked for. The process has recorded its own ones, with their callers.
@@ -290,12 +300,11 @@ impl PlacementWorker {
         self.store.admin(AdminRequest { region_id, action, responder });
     }
 
-    /// Ends this store's peer of a region. If that fails and the peer still knows no leader, the agent lists it again
-    /// in a minute.
-    fn end_peer(&self, region_id: RegionId, action: AdminAction) {
+    /// Passes an order to this store's peer of a region. If that fails, the placement leader repeats it while it is needed.
+    fn order(&self, region_id: RegionId, action: AdminAction) {
         let responder = store::Responder::new(move |result| {
             if let Err(error) = result {
-                tracing::info!(region = %region_id, %error, "a removed peer cannot be destroyed yet");
+                tracing::info!(region = %region_id, %error, "a peer cannot follow an order of placement yet");
             }
         });
         self.store.admin(AdminRequest { region_id, action, responder });
@@ -384,6 +393,10 @@ impl PlacementClient for Client {
         self.mailbox.send(PlacementMail::SplitWanted(region));
     }
 
+    fn report_digest(&self, digest: Digest) {
+        self.mailbox.send(PlacementMail::Digest(digest));
+    }
+
     fn ask_timestamp(&self, responder: store::Responder<u64>) {
         let answer = move |result: Result<Timestamp, Error>| {
             let refused = |error: Error| store::Error::Refused(error.to_string());
@@ -406,7 +419,7 @@ impl PlacementClient for Client {
 }
 
 /// The store's regions, as the agent sees them.
-struct Here(Store);
+struct Here(Store, LoadMeter);
 
 impl Locals for Here {
     fn find(&self, key: &[u8]) -> Option<LocalRegion> {
@@ -440,6 +453,20 @@ impl Locals for Here {
         self.0.take_used_regions()
     }
 
+    fn take_requests(&self) -> BTreeMap<RegionId, Requests> {
+        let mut keys = self.0.take_sampled_keys();
+        let requests = self.1.take().into_iter().map(|(id, load)| {
+            let read_count = load.read_count + load.read_bytes / REQUEST_BYTES;
+            let write_count = load.write_count + load.written_bytes / REQUEST_BYTES;
+            (id, Requests { read_count, write_count, keys: keys.remove(&id).unwrap_or_default().into() })
+        });
+        requests.collect()
+    }
+
+    fn damaged_peers(&self) -> Vec<DamagedPeer> {
+        self.0.damaged_peers()
+    }
+
     fn region_room(&self) -> usize {
         let count_max = usize::try_from(self.0.ledger().limit_bytes() / REGION_BYTES).unwrap_or(usize::MAX);
         count_max.saturating_sub(self.0.region_count())
@@ -452,6 +479,7 @@ fn load_of(store: &Store, events: &dyn PlacementEvents) -> StoreLoad {
     StoreLoad {
         capacity_bytes,
         available_bytes,
+        reserve_bytes: store.reserve_bytes(),
         region_count: store.region_count() as u64,
         leader_count: 0,
         is_unfit: !store.may_lead(),

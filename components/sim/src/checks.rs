@@ -54,6 +54,8 @@ pub enum Violation {
     /// Two peers have applied different logs.
     #[error("region {region_id}: index {index} was applied as {one:?} and as {other:?}")]
     Diverged { region_id: RegionId, index: Index, one: LogPosition, other: LogPosition },
+    #[error("region {region_id}: peer {peer} is in quarantine, and its disk has no damage")]
+    Quarantined { region_id: RegionId, peer: PeerId },
     /// A store has used a version that the binary of another store need not know.
     #[error("a version is used too early: {0}")]
     EarlyVersion(String),
@@ -190,6 +192,9 @@ impl Checks {
         let peers = store.regions();
         self.pauses.insert(host, peers.len() as u64 / REGIONS_EACH);
         for peer in peers {
+            if peer.is_quarantined && !world.has_had_damage(host) {
+                return Err(Violation::Quarantined { region_id: peer.id, peer: peer.peer.id });
+            }
             self.check_position(&peer)?;
             self.check_leader(&peer, world.generation(host))?;
             check_lease(world, host, &peer)?;

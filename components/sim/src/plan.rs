@@ -65,8 +65,10 @@ enum Kind {
     Scatter,
     /// An operator merges neighbours.
     Merge,
-    /// An operator changes the zone that should lead, or lets placement merge regions.
+    /// An operator changes the zone that should lead or the number of copies, or lets placement merge regions.
     Settings,
+    /// An operator has the copies of a region compared, and hurries the scrub.
+    Verify,
     /// An operator compacts a log on one store.
     Compact,
     /// A client writes and swaps values that expire at once, between the keys of the other clients.
@@ -95,7 +97,7 @@ enum Cut {
 }
 
 /// The usual weight of each kind.
-const KINDS: [(Kind, u64); 31] = [
+const KINDS: [(Kind, u64); 32] = [
     (Kind::Crash, 10),
     (Kind::CrashLeader, 14),
     (Kind::PowerLoss, 10),
@@ -127,6 +129,7 @@ const KINDS: [(Kind, u64); 31] = [
     (Kind::Expire, 16),
     (Kind::Reclaim, 8),
     (Kind::ColdCache, 8),
+    (Kind::Verify, 12),
 ];
 
 /// The action that ends a fault.
@@ -168,6 +171,14 @@ impl Plan {
             (Kind::SlowDisk, 1),
         ];
         Plan { weights, interval_max: Duration::from_millis(300), ..Plan::new(seed, client_count) }
+    }
+
+    /// Returns the plan of a run in which no operator takes copies away.
+    #[must_use]
+    pub fn without_moves(seed: u64, client_count: usize) -> Plan {
+        let mut plan = Plan::new(seed, client_count);
+        plan.weights.retain(|(kind, _)| *kind != Kind::Move);
+        plan
     }
 
     /// Returns the plan of a run.
@@ -309,6 +320,7 @@ impl Plan {
                 operator.merge(world);
                 self.is_hurried = true;
             }
+            Kind::Verify => operator.verify(world, self.region(world)),
             Kind::Divide => operator.divide(world),
             Kind::Scatter => operator.scatter(world),
         }

@@ -74,6 +74,8 @@ pub struct Totals {
     pub divisions: u64,
     /// Finished calls that scatter regions.
     pub scatters: u64,
+    /// Comparisons of copies that an operator has seen end soundly.
+    pub verifications: u64,
     /// Upgrades that have reached every store.
     pub upgrades: u64,
     /// Backups that were restored, and entered the history.
@@ -313,6 +315,7 @@ impl Totals {
             splits: scene.operator.split_count(),
             divisions: scene.operator.division_count,
             scatters: scene.operator.scatter_count,
+            verifications: scene.operator.verification_count,
             upgrades: scene.operator.upgrade_count,
             backups: scene.backups.as_ref().map_or(0, Backups::restored_count),
             transactions: scene.txns.as_ref().map_or(0, Txns::committed_count),
@@ -352,6 +355,7 @@ impl Totals {
         self.splits += other.splits;
         self.divisions += other.divisions;
         self.scatters += other.scatters;
+        self.verifications += other.verifications;
         self.upgrades += other.upgrades;
         self.backups += other.backups;
         self.transactions += other.transactions;

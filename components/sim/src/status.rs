@@ -66,6 +66,8 @@ fn of_peer(
     data: &dyn KvSnapshot,
 ) -> PeerStatus {
     let lease_until = lease_until(world, host, &peer).map(instant);
+    // Damage shows in the end, when all copies have to be equal.
+    let is_compared = world.is_calm() || !world.has_had_damage(host);
     PeerStatus {
         region_id: peer.id,
         peer_id: peer.peer.id,
@@ -74,8 +76,8 @@ fn of_peer(
         commit_index: peer.commit_index,
         applied: peer.applied,
         lease_until,
-        digest: peer.region.as_ref().and_then(|region| digest(region, data)),
-        is_quarantined: false,
+        digest: peer.region.as_ref().filter(|_| is_compared).and_then(|region| digest(region, data)),
+        is_quarantined: peer.is_quarantined,
         log: state.and_then(|state| log_status(&peer, state)),
         descriptor: peer.region.map(|region| (*region).clone()),
     }

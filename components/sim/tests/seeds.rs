@@ -50,10 +50,11 @@ fn assert_covered(totals: &Totals, regions_most: u64) {
     assert!(totals.divisions > 0);
     assert!(totals.scatters > 0);
     assert!(totals.upgrades > 0);
+    assert!(totals.verifications > 0);
     assert!(totals.past_scans > 0);
     assert!(totals.regions > 400, "some runs begin with many regions");
     assert!(regions_most > 150, "some with as many as there may be: {regions_most}");
-    assert_eq!(totals.by_kind.len(), 31, "every kind of fault: {:?}", totals.by_kind);
+    assert_eq!(totals.by_kind.len(), 32, "every kind of fault: {:?}", totals.by_kind);
     assert!(totals.own_regions > 0);
     assert!(totals.returns > 0);
     assert!(totals.snapshots > 0);

@@ -14,7 +14,7 @@
 //!   │ one batch a round      │              │ workers    │
 //!   └────────────────────────┘              └────────────┘
 //!   beside them: liveness (store heartbeats), snapshot (transfers), upkeep (flush, free space), sizer (counts regions),
-//!   remover (expired values), collector (old versions), disk readers (reads that take long)
+//!   remover (expired values), collector (old versions), scrubber (digests), disk readers (reads that take long)
 //! ```
 //!
 //! It must not know the number of threads, nor that gRPC, RocksDB or tokio's runtime exist: the ports hide them.
@@ -45,6 +45,7 @@ mod ports;
 mod read;
 mod round;
 mod router;
+mod scrub;
 mod session;
 mod shared;
 mod size;
@@ -60,6 +61,7 @@ pub use admission::{
 pub use config::Config;
 pub use disk::{
     bootstrap,
+    loss::Holdings,
     reclaim::{DiskState, DiskUse},
     version,
 };

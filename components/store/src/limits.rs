@@ -422,3 +422,31 @@ pub(crate) const COLLECT_LOOK_INTERVAL: Duration = Duration::from_secs(10);
 /// The most by which a transaction's timestamp may be ahead of the store's time without a question to placement. A client that
 /// makes one up can hide later commits from other readers for this long.
 pub(crate) const TIMESTAMP_AHEAD_MAX_MS: u64 = 250;
+
+/// The time over which a store averages the fsyncs of its log.
+pub(crate) const SYNC_WINDOW: Duration = Duration::from_secs(1);
+
+/// A disk whose fsyncs take less is never slow: clients hardly notice them.
+pub(crate) const SLOW_SYNC_MICROS_MIN: u32 = 30_000;
+
+/// A slow disk takes at least this many times as long as the median of the other stores' disks.
+pub(crate) const SLOW_SYNC_FACTOR: u32 = 5;
+
+/// The windows in a row after which a disk counts as slow, and as well again. One flush of the data must not move leaders.
+pub(crate) const SLOW_AFTER_WINDOWS: u32 = 3;
+pub(crate) const WELL_AFTER_WINDOWS: u32 = 5;
+
+/// One of this many requests gives its key for the search of a region's middle. A prime follows no client's pattern.
+pub(crate) const SAMPLE_STRIDE: u32 = 17;
+
+/// The sampled keys that are kept of one region.
+pub(crate) const SAMPLES_MAX: usize = 64;
+
+/// Digests that wait for the scrubber. Each keeps an engine snapshot, and placement compares no more regions at a time.
+pub(crate) const DIGESTS_WAITING_MAX: usize = 32;
+
+/// The scrubber rests this many times as long as a slice has taken, so it takes 4 % of a core.
+pub(crate) const SCRUB_REST_FACTOR: u32 = 24;
+
+/// Different errors about damage that a store remembers. It finds the files of later ones again after their repair.
+pub(crate) const DAMAGE_ERRORS_MAX: usize = 64;

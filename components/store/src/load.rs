@@ -3,11 +3,20 @@
 //! A worker counts in a [`Tally`] of its own, and hands it in once a round. Each consumer has a [`LoadMeter`]. No peer keeps
 //! a count, so a region without requests costs nothing.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use actor::give_back;
+use bytes::Bytes;
 use parking_lot::Mutex;
 use types::{Answer, RegionId};
+
+use crate::{
+    Store,
+    limits::{SAMPLE_STRIDE, SAMPLES_MAX},
+};
 
 /// The requests to one region on one store. A write counts on its leader, and a read where it is answered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,16 +37,33 @@ pub struct LoadMeter {
 
 /// The counts of every meter of a store.
 #[derive(Default)]
-pub(crate) struct Loads(Mutex<Vec<BTreeMap<RegionId, RegionLoad>>>);
+pub(crate) struct Loads {
+    meters: Mutex<Vec<BTreeMap<RegionId, RegionLoad>>>,
+    /// The last sampled keys of each region.
+    samples: Mutex<BTreeMap<RegionId, VecDeque<Bytes>>>,
+}
 
 /// The counts of one worker's round.
 #[derive(Default)]
-pub(crate) struct Tally(Vec<(RegionId, RegionLoad)>);
+pub(crate) struct Tally {
+    counts: Vec<(RegionId, RegionLoad)>,
+    samples: Vec<(RegionId, Bytes)>,
+    /// The requests since the last sample.
+    passed_count: u32,
+}
+
+impl Store {
+    /// Returns the keys of some of the requests to each region since the last call.
+    #[must_use]
+    pub fn take_sampled_keys(&self) -> BTreeMap<RegionId, VecDeque<Bytes>> {
+        std::mem::take(&mut self.inner.loads.samples.lock())
+    }
+}
 
 impl LoadMeter {
     /// Returns a meter that counts from now on, for as long as the store runs.
     pub(crate) fn new(loads: &Arc<Loads>) -> LoadMeter {
-        let mut meters = loads.0.lock();
+        let mut meters = loads.meters.lock();
         meters.push(BTreeMap::new());
         LoadMeter { loads: Arc::clone(loads), at: meters.len() - 1 }
     }
@@ -45,7 +71,7 @@ impl LoadMeter {
     /// Returns the load since the last call, of the regions that had any.
     #[must_use]
     pub fn take(&self) -> BTreeMap<RegionId, RegionLoad> {
-        std::mem::take(&mut self.loads.0.lock()[self.at])
+        std::mem::take(&mut self.loads.meters.lock()[self.at])
     }
 }
 
@@ -67,25 +93,41 @@ impl Tally {
         self.add(region_id, RegionLoad { read_count: 1, read_bytes: bytes as u64, ..RegionLoad::default() });
     }
 
+    /// Keeps the key of some requests. It is a copy, which keeps no message or entry in memory.
+    pub(crate) fn sample<'a>(&mut self, region_id: RegionId, key: impl FnOnce() -> Option<&'a Bytes>) {
+        self.passed_count = (self.passed_count + 1) % SAMPLE_STRIDE;
+        if self.passed_count == 0 {
+            self.samples.extend(key().map(|key| (region_id, Bytes::copy_from_slice(key))));
+        }
+    }
+
     /// Moves the counts to every meter.
     pub(crate) fn hand_in(&mut self, loads: &Loads) {
-        let count = self.0.len();
+        if !self.samples.is_empty() {
+            let mut samples = loads.samples.lock();
+            for (region_id, key) in self.samples.drain(..) {
+                let keys = samples.entry(region_id).or_default();
+                keys.drain(..keys.len().saturating_sub(SAMPLES_MAX - 1));
+                keys.push_back(key);
+            }
+        }
+        let count = self.counts.len();
         if count == 0 {
             return;
         }
-        for meter in loads.0.lock().iter_mut() {
-            self.0.iter().for_each(|(region_id, load)| meter.entry(*region_id).or_default().add(*load));
+        for meter in loads.meters.lock().iter_mut() {
+            self.counts.iter().for_each(|(region_id, load)| meter.entry(*region_id).or_default().add(*load));
         }
-        self.0.clear();
-        give_back(&mut self.0, count);
+        self.counts.clear();
+        give_back(&mut self.counts, count);
     }
 
     fn add(&mut self, region_id: RegionId, load: RegionLoad) {
-        match self.0.last_mut() {
+        match self.counts.last_mut() {
             Some((last_id, sum)) if *last_id == region_id => sum.add(load),
             // No client reaches placement's rows.
             _ if region_id == RegionId::PLACEMENT => {}
-            _ => self.0.push((region_id, load)),
+            _ => self.counts.push((region_id, load)),
         }
     }
 }

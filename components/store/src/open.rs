@@ -28,12 +28,15 @@ use crate::{
     handle::Inner,
     health::{damage::Damage, fence::Fence, liveness::Liveness, own::OwnHealth},
     merge_part::MergePart,
-    operation::{Trash, delete_stray_files, ending_peers, last_sequence, replay, snapshot::SnapshotWorker},
+    operation::{
+        Trash, delete_stray_files, ending_peers, last_sequence, quarantine, replay, snapshot::SnapshotWorker,
+    },
     peer::{Peer, PeerStart, behaviour, options},
     ports::{PlacementClient, Transport},
     read::{DiskReader, DiskReaders, ReadWorker},
     round::RaftWorker,
     router::Router,
+    scrub::Scrubber,
     session::life::SessionLife,
     shared::{Fatal, Shared},
     size::Sizer,
@@ -74,7 +77,7 @@ impl Store {
             + config.apply_worker_count
             + config.read_worker_count
             + config.disk_reader_count
-            + 7
+            + 8
     }
 
     /// Opens a store whose engines are open and whose run has begun ([`crate::disk::bootstrap::start`]). Its actors have the
@@ -94,10 +97,12 @@ impl Store {
         ports.kv.use_version(version.get())?;
         let shared = share(config, ident, ports, first_actor, last_record, fence, version);
         let endings = ending_peers(&records);
-        let peers = load_peers(&shared, &endings)?;
+        let mut peers = load_peers(&shared, &endings)?;
+        quarantine::resume(&shared, &mut peers)?;
         let store = Store {
             inner: Arc::new(Inner {
                 region_split_bytes: shared.config.region_split_bytes,
+                reserve_bytes: shared.config.reserve_bytes,
                 ident,
                 router: Arc::clone(&shared.router),
                 views: Arc::clone(&shared.views),
@@ -153,6 +158,7 @@ fn share(
         sizer: Mailbox::new(id(), Arc::clone(scheduler)),
         remover: Mailbox::new(id(), Arc::clone(scheduler)),
         collector: Mailbox::new(id(), Arc::clone(scheduler)),
+        scrubber: Mailbox::new(id(), Arc::clone(scheduler)),
         disk_readers: DiskReaders::new(
             (0..config.disk_reader_count).map(|_| Mailbox::new(id(), Arc::clone(scheduler))).collect(),
         ),
@@ -320,6 +326,8 @@ fn make_actors(
     actors.push(Box::new(Actor::new("remover", Arc::clone(&router.remover), remover)));
     let collector = Collector::new(Arc::clone(shared));
     actors.push(Box::new(Actor::new("collector", Arc::clone(&router.collector), collector)));
+    let scrubber = Scrubber::new(Arc::clone(shared));
+    actors.push(Box::new(Actor::new("scrubber", Arc::clone(&router.scrubber), scrubber)));
     for (at, mailbox) in router.disk_readers.mailboxes.iter().enumerate() {
         let reader = DiskReader::new(Arc::clone(shared));
         actors.push(Box::new(Actor::new(format!("disk-read-{at}"), Arc::clone(mailbox), reader)));

@@ -1,6 +1,6 @@
 //! The ports of the store beside engines and clocks.
 
-use types::{StoreId, Term, txn::Wait};
+use types::{Digest, StoreId, Term, txn::Wait};
 
 use crate::{LeadChanges, OversizedRegion, PlacementMessage, Responder, StoreMessage};
 
@@ -39,6 +39,9 @@ pub trait PlacementClient: Send + Sync {
 
     /// Takes a region that should be split. The store repeats the call after a while if the region is not split.
     fn split_wanted(&self, region: OversizedRegion);
+
+    /// Takes the hash of a peer's rows.
+    fn report_digest(&self, digest: Digest);
 
     /// Asks for a new timestamp of the cluster. The responder gets it as a client id, or an error within seconds.
     fn ask_timestamp(&self, responder: Responder<u64>);

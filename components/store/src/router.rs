@@ -15,6 +15,7 @@ use crate::{
     operation::snapshot::SnapshotMail,
     read::{ConfirmedRead, DiskReaders, ReadMail},
     round::RaftMail,
+    scrub::Hashing,
     size::SizeMail,
     txn::collector::CollectorMail,
 };
@@ -34,6 +35,7 @@ pub(crate) struct Router {
     pub(crate) sizer: Arc<Mailbox<SizeMail>>,
     pub(crate) remover: Arc<Mailbox<RemoverMail>>,
     pub(crate) collector: Arc<Mailbox<CollectorMail>>,
+    pub(crate) scrubber: Arc<Mailbox<Box<Hashing>>>,
 }
 
 impl Router {

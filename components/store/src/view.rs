@@ -57,6 +57,7 @@ pub(crate) struct ViewState {
     /// True if a client that also reads from followers has come since the region woke.
     pub(crate) has_replica_readers: bool,
     pub(crate) is_asleep: bool,
+    pub(crate) is_quarantined: bool,
     pub(crate) overload: Overload,
 }
 
@@ -102,6 +103,7 @@ pub struct RegionStatus {
     /// The end of the lease, if this peer has one.
     pub lease_until: Option<Instant>,
     pub is_asleep: bool,
+    pub is_quarantined: bool,
 }
 
 impl ViewState {
@@ -126,6 +128,7 @@ impl ViewState {
             was_used: false,
             has_replica_readers: false,
             is_asleep: false,
+            is_quarantined: false,
             overload: Overload::None,
         }
     }
@@ -209,6 +212,7 @@ impl RegionView {
             size: state.size,
             lease_until: state.lease.map(|lease| lease.until),
             is_asleep: state.is_asleep,
+            is_quarantined: state.is_quarantined,
         })
     }
 }

@@ -130,6 +130,8 @@ metrics! {
     STORE_SERVING = "sheaf_store_serving", Gauge, [], "Set to 1 from the end of this store's start until it begins to stop.";
     SIZE_COUNTS = "sheaf_size_counts_total", Counter, [], "Regions that were read to find their exact size.";
     SIZE_COUNTED_BYTES = "sheaf_size_counted_bytes_total", Counter, [], "Bytes read to find the exact size of regions.";
+    SCRUB_BYTES = "sheaf_scrub_bytes_total", Counter, [], "Bytes that this store has hashed to compare copies.";
+    PEERS_QUARANTINED = "sheaf_peers_quarantined_total", Counter, [], "Damaged peers that this store has put into quarantine.";
     EXPIRY_SEARCHES = "sheaf_expiry_searches_total", Counter, [], "Regions that their leader has read to find expired values.";
     EXPIRY_REMOVED_BYTES = "sheaf_expiry_removed_bytes_total", Counter, [], "Bytes of expired pairs that this store has removed as a leader.";
     SIZE_SPLITS_WANTED = "sheaf_size_splits_wanted_total", Counter, [], "Reports to placement that a region is too large.";
@@ -155,6 +157,10 @@ metrics! {
     PLACEMENT_TRANSACTIONS = "sheaf_placement_transactions_total", Counter, [], "Placement transactions proposed.";
     PLACEMENT_TIMESTAMPS = "sheaf_placement_timestamps_total", Counter, [], "Timestamps given out.";
     PLACEMENT_OPERATIONS = "sheaf_placement_operations_total", Counter, ["kind"], "Operations that placement started.";
+    PLACEMENT_SCRUBS = "sheaf_placement_scrubs_total", Counter, ["verdict"], "Comparisons of a region's copies that placement has ended.";
+    PLACEMENT_DISPUTED = "sheaf_placement_disputed_regions", Gauge, [], "Regions whose copies differed at their last comparison.";
+    PLACEMENT_OVERDUE = "sheaf_placement_unverified_regions", Gauge, [], "Regions that were not verified for twice the setting scrub_every.";
+    PLACEMENT_HOT_SPOTS = "sheaf_placement_hot_spots", Gauge, [], "Stores that are overloaded by requests that no split can divide.";
     PLACEMENT_OPERATIONS_RUNNING = "sheaf_placement_running_operations", Gauge, [], "Operations that are running.";
 
     SERVER_REQUESTS = "sheaf_server_requests_total", Counter, ["method"], "Client requests.";

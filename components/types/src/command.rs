@@ -91,6 +91,20 @@ pub enum Condition {
 }
 
 impl Command {
+    /// Returns the first of the single keys that the command names.
+    #[must_use]
+    pub fn first_key(&self) -> Option<&Bytes> {
+        match self {
+            Command::Put(Pair { key, .. })
+            | Command::Delete { key }
+            | Command::CompareAndSwap(CompareAndSwap { key, .. }) => Some(key),
+            Command::BatchPut { pairs } => pairs.first().map(|pair| &pair.key),
+            Command::BatchDelete { keys } => keys.first(),
+            Command::Txn(command) => command.keys().next(),
+            Command::DeleteRange { .. } | Command::Placement(_) | Command::RemoveExpired { .. } => None,
+        }
+    }
+
     /// Returns the effect on the size of the region.
     #[must_use]
     pub fn size_effect(&self) -> SizeEffect {
@@ -204,6 +218,23 @@ impl From<TxnQuery> for Query {
 }
 
 impl Query {
+    /// Returns the key at which the query begins.
+    #[must_use]
+    pub fn first_key(&self) -> Option<&Bytes> {
+        match self {
+            Query::Get { key } | Query::KeyTtl { key } => Some(key),
+            Query::BatchGet { keys } => keys.first(),
+            Query::Scan(scan) => Some(&scan.range.start_key),
+            Query::BatchScan { scans } => scans.first().map(|scan| &scan.range.start_key),
+            Query::Txn(query) => match &**query {
+                TxnQuery::Get { keys, .. } => keys.first(),
+                TxnQuery::Scan(scan) => scan.ranges.first().map(|range| &range.start_key),
+                TxnQuery::Locks(_) => None,
+            },
+            Query::Checksum { .. } | Query::PlacementRows { .. } => None,
+        }
+    }
+
     /// Returns the read of a transaction, if the query is one.
     #[must_use]
     pub fn txn(&self) -> Option<&TxnQuery> {

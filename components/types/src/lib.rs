@@ -8,6 +8,7 @@
 
 mod access;
 mod backup;
+mod balancing;
 mod chain;
 mod command;
 mod configuration;
@@ -24,6 +25,7 @@ mod recovery;
 mod region;
 mod report;
 mod route;
+mod scrub;
 mod store;
 mod token;
 pub mod txn;
@@ -33,6 +35,7 @@ pub use access::{AccessRole, Rights};
 pub use backup::{
     CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, StoredPair,
 };
+pub use balancing::{Balance, Balancing};
 pub use chain::Chain;
 pub use command::{
     Answer, Command, CompareAndSwap, Condition, LogCommand, Outcome, Pair, PlacementTxn, Query, Request,
@@ -53,6 +56,7 @@ pub use region::{
 };
 pub use report::LeaderReport;
 pub use route::RegionRoute;
+pub use scrub::{DamagedPeer, Digest, DigestCommand, Soundness};
 pub use store::{ClusterSettings, Drain, KeyMode, StoreLoad, StoreRecord, StoreState, StoreStatus};
 pub use token::{ReplicaRead, Token};
 pub use version::{ClusterVersion, Feature};

@@ -2,13 +2,14 @@
 //!
 //! `store/src/operation/merge` explains the steps.
 
-use crate::{Epoch, LogPosition, Region, RegionId, Split};
+use crate::{DigestCommand, Epoch, LogPosition, Region, RegionId, Split};
 
 /// A command of a region about itself, as an entry of its log holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegionCommand {
     Split(Split),
     Merge(MergeCommand),
+    Digest(DigestCommand),
 }
 
 /// A step of a merge, for the log of one of the two regions.

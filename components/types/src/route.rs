@@ -1,6 +1,6 @@
 //! The route to a region.
 
-use crate::{Epoch, PeerId, PeerIdentity, Ranged, Region, RegionSize};
+use crate::{Epoch, PeerId, PeerIdentity, Ranged, Region, RegionSize, Soundness};
 
 /// A region with what a client needs to reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +17,7 @@ pub struct RegionRoute {
     pub pending_peers: Vec<PeerId>,
     /// The leader's estimate; zero if unknown.
     pub size: RegionSize,
+    pub soundness: Soundness,
 }
 
 impl Ranged for RegionRoute {

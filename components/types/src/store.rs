@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 
 use crate::{
-    ClusterId, ClusterVersion, Feature, Incarnation, KeyRange, LastBackup, OpenRestore, Region, Rights,
-    StoreId, WallTime, memcomparable,
+    Balance, Balancing, ClusterId, ClusterVersion, Feature, Incarnation, KeyRange, LastBackup, OpenRestore,
+    Region, Rights, StoreId, WallTime, memcomparable,
     txn::{SafePoints, Timestamp},
 };
 
@@ -102,8 +102,13 @@ pub struct ClusterSettings {
     pub created: WallTime,
     /// The number of voters that a region of the client keyspace should have. It is odd.
     pub voter_count: u32,
+    /// True from a lowering of `voter_count` until no region has more voters.
+    pub is_trimming: bool,
     /// Placement balances peers and leaders over the stores. Repair never stops.
     pub is_balancing: bool,
+    pub balance_by: Balancing,
+    /// `None`: the default. See [`ClusterSettings::scrub_every`].
+    pub scrub_every: Option<Duration>,
     /// Placement replaces the peers of a store that is silent for this long, until the store returns.
     pub replace_after: Duration,
     /// A client's session expires after this time without a write.
@@ -192,6 +197,39 @@ pub struct Drain {
 }
 
 impl ClusterSettings {
+    /// The name under which `changed` has the time at which the cluster version became active.
+    pub const VERSION_CHANGE: &str = "cluster_version";
+
+    /// Returns the kinds of balancing that are at work. A slow store hands over whether placement balances or not.
+    #[must_use]
+    pub fn balancing(&self) -> Balancing {
+        Balancing::of(|kind| self.balance_by.has(kind) && (self.is_balancing || kind == Balance::Speed))
+    }
+
+    /// Returns the time in which the copies of all regions are compared once; `None` if they never are.
+    #[must_use]
+    pub fn scrub_every(&self) -> Option<Duration> {
+        let time = self.scrub_every.unwrap_or(Duration::from_hours(7 * 24));
+        Some(time).filter(|time| !time.is_zero() && self.cluster_version.has(Feature::Scrub))
+    }
+
+    /// Returns the time for which a region that was verified then has been waiting for the scrub.
+    #[must_use]
+    pub fn unverified_for(&self, verified: WallTime, now: WallTime) -> Duration {
+        let enabled = self.changed.get(ClusterSettings::VERSION_CHANGE).map_or(self.created, |(_, at)| *at);
+        Duration::from_millis(now.0.saturating_sub(verified.max(enabled).0))
+    }
+
+    /// Returns the time since which the scrub should have verified every region: two passes ago. Zero while it has had no time
+    /// for two.
+    #[must_use]
+    pub fn scrub_due(&self, now: WallTime) -> WallTime {
+        let set = self.changed.get("scrub_every").map(|(_, at)| *at).unwrap_or_default();
+        let time =
+            self.scrub_every().map(|every| 2 * every).filter(|time| self.unverified_for(set, now) > *time);
+        time.map_or(WallTime(0), |time| WallTime(now.0.saturating_sub(time.as_secs() * 1_000)))
+    }
+
     /// Returns the time for which transactions can read a version after it was replaced.
     #[must_use]
     pub fn version_life(&self) -> Duration {
@@ -274,6 +312,8 @@ pub struct StoreLoad {
     pub capacity_bytes: u64,
     /// Bytes free on it.
     pub available_bytes: u64,
+    /// The free bytes below which it refuses writes.
+    pub reserve_bytes: u64,
     /// Regions with a peer on it.
     pub region_count: u64,
     pub leader_count: u64,
@@ -297,4 +337,6 @@ pub struct StoreStatus {
     pub is_live: bool,
     /// The reason, for people, why peers stay on a store that is being emptied. Empty: none stays, or it is not being emptied.
     pub obstacle: String,
+    /// The load, for people, that overloads the store and that no split can divide. Empty: there is none.
+    pub hot_spot: String,
 }

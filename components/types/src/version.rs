@@ -33,6 +33,10 @@ pub enum Feature {
     BackupRecords,
     /// The commands and rows of transactions, and placement's safe points.
     Transactions,
+    /// The settings `copies` and `balance_by`, the reasons in operations' rows, and merges that first move a region.
+    Balancing,
+    /// The setting `scrub_every`, digests with their rows, and the local rows of quarantines.
+    Scrub,
 }
 
 impl Feature {
@@ -48,7 +52,9 @@ impl Feature {
             | Feature::ReplicatedIndex
             | Feature::BlobFiles
             | Feature::BackupRecords
-            | Feature::Transactions => ClusterVersion(2),
+            | Feature::Transactions
+            | Feature::Balancing
+            | Feature::Scrub => ClusterVersion(2),
         }
     }
 }

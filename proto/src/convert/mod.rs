@@ -34,6 +34,7 @@ mod raft;
 mod recovery;
 mod region_command;
 mod route;
+mod scrub;
 mod store;
 mod txn;
 mod vocabulary;

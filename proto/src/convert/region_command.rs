@@ -1,4 +1,4 @@
-//! The payloads of region entries: splits, and the steps of merges.
+//! The payloads of region entries: splits, the steps of merges, and digests.
 
 use bytes::Bytes;
 use prost::Message;
@@ -19,6 +19,7 @@ pub fn encode_region_command(command: RegionCommand) -> Bytes {
     let command = match command {
         RegionCommand::Split(split) => wire::region_command::Command::Split(split.into()),
         RegionCommand::Merge(merge) => wire::region_command::Command::Merge(merge.into()),
+        RegionCommand::Digest(digest) => wire::region_command::Command::Digest(digest.into()),
     };
     wire::RegionCommand { version: VERSION, command: Some(command) }.encode_to_vec().into()
 }
@@ -33,6 +34,7 @@ pub fn decode_region_command(payload: Bytes) -> Result<RegionCommand> {
     Ok(match required(command.command, "RegionCommand", "a known command")? {
         wire::region_command::Command::Split(split) => RegionCommand::Split(split.try_into()?),
         wire::region_command::Command::Merge(merge) => RegionCommand::Merge(merge.try_into()?),
+        wire::region_command::Command::Digest(digest) => RegionCommand::Digest(digest.try_into()?),
     })
 }
 

@@ -1,6 +1,6 @@
 //! Routes to regions, as placement answers stores and operators, and the reports of leaders from which it makes them.
 
-use types::{LeaderReport, PeerId, Region, RegionRoute, RegionSize, Term};
+use types::{LeaderReport, PeerId, Region, RegionRoute, RegionSize, Soundness, Term, WallTime};
 
 use super::{Error, Result, required};
 use crate::placement as wire;
@@ -17,6 +17,9 @@ impl From<RegionRoute> for wire::RegionView {
             pending_peers: route.pending_peers.into_iter().map(|id| id.0).collect(),
             size_bytes: route.size.size_bytes,
             key_count: route.size.key_count,
+            verified_at_millis: route.soundness.verified.0,
+            is_disputed: route.soundness.is_disputed,
+            damaged_peers: route.soundness.damaged_peers.into_iter().map(|id| id.0).collect(),
             ..Default::default()
         }
     }
@@ -34,6 +37,11 @@ impl TryFrom<wire::RegionView> for RegionRoute {
             down_peers: view.down_peers.into_iter().map(Into::into).collect(),
             pending_peers: view.pending_peers.into_iter().map(PeerId).collect(),
             size: RegionSize { size_bytes: view.size_bytes, key_count: view.key_count },
+            soundness: Soundness {
+                verified: WallTime(view.verified_at_millis),
+                is_disputed: view.is_disputed,
+                damaged_peers: view.damaged_peers.into_iter().map(PeerId).collect(),
+            },
         })
     }
 }

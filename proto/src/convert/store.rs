@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use types::{
-    AccessRole, ClusterId, ClusterSettings, ClusterVersion, Drain, KeyMode, Rights, StoreId, StoreLoad,
-    StoreRecord, StoreState, StoreStatus, WallTime,
+    AccessRole, Balance, Balancing, ClusterId, ClusterSettings, ClusterVersion, Drain, KeyMode, Rights,
+    StoreId, StoreLoad, StoreRecord, StoreState, StoreStatus, WallTime,
     txn::{SafePoints, ServicePoint, Timestamp},
 };
 
@@ -25,6 +25,7 @@ messages! {
     Drain => wire::Drain { operation_id, author, began as began_at_millis, peer_count, kept_count }
     StoreStatus => wire::StoreView {
         record as store if has_id, load as stats, last_heard as last_report_at_millis, is_live as is_alive, obstacle,
+        hot_spot,
     }
 }
 
@@ -34,6 +35,15 @@ fields! {
     StoreState => i32: |state| wire::StoreState::from(state).into(), store_state_of;
     (String, String) => wire::StoreLabel: |(key, value)| wire::StoreLabel { key, value }, |label| Ok((label.key, label.value));
     Vec<String> => wire::Zones: |names| wire::Zones { names }, |zones| Ok(zones.names);
+    Balancing => wire::Balancing: |on| wire::Balancing { kinds: on.names(true).map(str::to_owned).collect() }, balancing_of;
+}
+
+fn balancing_of(on: wire::Balancing) -> Result<Balancing> {
+    if on.kinds.iter().any(|name| Balance::named(name).is_none()) {
+        let reason = "its kinds are copies, space, leaders, load, splits and speed";
+        return Err(Error::Inconsistent { message: "Balancing", reason });
+    }
+    Ok(Balancing::of(|kind| on.kinds.iter().any(|name| name == kind.name())))
 }
 
 /// Returns whether a store has an id. Only a process that registers has none.
@@ -110,7 +120,10 @@ impl From<ClusterSettings> for wire::SettingsRow {
             target_version: if is_finalizing { settings.target_version.0 } else { 0 },
             created_at_millis: settings.created.0,
             voter_count: settings.voter_count,
+            is_trimming: settings.is_trimming,
             is_balance_stopped: !settings.is_balancing,
+            stopped_balancing: settings.balance_by.names(false).map(str::to_owned).collect(),
+            scrub_every_millis: settings.scrub_every.into_wire(),
             replace_after_millis: settings.replace_after.into_wire(),
             session_life_millis: settings.session_life.into_wire(),
             leader_zones: settings.leader_zones,
@@ -173,7 +186,10 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             target_version: ClusterVersion::of_field(row.target_version.max(row.cluster_version)),
             created: WallTime(row.created_at_millis),
             voter_count: row.voter_count,
+            is_trimming: row.is_trimming,
             is_balancing: !row.is_balance_stopped,
+            balance_by: Balancing::of(|kind| row.stopped_balancing.iter().all(|name| name != kind.name())),
+            scrub_every: row.scrub_every_millis.map(Duration::from_millis),
             leader_zones: row.leader_zones,
             grants: row.grants.into_iter().map(Into::into).collect(),
             revision: row.revision,
@@ -205,6 +221,7 @@ impl From<StoreLoad> for wire::StoreStats {
         wire::StoreStats {
             capacity_bytes: load.capacity_bytes,
             available_bytes: load.available_bytes,
+            reserve_bytes: load.reserve_bytes,
             peer_count: load.region_count,
             leader_count: load.leader_count,
             is_unfit: load.is_unfit,
@@ -220,6 +237,7 @@ impl From<wire::StoreStats> for StoreLoad {
         StoreLoad {
             capacity_bytes: stats.capacity_bytes,
             available_bytes: stats.available_bytes,
+            reserve_bytes: stats.reserve_bytes,
             region_count: stats.peer_count,
             leader_count: stats.leader_count,
             is_unfit: stats.is_unfit,
@@ -267,6 +285,9 @@ mod tests {
         for key_mode in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces] {
             let settings = ClusterSettings {
                 leader_zones: vec!["a".to_owned()],
+                is_trimming: true,
+                balance_by: Balancing::of(|kind| kind != Balance::Load),
+                scrub_every: Some(Duration::ZERO),
                 grants: [(
                     "app".to_owned(),
                     Rights { role: Some(AccessRole::Client), prefixes: vec!["a/".into()] },

@@ -73,6 +73,7 @@ fn describe(call: Call) -> (&'static str, String, String) {
             | LeaderCall::GetAllStores(_)
             | LeaderCall::Rehearse(_)
             | LeaderCall::ReportWait(_)
+            | LeaderCall::VerifyRegion(_)
             | LeaderCall::ListOperations(_),
         ) => unsigned("Question", String::new()),
     }
@@ -93,6 +94,9 @@ pub(crate) fn settings_target(change: &wire::ChangeSettings) -> String {
         time("merge_after", change.merge_after_millis),
         time("backup_max_age", change.backup_max_age_millis),
         time("version_life", change.version_life_millis),
+        time("scrub_every", change.scrub_every_millis),
+        change.voter_count.map(|count| format!("copies = {count}")),
+        change.balance_by.as_ref().map(|on| format!("balance_by = {}", on.kinds.join(","))),
         change.last_backup.as_ref().map(|last| format!("backup {} is complete", last.id)),
         change.ended_restore.as_ref().map(|open| format!("the restore of backup {} ends", open.backup_id)),
         change.begun_restore.as_ref().map(|open| format!("the restore of backup {} begins", open.backup_id)),

@@ -51,7 +51,7 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     (ADMIN, &["SplitRegion", "MergeRegions", "CompactRegion", "CancelOperation"], OPERATE),
     (ADMIN, &["Drain", "Resign", "ForgetStore", "SetBalancing", "ChangeSettings", "Rehearse"], OPERATE),
     (ADMIN, &["Introduce", "FinalizeUpgrade", "Reclaim"], OPERATE),
-    (ADMIN, &["AllocateIds"], Rule::For(&[Operator])),
+    (ADMIN, &["AllocateIds", "VerifyRegion"], Rule::For(&[Operator])),
     // A store passes an operator's call on to the founder.
     (ADMIN, &["Init"], Rule::Change(&[Operator, Store])),
     (ADMIN, &["RegisterStore"], Rule::Change(&[Store])),

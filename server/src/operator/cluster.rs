@@ -47,10 +47,11 @@ pub(crate) async fn cluster_status(
     }
     let stores = Stores::ask(state, running).await?;
     let conditions = stores.conditions(state, running, cluster.settings.voter_count);
-    let mut health = Health::default();
+    let (mut health, scrub_due) = (Health::default(), cluster.settings.scrub_due(running.store.now().wall));
     let count = |mut route: RegionRoute| {
         route.size = sizes.get(&route.region.id).copied().unwrap_or(route.size);
         health.add(&route, &conditions);
+        health.unverified_count += u64::from(route.soundness.verified < scrub_due && !stores.is_from_memory);
     };
     let has_only_own_regions = match visit_regions(running, count).await {
         Err(_) if stores.is_from_memory => true,

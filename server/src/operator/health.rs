@@ -18,6 +18,8 @@ pub(crate) enum Problem {
     NoLeader,
     /// The store of its leader has damaged data, so reads may fail.
     NoReads,
+    /// A copy is damaged, or its copies differ.
+    Damaged,
     /// Fewer of its copies count than are wanted.
     FewCopies,
     /// A peer lags too far behind to count on.
@@ -65,6 +67,8 @@ pub(super) struct Conditions {
 #[derive(Debug, Default)]
 pub(crate) struct Health {
     pub(crate) region_count: u64,
+    /// Regions that the scrub should have verified by now.
+    pub(crate) unverified_count: u64,
     problem_counts: BTreeMap<Problem, u64>,
     pub(crate) placement_group_problems: Vec<Problem>,
     pub(crate) copy_count_min: Option<usize>,
@@ -90,7 +94,7 @@ impl Fault {
     fn of(reason: Reason) -> Option<Fault> {
         match reason {
             // The store follows as well as any other, and leads if no other one can.
-            Reason::ClockOff | Reason::Resigned => None,
+            Reason::ClockOff | Reason::Resigned | Reason::Slow => None,
             Reason::Stopping => Some(Fault::Leaving),
             Reason::DiskFull => Some(Fault::Full),
             Reason::ApplyStuck | Reason::LogStuck => Some(Fault::Stuck),
@@ -127,6 +131,7 @@ impl Conditions {
             (Problem::NoWrites, has_majority && !is_writable),
             (Problem::NoLeader, leader.is_none()),
             (Problem::NoReads, leader.is_some_and(|id| self.faults(id).any(|fault| fault == Fault::Damaged))),
+            (Problem::Damaged, route.soundness.is_disputed || !route.soundness.damaged_peers.is_empty()),
             (Problem::FewCopies, copy_count < needed_count),
             (Problem::Behind, !route.pending_peers.is_empty()),
         ];
@@ -139,6 +144,10 @@ impl Conditions {
         self.live.get(&id).is_some_and(|store| !store.is_doubted)
             && self.faults(id).next().is_none()
             && follows(route, id)
+            && route
+                .region
+                .find_peer_on(id)
+                .is_none_or(|peer| !route.soundness.damaged_peers.contains(&peer.id))
     }
 
     fn faults(&self, id: StoreId) -> impl Iterator<Item = Fault> {
@@ -238,7 +247,9 @@ pub(super) mod tests {
                     Some(FewCopies) => "Degraded: `few-copies`",
                     Some(NoWrites) => "UNAVAILABLE: `no-writes`",
                     Some(NoReads) => "UNAVAILABLE: `no-reads`",
-                    Some(other @ (NoMajority | NoLeader | Behind)) => panic!("{reason:?}: {other:?}"),
+                    Some(other @ (NoMajority | NoLeader | Damaged | Behind)) => {
+                        panic!("{reason:?}: {other:?}")
+                    }
                 };
                 assert_eq!(worst, cell, "{reason:?} on {unfit:?}");
             }
@@ -275,12 +286,15 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_behind_or_unheard_or_on_a_doubted_store_does_not_count() {
+    fn a_copy_that_is_behind_unheard_damaged_or_on_a_doubted_store_does_not_count() {
         let (mut all, whole) = (with(Reason::Resigned, &[]), route(2, &[1, 2, 3]));
         let behind = RegionRoute { pending_peers: vec![PeerId(12)], ..whole.clone() };
         assert_eq!(all.judge(&behind), RegionHealth { problems: vec![FewCopies, Behind], copy_count: 2 });
         let both = RegionRoute { down_peers: vec![PeerId(13)], ..behind };
         assert_eq!(all.judge(&both).problems, [NoWrites, FewCopies, Behind]);
+        let mut damaged = whole.clone();
+        damaged.soundness.damaged_peers.push(PeerId(12));
+        assert_eq!(all.judge(&damaged), RegionHealth { problems: vec![Damaged, FewCopies], copy_count: 2 });
         all.live.insert(StoreId(3), LiveStore { is_doubted: true, ..LiveStore::default() });
         assert_eq!(all.judge(&whole).problems, [FewCopies]);
     }

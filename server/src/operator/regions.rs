@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use placement::{GetCluster, ScanRegions, limits::SCAN_REGIONS_MAX};
-use types::{KeyRange, PeerIdentity, Region, RegionId, RegionRoute, RegionSize, StoreId};
+use types::{KeyRange, PeerIdentity, Region, RegionId, RegionRoute, RegionSize, Soundness, StoreId};
 
 use super::{RegionHealth, cluster::Stores};
 use crate::state::{Running, State};
@@ -87,5 +87,6 @@ pub(crate) fn route_of(region: Region, leader: Option<PeerIdentity>) -> RegionRo
         down_peers: Vec::new(),
         pending_peers: Vec::new(),
         size: RegionSize::default(),
+        soundness: Soundness::default(),
     }
 }

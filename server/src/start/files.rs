@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use engine_rocks::{RocksKv, RocksLog};
 use tokio::{task::spawn_blocking, time::sleep};
 
-use super::{fatal, open_files};
+use super::{fatal, open_files, salvage, stop};
 use crate::state::State;
 
 /// The interval between two looks at the files.
@@ -23,6 +23,18 @@ impl Files {
         loop {
             sleep(LOOK_INTERVAL).await;
             self.look(&state).await;
+            if let Some(running) = state.running()
+                && let Some(errors) = salvage::due_errors(&running.store, &state.data_dir.kv())
+            {
+                stop::drain(&state, running).await;
+                salvage::restart(&errors);
+                return fatal(
+                    state.settings.log_format,
+                    state.data_dir.path(),
+                    &errors,
+                    open_files::hint_for(&errors),
+                );
+            }
         }
     }
 

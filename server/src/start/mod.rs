@@ -7,6 +7,7 @@ mod found;
 mod greet;
 mod open;
 mod open_files;
+mod salvage;
 mod stop;
 
 use std::{
@@ -252,6 +253,10 @@ fn abort_on_panic(format: LogFormat) {
 
 /// Ends the process of a running store with a failure that says what to do.
 fn fatal(format: LogFormat, path: &Path, message: &str, hint: &str) {
+    let message = &match salvage::on_failure(&DataDir::kv_in(path), message) {
+        Some(refusal) => format!("{message}; the damaged file cannot be removed: {refusal}"),
+        None => message.to_owned(),
+    };
     if format == LogFormat::Text {
         // The text of a failure has no time.
         tracing::error!(reason = message, data_dir = %path.display(), "the store cannot go on");

@@ -15,7 +15,7 @@ use tokio::{runtime::Handle, task::spawn_blocking};
 use transport::{GrpcTransport, Identity, Membership};
 use types::ClusterSettings;
 
-use super::{events::Events, fatal, files::Files, open_files};
+use super::{events::Events, fatal, files::Files, open_files, salvage};
 use crate::{
     config::EngineSettings,
     failure::{Code, Failure, KEEP_DATA, Result},
@@ -52,6 +52,7 @@ pub(super) async fn engines(state: &State) -> Result<(Engines, Files)> {
     };
     let (log, kv) = blocking(move || {
         let log = RocksLog::open(&log_path, &options);
+        log.iter().for_each(|log| salvage::run(log, &kv_path, &options));
         let kv = RocksKv::open(&kv_path, &options);
         (log, kv)
     })

@@ -116,7 +116,7 @@ pub(super) async fn drain_and_stop(
 }
 
 /// Asks every leader of this store to hand over, and waits while they do.
-async fn drain(state: &State, running: &Running) {
+pub(super) async fn drain(state: &State, running: &Running) {
     running.store.drain();
     let began = Instant::now();
     let mut least = usize::MAX;

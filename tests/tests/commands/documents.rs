@@ -13,8 +13,9 @@ use tests::{Cluster, Options, eventually};
 use super::{DONE, END_TIMEOUT, run};
 
 /// The documents whose examples need the cluster of the walk through all commands.
-pub(crate) const GUIDES: [&str; 5] = [
+pub(crate) const GUIDES: [&str; 6] = [
     "README.md",
+    "docs/manual/balance.md",
     "docs/manual/security.md",
     "docs/manual/troubleshoot.md",
     "docs/manual/recover.md",

@@ -330,40 +330,35 @@ async fn a_store_that_answers_busy_is_overloaded_and_stays_ready() -> Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn damaged_data_degrades_a_cluster_and_fails_the_reads_of_a_lone_store() -> Result<()> {
-    for (stores, verdict, words, codes) in [
-        (3, "degraded", "fewer copies than wanted. Data is damaged on store ", &["few-copies", "damaged"]),
-        (
-            1,
-            "unavailable",
-            "1 of 1 regions may fail reads. Data is damaged on store 1.",
-            &["no-reads", "damaged"],
-        ),
-    ] {
-        let cluster = Cluster::start(Options { stores, ..Options::default() }).await?;
-        cluster.settle(stores).await?;
-        let client = cluster.client_with(RetryPolicy { backoffs_max: 3, ..RetryPolicy::default() }).await?;
-        let noise = |at: u64| {
-            (0..64).flat_map(|part| RandomState::new().hash_one((at, part)).to_le_bytes()).collect::<Vec<_>>()
-        };
-        cluster.client().await?.batch_put((0..1_000).map(|at| (format!("key-{at}"), noise(at)))).await?;
-        cluster.sheaf("region compact 2 --yes", 0).await?;
-        let at = cluster.leader_of(2).await?;
-        let files = fs::read_dir(cluster.data_dir(at).join("kv"))?.flatten().map(|file| file.path());
-        let tables = files.filter(|path| path.extension().is_some_and(|end| end == "sst"));
-        let (length, table) =
-            tables.filter_map(|path| Some((path.metadata().ok()?.len(), path))).max().context("a table")?;
-        fs::File::options().write(true).open(table)?.write_all_at(&[0; 64], length / 2)?;
+async fn damaged_data_fails_the_reads_of_a_lone_store() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    cluster.settle(1).await?;
+    let client = cluster.client_with(RetryPolicy { backoffs_max: 3, ..RetryPolicy::default() }).await?;
+    let noise = |at: u64| {
+        (0..64).flat_map(|part| RandomState::new().hash_one((at, part)).to_le_bytes()).collect::<Vec<_>>()
+    };
+    cluster.client().await?.batch_put((0..1_000).map(|at| (format!("key-{at}"), noise(at)))).await?;
+    cluster.sheaf("region compact 2 --yes", 0).await?;
+    let at = cluster.leader_of(2).await?;
+    let files = fs::read_dir(cluster.data_dir(at).join("kv"))?.flatten().map(|file| file.path());
+    let tables = files.filter(|path| path.extension().is_some_and(|end| end == "sst"));
+    let (length, table) =
+        tables.filter_map(|path| Some((path.metadata().ok()?.len(), path))).max().context("a table")?;
+    fs::File::options().write(true).open(table)?.write_all_at(&[0; 64], length / 2)?;
 
-        let series = &[FEW_COPIES, "sheaf_store_unfit{reason=\"damaged\"}"];
-        let damaged = Reports { verdict, words, codes, failed_check: Some("data-undamaged"), series };
-        eventually("a read to meet the damage", END_TIMEOUT, async || {
-            drop(client.scan(KeyRange::ALL, 1_000).await);
-            damaged.compare(&cluster, at).await
-        })
-        .await?;
-    }
-    Ok(())
+    let series = &[FEW_COPIES, "sheaf_store_unfit{reason=\"damaged\"}"];
+    let damaged = Reports {
+        verdict: "unavailable",
+        words: "1 of 1 regions may fail reads. Data is damaged on store 1.",
+        codes: &["no-reads", "damaged"],
+        failed_check: Some("data-undamaged"),
+        series,
+    };
+    eventually("a read to meet the damage", END_TIMEOUT, async || {
+        drop(client.scan(KeyRange::ALL, 1_000).await);
+        damaged.compare(&cluster, at).await
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -44,7 +44,7 @@ const OUTPUTS: &[(&str, i32, &[&str])] = &[
         &["1 thing", "SEVERITY  WHAT  SINCE  NEXT", "wrong  store 3 does not answer"],
     ),
     ("events --store 3", 6, &["TIME  WHAT", "To see what needs attention now: sheaf check"]),
-    ("region list", 0, &["3 regions", "REGION  FROM  SIZE  KEYS  COPIES  STORES  LEADER  PROBLEM"]),
+    ("region list", 0, &["3 regions", "REGION  FROM  SIZE  KEYS  COPIES  STORES  LEADER  VERIFIED  PROBLEM"]),
     ("region list --from h --to n --columns from", 0, &["2 regions", "\"g\"", "\"m\""]),
     ("region list --from 6d --key-format hex --columns from", 0, &["1 region,", "\"6d\""]),
     ("region list --problem large --columns from", 0, &["1 region,", "\"m\""]),

@@ -42,6 +42,40 @@ async fn a_disk_that_is_full_of_expired_values_takes_writes_again() -> Result<()
     await_room(&client, written.len() as u64 / 2).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_small_disk_gets_a_small_share_and_copies_leave_a_disk_that_fills_up() -> Result<()> {
+    let mount = "case $DATA_DIR in *5) size=2G;; *) size=4G;; esac; truncate -s $size $DATA_DIR.img && \
+                 mkfs.ext4 -qF -m0 $DATA_DIR.img && mount -o loop $DATA_DIR.img $DATA_DIR && exec \"$@\"";
+    let launcher = ["unshare", "--mount", "--propagation", "private", "sh", "-c", mount, "sh"]
+        .map(str::to_owned)
+        .to_vec();
+    let cluster = Cluster::start(Options { stores: 5, launcher, ..Options::default() }).await?;
+    cluster.split_at(&Vec::from_iter((1..60).map(|number| format!("key-{number:06}")))).await?;
+    cluster
+        .client()
+        .await?
+        .batch_put((0..60).map(|number| (key(number), value(number, VALUE_BYTES))))
+        .await?;
+    let await_count = async |at, counts: std::ops::RangeInclusive<u64>| {
+        let id = cluster.store_id(at).await?;
+        eventually("a store to have its share", TIMEOUT, async || {
+            let all = cluster.status().await?.region_counts;
+            ensure!(counts.contains(all.get(&id).unwrap_or(&0)), "store {id}: {all:?}");
+            Ok(())
+        })
+        .await
+    };
+    await_count(4, 16..=21).await?;
+    await_count(0, 38..=42).await?;
+
+    let other_file = format!("/proc/{}/root{}/other", cluster.pid(0)?, cluster.data_dir(0).display());
+    ensure!(Command::new("fallocate").args(["-l", "3000M", &other_file]).status()?.success());
+    await_count(0, 0..=20).await?;
+    let events = cluster.sheaf("events", 0).await?.output;
+    ensure!(events.contains("% free, and that of store") && !events.contains("is full"), "{events}");
+    Ok(())
+}
+
 async fn start_on_image(size_mib: u64) -> Result<(Cluster, NamedTempFile)> {
     let image = NamedTempFile::new()?;
     File::create(image.path())?.set_len(size_mib << 20)?;

@@ -1,8 +1,9 @@
-//! Disks that lose files, damage them, fill up, or get their space back.
+//! Disks that lose files, damage them, slow down, fill up, or get their space back.
 
 mod damage;
 mod files;
 mod full;
+mod slow;
 mod space;
 
 use std::time::Duration;

@@ -24,10 +24,8 @@ async fn an_operator_merges_regions_under_load() -> Result<()> {
 
     let apart = cluster.sheaf(&format!("region merge 2 --with {} --yes", ids[2]), REFUSED).await?;
     ensure!(apart.error.contains("not neighbours"), "{apart:?}");
+    // The first merge has to bring the copies together.
     cluster.sheaf(&format!("region move 2 --from {} --to {spare} --yes", stores[0]), 0).await?;
-    let elsewhere = cluster.sheaf("region merge 2 --yes", REFUSED).await?;
-    ensure!(elsewhere.error.contains("different stores"), "{elsewhere:?}");
-    cluster.sheaf(&format!("region move 2 --from {spare} --to {} --yes", stores[0]), 0).await?;
 
     for id in &ids[1..] {
         load.run_for(200).await?;

@@ -2,7 +2,9 @@
 
 mod addresses;
 mod blow;
+mod copies;
 mod faults;
+mod hot;
 mod late_disks;
 mod links;
 mod merges;

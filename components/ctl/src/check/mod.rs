@@ -135,11 +135,17 @@ pub(crate) fn findings(status: &ClusterStatusResponse) -> Vec<Finding> {
                 .map(|finding| Finding { stores: vec![store.id], ..finding }),
         );
     }
+    found.extend(of_scrub(status));
     found.extend(links::findings(status));
     found.extend(of_backups(&Records::of(status)));
     found.extend(transactions::findings(status));
     found.extend(clocks::leads(&status.vitals));
-    found.extend(speed::limits(&status.vitals, status.region_count));
+    let hot_spots: Vec<_> = speed::hot_spots(status).collect();
+    found.extend(
+        speed::limits(&status.vitals, status.region_count)
+            .filter(|it| hot_spots.is_empty() || it.code != "hot-region"),
+    );
+    found.extend(hot_spots);
     found.sort_by_key(|finding| finding.severity);
     found
 }
@@ -182,6 +188,20 @@ fn of_zones(status: &ClusterStatusResponse, verdict: Verdict) -> impl Iterator<I
     vital
         .into_iter()
         .chain(zones::odd_labels(status).into_iter().map(finding("labels", "restart with other --labels")))
+}
+
+fn of_scrub(status: &ClusterStatusResponse) -> Option<Finding> {
+    let count = Some(status.regions_unverified_count).filter(|count| *count > 0)?;
+    let what = format!(
+        "{count} of {} regions {} not been verified for twice scrub_every",
+        status.region_count,
+        units::have(count)
+    );
+    Some(Finding::new(
+        ("scrub-overdue", Topic::Regions, Severity::Wrong),
+        what,
+        "sheaf region list --sort verified",
+    ))
 }
 
 fn of_backups(records: &Records) -> impl Iterator<Item = Finding> {
@@ -255,9 +275,14 @@ fn of_stats(vitals: &Vitals) -> Vec<Finding> {
             }
             "disk_full" => unfit(Topic::Disk, "its disk is full", &drain),
             "apply_stuck" | "log_stuck" => unfit(Topic::Disk, "its disk does not finish a write", &drain),
+            "slow" => unfit(Topic::Disk, "its disk is much slower than the others", "check its device"),
             "damaged" => {
                 let what = format!("store {id} has damaged data, and hands over the regions that it leads");
-                Finding::new(("damaged", Topic::Disk, Severity::Wrong), what, &drain)
+                Finding::new(
+                    ("damaged", Topic::Disk, Severity::Wrong),
+                    what,
+                    &format!("sheaf events --store {id}"),
+                )
             }
             "stopping" => unfit(Topic::Stores, "it is stopping", "start it again after its exit"),
             "resigned" => {

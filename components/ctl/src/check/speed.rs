@@ -1,6 +1,6 @@
 //! The limit of a slow cluster: the processors, the disks, compactions, the cache, one store, or one region.
 
-use proto::admin::{Period, Vitals};
+use proto::admin::{ClusterStatusResponse, Period, Vitals};
 
 use super::{Finding, Severity, Topic, since};
 use crate::{cluster::Pace, units};
@@ -89,6 +89,18 @@ fn shortage(
         stores,
         since: since(first, lacks),
         ..Finding::new((code, Topic::Speed, Severity::Slow), what, &next)
+    })
+}
+
+/// Reports the load that placement cannot spread.
+pub(super) fn hot_spots(status: &ClusterStatusResponse) -> impl Iterator<Item = Finding> {
+    status.stores.iter().filter(|view| !view.hot_spot.is_empty()).map(|view| Finding {
+        stores: view.store.iter().map(|row| row.id).collect(),
+        ..Finding::new(
+            ("hot-spot", Topic::Speed, Severity::Slow),
+            view.hot_spot.clone(),
+            "spread the keys in the application",
+        )
     })
 }
 

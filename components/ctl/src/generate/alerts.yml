@@ -33,11 +33,29 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has regions with too few copies: sheaf explain few-copies"
       - alert: SheafDataDamaged
-        expr: max without (reason) (sheaf_store_unfit{reason="damaged"}) > 0
+        expr: max without (reason) (sheaf_store_unfit{reason="damaged"}) > 0 or increase(sheaf_peers_quarantined_total[1h]) > 0
         for: 0m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} has damaged data: sheaf explain damaged"
+      - alert: SheafCopiesDiffer
+        expr: max without (instance) (sheaf_placement_disputed_regions) > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The copies of a region differ: sheaf explain damaged"
+      - alert: SheafScrubOverdue
+        expr: max without (instance) (sheaf_placement_unverified_regions) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Regions were not verified for twice scrub_every: sheaf explain scrub-overdue"
+      - alert: SheafHotSpot
+        expr: max without (instance) (sheaf_placement_hot_spots) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "One key, or ascending keys, overload a store: sheaf explain hot-spot"
       - alert: SheafStoreOverloaded
         expr: >-
           rate(sheaf_server_overload_refusals_total[5m]) >= 2

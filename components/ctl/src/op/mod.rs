@@ -96,6 +96,8 @@ pub(crate) struct Line {
     age_seconds: u64,
     /// The stage, or the way in which it ended.
     reason: String,
+    /// The reason why placement began it. Absent: an operator did, or the cluster did not keep it.
+    why: Option<String>,
 }
 
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
@@ -205,6 +207,7 @@ async fn show(context: &Context, operation_id: u64) -> Result<Answer> {
         found => Line::new(&found?),
     };
     let answer = Answer::new("sheaf.op/v1", &line, format!("operation {operation_id} is {}", line.state));
+    let answer = answer.foot(line.why.as_ref().map(|why| format!("Why: {why}")));
     Ok(known.qualify(context, answer).await?.foot(line.next_command()).table("", table(&[line])))
 }
 
@@ -252,6 +255,7 @@ fn table(lines: &[Line]) -> Table {
         Right("DONE"),
         Right("LEFT"),
         Left("WAITS FOR"),
+        Wide("WHY"),
     ];
     let row = |line: &Line| {
         [
@@ -263,6 +267,7 @@ fn table(lines: &[Line]) -> Table {
             Cell::percent(line.done_percent.into()),
             line.left_seconds.map(Cell::seconds).into(),
             if line.state == "done" { "" } else { &line.reason }.into(),
+            line.why.clone().map(Cell::from).into(),
         ]
     };
     Table::new(columns, lines.iter().map(row))
@@ -285,6 +290,7 @@ impl Line {
             left_seconds: (row.eta_millis > 0).then_some(row.eta_millis / 1_000),
             age_seconds: units::now_millis().saturating_sub(row.created_at_millis) / 1_000,
             reason: row.reason.clone(),
+            why: Some(input::escaped(&row.why)).filter(|why| !why.is_empty()),
         }
     }
 }
@@ -310,6 +316,12 @@ fn description(row: &OperationRow) -> String {
         }
         OperationKind::MovePeers | OperationKind::Scatter => {
             format!("region {region} is to be on stores {stores}")
+        }
+        OperationKind::Merge if row.then_merges_region_id != 0 => {
+            format!(
+                "region {region} is to be on stores {stores}, and merged with region {}",
+                row.then_merges_region_id
+            )
         }
         OperationKind::Merge => {
             format!("region {region} is to absorb region {}", row.goal_absorbs.unwrap_or_default().region_id)

@@ -5,15 +5,15 @@ use std::time::Duration;
 use client::KeyRange;
 use proto::{
     admin::{
-        CompactRegionRequest, MergeRegionsRequest, MovePeersRequest, SplitRegionRequest,
-        TransferLeaderRequest,
+        AddPeerRequest, CompactRegionRequest, MergeRegionsRequest, MovePeersRequest, RemovePeerRequest,
+        SplitRegionRequest, TransferLeaderRequest,
     },
     placement::{ChangeKind, RegionView, StartOperation, rehearse::Change},
     vocabulary::Region,
 };
 use tokio::time::timeout;
 
-use super::{Merge, Move, Split, show::quoted};
+use super::{Merge, Move, Peer, Split, show::quoted};
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
@@ -23,6 +23,7 @@ use crate::{
     op, print_error, print_line,
     table::{Cell, Column::Left, Table},
     units,
+    verdict::copies_wanted,
     wait::{Meter, Progress, WaitFlags, Waited},
 };
 
@@ -175,6 +176,32 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
     let operation_id = context.ask(&action, question).await?.operation_id;
 
     op::wait(&context, waiting, operation_id).await
+}
+
+pub(super) async fn change_peer(args: &Peer, is_added: bool) -> Result<Code> {
+    let (region_id, store_id, changing) = (args.region.region_id, args.on, &args.changing);
+    let context = changing.endpoints.context()?;
+    let view = context.region(region_id).await?.view;
+    let (kind, verb) =
+        if is_added { (ChangeKind::AddPeer, "gets") } else { (ChangeKind::RemovePeer, "loses") };
+    let action = format!("change the copies of region {region_id}");
+    changing
+        .rehearse(&context, &action, Change::StartOperation(operation(region_id, kind, &[store_id])))
+        .await?;
+    let left_count = voters(&view).iter().filter(|id| **id != store_id).count();
+    let remark = match is_added || left_count >= copies_wanted(&context.status().await?) as usize {
+        true => "",
+        false => "\nPlacement makes a new one, because the setting copies asks for more.",
+    };
+    if !changing.is_agreed(&format!("{} {verb} a copy on store {store_id}{remark}", described(&view)))? {
+        return Ok(Code::Done);
+    }
+    let terms = Some(terms(&context).await?);
+    let question = async |mut admin: Admin| match is_added {
+        true => admin.add_peer(AddPeerRequest { region_id, store_id, is_learner: false, terms }).await,
+        false => admin.remove_peer(RemovePeerRequest { region_id, store_id, terms }).await,
+    };
+    op::wait(&context, &args.waiting, context.ask(&action, question).await?.operation_id).await
 }
 
 pub(super) async fn lead(changing: &Changing, waiting: &WaitFlags, region_id: u64, on: u64) -> Result<Code> {

@@ -3,6 +3,7 @@
 mod change;
 pub(crate) mod show;
 pub(crate) mod top;
+mod verify;
 
 use clap::ValueEnum;
 
@@ -64,12 +65,26 @@ pub enum Verb {
         after_help = "Example: sheaf region split 2 --at user/5 --yes\nExample: sheaf region split 2 --parts 4 --yes"
     )]
     Split(Split),
-    /// Make one region of two neighbours with copies on the same stores. The left one remains.
+    /// Make one region of two neighbours. The left one remains, on the stores of the larger one.
     #[command(after_help = "Example: sheaf region merge 2 --yes")]
     Merge(Merge),
     /// Move the copy of a region from one store to another.
     #[command(after_help = "Example: sheaf region move 2 --from 1 --to 4 --yes")]
     Move(Move),
+    /// Give a region a further copy.
+    #[command(after_help = "Example: sheaf region add-peer 2 --on 1 --yes")]
+    AddPeer(Peer),
+    /// Take a copy from a region.
+    #[command(after_help = "Example: sheaf region remove-peer 2 --on 1 --yes")]
+    RemovePeer(Peer),
+    /// Compare the copies of a region now.
+    #[command(after_help = "Example: sheaf region verify 2")]
+    Verify {
+        #[command(flatten)]
+        region: Id,
+        #[command(flatten)]
+        reading: Reading,
+    },
     /// Write the data of a region to disk now, and drop its log, on each of its stores.
     #[command(after_help = "Example: sheaf region compact 2 --yes")]
     Compact {
@@ -163,6 +178,20 @@ pub struct Move {
     changing: Changing,
 }
 
+/// The flags of `region add-peer` and `region remove-peer`.
+#[derive(clap::Args)]
+pub struct Peer {
+    #[command(flatten)]
+    region: Id,
+    /// The store of the copy.
+    #[arg(long, value_name = "STORE")]
+    on: u64,
+    #[command(flatten)]
+    waiting: WaitFlags,
+    #[command(flatten)]
+    changing: Changing,
+}
+
 /// The region that a verb is about.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct Id {
@@ -183,6 +212,8 @@ pub(crate) enum Problem {
     NoLeader,
     /// The store of its leader has damaged data.
     NoReads,
+    /// A copy is damaged, or its copies differ.
+    Damaged,
     /// It has fewer copies than wanted that are up to date, on live stores without a fault.
     FewCopies,
     /// A copy is not up to date yet.
@@ -211,6 +242,11 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Merge(args) => change::merge(&args).await,
         Verb::Compact { region, changing } => change::compact(&changing, region.region_id).await,
         Verb::Move(args) => change::relocate(&args).await,
+        Verb::AddPeer(args) => change::change_peer(&args, true).await,
+        Verb::RemovePeer(args) => change::change_peer(&args, false).await,
+        Verb::Verify { region, reading } => {
+            reading.show(async |context| verify::answer(context, region.region_id).await).await
+        }
         Verb::Lead { region, on, waiting, changing } => {
             change::lead(&changing, &waiting, region.region_id, on).await
         }

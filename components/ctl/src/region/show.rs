@@ -15,6 +15,7 @@ use crate::{
     Code, Context, Failure, Result,
     cluster::{Found, StoreLine, is_voter, region_of, stats_of, store_lines},
     key_format::KeyFormat,
+    moment::Moment,
     output::Answer,
     table::{
         Cell,
@@ -49,6 +50,8 @@ pub(crate) struct Line {
     pub(crate) problems: Vec<Problem>,
     /// The problems in words, with their cause.
     explanation: String,
+    /// The last time at which all copies were equal. Absent: they were never compared.
+    verified: Option<Moment>,
 }
 
 /// A region's copy on a store.
@@ -60,6 +63,7 @@ struct Copy {
     state: String,
     is_live: bool,
     is_behind: bool,
+    is_damaged: bool,
     /// The number of entries that another copy has applied, and this one has not. Absent: not known.
     lag_entries: Option<u64>,
 }
@@ -105,7 +109,7 @@ pub(super) async fn show(context: &Context, found: &Found, format: KeyFormat) ->
         [
             Cell::new(copy.store, format!("store {}", copy.store)),
             if line.leader == Some(copy.store) { "leader" } else { copy.role }.into(),
-            copy.state.clone().into(),
+            format!("{}{}", copy.state, if copy.is_damaged { ", with a damaged copy" } else { "" }).into(),
             copy.lag_entries.map(|lag| Cell::new(lag, units::counted(lag, "entry"))).into(),
         ]
     };
@@ -117,7 +121,12 @@ pub(super) async fn show(context: &Context, found: &Found, format: KeyFormat) ->
         .problems
         .first()
         .map(|worst| format!("problem: {}\n  sheaf explain {}", line.explanation, word_of(*worst)));
-    Ok(Answer::new("sheaf.region/v1", &line, head).table("copies", table).dated(&status).foot(problem))
+    let verified = line.verified.map(|at| format!("All copies were equal at {at}."));
+    Ok(Answer::new("sheaf.region/v1", &line, head)
+        .table("copies", table)
+        .dated(&status)
+        .foot(verified)
+        .foot(problem))
 }
 
 pub(crate) fn lines(found: &[Found], status: &ClusterStatusResponse, format: KeyFormat) -> Vec<Line> {
@@ -135,6 +144,7 @@ fn table(lines: &[Line]) -> Table {
         Left("COPIES"),
         Left("STORES"),
         Left("LEADER"),
+        Right("VERIFIED"),
         Left("PROBLEM"),
     ];
     let row = |line: &Line| {
@@ -148,6 +158,7 @@ fn table(lines: &[Line]) -> Table {
             format!("{} of {}", line.copies_counted, line.copies_wanted).into(),
             stores.join(",").into(),
             line.leader.map(Cell::id).into(),
+            line.verified.map(|at| Cell::new(at.0, format!("{} ago", units::about(at.age())))).into(),
             line.explanation.clone().into(),
         ]
     };
@@ -180,6 +191,7 @@ impl Line {
             RegionProblem::NoReads => Some(Problem::NoReads),
             RegionProblem::NoMajority => Some(Problem::NoMajority),
             RegionProblem::NoLeader => Some(Problem::NoLeader),
+            RegionProblem::Damaged => Some(Problem::Damaged),
             RegionProblem::FewCopies => Some(Problem::FewCopies),
             RegionProblem::Behind => Some(Problem::Behind),
         });
@@ -217,6 +229,7 @@ impl Line {
             copies_wanted: copies_wanted(status),
             problems,
             explanation: words.join("; "),
+            verified: Some(Moment(view.verified_at_millis)).filter(|at| at.0 > 0),
         }
     }
 }
@@ -236,6 +249,7 @@ impl Copy {
             state: store.map_or_else(|| "unknown".to_owned(), StoreLine::described_state),
             is_live: store.is_some_and(|store| store.state != "down"),
             is_behind: found.view.pending_peers.contains(&peer.id),
+            is_damaged: found.view.damaged_peers.contains(&peer.id),
             lag_entries: stats_of(status, peer.store_id)
                 .and_then(|vitals| Some(newest? - vitals.applied_index?)),
         }

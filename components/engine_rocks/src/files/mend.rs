@@ -19,7 +19,7 @@
 use std::{
     ffi::OsStr,
     fs::{self, File},
-    io,
+    io::{self, Write},
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
 };
@@ -70,6 +70,22 @@ pub(super) fn manifest_of(path: &Path) -> io::Result<PathBuf> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
     Ok(manifest)
+}
+
+/// Takes tables, by level and number, out of a closed database. RocksDB has no call for that in level 0.
+pub(crate) fn drop_tables(path: &Path, tables: &[(u64, u64)]) -> io::Result<()> {
+    const DELETED_FILE_TAG: u64 = 6;
+    let mut edit = Vec::new();
+    for mut number in tables.iter().flat_map(|(level, number)| [DELETED_FILE_TAG, *level, *number]) {
+        while number >= 0x80 {
+            edit.push(number.to_le_bytes()[0] | 0x80);
+            number >>= 7;
+        }
+        edit.push(number.to_le_bytes()[0]);
+    }
+    let mut manifest = File::options().append(true).open(manifest_of(path)?)?;
+    manifest.write_all(&records::encode_write(manifest.metadata()?.len(), &edit))?;
+    manifest.sync_all()
 }
 
 /// Checks files that were written one after the other.

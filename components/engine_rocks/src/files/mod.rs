@@ -22,7 +22,10 @@ use engine::{DiskAction, Result};
 use parking_lot::Mutex;
 use rocksdb::{DB, properties};
 
-pub(crate) use self::{mend::END_MARK, room::property};
+pub(crate) use self::{
+    mend::{END_MARK, drop_tables},
+    room::property,
+};
 use self::{room::CompactionRoom, sequence::Reach, synced::SyncedFile, watch::Appended};
 use crate::{Options, error, folder};
 
@@ -52,13 +55,7 @@ impl Files {
     ) -> Result<(DB, Files)> {
         let failed = |failure: io::Error| error::of(DiskAction::Open, failure);
         let synced_path = options.has_synced_file.then(|| SyncedFile::path_for(path));
-        let open = || {
-            folder::check_current(path)?;
-            let reach = mend::mend_folder(path)?;
-            synced_path.iter().try_for_each(|synced| check_reach(path, reach, synced))?;
-            DB::open(rocks, path).map_err(|failure| error::of(DiskAction::Open, failure))
-        };
-        let db = open().map_err(error::while_opening)?;
+        let db = open_checked(path, rocks, options)?;
         let synced = synced_path.map(|path| SyncedFile::create(path, db.latest_sequence_number()));
         let files = Files {
             path: path.to_owned(),
@@ -145,6 +142,19 @@ impl LogFile {
         let earlier = self.loss.take();
         self.newest.follow_log(&files.path).ok().flatten().or(earlier)
     }
+}
+
+/// Checks the files of a locked folder, and opens its database. No compaction begins by itself.
+pub(crate) fn open_checked(path: &Path, rocks: &rocksdb::Options, options: &Options) -> Result<DB> {
+    let open = || {
+        folder::check_current(path)?;
+        let reach = mend::mend_folder(path)?;
+        if options.has_synced_file {
+            check_reach(path, reach, &SyncedFile::path_for(path))?;
+        }
+        DB::open(rocks, path).map_err(|failure| error::of(DiskAction::Open, failure))
+    };
+    open().map_err(error::while_opening)
 }
 
 /// Returns the bytes of all memtables, which bound what their flushes write.

@@ -202,7 +202,7 @@ impl Intake {
         // The database comes first. The open buffer may grow and be drained meanwhile, and must not show less than it.
         let database = Box::new(OwnedSnapshot::take(&self.database));
         let layers = Buffered::cover(Buffered::cover(database, &buffers.sealed), &buffers.open);
-        Snapshot { layers, empty: empty.known(), reports: self.reports.clone() }
+        Snapshot { layers, empty: empty.known(), reports: self.reports.clone(), is_bulk: false }
     }
 }
 

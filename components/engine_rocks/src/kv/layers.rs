@@ -36,6 +36,8 @@ pub(super) struct Limits {
     pub(super) may_wait: bool,
     /// The most deleted or replaced rows between two pairs of a scan.
     pub(super) skipped_max: Option<u64>,
+    /// If true, the blocks that it reads stay out of the cache.
+    pub(super) is_bulk: bool,
 }
 
 /// The reason for which a scan has ended.
@@ -60,6 +62,7 @@ impl Limits {
     fn options(self) -> ReadOptions {
         let mut options = ReadOptions::default();
         options.set_read_tier(if self.may_wait { ReadTier::All } else { ReadTier::BlockCache });
+        options.fill_cache(!self.is_bulk);
         options.set_max_skippable_internal_keys(self.skipped_max.unwrap_or(0));
         options
     }

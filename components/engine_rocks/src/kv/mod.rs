@@ -29,7 +29,7 @@ use self::{
     empty::{Prober, REPORTS_MAX},
     intake::Intake,
     reclaim::Reclaimer,
-    snapshot::NoSnapshot,
+    snapshot::{NoSnapshot, Snapshot},
     staged::{Staging, folder_in, synced_paths},
     throttle::Throttle,
 };
@@ -142,6 +142,13 @@ impl RocksKv {
         })
     }
 
+    fn snapshot_for(&self, is_bulk: bool) -> Box<dyn KvSnapshot> {
+        match self.health.check() {
+            Ok(()) => Box::new(Snapshot { is_bulk, ..self.intake.snapshot() }),
+            Err(_) => Box::new(NoSnapshot),
+        }
+    }
+
     fn get_in(&self, key: &[u8], tier: ReadTier) -> Result<Option<Bytes>> {
         let mut options = ReadOptions::default();
         options.set_read_tier(tier);
@@ -178,10 +185,11 @@ impl KvEngine for RocksKv {
     }
 
     fn snapshot(&self) -> Box<dyn KvSnapshot> {
-        match self.health.check() {
-            Ok(()) => Box::new(self.intake.snapshot()),
-            Err(_) => Box::new(NoSnapshot),
-        }
+        self.snapshot_for(false)
+    }
+
+    fn bulk_snapshot(&self) -> Box<dyn KvSnapshot> {
+        self.snapshot_for(true)
     }
 
     fn flush(&self) -> Result<()> {

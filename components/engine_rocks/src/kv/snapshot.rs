@@ -23,12 +23,17 @@ pub(super) struct Snapshot {
     /// Ranges without a pair in this snapshot.
     pub(super) empty: Arc<Spans>,
     pub(super) reports: Sender<Option<Probe>>,
+    pub(super) is_bulk: bool,
 }
 
 /// A snapshot whose reads fail where they would take long.
 struct WithoutWaiting<'a>(&'a Snapshot);
 
 impl Snapshot {
+    fn limits(&self, may_wait: bool) -> Limits {
+        Limits { may_wait, skipped_max: None, is_bulk: self.is_bulk }
+    }
+
     /// Scans a range, unless it has many deleted keys in a row. `rest` becomes the part behind the last pair that was visited.
     pub(super) fn scan_or_report(
         &self,
@@ -37,7 +42,7 @@ impl Snapshot {
         may_wait: bool,
         visit: Visit<'_>,
     ) -> Result<Ending> {
-        let limits = Limits { may_wait, skipped_max: Some(SKIPPED_MAX) };
+        let limits = Limits { skipped_max: Some(SKIPPED_MAX), ..self.limits(may_wait) };
         let ending = self.scan_within(rest, is_reverse, limits, visit)?;
         if ending == Ending::TooManySkipped {
             // If too many reports wait, a later scan repeats this one.
@@ -48,7 +53,7 @@ impl Snapshot {
 
     /// Scans a range, however many deleted keys it has.
     pub(super) fn scan_all(&self, mut span: Span, is_reverse: bool, visit: Visit<'_>) -> Result<()> {
-        self.scan_within(&mut span, is_reverse, Limits { may_wait: true, skipped_max: None }, visit).map(drop)
+        self.scan_within(&mut span, is_reverse, self.limits(true), visit).map(drop)
     }
 
     fn scan_within(
@@ -98,10 +103,7 @@ impl Snapshot {
     ) -> Result<()> {
         if end_key.is_empty() {
             // Only tools scan without an end.
-            return self
-                .layers
-                .scan(start_key, end_key, is_reverse, Limits { may_wait, skipped_max: None }, visit)
-                .map(drop);
+            return self.layers.scan(start_key, end_key, is_reverse, self.limits(may_wait), visit).map(drop);
         }
         let mut rest = Span::new(start_key, end_key);
         match self.scan_or_report(&mut rest, is_reverse, may_wait, visit)? {
@@ -114,7 +116,7 @@ impl Snapshot {
 
 impl KvSnapshot for Snapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.layers.get(key, Limits { may_wait: true, skipped_max: None })
+        self.layers.get(key, self.limits(true))
     }
 
     fn scan(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()> {
@@ -128,7 +130,7 @@ impl KvSnapshot for Snapshot {
 
 impl KvSnapshot for WithoutWaiting<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.0.layers.get(key, Limits { may_wait: false, skipped_max: None })
+        self.0.layers.get(key, self.0.limits(false))
     }
 
     fn scan(&self, start_key: &[u8], end_key: &[u8], is_reverse: bool, visit: Visit<'_>) -> Result<()> {

@@ -41,7 +41,7 @@ pub enum RegionChange {
     PromoteLearner(StoreId),
     /// Makes the voter on this store the leader.
     TransferLeader(StoreId),
-    /// Makes one region of this one and this neighbour. The left one remains.
+    /// Makes one region of this one and this neighbour. The left one remains. The smaller one first moves to the stores of the other.
     Merge(RegionId),
 }
 
@@ -140,7 +140,7 @@ pub enum OperationKind {
     MovePeers,
     /// The region's leader.
     TransferLeader,
-    /// Both, for a request that spreads regions over the stores.
+    /// Both, to spread regions or their load over the stores.
     Scatter,
     /// The region's range, which grows over its right neighbour.
     Merge,
@@ -152,6 +152,7 @@ impl OperationStatus {
     pub fn kind(&self) -> OperationKind {
         match self.operation.goal {
             Goal::Absorb(..) => OperationKind::Merge,
+            Goal::Peers(_) if self.operation.then_merges.is_some() => OperationKind::Merge,
             Goal::Peers(_) => OperationKind::MovePeers,
             Goal::Leader(_) => OperationKind::TransferLeader,
             Goal::PeersAndLeader(..) => OperationKind::Scatter,

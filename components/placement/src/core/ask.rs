@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    ClusterSettings, ClusterVersion, Epoch, KeyRange, LastBackup, OpenRestore, Region, RegionId, RegionRoute,
-    Rights, StoreId, StoreRecord, StoreState, StoreStatus,
+    Balancing, ClusterSettings, ClusterVersion, Epoch, KeyRange, LastBackup, OpenRestore, Region, RegionId,
+    RegionRoute, Rights, StoreId, StoreRecord, StoreState, StoreStatus, WallTime,
     txn::{self, SafePoints},
 };
 
@@ -137,6 +137,7 @@ calls! {
         ListOperations(ListOperations) => Vec<OperationStatus>,
         MoveSafePoints(MoveSafePoints) => SafePoints,
         ReportWait(ReportWait) => bool,
+        VerifyRegion(VerifyRegion) => Verification,
     }
 }
 
@@ -161,6 +162,7 @@ impl LeaderCall {
             | LeaderCall::ChangeSettings(_)
             | LeaderCall::FinalizeUpgrade(_)
             | LeaderCall::MoveSafePoints(_)
+            | LeaderCall::VerifyRegion(_)
             | LeaderCall::CancelOperation(_) => true,
         }
     }
@@ -330,6 +332,11 @@ pub struct ChangeSettings {
     pub ended_restore: Option<Box<OpenRestore>>,
     /// The time for which transactions can read a version after it was replaced.
     pub version_life: Option<Duration>,
+    /// The number of voters of a region.
+    pub voter_count: Option<u32>,
+    pub balance_by: Option<Balancing>,
+    /// The time in which the copies of all regions are compared once; zero: never.
+    pub scrub_every: Option<Duration>,
     /// The new rights of a certificate's name.
     pub grant: Option<(String, Rights)>,
     /// Placement refuses the change if the settings have another revision.
@@ -357,6 +364,37 @@ pub struct ReportWait {
     pub waiter: txn::Timestamp,
     pub holder: txn::Timestamp,
     pub is_over: bool,
+}
+
+/// Compares the copies of a region. The caller repeats the request until the answer has a verdict.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VerifyRegion {
+    pub region_id: RegionId,
+    /// Zero in the first request, and then that of the answer.
+    pub since: WallTime,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Verification {
+    /// The verdict is that of a comparison that began then or later.
+    pub since: WallTime,
+    pub verdict: Verdict,
+    /// The verdict in words.
+    pub text: String,
+}
+
+/// The result of a comparison of copies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Verdict {
+    #[default]
+    Pending,
+    Sound,
+    /// A copy is damaged, and is being replaced.
+    Damaged,
+    /// Copies differ or are damaged, and no sound majority is known.
+    Disputed,
+    /// Not all copies could be compared.
+    Unknown,
 }
 
 /// Begins to make a cluster version the active one. The answer comes before the stores have raised their formats.

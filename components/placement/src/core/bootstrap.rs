@@ -2,7 +2,7 @@
 
 use types::{ClusterId, ClusterSettings, ClusterVersion, KeyMode, Region, StoreId, StoreRecord, WallTime};
 
-use super::limits::{FIRST_ID, REPLACE_AFTER, SESSION_LIFE};
+use super::limits::{FIRST_ID, MERGE_AFTER, REPLACE_AFTER, SESSION_LIFE};
 
 /// Voters of a region of a new cluster.
 const VOTER_COUNT: u32 = 3;
@@ -37,7 +37,12 @@ impl Identity {
 
     /// Returns the settings that the first placement leader ever writes.
     pub(crate) fn first_settings(&self, created: WallTime) -> ClusterSettings {
-        ClusterSettings { created, voter_count: VOTER_COUNT, ..self.assumed_settings() }
+        ClusterSettings {
+            created,
+            voter_count: VOTER_COUNT,
+            merge_after: MERGE_AFTER,
+            ..self.assumed_settings()
+        }
     }
 }
 

@@ -195,8 +195,8 @@ pub const GOAL_REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 pub const SCHEDULE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The scheduler's pause for each region of a look, before an event may call for the next look. A look at a region takes
-/// about a tenth of it.
-pub const SCHEDULE_PAUSE_PER_REGION: Duration = Duration::from_micros(20);
+/// less than a tenth of it.
+pub const SCHEDULE_PAUSE_PER_REGION: Duration = Duration::from_micros(5);
 
 /// Regions that a look visits without a pause: in a small cluster each step follows the one before at once.
 pub const SCHEDULE_FREE_REGIONS: usize = 64;
@@ -345,3 +345,85 @@ pub const WAIT_LIFE: Duration = Duration::from_secs(2);
 
 /// The most waits that the placement leader knows. It finds no deadlock among further ones, which then end by their timeouts.
 pub const WAITS_MAX: usize = 65_536;
+
+/// Regions of one store that are compared for one move. More would not find a better one.
+pub const MOVE_CANDIDATES_MAX: usize = 256;
+
+/// A disk with at least this part of a larger one's size, in per cent, gets the same share.
+pub const DISKS_ALIKE_PERCENT: u64 = 90;
+
+/// A store gets no peers by balancing while its disk has less free than this, in per cent, and than three quarters of the usual.
+pub const DISK_TIGHT_BELOW_PERCENT: u64 = 30;
+
+/// A store loses peers while its disk has less free than this, in per cent, and than half of the usual.
+pub const DISK_SHORT_BELOW_PERCENT: u64 = 25;
+
+/// The interval at which a store measures its requests.
+pub const TRAFFIC_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The time for which a measured load counts. After a transfer, three intervals pass until the new leader has measured one.
+pub const TRAFFIC_LIFE: Duration = Duration::from_secs(8);
+
+/// The bytes for which a request counts once more. A store spends about as long on them as on a small request.
+pub const REQUEST_BYTES: u64 = 4 << 10;
+
+/// Requests a second from which a region is reported by itself.
+pub const BUSY_RATE_MIN: u64 = 10;
+
+/// Regions that a store reports so.
+pub const BUSY_REGIONS_MAX: usize = 256;
+
+/// The most requests a second that a report is believed to mean. Sums and products of rates then fit their types.
+pub const RATE_MAX: u64 = 1 << 32;
+
+/// Sampled keys from which a store tells how a region's requests spread.
+pub const SPREAD_KEYS_MIN: usize = 12;
+
+/// A lower mean load of the stores, in requests a second, counts as this one: no store is overloaded by so few.
+pub const MEAN_LOAD_MIN: u64 = 400;
+
+/// A store with more than this, in per cent of the mean load, is overloaded.
+pub const OVERLOAD_PERCENT: u64 = 130;
+
+/// An overloaded store is relieved down to this part of the mean load, in per cent. Other balancing fills no store beyond it.
+pub const LOAD_LEVEL_PERCENT: u64 = 115;
+
+/// The part of the mean load, in per cent, by which measurements may err. No region with less is split.
+pub const LOAD_MARGIN_PERCENT: u64 = 10;
+
+/// The time for which a store is overloaded before anything moves. Stores measure at different moments.
+pub const OVERLOAD_TIME: Duration = Duration::from_secs(5);
+
+/// The time for which a region is busy before it is split.
+pub const BUSY_TIME: Duration = Duration::from_secs(10);
+
+/// Bytes of a hot key that operators see.
+pub const HOT_KEY_BYTES_SHOWN: usize = 64;
+
+/// The setting `merge_after` of a new cluster. A table that was split ahead of its load is filled by then.
+pub const MERGE_AFTER: Duration = Duration::from_hours(1);
+
+/// The values of the setting `copies`.
+pub const VOTER_COUNTS: [u32; 4] = [1, 3, 5, 7];
+
+/// The bounds of the setting `scrub_every`.
+pub const SCRUB_EVERY_MIN: Duration = Duration::from_secs(10);
+pub const SCRUB_EVERY_MAX: Duration = REPLACE_AFTER_MAX;
+
+/// Comparisons of copies that run at one time. Each keeps an engine snapshot open on its stores.
+pub const SCRUBS_RUNNING_MAX: usize = 16;
+
+/// Regions that the scrub passes over in one step, because they were verified of late or cannot be now.
+pub const SCRUB_SKIPS_MAX: usize = 1_024;
+
+/// The longest pause of the scrub while it finds nothing to do.
+pub const SCRUB_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The time after which a comparison ends without all digests, and a second more for each mebibyte of the region.
+pub const SCRUB_DEADLINE: Duration = Duration::from_secs(30);
+
+/// The time for which the verdict on a region waits for the operator who asked.
+pub const VERDICT_LIFE: Duration = Duration::from_secs(30);
+
+/// Regions for whose verdicts operators wait at one time.
+pub const VERDICTS_MAX: usize = 1_024;

@@ -28,6 +28,10 @@ pub struct Operation {
     pub deadline: WallTime,
     /// The operator who asked for it. Empty: placement began it.
     pub author: String,
+    /// The reason why placement began it, for people.
+    pub why: String,
+    /// The neighbour with which the region is merged once it has reached the goal.
+    pub then_merges: Option<RegionId>,
 }
 
 /// The state of a region that its leader has reported beside the descriptor.
@@ -50,11 +54,32 @@ pub(crate) struct Operations {
 impl Operation {
     /// Returns the regions that have no other operation meanwhile.
     pub(crate) fn region_ids(&self) -> impl Iterator<Item = RegionId> {
-        [self.region_id].into_iter().chain(self.goal.absorbs().map(|(id, _)| id))
+        [self.region_id].into_iter().chain(self.goal.absorbs().map(|(id, _)| id)).chain(self.then_merges)
     }
 
     pub(crate) fn age(&self, now: WallTime) -> Duration {
         Duration::from_millis(now.0.saturating_sub(self.created.0))
+    }
+
+    /// Returns the change in words that follow "region 7".
+    pub(crate) fn describe(&self, region: &Region) -> String {
+        let list =
+            |ids: Vec<String>| format!("store{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "));
+        let without = |all: &[PeerIdentity], others: &[PeerIdentity]| {
+            let lacking = all.iter().filter(|peer| others.iter().all(|other| other.id != peer.id));
+            let mut ids: Vec<StoreId> = lacking.map(|peer| peer.store_id).collect();
+            ids.sort_unstable();
+            (!ids.is_empty()).then(|| list(ids.iter().map(StoreId::to_string).collect()))
+        };
+        let peers = self.goal.peers();
+        match (&self.goal, without(&region.peers, peers), without(peers, &region.peers)) {
+            (Goal::Absorb(..), ..) => "absorbs its neighbour".to_owned(),
+            (Goal::Leader(id), ..) => format!("hands its leadership to store {id}"),
+            (_, Some(old), Some(new)) => format!("moves from {old} to {new}"),
+            (_, Some(old), None) => format!("leaves {old}"),
+            (_, None, Some(new)) => format!("is copied to {new}"),
+            (_, None, None) => "changes its leader or its voters".to_owned(),
+        }
     }
 
     /// Returns whether the region has reached the goal.
@@ -173,7 +198,10 @@ impl Operations {
         if *state == OperationState::Running {
             for id in operation.region_ids() {
                 let other = self.by_region.insert(id, operation.id);
-                debug_assert!(other.is_none(), "a region has one operation at a time");
+                debug_assert!(
+                    other.is_none_or(|id| id == operation.id),
+                    "a region has one operation at a time"
+                );
             }
             self.running.insert(operation.id, status.operation);
         } else {

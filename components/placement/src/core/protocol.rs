@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use types::{
-    ClusterSettings, Epoch, Goal, KeyRange, LeaderReport, PeerId, Region, RegionId, StoreId, StoreLoad,
-    StoreRecord, Term,
+    ClusterSettings, DamagedPeer, Digest, DigestCommand, Epoch, Goal, KeyRange, LeaderReport, PeerId, Region,
+    RegionId, StoreId, StoreLoad, StoreRecord, Term,
 };
 
 use super::{
@@ -21,6 +21,7 @@ pub(crate) enum Message {
 
 /// A request to the placement leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "most requests are calls, and a box would cost each")]
 pub(crate) enum Request {
     /// A call of a process on the sending store, or of its agent.
     Call(LeaderCall),
@@ -64,6 +65,51 @@ pub(crate) struct StoreReport {
     pub orphan_peers: Vec<OrphanPeer>,
     /// Regions that clients have used on the store since it listed them last. It does so only while placement merges.
     pub used_regions: Vec<RegionId>,
+    /// `None`: the store has not measured it anew.
+    pub traffic: Option<Traffic>,
+    /// All that the store knows, as far as there is room.
+    pub damaged_peers: Vec<DamagedPeer>,
+    pub digests: Vec<Digest>,
+}
+
+/// The requests that a store answers in a second.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Traffic {
+    /// The busiest regions that it has led for the whole interval, and those that have stopped being busy.
+    pub regions: Vec<BusyRegion>,
+    /// The requests to regions that are too idle or too many to be named.
+    pub other_rate: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BusyRegion {
+    pub region_id: RegionId,
+    pub read_rate: u64,
+    pub write_rate: u64,
+    pub spread: Spread,
+}
+
+/// The way in which a region's requests spread over its keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Spread {
+    #[default]
+    Unknown,
+    /// This key halves them.
+    Middle(Bytes),
+    /// Most have this key.
+    OneKey(Bytes),
+    /// They go to ever higher keys, so one part of a split would get them all.
+    Ascending,
+}
+
+/// Work for a store's peer of a region that is no operation. The placement leader repeats it as long as it is needed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Order {
+    /// The leader splits the region at a key, if it has this epoch.
+    Split(RegionId, Epoch, Bytes),
+    /// The leader proposes the command.
+    Digest(RegionId, DigestCommand),
+    Quarantine(RegionId, PeerId),
 }
 
 /// A peer that knows no leader. Its region may have removed it while it was away.
@@ -113,6 +159,7 @@ pub(crate) struct ReportAnswer {
     pub destroys: Vec<Region>,
     /// The regions of orphan peers that have ended in a merge.
     pub absorbed: Vec<RegionId>,
+    pub orders: Vec<Order>,
     /// Ranges of regions that the receiver leads, whose descriptors do not tile with those of other regions. The receiver reports
     /// all its descriptors in them.
     pub wanted: Vec<KeyRange>,

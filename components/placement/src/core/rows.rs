@@ -10,6 +10,7 @@
 //! | `r` id:8 | `RegionRow` | replacements of the directory |
 //! | `s` id:8 | `StoreRow` | registration, change of address, removal |
 //! | `t` | bound in milliseconds:8 | the timestamp window |
+//! | `v` region id:8 | `VerifiedRow` | end of a comparison of copies; a split; a merge |
 //!
 //! Keys are those behind the KV engine's kind byte; numbers are big-endian. Each transaction is conditional on the value
 //! that every key that it writes had (`Equals` or `Absent`); the timestamp bound alone has the condition `AtMost`. So a
@@ -18,7 +19,9 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use types::{ClusterSettings, Condition, PlacementTxn, Region, RegionId, StoreId, StoreRecord, Term};
+use types::{
+    ClusterSettings, Condition, PlacementTxn, Region, RegionId, StoreId, StoreRecord, Term, WallTime,
+};
 
 use super::api::OperationStatus;
 
@@ -30,6 +33,7 @@ const OPERATION: u8 = b'o';
 const REGION: u8 = b'r';
 const STORE: u8 = b's';
 const BOUND: u8 = b't';
+const VERIFIED: u8 = b'v';
 
 /// The key of a row.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +52,8 @@ pub(crate) enum RowKey {
     Store(StoreId),
     /// The timestamp bound.
     Bound,
+    /// The last comparison of a region's copies.
+    Verified(RegionId),
 }
 
 impl RowKey {
@@ -61,6 +67,7 @@ impl RowKey {
             RowKey::Region(id) => join(REGION, &id.0.to_be_bytes()),
             RowKey::Store(id) => join(STORE, &id.0.to_be_bytes()),
             RowKey::Bound => join(BOUND, &[]),
+            RowKey::Verified(id) => join(VERIFIED, &id.0.to_be_bytes()),
         }
     }
 
@@ -76,6 +83,7 @@ impl RowKey {
             REGION => Some(RowKey::Region(RegionId(decode_number(body)?))),
             STORE => Some(RowKey::Store(StoreId(decode_number(body)?))),
             BOUND if body.is_empty() => Some(RowKey::Bound),
+            VERIFIED => Some(RowKey::Verified(RegionId(decode_number(body)?))),
             _ => None,
         }
     }
@@ -91,12 +99,13 @@ impl RowKey {
             Some(RowKey::Region(id)) => format!("region {id}"),
             Some(RowKey::Store(id)) => format!("store {id}"),
             Some(RowKey::Bound) => "the timestamp bound".to_owned(),
+            Some(RowKey::Verified(id)) => format!("the scrub of region {id}"),
             None => format!("the key \"{}\"", key.escape_ascii()),
         }
     }
 }
 
-/// A row with its value. Where that is `None`, or an empty list, the row does not exist.
+/// A row with its value. Where that is `None`, an empty list or the default, the row does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Row {
     Address(String, Option<StoreId>),
@@ -107,6 +116,16 @@ pub(crate) enum Row {
     Region(RegionId, Option<Region>),
     Store(StoreRecord),
     Bound(u64),
+    Verified(RegionId, Verified),
+}
+
+/// The last comparison of a region's copies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Verified {
+    /// The beginning of the last one that has found all copies equal.
+    pub at: WallTime,
+    /// True if a difference was found since.
+    pub is_disputed: bool,
 }
 
 /// The rows as last read and committed, byte for byte. They make the conditions of a transaction.

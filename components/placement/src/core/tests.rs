@@ -313,6 +313,8 @@ impl World {
             agent::Effect::Goal(_)
             | agent::Effect::Destroy(_)
             | agent::Effect::ConfirmAbsorbed(_)
+            | agent::Effect::Digest(..)
+            | agent::Effect::Quarantine(..)
             | agent::Effect::Stores(_)
             | agent::Effect::Settings(_)
             | agent::Effect::RaiseFormat(_)

@@ -9,11 +9,12 @@ mod upgrade;
 use std::{collections::BTreeMap, time::Duration};
 
 use placement::{
-    AllocateTimestamps, Answer, Ask, ChangeRequest, ChangeSettings, LeaderAnswer, RegionChange,
-    limits::MERGE_AFTER_MIN,
+    AllocateTimestamps, Answer, Ask, ChangeRequest, ChangeSettings, LeaderAnswer, RegionChange, Verdict,
+    Verification, VerifyRegion,
+    limits::{MERGE_AFTER_MIN, SCRUB_EVERY_MIN},
 };
 use store::AdminAction;
-use types::{Goal, PeerIdentity, PeerRole, RegionId};
+use types::{Goal, PeerIdentity, PeerRole, RegionId, WallTime};
 
 pub(crate) use self::splits::REGIONS_MAX;
 use self::{
@@ -45,6 +46,9 @@ pub struct Operator {
     /// For each open request for a timestamp, the highest one that had been received before it.
     asked_behind: BTreeMap<CallId, u64>,
     last_timestamp: u64,
+    /// The question that the operator repeats until it has a verdict.
+    verifying: Option<VerifyRegion>,
+    pub verification_count: u64,
     /// The number of received timestamps.
     pub timestamp_count: u64,
     /// The number of successful transfers of leaders.
@@ -76,6 +80,8 @@ impl Operator {
             splits: Splits::new(seed, key_count, region_count),
             asked_behind: BTreeMap::new(),
             last_timestamp: 0,
+            verifying: None,
+            verification_count: 0,
             timestamp_count: 0,
             transfer_count: 0,
             move_count: 0,
@@ -107,10 +113,10 @@ impl Operator {
         self.upgrade = None;
     }
 
-    /// Ends the splits.
+    /// Ends the splits, and the wait for a verdict.
     pub fn end_divisions(&mut self) {
         self.splits.end_division();
-        self.bulk = None;
+        (self.bulk, self.verifying) = (None, None);
     }
 
     /// Returns the number of finished splits.
@@ -143,6 +149,7 @@ impl Operator {
     /// Asks for a timestamp, or makes a machine without a store ask for an id.
     pub fn on_alarm(&mut self, world: &mut World, number: u64) {
         if number == TIMESTAMP {
+            self.verifying.into_iter().for_each(|request| self.request(world, request));
             return self.ask_timestamp(world);
         }
         if number == DIVISION {
@@ -189,14 +196,40 @@ impl Operator {
         }
     }
 
-    /// Names another zone that should lead, or lets placement merge regions.
+    /// Names another zone that should lead or another number of copies, or lets placement merge regions.
     pub fn change_settings(&mut self, world: &mut World) {
         let mut change = ChangeSettings::default();
         match world.zone_of(self.any_host(world)) {
             Some(zone) if self.rng.happens(700) => change.leader_zones = Some(vec![zone]),
+            Some(_) | None if self.rng.happens(300) => change.voter_count = Some(self.rng.pick(&[3, 5])),
             Some(_) | None => change.merge_after = Some(MERGE_AFTER_MIN),
         }
         self.request(world, change);
+    }
+
+    /// Has the copies of a region compared, and sometimes those of all regions.
+    pub fn verify(&mut self, world: &mut World, region_id: RegionId) {
+        self.verifying = Some(VerifyRegion { region_id, since: WallTime(0) });
+        if self.rng.happens(300) {
+            self.request(
+                world,
+                ChangeSettings { scrub_every: Some(SCRUB_EVERY_MIN), ..ChangeSettings::default() },
+            );
+        }
+    }
+
+    fn on_verification(&mut self, world: &World, found: &Verification) -> Result<(), Violation> {
+        let is_pending = found.verdict == Verdict::Pending;
+        self.verifying = self
+            .verifying
+            .filter(|_| is_pending)
+            .map(|request| VerifyRegion { since: found.since, ..request });
+        self.verification_count += u64::from(found.verdict == Verdict::Sound);
+        let is_alarm = [Verdict::Damaged, Verdict::Disputed].contains(&found.verdict);
+        match is_alarm && !world.hosts().any(|host| world.has_had_damage(host)) {
+            true => Err(Violation::Misinformed(found.text.clone())),
+            false => Ok(()),
+        }
     }
 
     /// Sends a request to placement on any store, and ignores the answer.
@@ -287,6 +320,9 @@ impl Operator {
     pub fn on_answer(&mut self, world: &mut World, answered: Answered) -> Result<(), Violation> {
         if let Some(before) = self.asked_behind.remove(&answered.id) {
             return self.on_timestamp(before, &answered.body);
+        }
+        if let AnswerBody::Placement(Ok(Answer::Leader(LeaderAnswer::VerifyRegion(found)))) = &answered.body {
+            return self.on_verification(world, found);
         }
         if self.transfers.remove(&answered.id).is_some() {
             self.transfer_count += u64::from(answered.body == AnswerBody::Admin(Ok(())));

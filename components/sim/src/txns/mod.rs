@@ -127,7 +127,7 @@ impl Txns {
         self.shared.book.borrow().committed_count()
     }
 
-    /// Returns the number of reads that their clients have given up.
+    /// Returns the number of reads that their clients have abandoned.
     #[must_use]
     pub fn unanswered_read_count(&self) -> u64 {
         self.shared.unanswered_read_count.get()

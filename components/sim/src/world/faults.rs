@@ -37,9 +37,14 @@ pub struct Counters {
 }
 
 impl World {
-    /// Ends all faults of the network and the disks. No store starts with an old binary any more.
+    /// Ends all faults for good.
     pub fn calm(&mut self) {
         self.is_calm = true;
+        self.mend_all();
+    }
+
+    /// Ends the faults of the network and the disks, but no damage. No store starts with an old binary any more.
+    pub fn mend_all(&mut self) {
         self.network.calm();
         for host in &mut self.hosts {
             host.binary = ClusterVersion::LATEST;
@@ -48,6 +53,11 @@ impl World {
             host.disk.set_free_bytes(u64::MAX);
             host.is_disk_full = false;
         }
+    }
+
+    #[must_use]
+    pub fn is_calm(&self) -> bool {
+        self.is_calm
     }
 
     /// Returns whether a machine's process runs and is not paused.
@@ -187,6 +197,24 @@ impl World {
             self.hosts[id.0].disk.fail_next(fault);
             self.hosts[id.0].is_disk_failing = true;
         }
+    }
+
+    /// Overwrites a client's value on a disk with this row, if the disk has the key. Returns whether it has.
+    pub fn damage(&mut self, id: HostId, key: &[u8], row: &[u8]) -> bool {
+        let key = kv::keys::user_key(key);
+        let Some((_, kv)) = self.engines(id).filter(|_| !self.has_stalled_round()) else { return false };
+        let mut batch = engine::KvBatch::new();
+        batch.put(&key, &[row]);
+        let is_done = matches!(kv.get(&kv::keys::join(key)), Ok(Some(_)))
+            && kv.write(&batch).and_then(|()| kv.flush()).is_ok();
+        self.note(format_args!("host {}: a value is damaged: {is_done}", id.0));
+        self.hosts[id.0].has_had_damage |= is_done;
+        is_done
+    }
+
+    #[must_use]
+    pub fn has_had_damage(&self, id: HostId) -> bool {
+        self.hosts[id.0].has_had_damage
     }
 
     /// Adds up the refusals of the ledger of a store that is about to end.

@@ -50,6 +50,8 @@ pub(crate) struct Host {
     pub(crate) is_disk_failing: bool,
     /// True if the disk has no space at all. Then a store does not start, and one that writes stops.
     pub(crate) is_disk_full: bool,
+    /// True if a value on the disk was ever damaged.
+    pub(crate) has_had_damage: bool,
 }
 
 /// A pause of a process (SIGSTOP), or the suspension of a machine.
@@ -102,6 +104,7 @@ impl Host {
             disk_health: DiskHealth::Good,
             is_disk_failing: false,
             is_disk_full: false,
+            has_had_damage: false,
         }
     }
 

@@ -3,6 +3,8 @@
 
 mod backups;
 mod clocks;
+mod copies;
+mod damage;
 mod links;
 mod load;
 mod merges;

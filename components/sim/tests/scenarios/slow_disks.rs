@@ -1,6 +1,6 @@
 //! Appliers, flushes and ingestions that take seconds.
 
-use placement::{ChangeRequest, RegionChange};
+use placement::{ChangeRequest, ChangeSettings, RegionChange};
 use store::AdminAction;
 use types::Goal;
 
@@ -13,6 +13,8 @@ fn a_leader_that_has_not_applied_a_split_meets_a_peer_that_was_added_behind_it()
     let config = store::Config { election_timeout: Duration::from_secs(3), ..store::Config::default() };
     for seed in SEEDS {
         let mut scene = begin_in(machines(seed, 4, config.clone()), seed, 1)?;
+        let unbalanced = ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() };
+        assert_eq!(ask_placement(&mut scene, HostId(0), unbalanced)?, Ok(()));
         let (first, status) = scene.world.leader_of(RegionId::FIRST).expect("the region has a leader");
         let before = status.region.expect("a leader has data");
         let mut stores = scene.world.stores().into_iter();
@@ -100,6 +102,33 @@ fn stores_catch_up_by_snapshots_while_flushes_and_ingestions_are_slow() -> Resul
             pass(&mut scene, Duration::from_secs(6))?;
         }
         assert!(scene.world.counters().snapshots > before, "seed {seed}: no store needed a snapshot");
+        recover(&mut scene)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_store_leads_nothing_while_its_disk_alone_is_slow() -> Result<(), Violation> {
+    for seed in 1..4 {
+        let mut scene = begin_in(machines(seed, HOST_COUNT, store::Config::default()), seed, 6)?;
+        let leads = |scene: &Scene| {
+            scene.world.client_regions().into_iter().any(|id| leader(scene, id) == Some(HostId(1)))
+        };
+        let is_slow = |scene: &Scene, host| {
+            scene.world.store(host).expect("it runs").condition().unfitness.has(store::Reason::Slow)
+        };
+        reach(&mut scene, 10, leads)?;
+        scene.world.slow_disk(HostId(1), Some(Duration::from_millis(400)));
+        reach(&mut scene, 15, |scene| is_slow(scene, HostId(1)) && !leads(scene))?;
+        scene.world.slow_disk(HostId(1), None);
+        reach(&mut scene, 20, leads)?;
+
+        scene.world.hosts().for_each(|host| scene.world.slow_disk(host, Some(Duration::from_millis(400))));
+        let end = scene.world.now() + Duration::from_secs(20);
+        assert!(
+            !scene.advance(end, |scene| scene.world.hosts().any(|host| is_slow(scene, host)))?,
+            "seed {seed}"
+        );
         recover(&mut scene)?;
     }
     Ok(())

@@ -10,8 +10,8 @@ use std::{
 use engine::KvEngine;
 use kv::{RegionTime, command::Scope, keys, session::ForgottenReset};
 use types::{
-    Command, Entry, EntryKind, Feature, Index, Instant, LogPosition, Outcome, Region, RegionId, RegionSize,
-    Token, WallTime,
+    Command, Digest, DigestCommand, Entry, EntryKind, Feature, Index, Instant, LogPosition, Outcome, Region,
+    RegionId, RegionSize, Token, WallTime,
 };
 
 use super::{
@@ -24,11 +24,13 @@ use crate::{
     directory::Meta,
     disk::codec::{self, ApplyState, RegionRow},
     handle::request::Responder,
+    health::damage,
     limits::TOKEN_WAIT_MAX,
     load::Tally,
     operation::{self, AppliedOperations, ReachedCommand},
     read::{ConfirmedRead, ReadProof},
     round::stages::StageTimes,
+    scrub::digest_of,
     size::{Expiring, SizeEstimate},
     txn::{Contention, floors::Claim, waits::Unanswered},
     view::RegionView,
@@ -46,6 +48,8 @@ pub(crate) struct Applier {
     pub(crate) view: Arc<RegionView>,
     /// True if the descriptor has changed since it was published.
     pub(crate) is_region_changed: bool,
+    /// True once an entry has failed. No later one is applied.
+    pub(super) is_halted: bool,
     waiting: Option<Box<Waiting>>,
 }
 
@@ -91,6 +95,7 @@ impl Effects {
         token: Token,
     ) {
         if result.is_ok() {
+            self.load.sample(region_id, || command.first_key());
             self.load.count_write(region_id, kv::command::size_bytes(&command));
         }
         match (command, result) {
@@ -107,7 +112,7 @@ impl Effects {
     }
 }
 
-/// A failure after which an applier cannot go on. It ends the store.
+/// A failure after which an applier cannot go on.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApplyError {
     /// Stored or logged data is damaged.
@@ -119,6 +124,16 @@ pub(crate) enum ApplyError {
     /// The disk failed.
     #[error(transparent)]
     Engine(#[from] engine::Error),
+}
+
+impl ApplyError {
+    pub(super) fn is_damage(&self) -> bool {
+        match self {
+            ApplyError::Corrupt(_) => true,
+            ApplyError::Kv(error) => damage::is_kv_damage(error),
+            ApplyError::Engine(error) => damage::is_damage(error),
+        }
+    }
 }
 
 impl Applier {
@@ -144,6 +159,7 @@ impl Applier {
             state,
             view,
             is_region_changed: true,
+            is_halted: false,
             waiting: None,
         })
     }
@@ -156,50 +172,75 @@ impl Applier {
         self.state.position
     }
 
-    /// Applies committed entries.
+    /// Applies committed entries. It stops behind the command of a digest, and returns that with the other entries. An entry
+    /// that fails leaves nothing in the round.
     pub(crate) fn apply(
         &mut self,
         committed: CommittedEntries,
         engine: &dyn KvEngine,
         round: &mut kv::Round,
         effects: &mut Effects,
-    ) -> std::result::Result<(), ApplyError> {
+    ) -> std::result::Result<Option<(DigestCommand, CommittedEntries)>, ApplyError> {
         if let Some(paused) = self.waiting.as_mut().and_then(|waiting| waiting.paused.as_mut()) {
             paused.push(committed);
-            return Ok(());
+            return Ok(None);
         }
         let region_id = self.region_id();
+        effects.dirty.insert(region_id);
         let mut proposals = committed.proposals.into_iter().peekable();
         let mut entries = committed.entries.into_iter();
         while let Some(entry) = entries.next() {
             effects.entry_count += 1;
-            let expected = self.state.position.index.next();
-            assert_eq!(entry.index, expected, "region {region_id} applies its log without gaps");
             let proposal = proposals.next_if(|proposal| proposal.index == entry.index);
-            let linked = self.state.position.chain.link(entry.index, entry.term, entry.kind, &entry.payload);
-            if linked != entry.chain {
-                return Err(ApplyError::Corrupt(format!("the chain breaks at index {}", entry.index)));
+            let (position, digest, state, written) =
+                (entry.position(), digest_of(&entry), self.state, round.batch().len());
+            let reached = self.apply_entry(entry, proposal, engine, round, effects).inspect_err(|_| {
+                self.state = state;
+                round.truncate(written);
+            })?;
+            if reached.is_none() && digest.is_none() {
+                continue;
             }
-            if let Some(command) = self.reach(&entry, engine, round)? {
-                effects.dirty.insert(region_id);
-                effects.reached.push((region_id, entry.position(), command));
-                let rest = CommittedEntries {
-                    region_id,
-                    entries: entries.collect(),
-                    proposals: proposals.collect(),
-                };
-                self.waiting.get_or_insert_default().paused = Some(vec![rest]);
-                return Ok(());
+            let rest =
+                CommittedEntries { region_id, entries: entries.collect(), proposals: proposals.collect() };
+            if let Some(command) = digest {
+                if self.state.own_since == WallTime(0) {
+                    self.state.own_since = command.began;
+                }
+                return Ok(Some((command, rest)));
             }
-            self.state.position = entry.position();
-            match entry.kind {
-                EntryKind::Empty | EntryKind::Region | EntryKind::Configuration => {}
-                EntryKind::Command if self.operations.refuses_writes() => self.refuse(proposal, effects),
-                EntryKind::Command => self.apply_command(entry, proposal, engine, round, effects)?,
-            }
+            effects.reached.extend(reached.map(|command| (region_id, position, command)));
+            self.waiting.get_or_insert_default().paused = Some(vec![rest]);
+            break;
         }
-        effects.dirty.insert(region_id);
-        Ok(())
+        Ok(None)
+    }
+
+    /// Applies an entry, unless it has a region command that needs a record first.
+    fn apply_entry(
+        &mut self,
+        entry: Entry,
+        proposal: Option<InFlight>,
+        engine: &dyn KvEngine,
+        round: &mut kv::Round,
+        effects: &mut Effects,
+    ) -> std::result::Result<Option<ReachedCommand>, ApplyError> {
+        let expected = self.state.position.index.next();
+        assert_eq!(entry.index, expected, "region {} applies its log without gaps", self.region.id);
+        let linked = self.state.position.chain.link(entry.index, entry.term, entry.kind, &entry.payload);
+        if linked != entry.chain {
+            return Err(ApplyError::Corrupt(format!("the chain breaks at index {}", entry.index)));
+        }
+        if let Some(command) = self.reach(&entry, engine, round)? {
+            return Ok(Some(command));
+        }
+        self.state.position = entry.position();
+        match entry.kind {
+            EntryKind::Empty | EntryKind::Region | EntryKind::Configuration => {}
+            EntryKind::Command if self.operations.refuses_writes() => self.refuse(proposal, effects),
+            EntryKind::Command => self.apply_command(entry, proposal, engine, round, effects)?,
+        }
+        Ok(None)
     }
 
     /// Answers the writes behind the entry that has frozen the region: they have no effect on any peer.
@@ -221,9 +262,12 @@ impl Applier {
         let term = entry.term;
         let command = codec::decode_command(entry.payload)
             .map_err(|error| ApplyError::Corrupt(format!("entry {}: {error}", entry.index)))?;
-        let is_unwritten = self.state.region_clock == WallTime(0) && self.state.size == SizeEstimate::EMPTY;
-        if is_unwritten && command.version.has(Feature::RemoveExpired) {
+        let is_first = self.state.region_clock == WallTime(0);
+        if is_first && self.state.size == SizeEstimate::EMPTY && command.version.has(Feature::RemoveExpired) {
             self.state.size.expiring = Expiring::NEVER;
+        }
+        if is_first && command.version.has(Feature::Scrub) {
+            self.state.own_since = Digest::ALWAYS;
         }
         let time = RegionTime::new(self.state.region_clock, command.wall);
         self.state.region_clock = time.clock;
@@ -282,7 +326,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Turns a deterministic refusal into an answer. Any other error ends the store.
+    /// Turns a deterministic refusal into an answer. The applier cannot go on after any other error.
     fn to_answer(
         &self,
         result: kv::Result<Outcome>,

@@ -170,18 +170,7 @@ impl ApplyWorker {
     pub(crate) fn on_mail(&mut self, mail: ApplyMail) {
         match mail {
             ApplyMail::Open(region_id) => self.open(region_id),
-            ApplyMail::Commit(committed) => {
-                let region_id = committed.region_id;
-                let Some(applier) = self.regions.get_mut(&region_id) else {
-                    let error = ApplyError::Corrupt("the region has no data".to_owned());
-                    return self.fail(region_id, "apply entries", &error);
-                };
-                if let Err(error) =
-                    applier.apply(committed, &*self.shared.kv, &mut self.round, &mut self.effects)
-                {
-                    self.fail(region_id, "apply entries", &error);
-                }
-            }
+            ApplyMail::Commit(committed) => self.apply(committed),
             ApplyMail::Effect(effect) => {
                 self.commit();
                 self.take_effect(*effect);
@@ -203,6 +192,39 @@ impl ApplyWorker {
                 }
                 None => read.request.responder.reply(Err(crate::Error::NotInitialized(region_id))),
             },
+        }
+    }
+
+    fn apply(&mut self, mut committed: CommittedEntries) {
+        let region_id = committed.region_id;
+        loop {
+            let Some(applier) = self.regions.get_mut(&region_id) else {
+                let error = ApplyError::Corrupt("the region has no data".to_owned());
+                return self.fail(region_id, "apply entries", &error);
+            };
+            if applier.is_halted {
+                let error = Error::Undetermined("this copy of the region is damaged");
+                return committed.proposals.into_iter().for_each(|proposal| proposal.answer(&error));
+            }
+            match applier.apply(committed, &*self.shared.kv, &mut self.round, &mut self.effects) {
+                Ok(None) => return,
+                Ok(Some((command, rest))) => {
+                    self.commit();
+                    self.regions
+                        .get(&region_id)
+                        .into_iter()
+                        .for_each(|it| it.begin_digest(command, &self.shared));
+                    committed = rest;
+                }
+                Err(error) => {
+                    applier.is_halted =
+                        error.is_damage() && self.shared.isolate(region_id, "apply entries", &error);
+                    if !applier.is_halted {
+                        self.fail(region_id, "apply entries", &error);
+                    }
+                    return;
+                }
+            }
         }
     }
 

@@ -34,7 +34,9 @@ impl Store {
         match step {
             CutStep::Look => {
                 report.lagging_count = self
-                    .of_client_peers(|view| (view.applied.index < view.last.index).then_some(()))
+                    .of_client_peers(|view| {
+                        (view.applied.index < view.last.index && !view.is_quarantined).then_some(())
+                    })
                     .len() as u64;
             }
             CutStep::Hold => {
@@ -60,7 +62,9 @@ impl Store {
                     inner.router.broadcast_raft(|| RaftMail::Hold);
                 }
                 if let Some(pin) = inner.pins.renew(now, pin_id) {
-                    let region_ids = self.of_client_peers(|view| Some(view.region_id)).into_iter();
+                    let region_ids = self
+                        .of_client_peers(|view| (!view.is_quarantined).then_some(view.region_id))
+                        .into_iter();
                     report.peers =
                         region_ids.filter_map(|id| Some(self.find_pinned(&pin, id).ok()??.0)).collect();
                 }
@@ -106,12 +110,14 @@ impl Store {
             ))
         };
         let (row, state, part) = read().map_err(|error: kv::Error| self.failed_read(region_id, &error))?;
-        Ok(row.zip(state).map(|(RegionRow { region, .. }, ApplyState { position, region_clock, size })| {
-            let (is_frozen, size_bytes) =
-                (part.is_some_and(|part| part.is_frozen()), size.estimate().size_bytes);
-            let time = RegionTime { clock: region_clock, present: region_clock.min(pin.wall) };
-            (PinnedPeer { region, applied: position, is_frozen, size_bytes }, time)
-        }))
+        Ok(row.zip(state).map(
+            |(RegionRow { region, .. }, ApplyState { position, region_clock, size, .. })| {
+                let (is_frozen, size_bytes) =
+                    (part.is_some_and(|part| part.is_frozen()), size.estimate().size_bytes);
+                let time = RegionTime { clock: region_clock, present: region_clock.min(pin.wall) };
+                (PinnedPeer { region, applied: position, is_frozen, size_bytes }, time)
+            },
+        ))
     }
 
     fn failed_read(&self, region_id: RegionId, error: &kv::Error) -> Error {

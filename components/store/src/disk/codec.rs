@@ -31,6 +31,8 @@ pub(crate) struct ApplyState {
     /// The time by which values of the region expire. It never goes back.
     pub(crate) region_clock: WallTime,
     pub(crate) size: SizeEstimate,
+    /// See [`types::Digest::own_since`].
+    pub(crate) own_since: WallTime,
 }
 
 impl RegionRow {
@@ -90,6 +92,7 @@ pub(crate) fn encode_apply_state(state: &ApplyState) -> Vec<u8> {
         position: Some(state.position.into()),
         region_clock_millis: state.region_clock.0,
         configuration: None,
+        own_since_millis: state.own_since.0,
         size: Some(disk::SizeEstimate {
             measured_bytes: state.size.measured.size_bytes,
             measured_keys: state.size.measured.key_count,
@@ -119,7 +122,8 @@ fn decode_apply_state(row: &[u8]) -> Result<ApplyState, String> {
             earliest_seconds: size.earliest_expiry_seconds,
         },
     });
-    Ok(ApplyState { position: position.into(), region_clock: WallTime(row.region_clock_millis), size })
+    let (region_clock, own_since) = (WallTime(row.region_clock_millis), WallTime(row.own_since_millis));
+    Ok(ApplyState { position: position.into(), region_clock, size, own_since })
 }
 
 pub(crate) fn encode_merge_part(part: &MergePart) -> Vec<u8> {

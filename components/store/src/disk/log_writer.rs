@@ -48,20 +48,22 @@ impl LogWriter {
 impl Worker for LogWriter {
     type Mail = LogTask;
 
-    fn round(&mut self, _: Now, mail: &mut Vec<LogTask>) {
+    fn round(&mut self, now: Now, mail: &mut Vec<LogTask>) {
         if mail.is_empty() {
             return;
         }
         let mut joined = join(mail);
         // 1. One write, one fsync.
         if !joined.batch.is_empty() {
-            let began = self.shared.clock.monotonic();
             let result = self.shared.log.write(&joined.batch, joined.is_synced);
             if self.shared.or_fatal("write the log", result).is_none() {
                 return;
             }
-            let took = self.shared.clock.monotonic().since(began);
+            let took = self.shared.clock.monotonic().since(now.monotonic);
             self.shared.stages.fsync.record(took, usize::from(joined.is_synced));
+            if joined.is_synced {
+                self.shared.health.syncs.lock().add(took, joined.batch.entry_bytes());
+            }
             count(&joined, took);
         }
         // 2. The batch is durable: send the votes and acknowledgements that depend on it.

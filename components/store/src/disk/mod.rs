@@ -3,6 +3,7 @@
 pub mod bootstrap;
 pub(crate) mod codec;
 pub(crate) mod log_writer;
+pub(crate) mod loss;
 pub(crate) mod reclaim;
 pub(crate) mod upkeep;
 pub mod version;

@@ -9,6 +9,7 @@ use types::{ClusterVersion, Entry, EntryKind, Feature};
 use crate::{
     Store,
     disk::{codec, upkeep::UpkeepMail},
+    scrub::digest_of,
 };
 
 /// The row in the log engine, with a number of 4 bytes. A store without it uses the first version.
@@ -78,6 +79,7 @@ pub fn of_entry(entry: &Entry) -> ClusterVersion {
         EntryKind::Command => {
             codec::decode_command(entry.payload.clone()).map_or(ClusterVersion(u32::MAX), |it| it.version)
         }
+        EntryKind::Region if digest_of(entry).is_some() => Feature::Scrub.since(),
         EntryKind::Region | EntryKind::Configuration | EntryKind::Empty => ClusterVersion::FIRST,
     }
 }

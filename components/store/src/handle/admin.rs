@@ -1,7 +1,7 @@
 //! Requests of operators and of placement about one region.
 
 use bytes::Bytes;
-use types::{Epoch, Goal, Region, RegionId, RegionSize, Split, SplitTrace};
+use types::{DigestCommand, Epoch, Goal, PeerId, Region, RegionId, RegionSize, Split, SplitTrace};
 
 use crate::Responder;
 
@@ -32,6 +32,10 @@ pub enum AdminAction {
     /// Tells the peer on this store, which need not lead, that its region has ended in a merge. The peer ends when another
     /// store has named the region that absorbed it, and that region needs its data no more.
     ConfirmAbsorbed,
+    /// Lets every peer hash the region's rows at one index, and report that to placement.
+    Digest(DigestCommand),
+    /// Takes the peer with this id, which need not lead, out of its region until it is removed. A restart does not undo it.
+    Quarantine(PeerId),
 }
 
 /// Keys at which a region can be divided into nearly equal parts.

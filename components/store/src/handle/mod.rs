@@ -61,6 +61,7 @@ pub struct Store {
 pub(crate) struct Inner {
     pub(crate) ident: StoreIdent,
     pub(crate) region_split_bytes: u64,
+    pub(crate) reserve_bytes: u64,
     pub(crate) router: Arc<Router>,
     pub(crate) views: Arc<Views>,
     pub(crate) meta: Arc<Meta>,
@@ -344,6 +345,12 @@ impl Store {
         self.inner.region_split_bytes
     }
 
+    /// Returns the free bytes below which this store refuses writes.
+    #[must_use]
+    pub fn reserve_bytes(&self) -> u64 {
+        self.inner.reserve_bytes
+    }
+
     /// Returns the present time of both clocks.
     #[must_use]
     pub fn now(&self) -> Now {
@@ -358,6 +365,11 @@ impl Store {
     /// Hands over all leaderships and takes none, until this is undone or the store restarts.
     pub fn set_resigned(&self, is_resigned: bool) {
         self.inner.router.liveness.send(LivenessMail::Resigned(is_resigned));
+    }
+
+    /// Sets whether this store hands over its leaderships while its disk is much slower than those of the others.
+    pub fn set_hands_over_when_slow(&self, does: bool) {
+        self.inner.router.liveness.send(LivenessMail::HandsOverWhenSlow(does));
     }
 
     #[must_use]

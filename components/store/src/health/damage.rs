@@ -6,11 +6,12 @@
 //!
 //! # Caveats
 //!
-//! No region is isolated: a peer that cannot go on ends its store. Damage that the start finds is an
-//! [`OpenError`](crate::OpenError), and a survey for a recovery returns its error to the operator.
+//! A peer that cannot apply an entry or read its log goes into quarantine ([`Shared::isolate`]). Damage that stops the record
+//! of an operation ends the store. Damage that the start finds is an [`OpenError`](crate::OpenError), and a survey for a
+//! recovery returns its error to the operator.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     fmt::Display,
     sync::atomic::{AtomicU64, Ordering},
 };
@@ -18,14 +19,20 @@ use std::{
 use engine::DiskAction;
 use parking_lot::Mutex;
 use telemetry::names;
-use types::{PeerId, RegionId};
+use types::{DamagedPeer, PeerId, RegionId};
 
-use crate::shared::{Fatal, Shared};
+use crate::{
+    Store,
+    limits::DAMAGE_ERRORS_MAX,
+    shared::{Fatal, Shared},
+};
 
 /// The damage that this run of the store has met.
 pub(crate) struct Damage {
-    /// The regions in which a read has failed.
-    unreadable: Mutex<BTreeSet<RegionId>>,
+    /// The regions whose peers are damaged, with `true` for those in quarantine.
+    regions: Mutex<BTreeMap<RegionId, bool>>,
+    /// The first errors of the engine that have shown it.
+    errors: Mutex<BTreeSet<String>>,
     /// The regions whose log differs from their leader's.
     diverged_count: AtomicU64,
     fatal: Fatal,
@@ -37,7 +44,7 @@ pub(crate) enum Cause<'a> {
     /// The peer lacks a row or an entry without which it cannot reach the state of the other peers. The store ends.
     Peer { doing: &'a str, error: &'a dyn Display },
     /// A read for a client, a count or a snapshot has failed. The store hands over its leaderships, so that sound
-    /// copies serve.
+    /// copies serve, and tells placement.
     Read(&'a kv::Error),
     /// A read of a region's past has failed: of its earlier ranges, or of a removed peer's data. The store does without.
     Past { doing: &'a str, error: &'a dyn Display },
@@ -47,7 +54,12 @@ pub(crate) enum Cause<'a> {
 
 impl Damage {
     pub(crate) fn new(fatal: Fatal) -> Damage {
-        Damage { unreadable: Mutex::default(), diverged_count: AtomicU64::new(0), fatal }
+        Damage {
+            regions: Mutex::default(),
+            errors: Mutex::default(),
+            diverged_count: AtomicU64::new(0),
+            fatal,
+        }
     }
 
     /// Logs the damage of a region, and does what its cause demands.
@@ -61,7 +73,9 @@ impl Damage {
             }
             Cause::Read(error) => {
                 metrics::counter!(names::KV_DAMAGED_READS).increment(1);
-                if self.unreadable.lock().insert(region_id) {
+                self.keep_error(error);
+                if let Entry::Vacant(place) = self.regions.lock().entry(region_id) {
+                    place.insert(false);
                     tracing::error!(region, %error, "{}", damaged());
                 }
             }
@@ -88,13 +102,48 @@ impl Damage {
         is_damage
     }
 
-    /// Returns whether a read has met damage.
+    /// Returns whether a read has met damage in a peer that still serves.
     pub(crate) fn is_found(&self) -> bool {
-        !self.unreadable.lock().is_empty()
+        self.regions.lock().values().any(|is_quarantined| !is_quarantined)
+    }
+
+    pub(crate) fn keep_error(&self, error: &dyn Display) {
+        let mut errors = self.errors.lock();
+        if errors.len() < DAMAGE_ERRORS_MAX {
+            errors.insert(error.to_string());
+        }
+    }
+
+    pub(crate) fn on_quarantine(&self, region_id: RegionId) {
+        self.regions.lock().insert(region_id, true);
+    }
+
+    pub(crate) fn on_peer_ended(&self, region_id: RegionId) {
+        self.regions.lock().remove(&region_id);
     }
 
     pub(crate) fn diverged_region_count(&self) -> u64 {
         self.diverged_count.load(Ordering::Relaxed)
+    }
+}
+
+impl Store {
+    /// Returns the errors that have shown damage in this run. They may name files.
+    #[must_use]
+    pub fn damage_errors(&self) -> Vec<String> {
+        self.inner.damage.errors.lock().iter().cloned().collect()
+    }
+
+    #[must_use]
+    pub fn damaged_peers(&self) -> Vec<DamagedPeer> {
+        let mut peers = Vec::new();
+        // A long read may fail after its peer has ended.
+        self.inner.damage.regions.lock().retain(|&region_id, &mut is_quarantined| {
+            let peer_id = self.inner.views.find(region_id).map(|view| view.read(|view| view.peer.id));
+            peers.extend(peer_id.map(|peer_id| DamagedPeer { region_id, peer_id, is_quarantined }));
+            peer_id.is_some()
+        });
+        peers
     }
 }
 

@@ -22,8 +22,10 @@ pub enum Reason {
     LogStuck = 1 << 4,
     /// An operator has asked for it.
     Resigned = 1 << 5,
-    /// A read has met damaged data since the store was started.
+    /// A read has met damaged data in a peer that is not in quarantine.
     Damaged = 1 << 6,
+    /// Its fsyncs take much longer than those of the other stores.
+    Slow = 1 << 7,
 }
 
 /// The reasons for which a store should lead nothing now. Without any, it is fit to lead.
@@ -32,7 +34,7 @@ pub struct Unfitness(u32);
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Reason; 7] = [
+    pub const ALL: [Reason; 8] = [
         Reason::Stopping,
         Reason::ClockOff,
         Reason::DiskFull,
@@ -40,6 +42,7 @@ impl Reason {
         Reason::LogStuck,
         Reason::Resigned,
         Reason::Damaged,
+        Reason::Slow,
     ];
 
     /// Returns the label of its metric.
@@ -53,6 +56,7 @@ impl Reason {
             Reason::LogStuck => "log_stuck",
             Reason::Resigned => "resigned",
             Reason::Damaged => "damaged",
+            Reason::Slow => "slow",
         }
     }
 
@@ -69,9 +73,8 @@ impl Reason {
             }
             Reason::LogStuck => "its disk does not finish a write of the log: check the device",
             Reason::Resigned => "an operator has drained its leaders",
-            Reason::Damaged => {
-                "its data is damaged: check the device, and replace the store with `sheaf store drain`"
-            }
+            Reason::Damaged => "its data is damaged: check the device",
+            Reason::Slow => "its disk is slow: check the device",
         }
     }
 }

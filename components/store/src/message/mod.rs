@@ -60,6 +60,8 @@ pub struct StoreHeartbeat {
     pub wall: WallTime,
     /// The reasons for which the sender should lead nothing now.
     pub unfitness: Unfitness,
+    /// The mean time of the sender's recent fsyncs of its log. Zero: it had none.
+    pub sync_micros: u32,
 }
 
 /// The exchange by which a peer learns that it was removed. The leader sends it no log any more, so it has to ask.

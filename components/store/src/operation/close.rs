@@ -49,6 +49,7 @@ impl RaftWorker {
         match self.peers.get_mut(&region_id) {
             Some(peer) => {
                 peer.operations.closing = Some(closing);
+                self.spare_neighbour(region_id);
                 self.touch(region_id);
             }
             // It has left already. The applier answers behind the earlier request.

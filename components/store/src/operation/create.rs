@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use engine::KvBatch;
 use raft::{InitialState, RaftGroup};
-use types::{ClusterId, Instant, KeyRange, PeerIdentity, Region, RegionId, Term, WallTime};
+use types::{ClusterId, Instant, KeyRange, PeerIdentity, Region, RegionId, Term};
 
 use super::replay::put_rows;
 use crate::{
@@ -93,7 +93,7 @@ impl RaftWorker {
 pub(super) fn write_effect(cluster_id: ClusterId, regions: &[Region], rows: &mut KvBatch) {
     for region in regions {
         let position = first_position(cluster_id, region.id);
-        let state = ApplyState { position, region_clock: WallTime(0), size: SizeEstimate::EMPTY };
+        let state = ApplyState { position, size: SizeEstimate::EMPTY, ..ApplyState::default() };
         put_rows(rows, region, None, &state);
     }
 }

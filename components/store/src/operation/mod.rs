@@ -8,6 +8,7 @@
 //! | replace the data of a peer | [`snapshot`] | a leader that has truncated the log that the peer needs |
 //! | create a peer without data | [`create`] | a message of the region's leader |
 //! | end a peer | [`destroy`] | a configuration without the peer |
+//! | take a damaged peer out of its region | [`quarantine`] | an order of placement, or a failure of the peer |
 //! | lead without a majority, or begin a region anew | [`recovery`] | an operator's plan |
 //!
 //! The rounds of the raft workers, apply workers and the log writer know no operation by name. They call the functions
@@ -45,6 +46,7 @@ mod destroy;
 mod merge;
 mod peer;
 mod propose;
+pub(crate) mod quarantine;
 mod recovery;
 mod replay;
 pub(crate) mod snapshot;
@@ -70,6 +72,7 @@ pub(crate) use self::{
 use self::{
     close::Closing,
     merge::{AbsorbDraft, Merge, MergeStage},
+    quarantine::Isolation,
     snapshot::{SnapshotInstall, SnapshotMail, SnapshotStage},
     split::{Birth, SplitDraft, SplitStage},
 };
@@ -134,6 +137,7 @@ pub(crate) enum OperationMail {
     },
     /// A region begins empty, with its only voter here.
     Found(Box<Region>),
+    Isolate(Isolation),
 }
 
 /// The beginnings and ends of the peers of one raft worker.
@@ -156,6 +160,7 @@ fn change_id_of(command: &RegionCommand) -> u64 {
     match command {
         RegionCommand::Split(split) => split.change_id,
         RegionCommand::Merge(merge) => merge.change_id,
+        RegionCommand::Digest(digest) => digest.began.0,
     }
 }
 
@@ -164,6 +169,7 @@ fn change_id_of(command: &RegionCommand) -> u64 {
 fn check(command: &RegionCommand, region: &Region, part: Option<&MergePart>) -> Result<()> {
     match (command, part) {
         (RegionCommand::Merge(merge), _) => merge::check(merge, region, part),
+        (RegionCommand::Digest(_), _) => Ok(()),
         (RegionCommand::Split(_), Some(part)) => Err(merge::changing(region.id, part)),
         (RegionCommand::Split(split), None) => split::check(split, region),
     }
@@ -191,7 +197,13 @@ impl RaftWorker {
             (AdminAction::ConfirmAbsorbed, _) => {
                 self.advance_destroy(now.monotonic, region_id, DestroyStage::Absorbed(responder));
             }
+            (AdminAction::Quarantine(peer_id), _) => {
+                responder.reply(self.on_quarantine(now.monotonic, region_id, peer_id))
+            }
             (_, Err(error)) => responder.reply(Err(error)),
+            (AdminAction::Digest(command), Ok(())) => {
+                responder.reply(peer.propose_digest(now.monotonic, command, &self.shared))
+            }
             (AdminAction::Split(split), Ok(())) => {
                 self.advance_split(now, region_id, SplitStage::Requested(Box::new(split), responder));
             }
@@ -246,6 +258,7 @@ impl Applier {
             return Ok(None);
         }
         match (command, self.merge_part()) {
+            (RegionCommand::Digest(_), _) => Ok(None),
             (RegionCommand::Split(split), _) => {
                 let draft = SplitDraft::new(&split, region, position, self.state.region_clock);
                 Ok(Some(ReachedCommand::Split(draft)))
@@ -290,6 +303,7 @@ impl RaftWorker {
             OperationMail::Closed { closed } => self.on_closed(now.monotonic, region_id, closed),
             OperationMail::Force { absent } => self.on_force(now, region_id, &absent),
             OperationMail::Found(region) => self.on_found(*region),
+            OperationMail::Isolate(cause) => self.on_isolate(now.monotonic, region_id, cause),
         }
     }
 

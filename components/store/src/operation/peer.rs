@@ -143,6 +143,11 @@ impl Peer {
         self.ask_membership(now, &shared.fence, out);
     }
 
+    /// Takes the only step of a peer in quarantine.
+    pub(crate) fn advance_quarantined(&mut self, now: Instant, shared: &Shared, out: &mut RoundOutput) {
+        self.ask_membership(now, &shared.fence, out);
+    }
+
     /// Takes the steps that wait for entries to be applied.
     pub(crate) fn on_operations_applied(
         &mut self,

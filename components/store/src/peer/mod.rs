@@ -51,9 +51,9 @@ pub(crate) struct Peer {
     /// The applied descriptor; `None` before the first snapshot.
     pub(crate) region: Option<Arc<Region>>,
     /// Peers that have shown a log in this run, so that messages to them need not name the region's range.
-    answered: Vec<PeerId>,
+    answered: Box<[PeerId]>,
     /// The stores that get no leadership now. All peers of a raft worker share the list.
-    pub(crate) unreachable: Arc<[StoreId]>,
+    pub(crate) unreachable: Arc<Vec<StoreId>>,
     pub(crate) hints: Option<Box<Hints>>,
     /// The term of the last applied entry.
     applied_term: Term,
@@ -71,6 +71,8 @@ pub(crate) struct Peer {
     /// The last report of this leadership to placement.
     reported: Option<Box<Reported>>,
     pub(crate) sleep: Sleep,
+    /// True if the peer is damaged. Raft gets no input then, and its output is not carried out.
+    pub(crate) is_quarantined: bool,
     /// True while this peer is in the round's list.
     pub(crate) is_touched: bool,
     /// The time at which the worker's timers have this peer.
@@ -136,7 +138,7 @@ impl Peer {
             group: start.group,
             view: start.view,
             region: start.region,
-            answered: Vec::new(),
+            answered: Box::default(),
             unreachable: Arc::default(),
             hints: hints.map(Box::new),
             applied_term: start.applied_term,
@@ -149,6 +151,7 @@ impl Peer {
             contact: LastHeard::new(now),
             reported: None,
             sleep: Sleep::new(now),
+            is_quarantined: false,
             is_touched: false,
             scheduled: Instant::MAX,
         }
@@ -177,6 +180,9 @@ impl Peer {
 
     /// Returns the time at which this peer needs a round even without mail; never while it sleeps.
     pub(crate) fn deadline(&self, awake_times: AwakeTimes) -> Instant {
+        if self.is_quarantined {
+            return self.question_due();
+        }
         let rest = self.sleep_deadline(awake_times);
         if self.sleep.is_asleep() && self.group.is_asleep() {
             return Instant::MAX;
@@ -190,6 +196,9 @@ impl Peer {
 
     /// Does the work that is due at `now`.
     pub(crate) fn tick(&mut self, now: Now) {
+        if self.is_quarantined {
+            return;
+        }
         self.group.tick(now.monotonic);
         if let Some(requests) = &mut self.requests {
             requests.reads.expire(now.monotonic, self.region_id);
@@ -207,7 +216,10 @@ impl Peer {
             self.contact.hasten_question(now);
             return;
         }
-        if envelope.message.from != envelope.from.id || envelope.message.to != self.me.id {
+        if self.is_quarantined
+            || envelope.message.from != envelope.from.id
+            || envelope.message.to != self.me.id
+        {
             return;
         }
         match self.find_named(envelope.from.id) {
@@ -219,11 +231,9 @@ impl Peer {
             None => return self.refuse_stranger(now, &envelope),
         }
         if !self.has_answered(envelope.from.id) && shows_log(&envelope.message.body) {
-            if self.answered.len() >= CONTACTS_MAX {
-                // The next messages to them name the region's range once more, which does no harm.
-                self.answered.clear();
-            }
-            self.answered.push(envelope.from.id);
+            // The next messages to forgotten peers name the region's range once more, which does no harm.
+            let kept = if self.answered.len() < CONTACTS_MAX { &*self.answered } else { &[] };
+            self.answered = [kept, &[envelope.from.id]].concat().into();
         }
         if let (None, Some(range)) = (&self.region, envelope.range) {
             self.hints.get_or_insert_default().range = Some(range);
@@ -250,7 +260,7 @@ impl Peer {
     /// Checks the address of a client's request, in the order of [`Error`]'s variants.
     pub(crate) fn check_context(&self, store_id: StoreId, context: &RequestContext) -> Result<()> {
         check_peer(store_id, self.me, context)?;
-        if !self.is_leader() && context.replica_read.is_none() {
+        if self.is_quarantined || (!self.is_leader() && context.replica_read.is_none()) {
             return Err(self.not_leader());
         }
         let Some(region) = &self.region else { return Err(Error::NotInitialized(self.region_id)) };
@@ -269,7 +279,7 @@ impl Peer {
 
     /// Returns the leader with its store, where both are known.
     pub(crate) fn leader_identity(&self) -> Option<PeerIdentity> {
-        self.group.leader().and_then(|id| self.find_identity(id))
+        self.group.leader().filter(|_| !self.is_quarantined).and_then(|id| self.find_identity(id))
     }
 
     /// Returns the store of a peer, by the configurations in the log, else by the messages that came from it.
@@ -308,7 +318,6 @@ impl Peer {
     /// Frees the memory that a sleeping peer does not need: buffers for future work, and hints that its log confirms.
     pub(crate) fn shrink(&mut self) {
         self.log_age.iter_mut().for_each(|age| age.shrink());
-        self.answered.shrink_to_fit();
         // It has no work: all of them are answered.
         self.requests = None;
         let known = self.group.configurations();

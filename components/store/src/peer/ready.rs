@@ -9,7 +9,7 @@ use super::Peer;
 use crate::{
     admission::ledger::Account,
     apply::{ApplyMail, CommittedEntries},
-    health::damage::Cause,
+    health::damage::{Cause, is_damage},
     limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX},
     message::RaftEnvelope,
     operation::OperationOutbox,
@@ -92,13 +92,18 @@ impl EngineLog<'_> {
 impl Peer {
     /// Adds to `out` the messages, writes and committed entries of this peer.
     pub(crate) fn collect_ready(&mut self, now: Now, shared: &Shared, out: &mut RoundOutput) {
+        if self.is_quarantined {
+            return self.advance_quarantined(now.monotonic, shared, out);
+        }
         for _ in 0..READIES_PER_ROUND_MAX {
             if !self.group.has_ready() {
                 break;
             }
             let mut log = EngineLog { shared, region_id: self.region_id, failure: None };
             let ready = self.group.ready(now.monotonic, &mut log);
-            if let Some(failure) = log.failure {
+            let is_isolated =
+                |error: &_| is_damage(error) && shared.isolate(self.region_id, "read the log", error);
+            if let Some(failure) = log.failure.filter(|error| !is_isolated(error)) {
                 shared.or_damage::<()>(self.region_id, "read the log", Err(failure));
             }
             self.on_ready(now.monotonic, shared, ready, out);

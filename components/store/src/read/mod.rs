@@ -257,6 +257,7 @@ impl ReadWorker {
             return drop_request(request.responder);
         }
         let region_id = request.context.region_id;
+        self.load.sample(region_id, || request.query.first_key());
         let store_id = self.shared.ident.store_id;
         let Some(view) = self.shared.views.find(region_id) else {
             let error = no_peer(store_id, &request.context);
@@ -328,7 +329,17 @@ impl Route {
     }
 }
 
+/// Sends the clients of a peer in quarantine elsewhere.
+fn check_sound(state: &ViewState) -> Result<()> {
+    if state.is_quarantined {
+        Err(Error::NotLeader { region_id: state.region_id, leader: None })
+    } else {
+        Ok(())
+    }
+}
+
 fn find_route(state: &ViewState, context: &RequestContext, now: Now, health: &OwnHealth) -> Result<Route> {
+    check_sound(state)?;
     if let Some(read) = &context.replica_read
         && let Some(route) = find_own_route(state, context, read, now.monotonic)?
     {
@@ -374,6 +385,7 @@ fn check_proof(
     now: Now,
     health: &OwnHealth,
 ) -> Result<Option<Arc<Region>>> {
+    check_sound(state)?;
     // The neighbour that absorbs a frozen region may have taken writes that this data lacks.
     if state.is_installing() || state.installing_to != installing_to || state.is_frozen() {
         return Err(Error::ReadIndexNotReady(state.region_id));

@@ -380,6 +380,7 @@ impl Peer {
     /// Returns whether this peer has work that Raft does not know of.
     pub(crate) fn has_work(&self) -> bool {
         self.operations.has_work()
+            || self.is_quarantined
             || self.region.is_none()
             || self.requests.as_ref().is_some_and(|requests| requests.has_any())
     }

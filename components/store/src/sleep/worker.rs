@@ -33,7 +33,7 @@ pub(crate) struct Sleepers {
     /// True if the disk of another store is full.
     has_full_store: bool,
     /// The stores that get no leadership now.
-    pub(crate) unreachable: Arc<[StoreId]>,
+    pub(crate) unreachable: Arc<Vec<StoreId>>,
     /// Idle leaders that will offer sleep together.
     candidates: BTreeSet<RegionId>,
     /// The time of their offers.
@@ -382,7 +382,7 @@ impl RaftWorker {
     /// Tells every peer which stores get no leadership now.
     fn share_unreachable(&mut self) {
         let stores = self.sleepers.health_by_store.iter().filter(|(_, health)| health.is_unreachable());
-        let unreachable: Arc<[StoreId]> = stores.map(|(id, _)| *id).collect();
+        let unreachable = Arc::new(stores.map(|(id, _)| *id).collect());
         self.peers.values_mut().for_each(|peer| peer.unreachable = Arc::clone(&unreachable));
         self.sleepers.unreachable = unreachable;
     }

@@ -20,6 +20,7 @@ mod merge_hazards;
 mod merges;
 mod mortal;
 mod newcomers;
+mod quarantine;
 mod recovery;
 mod removals;
 mod reports;

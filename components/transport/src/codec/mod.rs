@@ -234,6 +234,7 @@ fn encode_heartbeat(heartbeat: StoreHeartbeat) -> wire::Beat {
         heard_number: heartbeat.heard_number,
         wall_millis: heartbeat.wall.0,
         unfitness: heartbeat.unfitness.bits(),
+        sync_micros: heartbeat.sync_micros,
     }
 }
 
@@ -245,6 +246,7 @@ fn decode_heartbeat(heartbeat: wire::Beat) -> StoreHeartbeat {
         heard_incarnation: Incarnation(heartbeat.heard_incarnation),
         wall: WallTime(heartbeat.wall_millis),
         unfitness: Unfitness::from_bits(heartbeat.unfitness),
+        sync_micros: heartbeat.sync_micros,
     }
 }
 
@@ -410,6 +412,7 @@ mod tests {
                 heard_incarnation: Incarnation(4),
                 wall: WallTime(5),
                 unfitness: Unfitness::from_bits(6),
+                sync_micros: 7,
             }),
             StoreMessage::Snapshot(SnapshotMessage::Header(Box::new(header()))),
             StoreMessage::Snapshot(SnapshotMessage::Header(Box::new(SnapshotHeader {

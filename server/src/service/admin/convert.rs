@@ -30,6 +30,8 @@ pub(crate) fn status_response(
         regions_without_writes_count: health.count(Problem::NoWrites),
         regions_without_reads_count: health.count(Problem::NoReads),
         regions_with_few_copies_count: health.count(Problem::FewCopies),
+        regions_damaged_count: health.count(Problem::Damaged),
+        regions_unverified_count: health.unverified_count,
         copies_wanted: narrow(copies_wanted),
         copy_count_min: narrow(health.copy_count_min.unwrap_or_default()),
         placement_group_problems: numbers(&health.placement_group_problems),
@@ -64,6 +66,7 @@ fn numbers(problems: &[Problem]) -> Vec<i32> {
             Problem::NoWrites => admin::RegionProblem::NoWrites,
             Problem::NoReads => admin::RegionProblem::NoReads,
             Problem::NoLeader => admin::RegionProblem::NoLeader,
+            Problem::Damaged => admin::RegionProblem::Damaged,
             Problem::FewCopies => admin::RegionProblem::FewCopies,
             Problem::Behind => admin::RegionProblem::Behind,
         })

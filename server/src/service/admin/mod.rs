@@ -13,6 +13,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use placement::{
     AllocateIds, Ask, CancelOperation, ChangeRequest, ChangeSettings, FinalizeUpgrade, FindRegion,
     GetAllStores, GetCluster, RegionChange, RegisterStore, Registered, SetStoreState, SplitAt, SplitRequest,
+    VerifyRegion,
 };
 use proto::{
     admin::{self, admin_client::AdminClient, admin_server},
@@ -21,7 +22,8 @@ use proto::{
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Channel};
 use types::{
-    ClusterVersion, Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, StoreId, StoreRecord, StoreState,
+    ClusterVersion, Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, StoreId, StoreRecord,
+    StoreState, WallTime,
 };
 
 use self::{
@@ -392,6 +394,15 @@ impl admin_server::Admin for Admin {
         let (result, _) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
         let dropped_entry_count = result.map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(Response::new(admin::CompactRegionResponse { dropped_entry_count }))
+    }
+
+    async fn verify_region(
+        &self,
+        request: Request<wire::VerifyRegion>,
+    ) -> Result<Response<wire::Verification>, Status> {
+        let wire::VerifyRegion { region_id, since_millis } = request.into_inner();
+        let request = VerifyRegion { region_id: RegionId(region_id), since: WallTime(since_millis) };
+        Ok(Response::new(self.ask(request).await?.into()))
     }
 
     async fn reclaim(

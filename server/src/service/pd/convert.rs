@@ -183,6 +183,7 @@ mod tests {
             down_peers: Vec::new(),
             pending_peers: Vec::new(),
             size: RegionSize::default(),
+            soundness: types::Soundness::default(),
         };
         let routes = first_page((1..16_384).map(route).collect());
         assert!(routes.len() > 5_000, "{} regions", routes.len());

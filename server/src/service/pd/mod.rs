@@ -565,14 +565,7 @@ mod tests {
         let range = KeyRange::new("", end_key);
         let epoch = Epoch { conf_version: 1, version };
         let region = Region { id: RegionId(7), range, epoch, peers: vec![] };
-        Ok(Some(RegionRoute {
-            region,
-            leader: None,
-            stand_in: None,
-            down_peers: vec![],
-            pending_peers: vec![],
-            size: types::RegionSize::default(),
-        }))
+        Ok(Some(crate::operator::route_of(region, None)))
     }
 
     /// One message asks for two keys of a region that splits between the two look-ups.

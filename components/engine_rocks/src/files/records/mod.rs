@@ -48,6 +48,27 @@ pub(crate) fn find_ends(mut file: impl Read, mut on_write: impl FnMut(&[u8])) ->
     }
 }
 
+/// Returns the bytes that add a write to a file of this length.
+pub(crate) fn encode_write(file_len: u64, mut payload: &[u8]) -> Vec<u8> {
+    let (mut bytes, mut is_first) = (Vec::new(), true);
+    let offset = usize::try_from(file_len % BLOCK_LEN as u64).unwrap_or(0);
+    while is_first || !payload.is_empty() {
+        let room = BLOCK_LEN - (offset + bytes.len()) % BLOCK_LEN;
+        if room < HEAD_LEN {
+            bytes.resize(bytes.len() + room, 0);
+            continue;
+        }
+        let (part, rest) = payload.split_at(payload.len().min(room - HEAD_LEN));
+        let kind = [[MIDDLE, LAST], [FIRST, WHOLE]][usize::from(is_first)][usize::from(rest.is_empty())];
+        bytes.extend(mask(Record { checksum: 0, kind, payload: part }.content_checksum()).to_le_bytes());
+        bytes.extend(&part.len().to_le_bytes()[..2]);
+        bytes.push(kind);
+        bytes.extend(part);
+        (payload, is_first) = (rest, false);
+    }
+    bytes
+}
+
 #[derive(Default)]
 struct Scan {
     ends: Ends,

@@ -5,6 +5,8 @@
 //! | `pending` | questions of this store to others: sent, redirected, repeated, answered once |
 //! | `splits` | splits: which store leads the region, and what its agent does then |
 //! | `reports` | this store's knowledge, for the placement leader |
+//! | `traffic` | the requests to this store's regions, for those reports |
+//! | `orders` | splits by load, digests and quarantines that the placement leader wants |
 //! | `finder` | the placement leader: its store, its silence |
 //! | `routes` | answers of the placement leader, corrected by this store's own regions, and remembered |
 //!
@@ -13,23 +15,27 @@
 //! the network.
 
 mod finder;
+mod orders;
 mod pending;
 mod reports;
 mod routes;
 mod scan;
 mod splits;
 mod timing;
+mod traffic;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use actor::Now;
 use types::{
-    ClusterSettings, ClusterVersion, Instant, LeaderReport, PeerIdentity, Region, RegionId, Split, StoreId,
-    StoreLoad, StoreRecord, Term, WallTime,
+    ClusterSettings, ClusterVersion, DamagedPeer, DigestCommand, Instant, LeaderReport, PeerId, PeerIdentity,
+    Region, RegionId, Split, StoreId, StoreLoad, StoreRecord, Term, WallTime,
 };
 
-pub(crate) use self::splits::FoundKeys;
-use self::{finder::Finder, pending::PendingCall, reports::Reports, routes::Routes, splits::Splits};
+use self::{
+    finder::Finder, pending::PendingCall, reports::Reports, routes::Routes, splits::Splits, traffic::Gauge,
+};
+pub(crate) use self::{splits::FoundKeys, traffic::Requests};
 use super::{
     api::{ClusterStatus, Error, may_lead},
     ask::RelayedChange,
@@ -56,6 +62,15 @@ pub(crate) trait Locals: Send {
 
     /// Returns the regions that clients have used since the last call.
     fn take_used_regions(&self) -> Vec<RegionId>;
+
+    /// Returns the requests to each region since the last call.
+    fn take_requests(&self) -> BTreeMap<RegionId, Requests> {
+        BTreeMap::new()
+    }
+
+    fn damaged_peers(&self) -> Vec<DamagedPeer> {
+        Vec::new()
+    }
 
     /// Returns the number of further regions that this store has memory for.
     fn region_room(&self) -> usize;
@@ -86,6 +101,10 @@ pub(crate) enum Effect {
     Destroy(Region),
     /// Tell this store's peer of a region that the region has ended in a merge.
     ConfirmAbsorbed(RegionId),
+    /// Let the region's leader, which is here, have all peers hash their rows.
+    Digest(RegionId, DigestCommand),
+    /// Put this store's peer of a region into quarantine.
+    Quarantine(RegionId, PeerId),
     /// Tell the process the new address book.
     Stores(Vec<StoreRecord>),
     /// Pass the new settings of the cluster on to the store.
@@ -119,6 +138,9 @@ pub(crate) struct Agent {
     is_leasing: bool,
     /// The last change of peers whose goal each region's leader here has received.
     last_changes: BTreeMap<RegionId, u64>,
+    /// The last digest that each region's leader here has proposed, with its term.
+    last_digests: BTreeMap<RegionId, (Term, WallTime)>,
+    gauge: Gauge,
     /// The time at which the agent next lists peers that know no leader.
     orphan_at: Instant,
     /// The time at which it next lists the regions that clients use.
@@ -152,6 +174,8 @@ impl Agent {
             ids: IdBlock::default(),
             is_leasing: false,
             last_changes: BTreeMap::new(),
+            last_digests: BTreeMap::new(),
+            gauge: Gauge::default(),
             orphan_at: Instant::ZERO + ORPHAN_INTERVAL,
             usage_at: Instant::ZERO,
             load: StoreLoad::default(),
@@ -208,8 +232,9 @@ impl Agent {
             {
                 return self.on_not_placement_leader(from, request_id, None);
             }
-            Response::Report(answer) => {
+            Response::Report(mut answer) => {
                 self.heard_at = now.wall;
+                answer.orders.drain(..).for_each(|order| self.obey(now, order));
                 self.on_report_answer(request_id, *answer);
             }
             Response::Failed(error) if self.reports.is_awaiting(request_id) => {
@@ -321,6 +346,12 @@ impl Agent {
             self.usage_at = self.now + USAGE_INTERVAL;
             report.used_regions = self.locals.take_used_regions();
         }
+        if self.gauge.is_due(self.now) {
+            let tenure_of = |id| self.reports.tenure_of(id);
+            report.traffic = Some(self.gauge.measure(self.now, self.locals.take_requests(), tenure_of));
+        }
+        report.damaged_peers = self.locals.damaged_peers();
+        report.damaged_peers.truncate(REPORT_REGIONS_MAX);
         let (to, request_id) = (self.find_placement_leader(), self.new_request_id());
         self.reports.complete(self.now, request_id, &mut report);
         self.send(to, request_id, Message::ToLeader(Request::Report(Box::new(report))));

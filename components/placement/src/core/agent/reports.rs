@@ -10,7 +10,7 @@ use std::{
     iter::from_fn,
 };
 
-use types::{Instant, KeyRange, LeaderReport, PeerId, Region, RegionId, Term};
+use types::{Digest, Instant, KeyRange, LeaderReport, PeerId, Region, RegionId, Term};
 
 use super::{Locals, timing::Timing};
 use crate::core::{
@@ -29,6 +29,7 @@ pub(super) struct Reports {
     no_longer: BTreeSet<RegionId>,
     /// Descriptors of other regions that the placement leader needs, such as the parts of a split.
     siblings: BTreeMap<RegionId, Region>,
+    digests: Vec<Digest>,
     /// The last report that was sent.
     number: u64,
     /// The last report that was acknowledged.
@@ -74,6 +75,17 @@ impl Reports {
     pub(super) fn counts_on(&self, region_id: RegionId, peer_id: PeerId) -> bool {
         let has = |ids: &[PeerId]| ids.contains(&peer_id);
         self.leads.get(&region_id).is_none_or(|lead| !has(&lead.down_peers) && !has(&lead.pending_peers))
+    }
+
+    /// Returns the term in which a region is led here, and the version of its range.
+    pub(super) fn tenure_of(&self, region_id: RegionId) -> Option<(Term, u64)> {
+        self.leads.get(&region_id).map(|lead| (lead.term, lead.region.epoch.version))
+    }
+
+    /// Adds a digest. If too many wait, their comparisons have ended long ago.
+    pub(super) fn add_digest(&mut self, digest: Digest) {
+        self.digests.drain(..self.digests.len().saturating_sub(REPORT_REGIONS_MAX));
+        self.digests.push(digest);
     }
 
     /// Returns the number of regions that are led here.
@@ -124,6 +136,7 @@ impl Reports {
             self.siblings.remove(&region.id);
         }
         report.leads_no_longer = from_fn(|| self.no_longer.pop_first()).take(REPORT_REGIONS_MAX).collect();
+        report.digests = std::mem::take(&mut self.digests);
         self.number += 1;
         report.number = self.number;
         report.follows = self.acknowledged;
@@ -173,7 +186,10 @@ impl Reports {
     }
 
     fn has_changes(&self) -> bool {
-        !self.changed.is_empty() || !self.no_longer.is_empty() || !self.siblings.is_empty()
+        !self.changed.is_empty()
+            || !self.no_longer.is_empty()
+            || !self.siblings.is_empty()
+            || !self.digests.is_empty()
     }
 
     /// Marks the changes of the outstanding report as not reported.
@@ -182,6 +198,7 @@ impl Reports {
         let is_led = |id: &RegionId| self.leads.contains_key(id);
         self.changed.extend(report.leads.iter().map(|lead| lead.region.id).filter(is_led));
         self.no_longer.extend(report.leads_no_longer.into_iter().filter(|id| !is_led(id)));
+        self.digests.extend(report.digests);
         for region in report.siblings {
             self.siblings.entry(region.id).or_insert(region);
         }

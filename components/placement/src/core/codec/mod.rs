@@ -1,6 +1,7 @@
 //! Rows and messages as bytes: the only room of this crate that knows protobuf. It checks input from disk and network once,
 //! and returns an [`Error`] for malformed input.
 
+mod reports;
 mod requests;
 mod rows;
 
@@ -18,8 +19,9 @@ use super::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, Found,
         GetAllStores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints, RegisterStore,
         Registered, ReportWait, RetireLostStore, ScanPage, Scattered, SetStoreState, SplitRegions,
+        Verification, VerifyRegion,
     },
-    protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport},
+    protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport, Traffic},
 };
 
 proto::messages! {
@@ -44,18 +46,21 @@ proto::messages! {
         is_balancing, replace_after as replace_after_millis, session_life as session_life_millis,
         merge_after as merge_after_millis, leader_zones, grant, expected_revision, author,
         backup_max_age as backup_max_age_millis, last_backup, begun_restore, ended_restore,
-        version_life as version_life_millis,
+        version_life as version_life_millis, voter_count, balance_by, scrub_every as scrub_every_millis,
     }
     MoveSafePoints => wire::MoveSafePoints { txn, gc, service, service_ts, service_life as service_life_millis }
     ReportWait => wire::ReportWait { waiter, holder, is_over }
     StoreReport => wire::StoreReport {
         record as store if has_id, number, follows, is_full, has_more, load as stats, leads, leads_no_longer,
-        siblings, orphan_peers, used_regions as used_region_ids,
+        siblings, orphan_peers, used_regions as used_region_ids, traffic, damaged_peers, digests,
     }
+    Traffic => wire::Traffic { regions, other_rate }
+    VerifyRegion => wire::VerifyRegion { region_id, since as since_millis }
+    Verification => wire::Verification { since as since_millis, verdict, text }
     OrphanPeer => wire::OrphanPeer { region_id if is_set, peer_id if is_set, epoch, start_key }
     ReportAnswer => wire::StoreReportResponse {
         placement_term, number, is_full_wanted, goals, destroys, absorbed as absorbed_region_ids, wanted,
-        stores if have_ids, settings,
+        stores if have_ids, settings, orders,
     }
 }
 
@@ -151,6 +156,7 @@ placement_leader_calls! {
     ListOperations as ListOperations => ListOperationsResponse { operations },
     MoveSafePoints as MoveSafePoints,
     ReportWait as ReportWait => ReportWaitResponse { is_deadlock },
+    VerifyRegion as VerifyRegion,
 }
 
 fn report_from(mut report: wire::StoreReport) -> Result<StoreReport> {

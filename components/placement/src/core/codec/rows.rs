@@ -9,9 +9,10 @@ use crate::core::{
     api::{OperationKind, OperationState, OperationStatus},
     operation::Operation,
     protocol::RegionGoal,
-    rows::{Row, RowKey, decode_number, decode_stores, encode_number, encode_stores},
+    rows::{Row, RowKey, Verified, decode_number, decode_stores, encode_number, encode_stores},
 };
 
+proto::messages! { Verified => wire::VerifiedRow { at as at_millis, is_disputed } }
 proto::message_fields! { OperationStatus => wire::OperationRow, RegionGoal => wire::Goal }
 
 impl Row {
@@ -38,6 +39,9 @@ impl Row {
                 (RowKey::Store(record.id), Some(encode(&wire::StoreRow::from(record.clone()))))
             }
             Row::Bound(bound_ms) => (RowKey::Bound, Some(encode_number(*bound_ms))),
+            Row::Verified(id, row) => {
+                (RowKey::Verified(*id), convert::is_set(row).then(|| encode(&wire::VerifiedRow::from(*row))))
+            }
         };
         (key.encode(), value)
     }
@@ -63,6 +67,9 @@ impl Row {
             ),
             RowKey::Store(_) => Row::Store(decode(value, store_from)?),
             RowKey::Bound => Row::Bound(number()?),
+            RowKey::Verified(id) => {
+                Row::Verified(id, decode(value, |row: wire::VerifiedRow| row.try_into())?)
+            }
         })
     }
 }
@@ -121,7 +128,8 @@ impl From<OperationStatus> for wire::OperationRow {
             OperationKind::Scatter => wire::OperationKind::Scatter,
             OperationKind::Merge => wire::OperationKind::Merge,
         };
-        let Operation { id, region_id, goal, epoch, created, deadline, author } = status.operation;
+        let Operation { id, region_id, goal, epoch, created, deadline, author, why, then_merges } =
+            status.operation;
         let goal = wire::Goal::from(goal);
         wire::OperationRow {
             id,
@@ -136,6 +144,8 @@ impl From<OperationStatus> for wire::OperationRow {
             progress_percent: status.progress_percent,
             eta_millis: status.eta.into_wire(),
             author,
+            why,
+            then_merges_region_id: then_merges.into_wire(),
             reason: status.reason,
             epoch: Some(epoch.into()),
             ..Default::default()
@@ -177,6 +187,8 @@ impl TryFrom<wire::OperationRow> for OperationStatus {
         };
         let operation = Operation {
             author: row.author,
+            why: row.why,
+            then_merges: Some(RegionId(row.then_merges_region_id)).filter(convert::is_set),
             id: convert::non_zero(row.id, "OperationRow", "id")?,
             region_id: RegionId(convert::non_zero(row.region_id, "OperationRow", "region_id")?),
             goal: Goal::try_from(wire::Goal {

@@ -11,6 +11,7 @@ use crate::core::{
     api::{ChangeRequest, OperationState, OperationStatus, RegionChange, SplitAt, SplitRequest},
     ask::{FindRegion, LookUp, Rehearse},
     operation::{Operation, Seen},
+    protocol::{BusyRegion, Order, Spread},
     rows::Row,
 };
 
@@ -56,6 +57,9 @@ pub(super) fn record(id: u64) -> StoreRecord {
 pub(super) fn settings() -> ClusterSettings {
     ClusterSettings {
         leader_zones: vec!["a".to_owned()],
+        is_trimming: true,
+        balance_by: types::Balancing::of(|kind| kind != types::Balance::Load),
+        scrub_every: Some(Duration::ZERO),
         grants: [(
             "app".to_owned(),
             types::Rights { role: Some(types::AccessRole::Client), prefixes: vec!["a/".into()] },
@@ -96,6 +100,8 @@ pub(super) fn settings() -> ClusterSettings {
 pub(super) fn operation() -> Operation {
     Operation {
         author: "ada".to_owned(),
+        why: "store 1 is being drained".to_owned(),
+        then_merges: None,
         id: 1_500,
         region_id: RegionId(7),
         goal: Goal::Peers(vec![region(7).peers[0]]),
@@ -136,6 +142,11 @@ fn route(id: u64) -> RegionRoute {
         down_peers: vec![PeerId(12)],
         pending_peers: vec![PeerId(13)],
         size: RegionSize { size_bytes: 14, key_count: 15 },
+        soundness: types::Soundness {
+            verified: WallTime(16),
+            is_disputed: true,
+            damaged_peers: vec![PeerId(17)],
+        },
     }
 }
 
@@ -172,7 +183,24 @@ pub(super) fn full_report() -> StoreReport {
         pending_peers: vec![PeerId(13)],
         size: RegionSize { size_bytes: 14, key_count: 15 },
     };
+    let spreads = [Spread::Unknown, Spread::Middle("m".into()), Spread::OneKey("".into()), Spread::Ascending];
+    let (region_id, peer_id) = (RegionId(7), PeerId(8));
     StoreReport {
+        traffic: Some(Traffic {
+            regions: spreads
+                .map(|spread| BusyRegion { region_id, read_rate: 1, write_rate: 2, spread })
+                .into(),
+            other_rate: 3,
+        }),
+        damaged_peers: vec![types::DamagedPeer { region_id, peer_id, is_quarantined: true }],
+        digests: vec![types::Digest {
+            region_id,
+            peer_id,
+            began: WallTime(1),
+            index: types::Index(2),
+            hash: 3,
+            own_since: WallTime(4),
+        }],
         used_regions: vec![RegionId(7)],
         record: record(1),
         number: 3,
@@ -221,6 +249,9 @@ fn requests_come_back() {
         Rehearse::ChangeRegion(ChangeRequest::new(RegionId(3), RegionChange::Merge(RegionId(4)))).into(),
         ChangeSettings {
             leader_zones: Some(Vec::new()),
+            voter_count: Some(5),
+            balance_by: Some(types::Balancing::of(|_| false)),
+            scrub_every: Some(Duration::ZERO),
             grant: Some(("app".to_owned(), types::Rights::default())),
             expected_revision: Some(0),
             author: "ada".to_owned(),
@@ -241,6 +272,7 @@ fn requests_come_back() {
         CancelOperation { operation_id: 9 }.into(),
         ListOperations { region_id: Some(RegionId(3)) }.into(),
         ListOperations { region_id: None }.into(),
+        VerifyRegion { region_id: RegionId(3), since: WallTime(4) }.into(),
         ScatterRequest { region_ids: vec![RegionId(3), RegionId(4)], group: "table".to_owned() }.into(),
     ];
     let requests = calls.into_iter().map(Request::Call).chain([Request::Report(Box::new(full_report()))]);
@@ -279,6 +311,7 @@ pub(super) fn responses() -> Vec<Response> {
         last_heard: WallTime(3),
         is_live: true,
         obstacle: "it is full".to_owned(),
+        hot_spot: "one key".to_owned(),
     };
     let goal = operation().next_goal(&region(7));
     let report = ReportAnswer {
@@ -288,6 +321,11 @@ pub(super) fn responses() -> Vec<Response> {
         goals: vec![goal, transfer().next_goal(&region(7)), scatter().next_goal(&region(8))],
         destroys: vec![region(10)],
         absorbed: vec![RegionId(11)],
+        orders: vec![
+            Order::Split(RegionId(7), Epoch::FIRST, "m".into()),
+            Order::Digest(RegionId(7), types::DigestCommand { began: WallTime(1), is_urgent: true }),
+            Order::Quarantine(RegionId(7), PeerId(8)),
+        ],
         wanted: vec![KeyRange::new("a", "m"), KeyRange::ALL],
         stores: vec![record(1), record(2)],
         settings: Some(settings()),

@@ -41,8 +41,9 @@ impl Serving {
 
     /// Answers the callers whose region is known by now, and those that have waited long enough.
     pub(super) fn answer_awaited(&mut self) {
-        self.awaited.retain(|Awaited { caller, region_id, epoch, until }| {
-            let route = self.directory.find_by_id(*region_id).map(|region| self.soft.route(self.now, region));
+        let mut awaited = std::mem::take(&mut self.awaited);
+        awaited.retain(|Awaited { caller, region_id, epoch, until }| {
+            let route = self.directory.find_by_id(*region_id).map(|region| self.route(region));
             let is_here = route.as_ref().is_some_and(|route| route.is_as_awaited(*epoch));
             let is_over = is_here || *until <= self.now.monotonic;
             if is_over {
@@ -51,6 +52,7 @@ impl Serving {
             }
             !is_over
         });
+        self.awaited = awaited;
     }
 }
 

@@ -1,7 +1,7 @@
 //! Requests of agents. The placement leader answers a question from its rows at once. A write waits for a transaction, a
 //! timestamp for proof of leadership.
 
-use types::{RegionRoute, StoreId, StoreRecord, StoreStatus};
+use types::{Region, RegionRoute, StoreId, StoreRecord, StoreStatus};
 
 use super::{Effect, serving::Serving, writes::check_room};
 use crate::core::{
@@ -53,6 +53,7 @@ impl Serving {
             LeaderCall::ReportWait(ask) => {
                 LeaderAnswer::ReportWait(self.waits.report(self.now.monotonic, ask))
             }
+            LeaderCall::VerifyRegion(ask) => LeaderAnswer::VerifyRegion(self.verify(ask)?),
             LeaderCall::Rehearse(ask) => LeaderAnswer::Rehearse(self.rehearse(ask)?),
             LeaderCall::AllocateTimestamps(ask) => {
                 check_count(u64::from(ask.count), u64::from(TSO_BATCH_MAX), "timestamps")?;
@@ -94,7 +95,7 @@ impl Serving {
 
     /// Returns a region as the directory has it now.
     fn look_up(&self, find: &FindRegion) -> Found {
-        let route = |region| self.soft.route(self.now, region);
+        let route = |region| self.route(region);
         match find {
             FindRegion::ByKey(key) => Found { route: Some(route(self.directory.find(key))), next: None },
             FindRegion::BeforeKey(key) => Found {
@@ -110,7 +111,11 @@ impl Serving {
     fn scan(&self, ScanPage { range, limit }: &ScanPage) -> Vec<RegionRoute> {
         let limit = if *limit == 0 { SCAN_PAGE_REGIONS } else { SCAN_PAGE_REGIONS.min(*limit) };
         let regions = first_page(self.directory.scan(range), limit as usize, |it| key_bytes(&it.range));
-        regions.map(|region| self.soft.route(self.now, region)).collect()
+        regions.map(|region| self.route(region)).collect()
+    }
+
+    pub(super) fn route(&self, region: &Region) -> RegionRoute {
+        self.soft.route(self.now, region, self.soundness_of(region))
     }
 
     fn store_status(&self, record: &StoreRecord) -> StoreStatus {

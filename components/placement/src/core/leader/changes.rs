@@ -31,7 +31,11 @@ impl Serving {
         let region = region.clone();
         let Some(operation) = self.draft(&region, goal, *change_id, *deadline) else { return Ok(None) };
         let operation_id = operation.id;
-        txn.begin(self.now, Operation { author: author.clone(), ..operation });
+        let mut then_merges = None;
+        if let (RegionChange::Merge(other_id), None) = (change, operation.goal.absorbs()) {
+            then_merges = Some(if region.id == *other_id { *region_id } else { *other_id });
+        }
+        txn.begin(self.now, Operation { author: author.clone(), then_merges, ..operation });
         Ok(Some(LeaderAnswer::ChangeRegion(operation_id)))
     }
 
@@ -153,7 +157,7 @@ impl Serving {
         }
     }
 
-    fn check_stores(&self, region: &Region, ids: &[StoreId]) -> Result<()> {
+    pub(super) fn check_stores(&self, region: &Region, ids: &[StoreId]) -> Result<()> {
         let has_twice = ids.windows(2).any(|pair| pair[0] == pair[1]);
         if ids.is_empty() || has_twice {
             let text = "a region needs at least one voter, and not two on one store";

@@ -1,16 +1,17 @@
-//! Merges at the placement leader. One operation holds both regions, and the leader of the left one carries it out.
+//! Merges at the placement leader. One operation holds both regions, and the leader of the left one carries it out. If
+//! an operator names regions on different stores, the operation first moves the smaller one.
 
-use types::{Goal, Region, RegionId};
+use types::{Feature, Goal, PeerRole, Region, RegionId, StoreId, WallTime};
 
-use super::serving::Serving;
+use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::{Error, OperationState, Result},
-    limits::{MERGE_BYTES_MAX, MERGE_SPLIT_PART},
+    limits::{MERGE_BYTES_MAX, MERGE_SPLIT_PART, TRANSFER_DEADLINE},
     operation::Operation,
 };
 
 impl Serving {
-    /// Returns the left one of two regions that an operator wants to merge, and its goal.
+    /// Returns the one of two regions that takes the first step of an operator's merge, and its goal.
     pub(super) fn merge_goal<'a>(
         &'a self,
         region: &'a Region,
@@ -24,16 +25,52 @@ impl Serving {
             return refuse("are not neighbours: `sheaf region list` shows them in the order of their keys");
         }
         self.check_free(other)?;
-        if !target.has_stores_of(source) {
+        let size_of = |region: &Region| self.soft.size(region.id).map(|size| size.size_bytes);
+        let (staying, moving) =
+            if size_of(target) < size_of(source) { (source, target) } else { (target, source) };
+        let mut store_ids = staying.peers.iter().map(|peer| peer.store_id);
+        if let Some(id) = store_ids.find(|id| !self.soft.may_be_live(self.now, *id)) {
+            return refuse(&format!("need store {id} for a merge, which has not reported for a while"));
+        }
+        if target.has_stores_of(source) {
+            return Ok((target, Goal::absorbing(source)));
+        } else if !self.settings.cluster_version.has(Feature::Balancing) {
             return refuse(
                 "have their copies on different stores: bring them together with `sheaf region move`",
             );
         }
-        let mut store_ids = target.peers.iter().map(|peer| peer.store_id);
-        if let Some(id) = store_ids.find(|id| !self.soft.may_be_live(self.now, *id)) {
-            return refuse(&format!("need store {id} for a merge, which has not reported for a while"));
-        }
-        Ok((target, Goal::absorbing(source)))
+        let [voters, learners] = [PeerRole::Voter, PeerRole::Learner].map(|role| {
+            staying
+                .peers
+                .iter()
+                .filter(|peer| peer.role == role)
+                .map(|peer| peer.store_id)
+                .collect::<Vec<StoreId>>()
+        });
+        self.check_stores(moving, &[voters.as_slice(), &learners].concat())?;
+        Ok((moving, Goal::on_stores(moving, &voters, &learners)))
+    }
+
+    /// Goes on with an operation that has brought a region to the stores of its neighbour.
+    pub(super) fn draft_merge(&self, moved: &Operation, other_id: RegionId, txn: &mut Transaction) {
+        let pair = self.directory.find_by_id(moved.region_id).zip(self.directory.find_by_id(other_id));
+        let pair = pair.map(|(one, other)| if other.is_left_of(one) { (other, one) } else { (one, other) });
+        let Some((target, source)) =
+            pair.filter(|(left, right)| left.is_left_of(right) && left.has_stores_of(right))
+        else {
+            return self.draft_end(
+                moved,
+                OperationState::Failed,
+                "one of the regions has changed".to_owned(),
+                txn,
+            );
+        };
+        let deadline = WallTime(self.now.wall.0 + TRANSFER_DEADLINE.as_secs() * 1_000);
+        let (region_id, goal, epoch) = (target.id, Goal::absorbing(source), target.epoch);
+        txn.begin(
+            self.now,
+            Operation { region_id, goal, epoch, deadline, then_merges: None, ..moved.clone() },
+        );
     }
 
     /// Returns the outcome of a merge, if it ends now. The directory replaces both rows at once, so another epoch of either
@@ -50,12 +87,6 @@ impl Serving {
             return None;
         };
         Some((OperationState::Failed, reason.to_owned()))
-    }
-
-    /// Returns whether a region has had neither clients nor a split for as long as the settings demand for a merge.
-    pub(super) fn is_cold(&self, region_id: RegionId) -> bool {
-        let time = self.settings.merge_after;
-        !time.is_zero() && self.soft.unused_for(self.now, region_id) >= time
     }
 
     /// Returns the size of the largest region that the scheduler may make by a merge.

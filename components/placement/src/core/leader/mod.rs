@@ -14,17 +14,20 @@
 mod awaited;
 mod calls;
 mod changes;
+mod load;
 mod merges;
 mod operations;
 mod reports;
 mod retire;
 mod safe_points;
 mod scatter;
+mod scrub;
 mod serving;
 mod settings;
 mod soft;
 mod transact;
 mod upgrade;
+mod view;
 mod writes;
 
 use std::collections::VecDeque;
@@ -57,6 +60,7 @@ pub struct Tag {
 
 /// An action that the placement leader asks of its shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "most effects are responses, and a box would cost each")]
 pub(crate) enum Effect {
     /// Read the next page of the placement group's rows, linearizably and in the tag's term. [`PlacementLeader::on_rows`]
     /// takes the answer.
@@ -343,7 +347,14 @@ impl PlacementLeader {
         let mut callers: Vec<Caller> = self.early.drain(..).map(|(caller, _)| caller).collect();
         if let Phase::Serving(mut serving) = std::mem::replace(&mut self.phase, Phase::Idle) {
             self.effects.append(&mut serving.effects);
-            metrics::gauge!(names::PLACEMENT_OPERATIONS_RUNNING).set(0.0);
+            for name in [
+                names::PLACEMENT_OPERATIONS_RUNNING,
+                names::PLACEMENT_DISPUTED,
+                names::PLACEMENT_OVERDUE,
+                names::PLACEMENT_HOT_SPOTS,
+            ] {
+                metrics::gauge!(name).set(0.0);
+            }
             callers.extend(serving.waiting());
             self.soft = serving.soft;
         }

@@ -5,23 +5,17 @@ use std::{collections::BTreeMap, time::Duration};
 
 use actor::Now;
 use telemetry::names;
-use types::{
-    Goal, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreLoad, StoreRecord, StoreState, WallTime,
-};
+use types::{ClusterSettings, Goal, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreState, WallTime};
 
 use super::{serving::Serving, soft::Soft, transact::Transaction};
 use crate::core::{
     api::{Error, OperationState, OperationStatus},
-    limits::{
-        GOAL_REPEAT_INTERVAL, OPERATION_DEADLINE, OPERATION_STALLED_AFTER, OPERATIONS_RUNNING_MAX,
-        STORE_FULL_BELOW_PERCENT, TRANSFER_DEADLINE,
-    },
+    limits::{GOAL_REPEAT_INTERVAL, OPERATION_DEADLINE, OPERATION_STALLED_AFTER, TRANSFER_DEADLINE},
     need::has_live_majority,
     operation::Operation,
     protocol::{RegionGoal, ReportAnswer},
-    registry::is_displaced,
     rows::Row,
-    scheduler::{ClusterView, Location, RegionSummary, StoreSummary, plan},
+    scheduler::{Change, plan, voters_of},
 };
 
 impl Serving {
@@ -35,14 +29,16 @@ impl Serving {
             // The next report makes the scheduler look again.
             return;
         }
-        let status = self.status();
-        if self.retire_displaced(&status, txn) {
+        self.soft.loads.expire(self.now.monotonic);
+        let view = self.view();
+        if self.retire_displaced(&view, txn) || self.end_trimming(txn) {
             // The commit makes the scheduler look again.
             return;
         }
-        let mut plan = plan(status, self.scatters());
+        let mut plan = plan(view, self.scatters());
+        self.follow_load(&mut plan);
         self.stuck_stores.note(self.now, &plan);
-        for (region_id, goal) in std::mem::take(&mut plan.goals) {
+        for Change { region_id, goal, why } in std::mem::take(&mut plan.goals) {
             let Some(region) = self.find_region(region_id).cloned() else { continue };
             let drafted = if txn.has_room() { self.draft(&region, goal, 0, None) } else { None };
             let Some(operation) = drafted else {
@@ -50,9 +46,24 @@ impl Serving {
                 self.timers.schedule_soon(self.now);
                 break;
             };
-            txn.begin(self.now, operation);
+            txn.begin(self.now, Operation { why, ..operation });
         }
         self.answer_scatters(&plan, txn);
+    }
+
+    /// Lets operators add voters again, once no region has more than the lowered setting. Returns whether that is now.
+    fn end_trimming(&self, txn: &mut Transaction) -> bool {
+        let is_trimmed = |region: &Region| !is_joint(region) && voters_of(region).len() <= self.voter_count();
+        let is_adding = |it: &Operation| {
+            it.region_id != RegionId::PLACEMENT && it.goal.peers().len() > self.voter_count()
+        };
+        let is_done = self.settings.is_trimming
+            && !self.operations.running().any(is_adding)
+            && self.directory.regions().all(is_trimmed);
+        if is_done {
+            txn.add(Row::Settings(ClusterSettings { is_trimming: false, ..self.next_settings() }));
+        }
+        is_done
     }
 
     /// Ends the operations that have reached their goal, or cannot go on.
@@ -77,7 +88,10 @@ impl Serving {
             if let Some((state, reason)) = ended
                 && txn.has_room()
             {
-                self.draft_end(operation, state, reason, txn);
+                match operation.then_merges.filter(|_| state == OperationState::Done) {
+                    Some(other_id) => self.draft_merge(operation, other_id, txn),
+                    None => self.draft_end(operation, state, reason, txn),
+                }
             }
         }
     }
@@ -201,6 +215,8 @@ impl Serving {
             epoch: region.epoch,
             created: self.now.wall,
             author: String::new(),
+            why: String::new(),
+            then_merges: None,
             deadline: WallTime(self.now.wall.0.saturating_add(time_ms)),
         })
     }
@@ -217,7 +233,12 @@ impl Serving {
 
     /// Returns the stores on which a region should have a learner when its operation has ended.
     pub(super) fn intended_learners(&self, region_id: RegionId) -> Vec<StoreId> {
-        match self.operations.find_by_region(region_id).map(|operation| &operation.goal) {
+        match self
+            .operations
+            .find_by_region(region_id)
+            .filter(|it| it.region_id == region_id)
+            .map(|it| &it.goal)
+        {
             Some(goal) if !goal.peers().is_empty() => goal.stores_with(PeerRole::Learner),
             Some(_) | None => self.learners.of(region_id).to_vec(),
         }
@@ -234,88 +255,6 @@ impl Serving {
             return Err(Error::Busy { reason });
         }
         Ok(())
-    }
-
-    pub(super) fn is_full(&self, id: StoreId) -> bool {
-        let StoreLoad { available_bytes, capacity_bytes, .. } = self.soft.load(id);
-        u128::from(available_bytes) * 100 < u128::from(capacity_bytes) * u128::from(STORE_FULL_BELOW_PERCENT)
-    }
-
-    /// Returns the peers and the leader that a region has after its operation. Without an operation it stays as it is.
-    pub(super) fn final_seats<'a>(&'a self, region: &'a Region) -> (&'a [PeerIdentity], Option<StoreId>) {
-        let goal = self.operations.find_by_region(region.id).map(|operation| &operation.goal);
-        let peers = goal.map(Goal::peers).filter(|peers| !peers.is_empty());
-        let leader = goal.and_then(Goal::leader).or_else(|| self.soft.leader_store(region));
-        (peers.unwrap_or(&region.peers), leader)
-    }
-
-    /// Counts a region for its stores in the state after its operation.
-    fn count_region(&self, region: &Region, stores: &mut BTreeMap<StoreId, StoreSummary>) {
-        let (peers, leader) = self.final_seats(region);
-        let mut size_bytes = 0;
-        if region.id != RegionId::PLACEMENT {
-            size_bytes = self.soft.size(region.id).map_or(0, |size| size.size_bytes);
-            leader.and_then(|id| stores.get_mut(&id)).into_iter().for_each(|store| store.leader_count += 1);
-        }
-        for peer in peers {
-            if let Some(store) = stores.get_mut(&peer.store_id) {
-                store.peer_count += 1;
-                store.size_bytes = store.size_bytes.saturating_add(size_bytes);
-                store.arriving_count += usize::from(!region.peers.contains(peer));
-            }
-        }
-        for peer in region.peers.iter().filter(|peer| peers.iter().all(|other| other.id != peer.id)) {
-            stores.get_mut(&peer.store_id).into_iter().for_each(|store| store.leaving_count += 1);
-        }
-    }
-
-    fn status(&self) -> ClusterView<'_> {
-        let locations: Vec<_> = self.registry.records().map(StoreRecord::location).collect();
-        let summary = |record: &StoreRecord| StoreSummary {
-            location: Location::of(record, &locations, &self.settings),
-            is_live: self.soft.is_live(self.now, record.id),
-            is_suspected: self.soft.is_suspected(record.id),
-            is_full: self.is_full(record.id),
-            is_unfit: self.soft.load(record.id).is_unfit,
-            state: record.state,
-            is_lost: self.is_lost(record),
-            is_provisional: self.registry.is_provisional(record.id),
-            is_displaced: is_displaced(record),
-            ..StoreSummary::default()
-        };
-        let mut stores: BTreeMap<StoreId, StoreSummary> =
-            self.registry.records().map(|record| (record.id, summary(record))).collect();
-        for region in self.all_regions() {
-            self.count_region(region, &mut stores);
-        }
-        let group_operation = self.operations.find_by_region(RegionId::PLACEMENT);
-        let is_free = |region: &&Region| self.operations.find_by_region(region.id).is_none();
-        let is_transfer = |Operation { region_id, goal, .. }: &&Operation| {
-            let region = self.find_region(*region_id);
-            goal.leader().is_some() && region.is_some_and(|region| goal.has_peers_of(region))
-        };
-        let has_learners = |region: &&Region| region.peers.iter().any(|peer| peer.role == PeerRole::Learner);
-        let learners = self.all_regions().filter(has_learners).flat_map(|it| self.wanted_learners(it));
-        let region_summary = |region| RegionSummary {
-            region,
-            leader: self.soft.leader_store(region),
-            is_cold: self.is_cold(region.id),
-            troubled_peers: self.soft.troubled_peers(region),
-            size_bytes: self.soft.size(region.id).map(|size| size.size_bytes),
-        };
-        ClusterView {
-            stores,
-            placement_group: self.soft.placement_group.as_ref(),
-            placement_group_changing: group_operation.map(|operation| operation.age(self.now.wall)),
-            regions: self.directory.regions().filter(is_free).map(region_summary).collect(),
-            wanted_learners: learners.map(|peer| peer.id).collect(),
-            voter_count: self.voter_count(),
-            merge_bytes_max: self.merge_bytes_max(),
-            is_balancing: self.settings.is_balancing,
-            budget: OPERATIONS_RUNNING_MAX.saturating_sub(self.operations.running().len()),
-            transfers_running: self.operations.running().filter(is_transfer).count(),
-            seed: self.seed,
-        }
     }
 }
 

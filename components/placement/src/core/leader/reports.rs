@@ -43,6 +43,10 @@ impl Serving {
             Sequence::Late => return Ok(self.acknowledgement(from, report.number)),
             Sequence::Gap => return Ok(ReportAnswer { number: report.number, ..self.news(true) }),
         }
+        if report.traffic.is_some_and(|traffic| self.soft.loads.take(self.now.monotonic, from, traffic)) {
+            self.timers.schedule_soon(self.now);
+        }
+        self.take_findings(from, report.damaged_peers, &report.digests);
         metrics::counter!(names::PLACEMENT_REPORTS).increment(report.leads.len() as u64);
         if report.is_full {
             self.soft.clear_leaders_on(self.now, from);

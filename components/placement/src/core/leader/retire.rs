@@ -147,7 +147,10 @@ impl Serving {
             return self.voter_count();
         }
         let others = self.registry.records().filter(|row| row.id != id && row.state == StoreState::Up);
-        placement_voter_count(others.filter(|row| !is_displaced(row) && !self.is_lost(row)).count())
+        placement_voter_count(
+            others.filter(|row| !is_displaced(row) && !self.is_lost(row)).count(),
+            self.voter_count(),
+        )
     }
 
     /// Returns the number of voters that a region of the client keyspace should have.

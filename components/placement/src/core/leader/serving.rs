@@ -1,6 +1,6 @@
 //! The serving placement leader: its rows as typed state, and the requests that wait.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use actor::Now;
 use bytes::Bytes;
@@ -23,9 +23,9 @@ use crate::core::{
         SCHEDULE_PAUSE_PER_REGION, SCHEDULE_PAUSES_IDLE,
     },
     operation::Operations,
-    protocol::{Caller, ReportAnswer, Response},
+    protocol::{Caller, Order, ReportAnswer, Response},
     registry::Registry,
-    rows::{Mirror, Row, RowKey},
+    rows::{Mirror, Row, RowKey, Verified},
     tso::{NotNow, Tso},
 };
 
@@ -57,6 +57,7 @@ pub(super) struct Serving {
     pub(super) registry: Registry,
     pub(super) directory: Directory,
     pub(super) learners: Learners,
+    pub(super) verified: BTreeMap<RegionId, Verified>,
     pub(super) operations: Operations,
     pub(super) ids: LeaderIds,
     pub(super) timestamps: Timestamps,
@@ -143,6 +144,7 @@ impl Serving {
             registry: Registry::default(),
             directory: Directory::new(regions)?,
             learners: Learners::default(),
+            verified: BTreeMap::new(),
             operations: Operations::default(),
             ids: LeaderIds::default(),
             timestamps: Timestamps { tso, waiting: Vec::new(), confirming: None, is_used: false },
@@ -180,6 +182,10 @@ impl Serving {
             Row::Region(..) => unreachable!("the directory takes its rows together: they have to tile"),
             Row::Store(record) => self.registry.insert(record),
             Row::Bound(bound_ms) => self.timestamps.tso.set_bound(bound_ms),
+            Row::Verified(region_id, row) if row == Verified::default() => {
+                _ = self.verified.remove(&region_id)
+            }
+            Row::Verified(region_id, row) => _ = self.verified.insert(region_id, row),
         }
     }
 
@@ -208,6 +214,13 @@ impl Serving {
     pub(super) fn push(&mut self, store_id: StoreId, message: ReportAnswer) {
         let receiver = Caller { store_id, request_id: 0 };
         self.effects.push(Effect::Respond(receiver, Response::Report(Box::new(message))));
+    }
+
+    pub(super) fn order(&mut self, store_id: StoreId, order: Order) {
+        self.push(
+            store_id,
+            ReportAnswer { placement_term: self.term, orders: vec![order], ..ReportAnswer::default() },
+        );
     }
 
     /// Gives the timestamps taken under `tag`, if this store has shown that it still leads.

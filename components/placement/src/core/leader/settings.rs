@@ -2,7 +2,7 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use types::{AccessRole, ClusterSettings, Feature, Rights, WallTime};
+use types::{AccessRole, Balancing, ClusterSettings, Feature, Rights, WallTime};
 
 use super::serving::Serving;
 use crate::core::{
@@ -10,8 +10,8 @@ use crate::core::{
     ask::ChangeSettings,
     limits::{
         BACKUP_AGE_MAX, BACKUP_AGE_MIN, BACKUP_RECORD_BYTES_MAX, GRANTS_BYTES_MAX, MERGE_AFTER_MAX,
-        MERGE_AFTER_MIN, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN, SESSION_LIFE_MAX, SESSION_LIFE_MIN,
-        VERSION_LIFE_MAX, VERSION_LIFE_MIN,
+        MERGE_AFTER_MIN, REPLACE_AFTER_MAX, REPLACE_AFTER_MIN, SCRUB_EVERY_MAX, SCRUB_EVERY_MIN,
+        SESSION_LIFE_MAX, SESSION_LIFE_MIN, VERSION_LIFE_MAX, VERSION_LIFE_MIN, VOTER_COUNTS,
     },
 };
 
@@ -31,6 +31,16 @@ impl Serving {
             "a backup cannot be overdue",
         )?;
         check_time(ask.version_life, VERSION_LIFE_MIN..=VERSION_LIFE_MAX, "old versions cannot be removed")?;
+        let scrub_every = ask.scrub_every.filter(|time| !time.is_zero());
+        check_time(scrub_every, SCRUB_EVERY_MIN..=SCRUB_EVERY_MAX, "copies cannot be compared again")?;
+        if let Some(count) = ask.voter_count.filter(|count| !VOTER_COUNTS.contains(count)) {
+            let why = if count.is_multiple_of(2) && count > 0 {
+                ": an even number survives no more failures than one less"
+            } else {
+                ""
+            };
+            return Err(Error::Invalid(format!("a region has 1, 3, 5 or 7 copies, not {count}{why}")));
+        }
         let zones = ask.leader_zones.as_deref().unwrap_or_default();
         for (at, zone) in zones.iter().enumerate() {
             if zones[..at].contains(zone) {
@@ -66,8 +76,12 @@ pub(super) fn changed(
         ("merge_after", set(&mut new.merge_after, ask.merge_after)),
         ("backup_max_age", set(&mut new.backup_max_age, ask.backup_max_age)),
         ("version_life", set(&mut new.version_life, ask.version_life.map(Some))),
+        ("copies", set(&mut new.voter_count, ask.voter_count)),
+        ("balance_by", set(&mut new.balance_by, ask.balance_by)),
+        ("scrub_every", set(&mut new.scrub_every, ask.scrub_every.map(Some))),
     ];
-    check_records(&new)?;
+    new.is_trimming |= new.voter_count < old.voter_count;
+    check_records(old, &new)?;
     if new == *old {
         return Ok(new);
     }
@@ -107,11 +121,18 @@ fn record_backups(settings: &mut ClusterSettings, ask: &ChangeSettings) -> Resul
 }
 
 /// Refuses settings and records that an older binary would drop, or that are too large for the row.
-fn check_records(settings: &ClusterSettings) -> Result<(), Error> {
+fn check_records(old: &ClusterSettings, settings: &ClusterSettings) -> Result<(), Error> {
     let ClusterSettings { backup_max_age, last_backup, restore, cluster_version, .. } = settings;
-    let is_used = !backup_max_age.is_zero() || last_backup.is_some() || restore.is_some();
-    let lacks_transactions = settings.version_life.is_some() && !cluster_version.has(Feature::Transactions);
-    if lacks_transactions || (is_used && !cluster_version.has(Feature::BackupRecords)) {
+    let used = [
+        (Feature::BackupRecords, !backup_max_age.is_zero() || last_backup.is_some() || restore.is_some()),
+        (Feature::Transactions, settings.version_life.is_some()),
+        (
+            Feature::Balancing,
+            settings.voter_count != old.voter_count || settings.balance_by != Balancing::default(),
+        ),
+        (Feature::Scrub, settings.scrub_every.is_some()),
+    ];
+    if used.into_iter().any(|(feature, is_used)| is_used && !cluster_version.has(feature)) {
         return Err(Error::Invalid("this needs cluster version 2: run `sheaf upgrade finalize`".to_owned()));
     }
     let restore = restore

@@ -6,14 +6,16 @@ use std::{collections::BTreeMap, time::Duration};
 use actor::Now;
 use types::{
     Epoch, Incarnation, Instant, LeaderReport, PeerId, PeerIdentity, Region, RegionId, RegionRoute,
-    RegionSize, StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
+    RegionSize, Soundness, StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
 };
 
+use super::{load::Loads, scrub::Scrubs};
 use crate::core::{
     api::{OperationState, OperationStatus, may_lead},
     limits::{LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
     operation::{Operation, Seen},
     registry::Registry,
+    scheduler::RegionSummary,
     stand_in,
 };
 
@@ -39,6 +41,8 @@ pub(super) struct Soft {
     steps: BTreeMap<u64, Step>,
     /// Changes of peers that ended before their goal. The regions' leaders may still be at work on them.
     stopped: BTreeMap<RegionId, (u64, Instant)>,
+    pub(super) loads: Loads,
+    pub(super) scrubs: Scrubs,
 }
 
 /// The state of a store by its last report.
@@ -78,6 +82,10 @@ struct LeaderSoft {
 }
 
 impl LeaderSoft {
+    fn leads(&self, region: &Region) -> bool {
+        self.is_leading && region.find_peer(self.peer.id).is_some()
+    }
+
     /// Ends the leadership if it is this store's. Returns whether it was.
     fn resign(&mut self, store_id: StoreId) -> bool {
         self.peer.store_id == store_id && std::mem::take(&mut self.is_leading)
@@ -177,10 +185,25 @@ impl Soft {
         self.used_at.insert(region_id, now.monotonic);
     }
 
-    /// Returns the time for which this placement leader knows that a region was not used.
-    pub(super) fn unused_for(&self, now: Now, region_id: RegionId) -> Duration {
-        let used_at = self.used_at.get(&region_id).copied().unwrap_or_default();
-        now.monotonic.since(used_at.max(self.led_since).max(self.usage_since))
+    /// Returns a region as the scheduler sees it. It is cold if this placement leader knows of neither clients nor a split for
+    /// `merge_after`.
+    pub(super) fn summary_of<'a>(
+        &'a self,
+        now: Now,
+        region: &'a Region,
+        merge_after: Duration,
+    ) -> RegionSummary<'a> {
+        let last = self.leaders.get(&region.id);
+        let leader = last.filter(|leader| leader.leads(region));
+        let is_old = |at: Instant| now.monotonic.since(at) >= merge_after;
+        let may_be_cold = !merge_after.is_zero() && is_old(self.led_since.max(self.usage_since));
+        RegionSummary {
+            region,
+            leader: leader.map(|leader| leader.peer.store_id),
+            is_cold: may_be_cold && self.used_at.get(&region.id).is_none_or(|at| is_old(*at)),
+            troubled_peers: leader.map_or([&[], &[]], |leader| [&leader.down_peers, &leader.pending_peers]),
+            size_bytes: last.map(|leader| leader.size.size_bytes),
+        }
     }
 
     /// Returns the size of a region; `None`: no leader has reported it.
@@ -194,11 +217,6 @@ impl Soft {
             Some(leader) => Seen { leader: Some(leader.peer.store_id), pending_peers: &leader.pending_peers },
             None => Seen::default(),
         }
-    }
-
-    /// Returns the peers of a region that are down, and those that are far behind.
-    pub(super) fn troubled_peers(&self, region: &Region) -> [&[PeerId]; 2] {
-        self.leader_of(region).map_or([&[], &[]], |leader| [&leader.down_peers, &leader.pending_peers])
     }
 
     /// Notes the progress of an operation, and returns the time of its last step.
@@ -238,7 +256,7 @@ impl Soft {
     }
 
     /// Returns the route to a region: its row and its leader.
-    pub(super) fn route(&self, now: Now, region: &Region) -> RegionRoute {
+    pub(super) fn route(&self, now: Now, region: &Region, soundness: Soundness) -> RegionRoute {
         // A silent store leads nothing any more, whatever its last report says.
         let leader = self.leader_of(region).filter(|leader| self.is_live(now, leader.peer.store_id));
         RegionRoute {
@@ -248,6 +266,7 @@ impl Soft {
             down_peers: leader.map(|leader| leader.down_peers.clone()).unwrap_or_default(),
             pending_peers: leader.map(|leader| leader.pending_peers.clone()).unwrap_or_default(),
             size: self.size(region.id).unwrap_or_default(),
+            soundness,
         }
     }
 
@@ -261,6 +280,7 @@ impl Soft {
             last_heard: soft.map_or(WallTime(0), |store| store.heard_at.wall),
             is_live: self.may_be_live(now, record.id) || self.registered.get(&record.id).is_some_and(is_new),
             obstacle,
+            hot_spot: self.loads.hot_spots.get(&record.id).cloned().unwrap_or_default(),
         }
     }
 
@@ -290,7 +310,6 @@ impl Soft {
     }
 
     fn leader_of(&self, region: &Region) -> Option<&LeaderSoft> {
-        let leader = self.leaders.get(&region.id).filter(|leader| leader.is_leading);
-        leader.filter(|leader| region.find_peer(leader.peer.id).is_some())
+        self.leaders.get(&region.id).filter(|leader| leader.leads(region))
     }
 }

@@ -5,7 +5,7 @@
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{Region, RegionId, StoreRecord};
+use types::{Feature, Region, RegionId, StoreRecord};
 
 use super::{Effect, Tag, serving::Serving};
 use crate::core::{
@@ -39,13 +39,20 @@ pub(super) struct Transaction {
     next_id: u64,
     /// The part of the new ids that the placement leader keeps for itself.
     own_ids: IdBlock,
+    /// False while the rows of operations must lack their reasons.
+    keeps_reasons: bool,
     /// The placement leader sends them as soon as the rows are committed.
     pub(super) answers: Vec<(Caller, Response)>,
 }
 
 impl Transaction {
     pub(super) fn add(&mut self, row: Row) {
-        self.write(&row);
+        if let (Row::Operation(id, Some(status)), false) = (&row, self.keeps_reasons) {
+            let operation = Operation { why: String::new(), ..status.operation.clone() };
+            self.write(&Row::Operation(*id, Some(OperationStatus { operation, ..status.clone() })));
+        } else {
+            self.write(&row);
+        }
         self.rows.push(row);
     }
 
@@ -85,6 +92,12 @@ impl Transaction {
     /// store could otherwise wait for ever.
     pub(super) fn changes_status(&self) -> bool {
         self.changes_stores() || self.begun().next().is_some()
+    }
+
+    /// Returns whether a region's descriptor changes, or an operation on it begins or ends.
+    pub(super) fn changes_region(&self, id: RegionId) -> bool {
+        self.replacements.iter().flat_map(|it| &it.removed).any(|region| region.id == id)
+            || self.operations().any(|status| status.operation.region_ids().any(|other| other == id))
     }
 
     pub(super) fn has_room(&self) -> bool {
@@ -188,12 +201,27 @@ impl Serving {
                     OperationKind::Scatter => "scatter",
                     OperationKind::Merge => "merge",
                 };
-                metrics::counter!(names::PLACEMENT_OPERATIONS, "kind" => kind).increment(1);
+                let Operation { id: operation, region_id, why, .. } = &status.operation;
+                let is_new = self.operations.find(*operation).is_none();
+                metrics::counter!(names::PLACEMENT_OPERATIONS, "kind" => kind).increment(u64::from(is_new));
+                // The end of a transfer has an event, and follows at once.
+                if let Some(region) = self.find_region(*region_id).filter(|_| !why.is_empty())
+                    && status.kind() != OperationKind::TransferLeader
+                {
+                    let (change, region) = (status.operation.describe(region), region_id.0);
+                    tracing::info!(name: telemetry::EVENT, region, operation, why, "region {region} {change}: {why}");
+                }
             }
             Row::Operation(_, Some(status)) => {
                 if let (OperationState::Done, Some(leader)) = (status.state, status.operation.goal.leader()) {
                     let (region, store) = (status.operation.region_id.0, leader.0);
-                    tracing::info!(name: telemetry::EVENT, region, store, "store {store} leads region {region}");
+                    let why = if status.kind() == OperationKind::TransferLeader {
+                        &status.operation.why
+                    } else {
+                        ""
+                    };
+                    let colon = if why.is_empty() { "" } else { ": " };
+                    tracing::info!(name: telemetry::EVENT, region, store, why, "store {store} leads region {region}{colon}{why}");
                 }
                 self.soft.end_operation(self.now, status);
             }
@@ -206,6 +234,10 @@ impl Serving {
                     tracing::info!(name: telemetry::EVENT, version, "cluster version {version} is active");
                 }
             }
+            // The part of a disputed region has not been compared yet.
+            Row::Verified(id, row) if row.is_disputed && self.find_region(*id).is_none() => {
+                self.soft.scrubs.want(*id)
+            }
             Row::Bound(_) => self.timestamps.is_used = false,
             Row::Address(..)
             | Row::Learners(..)
@@ -213,13 +245,15 @@ impl Serving {
             | Row::Operation(_, None)
             | Row::Region(..)
             | Row::Settings(_)
-            | Row::Store(_) => {}
+            | Row::Store(_)
+            | Row::Verified(..) => {}
         }
     }
 
     fn draft_transaction(&mut self) -> Transaction {
         let (next_id, room_bytes) = (self.ids.next_row, self.txn_bytes_max);
-        let mut txn = Transaction { next_id, room_bytes, ..Transaction::default() };
+        let keeps_reasons = self.settings.cluster_version.has(Feature::Balancing);
+        let mut txn = Transaction { next_id, room_bytes, keeps_reasons, ..Transaction::default() };
         self.draft_bound(&mut txn);
         self.end_operations(&mut txn);
         self.draft_queue(&mut txn);
@@ -232,6 +266,7 @@ impl Serving {
         self.operations.to_forget(ended_count).for_each(|id| txn.add(Row::Operation(id, None)));
         self.draft_lease(&mut txn);
         self.draft_directory(&mut txn);
+        self.scrub(&mut txn);
         txn
     }
 
@@ -294,12 +329,14 @@ impl Serving {
             }
             let inherited = self.learners.inherited(&replacement, |id| self.intended_learners(id));
             inherited.into_iter().for_each(|(id, store_ids)| txn.add(Row::Learners(id, store_ids)));
+            self.inherit_verified(&replacement, txn);
             txn.replace(replacement);
         }
     }
 
     fn commit_directory(&mut self, replacements: &[Replacement]) {
         self.directory.commit(replacements);
+        replacements.iter().for_each(|replacement| self.soft.loads.inherit(self.now.monotonic, replacement));
         // An operator may split a region ahead of its load.
         for split in replacements.iter().filter(|replacement| replacement.added.len() > 1) {
             split.added.iter().for_each(|region| self.soft.note_use(self.now, region.id));

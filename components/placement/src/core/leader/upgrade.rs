@@ -40,7 +40,11 @@ impl Serving {
             && !txn.changes_stores()
             && self.registry.members().all(|row| row.data_format >= target)
         {
-            txn.add(Row::Settings(ClusterSettings { cluster_version: target, ..self.next_settings() }));
+            let mut settings = ClusterSettings { cluster_version: target, ..self.next_settings() };
+            settings
+                .changed
+                .insert(ClusterSettings::VERSION_CHANGE.to_owned(), (String::new(), self.now.wall));
+            txn.add(Row::Settings(settings));
         }
     }
 
@@ -59,7 +63,7 @@ impl Serving {
         )))
     }
 
-    fn next_settings(&self) -> ClusterSettings {
+    pub(super) fn next_settings(&self) -> ClusterSettings {
         ClusterSettings { revision: self.settings.revision + 1, ..self.settings.clone() }
     }
 }

@@ -68,6 +68,7 @@ impl Serving {
             | LeaderCall::ScatterRegions(_)
             | LeaderCall::Rehearse(_)
             | LeaderCall::ReportWait(_)
+            | LeaderCall::VerifyRegion(_)
             | LeaderCall::ListOperations(_) => unreachable!("the queue holds only writes"),
         };
         Ok(Some(answer))

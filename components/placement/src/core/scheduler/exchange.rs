@@ -1,4 +1,4 @@
-//! Balances the bytes of peers once their numbers are balanced: a store gives another one a voter of a large region for a
+//! Balances the bytes of peers once their numbers are as balanced as they can be: a store gives another one a voter of a large region for a
 //! voter of a smaller one, so no number changes. A store that has one peer more may give one for nothing.
 //!
 //! - Stores are balanced as soon as none has much more than another: a tenth of the average, or the error that reports allow. An
@@ -11,46 +11,47 @@
 use types::StoreId;
 
 use super::{
-    ClusterView, Goals, RegionSummary,
+    ClusterView, Goals, RegionSummary, mebibytes,
     movable::{Movable, Move, Potential, are_counts_balanced, by_bytes, tolerance_bytes},
     tie_break,
 };
-use crate::core::limits::{EXCHANGE_WORTH_PERCENT, SIZE_STEP_BYTES, SIZES_UNKNOWN_PERCENT};
+use crate::core::limits::{EXCHANGE_WORTH_PERCENT, SIZE_STEP_BYTES};
 
 /// The move of a large region from one store to another, and of a smaller one back. The second may be missing.
 type Exchange<'a> = (Move<'a>, Option<Move<'a>>);
 
 pub(super) fn exchange<'a>(view: &mut ClusterView<'a>, movable: &mut Movable<'a>, goals: &mut Goals) {
-    if !are_counts_balanced(view) || !are_sizes_known(view) {
+    let is_moving = view.stores.values().any(|store| store.arriving_count > 0);
+    if (is_moving && !are_counts_balanced(view)) || !movable.are_sizes_known() {
         return;
     }
     while view.budget >= 2
         && let Some((large, small)) = find_exchange(view, movable)
     {
         let before = Potential::of(view);
-        movable.add_move(view, goals, large);
+        let [more, fewer] = [large.from, large.to].map(|id| {
+            format!("store {id} has {}{}", mebibytes(view.store(id).size_bytes), view.store(id).disk.remark())
+        });
+        let why = format!("{more}, and {fewer}");
+        movable.add_move(view, goals, large, why.clone());
         if let Some(small) = small {
-            movable.add_move(view, goals, small);
+            movable.add_move(view, goals, small, format!("it changes places with a larger region: {why}"));
         }
-        debug_assert!(Potential::of(view) < before, "an exchange brings two stores closer");
-        debug_assert!(are_counts_balanced(view), "an exchange changes no number");
+        debug_assert!(Potential::of(view).has_fewer_bytes(before), "an exchange brings two stores closer");
     }
-}
-
-fn are_sizes_known(view: &ClusterView<'_>) -> bool {
-    let unknown_count = view.regions.iter().filter(|summary| summary.size_bytes.is_none()).count();
-    unknown_count * 100 <= view.regions.len() * SIZES_UNKNOWN_PERCENT
 }
 
 /// Returns an exchange between the store with the most bytes and the one with the fewest, if they differ by too much and have
 /// regions to exchange; else between the next ones.
 fn find_exchange<'a>(view: &ClusterView<'_>, movable: &Movable<'a>) -> Option<Exchange<'a>> {
     let stores = by_bytes(view);
-    let tolerance_bytes = tolerance_bytes(&stores);
+    let tolerance_bytes = tolerance_bytes(view);
     for (more, from) in stores.iter().rev().copied() {
-        let is_apart = |(fewer, _): &(u64, StoreId)| more.saturating_sub(*fewer) > tolerance_bytes;
-        for (fewer, to) in stores.iter().copied().take_while(is_apart) {
-            let between = Between { view, from, to, apart_bytes: more - fewer };
+        for (_, to) in
+            stores.iter().copied().take_while(|(fewer, _)| more.saturating_sub(*fewer) > tolerance_bytes)
+        {
+            let Some(apart_bytes) = view.apart_bytes(from, to, tolerance_bytes) else { continue };
+            let between = Between { view, from, to, apart_bytes };
             if let Some(found) = between.find_exchange(movable) {
                 return Some(found);
             }
@@ -73,14 +74,14 @@ type Rank = (u64, usize, u64, u64, u64);
 impl Between<'_> {
     fn find_exchange<'a>(&self, movable: &Movable<'a>) -> Option<Exchange<'a>> {
         let (from, to) = (self.view.store(self.from), self.view.store(self.to));
-        if !from.may_give() || !to.may_get() {
+        if !from.may_give() || !to.may_get() || !to.is_target() {
             return None;
         }
         let mut smaller: Vec<Side<'_, 'a>> = Vec::new();
         if to.may_give() && from.may_get() {
             smaller.extend(self.side(movable, self.to, self.from));
         }
-        if self.view.counted(self.from) == self.view.counted(self.to) + 1 {
+        if self.view.share(self.from, -1) == self.view.share(self.to, 1) {
             smaller.push(Side::NOTHING);
         }
         let larger: Vec<Side<'_, 'a>> = self.side(movable, self.from, self.to).collect();

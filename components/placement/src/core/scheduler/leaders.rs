@@ -3,14 +3,14 @@
 //! stores, which lead as many regions as before. A store that drains, or reports that it should lead nothing now, hands over
 //! all regions that another store can lead.
 //!
-//! Only the number of leaders counts. A leader costs work, not room, and bytes say little about work. Besides, a region's
+//! Only the number of leaders counts, and no transfer adds to an overload. Bytes say little about work. Besides, a region's
 //! size is its leader's estimate: a transfer would change the very measure, and balancing might never end.
 
 use std::{cmp::Reverse, collections::BTreeMap, iter::successors};
 
-use types::{Goal, RegionId, StoreId};
+use types::{Goal, RegionId, StoreId, StoreState};
 
-use super::{ClusterView, Goals, RegionSummary, StoreSummary, tie_break};
+use super::{Busy, Change, ClusterView, Goals, RegionSummary, tie_break};
 use crate::core::limits::TRANSFERS_RUNNING_MAX;
 
 pub(super) fn balance(view: &mut ClusterView<'_>, goals: &mut Goals) {
@@ -18,15 +18,35 @@ pub(super) fn balance(view: &mut ClusterView<'_>, goals: &mut Goals) {
         return;
     }
     let mut led = Led::new(view);
-    while let Some(path) = find_path(view, &led) {
-        let before = Potential::of(view);
+    while let Some(path) = find_path(view, &mut led) {
+        let (before, why) = (Potential::of(view), why(view, &path));
         for Transfer { region_id, from, to } in path {
-            led.0.entry(from).or_default().retain(|summary| summary.region.id != region_id);
-            goals.push((region_id, Goal::Leader(to)));
+            led.regions.entry(from).or_default().retain(|at| view.regions[*at].region.id != region_id);
+            led.heirs.remove(&from);
+            goals.push(Change { region_id, goal: Goal::Leader(to), why: why.clone() });
             view.budget -= 1;
             view.count_transfer(from, to);
+            if let Some(load) = view.busy.get(&region_id).map(Busy::of_leadership) {
+                view.count_load(from, to, load);
+                led.heirs.clear();
+            }
         }
         debug_assert!(Potential::of(view) < before, "transfers bring two stores closer");
+    }
+}
+
+fn why(view: &ClusterView<'_>, path: &[Transfer]) -> String {
+    let (from, to) = (path[0].from, path[path.len() - 1].to);
+    let (source, target) = (view.store(from), view.store(to));
+    match source.state {
+        StoreState::Up if source.is_unfit => format!("store {from} reports that it should lead nothing"),
+        StoreState::Up => {
+            format!(
+                "store {from} leads {} regions, and store {to} leads {}",
+                source.leader_count, target.leader_count
+            )
+        }
+        StoreState::Draining | StoreState::Removed => format!("store {from} is being drained"),
     }
 }
 
@@ -46,7 +66,12 @@ struct Transfer {
 }
 
 /// The regions that can be handed over, by the store that leads them.
-struct Led<'a>(BTreeMap<StoreId, Vec<RegionSummary<'a>>>);
+struct Led {
+    /// Their places in the view.
+    regions: BTreeMap<StoreId, Vec<usize>>,
+    /// The answers of [`Led::heirs`].
+    heirs: BTreeMap<StoreId, BTreeMap<StoreId, (u64, RegionId)>>,
+}
 
 impl Potential {
     fn of(view: &ClusterView<'_>) -> Potential {
@@ -61,35 +86,45 @@ impl Potential {
     }
 }
 
-impl<'a> Led<'a> {
-    fn new(view: &ClusterView<'a>) -> Led<'a> {
-        let mut by_store: BTreeMap<StoreId, Vec<RegionSummary<'a>>> = BTreeMap::new();
-        for summary in &view.regions {
-            // A suspected store would not get its goal, and its regions are about to elect other leaders.
-            let leader = summary.leader.filter(|id| !view.store(*id).is_suspected);
-            if let Some(leader) = leader.filter(|_| summary.is_plain(|_| true)) {
-                by_store.entry(leader).or_default().push(*summary);
+impl Led {
+    fn new(view: &ClusterView<'_>) -> Led {
+        let mut regions: BTreeMap<StoreId, Vec<usize>> = BTreeMap::new();
+        for (at, summary) in view.regions.iter().enumerate() {
+            if let Some(leader) = summary.leader.filter(|_| summary.is_plain(|_| true)) {
+                regions.entry(leader).or_default().push(at);
             }
         }
-        Led(by_store)
+        // A suspected store would not get its goal, and its regions are about to elect other leaders.
+        regions.retain(|id, _| !view.store(*id).is_suspected);
+        Led { regions, heirs: BTreeMap::new() }
     }
 
-    /// Returns the stores to which a store can hand over a region, each with one such region.
-    fn heirs(&self, view: &ClusterView<'_>, from: StoreId) -> BTreeMap<StoreId, RegionId> {
-        let mut heirs: BTreeMap<StoreId, (u64, RegionId)> = BTreeMap::new();
-        let stays_preferred = view.store(from).may_lead() && view.store(from).location.is_preferred;
-        let is_heir = |store: StoreSummary| {
-            store.is_heard() && store.may_lead() && (store.location.is_preferred || !stays_preferred)
-        };
-        for RegionSummary { region, .. } in self.0.get(&from).into_iter().flatten() {
-            let others = region.peers.iter().map(|peer| peer.store_id).filter(|to| *to != from);
-            for to in others.filter(|to| is_heir(view.store(*to))) {
-                let choice = (tie_break(view.seed, region.id, to), region.id);
-                let best = heirs.entry(to).or_insert(choice);
-                *best = choice.min(*best);
+    /// Returns the stores to which a store can hand over a region, each with one such region behind its rank.
+    fn heirs(&mut self, view: &ClusterView<'_>, from: StoreId) -> &BTreeMap<StoreId, (u64, RegionId)> {
+        self.heirs.entry(from).or_insert_with(|| {
+            let mut heirs = BTreeMap::new();
+            for RegionSummary { region, .. } in
+                self.regions.get(&from).into_iter().flatten().map(|at| &view.regions[*at])
+            {
+                let others = region.peers.iter().map(|peer| peer.store_id).filter(|to| *to != from);
+                for to in others.filter(|to| view.allows_transfer(region.id, from, *to)) {
+                    let choice = (tie_break(view.seed, region.id, to), region.id);
+                    let best = heirs.entry(to).or_insert(choice);
+                    *best = choice.min(*best);
+                }
             }
-        }
-        heirs.into_iter().map(|(to, (_, region_id))| (to, region_id)).collect()
+            heirs.retain(|to, _| view.is_heir(from, *to));
+            heirs
+        })
+    }
+}
+
+impl ClusterView<'_> {
+    /// Returns whether a store may take a leadership from another one.
+    pub(super) fn is_heir(&self, from: StoreId, to: StoreId) -> bool {
+        let (from, to) = (self.store(from), self.store(to));
+        let stays_preferred = from.may_lead() && from.location.is_preferred;
+        to.is_heard() && to.may_lead() && (to.location.is_preferred || !stays_preferred)
     }
 }
 
@@ -110,25 +145,28 @@ fn are_balanced(view: &ClusterView<'_>) -> bool {
 
 /// Returns the next transfers, in order: from a store that should lead nothing or, if there is none, from the one that leads
 /// most and can hand over.
-fn find_path(view: &ClusterView<'_>, led: &Led<'_>) -> Option<Vec<Transfer>> {
+fn find_path(view: &ClusterView<'_>, led: &mut Led) -> Option<Vec<Transfer>> {
     let mut sources: Vec<_> = view.stores.iter().filter(|(_, store)| store.leader_count > 0).collect();
     sources.sort_by_key(|(_, store)| (store.may_lead(), Reverse(store.leader_count)));
     sources.into_iter().find_map(|(id, _)| find_path_from(view, led, *id))
 }
 
 /// Returns the shortest way to a store that leads fewer regions; of several stores, to the one that leads fewest.
-fn find_path_from(view: &ClusterView<'_>, led: &Led<'_>, source: StoreId) -> Option<Vec<Transfer>> {
+fn find_path_from(view: &ClusterView<'_>, led: &mut Led, source: StoreId) -> Option<Vec<Transfer>> {
     let steps_max = view.budget.min(TRANSFERS_RUNNING_MAX.saturating_sub(view.transfers_running));
     let store = view.store(source);
     let count = |id: &StoreId| view.store(*id).leader_count;
     let is_wanted = |id: &&StoreId| !store.may_lead() || count(id) + 2 <= store.leader_count;
+    if !view.stores.keys().any(|id| is_wanted(&id) && view.is_heir(source, *id)) {
+        return None;
+    }
     // The last transfer on the way to each store.
     let mut steps: BTreeMap<StoreId, Transfer> = BTreeMap::new();
     let mut reached = vec![source];
     for _ in 0..steps_max {
         let mut next = Vec::new();
         for from in reached {
-            for (to, region_id) in led.heirs(view, from) {
+            for (&to, &(_, region_id)) in led.heirs(view, from) {
                 if to != source && !steps.contains_key(&to) {
                     steps.insert(to, Transfer { region_id, from, to });
                     next.push(to);

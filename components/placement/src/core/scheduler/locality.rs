@@ -7,7 +7,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use types::{ClusterSettings, Goal, PeerIdentity, PeerRole, Region, StoreId, StoreRecord};
 
-use super::{ClusterView, Goals, RegionSummary, StoreSummary, repair::voters_of, tie_break};
+use super::{Change, ClusterView, Goals, RegionSummary, StoreSummary, repair::voters_of, tie_break};
 
 /// The place of a store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,13 +49,15 @@ pub(super) fn spread(view: &mut ClusterView<'_>, goals: &mut Goals) {
     if view.placement_group_changing.is_none()
         && view.budget > 0
         && let Some(group) = view.placement_group
-        && let Some(goal) = spread_region(view, group, &mut settled)
+        && let Some(change) = spread_region(view, group, &mut settled)
     {
         view.budget -= 1;
-        goals.push((group.id, goal));
+        goals.push(change);
     }
+    let has_preference = view.stores.values().any(|store| store.location.is_preferred);
     view.take_goals(goals, |view, summary| {
-        summary.is_healthy().then(|| spread_region(view, summary.region, &mut settled))?
+        (summary.is_healthy() && !view.is_in_own_zones(summary.region, has_preference))
+            .then(|| spread_region(view, summary.region, &mut settled))?
     });
 }
 
@@ -63,8 +65,9 @@ fn spread_region(
     view: &mut ClusterView<'_>,
     region: &Region,
     settled: &mut BTreeSet<Vec<StoreId>>,
-) -> Option<Goal> {
-    let voters = voters_of(region);
+) -> Option<Change> {
+    let mut voters = voters_of(region);
+    voters.sort_unstable();
     if settled.contains(&voters) || region.configuration().is_joint() {
         return None;
     }
@@ -72,9 +75,16 @@ fn spread_region(
         settled.insert(voters);
         return None;
     };
-    let voters = exchanged(&voters, from, to);
+    let (before, voters) = (view.colocation(&voters), exchanged(&voters, from, to));
+    let after = view.colocation(&voters);
+    let why = match (0..3).find(|level| before.pair_counts[*level] != after.pair_counts[*level]) {
+        Some(level) => {
+            format!("its copy on store {from} shares a {} with another one", ["zone", "rack", "host"][level])
+        }
+        None => "it has no copy in a zone that should lead".to_owned(),
+    };
     view.count_peer_move(from, to, 0);
-    Some(Goal::on_stores(region, &voters, &view.staying_learners(region, &voters)))
+    Some(Change::new(region, Goal::on_stores(region, &voters, &view.staying_learners(region, &voters)), why))
 }
 
 /// Returns the move that lowers the colocation most. If its stores are busy, the region waits: a lesser move would cost a
@@ -87,7 +97,7 @@ fn find_move(view: &ClusterView<'_>, region: &Region, voters: &[StoreId]) -> Opt
         let (source, target) = (view.store(from), view.store(to));
         let colocation = view.colocation(&exchanged(voters, from, to));
         let is_busy = !source.may_give() || !target.may_get();
-        let load = (target.peer_count, Reverse(source.peer_count));
+        let load = (target.fullness(), Reverse(source.fullness()));
         (colocation, is_busy, load, tie_break(view.seed, region.id, to), from, to)
     };
     let targets =
@@ -106,7 +116,8 @@ pub(super) fn prefer_leaders(view: &mut ClusterView<'_>, goals: &mut Goals) {
         let from = summary.leader.filter(|id| !view.store(*id).location.is_preferred)?;
         let to = find_heir(view, summary)?;
         view.count_transfer(from, to);
-        Some(Goal::Leader(to))
+        let why = format!("store {from} is in no zone that should lead");
+        Some(Change::new(summary.region, Goal::Leader(to), why))
     });
 }
 
@@ -115,7 +126,7 @@ fn find_heir(view: &ClusterView<'_>, summary: &RegionSummary<'_>) -> Option<Stor
         peer.role == PeerRole::Voter && summary.troubled_peers.iter().all(|ids| !ids.contains(&peer.id))
     };
     let store_ids = summary.region.peers.iter().filter(follows).map(|peer| peer.store_id);
-    store_ids.filter(|id| is_heir(&view.store(*id))).min_by_key(|id| (view.store(*id).leader_count, *id))
+    store_ids.filter(|id| is_heir(view.store(*id))).min_by_key(|id| (view.store(*id).leader_count, *id))
 }
 
 fn is_heir(store: &StoreSummary) -> bool {
@@ -128,6 +139,17 @@ pub(super) fn exchanged(voters: &[StoreId], from: StoreId, to: StoreId) -> Vec<S
 }
 
 impl ClusterView<'_> {
+    /// Returns true only if no set of stores has less colocation. It is quick, for every look asks it of every region.
+    fn is_in_own_zones(&self, region: &Region, has_preference: bool) -> bool {
+        let (mut zones, mut is_led_well) = (0_u128, !has_preference);
+        for peer in &region.peers {
+            let location = &self.store(peer.store_id).location;
+            zones |= 1 << (location.domains[0] % 128);
+            is_led_well |= location.is_preferred && peer.role == PeerRole::Voter;
+        }
+        is_led_well && zones.count_ones() as usize == region.peers.len()
+    }
+
     pub(super) fn colocation(&self, voters: &[StoreId]) -> Colocation {
         let mut colocation = Colocation { pair_counts: [0; 3], lacks_preferred: true };
         for (at, one) in voters.iter().map(|id| self.store(*id).location).enumerate() {

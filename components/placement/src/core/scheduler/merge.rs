@@ -3,9 +3,9 @@
 
 use std::cmp::Reverse;
 
-use types::{Goal, Region, RegionId, StoreId};
+use types::{Goal, Region, StoreId};
 
-use super::{ClusterView, Goals, RegionSummary, repair::voters_of};
+use super::{Change, ClusterView, Goals, RegionSummary, mebibytes, repair::voters_of};
 
 pub(super) fn merge(view: &mut ClusterView<'_>, goals: &mut Goals) {
     if !view.regions.iter().any(|summary| summary.is_cold) {
@@ -56,13 +56,12 @@ fn may_merge(view: &ClusterView<'_>, left: &RegionSummary<'_>, right: &RegionSum
 }
 
 /// Returns the next step of a pair; `None` while a store that it needs is busy or full.
-fn goal_of(
-    view: &mut ClusterView<'_>,
-    left: RegionSummary<'_>,
-    right: RegionSummary<'_>,
-) -> Option<(RegionId, Goal)> {
+fn goal_of(view: &mut ClusterView<'_>, left: RegionSummary<'_>, right: RegionSummary<'_>) -> Option<Change> {
+    let size = mebibytes(left.size_bytes.unwrap_or(0) + right.size_bytes.unwrap_or(0));
+    let why =
+        |other: &Region| format!("no client uses it or region {}, and together they have {size}", other.id);
     if left.region.has_stores_of(right.region) {
-        return Some((left.region.id, Goal::absorbing(right.region)));
+        return Some(Change::new(left.region, Goal::absorbing(right.region), why(right.region)));
     }
     let rank = |summary: &RegionSummary<'_>| {
         (view.colocation(&voters_of(summary.region)), Reverse(summary.size_bytes))
@@ -70,11 +69,12 @@ fn goal_of(
     let (staying, moving) = if rank(&left) <= rank(&right) { (left, right) } else { (right, left) };
     let (from, to) = (voters_of(moving.region), voters_of(staying.region));
     let arriving: Vec<StoreId> = to.iter().copied().filter(|id| !from.contains(id)).collect();
-    if !arriving.iter().all(|id| view.store(*id).may_get()) {
+    if !arriving.iter().all(|id| view.store(*id).may_get() && view.store(*id).is_target()) {
         return None;
     }
     for (from, to) in from.into_iter().filter(|id| !to.contains(id)).zip(arriving) {
         view.count_peer_move(from, to, moving.size_bytes.unwrap_or(0));
     }
-    Some((moving.region.id, Goal::on_stores(moving.region, &to, &[])))
+    let why = format!("a merge follows: {}", why(staying.region));
+    Some(Change::new(moving.region, Goal::on_stores(moving.region, &to, &[]), why))
 }

@@ -1,6 +1,6 @@
 //! Scheduling: a pure, seeded function from a view of the cluster to goals for its regions. Repair comes first, then
-//! locality, then the regions that operators scatter, then merges. The rest of the budget balances the stores: numbers of peers,
-//! then their bytes, then numbers of leaders.
+//! locality, then the regions that operators scatter, then merges. The rest of the budget balances the stores: free space, load,
+//! numbers of peers, their bytes, and numbers of leaders. No kind undoes the work of one before it.
 //!
 //! A scheduler sees no rows, terms or messages, and keeps no state. To add one, write a file here, a call in [`plan`] and a
 //! script in `testdata`.
@@ -8,29 +8,35 @@
 mod balance;
 mod exchange;
 mod leaders;
+mod load;
 mod locality;
 mod merge;
 mod movable;
 mod repair;
 mod scatter;
+mod space;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
     time::Duration,
 };
 
-use types::{Goal, PeerId, PeerRole, Region, RegionId, StoreId, StoreState};
+use bytes::Bytes;
+use types::{Balance, Balancing, Goal, PeerId, PeerRole, Region, RegionId, StoreId, StoreState};
 
 use self::movable::Movable;
 pub(crate) use self::{
+    load::Busy,
     locality::Location,
     repair::{Stuck, placement_voter_count, provisional_voters_max, voters_of},
     scatter::{Scatter, ScatterOutcome, Tally},
+    space::Disk,
 };
 use super::limits::{GROUP_ONE_HEAD_START, OPERATIONS_PER_SOURCE_MAX, OPERATIONS_PER_TARGET_MAX};
 
 /// The cluster as a scheduler sees it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ClusterView<'a> {
     pub stores: BTreeMap<StoreId, StoreSummary>,
     /// `None`: no leader has reported it yet.
@@ -41,12 +47,19 @@ pub(crate) struct ClusterView<'a> {
     pub regions: Vec<RegionSummary<'a>>,
     /// Learners that operators want where they are.
     pub wanted_learners: BTreeSet<PeerId>,
+    /// The regions with many requests.
+    pub busy: BTreeMap<RegionId, Busy>,
+    /// The damaged peers, with `true` for those in quarantine.
+    pub damaged: BTreeMap<PeerId, bool>,
     /// The number of voters that a region should have. The placement group has its own rule.
     pub voter_count: usize,
+    /// True if a region with more voters loses them.
+    pub is_trimming: bool,
     /// The size of the largest region that a merge may make.
     pub merge_bytes_max: u64,
-    /// True if peers and leaders are balanced.
-    pub is_balancing: bool,
+    pub balancing: Balancing,
+    /// The load against which stores are measured. [`plan`] sets it.
+    pub mean_load: u64,
     /// The number of operations that may begin.
     pub budget: usize,
     /// The number of leaders that are being handed over.
@@ -98,10 +111,23 @@ pub(crate) struct StoreSummary {
     pub leaving_count: usize,
     /// The number of regions of the client keyspace that the store leads, or is about to lead.
     pub leader_count: usize,
+    pub disk: Disk,
+    /// The requests a second after all running operations. [`Busy`] says how they count.
+    pub load: u64,
+    /// True if the looks of the last seconds have found it overloaded.
+    pub is_overloaded: bool,
 }
 
-/// Regions that should change now, each with its goal.
-pub(crate) type Goals = Vec<(RegionId, Goal)>;
+/// A region that should change now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Change {
+    pub region_id: RegionId,
+    pub goal: Goal,
+    /// The reason with its figures, for people.
+    pub why: String,
+}
+
+pub(crate) type Goals = Vec<Change>;
 
 /// The result of a look at the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -114,11 +140,19 @@ pub(crate) struct Plan {
     pub stuck: BTreeMap<StoreId, Stuck>,
     /// True if every region was looked at: `stuck` lacks none.
     pub has_seen_all: bool,
+    /// The stores with too much load.
+    pub overloaded: BTreeSet<StoreId>,
+    /// Regions to split at a key, each with the reason.
+    pub splits: Vec<(RegionId, Bytes, String)>,
+    /// The load of overloaded stores that no split can divide, in words.
+    pub hot_spots: BTreeMap<StoreId, String>,
 }
 
 /// Looks at the cluster, and returns the changes to begin and the ones that cannot begin.
 pub(crate) fn plan(mut view: ClusterView<'_>, scatters: Vec<Scatter>) -> Plan {
     let mut plan = Plan::default();
+    space::weigh(&mut view);
+    load::measure(&mut view, &mut plan);
     repair::repair(&mut view, &mut plan);
     if view.is_group_first() {
         return plan;
@@ -130,44 +164,52 @@ pub(crate) fn plan(mut view: ClusterView<'_>, scatters: Vec<Scatter>) -> Plan {
         plan.scattered.extend(scatter::scatter(&mut view, asked, &mut plan.goals));
     }
     merge::merge(&mut view, &mut plan.goals);
-    if view.is_balancing {
-        balance_peers(&mut view, &mut plan.goals);
+    load::spread(&mut view, &mut plan);
+    balance_peers(&mut view, &mut plan.goals);
+    if view.balancing.has(Balance::Leaders) {
         leaders::balance(&mut view, &mut plan.goals);
     }
     plan
 }
 
 fn balance_peers(view: &mut ClusterView<'_>, goals: &mut Goals) {
+    let by_copies = view.balancing.has(Balance::Copies) && !movable::are_counts_balanced(view);
+    let by_space =
+        view.balancing.has(Balance::Space) && !(space::has_room(view) && movable::are_bytes_balanced(view));
     // While the placement group changes, the stores' counts include its peers, old and new.
-    if view.placement_group_changing.is_some() || movable::are_balanced(view) {
+    if view.placement_group_changing.is_some() || view.budget == 0 || !(by_copies || by_space) {
         return;
     }
     let mut movable = Movable::new(view);
-    let repaired_count = goals.len();
-    balance::balance(view, &mut movable, goals);
-    exchange::exchange(view, &mut movable, goals);
-    let moving: BTreeSet<RegionId> = goals[repaired_count..].iter().map(|(id, _)| *id).collect();
-    view.regions.retain(|summary| !moving.contains(&summary.region.id));
+    space::relieve(view, &mut movable, goals);
+    if by_copies {
+        balance::balance(view, &mut movable, goals);
+    }
+    if view.balancing.has(Balance::Space) {
+        exchange::exchange(view, &mut movable, goals);
+    }
+    movable.give_back(view);
 }
 
 impl ClusterView<'_> {
     /// Returns a store. One that has no row counts as silent and removed.
-    fn store(&self, id: StoreId) -> StoreSummary {
-        let unknown = || StoreSummary { state: StoreState::Removed, ..StoreSummary::default() };
-        self.stores.get(&id).copied().unwrap_or_else(unknown)
+    fn store(&self, id: StoreId) -> &StoreSummary {
+        static UNKNOWN: LazyLock<StoreSummary> =
+            LazyLock::new(|| StoreSummary { state: StoreState::Removed, ..StoreSummary::default() });
+        self.stores.get(&id).unwrap_or_else(|| &UNKNOWN)
     }
 
     /// Adds the goals that `find` returns for regions, as far as the budget allows. Later schedulers do not see these regions.
     fn take_goals(
         &mut self,
         goals: &mut Goals,
-        mut find: impl FnMut(&mut Self, &RegionSummary<'_>) -> Option<Goal>,
+        mut find: impl FnMut(&mut Self, &RegionSummary<'_>) -> Option<Change>,
     ) {
         let mut regions = std::mem::take(&mut self.regions);
         regions.retain(|summary| {
-            let Some(goal) = (self.budget > 0).then(|| find(self, summary)).flatten() else { return true };
+            let Some(change) = (self.budget > 0).then(|| find(self, summary)).flatten() else { return true };
             self.budget -= 1;
-            goals.push((summary.region.id, goal));
+            goals.push(change);
             false
         });
         self.regions = regions;
@@ -204,9 +246,15 @@ impl ClusterView<'_> {
     }
 }
 
+impl Change {
+    fn new(region: &Region, goal: Goal, why: String) -> Change {
+        Change { region_id: region.id, goal, why }
+    }
+}
+
 impl RegionSummary<'_> {
     /// Returns whether the leader is known, and every peer is up and up to date.
-    fn is_healthy(&self) -> bool {
+    pub(crate) fn is_healthy(&self) -> bool {
         self.leader.is_some() && self.troubled_peers.iter().all(|ids| ids.is_empty())
     }
 
@@ -244,6 +292,11 @@ impl StoreSummary {
         self.has_room() && self.arriving_count < OPERATIONS_PER_TARGET_MAX
     }
 
+    /// Returns whether balancing may bring the store peers, now or when fewer are on their way to it.
+    fn is_target(&self) -> bool {
+        self.takes_part() && !self.is_full && !self.disk.is_tight()
+    }
+
     /// Returns whether the store may give one more peer for balancing now.
     fn may_give(&self) -> bool {
         self.takes_part() && self.leaving_count < OPERATIONS_PER_SOURCE_MAX
@@ -257,6 +310,11 @@ impl StoreSummary {
     fn may_lead(&self) -> bool {
         self.state == StoreState::Up && !self.is_unfit
     }
+}
+
+/// Returns a size in whole mebibytes, as text.
+fn mebibytes(size_bytes: u64) -> String {
+    format!("{} MiB", size_bytes.div_ceil(1 << 20))
 }
 
 /// Ranks choices that are equally good: the same for the same arguments, and different for each region.

@@ -1,18 +1,37 @@
-//! The common part of the schedulers that balance peers: the regions that can spare a voter, the load of the stores, and the
+//! The common part of the schedulers that balance peers: the regions that can spare a voter, the shares of the stores, and the
 //! measure of how balanced they are.
 //!
 //! - Only voters of healthy, complete regions move, because such a region can spare the work of sending one more copy.
 //! - The placement group's peers stay where they are and do not count: balancing does not make up for their places.
+//! - Numbers and bytes count in proportion to the weight of a store's disk.
 
-use std::collections::BTreeMap;
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use types::{Goal, StoreId};
+use types::{Goal, RegionId, StoreId};
 
-use super::{ClusterView, Goals, RegionSummary, StoreSummary, locality::exchanged, repair::voters_of};
-use crate::core::limits::{BALANCE_TOLERANCE_BYTES_MIN, BALANCE_TOLERANCE_PERCENT};
+use super::{
+    Change, ClusterView, Goals, RegionSummary, StoreSummary, locality::exchanged, repair::voters_of,
+    space::WEIGHT_MAX, tie_break,
+};
+use crate::core::limits::{
+    BALANCE_TOLERANCE_BYTES_MIN, BALANCE_TOLERANCE_PERCENT, MOVE_CANDIDATES_MAX, SIZES_UNKNOWN_PERCENT,
+};
 
-/// Regions that can spare a voter, for each store that has one, in the view's order.
-pub(super) struct Movable<'a>(BTreeMap<StoreId, Vec<RegionSummary<'a>>>);
+/// The factor of a number of peers before it is divided by a weight. It keeps different shares apart.
+const SCALE: u128 = 1 << 40;
+
+/// The regions of a view, while peers are balanced.
+pub(super) struct Movable<'a> {
+    regions: Vec<RegionSummary<'a>>,
+    /// The places of the regions that can spare a voter, for each store that has one.
+    by_store: BTreeMap<StoreId, Vec<usize>>,
+    moved: BTreeSet<RegionId>,
+    /// The answers of [`Movable::may_enter_zone`].
+    zones: RefCell<BTreeMap<(StoreId, usize), bool>>,
+}
 
 /// A voter that goes from one store to another.
 #[derive(Clone, Copy)]
@@ -32,89 +51,152 @@ pub(super) struct Potential {
 }
 
 impl<'a> Movable<'a> {
-    pub(super) fn new(view: &ClusterView<'a>) -> Movable<'a> {
-        let mut by_store: BTreeMap<StoreId, Vec<RegionSummary<'a>>> = BTreeMap::new();
-        for summary in &view.regions {
+    pub(super) fn new(view: &mut ClusterView<'a>) -> Movable<'a> {
+        let regions = std::mem::take(&mut view.regions);
+        let are_live = view.stores.values().all(|store| store.is_live);
+        let mut by_store: BTreeMap<StoreId, Vec<usize>> = BTreeMap::new();
+        for (at, summary) in regions.iter().enumerate() {
             let peers = &summary.region.peers;
-            let may_move = peers.len() >= view.voter_count && summary.is_plain(|id| view.store(id).is_live);
-            for peer in peers.iter().filter(|_| may_move) {
-                by_store.entry(peer.store_id).or_default().push(*summary);
+            if peers.len() >= view.voter_count && summary.is_plain(|id| are_live || view.store(id).is_live) {
+                peers.iter().for_each(|peer| by_store.entry(peer.store_id).or_default().push(at));
             }
         }
-        Movable(by_store)
+        Movable { regions, by_store, moved: BTreeSet::new(), zones: RefCell::default() }
     }
 
-    /// Returns the regions whose voter on `from` may go to `to`.
+    /// Returns to the view the regions that do not move.
+    pub(super) fn give_back(mut self, view: &mut ClusterView<'a>) {
+        self.regions.retain(|summary| !self.moved.contains(&summary.region.id));
+        view.regions = self.regions;
+    }
+
+    pub(super) fn are_sizes_known(&self) -> bool {
+        let unknown_count = self.regions.iter().filter(|summary| summary.size_bytes.is_none()).count();
+        unknown_count * 100 <= self.regions.len() * SIZES_UNKNOWN_PERCENT
+    }
+
+    /// Returns regions whose voter on `from` may go to `to` without adding to an overload.
     pub(super) fn between(
         &self,
         view: &ClusterView<'_>,
         from: StoreId,
         to: StoreId,
     ) -> impl Iterator<Item = &RegionSummary<'a>> {
-        let regions = self.0.get(&from).into_iter().flatten();
+        let regions = self.keeping_apart(view, from, to);
+        regions.filter(move |summary| view.allows_move(summary, from, to)).take(MOVE_CANDIDATES_MAX)
+    }
+
+    /// Returns the regions whose voter on `from` may go to `to`. Each call begins elsewhere, so that a new store does not get
+    /// neighbours only.
+    pub(super) fn keeping_apart(
+        &self,
+        view: &ClusterView<'_>,
+        from: StoreId,
+        to: StoreId,
+    ) -> impl Iterator<Item = &RegionSummary<'a>> {
         let is_same_place = view.store(from).location == view.store(to).location;
-        regions.filter(move |summary| {
+        let places = self.by_store.get(&from).filter(|_| self.may_enter_zone(view, from, to));
+        let places = places.map_or(&[][..], Vec::as_slice);
+        let start =
+            tie_break(view.seed, RegionId(view.counted(to) as u64), from).checked_rem(places.len() as u64);
+        let (before, behind) = places.split_at(start.and_then(|at| usize::try_from(at).ok()).unwrap_or(0));
+        behind.iter().chain(before).map(|at| &self.regions[*at]).filter(move |summary| {
             summary.region.find_peer_on(to).is_none()
+                && !self.moved.contains(&summary.region.id)
                 && (is_same_place || view.keeps_apart(&voters_of(summary.region), from, to))
         })
     }
 
+    /// Returns whether any voter on `from` may go to the zone of `to`. Mostly none may, for any store there.
+    fn may_enter_zone(&self, view: &ClusterView<'_>, from: StoreId, to: StoreId) -> bool {
+        let zone_of = |id| view.store(id).location.domains[0];
+        let (old, new) = (zone_of(from), zone_of(to));
+        let may_enter = |at: &usize| {
+            let peers = &self.regions[*at].region.peers;
+            let count = |zone| peers.iter().filter(|peer| zone_of(peer.store_id) == zone).count();
+            count(new) < count(old)
+        };
+        let find = || self.by_store.get(&from).into_iter().flatten().any(may_enter);
+        old == new || *self.zones.borrow_mut().entry((from, new)).or_insert_with(find)
+    }
+
     /// Adds the goal of a move and counts with it from now on: the region does not move again.
-    pub(super) fn add_move(&mut self, view: &mut ClusterView<'_>, goals: &mut Goals, change: Move<'a>) {
+    pub(super) fn add_move(
+        &mut self,
+        view: &mut ClusterView<'_>,
+        goals: &mut Goals,
+        change: Move<'a>,
+        why: String,
+    ) {
         let Move { summary, from, to } = change;
         let region = summary.region;
-        for peer in &region.peers {
-            if let Some(regions) = self.0.get_mut(&peer.store_id) {
-                // Compare addresses, because comparing descriptors would fetch all of them from memory.
-                regions.retain(|other| !std::ptr::eq(other.region, region));
-            }
-        }
+        self.moved.insert(region.id);
         let voters = exchanged(&voters_of(region), from, to);
-        goals.push((region.id, Goal::on_stores(region, &voters, &[])));
+        goals.push(Change::new(region, Goal::on_stores(region, &voters, &[]), why));
         view.budget -= 1;
         view.count_peer_move(from, to, summary.size_bytes.unwrap_or(0));
+        view.count_load(from, to, view.busy.get(&region.id).map_or(0, super::Busy::of_follower));
     }
 }
 
 impl Potential {
     pub(super) fn of(view: &ClusterView<'_>) -> Potential {
-        let square = |number: u128| number * number;
         let stores = || view.stores.iter().filter(|(_, store)| store.takes_part());
+        let weighed = |number: u128, store: &StoreSummary| number / u128::from(store.disk.weight());
         Potential {
-            counts_squared: stores().map(|(id, _)| square(view.counted(*id) as u128)).sum(),
-            bytes_squared: stores().map(|(_, store)| square(u128::from(store.size_bytes))).sum(),
+            counts_squared: stores()
+                .map(|(id, it)| weighed((view.counted(*id) as u128).pow(2) * SCALE, it))
+                .sum(),
+            bytes_squared: stores().map(|(_, it)| weighed(u128::from(it.size_bytes).pow(2), it)).sum(),
         }
+    }
+
+    /// Returns whether the bytes are better balanced than they were. Only rounding may have changed the other part.
+    pub(super) fn has_fewer_bytes(self, before: Potential) -> bool {
+        self.counts_squared.abs_diff(before.counts_squared) <= 2 && self.bytes_squared < before.bytes_squared
     }
 }
 
-/// Returns whether the stores are balanced, without a look at the regions.
-pub(super) fn are_balanced(view: &ClusterView<'_>) -> bool {
-    let stores = by_bytes(view);
-    let bytes = |at: Option<&(u64, StoreId)>| at.map_or(0, |(size_bytes, _)| *size_bytes);
-    let apart_bytes = bytes(stores.last()) - bytes(stores.first());
-    are_counts_balanced(view) && apart_bytes <= tolerance_bytes(&stores)
-}
-
-/// Returns whether no store that may receive peers has two fewer than another one, after all running operations.
+/// Returns whether no move of a peer would bring two stores closer to their shares, after all running operations.
 pub(super) fn are_counts_balanced(view: &ClusterView<'_>) -> bool {
-    let most = view.by_count(StoreSummary::takes_part).pop();
-    let fewest = view.by_count(|store| store.takes_part() && !store.is_full).into_iter().next();
-    most.zip(fewest).is_none_or(|((most, _), (fewest, _))| most < fewest + 2)
+    let most = view.by_share(-1, StoreSummary::takes_part).pop();
+    let fewest = view.by_share(1, StoreSummary::is_target).into_iter().next();
+    most.zip(fewest).is_none_or(|((most, _), (fewest, _))| most <= fewest)
 }
 
-/// Returns the stores that take part, those with the fewest bytes first.
-pub(super) fn by_bytes(view: &ClusterView<'_>) -> Vec<(u64, StoreId)> {
+pub(super) fn are_bytes_balanced(view: &ClusterView<'_>) -> bool {
+    let stores = by_bytes(view);
+    let tolerance_bytes = tolerance_bytes(view);
+    // The fullest and the emptiest disk may be too small to matter.
+    let is_apart = |from, to| view.apart_bytes(from, to, tolerance_bytes).is_some();
+    !stores.iter().enumerate().any(|(at, (_, from))| stores[..at].iter().any(|(_, to)| is_apart(*from, *to)))
+}
+
+/// Returns the stores that take part with the bytes that each would have on the largest disk, those with the fewest first.
+pub(super) fn by_bytes(view: &ClusterView<'_>) -> Vec<(u128, StoreId)> {
     let stores = view.stores.iter().filter(|(_, store)| store.takes_part());
-    let mut stores: Vec<_> = stores.map(|(id, store)| (store.size_bytes, *id)).collect();
+    let mut stores: Vec<_> = stores.map(|(id, store)| (store.level(), *id)).collect();
     stores.sort_unstable();
     stores
 }
 
-/// Returns the difference in bytes at which two stores count as balanced.
-pub(super) fn tolerance_bytes(stores: &[(u64, StoreId)]) -> u64 {
-    let sum: u128 = stores.iter().map(|(size_bytes, _)| u128::from(*size_bytes)).sum();
-    let part = sum * u128::from(BALANCE_TOLERANCE_PERCENT) / (100 * stores.len().max(1) as u128);
-    u64::try_from(part).unwrap_or(u64::MAX).max(BALANCE_TOLERANCE_BYTES_MIN)
+/// Returns the difference in bytes on the largest disk at which two stores count as balanced.
+pub(super) fn tolerance_bytes(view: &ClusterView<'_>) -> u128 {
+    let stores = || view.stores.values().filter(|store| store.takes_part());
+    let size_bytes: u128 = stores().map(|store| u128::from(store.size_bytes)).sum();
+    let weight: u128 = stores().map(|store| u128::from(store.disk.weight())).sum();
+    size_bytes * u128::from(WEIGHT_MAX * BALANCE_TOLERANCE_PERCENT) / (100 * weight.max(1))
+}
+
+impl StoreSummary {
+    fn level(&self) -> u128 {
+        u128::from(self.size_bytes) * u128::from(WEIGHT_MAX) / u128::from(self.disk.weight())
+    }
+
+    /// Returns the rank of the store as the receiver of a peer; the lowest is the best.
+    pub(super) fn fullness(&self) -> (bool, u128) {
+        (self.disk.is_tight(), (2 * self.peer_count as u128 + 1) * SCALE / u128::from(self.disk.weight()))
+    }
 }
 
 impl ClusterView<'_> {
@@ -124,11 +206,35 @@ impl ClusterView<'_> {
         self.store(id).peer_count.saturating_sub(usize::from(of_group))
     }
 
-    /// Returns the stores for which `is_wanted` holds, those with the fewest peers first.
-    pub(super) fn by_count(&self, is_wanted: impl Fn(&StoreSummary) -> bool) -> Vec<(usize, StoreId)> {
+    /// Returns a store's peers for each weight, halfway through a change by `step`. A move helps if that of the store that gives
+    /// (-1) is above that of the store that gets (1).
+    pub(super) fn share(&self, id: StoreId, step: i128) -> u128 {
+        (2 * self.counted(id) as u128).saturating_add_signed(step) * SCALE
+            / u128::from(self.store(id).disk.weight())
+    }
+
+    /// Returns the stores for which `is_wanted` holds, by their [shares](ClusterView::share), the lowest first.
+    pub(super) fn by_share(
+        &self,
+        step: i128,
+        is_wanted: impl Fn(&StoreSummary) -> bool,
+    ) -> Vec<(u128, StoreId)> {
         let wanted = self.stores.iter().filter(|(_, store)| is_wanted(store));
-        let mut stores: Vec<_> = wanted.map(|(id, _)| (self.counted(*id), *id)).collect();
+        let mut stores: Vec<_> = wanted.map(|(id, _)| (self.share(*id, step), *id)).collect();
         stores.sort_unstable();
         stores
+    }
+
+    /// Returns twice the part of `of` that one store has to give the other, so that both have their shares.
+    pub(super) fn surplus(&self, from: StoreId, to: StoreId, of: impl Fn(StoreId) -> u64) -> u64 {
+        let [from, to] = [from, to].map(|id| (u128::from(of(id)), u128::from(self.store(id).disk.weight())));
+        u64::try_from(2 * (from.0 * to.1).saturating_sub(to.0 * from.1) / (from.1 + to.1)).unwrap_or(u64::MAX)
+    }
+
+    /// Returns the [surplus](ClusterView::surplus) of bytes, if it is too large.
+    pub(super) fn apart_bytes(&self, from: StoreId, to: StoreId, tolerance_bytes: u128) -> Option<u64> {
+        let is_apart = self.store(from).level().saturating_sub(self.store(to).level()) > tolerance_bytes;
+        let apart_bytes = self.surplus(from, to, |id| self.store(id).size_bytes);
+        (is_apart && apart_bytes > BALANCE_TOLERANCE_BYTES_MIN).then_some(apart_bytes)
     }
 }

@@ -3,7 +3,9 @@
 //!
 //! - The number of voters is odd: an even number survives no more failures than the odd one below, and costs a copy more. So
 //!   a cluster of two stores keeps one voter a region.
-//! - The placement group has three voters, and five in a cluster of five stores or more.
+//! - The placement group has three voters, five in a cluster of five stores or more, and no fewer than other regions.
+//! - A peer in quarantine is removed while a majority of the voters is sound and live. Then the region gets a new voter, which
+//!   may be on the same store.
 //! - A voter on a store that drains, is lost or was removed is replaced. It stays until there is a store for its replacement,
 //!   except on a removed store.
 //! - A voter on a store that is merely silent stays: the store may return, and its data are worth more than a new copy.
@@ -16,7 +18,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use types::{Goal, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreState};
 
-use super::{ClusterView, Plan, StoreSummary, tie_break};
+use super::{Change, ClusterView, Plan, tie_break};
 use crate::core::need::has_live_majority;
 
 const PLACEMENT_VOTERS_MIN: usize = 3;
@@ -54,20 +56,32 @@ pub(crate) struct Stuck {
 pub(super) fn repair(view: &mut ClusterView<'_>, Plan { goals, stuck, .. }: &mut Plan) {
     if view.placement_group_changing.is_none()
         && let Some(group) = view.placement_group
-        && let Some(goal) = goal_or_note(group, view, stuck)
+        && let Some(change) = goal_or_note(group, view, stuck)
     {
         // The group's head start begins now: no other change does.
         view.placement_group_changing = Some(Duration::ZERO);
-        goals.push((group.id, goal));
+        goals.push(change);
     }
-    if !view.is_group_first() {
-        view.take_goals(goals, |view, summary| goal_or_note(summary.region, view, stuck));
+    if view.is_group_first() {
+        return;
     }
+    let leaving: Vec<StoreId> =
+        view.stores.iter().filter(|(_, store)| !store.keeps()).map(|(id, _)| *id).collect();
+    let is_fine =
+        |peer: &PeerIdentity| peer.role == PeerRole::Voter && leaving.binary_search(&peer.store_id).is_err();
+    view.take_goals(goals, |view, summary| {
+        let peers = &summary.region.peers;
+        // Every look visits all regions, and nearly all of them are complete.
+        let is_complete =
+            view.damaged.is_empty() && peers.len() == view.voter_count && peers.iter().all(is_fine);
+        if is_complete { None } else { goal_or_note(summary.region, view, stuck) }
+    });
 }
 
 /// Returns the number of voters that the placement group should have in a cluster of this many stores.
-pub(crate) fn placement_voter_count(store_count: usize) -> usize {
-    if store_count >= PLACEMENT_VOTERS_MAX { PLACEMENT_VOTERS_MAX } else { PLACEMENT_VOTERS_MIN }
+pub(crate) fn placement_voter_count(store_count: usize, voter_count: usize) -> usize {
+    let odd_count = store_count.saturating_sub(1) | 1;
+    odd_count.clamp(PLACEMENT_VOTERS_MIN, PLACEMENT_VOTERS_MAX.max(voter_count))
 }
 
 /// Returns the largest number of a region's voters that may be on provisional stores.
@@ -80,7 +94,10 @@ fn goal_or_note(
     region: &Region,
     view: &mut ClusterView<'_>,
     stuck: &mut BTreeMap<StoreId, Stuck>,
-) -> Option<Goal> {
+) -> Option<Change> {
+    if region.peers.iter().any(|peer| view.damaged.get(&peer.id) == Some(&true)) {
+        return without_quarantined(region, view);
+    }
     let obstacle = match goal_for(region, view) {
         Ok(goal) => return goal,
         Err(obstacle) => obstacle,
@@ -92,8 +109,24 @@ fn goal_or_note(
     None
 }
 
+/// Returns the removal of a region's peers in quarantine, if the others can do without them.
+fn without_quarantined(region: &Region, view: &ClusterView<'_>) -> Option<Change> {
+    let is_sound = |id| {
+        view.store(id).is_live && region.find_peer_on(id).is_some_and(|it| !view.damaged.contains_key(&it.id))
+    };
+    if region.configuration().is_joint() || !has_live_majority(region, is_sound) {
+        return None;
+    }
+    let (leaving, peers): (Vec<PeerIdentity>, _) =
+        region.peers.iter().partition(|peer| view.damaged.get(&peer.id) == Some(&true));
+    let sound_count = voters_of(region).into_iter().filter(|id| is_sound(*id)).count();
+    let why =
+        format!("its copy on store {} is damaged, and {sound_count} copies are sound", leaving[0].store_id);
+    Some(Change::new(region, Goal::Peers(peers), why))
+}
+
 /// Returns the peers that the region should have, unless it has them.
-fn goal_for(region: &Region, view: &mut ClusterView<'_>) -> Result<Option<Goal>, Obstacle> {
+fn goal_for(region: &Region, view: &mut ClusterView<'_>) -> Result<Option<Change>, Obstacle> {
     if region.configuration().is_joint() {
         return Ok(None);
     }
@@ -102,17 +135,17 @@ fn goal_for(region: &Region, view: &mut ClusterView<'_>) -> Result<Option<Goal>,
         voters.iter().copied().partition(|id| view.store(*id).keeps());
     let store_count = || view.stores.values().filter(|store| store.keeps() && !store.is_displaced).count();
     let is_group = region.id == RegionId::PLACEMENT;
-    let wanted = if is_group { placement_voter_count(store_count()) } else { view.voter_count };
+    let wanted =
+        if is_group { placement_voter_count(store_count(), view.voter_count) } else { view.voter_count };
     let is_wanted =
         |peer: &PeerIdentity| peer.role == PeerRole::Voter || view.wanted_learners.contains(&peer.id);
     let has_wanted_peers = region.peers.iter().all(is_wanted);
     if leaving.is_empty() && staying.len() == wanted && has_wanted_peers {
-        // Nearly every region returns here, and every look visits all regions.
         return Ok(None);
     }
-    if is_group {
-        // The placement group shrinks with the cluster. Other regions keep the voters that an operator has added.
-        view.keep_best(&mut staying, wanted);
+    if is_group || view.is_trimming {
+        // The placement group shrinks with the cluster. Else regions keep the voters that an operator has added.
+        view.keep_best(region, &mut staying, wanted);
     }
     let count_min = voters.len().min(wanted);
     let arriving = arriving(region, &staying, count_min, wanted, view);
@@ -137,8 +170,24 @@ fn goal_for(region: &Region, view: &mut ClusterView<'_>) -> Result<Option<Goal>,
             store.arriving_count += 1;
         }
     }
+    let why = match leaving.iter().find(|id| !goal.contains(id)).map(|id| (id, view.store(*id).state)) {
+        Some((id, StoreState::Up)) => {
+            format!("store {id} has been silent for longer than replace_after, or is replaced")
+        }
+        Some((id, StoreState::Draining)) => format!("store {id} is being drained"),
+        Some((id, StoreState::Removed)) => format!("store {id} was removed"),
+        None if goal.len() == voters.len() => "a change that ended early has left a learner".to_owned(),
+        None if voters.len() == 1 => format!("it has one copy, and should have {wanted}"),
+        None => format!("it has {} copies, and should have {wanted}", voters.len()),
+    };
+    for id in voters.iter().filter(|id| !goal.contains(id) && !leaving.contains(id)) {
+        view.stores
+            .get_mut(id)
+            .into_iter()
+            .for_each(|store| store.peer_count = store.peer_count.saturating_sub(1));
+    }
     let learners = view.staying_learners(region, &goal);
-    Ok(Some(Goal::on_stores(region, &goal, &learners)))
+    Ok(Some(Change::new(region, Goal::on_stores(region, &goal, &learners), why)))
 }
 
 /// Returns the stores of a region's voters, without those that a joint configuration adds or demotes.
@@ -198,7 +247,7 @@ fn candidates(region: &Region, view: &ClusterView<'_>) -> Vec<StoreId> {
     let mut candidates: Vec<StoreId> = view.stores.keys().copied().filter(is_candidate).collect();
     candidates.sort_by_cached_key(|id| {
         let has_learner = region.find_peer_on(*id).is_some();
-        (!has_learner, view.store(*id).peer_count, tie_break(view.seed, region.id, *id))
+        (!has_learner, view.store(*id).fullness(), tie_break(view.seed, region.id, *id))
     });
     candidates
 }
@@ -214,14 +263,23 @@ impl ClusterView<'_> {
         region.peers.iter().filter(stays).map(|peer| peer.store_id).collect()
     }
 
-    /// Keeps at most `count` stores. Live stores and those that are not provisional go before others, then those with the
-    /// fewest peers.
-    fn keep_best(&self, stores: &mut Vec<StoreId>, count: usize) {
+    /// Keeps at most `count` stores. Sound copies on live stores that are not provisional go before others, then those that keep
+    /// the voters apart, then those on the emptiest stores.
+    fn keep_best(&self, region: &Region, stores: &mut Vec<StoreId>, count: usize) {
         if stores.len() <= count {
             return;
         }
-        let rank = |store: StoreSummary| (!store.is_live, store.is_provisional, store.peer_count);
-        stores.sort_by_key(|id| (rank(self.store(*id)), *id));
+        for at in 0..stores.len() {
+            let rank = |id: &StoreId| {
+                let store = self.store(*id);
+                let is_damaged =
+                    region.find_peer_on(*id).is_some_and(|peer| self.damaged.contains_key(&peer.id));
+                let colocation = self.colocation(&[&stores[..at], &[*id]].concat());
+                (is_damaged, !store.is_live, store.is_provisional, colocation, store.fullness(), *id)
+            };
+            let best = (at..stores.len()).min_by_key(|place| rank(&stores[*place])).unwrap_or(at);
+            stores.swap(at, best);
+        }
         let (provisional, mut kept): (Vec<StoreId>, Vec<StoreId>) =
             stores.iter().partition(|id| self.store(**id).is_provisional);
         let provisional_count = provisional_voters_max(count).min(count.saturating_sub(kept.len()));

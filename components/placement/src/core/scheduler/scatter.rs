@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Goal, RegionId, StoreId};
 
-use super::{ClusterView, Goals, RegionSummary, locality::exchanged, tie_break};
+use super::{Change, ClusterView, Goals, RegionSummary, locality::exchanged, tie_break};
 use crate::core::limits::{OPERATIONS_PER_SOURCE_MAX, TRANSFERS_RUNNING_MAX};
 
 /// Regions of one group that are scattered together.
@@ -73,7 +73,8 @@ pub(super) fn scatter(
             Some(better) if view.has_room(&present, &better) => {
                 view.count_move(&present, &better, summary.size_bytes.unwrap_or(0));
                 let goal = Goal::on_stores(summary.region, &better.voters, &[]);
-                goals.push((id, Goal::new(goal.peers().to_vec(), better.leader)));
+                let why = format!("a client has asked to scatter {} regions", region_ids.len());
+                goals.push(Change::new(summary.region, Goal::new(goal.peers().to_vec(), better.leader), why));
                 (ScatterOutcome::Moving, better)
             }
             Some(_) | None => (ScatterOutcome::Later, present),
@@ -116,7 +117,7 @@ impl Seat {
     ) -> Seat {
         let tally = |id: &StoreId| tallies.get(id).copied().unwrap_or_default();
         let tie = |id: &StoreId| tie_break(view.seed, region_id, *id);
-        let may_hold = |id: &StoreId| view.store(*id).takes_part() && !view.store(*id).is_full;
+        let may_hold = |id: &StoreId| view.store(*id).is_target();
         let mut voters = self.voters.clone();
         for _ in 0..self.voters.len() {
             // Of stores that are equally full, the leader's own is left last.

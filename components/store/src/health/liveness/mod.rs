@@ -7,6 +7,7 @@
 mod clock;
 mod pair;
 mod pulse;
+mod speed;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -14,8 +15,8 @@ use actor::{Now, Worker};
 use telemetry::names;
 use types::{Instant, StoreId};
 
-use self::{clock::WallClock, pair::OtherStore, pulse::Pulse};
-pub(crate) use self::{pair::OtherHealth, pulse::WatchedActor};
+use self::{clock::WallClock, pair::OtherStore, pulse::Pulse, speed::Speed};
+pub(crate) use self::{pair::OtherHealth, pulse::WatchedActor, speed::Syncs};
 use crate::{
     StoreCondition,
     apply::ApplyMail,
@@ -58,6 +59,8 @@ pub(crate) enum LivenessMail {
     Stopping,
     /// An operator has asked this store to lead nothing, or to lead again.
     Resigned(bool),
+    /// The settings let a store with a slow disk hand over (`true`), or not.
+    HandsOverWhenSlow(bool),
     /// Peers of a raft worker have fallen asleep, or have woken.
     Slept(Vec<(StoreId, SleepChange)>),
     /// From another store: a digest of the regions that sleep there, led there, by this store's agreement.
@@ -82,6 +85,8 @@ pub(crate) struct Liveness {
     next_heartbeat: Instant,
     pulses: Vec<(WatchedActor, Pulse)>,
     clock: WallClock,
+    speed: Speed,
+    hands_over_when_slow: bool,
     is_disk_full: bool,
     is_stopping: bool,
     is_resigned: bool,
@@ -100,6 +105,8 @@ impl Liveness {
             next_heartbeat: Instant::ZERO,
             pulses: watched.map(|actor| (actor, Pulse::new(now.monotonic))).collect(),
             clock: WallClock::new(now.monotonic, own::wall_lead_ms(now)),
+            speed: Speed::default(),
+            hands_over_when_slow: true,
             is_disk_full: false,
             is_stopping: false,
             is_resigned: false,
@@ -124,6 +131,7 @@ impl Liveness {
             LivenessMail::DiskFull(is_full) => self.is_disk_full = is_full,
             LivenessMail::Stopping => self.is_stopping = true,
             LivenessMail::Resigned(is_resigned) => self.is_resigned = is_resigned,
+            LivenessMail::HandsOverWhenSlow(does) => self.hands_over_when_slow = does,
             LivenessMail::Slept(changes) => {
                 for (id, change) in changes {
                     if let Some(store) = self.stores.get_mut(&id) {
@@ -213,7 +221,10 @@ impl Liveness {
             outbox.push(
                 *id,
                 Lane::Liveness,
-                StoreMessage::Heartbeat(store.next_heartbeat(own, wall, self.unfitness)),
+                StoreMessage::Heartbeat(StoreHeartbeat {
+                    sync_micros: self.speed.sync_micros,
+                    ..store.next_heartbeat(own, wall, self.unfitness)
+                }),
             );
             metrics::counter!(names::STORE_HEARTBEATS_SENT).increment(1);
             if store.next_digest <= now {
@@ -301,6 +312,7 @@ impl Liveness {
             .and(Reason::Resigned, self.is_resigned)
             .and(Reason::Damaged, self.shared.damage.is_found())
             .and(Reason::ClockOff, self.clock.is_off())
+            .and(Reason::Slow, self.speed.is_slow && self.hands_over_when_slow)
             .and(Reason::DiskFull, self.is_disk_full)
             .and(Reason::ApplyStuck, is_stuck(|actor| matches!(actor, WatchedActor::Apply(_))))
             .and(Reason::LogStuck, is_stuck(|actor| matches!(actor, WatchedActor::Log)));
@@ -323,6 +335,13 @@ impl Liveness {
             tracing::info!(
                 name: telemetry::EVENT,
                 "this store is about to stop, and hands over the regions that it leads"
+            );
+        } else if reason == Reason::Slow && is_given {
+            let (own, usual) =
+                (self.speed.sync_micros.div_ceil(1_000), self.speed.usual_micros.div_ceil(1_000));
+            tracing::warn!(
+                reason = name,
+                "this store hands over the regions that it leads: an fsync takes {own} ms here, and {usual} ms on other stores"
             );
         } else if is_given {
             tracing::warn!(
@@ -377,6 +396,8 @@ impl Liveness {
             self.tell(now, id);
         }
         self.judge_clock(clocks);
+        let others = self.stores.values().filter(|store| store.is_live()).map(|store| store.sync_micros);
+        self.speed.judge(now, &mut self.shared.health.syncs.lock(), others);
     }
 }
 

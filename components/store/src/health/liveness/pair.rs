@@ -52,6 +52,7 @@ pub(super) struct OtherStore {
     pub(super) next_digest: Instant,
     pub(super) clock: HeardClock,
     pub(super) unfitness: Unfitness,
+    pub(super) sync_micros: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +85,7 @@ impl OtherStore {
             following: SleepDigest::default(),
             next_digest,
             clock: HeardClock::default(),
+            sync_micros: 0,
             unfitness: Unfitness::default(),
         }
     }
@@ -103,6 +105,7 @@ impl OtherStore {
             heard_incarnation: self.heard_incarnation,
             wall,
             unfitness,
+            sync_micros: 0,
         }
     }
 
@@ -112,7 +115,7 @@ impl OtherStore {
         if (heartbeat.incarnation, heartbeat.number) <= (self.heard_incarnation, self.heard_number) {
             return false;
         }
-        self.unfitness = heartbeat.unfitness;
+        (self.unfitness, self.sync_micros) = (heartbeat.unfitness, heartbeat.sync_micros);
         let lead_ms = own::wall_lead_ms(Now { monotonic: now, wall: heartbeat.wall });
         // A sender that does not know the field leaves the wall time at zero.
         let has_gained = heartbeat.wall > WallTime(0) && self.clock.on_heartbeat(now, lead_ms);

@@ -175,6 +175,7 @@ impl ApplyWorker {
         if self.shared.or_damage(region_id, "end a peer", written).is_none() {
             return;
         }
+        self.shared.damage.on_peer_ended(region_id);
         self.shared.meta.remove(region_id);
         self.shared.meta.end_change(region_id);
         self.shared.router.upkeep.send(UpkeepMail::RecordApplied(Box::new(record)));

@@ -160,6 +160,12 @@ pub(in crate::operation) fn write_effect(
         // Values expire by the region clock, which never goes back.
         region_clock: state.region_clock.max(absorbed.region_clock),
         size: state.size.join(&absorbed.size),
+        // The later of the two counts, and zero is the latest.
+        own_since: [state, absorbed]
+            .map(|it| it.own_since)
+            .into_iter()
+            .max_by_key(|at| at.0.wrapping_sub(1))
+            .unwrap_or_default(),
     };
     put_rows(rows, region, Some(&trace), &state);
     rows.delete(&[&keys::merge_key(region.id)]);

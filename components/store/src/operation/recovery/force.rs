@@ -13,7 +13,9 @@ impl RaftWorker {
             tracing::warn!(region = region_id.0, %living, "no leader is forced: a lost store was heard, or may have been");
             return;
         }
-        let Some(peer) = self.peers.get_mut(&region_id).filter(|peer| !peer.group.is_forcing()) else {
+        let Some(peer) =
+            self.peers.get_mut(&region_id).filter(|peer| !peer.group.is_forcing() && !peer.is_quarantined)
+        else {
             return;
         };
         let Some((_, last)) = peer.group.configurations().last() else { return };

@@ -36,7 +36,8 @@ impl Store {
     fn survey_peers(&self) -> engine::Result<Vec<PeerSurvey>> {
         let mut states: BTreeMap<_, _> = self.inner.log.raft_states_with_ends()?.into_iter().collect();
         let (snapshot, mut surveys) = (self.inner.kv.snapshot(), Vec::new());
-        for status in self.regions() {
+        // A peer in quarantine takes no part in its region, and counts as absent.
+        for status in self.regions().into_iter().filter(|status| !status.is_quarantined) {
             let region_id = status.id;
             // A peer without data may have no state yet. Its answer to a vote request counts all the same.
             let state = states.remove(&region_id).filter(|state| state.peer_id == status.peer.id);

@@ -71,7 +71,10 @@ impl Peer {
     /// applier has stopped at a command, for the effects of their records enter the KV engine in the order of the
     /// records. The leader sends a snapshot that is not taken again.
     fn can_take_snapshot(&self) -> bool {
-        !self.has_undecided_snapshot() && !self.is_installing() && self.operations.reached.is_none()
+        !self.has_undecided_snapshot()
+            && !self.is_installing()
+            && self.operations.reached.is_none()
+            && !self.is_quarantined
     }
 
     /// Returns whether Raft has still to decide on a snapshot that has arrived.

@@ -91,7 +91,8 @@ pub(in crate::operation) fn write_effect(
     kv.ingest(files)?;
     // A start that repeats this does not know the size that was counted while the snapshot came.
     let size = SizeEstimate::UNKNOWN;
-    let state = ApplyState { position: *position, region_clock: *region_clock, size };
+    let state =
+        ApplyState { position: *position, region_clock: *region_clock, size, ..ApplyState::default() };
     put_rows(rows, region, last_split.as_ref(), &state);
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use engine::{BornRegion, KvBatch, KvEngine, LifecycleChange, LifecycleRecord};
 use kv::keys;
-use types::{PastEnd, Region, SplitTrace, WallTime};
+use types::{PastEnd, Region, SplitTrace};
 
 use super::{Birth, SplitStage, birth::first_position, sessions::copy_sessions};
 use crate::{
@@ -48,8 +48,9 @@ impl ApplyWorker {
         let sizes = applier.divide_size(&regions, *position);
         let waiting = applier.resume(region.clone(), *position, *change_id);
         let divided = Arc::clone(&applier.region);
+        let state = ApplyState { region_clock: *region_clock, ..applier.state };
         self.effects.dirty.insert(parent);
-        self.write_sizes(&births, &regions, &sizes, *region_clock);
+        self.write_sizes(&births, &regions, &sizes, state);
         let sizes: BTreeMap<_, _> =
             regions.iter().map(|region| region.id).zip(sizes.iter().map(SizeEstimate::estimate)).collect();
         for birth in &births {
@@ -89,11 +90,11 @@ impl ApplyWorker {
         births: &[Birth],
         regions: &[Region],
         sizes: &[SizeEstimate],
-        region_clock: WallTime,
+        parent: ApplyState,
     ) {
         for (region, size) in regions.iter().zip(sizes).filter(|(_, size)| !size.is_rough) {
             let Some(birth) = births.iter().find(|birth| birth.region().id == region.id) else { continue };
-            let state = ApplyState { position: birth.first(), region_clock, size: *size };
+            let state = ApplyState { position: birth.first(), size: *size, ..parent };
             let key = keys::apply_state_key(region.id);
             self.round.batch_mut().put(&[&key], &[&codec::encode_apply_state(&state)]);
         }
@@ -114,7 +115,8 @@ pub(in crate::operation) fn write_effect(
     let trace = SplitTrace { change_id: *change_id, regions: parts(region, children), past_ends };
     let state = ApplyState::read(region.id, |key| kv.get(key))?;
     let size = state.map_or(SizeEstimate::UNKNOWN, |state| state.size).share(children.len() as u64 + 1);
-    let state = ApplyState { position: *position, region_clock: *region_clock, size };
+    let state =
+        ApplyState { position: *position, region_clock: *region_clock, size, ..state.unwrap_or_default() };
     put_rows(rows, region, Some(&trace), &state);
     for BornRegion { region: child, is_dropped, .. } in children {
         if *is_dropped {

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use store::{LeadChanges, Ledger, OversizedRegion, PlacementClient, PlacementMessage, RegionStatus};
-use types::{Index, Instant, KeyRange, Region, RegionId, StoreId, Term};
+use types::{Digest, Index, Instant, KeyRange, Region, RegionId, StoreId, Term};
 
 use super::{Cluster, Running};
 
@@ -16,6 +16,7 @@ pub(crate) struct Placement {
     pub(crate) oversized: Mutex<Vec<OversizedRegion>>,
     /// The reports of stores about the regions that they lead.
     pub(crate) changes: Mutex<Vec<LeadChanges>>,
+    digests: Mutex<Vec<Digest>>,
     /// The open questions for a timestamp, which a test answers.
     pub(crate) timestamp_questions: Mutex<Vec<store::Responder<u64>>>,
 }
@@ -33,6 +34,10 @@ impl PlacementClient for Placement {
         self.oversized.lock().expect("no test panics here").push(report);
     }
 
+    fn report_digest(&self, digest: Digest) {
+        self.digests.lock().expect("no test panics here").push(digest);
+    }
+
     fn ask_timestamp(&self, responder: store::Responder<u64>) {
         self.timestamp_questions.lock().expect("no test panics here").push(responder);
     }
@@ -43,6 +48,13 @@ impl PlacementClient for Placement {
 }
 
 impl Cluster {
+    /// Returns the digests that stores have reported since the last call, in order of their peers.
+    pub(crate) fn take_digests(&self) -> Vec<Digest> {
+        let mut digests = std::mem::take(&mut *self.placement.digests.lock().expect("no test panics here"));
+        digests.sort_by_key(|digest| digest.peer_id);
+        digests
+    }
+
     /// Returns the regions that stores have reported as too large since the last call.
     pub(crate) fn take_oversized(&self) -> Vec<OversizedRegion> {
         std::mem::take(&mut *self.placement.oversized.lock().expect("no test panics here"))

@@ -177,6 +177,7 @@ impl Bench {
                     self.searches.push((change_id, region_id, part_count));
                 }
                 Effect::Goal(goal) => self.goals.push(goal),
+                Effect::Digest(..) | Effect::Quarantine(..) => panic!("no test gives that order"),
                 Effect::Destroy(region) => self.destroyed.push(region),
                 Effect::ConfirmAbsorbed(region_id) => panic!("no test has merged region {region_id}"),
                 Effect::Stores(stores) => self.stores.push(stores),
@@ -276,6 +277,7 @@ pub(super) fn region(id: u64, start_key: &str, end_key: &str, version: u64) -> R
 
 pub(super) fn route(region: Region) -> RegionRoute {
     RegionRoute {
+        soundness: types::Soundness::default(),
         leader: None,
         stand_in: region.peers.first().copied(),
         region,

@@ -4,7 +4,7 @@ use std::mem::take;
 
 use types::StoreStatus;
 
-use super::*;
+use super::{scrub::Disks, *};
 use crate::core::need::has_live_majority;
 
 pub(super) struct Cluster {
@@ -22,6 +22,7 @@ pub(super) struct Cluster {
     pub(super) peer_ids: BTreeMap<(RegionId, StoreId), Vec<PeerId>>,
     /// The operations that the script has shown, in that order.
     pub(super) operation_ids: Vec<u64>,
+    pub(super) disks: Disks,
     /// The term in the next report. It rises, so that the last store to claim a region leads it.
     term: Term,
 }
@@ -49,6 +50,7 @@ impl Cluster {
             received: Vec::new(),
             peer_ids: ids.map(|id| ((id, a), vec![first(id.0).peers[0].id])).into(),
             operation_ids: Vec::new(),
+            disks: Disks::default(),
             term: Term(5),
         }
     }
@@ -129,6 +131,7 @@ impl Cluster {
             StoreLoad { capacity_bytes: 100, available_bytes: self.free_percent, ..StoreLoad::default() };
         let report =
             StoreReport { record: store.record.clone(), number: follows + 1, follows, load, ..report };
+        let report = self.disks.add_findings(report, &self.regions);
         let id = self.bench.send(store_id.0, Request::Report(Box::new(report)));
         self.bench.settle(&mut self.group);
         id

@@ -18,7 +18,8 @@
 //! - Changes: `move 2 b d`, `voters 2 a c d`; `add`, `add-learner`, `promote`, `remove` or `transfer`, each with `2 d`;
 //!   `merge 2 3`. A change may end with `within 5s`. `cancel` stops the newest operation shown. `scatter 2 3 in table`
 //!   names a group.
-//! - Other calls: `drain b`, `undrain b`, `forget b`, `balance on`, `replace-after 300s`, `session-life 60s`.
+//! - Other calls: `drain b`, `undrain b`, `forget b`, `balance on`, `replace-after 300s`, `session-life 60s`, `copies 5`,
+//!   `scrub-every 60s`. `upgrade` makes the latest version active. [`Cluster::scrub`] has the commands about damage.
 //! - `repeat 20 work 1s, regions 1` shows only output that changes. `quietly` before a command shows only a refusal.
 //! - [`Cluster::show`] has the questions.
 
@@ -45,7 +46,7 @@ const GROWING: &str = "founded; register b; register c; region 1: a* b c; report
 const SPREAD: &str = "split 2 into 8; region 2: b* c d; region 3: a* c d; region 4: a* b d; \
     region 6: b* c d; region 7: a* c d; region 8: a* b d; report; obey-all";
 
-type Output = Result<Vec<String>, Error>;
+pub(super) type Output = Result<Vec<String>, Error>;
 
 #[test]
 fn scripts_get_the_answers_that_are_written() {
@@ -91,6 +92,7 @@ impl Cluster {
                     self.bench.pass(Duration::from_secs(1), &mut self.group);
                     self.report_all();
                     if *verb == "work" {
+                        self.follow_orders();
                         self.obey_all();
                     }
                 }
@@ -115,7 +117,14 @@ impl Cluster {
             ["session-life", time] => {
                 self.call(ChangeSettings { session_life: Some(duration(time)), ..unchanged })?
             }
-            _ => return self.ask(words),
+            ["copies", count] => {
+                self.call(ChangeSettings { voter_count: count.parse().ok(), ..unchanged })?
+            }
+            ["scrub-every", time] => {
+                self.call(ChangeSettings { scrub_every: Some(duration(time)), ..unchanged })?
+            }
+            ["upgrade"] => self.upgrade()?,
+            _ => return self.scrub(words).unwrap_or_else(|| self.ask(words)),
         }
         Ok(Vec::new())
     }

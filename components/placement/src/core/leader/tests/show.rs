@@ -142,10 +142,10 @@ impl Cluster {
     }
 
     /// Returns a text of the placement leader behind a colon, unless it is empty.
-    fn show_reason(&self, text: &str) -> String {
+    pub(super) fn show_reason(&self, text: &str) -> String {
         let text = if text.is_empty() { String::new() } else { format!(": {text}") };
         self.stores.iter().fold(text, |text, (id, store)| {
-            ["store", "drain"].iter().fold(text, |text, word| {
+            ["store", "stores", "drain", ","].iter().fold(text, |text, word| {
                 text.replace(&format!("{word} {id}"), &format!("{word} {}", store.name))
             })
         })

@@ -17,6 +17,12 @@ impl Cluster {
         cluster
     }
 
+    pub(super) fn upgrade(&mut self) -> Result<(), Error> {
+        let names = self.stores.values().map(|store| store.name.as_str()).collect::<Vec<_>>().join(" ");
+        self.install(&names, NEW);
+        self.finalize().map(|()| self.raise_format(&names))
+    }
+
     fn install(&mut self, names: &str, binary: ClusterVersion) {
         self.change(names, |record| record.cluster_version_max = binary);
     }

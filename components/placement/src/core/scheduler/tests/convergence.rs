@@ -14,6 +14,7 @@ struct Cluster {
     leaders: BTreeMap<RegionId, StoreId>,
     /// The sizes of regions, as far as they are known.
     sizes: BTreeMap<RegionId, u64>,
+    busy: BTreeMap<RegionId, Busy>,
     /// The number of copied voters, and their bytes.
     moved: (usize, u64),
 }
@@ -29,6 +30,7 @@ impl Cluster {
             leaders: regions.iter().map(|region| (region.id, StoreId(1))).collect(),
             regions,
             sizes: BTreeMap::new(),
+            busy: BTreeMap::new(),
             moved: (0, 0),
         }
     }
@@ -42,6 +44,10 @@ impl Cluster {
         for (id, store) in &mut self.stores {
             let peers = self.regions.iter().filter(|region| region.find_peer_on(*id).is_some());
             store.peer_count = peers.clone().count();
+            let load = |it: &Region| {
+                Some(self.busy.get(&it.id)?.of_peer(&it.find_peer_on(*id)?, Some(self.leaders[&it.id])))
+            };
+            (store.load, store.is_overloaded) = (peers.clone().filter_map(load).sum(), true);
             store.size_bytes = peers.filter_map(|region| self.sizes.get(&region.id)).sum();
             store.leader_count = self.leaders.values().filter(|leader| *leader == id).count();
         }
@@ -52,16 +58,12 @@ impl Cluster {
         let summary = |region| summary_of(region, &self.stores, &self.leaders, &self.sizes, &[]);
         ClusterView {
             stores: self.stores.clone(),
-            placement_group: None,
-            placement_group_changing: None,
             regions: self.regions.iter().map(summary).collect(),
-            wanted_learners: BTreeSet::new(),
+            busy: self.busy.clone(),
             voter_count: 3,
-            is_balancing: true,
             budget: 64,
-            merge_bytes_max: 0,
-            transfers_running: 0,
             seed,
+            ..ClusterView::default()
         }
     }
 
@@ -70,16 +72,16 @@ impl Cluster {
         let goals = schedule(self.view(seed));
         self.check_limits(&goals);
         let count = goals.len();
-        goals.into_iter().for_each(|(region_id, goal)| self.reach(region_id, &goal));
+        goals.into_iter().for_each(|change| self.reach(change.region_id, &change.goal));
         count
     }
 
     fn check_limits(&self, goals: &Goals) {
         let (mut arriving, mut leaving) = (BTreeMap::new(), BTreeMap::new());
         let mut transfers = 0;
-        for (region_id, goal) in goals {
+        for Change { region_id, goal, .. } in goals {
             let region = self.regions.iter().find(|region| region.id == *region_id).unwrap();
-            transfers += usize::from(goal.leader().is_some());
+            transfers += usize::from(goal.peers().is_empty());
             if goal.peers().is_empty() {
                 continue;
             }
@@ -98,8 +100,11 @@ impl Cluster {
     fn reach(&mut self, region_id: RegionId, goal: &Goal) {
         let region = self.regions.iter_mut().find(|region| region.id == region_id).unwrap();
         if let Some(id) = goal.leader() {
-            assert!(region.find_peer_on(id).is_some(), "the leader is no voter");
+            let peers = if goal.peers().is_empty() { &region.peers } else { goal.peers() };
+            assert!(peers.iter().any(|peer| peer.store_id == id), "the leader is no voter");
             self.leaders.insert(region_id, id);
+        }
+        if goal.peers().is_empty() {
             return;
         }
         let ids = goal.stores_with(PeerRole::Voter);
@@ -329,4 +334,48 @@ fn sizes_that_are_not_known_move_nothing() {
     }
     let mut cluster = Cluster::with_empty_stores(200, 4).with_sizes(|_| 0);
     assert_eq!(cluster.settle(), 150);
+}
+
+#[test]
+fn disks_of_unequal_size_fill_evenly() {
+    for seed in 0..10 {
+        let mut draw = Draw(seed * 1_000);
+        let mut cluster = Cluster::with_empty_stores(600, 8).with_sizes(|_| draw.size());
+        let sizes = [1, 1, 1, 1, 2, 2, 4, 4].map(|size: u64| size << 40);
+        cluster.stores.values_mut().zip(sizes).for_each(|(store, size)| store.disk = Disk::new(size, size));
+        cluster.settle();
+        assert_eq!(
+            cluster.counts(|store| store.peer_count / 10),
+            [11, 11, 11, 11, 22, 22, 45, 45],
+            "seed {seed}"
+        );
+        let levels =
+            || cluster.stores.values().zip(sizes).map(|(store, size)| store.size_bytes / (size >> 40));
+        assert!(
+            levels().max().unwrap() * 100 < levels().min().unwrap() * 125,
+            "seed {seed}: {:?}",
+            Vec::from_iter(levels())
+        );
+    }
+}
+
+/// No kind of balancing undoes the moves by load, so they end.
+#[test]
+fn under_steady_load_the_stores_are_relieved_and_the_cluster_comes_to_rest() {
+    for seed in 0..60 {
+        let mut draw = Draw(seed * 1_000);
+        let mut cluster =
+            Cluster::with_empty_stores(60 + draw.below(100), 4 + draw.below(6)).with_sizes(|_| draw.size());
+        cluster.settle();
+        let is_small = seed % 2 == 0;
+        let hot = cluster.regions.iter().filter(|region| region.find_peer_on(StoreId(1)).is_some());
+        for region in hot.take(if is_small { 40 } else { 6 }) {
+            let [read_rate, write_rate] = [(); 2].map(|()| draw.below(if is_small { 500 } else { 20_000 }));
+            cluster.busy.insert(region.id, Busy { read_rate, write_rate, ..Busy::default() });
+        }
+        cluster.settle();
+        let loads: Vec<_> = cluster.stores.values().map(|store| store.load).collect();
+        let mean = loads.iter().sum::<u64>() / loads.len() as u64;
+        assert!(!is_small || loads.iter().all(|load| load * 10 <= mean * 13), "seed {seed}: {loads:?}");
+    }
 }

@@ -10,11 +10,18 @@
 //! - `cold 7 8`: no client uses these regions. Regions with consecutive ids are neighbours.
 //! - `changing 200`: the placement group's operation is 200 ms old.
 //! - `scatter 7 8 | 9`: a request scatters regions 7 and 8, whose group also holds region 9.
-//! - `voters 3`, `budget 64`, and `off`, which stops balancing.
+//! - `voters 3`, `budget 64`, and `off`, which stops balancing. `by load splits` leaves those kinds on. `trim` follows a lowering
+//!   of the voters.
+//! - `disks 1=100/40`: store 1 has a disk of 100 GiB, of which 40 are free.
+//! - `busy 7 900 200 middle`: reads and writes a second of a region; `middle`, `one` or `ascending` tells its keys. Every store
+//!   that is overloaded has been so for long, unless the view has the word `sudden`.
+//! - `damaged 702 803q`: the peers of region 7 on store 2 and of region 8 on store 3 are damaged, and the second is in quarantine.
+//! - `why` shows the reasons.
 
 use types::{ClusterSettings, Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, StoreRecord};
 
 use super::*;
+use crate::core::protocol::Spread;
 
 #[test]
 fn scripts_begin_what_is_written() {
@@ -25,9 +32,15 @@ fn run(block: &script::Block<'_>) -> String {
     let mut stores = BTreeMap::new();
     let mut regions: Vec<Region> = Vec::new();
     let (mut leaders, mut sizes) = (BTreeMap::new(), BTreeMap::new());
-    let (mut changing, mut voter_count, mut budget, mut is_balancing) = (None, 3, 64, true);
-    let mut groups: Vec<[Vec<RegionId>; 2]> = Vec::new();
-    let (mut wanted_learners, mut cold) = (BTreeSet::new(), Vec::new());
+    let mut view = ClusterView {
+        voter_count: 3,
+        budget: 64,
+        merge_bytes_max: 24 << 20,
+        seed: 1,
+        ..ClusterView::default()
+    };
+    let (mut groups, mut cold) = (Vec::<[Vec<RegionId>; 2]>::new(), Vec::new());
+    let has = |word| block.commands().any(|line| line == word);
     for line in block.commands() {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         match word {
@@ -39,7 +52,8 @@ fn run(block: &script::Block<'_>) -> String {
                 regions.push(region(&rest.replace('*', "")));
                 let region = &regions[regions.len() - 1];
                 let wanted = rest.split(' ').filter_map(|word| word.strip_suffix('w')).map(|id| store(id).0);
-                wanted_learners.extend(wanted.filter_map(|id| region.find_peer_on(id)).map(|peer| peer.id));
+                view.wanted_learners
+                    .extend(wanted.filter_map(|id| region.find_peer_on(id)).map(|peer| peer.id));
                 let first = region.peers[0].store_id;
                 let leader =
                     leading.map_or(first, |word| StoreId(word.trim_end_matches('*').parse().unwrap()));
@@ -48,15 +62,13 @@ fn run(block: &script::Block<'_>) -> String {
             }
             "at" => locate(rest, &mut stores),
             "cold" => cold = region_ids(rest),
-            "off" => is_balancing = false,
-            "changing" => changing = Some(Duration::from_millis(rest.parse().unwrap())),
             "scatter" => {
                 let (asked, others) = rest.split_once(" | ").unwrap_or((rest, ""));
                 groups.push([asked, others].map(region_ids));
             }
-            "voters" => voter_count = rest.parse().unwrap(),
-            "budget" => budget = rest.parse().unwrap(),
-            other => panic!("unknown word {other}"),
+            "disks" => rest.split(' ').for_each(|word| give_disk(word, &mut stores)),
+            "why" | "sudden" => {}
+            _ => set(word, rest, &mut view),
         }
     }
     for region in &regions {
@@ -64,6 +76,9 @@ fn run(block: &script::Block<'_>) -> String {
             if let Some(store) = stores.get_mut(&peer.store_id) {
                 store.peer_count += 1;
                 store.size_bytes += sizes.get(&region.id).unwrap_or(&0);
+                store.load +=
+                    view.busy.get(&region.id).map_or(0, |busy| busy.of_peer(peer, Some(leaders[&region.id])));
+                store.is_overloaded = !has("sudden");
             }
         }
     }
@@ -76,18 +91,47 @@ fn run(block: &script::Block<'_>) -> String {
     let view = ClusterView {
         stores: stores.clone(),
         placement_group: regions.iter().find(|region| region.id == RegionId::PLACEMENT),
-        placement_group_changing: changing,
         regions: regions.iter().filter(|region| region.id != RegionId::PLACEMENT).map(summary).collect(),
-        wanted_learners,
-        voter_count,
-        is_balancing,
-        budget,
-        transfers_running: 0,
-        merge_bytes_max: 24 << 20,
-        seed: 1,
+        ..view
     };
     let groups = groups.into_iter().map(|[asked, others]| group_of(asked, &others, &regions, &leaders));
-    tell(plan(view, groups.collect()))
+    tell(plan(view, groups.collect()), has("why"))
+}
+
+fn set(word: &str, rest: &str, view: &mut ClusterView<'_>) {
+    let words: Vec<_> = rest.split(' ').collect();
+    let number = |word: &str| word.trim_end_matches('q').parse::<u64>().unwrap();
+    match word {
+        "off" | "by" => view.balancing = Balancing::of(|kind| words.contains(&kind.name())),
+        "changing" => view.placement_group_changing = Some(Duration::from_millis(number(rest))),
+        "voters" => view.voter_count = rest.parse().unwrap(),
+        "budget" => view.budget = rest.parse().unwrap(),
+        "trim" => view.is_trimming = true,
+        "damaged" => {
+            view.damaged.extend(words.iter().map(|word| (PeerId(number(word)), word.ends_with('q'))))
+        }
+        "busy" => {
+            let spread = match words.get(3).copied() {
+                Some("middle") => Spread::Middle("m".into()),
+                Some("one") => Spread::OneKey("k\n".into()),
+                Some("ascending") => Spread::Ascending,
+                _ => Spread::Unknown,
+            };
+            let busy = Busy {
+                read_rate: number(words[1]),
+                write_rate: number(words[2]),
+                spread,
+                is_splitting: false,
+            };
+            view.busy.insert(RegionId(number(words[0])), busy);
+        }
+        other => panic!("unknown word {other}"),
+    }
+}
+
+fn give_disk(word: &str, stores: &mut BTreeMap<StoreId, StoreSummary>) {
+    let numbers: Vec<u64> = word.split(['=', '/']).map(|number| number.parse().unwrap()).collect();
+    stores.get_mut(&StoreId(numbers[0])).unwrap().disk = Disk::new(numbers[1] << 30, numbers[2] << 30);
 }
 
 fn locate(text: &str, stores: &mut BTreeMap<StoreId, StoreSummary>) {
@@ -108,9 +152,14 @@ fn locate(text: &str, stores: &mut BTreeMap<StoreId, StoreSummary>) {
     }
 }
 
-fn tell(plan: Plan) -> String {
-    let Plan { goals, scattered, stuck, .. } = plan;
-    let goals = goals.into_iter().map(show);
+fn tell(plan: Plan, has_reasons: bool) -> String {
+    let Plan { goals, scattered, stuck, splits, hot_spots, .. } = plan;
+    let goals = goals.into_iter().map(|Change { region_id, goal, why }| {
+        assert!(!why.is_empty(), "every change has a reason");
+        show(region_id, &goal) + &if has_reasons { format!("  {why}\n") } else { String::new() }
+    });
+    let splits = splits.into_iter().map(|(id, _, why)| format!("region {id} is split: {why}\n"));
+    let goals = goals.chain(splits).chain(hot_spots.into_values().map(|text| format!("hot spot: {text}\n")));
     let stuck = stuck.into_iter().map(|(id, stuck)| format!("store {id}: {stuck}\n"));
     let outcomes = scattered.into_iter().filter_map(|(id, outcome)| match outcome {
         ScatterOutcome::Moving => None,
@@ -121,7 +170,7 @@ fn tell(plan: Plan) -> String {
 }
 
 /// Returns the voters and the leader of a goal as text, without learners that stay.
-fn show((region_id, goal): (RegionId, Goal)) -> String {
+fn show(region_id: RegionId, goal: &Goal) -> String {
     if let Some((source_id, _)) = goal.absorbs() {
         return format!("region {region_id} absorbs {source_id}\n");
     }

@@ -1,0 +1,46 @@
+//! `sheaf region verify`: the comparison of a region's copies, without waiting for the scrub.
+
+use proto::placement::{Verdict, VerifyRegion};
+use serde_json::json;
+
+use crate::{
+    Code, Context, Failure, Result,
+    output::Answer,
+    wait::{Progress, WaitFlags, Waited},
+};
+
+pub(super) async fn answer(context: &Context, region_id: u64) -> Result<Answer> {
+    let status = context.status().await?;
+    let (verdict, text) = match status.is_from_memory {
+        true => (Verdict::Unknown, "placement does not answer".to_owned()),
+        false => await_verdict(context, region_id).await?,
+    };
+    let (word, code) = match verdict {
+        Verdict::Sound => ("sound", Code::Done),
+        Verdict::Damaged => ("damaged", Code::Attention),
+        Verdict::Disputed => ("disputed", Code::Attention),
+        Verdict::Unknown | Verdict::Unspecified => ("unverified", Code::Partial),
+    };
+    let data = json!({ "id": region_id, "verdict": word, "reason": text });
+    Ok(Answer::new("sheaf.region.verify/v1", data, format!("region {region_id} is {word}: {text}"))
+        .dated(&status)
+        .foot((code == Code::Attention).then_some("For more: sheaf explain damaged"))
+        .code_if(true, code))
+}
+
+async fn await_verdict(context: &Context, region_id: u64) -> Result<(Verdict, String)> {
+    let (action, mut since_millis) = (format!("verify region {region_id}"), 0);
+    let look = async || {
+        let request = VerifyRegion { region_id, since_millis };
+        let found = context.ask(&action, async |mut admin| admin.verify_region(request).await).await?;
+        since_millis = found.since_millis;
+        Ok(match found.verdict() == Verdict::Unspecified {
+            true => Progress::Running(format!("the stores compare their copies of region {region_id}")),
+            false => Progress::Ended((found.verdict(), found.text)),
+        })
+    };
+    match WaitFlags::default().watch(look).await? {
+        Waited::Ended(end, _) => Ok(end),
+        Waited::Left(code) => Err(Failure::new(code, format!("region {region_id} has no verdict yet"))),
+    }
+}

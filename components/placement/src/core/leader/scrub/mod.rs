@@ -1,0 +1,366 @@
+//! The scrub: the placement leader has the peers of one region after the other hash their rows at one index, and compares the
+//! digests (`docs/internals/scrub.md`). A comparison is soft state. Only its result is a row.
+//!
+//! - A missing digest is unknown, never equal.
+//! - A peer is convicted when it is outvoted twice in a row. Any other difference is an alarm, and nothing is deleted.
+
+mod damage;
+mod judge;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use telemetry::names;
+use types::{
+    DamagedPeer, Digest, DigestCommand, Feature, Index, Instant, PeerId, Region, RegionId, StoreId, WallTime,
+};
+
+use self::judge::{Judgement, judge};
+use super::{serving::Serving, transact::Transaction};
+use crate::core::{
+    api::{Error, Result},
+    ask::{Verdict, Verification, VerifyRegion},
+    directory::Replacement,
+    limits::{
+        GOAL_REPEAT_INTERVAL, SCRUB_DEADLINE, SCRUB_PAUSE_MAX, SCRUB_SKIPS_MAX, SCRUBS_RUNNING_MAX,
+        VERDICT_LIFE, VERDICTS_MAX,
+    },
+    protocol::Order,
+    rows::{Row, Verified},
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Scrubs {
+    runs: BTreeMap<RegionId, Run>,
+    /// The regions to compare as soon as they are healthy.
+    wanted: BTreeSet<RegionId>,
+    /// The peers that were outvoted in the last comparison of their region.
+    suspects: BTreeMap<RegionId, PeerId>,
+    /// Those that were outvoted twice, until their stores report the quarantine.
+    convicted: BTreeMap<RegionId, PeerId>,
+    damaged: BTreeMap<RegionId, BTreeMap<StoreId, DamagedPeer>>,
+    /// The regions for which operators wait, each with the time of the last request.
+    asked: BTreeMap<RegionId, (Instant, Verification)>,
+    /// The key of the next region of the pass; `None` for the placement group, which comes first.
+    cursor: Option<Bytes>,
+    /// The time up to which the pass has done its share.
+    paced_to: Instant,
+    /// The time at which orders are repeated.
+    repeat_at: Instant,
+    count_at: Instant,
+    last_began: WallTime,
+}
+
+/// A comparison under way.
+#[derive(Debug)]
+struct Run {
+    region: Region,
+    command: DigestCommand,
+    deadline: Instant,
+    /// A new leader may propose the command a second time.
+    digests: BTreeMap<(Index, PeerId), Digest>,
+}
+
+impl Scrubs {
+    pub(super) fn want(&mut self, region_id: RegionId) {
+        self.wanted.insert(region_id);
+    }
+}
+
+impl Serving {
+    pub(super) fn verified_of(&self, region_id: RegionId) -> Verified {
+        self.verified.get(&region_id).copied().unwrap_or_default()
+    }
+
+    /// Gives the regions of a split or a merge the worst result of those that had their keys.
+    pub(super) fn inherit_verified(
+        &self,
+        Replacement { removed, added }: &Replacement,
+        txn: &mut Transaction,
+    ) {
+        let gone = removed.iter().filter(|old| added.iter().all(|new| new.id != old.id));
+        let rows = added.iter().map(|new| {
+            let parents = removed.iter().filter(|old| old.range.overlaps(&new.range));
+            let worse = |one: Verified, other: Verified| Verified {
+                at: one.at.min(other.at),
+                is_disputed: one.is_disputed || other.is_disputed,
+            };
+            (new.id, parents.map(|old| self.verified_of(old.id)).reduce(worse).unwrap_or_default())
+        });
+        let rows = rows.chain(gone.map(|old| (old.id, Verified::default())));
+        rows.filter(|(id, row)| self.verified_of(*id) != *row)
+            .for_each(|(id, row)| txn.add(Row::Verified(id, row)));
+    }
+
+    /// Answers an operator who waits for a verdict.
+    pub(super) fn verify(&mut self, VerifyRegion { region_id, since }: VerifyRegion) -> Result<Verification> {
+        if !self.settings.cluster_version.has(Feature::Scrub) {
+            return Err(Error::Invalid(
+                "this needs cluster version 2: run `sheaf upgrade finalize`".to_owned(),
+            ));
+        }
+        self.find_region(region_id).ok_or(Error::RegionNotFound(region_id))?;
+        let scrubs = &mut self.soft.scrubs;
+        let known = scrubs.asked.remove(&region_id).map(|(_, known)| known);
+        if scrubs.asked.len() >= VERDICTS_MAX {
+            return Err(Error::Busy { reason: format!("{VERDICTS_MAX} regions wait to be verified") });
+        }
+        let answer =
+            known.filter(|known| since != WallTime(0) && known.since >= since).unwrap_or_else(|| {
+                let since = self.now.wall.max(WallTime(scrubs.last_began.0 + 1));
+                Verification { since, ..Verification::default() }
+            });
+        scrubs.asked.insert(region_id, (self.now.monotonic, answer.clone()));
+        Ok(answer)
+    }
+
+    /// Ends the comparisons that are complete, and begins those that are due.
+    pub(super) fn scrub(&mut self, txn: &mut Transaction) {
+        if !self.settings.cluster_version.has(Feature::Scrub)
+            || !self.soft.is_complete(self.now, &self.registry)
+        {
+            return;
+        }
+        let now = self.now.monotonic;
+        for (region_id, run) in std::mem::take(&mut self.soft.scrubs.runs) {
+            if txn.changes_region(region_id) || !self.end_run(&run, txn) {
+                self.soft.scrubs.runs.insert(region_id, run);
+            }
+        }
+        let scrubs = &mut self.soft.scrubs;
+        scrubs.asked.retain(|_, (at, _)| now.since(*at) < VERDICT_LIFE);
+        let asked = scrubs.asked.iter().filter(|(_, (_, answer))| answer.verdict == Verdict::Pending);
+        let asked: Vec<_> = asked.map(|(id, _)| *id).collect();
+        asked.into_iter().for_each(|region_id| self.begin_asked(region_id, txn));
+        if self.soft.scrubs.repeat_at <= now {
+            self.repeat(txn);
+        }
+        if self.soft.scrubs.count_at <= now {
+            self.count_unsound();
+        }
+        self.pace(txn);
+    }
+
+    /// Sets the gauges for alerts.
+    fn count_unsound(&mut self) {
+        self.soft.scrubs.count_at = self.now.monotonic + SCRUB_PAUSE_MAX;
+        let (due, rows) = (self.settings.scrub_due(self.now.wall), || {
+            self.verified.iter().filter(|(id, _)| **id != RegionId::PLACEMENT)
+        });
+        let fresh_count = rows().filter(|(_, row)| row.at >= due).count();
+        let overdue_count =
+            if due == WallTime(0) { 0 } else { self.directory.regions().len().saturating_sub(fresh_count) };
+        metrics::gauge!(names::PLACEMENT_OVERDUE).set(overdue_count as f64);
+        metrics::gauge!(names::PLACEMENT_DISPUTED)
+            .set(self.verified.values().filter(|row| row.is_disputed).count() as f64);
+    }
+
+    /// Does what is due once a second: orders may have been lost, and regions may have become healthy.
+    fn repeat(&mut self, txn: &Transaction) {
+        if self.soft.scrubs.repeat_at == Instant::ZERO {
+            let disputed = self.verified.iter().filter(|(_, row)| row.is_disputed);
+            self.soft.scrubs.wanted.extend(disputed.map(|(id, _)| *id));
+        }
+        self.soft.scrubs.repeat_at = self.now.monotonic + GOAL_REPEAT_INTERVAL;
+        self.order_quarantines();
+        let running: Vec<_> = self.soft.scrubs.runs.keys().copied().collect();
+        running.into_iter().for_each(|region_id| self.order_digest(region_id));
+        let mut wanted = std::mem::take(&mut self.soft.scrubs.wanted);
+        wanted.retain(|id| self.find_region(*id).is_some() && !self.begin_if_healthy(*id, true, txn));
+        self.soft.scrubs.wanted = wanted;
+    }
+
+    /// Goes on with the pass, so that it visits every region once in `scrub_every`. It passes over a region that was verified in
+    /// the last half of that time, so a new placement leader finds the place of the one before.
+    fn pace(&mut self, txn: &Transaction) {
+        let now = self.now.monotonic;
+        let Some(every) = self.settings.scrub_every() else { return };
+        let interval = every / u32::try_from(self.directory.regions().len() + 1).unwrap_or(u32::MAX);
+        // The setting may have been lowered. Rounds come at least once a second, and no more is made up for.
+        let scrubs = &mut self.soft.scrubs;
+        scrubs.paced_to = scrubs.paced_to.clamp(now - GOAL_REPEAT_INTERVAL, now + interval);
+        for _ in 0..SCRUB_SKIPS_MAX {
+            let scrubs = &mut self.soft.scrubs;
+            if scrubs.paced_to > now || scrubs.runs.len() >= SCRUBS_RUNNING_MAX {
+                return;
+            }
+            let region = scrubs.cursor.as_ref().map(|key| self.directory.find(key));
+            let (region_id, end_key) =
+                region.map_or((RegionId::PLACEMENT, Bytes::new()), |it| (it.id, it.range.end_key.clone()));
+            let is_last = region.is_some() && end_key.is_empty();
+            scrubs.cursor = Some(end_key).filter(|_| !is_last);
+            let is_due =
+                self.settings.unverified_for(self.verified_of(region_id).at, self.now.wall) >= every / 2;
+            if is_due && self.begin_if_healthy(region_id, false, txn) {
+                self.soft.scrubs.paced_to += interval;
+            } else if is_last {
+                self.soft.scrubs.paced_to = now + interval.min(SCRUB_PAUSE_MAX);
+            }
+        }
+        self.soft.scrubs.paced_to = self.soft.scrubs.paced_to.max(now + interval.min(SCRUB_PAUSE_MAX));
+    }
+
+    /// Begins a comparison if all peers can take part. Returns whether it has.
+    fn begin_if_healthy(&mut self, region_id: RegionId, is_urgent: bool, txn: &Transaction) -> bool {
+        let Some(region) = self.find_region(region_id) else { return false };
+        let scrubs = &self.soft.scrubs;
+        let is_healthy = self.soft.summary_of(self.now, region, Duration::ZERO).is_healthy()
+            && region.peers.iter().all(|peer| self.soft.is_live(self.now, peer.store_id))
+            && scrubs.damaged_stores(region).is_empty()
+            && !scrubs.convicted.contains_key(&region_id);
+        is_healthy && self.begin_run(region_id, is_urgent, txn)
+    }
+
+    /// Begins the comparison for which an operator waits, or tells why there is none.
+    fn begin_asked(&mut self, region_id: RegionId, txn: &Transaction) {
+        let Some(region) = self.find_region(region_id) else { return };
+        let silent = region.peers.iter().find(|peer| !self.soft.is_live(self.now, peer.store_id));
+        let unknown = |id| (Verdict::Unknown, format!("store {id} has not reported for a while"));
+        match self.verdict_on_damage(region).or_else(|| silent.map(|peer| unknown(peer.store_id))) {
+            Some((verdict, text)) => self.tell(region_id, WallTime(u64::MAX), verdict, text),
+            None => drop(self.begin_run(region_id, true, txn)),
+        }
+    }
+
+    fn begin_run(&mut self, region_id: RegionId, is_urgent: bool, txn: &Transaction) -> bool {
+        let scrubs = &self.soft.scrubs;
+        let is_free = |region: &&Region| {
+            scrubs.runs.len() < SCRUBS_RUNNING_MAX
+                && !scrubs.runs.contains_key(&region_id)
+                && !txn.changes_region(region_id)
+                && self.operations.find_by_region(region_id).is_none()
+                && !region.configuration().is_joint()
+        };
+        let Some(region) = self.find_region(region_id).filter(is_free).cloned() else { return false };
+        let since = scrubs.asked.get(&region_id).map(|(_, answer)| answer.since).unwrap_or_default();
+        let began = self.now.wall.max(since).max(WallTime(self.verified_of(region_id).at.0 + 1));
+        let size_bytes = self.soft.size(region_id).unwrap_or_default().size_bytes;
+        let deadline =
+            self.now.monotonic + SCRUB_DEADLINE + Duration::from_secs((size_bytes >> 20).min(1 << 20));
+        let scrubs = &mut self.soft.scrubs;
+        scrubs.last_began = began.max(WallTime(scrubs.last_began.0 + 1));
+        let command = DigestCommand { began: scrubs.last_began, is_urgent };
+        scrubs.runs.insert(region_id, Run { region, command, deadline, digests: BTreeMap::new() });
+        self.order_digest(region_id);
+        true
+    }
+
+    fn order_digest(&mut self, region_id: RegionId) {
+        let Some(run) = self.soft.scrubs.runs.get(&region_id).filter(|run| run.digests.is_empty()) else {
+            return;
+        };
+        if let Some(leader) = self.soft.leader_store(&run.region) {
+            self.order(leader, Order::Digest(region_id, run.command));
+        }
+    }
+
+    /// Returns whether a comparison has ended.
+    fn end_run(&mut self, Run { region, command, deadline, digests }: &Run, txn: &mut Transaction) -> bool {
+        if self.find_region(region.id) != Some(region) {
+            // An urgent comparison is repeated.
+            self.soft.scrubs.wanted.extend(command.is_urgent.then_some(region.id));
+            return true;
+        }
+        let digests: Vec<Digest> = digests.values().copied().collect();
+        let most = digests
+            .chunk_by(|one, other| one.index == other.index)
+            .max_by_key(|it| it.len())
+            .unwrap_or_default();
+        let missing = region.peers.iter().find(|peer| most.iter().all(|digest| digest.peer_id != peer.id));
+        let (verdict, text) = match (self.verdict_on_damage(region), missing) {
+            (Some(damaged), _) => damaged,
+            (None, Some(_)) if self.now.monotonic < *deadline => return false,
+            (None, Some(peer)) => {
+                (Verdict::Unknown, format!("store {} has sent no digest in time", peer.store_id))
+            }
+            (None, None) => self.compare(region, command.began, most, txn),
+        };
+        if verdict != Verdict::Pending {
+            metrics::counter!(names::PLACEMENT_SCRUBS, "verdict" => format!("{verdict:?}").to_lowercase())
+                .increment(1);
+            self.tell(region.id, command.began, verdict, text);
+        }
+        true
+    }
+
+    fn compare(
+        &mut self,
+        region: &Region,
+        began: WallTime,
+        digests: &[Digest],
+        txn: &mut Transaction,
+    ) -> (Verdict, String) {
+        let before = self.verified_of(region.id);
+        let judgement = judge(region, digests, before.at);
+        let is_disputed = judgement != Judgement::Equal;
+        txn.add(Row::Verified(
+            region.id,
+            Verified { at: if is_disputed { before.at } else { began }, is_disputed },
+        ));
+        let stores = |ids: &[PeerId]| {
+            let mut ids: Vec<_> = ids.iter().filter_map(|id| Some(region.find_peer(*id)?.store_id)).collect();
+            ids.sort_unstable();
+            let ids: Vec<_> = ids.iter().map(StoreId::to_string).collect();
+            format!("store{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
+        };
+        let (scrubs, id) = (&mut self.soft.scrubs, region.id.0);
+        let suspect = scrubs.suspects.remove(&region.id);
+        let (verdict, text) = match judgement {
+            Judgement::Equal => return (Verdict::Sound, format!("its {} copies are equal", digests.len())),
+            Judgement::Outvoted(peer_id) if suspect != Some(peer_id) => {
+                scrubs.suspects.insert(region.id, peer_id);
+                scrubs.wanted.insert(region.id);
+                return (Verdict::Pending, String::new());
+            }
+            Judgement::Outvoted(peer_id) => {
+                scrubs.convicted.insert(region.id, peer_id);
+                let others: Vec<_> =
+                    digests.iter().map(|it| it.peer_id).filter(|id| *id != peer_id).collect();
+                let (odd, others) = (stores(&[peer_id]), stores(&others));
+                (
+                    Verdict::Damaged,
+                    format!("its copy on {odd} differs from those on {others}, and is being replaced"),
+                )
+            }
+            Judgement::Split(groups) => {
+                let groups: Vec<_> = groups.iter().map(|group| stores(group)).collect();
+                (
+                    Verdict::Disputed,
+                    format!(
+                        "its copies differ ({}), and no majority is known to be sound",
+                        groups.join(" against ")
+                    ),
+                )
+            }
+        };
+        tracing::warn!(region = id, "region {id} is damaged: {text}");
+        (verdict, text)
+    }
+
+    /// Returns the verdict on a region with a peer that its store has reported.
+    fn verdict_on_damage(&self, region: &Region) -> Option<(Verdict, String)> {
+        let store_id = *self.soft.scrubs.damaged_stores(region).first()?;
+        Some(match self.can_spare(region, store_id) {
+            true => {
+                (Verdict::Damaged, format!("its copy on store {store_id} is damaged, and is being replaced"))
+            }
+            false => (
+                Verdict::Disputed,
+                format!("its copy on store {store_id} is damaged, and no sound majority lives"),
+            ),
+        })
+    }
+
+    /// Gives an operator the verdict of a comparison, if that began late enough.
+    fn tell(&mut self, region_id: RegionId, began: WallTime, verdict: Verdict, text: String) {
+        if let Some((_, answer)) = self.soft.scrubs.asked.get_mut(&region_id)
+            && answer.verdict == Verdict::Pending
+            && answer.since <= began
+        {
+            (answer.verdict, answer.text) = (verdict, text);
+        }
+    }
+}

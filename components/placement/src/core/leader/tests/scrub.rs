@@ -1,0 +1,111 @@
+//! The copies on the stores of a script: their damage, their digests, and their quarantines.
+
+use types::{DamagedPeer, Digest, Index};
+
+use super::{
+    cluster::Cluster,
+    scripts::{Output, region_id},
+    *,
+};
+use crate::core::{
+    ask::{Verdict, VerifyRegion},
+    protocol::Order,
+};
+
+#[derive(Default)]
+pub(super) struct Disks {
+    /// The hashes of the peers whose rows have changed unnoticed.
+    hashes: BTreeMap<PeerId, u64>,
+    /// The peers whose stores know of damage, with `true` for those in quarantine.
+    damaged: BTreeMap<PeerId, bool>,
+    /// The peers that have copied their rows, each with its first digest since.
+    copied: BTreeMap<PeerId, WallTime>,
+    digests: Vec<(StoreId, Digest)>,
+}
+
+impl Disks {
+    pub(super) fn add_findings(
+        &mut self,
+        mut report: StoreReport,
+        regions: &BTreeMap<RegionId, Region>,
+    ) -> StoreReport {
+        report.digests = self
+            .digests
+            .extract_if(.., |(id, _)| *id == report.record.id)
+            .map(|(_, digest)| digest)
+            .collect();
+        let damaged = regions.values().filter_map(|region| {
+            let peer_id = region.find_peer_on(report.record.id)?.id;
+            Some(DamagedPeer { region_id: region.id, peer_id, is_quarantined: *self.damaged.get(&peer_id)? })
+        });
+        StoreReport { damaged_peers: damaged.collect(), ..report }
+    }
+}
+
+impl Cluster {
+    /// Runs a command about damage. `None`: it is another one.
+    ///
+    /// - `rot 2 b 7` gives a copy that hash, `unreadable 2 b` lets its store find damage, and `copied 2 b` lets it take a snapshot.
+    /// - `verify 2` works until there is a verdict. `verified` shows the age of each region's last sound comparison.
+    pub(super) fn scrub(&mut self, words: &[&str]) -> Option<Output> {
+        match words {
+            ["verify", id] => return Some(self.verify(region_id(id))),
+            ["verified"] => return Some(self.show_soundness()),
+            [verb @ ("rot" | "unreadable" | "copied"), id, name, hash @ ..] => {
+                let peer_id = self.peer_id(region_id(id), self.store_id(name));
+                match *verb {
+                    "rot" => drop(self.disks.hashes.insert(peer_id, hash[0].parse().unwrap())),
+                    "unreadable" => drop(self.disks.damaged.insert(peer_id, false)),
+                    _ => drop(self.disks.copied.insert(peer_id, WallTime(0))),
+                }
+            }
+            _ => return None,
+        }
+        Some(Ok(Vec::new()))
+    }
+
+    pub(super) fn follow_orders(&mut self) {
+        let orders = self.bench.pushes.iter_mut().flat_map(|(_, push)| push.orders.drain(..));
+        for order in orders {
+            match order {
+                Order::Quarantine(_, peer_id) => drop(self.disks.damaged.insert(peer_id, true)),
+                Order::Split(..) => panic!("no store has load"),
+                Order::Digest(region_id, command) => {
+                    for PeerIdentity { id: peer_id, store_id, .. } in self.regions[&region_id].peers.clone() {
+                        let since = self.disks.copied.entry(peer_id).or_insert(Digest::ALWAYS);
+                        *since = if *since == WallTime(0) { command.began } else { *since };
+                        let (hash, began) =
+                            (self.disks.hashes.get(&peer_id).copied().unwrap_or(0), command.began);
+                        let digest =
+                            Digest { region_id, peer_id, began, index: Index(9), hash, own_since: *since };
+                        self.disks.digests.push((store_id, digest));
+                    }
+                }
+            }
+        }
+    }
+
+    fn verify(&mut self, region_id: RegionId) -> Output {
+        let mut since = WallTime(0);
+        for _ in 0..100 {
+            let answer = self.call(VerifyRegion { region_id, since })?;
+            if answer.verdict != Verdict::Pending {
+                return Ok(vec![format!("{:?}{}", answer.verdict, self.show_reason(&answer.text))]);
+            }
+            since = answer.since;
+            self.run("work 1s")?;
+        }
+        panic!("region {region_id} gets no verdict");
+    }
+
+    fn show_soundness(&mut self) -> Output {
+        let routes = self.call(ScanPage { range: KeyRange::ALL, limit: 0 })?;
+        let show = |RegionRoute { region, soundness, .. }: RegionRoute| {
+            let age =
+                (soundness.verified.0 > 0).then(|| (self.bench.now.wall.0 - soundness.verified.0) / 1_000);
+            let age = age.map_or_else(|| "never".to_owned(), |seconds| format!("{seconds} s ago"));
+            format!("region {}: {age}{}", region.id, if soundness.is_disputed { ", disputed" } else { "" })
+        };
+        Ok(routes.into_iter().map(show).collect())
+    }
+}

@@ -1,0 +1,34 @@
+//! Changes of the number of copies under load.
+
+use placement::ChangeSettings;
+
+use super::*;
+
+fn set_copies(scene: &mut Scene, count: u32) -> Result<(), Violation> {
+    let change = ChangeSettings { voter_count: Some(count), ..ChangeSettings::default() };
+    assert_eq!(ask_placement(scene, HostId(0), change)?, Ok(()));
+    reach(scene, 30, |scene| {
+        let regions = scene.world.client_regions().into_iter().map(|id| scene.world.leader_of(id)?.1.region);
+        regions.into_iter().all(|region| {
+            region.is_some_and(|it| {
+                it.peers.len() == count as usize && it.configuration().voters.len() == it.peers.len()
+            })
+        })
+    })
+}
+
+#[test]
+fn five_copies_outlive_two_stores_and_every_other_number_is_reached() -> Result<(), Violation> {
+    for seed in 1..4 {
+        let mut scene = begin_in(machines(seed, 7, short_logs()), seed, 6)?;
+        set_copies(&mut scene, 5)?;
+        [1, 2].into_iter().for_each(|host| scene.world.crash(HostId(host), Duration::from_secs(20)));
+        (0..12).try_for_each(|number| {
+            put(&mut scene, &[&sim::clients::key(number)[..], b"+"].concat().into(), 0)
+        })?;
+        pass(&mut scene, Duration::from_secs(22))?;
+        [7, 1, 3].into_iter().try_for_each(|count| set_copies(&mut scene, count))?;
+        recover(&mut scene)?;
+    }
+    Ok(())
+}

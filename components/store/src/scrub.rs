@@ -1,0 +1,139 @@
+//! The scrubber hashes the rows of one peer after the other, a slice at a time, for placement's comparison of the copies
+//! (`docs/internals/scrub.md`).
+
+use std::{collections::VecDeque, sync::Arc, time::Duration};
+
+use actor::{Now, Worker};
+use engine::KvSnapshot;
+use kv::{
+    RegionTime,
+    read::Budget,
+    rows::{RegionRows, Walk},
+};
+use telemetry::names;
+use types::{Digest, DigestCommand, Entry, EntryKind, Feature, Instant, RegionCommand, WallTime};
+use xxhash_rust::xxh3::Xxh3;
+
+use crate::{
+    Error, Result,
+    apply::Applier,
+    disk::codec,
+    limits::{COUNT_SLICE_BYTES, DIGESTS_WAITING_MAX, SCRUB_REST_FACTOR},
+    peer::Peer,
+    shared::Shared,
+};
+
+/// The rows of a peer at a digest's command, and the hash of those that have been read.
+pub(crate) struct Hashing {
+    digest: Digest,
+    is_urgent: bool,
+    snapshot: Box<dyn KvSnapshot>,
+    walk: Walk,
+    hasher: Xxh3,
+}
+
+/// The actor.
+pub(crate) struct Scrubber {
+    shared: Arc<Shared>,
+    waiting: VecDeque<Box<Hashing>>,
+    /// The earliest time of the next slice that is not urgent.
+    next_slice: Instant,
+}
+
+impl Peer {
+    pub(crate) fn propose_digest(
+        &mut self,
+        now: Instant,
+        command: DigestCommand,
+        shared: &Shared,
+    ) -> Result<()> {
+        if !shared.version.get().has(Feature::Scrub) {
+            return Err(Error::Refused("a digest needs cluster version 2".to_owned()));
+        }
+        let payload = codec::encode_region_command(RegionCommand::Digest(command));
+        self.group.propose_region(now, payload).map(drop).map_err(|error| Error::Refused(error.to_string()))
+    }
+}
+
+/// Returns the command of an entry at which peers hash their rows.
+pub(crate) fn digest_of(entry: &Entry) -> Option<DigestCommand> {
+    let command =
+        (entry.kind == EntryKind::Region).then(|| codec::decode_region_command(entry.payload.clone()));
+    if let Some(Ok(RegionCommand::Digest(command))) = command { Some(command) } else { None }
+}
+
+impl Applier {
+    /// Hands the region's rows to the scrubber. The engine has all that is applied, which ends with the command.
+    pub(crate) fn begin_digest(&self, DigestCommand { began, is_urgent }: DigestCommand, shared: &Shared) {
+        let (region_id, peer_id) = (self.region.id, self.view.read(|view| view.peer.id));
+        let (index, own_since) = (self.state.position.index, self.state.own_since);
+        // A snapshot leaves out no row that is live at this time, so all peers have the same ones.
+        let time = RegionTime { clock: self.state.region_clock, present: WallTime(0) };
+        shared.router.scrubber.send(Box::new(Hashing {
+            digest: Digest { region_id, peer_id, began, index, hash: 0, own_since },
+            is_urgent,
+            snapshot: shared.kv.bulk_snapshot(),
+            walk: RegionRows::new(region_id, &self.region.range).walk_live(time),
+            hasher: Xxh3::new(),
+        }));
+    }
+}
+
+impl Scrubber {
+    pub(crate) fn new(shared: Arc<Shared>) -> Scrubber {
+        Scrubber { shared, waiting: VecDeque::new(), next_slice: Instant::ZERO }
+    }
+
+    /// Returns whether the rows are at their end, or cannot be read.
+    fn run_slice(&self, Hashing { digest, snapshot, walk, hasher, .. }: &mut Hashing) -> bool {
+        let mut size_bytes = 0;
+        let read = walk.advance(&**snapshot, &mut Budget::new(COUNT_SLICE_BYTES), |key, value| {
+            for part in [key, value] {
+                hasher.update(&(part.len() as u64).to_le_bytes());
+                hasher.update(part);
+                size_bytes += part.len() as u64;
+            }
+        });
+        metrics::counter!(names::SCRUB_BYTES).increment(size_bytes);
+        let is_same_peer = |id| {
+            self.shared.views.find(digest.region_id).is_some_and(|it| it.read(|view| view.peer.id) == id)
+        };
+        match read {
+            _ if !is_same_peer(digest.peer_id) => {}
+            Ok(()) if !walk.is_done() => return false,
+            Ok(()) => self.shared.placement.report_digest(Digest { hash: hasher.digest(), ..*digest }),
+            Err(error) => _ = self.shared.damage.note(digest.region_id, &error),
+        }
+        true
+    }
+}
+
+impl Worker for Scrubber {
+    type Mail = Box<Hashing>;
+
+    fn round(&mut self, now: Now, mail: &mut Vec<Box<Hashing>>) {
+        for hashing in mail.drain(..) {
+            // Placement no longer waits for an earlier digest of the region. The oldest one is next to time out.
+            self.waiting.retain(|other| other.digest.region_id != hashing.digest.region_id);
+            self.waiting.drain(..self.waiting.len().saturating_sub(DIGESTS_WAITING_MAX - 1));
+            self.waiting.push_back(hashing);
+        }
+        let urgent = self.waiting.iter().position(|hashing| hashing.is_urgent);
+        let Some(at) = urgent.or_else(|| (self.next_slice <= now.monotonic).then_some(0)) else { return };
+        let Some(mut hashing) = self.waiting.remove(at) else { return };
+        let has_ended = self.run_slice(&mut hashing);
+        let end = self.shared.clock.monotonic();
+        // A backlog shortens the rests, so that the last digest comes in time.
+        let factor = SCRUB_REST_FACTOR / u32::try_from(self.waiting.len() + 1).unwrap_or(u32::MAX);
+        self.next_slice =
+            end + if hashing.is_urgent { Duration::ZERO } else { end.since(now.monotonic) * factor };
+        if !has_ended {
+            self.waiting.insert(at, hashing);
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let is_urgent = self.waiting.iter().any(|hashing| hashing.is_urgent);
+        (!self.waiting.is_empty()).then_some(if is_urgent { Instant::ZERO } else { self.next_slice })
+    }
+}

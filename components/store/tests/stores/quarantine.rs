@@ -1,0 +1,140 @@
+//! The digests by which placement compares copies, and the peers that take no part because they are damaged.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use engine::KvBatch;
+use kv::keys;
+use store::{AdminAction, Error, Holdings, RequestContext};
+use types::{
+    ClusterVersion, Command, CompareAndSwap, Digest, DigestCommand, Outcome, PeerId, RegionId, StoreId,
+    WallTime,
+};
+
+use crate::{FIRST, cluster::Cluster, get, value};
+
+const SECOND: StoreId = StoreId(1_001);
+const THIRD: StoreId = StoreId(1_002);
+const THIRD_PEER: PeerId = PeerId(2_002);
+const WHILE: Duration = Duration::from_secs(3);
+
+/// Returns three voters of version 2. The first one has applied every write itself.
+fn three_voters() -> Cluster {
+    let mut cluster = Cluster::with_stores(3);
+    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
+    cluster.advance(WHILE);
+    assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
+    cluster.grow_to_three_voters();
+    cluster
+}
+
+fn engine_key(key: &str) -> Vec<u8> {
+    keys::join(keys::user_key(key.as_bytes()))
+}
+
+fn overwrite(cluster: &Cluster, store: StoreId, key: &str, row: &[u8]) {
+    let mut batch = KvBatch::new();
+    batch.put(&[&engine_key(key)], &[row]);
+    cluster.disk(store).1.write(&batch).expect("memory does not fail");
+}
+
+fn digests(cluster: &mut Cluster, began: u64) -> [Digest; 3] {
+    let command = DigestCommand { began: WallTime(began), is_urgent: false };
+    assert_eq!(cluster.admin(FIRST, AdminAction::Digest(command)), Ok(()));
+    assert_eq!(cluster.put(FIRST, "later", "1"), Ok(Outcome::Done));
+    cluster.advance(WHILE);
+    cluster.take_digests().try_into().expect("each peer has one")
+}
+
+fn is_quarantined(cluster: &Cluster, store: StoreId) -> bool {
+    cluster.status(store, RegionId::FIRST).expect("a peer lives there").is_quarantined
+}
+
+#[test]
+fn peers_hash_their_rows_at_one_index_and_tell_since_when_they_are_their_own() {
+    let mut cluster = three_voters();
+    let first = digests(&mut cluster, 50);
+    assert!(
+        first.iter().all(|digest| (digest.index, digest.hash) == (first[0].index, first[0].hash)),
+        "{first:?}"
+    );
+    assert_eq!(first.map(|digest| digest.own_since), [Digest::ALWAYS, WallTime(50), WallTime(50)]);
+
+    overwrite(&cluster, THIRD, "a", b"\x002");
+    let [one, two, three] = digests(&mut cluster, 60);
+    assert_ne!(one.hash, first[0].hash, "the first digests were taken before the write behind them");
+    assert!(one.hash == two.hash && one.hash != three.hash);
+    assert_eq!(three.own_since, WallTime(50));
+}
+
+#[test]
+fn a_peer_in_quarantine_takes_no_part_until_it_is_removed_also_after_a_restart() {
+    let mut cluster = three_voters();
+    assert!(cluster.admin(THIRD, AdminAction::Quarantine(PeerId(7))).is_err(), "that is another peer");
+    assert_eq!(cluster.admin(THIRD, AdminAction::Quarantine(THIRD_PEER)), Ok(()));
+    cluster.advance(WHILE);
+    let disk = cluster.kill(THIRD);
+    cluster.revive(THIRD, disk);
+    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+    cluster.advance(WHILE);
+    assert!(is_quarantined(&cluster, THIRD));
+    assert_eq!(cluster.stored(THIRD, "a").as_deref(), Some(&b"1"[..]));
+    assert!(matches!(cluster.read(THIRD, get("a")), Err(Error::NotLeader { leader: None, .. })));
+
+    let disk = cluster.kill(FIRST);
+    cluster.advance(4 * WHILE);
+    assert_eq!(cluster.leaders(RegionId::FIRST), [], "it does not vote");
+    cluster.revive(FIRST, disk);
+    cluster.advance(4 * WHILE);
+    let leader = cluster.leader(RegionId::FIRST).expect("two sound peers elect one");
+    let peers =
+        cluster.region(leader).peers.iter().map(|peer| (peer.id.0, peer.store_id)).collect::<Vec<_>>();
+    cluster.set_peers(leader, 2, &peers[..2]);
+    cluster.set_peers(leader, 3, &[peers[0], peers[1], (3_002, THIRD)]);
+    assert_eq!(cluster.stored(THIRD, "a").as_deref(), Some(&b"2"[..]));
+    assert!(!is_quarantined(&cluster, THIRD) && cluster.store(THIRD).damaged_peers().is_empty());
+}
+
+#[test]
+fn a_follower_that_cannot_apply_an_entry_goes_into_quarantine_and_its_store_goes_on() {
+    let mut cluster = three_voters();
+    overwrite(&cluster, SECOND, "a", b"\xff\xff\xff");
+    let [expected, replacement] = ["1", "2"].map(|value| Some(Bytes::from(value)));
+    let swap =
+        Command::CompareAndSwap(CompareAndSwap { key: "a".into(), expected, replacement, ttl_seconds: 0 });
+    drop(cluster.submit(
+        FIRST,
+        RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() },
+        swap,
+    ));
+    assert_eq!(cluster.put(FIRST, "b", "1"), Ok(Outcome::Done));
+    cluster.advance(WHILE);
+    assert_eq!(cluster.read(FIRST, get("a")), value("2"));
+    assert_eq!(cluster.stored(SECOND, "b"), None);
+    assert_eq!([FIRST, SECOND, THIRD].map(|id| is_quarantined(&cluster, id)), [false, true, false]);
+}
+
+#[test]
+fn a_store_gives_up_keys_only_if_others_have_them_and_then_starts_in_quarantine() {
+    let give_up = |cluster: &mut Cluster, store, lost: (Vec<u8>, Vec<u8>)| {
+        cluster.advance(WHILE);
+        cluster.disk(store).1.flush().expect("memory does not fail");
+        let disk = cluster.kill(store);
+        let (log, kv) = disk.open();
+        let holdings = Holdings::read(&*log, |key| kv.get(key)).expect("memory does not fail");
+        let result = holdings.give_up(&*log, &[lost]);
+        disk.crash(&mut |_| 0);
+        cluster.revive(store, disk);
+        result
+    };
+    let (mut cluster, lost) = (three_voters(), (engine_key("a"), engine_key("b")));
+    let own_rows = (Vec::new(), engine_key("b"));
+    assert!(give_up(&mut cluster, THIRD, own_rows).is_err_and(|text| text.contains("describes its peers")));
+    assert!(!is_quarantined(&cluster, THIRD));
+    assert_eq!(give_up(&mut cluster, THIRD, lost.clone()), Ok(()));
+    assert!(is_quarantined(&cluster, THIRD));
+
+    let mut alone = Cluster::with_stores(1);
+    alone.store(FIRST).raise_version(ClusterVersion::LATEST);
+    assert_eq!(give_up(&mut alone, FIRST, lost), Err("region 2 has no other copy".to_owned()));
+}

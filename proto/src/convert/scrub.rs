@@ -1,0 +1,14 @@
+//! Digests, and the damage that stores report.
+
+use types::{DamagedPeer, Digest, DigestCommand};
+
+use super::is_set;
+use crate::{placement as wire, vocabulary};
+
+messages! {
+    DigestCommand => vocabulary::DigestCommand { began as began_at_millis if is_set, is_urgent }
+    Digest => wire::Digest {
+        region_id, peer_id, began as began_at_millis, index, hash, own_since as own_since_millis,
+    }
+    DamagedPeer => wire::DamagedPeer { region_id, peer_id, is_quarantined }
+}
