@@ -208,9 +208,12 @@ pub const SCHEDULE_PAUSES_IDLE: u32 = 25;
 /// a round trip or two, and a dead one must not hold up the repair.
 pub const SOFT_STATE_WAIT: Duration = Duration::from_secs(2);
 
-/// Operations that run at one time. The cluster can copy far fewer regions unnoticed, but most operations wait for one
-/// another's snapshots, which the stores limit themselves.
-pub const OPERATIONS_RUNNING_MAX: usize = 64;
+/// Returns the operations that run at one time. The cluster can copy far fewer regions unnoticed, but most operations wait for
+/// one another's snapshots, which the stores limit themselves.
+#[must_use]
+pub fn operations_running_max(store_count: usize) -> usize {
+    64.max(4 * store_count)
+}
 
 /// Operations that add a peer on one store at one time.
 pub const OPERATIONS_PER_TARGET_MAX: usize = 8;
@@ -235,8 +238,11 @@ pub const EXCHANGE_WORTH_PERCENT: u64 = BALANCE_TOLERANCE_PERCENT / 2;
 /// Bytes are balanced only while at most this part of the regions, in per cent, is of unknown size.
 pub const SIZES_UNKNOWN_PERCENT: usize = 5;
 
-/// Leaders that are handed over at one time only to balance them. Each transfer costs its region an election's pause.
-pub const TRANSFERS_RUNNING_MAX: usize = 8;
+/// Returns the leaders that are handed over at one time only to balance them. Each transfer costs its region an election's pause.
+#[must_use]
+pub fn transfers_running_max(store_count: usize) -> usize {
+    8.max(store_count)
+}
 
 /// Regions of one request to scatter: more could not begin to move soon.
 pub const SCATTER_REGIONS_MAX: usize = 1_024;

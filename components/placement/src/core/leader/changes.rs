@@ -6,7 +6,7 @@ use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::{ChangeRequest, Error, OperationState, RegionChange, Result},
     ask::LeaderAnswer,
-    limits::OPERATIONS_RUNNING_MAX,
+    limits::operations_running_max,
     operation::Operation,
     scheduler::{provisional_voters_max, voters_of},
 };
@@ -69,8 +69,9 @@ impl Serving {
         }
         self.check_free(region)?;
         let (region, goal) = self.goal_of(region, change)?;
-        if self.operations.running().len() + begun_count >= OPERATIONS_RUNNING_MAX {
-            return Err(Error::Busy { reason: format!("{OPERATIONS_RUNNING_MAX} operations are running") });
+        let count_max = operations_running_max(self.registry.members().count());
+        if self.operations.running().len() + begun_count >= count_max {
+            return Err(Error::Busy { reason: format!("{count_max} operations are running") });
         }
         Ok((region, goal))
     }

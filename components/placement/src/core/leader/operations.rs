@@ -73,7 +73,8 @@ impl Serving {
             let ended = match self.find_region(operation.region_id).cloned() {
                 _ if operation.goal.absorbs().is_some() => self.merge_outcome(operation),
                 Some(region) => {
-                    let ended = how_ended(self.now, operation, &region, &mut self.soft);
+                    let ended = how_ended(self.now, operation, &region, &mut self.soft)
+                        .or_else(|| self.outdated_transfer(operation));
                     if ended.is_none() && self.soft.is_newly_stuck(self.now, operation.id) {
                         let reason = self.status_of(operation).reason;
                         tracing::info!(operation = operation.id, region = %region.id, reason, "an operation makes no progress");
@@ -94,6 +95,15 @@ impl Serving {
                 }
             }
         }
+    }
+
+    /// Ends a transfer of the scheduler to a store that has become unfit. A store that hands over looks as if it led too few
+    /// regions, until its own report arrives.
+    fn outdated_transfer(&self, operation: &Operation) -> Option<(OperationState, String)> {
+        let Goal::Leader(id) = operation.goal else { return None };
+        let is_outdated = !operation.why.is_empty() && self.soft.load(id).is_unfit;
+        is_outdated
+            .then(|| (OperationState::Cancelled, format!("store {id} reports that it should lead nothing")))
     }
 
     /// Ends an operation. If it has changed the region's peers, it has also decided which learners are wanted.

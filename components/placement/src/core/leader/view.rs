@@ -6,7 +6,7 @@ use types::{Goal, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreLoad, 
 
 use super::serving::Serving;
 use crate::core::{
-    limits::{OPERATIONS_RUNNING_MAX, STORE_FULL_BELOW_PERCENT},
+    limits::{STORE_FULL_BELOW_PERCENT, operations_running_max},
     operation::Operation,
     registry::is_displaced,
     scheduler::{ClusterView, Disk, Location, StoreSummary},
@@ -53,7 +53,8 @@ impl Serving {
             is_trimming: self.settings.is_trimming,
             merge_bytes_max: self.merge_bytes_max(),
             balancing: self.settings.balancing(),
-            budget: OPERATIONS_RUNNING_MAX.saturating_sub(self.operations.running().len()),
+            budget: operations_running_max(self.registry.members().count())
+                .saturating_sub(self.operations.running().len()),
             transfers_running: self.operations.running().filter(is_transfer).count(),
             seed: self.seed,
             ..ClusterView::default()

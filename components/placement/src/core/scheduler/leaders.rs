@@ -11,7 +11,7 @@ use std::{cmp::Reverse, collections::BTreeMap, iter::successors};
 use types::{Goal, RegionId, StoreId, StoreState};
 
 use super::{Busy, Change, ClusterView, Goals, RegionSummary, tie_break};
-use crate::core::limits::TRANSFERS_RUNNING_MAX;
+use crate::core::limits::transfers_running_max;
 
 pub(super) fn balance(view: &mut ClusterView<'_>, goals: &mut Goals) {
     if are_balanced(view) {
@@ -120,6 +120,12 @@ impl Led {
 }
 
 impl ClusterView<'_> {
+    /// Returns the number of transfers that may begin.
+    pub(super) fn transfer_room(&self) -> usize {
+        transfers_running_max(self.stores.values().filter(|store| store.is_live).count())
+            .saturating_sub(self.transfers_running)
+    }
+
     /// Returns whether a store may take a leadership from another one.
     pub(super) fn is_heir(&self, from: StoreId, to: StoreId) -> bool {
         let (from, to) = (self.store(from), self.store(to));
@@ -153,7 +159,7 @@ fn find_path(view: &ClusterView<'_>, led: &mut Led) -> Option<Vec<Transfer>> {
 
 /// Returns the shortest way to a store that leads fewer regions; of several stores, to the one that leads fewest.
 fn find_path_from(view: &ClusterView<'_>, led: &mut Led, source: StoreId) -> Option<Vec<Transfer>> {
-    let steps_max = view.budget.min(TRANSFERS_RUNNING_MAX.saturating_sub(view.transfers_running));
+    let steps_max = view.budget.min(view.transfer_room());
     let store = view.store(source);
     let count = |id: &StoreId| view.store(*id).leader_count;
     let is_wanted = |id: &&StoreId| !store.may_lead() || count(id) + 2 <= store.leader_count;

@@ -11,10 +11,7 @@ use types::{Balance, Goal, PeerIdentity, RegionId, StoreId};
 
 use super::{Change, ClusterView, Plan, RegionSummary, StoreSummary, locality::exchanged, repair::voters_of};
 use crate::core::{
-    limits::{
-        HOT_KEY_BYTES_SHOWN, LOAD_LEVEL_PERCENT, LOAD_MARGIN_PERCENT, MEAN_LOAD_MIN, OVERLOAD_PERCENT,
-        TRANSFERS_RUNNING_MAX,
-    },
+    limits::{HOT_KEY_BYTES_SHOWN, LOAD_LEVEL_PERCENT, LOAD_MARGIN_PERCENT, MEAN_LOAD_MIN, OVERLOAD_PERCENT},
     protocol::Spread,
 };
 
@@ -97,7 +94,7 @@ fn relieve(view: &mut ClusterView<'_>, regions: &mut Vec<RegionSummary<'_>>, fro
     while view.budget > 0 && view.excess(view.store(from).load) > 0 {
         let is_possible = |shift: &Shift<'_>| match shift.is_move {
             true => view.store(from).may_give() && view.store(shift.to).may_get(),
-            false => view.transfers_running < TRANSFERS_RUNNING_MAX,
+            false => view.transfer_room() > 0,
         };
         let gain = |shift: &Shift<'_>| {
             u128::from(shift.load)

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{Goal, RegionId, StoreId};
 
 use super::{Change, ClusterView, Goals, RegionSummary, locality::exchanged, tie_break};
-use crate::core::limits::{OPERATIONS_PER_SOURCE_MAX, TRANSFERS_RUNNING_MAX};
+use crate::core::limits::OPERATIONS_PER_SOURCE_MAX;
 
 /// Regions of one group that are scattered together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -155,7 +155,7 @@ impl ClusterView<'_> {
         self.budget > 0
             && to.without(from).all(|id| self.store(*id).may_get())
             && from.without(to).all(|id| self.store(*id).leaving_count < OPERATIONS_PER_SOURCE_MAX)
-            && (!is_transfer || self.transfers_running < TRANSFERS_RUNNING_MAX)
+            && (!is_transfer || self.transfer_room() > 0)
     }
 
     /// Counts a region of this size that goes from one seat to another.

@@ -15,6 +15,7 @@ pub(super) struct Cluster {
     pub(super) regions: BTreeMap<RegionId, Region>,
     pub(super) leaders: BTreeMap<RegionId, StoreId>,
     pub(super) silent: Vec<StoreId>,
+    pub(super) unfit: Vec<StoreId>,
     pub(super) free_percent: u64,
     /// Goals that leaders have received and not followed yet.
     pub(super) received: Vec<RegionGoal>,
@@ -46,6 +47,7 @@ impl Cluster {
             regions: ids.map(|id| (id, first(id.0))).into(),
             leaders: ids.map(|id| (id, a)).into(),
             silent: Vec::new(),
+            unfit: Vec::new(),
             free_percent: 50,
             received: Vec::new(),
             peer_ids: ids.map(|id| ((id, a), vec![first(id.0).peers[0].id])).into(),
@@ -127,8 +129,12 @@ impl Cluster {
         let store = self.stores.get_mut(&store_id).unwrap();
         let follows = store.report_count;
         store.report_count += 1;
-        let load =
-            StoreLoad { capacity_bytes: 100, available_bytes: self.free_percent, ..StoreLoad::default() };
+        let load = StoreLoad {
+            capacity_bytes: 100,
+            available_bytes: self.free_percent,
+            is_unfit: self.unfit.contains(&store_id),
+            ..StoreLoad::default()
+        };
         let report =
             StoreReport { record: store.record.clone(), number: follows + 1, follows, load, ..report };
         let report = self.disks.add_findings(report, &self.regions);

@@ -8,7 +8,7 @@
 //! A story begins with `founded`, which is store `a` alone, with [`cluster`](CLUSTER), or with [`growing`](GROWING).
 //!
 //! - Stores: `register b`; `join b` also reports. `silent b c` or `silent none` names all stores that do not report. `free 4`
-//!   leaves 4 % of every disk. `new-leader` replaces the placement leader.
+//!   leaves 4 % of every disk. `unfit b` names all stores that should lead nothing. `new-leader` replaces the placement leader.
 //! - Reports: `report` for all stores, or `report a`. `report a nothing` names no region, `report a partly` announces more,
 //!   `report a resigns 2` ends a leadership, and `report a knows 2` brings the descriptor of a follower.
 //!   `orphan 2 b at 1.1` asks about a peer that knows no leader.
@@ -82,6 +82,7 @@ impl Cluster {
             ["quietly", command @ ..] => drop(self.act(command)?),
             ["join", name] => drop(self.run(&format!("register {name}; report"))?),
             ["silent", names @ ..] => self.silence(self.store_ids(names)),
+            ["unfit", names @ ..] => self.unfit = self.store_ids(names),
             ["free", percent] => self.free_percent = number(percent),
             ["new-leader"] => self.replace_placement_leader(),
             ["report"] => self.report_all(),

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::core::limits::{
-    BALANCE_TOLERANCE_BYTES_MIN, BALANCE_TOLERANCE_PERCENT, OPERATIONS_PER_SOURCE_MAX, TRANSFERS_RUNNING_MAX,
+    BALANCE_TOLERANCE_BYTES_MIN, BALANCE_TOLERANCE_PERCENT, OPERATIONS_PER_SOURCE_MAX, transfers_running_max,
 };
 
 const MIB: u64 = 1 << 20;
@@ -94,7 +94,7 @@ impl Cluster {
         }
         assert!(arriving.values().all(|count| *count <= OPERATIONS_PER_TARGET_MAX), "{arriving:?}");
         assert!(leaving.values().all(|count| *count <= OPERATIONS_PER_SOURCE_MAX), "{leaving:?}");
-        assert!(transfers <= TRANSFERS_RUNNING_MAX);
+        assert!(transfers <= transfers_running_max(self.stores.len()));
     }
 
     fn reach(&mut self, region_id: RegionId, goal: &Goal) {
