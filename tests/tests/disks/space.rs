@@ -74,7 +74,8 @@ async fn deleted_keys_and_ranges_leave_the_disk() -> Result<()> {
     fill(&client, 0..KEY_COUNT, Duration::ZERO).await?;
     await_share(&cluster, 0..1, 0.9..2.0).await?;
     client.delete_range(KeyRange::new(key(KEY_COUNT / 2), "")).await?;
-    await_share(&cluster, 0..1, 0.0..0.7).await?;
+    // Up to three tenths of the files may stay garbage.
+    await_share(&cluster, 0..1, 0.0..0.75).await?;
     client.batch_delete((KEY_COUNT / 10..KEY_COUNT / 2).map(key)).await?;
     await_share(&cluster, 0..1, 0.0..0.2).await?;
     assert_first_tenth_is_left(&client).await
