@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use check::cluster::{BudgetStatus, ClusterStatus, LogStatus, PeerStatus, StoreStatus};
 use engine::{KvSnapshot, RaftState};
 use kv::{read::Budget, rows::RegionRows};
-use store::RegionStatus;
+use store::{RegionStatus, Store};
 use types::{HardState, Index, Instant, Region, RegionId};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -66,6 +66,10 @@ fn of_peer(
     data: &dyn KvSnapshot,
 ) -> PeerStatus {
     let lease_until = lease_until(world, host, &peer).map(instant);
+    // An applier that fails marks the view, which ends the reads. The quarantine begins with the raft worker's next round.
+    let has_begun =
+        |store: &Store| store.damaged_peers().iter().any(|it| it.region_id == peer.id && it.is_quarantined);
+    let is_quarantined = peer.is_quarantined && world.store(host).is_some_and(has_begun);
     // Damage shows in the end, when all copies have to be equal.
     let is_compared = world.is_calm() || !world.has_had_damage(host);
     PeerStatus {
@@ -77,7 +81,7 @@ fn of_peer(
         applied: peer.applied,
         lease_until,
         digest: peer.region.as_ref().filter(|_| is_compared).and_then(|region| digest(region, data)),
-        is_quarantined: peer.is_quarantined,
+        is_quarantined,
         log: state.and_then(|state| log_status(&peer, state)),
         descriptor: peer.region.map(|region| (*region).clone()),
     }
