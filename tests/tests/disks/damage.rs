@@ -177,3 +177,23 @@ async fn the_only_copy_is_never_given_up() -> Result<()> {
     ensure!(read_count == key_count - 1, "{read_count} of {key_count} keys can be read");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn check_names_an_overdue_scrub_until_all_copies_can_be_compared() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.whole(3).await?;
+    cluster.kill(2)?;
+    cluster.sheaf("setting set scrub_every 10s --yes", 0).await?;
+    eventually("`check` to name the scrub", TIMEOUT, async || {
+        let said = cluster.sheaf("check --only regions", 11).await?.output;
+        said.contains("1 of 1 regions has not been verified").then_some(()).context(said)
+    })
+    .await?;
+    let said = cluster.sheaf("region verify 2", 6).await?.output;
+    ensure!(said.contains("is unverified: store"), "{said}");
+    cluster.spawn(2)?;
+    eventually("the scrub to catch up", TIMEOUT, async || {
+        cluster.sheaf("check --only regions", 0).await.map(drop)
+    })
+    .await
+}

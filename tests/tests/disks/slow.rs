@@ -27,9 +27,13 @@ async fn a_slow_store_hands_over_and_leads_again_when_it_is_well() -> Result<()>
     let slowed = Instant::now();
     await_leaders(false).await?;
     println!("the slow store leads nothing after {:.1?}", slowed.elapsed());
-    let (said, events) =
-        (cluster.sheaf("check --only disk", 11).await?.output, cluster.sheaf("events", 0).await?.output);
-    ensure!(said.contains("much slower") && events.contains("ms on other stores"), "{said}{events}");
+    eventually("`check` and `events` to name the disk", TIMEOUT, async || {
+        let said =
+            cluster.sheaf("check --only disk", 11).await?.output + &cluster.sheaf("events", 0).await?.output;
+        ensure!(said.contains("much slower") && said.contains("ms on other stores"), "{said}");
+        Ok(())
+    })
+    .await?;
 
     machines.delay_fsyncs(1, 0)?;
     await_leaders(true).await?;
