@@ -195,7 +195,7 @@ pub const GOAL_REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 pub const SCHEDULE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The scheduler's pause for each region of a look, before an event may call for the next look. A look at a region takes
-/// less than a tenth of it.
+/// about a tenth of it.
 pub const SCHEDULE_PAUSE_PER_REGION: Duration = Duration::from_micros(5);
 
 /// Regions that a look visits without a pause: in a small cluster each step follows the one before at once.
