@@ -44,7 +44,8 @@ fn the_scrub_finds_a_wrong_value_and_only_that_copy_is_replaced() -> Result<(), 
 #[test]
 fn unreadable_values_are_repaired_under_random_faults() -> Result<(), Violation> {
     let mut replaced_count = 0;
-    for seed in 0..script::by_tier(8, 150) {
+    // In the first seed, the source of a merge goes into quarantine on the store that leads the target.
+    for seed in [147].into_iter().chain(0..script::by_tier(7, 140)) {
         let host_count = if seed % 3 == 0 { 5 } else { HOST_COUNT };
         let mut scene = begin_in(machines(seed, host_count, short_logs()), seed, 4)?;
         hurry_scrub(&mut scene);

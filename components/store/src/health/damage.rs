@@ -102,9 +102,10 @@ impl Damage {
         is_damage
     }
 
-    /// Returns whether a read has met damage in a peer that still serves.
+    /// Returns whether a peer is damaged. One in quarantine counts: the leaders of a merge go by the other region's peer on their
+    /// own store, and would wait for it for ever.
     pub(crate) fn is_found(&self) -> bool {
-        self.regions.lock().values().any(|is_quarantined| !is_quarantined)
+        !self.regions.lock().is_empty()
     }
 
     pub(crate) fn keep_error(&self, error: &dyn Display) {

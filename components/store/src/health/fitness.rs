@@ -22,7 +22,7 @@ pub enum Reason {
     LogStuck = 1 << 4,
     /// An operator has asked for it.
     Resigned = 1 << 5,
-    /// A read has met damaged data in a peer that is not in quarantine.
+    /// It has a damaged peer.
     Damaged = 1 << 6,
     /// Its fsyncs take much longer than those of the other stores.
     Slow = 1 << 7,
