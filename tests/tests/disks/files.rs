@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 use tests::{Cluster, Options, eventually};
 
@@ -67,6 +67,7 @@ async fn a_file_that_is_lost_after_a_clean_stop_loses_no_write() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_running_store_notices_a_lost_file() -> Result<()> {
     let mut lone = Lone::with_history().await?;
+    lone.compact().await?;
     lone.cluster.kill(0)?;
     let (whole, key_count) = (lone.keep("whole")?, lone.key_count);
     for (kind, harm) in cases() {
@@ -149,6 +150,28 @@ impl Lone {
         self.write().await?;
         self.cluster.sheaf("region compact 2 --yes", 0).await?;
         self.write().await
+    }
+
+    /// Flushes until a compaction is due, and waits for its end. Otherwise a later flush may begin one, which replaces the harmed
+    /// tables by a sound one, and leaves nothing to notice.
+    async fn compact(&mut self) -> Result<()> {
+        let kv = self.cluster.data_dir(0).join("kv");
+        let tables = || {
+            let files = fs::read_dir(&kv)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+            anyhow::Ok(Vec::from_iter(
+                files.into_iter().filter(|it| it.extension().is_some_and(|it| it == "sst")),
+            ))
+        };
+        let first = tables()?.into_iter().min().context("a table")?;
+        eventually("a compaction", TIMEOUT, async || {
+            self.write().await?;
+            if first.exists() {
+                self.cluster.sheaf("region compact 2 --yes", 0).await?;
+                bail!("{:?} are not compacted", tables()?);
+            }
+            Ok(())
+        })
+        .await
     }
 
     async fn write(&mut self) -> Result<()> {
