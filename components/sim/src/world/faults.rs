@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use engine::mem::MemDisk;
+use placement::DiskSpace;
 use store::{Account, Unreachable};
 use types::ClusterVersion;
 
@@ -179,6 +180,14 @@ impl World {
         host.disk.set_free_bytes(0);
         host.disk.set_full(is_sudden);
         host.is_disk_full = is_sudden;
+    }
+
+    /// Lets a running store report this space to placement, until it ends.
+    pub fn set_space(&mut self, id: HostId, space: DiskSpace) {
+        self.note(format_args!("host {}: {space:?}", id.0));
+        if let Some(process) = &self.hosts[id.0].process {
+            *process.news.space.lock() = Some(space);
+        }
     }
 
     /// Frees the space of a disk.

@@ -74,6 +74,8 @@ pub(super) struct News {
     fatal: Mutex<Option<String>>,
     stores: Mutex<Option<Vec<StoreRecord>>>,
     marker: Arc<Marker>,
+    /// The space that the store reports to placement, if a scenario has set it.
+    pub(super) space: Mutex<Option<DiskSpace>>,
 }
 
 impl Process {
@@ -242,6 +244,6 @@ impl PlacementEvents for News {
     }
 
     fn disk_space(&self) -> DiskSpace {
-        DiskSpace { capacity_bytes: 1 << 40, available_bytes: 1 << 39 }
+        self.space.lock().unwrap_or(DiskSpace { capacity_bytes: 1 << 40, available_bytes: 1 << 39 })
     }
 }

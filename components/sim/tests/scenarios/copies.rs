@@ -1,6 +1,6 @@
-//! Changes of the number of copies under load.
+//! Changes of the number of copies under load, and their shares on unequal disks.
 
-use placement::ChangeSettings;
+use placement::{ChangeSettings, DiskSpace};
 
 use super::*;
 
@@ -28,6 +28,26 @@ fn five_copies_outlive_two_stores_and_every_other_number_is_reached() -> Result<
         })?;
         pass(&mut scene, Duration::from_secs(22))?;
         [7, 1, 3].into_iter().try_for_each(|count| set_copies(&mut scene, count))?;
+        recover(&mut scene)?;
+    }
+    Ok(())
+}
+
+fn copies_on(scene: &Scene, host: usize) -> usize {
+    let store = scene.world.store(HostId(host));
+    store.map_or(0, |store| store.regions().iter().filter(|here| here.id != RegionId::PLACEMENT).count())
+}
+
+#[test]
+fn a_small_disk_gets_a_small_share_and_a_disk_that_fills_up_loses_its_copies() -> Result<(), Violation> {
+    for seed in 1..3 {
+        let mut scene = begin_in(machines(seed, 5, short_logs()), seed, 30)?;
+        scene.world.set_space(HostId(4), DiskSpace { capacity_bytes: 1 << 39, available_bytes: 1 << 38 });
+        reach(&mut scene, 120, |scene| {
+            copies_on(scene, 4) <= 12 && (0..4).all(|host| copies_on(scene, host) >= 18)
+        })?;
+        scene.world.set_space(HostId(0), DiskSpace { capacity_bytes: 1 << 40, available_bytes: 1 << 37 });
+        reach(&mut scene, 120, |scene| copies_on(scene, 0) == 0)?;
         recover(&mut scene)?;
     }
     Ok(())
