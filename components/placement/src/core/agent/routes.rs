@@ -25,7 +25,12 @@ impl Routes {
         if route.leader.is_none() {
             route.stand_in = route.stand_in.or_else(|| self.last_leader(&route.region));
         }
-        let known = self.0.overlapping(&route.region.range).chain(self.0.find_by_id(route.region.id));
+        let of_same = self.0.find_by_id(route.region.id);
+        // A repeated scan brings few changes.
+        if of_same.is_some_and(|known| **known == route) {
+            return;
+        }
+        let known = self.0.overlapping(&route.region.range).chain(of_same);
         if known.into_iter().any(|known| is_newer(&known.region, &route.region)) {
             return;
         }
