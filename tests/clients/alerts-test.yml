@@ -3,6 +3,18 @@ rule_files: [alerts.yml]
 tests:
   - interval: 1m
     input_series:
+      - { series: 'sheaf_check_findings{job="sheaf",instance="well",code="zones",severity="wrong"}', values: 0+0x30 }
+      - { series: 'sheaf_check_findings{job="sheaf",instance="ill",code="down",severity="wrong"}', values: 1+0x30 }
+      - { series: 'sheaf_check_findings{job="sheaf",instance="ill",code="unreadable-row",severity="unavailable"}', values: 1+0x30 }
+      # The placement leader changes, and for a minute no store reports the finding.
+      - { series: 'sheaf_check_findings{job="sheaf",instance="ill",code="config",severity="wrong"}', values: 1+0x10 0+0x19 }
+      - { series: 'sheaf_check_findings{job="sheaf",instance="well",code="config",severity="wrong"}', values: 0+0x11 1+0x18 }
+      - { series: 'sheaf_placement_hot_spots{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_placement_hot_spots{job="sheaf",instance="ill"}', values: 1+0x30 }
+      - { series: 'sheaf_placement_unverified_regions{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_placement_unverified_regions{job="sheaf",instance="ill"}', values: 1+0x30 }
+      - { series: 'sheaf_placement_disputed_regions{job="sheaf",instance="well"}', values: 0+0x30 }
+      - { series: 'sheaf_placement_disputed_regions{job="sheaf",instance="ill"}', values: 1+0x30 }
       - { series: 'up{job="sheaf",instance="well"}', values: 1+0x30 }
       - { series: 'up{job="sheaf",instance="ill"}', values: 0+0x30 }
       - { series: 'sheaf_backup_overdue{job="sheaf",instance="well"}', values: 0+0x30 }
@@ -49,42 +61,42 @@ tests:
       - alertname: SheafStoreDown
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: down }
             exp_annotations: { summary: "ill does not answer: sheaf explain down" }
       - alertname: SheafRegionsUnavailable
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: critical }
+          - exp_labels: { job: sheaf, instance: ill, severity: critical, code: no-majority }
             exp_annotations: { summary: "ill has regions without a leader: sheaf explain no-majority" }
       - alertname: SheafLogsDiverged
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: critical }
+          - exp_labels: { job: sheaf, instance: ill, severity: critical, code: diverged }
             exp_annotations: { summary: "ill has a log that differs from that of its leader: sheaf explain diverged" }
       - alertname: SheafStoreUnfit
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: unfit }
             exp_annotations: { summary: "ill leads nothing: sheaf explain unfit" }
       - alertname: SheafDiskNearlyFull
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: disk_full }
             exp_annotations: { summary: "ill has less than 10 % of its disk free: sheaf explain disk_full" }
       - alertname: SheafDiskSlow
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: slow-disk }
             exp_annotations: { summary: "ill needs more than 10 ms for an fsync: sheaf explain slow-disk" }
       - alertname: SheafProcessorShort
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: processor }
             exp_annotations: { summary: "ill waits for processors: sheaf explain processor" }
       - alertname: SheafCertificateExpires
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: expires }
             exp_annotations: { summary: "ill has a certificate that expires within 30 days: sheaf explain expires" }
       - alertname: SheafStoreNotServing
         eval_time: 20m
@@ -94,40 +106,66 @@ tests:
       - alertname: SheafRegionsRefuseWrites
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: critical }
+          - exp_labels: { job: sheaf, instance: ill, severity: critical, code: no-writes }
             exp_annotations: { summary: "ill has regions that take no writes: sheaf explain no-writes" }
       - alertname: SheafFewCopies
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: few-copies }
             exp_annotations: { summary: "ill has regions with too few copies: sheaf explain few-copies" }
       - alertname: SheafDataDamaged
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: critical }
+          - exp_labels: { job: sheaf, instance: ill, severity: critical, code: damaged }
             exp_annotations: { summary: "ill has damaged data: sheaf explain damaged" }
       - alertname: SheafStoreOverloaded
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: overloaded }
             exp_annotations: { summary: "ill refuses requests as busy: sheaf explain overloaded" }
       - alertname: SheafBackupOverdue
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, severity: warning }
+          - exp_labels: { job: sheaf, severity: warning, code: backup-overdue }
             exp_annotations: { summary: "The last backup is older than backup_max_age: sheaf explain backup-overdue" }
       - alertname: SheafRestoreOpen
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, severity: warning }
+          - exp_labels: { job: sheaf, severity: warning, code: restore-open }
             exp_annotations: { summary: "A restore has not ended, and its range is incomplete: sheaf explain restore-open" }
       - alertname: SheafSafePointStuck
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, severity: warning }
+          - exp_labels: { job: sheaf, severity: warning, code: safe-point }
             exp_annotations: { summary: "Old versions are not removed: sheaf explain safe-point" }
       - alertname: SheafContention
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: warning }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: contention }
             exp_annotations: { summary: "ill has many transactions that meet one another: sheaf explain contention" }
+      - alertname: SheafCopiesDiffer
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, severity: critical, code: damaged }
+            exp_annotations: { summary: "The copies of a region differ: sheaf explain damaged" }
+      - alertname: SheafScrubOverdue
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, severity: warning, code: scrub-overdue }
+            exp_annotations: { summary: "Regions were not verified for twice scrub_every: sheaf explain scrub-overdue" }
+      - alertname: SheafHotSpot
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, severity: warning, code: hot-spot }
+            exp_annotations: { summary: "One key, or ascending keys, overload a store: sheaf explain hot-spot" }
+      - alertname: SheafCheckFindsOutage
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, severity: critical, code: unreadable-row }
+            exp_annotations: { summary: "sheaf check finds unreadable-row: sheaf explain unreadable-row" }
+      # Not for "down", which has an alert of its own.
+      - alertname: SheafCheckFindsTrouble
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, severity: warning, code: config }
+            exp_annotations: { summary: "sheaf check finds config: sheaf explain config" }

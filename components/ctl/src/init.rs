@@ -42,6 +42,12 @@ pub enum Keys {
     Keyspaces,
 }
 
+impl Keys {
+    pub(crate) fn word(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
+}
+
 pub(crate) async fn run(args: Args) -> Result<Code> {
     let context = args.endpoints.context()?;
     if args.dry_run {
@@ -127,6 +133,6 @@ fn consequences(answer: &InitResponse, keys: Keys) -> String {
         "A new cluster begins on {}: {}. It has --keys {}, which never changes",
         units::counted(answer.addresses.len() as u64, "store"),
         answer.addresses.join(", "),
-        format!("{keys:?}").to_lowercase()
+        keys.word()
     )
 }

@@ -15,7 +15,10 @@ pub fn read_key(path: &Path) -> Result<Vec<u8>, Flaw> {
     if fs::metadata(path).map_err(|error| Flaw::of_file(path, error))?.permissions().mode() & 0o027 != 0 {
         return Err(Flaw::of_file(
             path,
-            format!("others can read or change this key: run `chmod 600 {}`", path.display()),
+            format!(
+                "others can read or change this key: run `chmod 600 {}`, or give its Secret the mode 0440",
+                path.display()
+            ),
         ));
     }
     read_pem(path).map(String::into_bytes)

@@ -1,5 +1,6 @@
-//! `sheaf generate`: files for the shell, the manual, the service manager and monitoring.
+//! `sheaf generate`: files for the shell, the manual, service managers, containers and monitoring.
 
+mod containers;
 mod dashboard;
 
 use std::io::{Write, stdout};
@@ -93,6 +94,14 @@ pub enum Verb {
     /// Print a systemd timer that starts it daily, for sheaf-backup.timer.
     #[command(after_help = "Example: sheaf generate backup-timer")]
     BackupTimer,
+    /// Print the manifests of a cluster on Kubernetes.
+    #[command(
+        after_help = "Example: sheaf generate kubernetes --image registry.example.com/sheaf:1 --stores 6"
+    )]
+    Kubernetes(containers::Kubernetes),
+    /// Print a file for Docker Compose, with a cluster on one machine.
+    #[command(after_help = "Example: sheaf generate compose")]
+    Compose(containers::Cluster),
     /// Print alert rules for Prometheus.
     #[command(after_help = "Example: sheaf generate alerts")]
     Alerts,
@@ -113,6 +122,8 @@ pub fn generate(verb: &Verb, mut command: Command) -> Result<Code> {
         Verb::Systemd => file.extend_from_slice(SYSTEMD_UNIT.as_bytes()),
         Verb::BackupService => file.extend_from_slice(BACKUP_SERVICE.as_bytes()),
         Verb::BackupTimer => file.extend_from_slice(BACKUP_TIMER.as_bytes()),
+        Verb::Kubernetes(flags) => file = containers::kubernetes(flags).into_bytes(),
+        Verb::Compose(flags) => file = containers::compose(flags).into_bytes(),
         Verb::Alerts => file.extend_from_slice(include_bytes!("alerts.yml")),
         Verb::Dashboard => file = format!("{:#}\n", dashboard::dashboard()).into_bytes(),
     }
