@@ -65,8 +65,6 @@ pub(crate) const SWEEP_POINTS_MAX: usize = 32;
 pub(crate) const SWEEP_RATIO: f64 = 1.1;
 /// The largest report that is read. A day of load takes a third of it.
 pub(crate) const REPORT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
-/// The most points of a line in a chart: a point for every three pixels.
-pub(crate) const CHART_POINTS_MAX: usize = 300;
 
 /// The pause between two audits of a bank.
 pub(crate) const AUDIT_INTERVAL: Duration = Duration::from_millis(500);

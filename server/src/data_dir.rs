@@ -109,6 +109,10 @@ impl DataDir {
         self.path.join("audit")
     }
 
+    pub(crate) fn history(&self) -> PathBuf {
+        self.path.join("history")
+    }
+
     pub(crate) fn kv(&self) -> PathBuf {
         DataDir::kv_in(&self.path)
     }

@@ -15,7 +15,7 @@ use types::KeyMode;
 
 use crate::{
     console,
-    operator::{metrics_text, readiness, visit_regions},
+    operator::{findings, metrics_text, readiness, visit_regions},
     state::{Phase, State, VERSION},
 };
 
@@ -33,6 +33,7 @@ pub(crate) fn router(state: Arc<State>) -> Router {
 
 /// Returns the metrics in Prometheus' text format.
 async fn metrics(Extracted(state): Extracted<Arc<State>>) -> Response {
+    findings::want();
     let text = metrics_text(&state);
     ([("content-type", "text/plain; version=0.0.4")], text).into_response()
 }

@@ -89,6 +89,7 @@ pub(crate) struct State {
     pub(crate) exporter: Exporter,
     pub(crate) journal: Journal,
     pub(crate) sampler: Mutex<Sampler>,
+    pub(crate) history: Mutex<crate::operator::history::History>,
     pub(crate) operations: Mutex<LocalOperations>,
     /// The reason why this store, which leads placement, cannot read its rows.
     pub(crate) unreadable_rows: Mutex<Option<String>>,
@@ -151,6 +152,7 @@ impl State {
             exporter,
             journal,
             sampler: Mutex::default(),
+            history: Mutex::default(),
             operations: Mutex::default(),
             unreadable_rows: Mutex::default(),
             phase: watch::Sender::new(Phase::Opening),

@@ -1,6 +1,5 @@
 //! The files that are made of reports: a page for people, and CSV and logs of histograms for other tools.
 
-mod chart;
 mod csv;
 mod histograms;
 mod page;

@@ -1,12 +1,10 @@
 //! Reports as one page. It has no script, and its policy lets it load nothing.
 
 use anyhow::Result;
+use chart::colour;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use super::{
-    chart::colour,
-    plots::{self, Run},
-};
+use super::plots::{self, Run};
 use crate::{
     document::{Document, Labelled},
     figures::{Table, or_dash, rounded, short, size},

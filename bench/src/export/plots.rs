@@ -1,15 +1,17 @@
 //! The charts of the page, each in a section of its own.
 
 use anyhow::Result;
+use chart::{Chart, Line, Mark, Scale, Spot};
 use maud::{Markup, html};
 
-use super::chart::{Chart, Line, Mark, Scale, Spot};
 use crate::{
     figures::{float, rounded, short, size},
     record::Second,
     report::Report,
     sweep::{Axis, Point, Spread, Sweep},
 };
+
+const SIZE: (u32, u32) = (640, 300);
 
 const TIME: Scale = Scale {
     name: "seconds after the warm-up",
@@ -53,7 +55,9 @@ pub(super) fn of_runs(runs: &[Run<'_>]) -> Result<Markup> {
             .collect()
     };
     let over_time = |y, lines: Vec<Vec<Line>>| Chart {
+        size: SIZE,
         x: TIME,
+        x_range: None,
         y,
         lines: lines.into_iter().flatten().collect(),
         marks: marks(runs),
@@ -79,7 +83,9 @@ pub(super) fn of_runs(runs: &[Run<'_>]) -> Result<Markup> {
     let has_debt =
         runs.iter().flat_map(|(_, run)| &run.costs.pending_compactions).any(|(_, bytes)| *bytes > 0.0);
     let curve = Chart {
+        size: SIZE,
         x: PERCENTILE,
+        x_range: None,
         y: LATENCY,
         lines: lines("all requests", false, f64::max, &percentiles),
         marks: Vec::new(),
@@ -153,7 +159,7 @@ pub(super) fn of_sweeps(sweeps: &[(&str, &Sweep)], run_count: usize) -> Result<M
                 worst: f64::max,
             }));
         }
-        Chart { x, y, lines, marks: Vec::new(), shaded_until: None }
+        Chart { size: SIZE, x, x_range: None, y, lines, marks: Vec::new(), shaded_until: None }
     };
     let p50 = |point: &Point| Some((median(point.per_second)?, median(point.p50_seconds)));
     let p99 = |point: &Point| Some((median(point.per_second)?, median(point.p99_seconds)));

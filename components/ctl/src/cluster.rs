@@ -50,7 +50,7 @@ pub(crate) struct StoreLine {
     /// The commit from which its binary was built. Absent: the binary does not say.
     pub(crate) commit: Option<String>,
     pub(crate) labels: Vec<String>,
-    zone: String,
+    pub(crate) zone: String,
     pub(crate) started: Moment,
     /// Absent: the store has sent no stats.
     #[serde(flatten)]
@@ -96,8 +96,11 @@ impl Context {
 
     /// Asks for the state of the cluster, and for these stats of each store.
     pub(crate) async fn status_with(&self, vitals: Option<VitalsRequest>) -> Result<ClusterStatusResponse> {
-        let request = ClusterStatusRequest { vitals };
-        let question = async |mut admin: Admin| admin.cluster_status(request).await;
+        self.status_for(ClusterStatusRequest { vitals, map: None }).await
+    }
+
+    pub(crate) async fn status_for(&self, request: ClusterStatusRequest) -> Result<ClusterStatusResponse> {
+        let question = async |mut admin: Admin| admin.cluster_status(request.clone()).await;
         self.ask("ask for the cluster's status", question).await.map(escape_status)
     }
 

@@ -7,8 +7,8 @@ use proto::admin::VitalsRequest;
 use serde_json::json;
 
 use crate::{
-    Changing, Code, Failure, Result, events, key_format::KeyFormat, op, overview, print_line, region::show,
-    setting, status, units,
+    Changing, Code, Failure, Result, console::overview, events, key_format::KeyFormat, op, print_line,
+    region::show, setting, status, units,
 };
 
 /// Fields of log lines with the text of an error, which may quote a key.

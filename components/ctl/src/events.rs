@@ -49,10 +49,10 @@ pub struct Args {
 
 #[derive(Clone, Serialize)]
 pub(crate) struct Line {
-    at: Moment,
+    pub(crate) at: Moment,
     recorded_by: u64,
-    is_warning: bool,
-    text: String,
+    pub(crate) is_warning: bool,
+    pub(crate) text: String,
     fields: BTreeMap<String, String>,
 }
 
@@ -239,7 +239,7 @@ impl Line {
     }
 
     /// Returns whether the line has an id behind its noun, as in `store 2` and `stores 1, 2`; true if none is wanted.
-    fn names(&self, noun: &str, id: Option<u64>) -> bool {
+    pub(crate) fn names(&self, noun: &str, id: Option<u64>) -> bool {
         let text = format!("{} {}", self.text, self.field("target"));
         let lists = text
             .split(noun)

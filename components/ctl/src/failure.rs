@@ -79,6 +79,10 @@ impl Failure {
         self
     }
 
+    pub fn code(&self) -> Code {
+        self.code
+    }
+
     /// Returns the exit code of the program.
     pub fn exit_code(&self) -> u8 {
         self.code.number()

@@ -45,9 +45,14 @@ impl KeyFormat {
         }
     }
 
+    /// Returns a key in this format, quoted for a shell.
+    pub(crate) fn quote(self, key: &[u8]) -> String {
+        format!("'{}'", self.show(key).replace('\'', r"'\''"))
+    }
+
     /// Returns the flags that name a range in this format, quoted for a shell. With `=`, a key may begin with a hyphen.
     pub(crate) fn flags_of(self, range: &KeyRange) -> String {
-        let flag = |name: &str, key: &[u8]| format!("--{name}='{}'", self.show(key).replace('\'', r"'\''"));
+        let flag = |name: &str, key: &[u8]| format!("--{name}={}", self.quote(key));
         let mut flags = vec![flag("from", &range.start_key)];
         flags.extend((!range.end_key.is_empty()).then(|| flag("to", &range.end_key)));
         flags.extend((self == KeyFormat::Hex).then(|| "--key-format hex".to_owned()));

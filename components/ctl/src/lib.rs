@@ -19,6 +19,7 @@ mod cert;
 mod change;
 mod check;
 mod cluster;
+mod console;
 mod context;
 mod debug;
 mod escape;
@@ -26,6 +27,7 @@ mod events;
 mod explain;
 mod failure;
 mod generate;
+mod history;
 mod init;
 mod key;
 mod key_format;
@@ -34,7 +36,6 @@ mod lock;
 mod moment;
 mod op;
 mod output;
-mod overview;
 mod print;
 mod recover;
 mod region;
@@ -57,6 +58,8 @@ use clap::Subcommand;
 
 pub use self::{
     change::{Changing, ask_consent, print_dry_run},
+    check::finding_kinds,
+    console::{Question, View},
     context::{CERTS_VARIABLE, Context, ENDPOINTS_VARIABLE, Endpoints, parse_addresses},
     failure::{Code, Failure, Result},
     generate::{Verb as Generate, generate},
@@ -64,7 +67,6 @@ pub use self::{
     key::{delete_prefix, restore_keys},
     moment::Moment,
     output::Output,
-    overview::overview,
     print::{print_error, print_line},
     units::{count, counted, size},
 };
@@ -80,6 +82,8 @@ pub enum Verb {
     Check(check::Args),
     /// Show the busiest stores and regions, each second.
     Top(top::Args),
+    /// Show throughput, latency, errors and disks over the last minutes or hours.
+    History(history::Args),
     /// List the events of the cluster, or its audit trail.
     Events(events::Args),
     /// List, show, empty, retire and introduce stores.
@@ -131,6 +135,7 @@ impl Verb {
                 Verb::Status(args) => status::run(args).await,
                 Verb::Check(args) => check::run(args).await,
                 Verb::Top(args) => top::run(args).await,
+                Verb::History(args) => history::run(args).await,
                 Verb::Events(args) => events::run(args).await,
                 Verb::Store(verb) => store::run(verb).await,
                 Verb::Region(verb) => region::run(verb).await,

@@ -51,7 +51,15 @@ pub(crate) fn broken_links(status: &ClusterStatusResponse) -> Vec<BrokenLinks> {
 impl Context {
     /// Asks like [`Context::status_with`]. If links are broken, the answer is true of all stores that this command reaches.
     pub(crate) async fn status_across_links(&self, request: VitalsRequest) -> Result<ClusterStatusResponse> {
-        let mut status = self.status_with(Some(request)).await?;
+        self.add_other_stores(self.status_with(Some(request)).await?, request).await
+    }
+
+    /// Completes a status that has the stats of `request`, like [`Context::status_across_links`]. Its map stays as it is.
+    pub(crate) async fn add_other_stores(
+        &self,
+        mut status: ClusterStatusResponse,
+        request: VitalsRequest,
+    ) -> Result<ClusterStatusResponse> {
         self.add_missing_stats(&mut status, request).await;
         let broken = broken_links(&status);
         if broken.is_empty() {
@@ -60,7 +68,7 @@ impl Context {
         if status.is_from_memory
             && let Some(better) = self.find_placement(&status).await
         {
-            status = ClusterStatusResponse { vitals: status.vitals, ..better };
+            status = ClusterStatusResponse { vitals: status.vitals, map: status.map, ..better };
         }
         correct_stores(&mut status);
         status.warnings.extend(broken.iter().map(BrokenLinks::to_string));

@@ -156,6 +156,12 @@ impl Answer {
         Answer { data, head: head.into(), table: None, foot: Vec::new(), gaps: Vec::new(), code: Code::Done }
     }
 
+    /// Adds a field to the JSON.
+    pub(crate) fn with(mut self, field: &str, value: impl Serialize) -> Answer {
+        self.data[field] = json!(value);
+        self
+    }
+
     pub(crate) fn table(self, field: &'static str, table: Table) -> Answer {
         Answer { table: Some((field, table)), ..self }
     }
@@ -186,6 +192,12 @@ impl Answer {
     /// Sets the exit code if `is_so`.
     pub(crate) fn code_if(self, is_so: bool, code: Code) -> Answer {
         if is_so { Answer { code, ..self } } else { self }
+    }
+
+    /// Returns the JSON for a page: with the first sentence, and with the remarks about its gaps.
+    pub(crate) fn into_page(mut self) -> Value {
+        (self.data["head"], self.data["gaps"]) = (json!(self.head), json!(self.gaps));
+        self.into_json()
     }
 
     pub(crate) fn into_json(mut self) -> Value {

@@ -1,7 +1,7 @@
 //! `sheaf status`: one sentence about the cluster, then its stores.
 
 use proto::admin::{ClusterStatusResponse, VitalsRequest};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
     Code, Context, Result,
@@ -71,14 +71,7 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         "keys": keys_of(&settings),
         "copies_wanted": copies_wanted(status),
         "placement_leader": status.placement_leader_store_id,
-        "regions": {
-            "count": status.region_count,
-            "without_majority": status.regions_without_majority_count,
-            "without_leader": status.regions_without_leader_count,
-            "without_writes": status.regions_without_writes_count,
-            "without_reads": status.regions_without_reads_count,
-            "with_few_copies": status.regions_with_few_copies_count,
-        },
+        "regions": region_counts(status),
         "last_backup": last_backup,
         "restore": restore,
         "problems": problems,
@@ -107,6 +100,20 @@ pub(crate) async fn answer(context: &Context, status: &ClusterStatusResponse) ->
         .foot(remarks.filter(|_| status.settings.is_some()))
         .foot(next.iter().map(|next| format!("  {next}")))
         .code_if(verdict == Verdict::Unavailable, Code::Unavailable)
+}
+
+fn region_counts(status: &ClusterStatusResponse) -> Value {
+    json!({
+        "count": status.region_count,
+        "without_majority": status.regions_without_majority_count,
+        "without_leader": status.regions_without_leader_count,
+        "without_writes": status.regions_without_writes_count,
+        "without_reads": status.regions_without_reads_count,
+        "with_few_copies": status.regions_with_few_copies_count,
+        "damaged": status.regions_damaged_count,
+        "verified": status.regions_verified_count,
+        "unverified": status.regions_unverified_count,
+    })
 }
 
 async fn local(context: &Context) -> Result<Answer> {

@@ -148,6 +148,11 @@ impl Cell {
         Cell::new(count, units::count(count))
     }
 
+    #[expect(clippy::cast_possible_truncation, reason = "thousandths are fine enough for an order")]
+    pub(crate) fn rate(per_second: f64) -> Cell {
+        Cell::new((per_second * 1e3) as u64, units::rate(per_second))
+    }
+
     pub(crate) fn size(bytes: u64) -> Cell {
         Cell::new(bytes, units::size(bytes))
     }

@@ -52,6 +52,16 @@ pub fn count(number: u64) -> String {
     text
 }
 
+/// Returns a number per second, with a decimal place only if it is small.
+#[expect(clippy::cast_possible_truncation, reason = "rates are rounded, and far below 2^53")]
+pub(crate) fn rate(per_second: f64) -> String {
+    if per_second > 0.0 && per_second < 9.95 {
+        format!("{per_second:.1}")
+    } else {
+        count(per_second.round() as u64)
+    }
+}
+
 /// Returns a number with its noun: `1 region`, `2 keys`, `2 entries`.
 pub fn counted(number: u64, noun: &str) -> String {
     match noun.strip_suffix('y').filter(|stem| !stem.ends_with(['a', 'e', 'o', 'u'])) {

@@ -79,7 +79,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
     }
 }
 
-async fn status(context: &Context) -> Result<Answer> {
+pub(crate) async fn status(context: &Context) -> Result<Answer> {
     let copies = Copies::ask(context).await?;
     let versions = Versions::ask(context, &copies.status).await;
     let row = |store: &StoreVersions| {

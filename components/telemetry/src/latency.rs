@@ -60,10 +60,15 @@ impl Samples {
         self.sum_seconds() / self.count().max(1) as f64
     }
 
-    /// Returns an estimate of the 99th percentile, as if samples were spread evenly within their bucket.
     #[must_use]
     pub fn p99_seconds(&self) -> f64 {
-        let (mut rank, mut lower) = (0.99 * self.count() as f64, 0.0);
+        self.quantile_seconds(0.99)
+    }
+
+    /// Returns an estimate of a quantile, as if samples were spread evenly within their bucket.
+    #[must_use]
+    pub fn quantile_seconds(&self, share: f64) -> f64 {
+        let (mut rank, mut lower) = (share * self.count() as f64, 0.0);
         for (upper, count) in bounds().zip(self.buckets.map(|count| count as f64)) {
             if rank <= count {
                 return lower + (upper - lower) * rank / count.max(1.0);

@@ -128,6 +128,7 @@ metrics! {
     STORE_FEW_COPIES = "sheaf_store_regions_with_few_copies", Gauge, [], "Regions with a peer on this store that have fewer copies than wanted without the stores that it suspects to be down, or that have a fault.";
     STORE_WITHOUT_WRITES = "sheaf_store_regions_without_writes", Gauge, [], "Regions with a peer on this store that take no writes because disks are full or hang.";
     STORE_SERVING = "sheaf_store_serving", Gauge, [], "Set to 1 from the end of this store's start until it begins to stop.";
+    CHECK_FINDINGS = "sheaf_check_findings", Gauge, ["code", "severity"], "Findings of sheaf check in the whole cluster. The placement leader looks for them every 30 s while it is scraped; other stores report 0.";
     SIZE_COUNTS = "sheaf_size_counts_total", Counter, [], "Regions that were read to find their exact size.";
     SIZE_COUNTED_BYTES = "sheaf_size_counted_bytes_total", Counter, [], "Bytes read to find the exact size of regions.";
     SCRUB_BYTES = "sheaf_scrub_bytes_total", Counter, [], "Bytes that this store has hashed to compare copies.";

@@ -55,7 +55,7 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     // A store passes an operator's call on to the founder.
     (ADMIN, &["Init"], Rule::Change(&[Operator, Store])),
     (ADMIN, &["RegisterStore"], Rule::Change(&[Store])),
-    (INSPECT, &["GetVitals", "ListEvents", "ListLocalOperations"], LOOK),
+    (INSPECT, &["GetVitals", "GetHistory", "ListEvents", "ListLocalOperations"], LOOK),
     (INSPECT, &["ListAudit", "ListLocks"], Rule::For(&[Operator, Store])),
     (BACKUP, &["Hold", "Pin", "Unpin"], OPERATE),
     // The line of `Pin` stands for all reads of that pin, which would else rotate every change out of the trail.

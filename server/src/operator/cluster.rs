@@ -1,6 +1,6 @@
 //! The state of the cluster and of its stores.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::join_all;
 use placement::{ClusterStatus, GetAllStores, GetCluster, Result};
@@ -8,6 +8,7 @@ use store::StoreCondition;
 use types::{Epoch, KeyRange, Region, RegionId, RegionRoute, RegionSize, StoreId, StoreRecord, StoreStatus};
 
 use super::{
+    Map,
     health::{Conditions, Health, LiveStore},
     own_routes, route_of, visit_regions,
 };
@@ -32,12 +33,14 @@ pub(crate) struct ClusterSummary {
     pub(crate) warnings: Vec<String>,
 }
 
-/// Returns the state of the cluster. `sizes` are newer than those that placement has.
+/// Returns the state of the cluster. `sizes` are newer than those that placement has. The one pass over the regions
+/// also fills the map, if there is one.
 pub(crate) async fn cluster_status(
     state: &State,
     running: &Running,
     placement_group: Option<&Region>,
     sizes: &BTreeMap<RegionId, RegionSize>,
+    mut map: Option<&mut Map>,
 ) -> Result<ClusterSummary> {
     let mut cluster = running.ask(GetCluster).await?;
     let kept = state.access.settings.borrow().clone();
@@ -47,11 +50,16 @@ pub(crate) async fn cluster_status(
     }
     let stores = Stores::ask(state, running).await?;
     let conditions = stores.conditions(state, running, cluster.settings.voter_count);
-    let (mut health, scrub_due) = (Health::default(), cluster.settings.scrub_due(running.store.now().wall));
+    let (mut health, now) = (Health::default(), running.store.now().wall);
+    let (scrub_due, scrub_every) = (cluster.settings.scrub_due(now), cluster.settings.scrub_every());
     let count = |mut route: RegionRoute| {
         route.size = sizes.get(&route.region.id).copied().unwrap_or(route.size);
-        health.add(&route, &conditions);
-        health.unverified_count += u64::from(route.soundness.verified < scrub_due && !stores.is_from_memory);
+        let problems = health.add(&route, &conditions);
+        map.iter_mut().for_each(|map| map.add(&route, &problems, &conditions));
+        let verified = route.soundness.verified;
+        health.unverified_count += u64::from(verified < scrub_due && !stores.is_from_memory);
+        let age = Duration::from_millis(now.0.saturating_sub(verified.0));
+        health.verified_count += u64::from(scrub_every.is_some_and(|every| age <= every));
     };
     let has_only_own_regions = match visit_regions(running, count).await {
         Err(_) if stores.is_from_memory => true,
@@ -59,7 +67,11 @@ pub(crate) async fn cluster_status(
     };
     if has_only_own_regions {
         health = Health::default();
-        own_routes(running, &KeyRange::ALL).iter().for_each(|route| health.add(route, &conditions));
+        map.iter_mut().for_each(|map| map.clear());
+        for route in own_routes(running, &KeyRange::ALL) {
+            let problems = health.add(&route, &conditions);
+            map.iter_mut().for_each(|map| map.add(&route, &problems, &conditions));
+        }
     }
     if let Some(group) = placement_group {
         let leader = cluster.placement_leader.and_then(|id| group.find_peer_on(id));

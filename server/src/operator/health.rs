@@ -69,6 +69,8 @@ pub(crate) struct Health {
     pub(crate) region_count: u64,
     /// Regions that the scrub should have verified by now.
     pub(crate) unverified_count: u64,
+    /// Regions that it has verified within its interval.
+    pub(crate) verified_count: u64,
     problem_counts: BTreeMap<Problem, u64>,
     pub(crate) placement_group_problems: Vec<Problem>,
     pub(crate) copy_count_min: Option<usize>,
@@ -140,7 +142,7 @@ impl Conditions {
     }
 
     /// Returns whether the region's copy on a store counts.
-    fn counts(&self, route: &RegionRoute, id: StoreId) -> bool {
+    pub(super) fn counts(&self, route: &RegionRoute, id: StoreId) -> bool {
         self.live.get(&id).is_some_and(|store| !store.is_doubted)
             && self.faults(id).next().is_none()
             && follows(route, id)
@@ -162,14 +164,14 @@ fn follows(route: &RegionRoute, id: StoreId) -> bool {
 }
 
 impl Health {
-    /// Counts a region, or notes the problems of the placement group.
-    pub(super) fn add(&mut self, route: &RegionRoute, conditions: &Conditions) {
+    /// Counts a region, or notes the problems of the placement group. Returns its problems.
+    pub(super) fn add(&mut self, route: &RegionRoute, conditions: &Conditions) -> Vec<Problem> {
         let RegionHealth { problems, copy_count } = conditions.judge(route);
         self.copy_count_min = Some(self.copy_count_min.map_or(copy_count, |least| least.min(copy_count)));
         self.add_vital_zones(route, conditions);
         if route.region.id == RegionId::PLACEMENT {
-            self.placement_group_problems = problems;
-            return;
+            self.placement_group_problems.clone_from(&problems);
+            return problems;
         }
         self.region_count += 1;
         let leader = route.leader.filter(|_| !problems.contains(&Problem::NoLeader));
@@ -179,7 +181,8 @@ impl Health {
             share.leader_count += u64::from(leader.is_some_and(|leader| leader.id == peer.id));
             share.size_bytes += route.size.size_bytes;
         }
-        problems.into_iter().for_each(|problem| *self.problem_counts.entry(problem).or_default() += 1);
+        problems.iter().for_each(|problem| *self.problem_counts.entry(*problem).or_default() += 1);
+        problems
     }
 
     /// Returns the number of regions with a problem.
@@ -215,7 +218,7 @@ pub(super) mod tests {
     }
 
     /// Returns a region with voters on these stores, led by the first one.
-    fn route(id: u64, stores: &[u64]) -> RegionRoute {
+    pub(in crate::operator) fn route(id: u64, stores: &[u64]) -> RegionRoute {
         let peer =
             |id: &u64| PeerIdentity { id: PeerId(10 + id), store_id: StoreId(*id), role: PeerRole::Voter };
         let peers = stores.iter().map(peer).collect();
@@ -223,7 +226,7 @@ pub(super) mod tests {
         route_of(region, stores.first().map(peer))
     }
 
-    fn conditions(stores: impl IntoIterator<Item = (u64, LiveStore)>) -> Conditions {
+    pub(in crate::operator) fn conditions(stores: impl IntoIterator<Item = (u64, LiveStore)>) -> Conditions {
         Conditions {
             live: stores.into_iter().map(|(id, store)| (StoreId(id), store)).collect(),
             copies_wanted: 3,

@@ -4,9 +4,12 @@
 
 mod cluster;
 pub(crate) mod drains;
+pub(crate) mod findings;
 mod health;
+pub(crate) mod history;
 pub(crate) mod local_operations;
 pub(crate) mod locks;
+mod map;
 mod metrics;
 mod operations;
 mod readiness;
@@ -18,10 +21,11 @@ mod stats;
 pub(crate) use self::{
     cluster::{ClusterSummary, cluster_status},
     health::{Problem, RegionHealth, Share},
+    map::Map,
     metrics::metrics_text,
     operations::{OperationFilter, OperationList, OperationSummary, Subject, list_operations},
     readiness::readiness,
     regions::{RegionFilter, own_routes, page_of_regions, problems, route_of, visit_regions},
     requests::Method,
-    stats::{Sampler, sample, sum_loads, take_sizes, vitals},
+    stats::{BUSIEST_COUNT, Sampler, sample, sum_loads, take_sizes, vitals},
 };

@@ -6,14 +6,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use store::Error;
 use telemetry::names;
 
+static ERROR_COUNT: AtomicU64 = AtomicU64::new(0);
 static OVERLOAD_COUNT: AtomicU64 = AtomicU64::new(0);
 
 /// Counts `count` requests that got this error.
 pub(crate) fn count_error(error: &Error, count: u64) {
+    ERROR_COUNT.fetch_add(count, Ordering::Relaxed);
     metrics::counter!(names::SERVER_REFUSED, "error" => label_of(error)).increment(count);
     if is_overload(error) {
         count_overload(count);
     }
+}
+
+/// Returns the number of those requests since the start.
+pub(super) fn error_count() -> u64 {
+    ERROR_COUNT.load(Ordering::Relaxed)
 }
 
 /// Counts requests or connections that were refused because a limit was reached.

@@ -14,7 +14,7 @@ use store::{Contention, Reason, Stages};
 use telemetry::Samples;
 use types::{RegionId, RegionSize};
 
-use super::{metrics_text, refusals, requests};
+use super::{history, metrics_text, refusals, requests};
 use crate::{
     clock::wall_now,
     machine,
@@ -26,7 +26,7 @@ const PERIOD_READINGS: usize = 5;
 /// An hour.
 const PERIODS_MAX: usize = 720;
 /// The number of regions whose load every answer has.
-const BUSIEST_COUNT: usize = 10;
+pub(crate) const BUSIEST_COUNT: usize = 10;
 
 /// The last readings, and the periods that earlier ones have made.
 #[derive(Default)]
@@ -45,6 +45,7 @@ struct Reading {
     /// Writes, reads, fsyncs, and the four stages.
     latencies: [Samples; 7],
     thread_times: [Duration; 2],
+    error_count: u64,
     overload_refusal_count: u64,
     missed_read_count: u64,
     stalled: Duration,
@@ -75,6 +76,7 @@ pub(crate) fn sample(state: &State, running: &Running) {
             apply.samples(),
         ],
         thread_times: machine::thread_times(),
+        error_count: refusals::error_count(),
         overload_refusal_count: refusals::overload_count(),
         loads: running.load.take().into_iter().map(load_of).collect(),
     };
@@ -83,12 +85,21 @@ pub(crate) fn sample(state: &State, running: &Running) {
     let present = Period {
         end_millis: wall_now().0,
         free_bytes: space.available_bytes,
+        used_bytes: disk.state.used_bytes,
         clock_offset_millis: running.store.condition().clock_offset_ms,
         level0_files: disk.state.kv.level0_count,
         pending_compaction_bytes: disk.state.kv.pending_compaction_bytes,
         ..Period::default()
     };
-    state.sampler.lock().push(reading, present);
+    let ended = state.sampler.lock().push(reading, present);
+    if let Some((period, loads)) = ended {
+        let keyed = loads.into_iter().filter_map(|load| {
+            let region = running.store.region(RegionId(load.region_id))?.region?;
+            Some((running.key_mode.named_range(region.range.clone()), load))
+        });
+        let slot = history::slot_of(&period, keyed);
+        state.history.lock().add(&slot);
+    }
 }
 
 /// Returns the stats of this store.
@@ -201,8 +212,9 @@ pub(crate) fn sum_loads<'a>(loads: impl Iterator<Item = &'a RegionLoad>) -> BTre
 }
 
 impl Sampler {
-    /// Ends a period with this reading. `present` has the figures that are no differences.
-    fn push(&mut self, reading: Reading, present: Period) {
+    /// Ends a period with this reading. `present` has the figures that are no differences. Returns each fifth
+    /// period, with the rates of its regions.
+    fn push(&mut self, reading: Reading, present: Period) -> Option<(Period, Vec<RegionLoad>)> {
         if self.readings.is_empty() {
             // Counters begin at zero. Without this reading, the requests before the first one would be in no period.
             self.readings.push_back(Reading { latencies: Default::default(), loads: Vec::new(), ..reading });
@@ -219,6 +231,7 @@ impl Sampler {
         let requests = |samples: Samples, bytes: u64| Requests {
             per_second: samples.count() as f64 / seconds,
             mean_seconds: samples.mean_seconds(),
+            p50_seconds: samples.quantile_seconds(0.5),
             p99_seconds: samples.p99_seconds(),
             bytes_per_second: bytes as f64 / seconds,
         };
@@ -242,13 +255,15 @@ impl Sampler {
                 / seconds,
             overload_refusals_per_second: (last.overload_refusal_count - first.overload_refusal_count) as f64
                 / seconds,
+            errors_per_second: (last.error_count - first.error_count) as f64 / seconds,
             ..present
         };
         // By the wall clock, so that the periods of all stores match and leave no gaps.
         let slot = |period: &Period| period.end_millis / (1_000 * PERIOD_READINGS as u64);
-        if self.history.back().map(slot) != Some(slot(&self.recent)) {
+        (self.history.back().map(slot) != Some(slot(&self.recent))).then(|| {
             push_within(&mut self.history, self.recent, PERIODS_MAX);
-        }
+            (self.recent, self.busiest(usize::MAX))
+        })
     }
 
     /// Returns the rates of at most `count` regions.
@@ -294,6 +309,7 @@ mod tests {
             at: Instant::now(),
             latencies: Default::default(),
             thread_times: Default::default(),
+            error_count: 0,
             overload_refusal_count: 0,
             missed_read_count: 0,
             stalled: Duration::ZERO,

@@ -54,6 +54,9 @@ pub(crate) const FORWARD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of a store's survey or of a plan of a recovery: 100,000 regions with keys of 200 bytes.
 pub(crate) const SURVEY_BYTES_MAX: usize = 64 << 20;
 
+/// The most columns of a map, and the most ranges of a history: about the pixels of a page.
+pub(crate) const COLUMNS_MAX: usize = 1_024;
+
 /// The longest wait for the stats or events of another store. The answer then goes without them.
 pub(crate) const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -125,6 +125,7 @@ async fn run(
     if let Some(tls) = state.credentials.tls() {
         tokio::spawn(access::watch_files(Arc::clone(tls)));
     }
+    operator::history::load(&state);
     tokio::spawn(upkeep(Arc::clone(&state)));
     tracing::info!(address = %state.address, data_dir = %path.display(), "listening");
 
@@ -145,6 +146,8 @@ async fn run(
     let store = threads.ident.store_id.0;
     tracing::info!(name: telemetry::EVENT, store, elapsed_ms, "store {store} is serving");
     tokio::spawn(crate::janitor::run(Arc::clone(&state)));
+    tokio::spawn(operator::history::keep(Arc::clone(&state)));
+    tokio::spawn(operator::findings::watch(Arc::clone(&state)));
     let greeting = tokio::spawn(greet::greet(Arc::clone(&state), threads.ident));
     let watched = Arc::clone(&state);
     let watching = tokio::spawn(async move { duplicate::watch(&watched).await });
@@ -160,6 +163,7 @@ async fn run(
         result = stop::drain_and_stop(&state, listening, threads) => {
             // Memory is about to lose what the last second may have taken from the files.
             files.look(&state).await;
+            operator::history::save(&state).await;
             result
         }
         signal = stop.next() => Err(Failure::new(Code::Failed, format!("{signal} came twice: stopped at once"))),

@@ -24,10 +24,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("placement", &["types", "actor", "telemetry", "store", "proto"]),
     ("engine_rocks", &["types", "engine", "proto"]),
     ("input", &[]),
+    ("chart", &[]),
     ("net", &["types"]),
     ("transport", &["types", "raft", "store", "telemetry", "proto", "net"]),
     ("client", &["types", "proto", "net"]),
-    ("ctl", &["types", "backup", "input", "client", "proto", "net"]),
+    ("ctl", &["types", "backup", "input", "chart", "client", "proto", "net"]),
     (
         "sim",
         &[
@@ -44,7 +45,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "engine_rocks",
         ],
     ),
-    ("bench", &["types", "input", "client", "ctl", "check", "telemetry", "proto", "net"]),
+    ("bench", &["types", "input", "chart", "client", "ctl", "check", "telemetry", "proto", "net"]),
     (
         "server",
         &[

@@ -5,12 +5,13 @@ mod links;
 mod speed;
 mod transactions;
 
+use client::Credentials;
 use proto::admin::{ClusterStatusResponse, Period, Vitals, VitalsRequest};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    Code, Result,
+    Code, Context, Result,
     backup::records::Records,
     cert::EXPIRY_WARNING,
     cluster::{StoreLine, stats_of, store_lines},
@@ -88,6 +89,15 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
     args.reading.show(async |context| Ok(answer(&context.settled_status(vitals).await?, &topics))).await
 }
 
+/// Returns the code and the severity of each finding of the store at `address`. It blocks.
+pub fn finding_kinds(address: &str, credentials: &Credentials) -> Result<Vec<(&'static str, String)>> {
+    crate::block_on(async {
+        let context = Context::new(&[address.to_owned()], credentials)?;
+        let found = findings(&context.settled_status(VitalsRequest::default()).await?);
+        Ok(found.iter().map(|finding| (finding.code, finding.severity.word())).collect())
+    })
+}
+
 fn answer(status: &ClusterStatusResponse, topics: &[Topic]) -> Answer {
     let mut found = findings(status);
     found.retain(|finding| topics.is_empty() || topics.contains(&finding.topic));
@@ -98,7 +108,7 @@ fn answer(status: &ClusterStatusResponse, topics: &[Topic]) -> Answer {
     };
     let row = |finding: &Finding| {
         [
-            Cell::new(finding.severity as u8, format!("{:?}", finding.severity).to_lowercase()),
+            Cell::new(finding.severity as u8, finding.severity.word()),
             finding.code.into(),
             finding.what.clone().into(),
             finding.since.map(|since| Cell::seconds(since.age().as_secs())).into(),
@@ -329,6 +339,12 @@ fn since(vitals: &Vitals, holds: impl Fn(&Period) -> bool) -> Option<Moment> {
 
 fn silent_since(store: &StoreLine) -> Option<Moment> {
     Some(Moment(Moment::now().0.saturating_sub(1_000 * store.silent_seconds?)))
+}
+
+impl Severity {
+    fn word(self) -> String {
+        format!("{self:?}").to_lowercase()
+    }
 }
 
 impl Finding {

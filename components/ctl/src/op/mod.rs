@@ -171,7 +171,12 @@ pub(crate) fn progress_text(meter: &mut Meter, row: &OperationRow) -> String {
     meter.text(row.progress_percent.into(), Duration::from_millis(row.eta_millis), &what, &way_out)
 }
 
-async fn list(context: &Context, has_ended: bool, region: Option<u64>, store: Option<u64>) -> Result<Answer> {
+pub(crate) async fn list(
+    context: &Context,
+    has_ended: bool,
+    region: Option<u64>,
+    store: Option<u64>,
+) -> Result<Answer> {
     let mut known = context.operations(has_ended).await?;
     let rows = &mut known.rows;
     rows.retain(|row| region.is_none_or(|region| row.region_id == region));
@@ -195,7 +200,7 @@ async fn list(context: &Context, has_ended: bool, region: Option<u64>, store: Op
         .foot(lines.iter().find_map(Line::next_command)))
 }
 
-async fn show(context: &Context, operation_id: u64) -> Result<Answer> {
+pub(crate) async fn show(context: &Context, operation_id: u64) -> Result<Answer> {
     let known = context.operations(true).await?;
     let line = match known.find(operation_id) {
         Err(failure) if failure.may_pass() => {

@@ -1,6 +1,8 @@
 //! `sheaf region`: the key ranges of a cluster, each with copies on several stores.
 
 mod change;
+pub(crate) mod heat;
+pub(crate) mod map;
 pub(crate) mod show;
 pub(crate) mod top;
 mod verify;
@@ -38,6 +40,12 @@ pub enum Verb {
         #[command(flatten)]
         reading: Reading,
     },
+    /// Draw the state of all copies, by keys and stores.
+    #[command(after_help = "Example: sheaf region map\nExample: sheaf region map --prefix user/ --width 40")]
+    Map(map::Args),
+    /// Draw the load by keys and time.
+    #[command(after_help = "Example: sheaf region heat --since 1h --by reads")]
+    Heat(heat::Args),
     /// Show one region and its copies.
     #[command(after_help = "Example: sheaf region show 2")]
     Show {
@@ -228,6 +236,8 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Top { by, limit, key_format, reading } => {
             reading.show(async |context| top::answer(context, by, limit, key_format).await).await
         }
+        Verb::Map(args) => map::run(args).await,
+        Verb::Heat(args) => heat::run(args).await,
         Verb::Show { region, key_format, reading } => {
             reading
                 .show(async |context| {

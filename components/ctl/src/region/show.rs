@@ -86,7 +86,7 @@ pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
         .foot(troubled.map(|region| format!("To see the copies of one: sheaf region show {}", region.id))))
 }
 
-pub(super) async fn find(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
+pub(crate) async fn find(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
     let start_key = format.parse(key).map_err(|reason| Failure::new(Code::Usage, reason))?;
     // The first key behind this one has a zero byte more.
     let end_key = [start_key.as_slice(), &[0]].concat();
@@ -96,7 +96,7 @@ pub(super) async fn find(context: &Context, key: &str, format: KeyFormat) -> Res
     show(context, found, format).await
 }
 
-pub(super) async fn show(context: &Context, found: &Found, format: KeyFormat) -> Result<Answer> {
+pub(crate) async fn show(context: &Context, found: &Found, format: KeyFormat) -> Result<Answer> {
     let region_id = region_of(&found.view).id;
     let status = context.status_with(Some(VitalsRequest { region_id, ..VitalsRequest::default() })).await?;
     let line = Line::new(found, &status, &store_lines(&status), format);

@@ -44,7 +44,7 @@ pub(crate) struct Line {
     share_percent: u64,
 }
 
-pub(super) async fn answer(
+pub(crate) async fn answer(
     context: &Context,
     measure: Measure,
     limit: usize,

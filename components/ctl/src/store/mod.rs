@@ -136,7 +136,7 @@ async fn list(context: &Context, state: Option<&str>) -> Result<Answer> {
         .code_if(status.is_from_memory, Code::Partial))
 }
 
-async fn show(context: &Context, store_id: u64) -> Result<Answer> {
+pub(crate) async fn show(context: &Context, store_id: u64) -> Result<Answer> {
     let (line, status) = context.store(store_id).await?;
     let (mut data, differing) = (json!(line), check::differing_settings(&status, store_id));
     data["differing_settings"] = json!(differing);

@@ -32,6 +32,7 @@ pub(crate) fn status_response(
         regions_with_few_copies_count: health.count(Problem::FewCopies),
         regions_damaged_count: health.count(Problem::Damaged),
         regions_unverified_count: health.unverified_count,
+        regions_verified_count: health.verified_count,
         copies_wanted: narrow(copies_wanted),
         copy_count_min: narrow(health.copy_count_min.unwrap_or_default()),
         placement_group_problems: numbers(&health.placement_group_problems),

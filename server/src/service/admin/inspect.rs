@@ -1,4 +1,4 @@
-//! Stats, events, local operations, locks and the audit trail. Each store has its own, and the one that is asked gathers
+//! Stats, history, events, local operations, locks and the audit trail. Each store has its own, and the one that is asked gathers
 //! those of the others.
 
 use std::{cmp::Reverse, sync::Arc, time::UNIX_EPOCH};
@@ -6,9 +6,9 @@ use std::{cmp::Reverse, sync::Arc, time::UNIX_EPOCH};
 use futures::future::join_all;
 use proto::{
     admin::{
-        Event, ListEventsRequest, ListEventsResponse, ListLocalOperationsRequest,
-        ListLocalOperationsResponse, ListLocksRequest, ListLocksResponse, Vitals, VitalsRequest,
-        inspect_client::InspectClient, inspect_server,
+        Event, HistoryRequest, HistoryResponse, ListEventsRequest, ListEventsResponse,
+        ListLocalOperationsRequest, ListLocalOperationsResponse, ListLocksRequest, ListLocksResponse, Vitals,
+        VitalsRequest, inspect_client::InspectClient, inspect_server,
     },
     placement::OperationState,
 };
@@ -18,10 +18,11 @@ use tonic::{Request, Response, Status, transport::Channel};
 use types::StoreId;
 
 use crate::{
+    clock::wall_now,
     operator::{locks, vitals},
     service::{
         admin::convert::operation_row,
-        limits::{GATHER_TIMEOUT, SURVEY_BYTES_MAX},
+        limits::{COLUMNS_MAX, GATHER_TIMEOUT, SURVEY_BYTES_MAX},
     },
     state::{Running, State},
 };
@@ -32,6 +33,35 @@ pub(crate) struct Inspect(pub(crate) Arc<State>);
 impl inspect_server::Inspect for Inspect {
     async fn get_vitals(&self, request: Request<VitalsRequest>) -> Result<Response<Vitals>, Status> {
         Ok(Response::new(own_stats(&self.0, self.0.started()?, request.into_inner())))
+    }
+
+    async fn get_history(
+        &self,
+        request: Request<HistoryRequest>,
+    ) -> Result<Response<HistoryResponse>, Status> {
+        let (request, running) = (request.into_inner(), self.0.started()?);
+        if request.start_keys.len() > COLUMNS_MAX || !request.start_keys.is_sorted() {
+            return Err(Status::invalid_argument(format!(
+                "a history has up to {COLUMNS_MAX} ascending keys"
+            )));
+        }
+        let own = self.0.history.lock().last(request.span_millis, &request.start_keys, wall_now());
+        let mut own = own.ok_or_else(|| Status::invalid_argument("stores keep the history of one day"))?;
+        own.store_id = running.ident.store_id.0;
+        let mut all = HistoryResponse { stores: vec![own], silent_store_ids: Vec::new() };
+        if !request.is_local {
+            let local = &HistoryRequest { is_local: true, ..request };
+            let question =
+                |mut other: InspectClient<Channel>| async move { other.get_history(local.clone()).await };
+            for (id, answer) in gather(&self.0, running, question).await {
+                // Another store may have taken the address.
+                match answer.and_then(|mut answer| answer.stores.pop()).filter(|it| it.store_id == id.0) {
+                    Some(history) => all.stores.push(history),
+                    None => all.silent_store_ids.push(id.0),
+                }
+            }
+        }
+        Ok(Response::new(all))
     }
 
     async fn list_events(

@@ -36,7 +36,7 @@ use crate::{
     operator::{self, OperationFilter, RegionFilter, cluster_status, drains, local_operations, route_of},
     service::{
         deadline::responder,
-        limits::{FORWARD_TIMEOUT, INTRODUCED_MAX},
+        limits::{COLUMNS_MAX, FORWARD_TIMEOUT, INTRODUCED_MAX},
         pd::{convert::first_page, status_of},
     },
     state::{Phase, Running, State},
@@ -225,15 +225,26 @@ impl admin_server::Admin for Admin {
             // Without an answer about the group, the rest of the status is still useful.
             None => self.placement_group(running).await.ok().map(|(region, _)| region),
         };
-        let mut vitals = match request.into_inner().vitals {
+        let admin::ClusterStatusRequest { vitals: wanted, map } = request.into_inner();
+        if map.as_ref().is_some_and(|map| !(1..=COLUMNS_MAX).contains(&(map.column_count_max as usize))) {
+            return Err(Status::invalid_argument(format!("a map has from 1 to {COLUMNS_MAX} columns")));
+        }
+        let mut vitals = match wanted {
             Some(wanted) => {
-                all_stats(&self.state, running, admin::VitalsRequest { has_sizes: true, ..wanted }).await
+                let has_all_regions = wanted.has_all_regions || map.is_some();
+                let wanted = admin::VitalsRequest { has_sizes: true, has_all_regions, ..wanted };
+                all_stats(&self.state, running, wanted).await
             }
             None => Vec::new(),
         };
         let sizes = operator::take_sizes(&mut vitals);
-        let status = cluster_status(&self.state, running, group.as_ref(), &sizes).await.map_err(status_of)?;
-        let mut answer = status_response(status, group, running.ident.store_id);
+        let mut map = map.map(|request| operator::Map::new(request, running.key_mode, &vitals));
+        if !wanted.is_some_and(|wanted| wanted.has_all_regions) {
+            vitals.iter_mut().for_each(|vitals| vitals.regions.truncate(operator::BUSIEST_COUNT));
+        }
+        let status = cluster_status(&self.state, running, group.as_ref(), &sizes, map.as_mut()).await;
+        let mut answer = status_response(status.map_err(status_of)?, group, running.ident.store_id);
+        answer.map = map.map(operator::Map::finish);
         answer.is_insecure = self.state.settings.is_insecure;
         add_stats(&mut answer, vitals);
         Ok(Response::new(answer))

@@ -1,4 +1,7 @@
 //! A chart of lines as SVG. Its points and marks name their values when the pointer is on them, without a script.
+//!
+//! The reports of the load generator and the console draw with it. It must not know the meaning of the values. Start with
+//! [`Chart`].
 
 use std::ops::Range;
 
@@ -12,56 +15,58 @@ use plotters::{
     prelude::*,
 };
 
-use crate::limits::CHART_POINTS_MAX;
-
-const WIDTH: u32 = 640;
-const HEIGHT: u32 = 300;
+/// The most points of a line: about one for every two pixels.
+const POINTS_MAX: usize = 300;
 
 /// The most points of a line that are all shown as dots.
 const DOTS_MAX: usize = 12;
 
-/// The colours of the runs. Each can be told from the others on a light and on a dark page.
+/// The colours of the lines. Each can be told from the others on a light and on a dark page.
 const COLOURS: [u32; 10] = [
     0x2f_76d0, 0xe0_7b18, 0x24_9c62, 0xb0_4fc8, 0xd6_3f68, 0x17_a2b0, 0x9a_8a14, 0x8a_6a52, 0x6a_6ae6,
     0x7d_8790,
 ];
 
-pub(super) struct Chart {
-    pub(super) x: Scale,
-    pub(super) y: Scale,
-    pub(super) lines: Vec<Line>,
-    pub(super) marks: Vec<Mark>,
+pub struct Chart {
+    /// The width and the height in pixels, beside letters of 15.
+    pub size: (u32, u32),
+    pub x: Scale,
+    /// The values of the horizontal axis. Absent: those of the points and marks.
+    pub x_range: Option<Range<f64>>,
+    pub y: Scale,
+    pub lines: Vec<Line>,
+    pub marks: Vec<Mark>,
     /// The part of the horizontal axis that is shaded, from its beginning.
-    pub(super) shaded_until: Option<f64>,
+    pub shaded_until: Option<f64>,
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Scale {
-    pub(super) name: &'static str,
-    pub(super) is_logarithmic: bool,
-    pub(super) format: fn(f64) -> String,
+pub struct Scale {
+    pub name: &'static str,
+    pub is_logarithmic: bool,
+    pub format: fn(f64) -> String,
 }
 
-pub(super) struct Line {
-    pub(super) label: String,
+pub struct Line {
+    pub label: String,
     /// The number of its colour.
-    pub(super) colour: usize,
-    pub(super) is_faint: bool,
-    pub(super) points: Vec<Spot>,
+    pub colour: usize,
+    pub is_faint: bool,
+    pub points: Vec<Spot>,
     /// The function that chooses among the heights of points that lie too close together.
-    pub(super) worst: fn(f64, f64) -> f64,
+    pub worst: fn(f64, f64) -> f64,
 }
 
 /// A point of a line. One without a height breaks the line.
-pub(super) type Spot = (f64, Option<f64>);
+pub type Spot = (f64, Option<f64>);
 
 /// A moment on the horizontal axis.
-pub(super) struct Mark {
-    pub(super) x: f64,
-    pub(super) colour: usize,
-    /// The text at the top of a line through the whole chart. Absent: a tick at the bottom.
-    pub(super) flag: Option<String>,
-    pub(super) text: String,
+pub struct Mark {
+    pub x: f64,
+    pub colour: usize,
+    /// The text at the top of a line through the whole chart. Absent: a tick above the chart, where it covers nothing.
+    pub flag: Option<String>,
+    pub text: String,
 }
 
 /// The values that an axis spans.
@@ -72,7 +77,7 @@ struct Span {
 }
 
 /// Returns a colour for each number. No two are the same, so a style can pick the lines of one run.
-pub(super) fn colour(number: usize) -> String {
+pub fn colour(number: usize) -> String {
     let RGBColor(red, green, blue) = rgb(number);
     format!("#{red:02X}{green:02X}{blue:02X}")
 }
@@ -84,23 +89,24 @@ fn rgb(number: usize) -> RGBColor {
 
 impl Chart {
     /// Returns the chart, or nothing if it has no point.
-    pub(super) fn draw(&self) -> Result<Option<Markup>> {
+    pub fn draw(&self) -> Result<Option<Markup>> {
         let lines: Vec<_> = self.lines.iter().map(|line| (line, line.pieces(self))).collect();
         let points = || lines.iter().flat_map(|(_, pieces)| pieces.iter().flatten());
         let xs = points().map(|(x, _)| *x).chain(self.marks.iter().map(|mark| mark.x));
-        let (Some(x), Some(y)) =
-            (Span::around(xs, self.x, 1.0), Span::around(points().map(|(_, y)| *y), self.y, 1.08))
-        else {
+        let given = self.x_range.clone().map(|range| Span { range, is_logarithmic: self.x.is_logarithmic });
+        let x = given.or_else(|| Span::around(xs, self.x, 1.0));
+        let Some((x, y)) = x.zip(Span::around(points().map(|(_, y)| *y), self.y, 1.08)) else {
             return Ok(None);
         };
-        let mut drawing = String::new();
-        let area = SVGBackend::with_string(&mut drawing, (WIDTH, HEIGHT)).into_drawing_area();
+        let (mut drawing, (width, height)) = (String::new(), self.size);
+        let area = SVGBackend::with_string(&mut drawing, self.size).into_drawing_area();
         let mut builder = ChartBuilder::on(&area);
-        builder.margin_top(20).margin_right(26).x_label_area_size(42).y_label_area_size(76);
+        builder.margin_top(26).margin_right(26).x_label_area_size(42).y_label_area_size(76);
         let mut chart = builder.build_cartesian_2d(x.clone(), y.clone())?;
         let (x_format, y_format) = (|x: &f64| (self.x.format)(*x), |y: &f64| (self.y.format)(*y));
         let mut mesh = chart.configure_mesh();
-        mesh.x_desc(self.x.name).y_desc(self.y.name).x_labels(8).y_labels(8).label_style(("sans-serif", 15));
+        mesh.x_desc(self.x.name).y_desc(self.y.name).label_style(("sans-serif", 15));
+        mesh.x_labels(width as usize / 70).y_labels(height as usize / 35);
         mesh.x_label_formatter(&x_format).y_label_formatter(&y_format);
         mesh.light_line_style(TRANSPARENT)
             .bold_line_style(BLACK.mix(0.1))
@@ -144,7 +150,7 @@ impl Chart {
         drop((chart, area));
         // The library escapes the texts of the drawing.
         Ok(Some(html! {
-            svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } role="img" aria-label={ (self.y.name) " by " (self.x.name) } {
+            svg viewBox={ "0 0 " (width) " " (height) } role="img" aria-label={ (self.y.name) " by " (self.x.name) } {
                 (PreEscaped(drawing))
                 (above)
             }
@@ -161,7 +167,7 @@ impl Line {
             heights.reduce(self.worst).filter(|y| fits(x, chart.x) && fits(*y, chart.y)).map(|y| (x, y))
         };
         let points: Vec<_> =
-            self.points.chunks(self.points.len().div_ceil(CHART_POINTS_MAX).max(1)).map(join).collect();
+            self.points.chunks(self.points.len().div_ceil(POINTS_MAX).max(1)).map(join).collect();
         let pieces = points.split(Option::is_none).filter(|piece| !piece.is_empty());
         pieces.map(|piece| piece.iter().flatten().copied().collect()).collect()
     }
@@ -172,8 +178,8 @@ impl Mark {
         html! {
             g.(if self.flag.is_some() { "fault" } else { "event" }) stroke=(colour(self.colour)) {
                 title { (self.text) }
-                line x1=(across) x2=(across) y1=(if self.flag.is_some() { top } else { bottom - 10 }) y2=(bottom) {}
-                @if let Some(flag) = &self.flag { text x=(across) y=(top - 6) { (flag) } }
+                line x1=(across) x2=(across) y1=(top - 12) y2=(if self.flag.is_some() { bottom } else { top - 3 }) {}
+                @if let Some(flag) = &self.flag { text x=(across) y=(top - 14) { (flag) } }
             }
         }
     }

@@ -1,0 +1,154 @@
+//! The answers for the console. Each is that of a command, which it names, so the pages and the command line never disagree.
+
+mod charts;
+pub(crate) mod overview;
+
+use client::{Credentials, KeyRange};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::{
+    Code, Context, Failure, Result,
+    escape::escape_strings,
+    events,
+    history::{History, Kind, Since},
+    key_format::KeyFormat,
+    op,
+    output::Answer,
+    region::{
+        heat,
+        map::{self, Axis},
+        show,
+    },
+    status, store, units, upgrade,
+};
+
+const AXIS: Axis = Axis { width: 200, key_format: KeyFormat::Text };
+
+const EVENTS_MAX: usize = 200;
+
+/// A kind of answer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum View {
+    #[default]
+    Overview,
+    /// The status and the map, from one pass over the regions.
+    Cluster,
+    Heat,
+    History,
+    Events,
+    Store,
+    Region,
+    Find,
+    Operations,
+    Operation,
+    Upgrade,
+}
+
+/// The query of a request of the console. Each view reads the fields that its command has.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Question {
+    pub view: View,
+    store: Option<u64>,
+    region: Option<u64>,
+    operation: u64,
+    key: String,
+    from: String,
+    to: String,
+    since: Option<String>,
+    by: Kind,
+}
+
+impl Question {
+    /// Asks the store at `address`, and returns JSON. It blocks.
+    pub fn ask(&self, address: &str, credentials: &Credentials) -> Result<String> {
+        crate::block_on(async {
+            let mut json = Box::pin(self.answer(&Context::new(&[address.to_owned()], credentials)?)).await?;
+            escape_strings(&mut json);
+            Ok(json.to_string())
+        })
+    }
+
+    async fn answer(&self, context: &Context) -> Result<Value> {
+        let since = Since { span: Since::parse(self.since.as_deref().unwrap_or("5min")).map_err(usage)? };
+        let since_flag = format!("--since {}", units::exactly(since.span));
+        let ids = [("store", self.store), ("region", self.region)];
+        let filters: String =
+            ids.iter().filter_map(|(noun, id)| Some(format!(" --{noun} {}", (*id)?))).collect();
+        let (store_id, region_id) = (self.store.unwrap_or_default(), self.region.unwrap_or_default());
+        let (answer, command) = match self.view {
+            View::Overview => return overview::overview(context).await,
+            View::Cluster => return self.cluster(context).await,
+            View::Heat => (
+                heat::answer(context, since, self.by, AXIS).await?,
+                format!("region heat {since_flag} --by {} --width {}", self.by.word(), AXIS.width),
+            ),
+            View::History => {
+                let (history, events) = tokio::join!(
+                    History::ask(context, since, Vec::new(), self.store),
+                    self.events(context, since)
+                );
+                let history = history?;
+                let charts = charts::draw(&history, &events.unwrap_or_default())?;
+                (history.answer().with("charts", charts), format!("history {since_flag}{filters}"))
+            }
+            View::Events => {
+                let events: Vec<_> =
+                    self.events(context, since).await?.into_iter().rev().take(EVENTS_MAX).collect();
+                let answer = Answer::new("sheaf.events/v1", json!({ "events": events }), "");
+                (answer, format!("events {since_flag}{filters}"))
+            }
+            View::Store => (store::show(context, store_id).await?, format!("store show {store_id}")),
+            View::Region => (
+                show::show(context, &context.region(region_id).await?, KeyFormat::Text).await?,
+                format!("region show {region_id}"),
+            ),
+            View::Find => (
+                show::find(context, &self.key, KeyFormat::Text).await?,
+                format!("region find -- {}", KeyFormat::Text.quote(&key_of(&self.key)?)),
+            ),
+            View::Operations => {
+                (op::list(context, true, self.region, self.store).await?, format!("op list --ended{filters}"))
+            }
+            View::Operation => {
+                (op::show(context, self.operation).await?, format!("op show {}", self.operation))
+            }
+            View::Upgrade => (upgrade::status(context).await?, "upgrade status".to_owned()),
+        };
+        Ok(page(answer, &command))
+    }
+
+    async fn cluster(&self, context: &Context) -> Result<Value> {
+        let range = KeyRange::new(key_of(&self.from)?, key_of(&self.to)?);
+        let flags = if range == KeyRange::ALL {
+            String::new()
+        } else {
+            format!(" {}", KeyFormat::Text.flags_of(&range))
+        };
+        let found = map::ask(context, range, AXIS).await?;
+        Ok(json!({
+            "status": page(status::answer(context, &found).await, "status"),
+            "map": page(map::answer(&found, AXIS), &format!("region map --width {}{flags}", AXIS.width)),
+        }))
+    }
+
+    async fn events(&self, context: &Context, since: Since) -> Result<Vec<events::Line>> {
+        let mut lines = events::story(events::ask(context, since.span, false).await?.events);
+        lines.retain(|line| line.names("store", self.store) && line.names("region", self.region));
+        Ok(events::folded(&lines))
+    }
+}
+
+fn page(answer: Answer, command: &str) -> Value {
+    answer.with("command", format!("sheaf {command}")).into_page()
+}
+
+fn key_of(text: &str) -> Result<Vec<u8>> {
+    KeyFormat::Text.parse(text).map_err(usage)
+}
+
+fn usage(reason: String) -> Failure {
+    Failure::new(Code::Usage, reason)
+}

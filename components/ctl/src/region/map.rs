@@ -1,0 +1,147 @@
+//! `sheaf region map`: the copies of all regions at a glance, with the keys along one axis and the stores along the other.
+
+use client::KeyRange;
+use proto::admin::{
+    ClusterStatusRequest, ClusterStatusResponse, CopyState, MapCell, MapColumn, MapRequest, VitalsRequest,
+};
+use serde_json::{Value, json};
+
+use crate::{
+    Code, Context, Failure, Result,
+    cluster::store_lines,
+    key_format::{KeyFormat, RangeArgs},
+    links::broken_links,
+    output::{Answer, Reading},
+    table::{Cell, Column::Left, Table},
+    units,
+};
+
+/// The states of copies, each with its word and its sign in a terminal.
+const STATES: [(CopyState, &str, char); 6] = [
+    (CopyState::Sound, "sound", '='),
+    (CopyState::Copying, "copying", '>'),
+    (CopyState::FewCopies, "few-copies", '~'),
+    (CopyState::Faulty, "faulty", '?'),
+    (CopyState::Unavailable, "unavailable", '!'),
+    (CopyState::Down, "down", 'x'),
+];
+
+/// The flags of `region map`.
+#[derive(clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    range: RangeArgs,
+    #[command(flatten)]
+    axis: Axis,
+    #[command(flatten)]
+    reading: Reading,
+}
+
+/// The flags of the axis of keys.
+#[derive(Clone, Copy, clap::Args)]
+pub(crate) struct Axis {
+    /// The number of columns, at most. If there are more regions, neighbours share a column.
+    #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=1024))]
+    pub(crate) width: u32,
+    /// The form of keys.
+    #[arg(long, value_enum, default_value_t)]
+    pub(crate) key_format: KeyFormat,
+}
+
+pub(super) async fn run(args: Args) -> Result<Code> {
+    let (range, axis) = (args.range.filled(args.axis.key_format)?, args.axis);
+    args.reading.show(async |context| Ok(answer(&ask(context, range.clone(), axis).await?, axis))).await
+}
+
+/// Returns a status with the stats of all stores, and with the map of a range.
+pub(crate) async fn ask(context: &Context, range: KeyRange, axis: Axis) -> Result<ClusterStatusResponse> {
+    let vitals = VitalsRequest::default();
+    context.add_other_stores(ask_one(context, range, axis, Some(vitals)).await?, vitals).await
+}
+
+/// Returns the status of one store, with the map of a range.
+pub(super) async fn ask_one(
+    context: &Context,
+    range: KeyRange,
+    axis: Axis,
+    vitals: Option<VitalsRequest>,
+) -> Result<ClusterStatusResponse> {
+    let map = Some(MapRequest { range: Some(range.into()), column_count_max: axis.width });
+    let status = context.status_for(ClusterStatusRequest { vitals, map }).await?;
+    if status.map.is_none() && status.settings.is_some() {
+        let text = format!("the binary of store {} is too old to draw a map", status.answered_by_store_id);
+        return Err(Failure::new(Code::Refused, text).hint("name a newer store with --addr"));
+    }
+    Ok(status)
+}
+
+pub(crate) fn answer(status: &ClusterStatusResponse, axis: Axis) -> Answer {
+    let (columns, mut stores) = (columns(status), store_lines(status));
+    stores.sort_by(|one, other| one.zone.cmp(&other.zone));
+    let cells = |id| columns.iter().map(move |column| column.cells.iter().find(|cell| cell.store_id == id));
+    let rows = stores.iter().map(|store| {
+        let cells: Vec<_> = cells(store.id).map(|cell| cell.map(cell_json)).collect();
+        json!({ "id": store.id, "zone": store.zone, "cells": cells })
+    });
+    let data = json!({ "columns": columns_json(columns, axis), "stores": rows.collect::<Vec<_>>() });
+    let lines = stores.iter().map(|store| {
+        let signs: String = cells(store.id).map(|cell| cell.map_or('.', |cell| state_of(cell).1)).collect();
+        [Cell::id(store.id), store.zone.clone().into(), signs.into()]
+    });
+    let legend = STATES.map(|(_, word, sign)| format!("{sign} {word}")).join("  ");
+    let links = broken_links(status).first().map(|_| {
+        let id = status.answered_by_store_id;
+        format!("Links are broken, and this is the view of store {id}. To ask all stores: sheaf region list")
+    });
+    Answer::new("sheaf.region.map/v1", data, summary(status))
+        .table("stores", Table::new([Left("STORE"), Left("ZONE"), Left("COPIES")], lines))
+        .foot([format!("The worst copy of each column: {legend}  . none")])
+        .lacking(links)
+        .dated(status)
+        .code_if(status.has_only_own_regions, Code::Partial)
+}
+
+pub(super) fn columns(status: &ClusterStatusResponse) -> &[MapColumn] {
+    status.map.as_ref().map_or(&[], |map| &map.columns)
+}
+
+pub(super) fn columns_json(columns: &[MapColumn], axis: Axis) -> Vec<Value> {
+    let json_of = |column: &MapColumn| {
+        let range = column.range.clone().unwrap_or_default();
+        json!({
+            "start_key": axis.key_format.show(&range.start_key),
+            "end_key": axis.key_format.show(&range.end_key),
+            "first_region": column.first_region_id,
+            "regions": column.region_count,
+        })
+    };
+    columns.iter().map(json_of).collect()
+}
+
+/// Returns the numbers of regions in a map and in each of its columns.
+pub(super) fn summary(status: &ClusterStatusResponse) -> String {
+    let shown: u64 = columns(status).iter().map(|column| column.region_count).sum();
+    let part =
+        if shown == status.region_count { String::new() } else { format!("{} of ", units::count(shown)) };
+    let regions = part + &units::counted(status.region_count, "region");
+    match columns(status).first().map_or(0, |column| column.region_count) {
+        0 | 1 => regions,
+        span => format!("{regions}, {} in a column", units::count(span)),
+    }
+}
+
+fn cell_json(cell: &MapCell) -> Value {
+    json!({
+        "state": state_of(cell).0,
+        "copies": cell.copy_count,
+        "leads": cell.leader_count,
+        "size_bytes": cell.size_bytes,
+        "requests_per_second": cell.requests_per_second,
+    })
+}
+
+/// Returns the word and the sign of a cell. The state of a later version must not look sound.
+fn state_of(cell: &MapCell) -> (&'static str, char) {
+    let known = STATES.iter().find(|(state, ..)| *state == cell.state());
+    known.map_or(("faulty", '?'), |(_, word, sign)| (word, *sign))
+}
