@@ -11,7 +11,7 @@ PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
-        s3 ext4 tikv upgrade seeds scale model mutants fuzz deny power-loss bench bench-large bench-raft
+        s3 console deployments ext4 tikv upgrade seeds scale model mutants fuzz deny power-loss bench bench-large bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -40,7 +40,7 @@ test:                         ## every kind of test
 	@scripts/steps.sh setup lint compile unit mixed processes
 
 test-full:                    ## the same at full size on the optimised binary, and the long searches
-	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes s3 ext4 upgrade clients seeds scale model mutants fuzz
+	@TEST_TIER=full scripts/steps.sh setup lint compile build unit mixed processes s3 console deployments ext4 upgrade clients seeds scale model mutants fuzz
 
 scale:                        ## placement with 100 simulated stores and 200,000 regions
 	SCALE=1 cargo test --quiet --release -p placement --lib scale:: -- --nocapture
@@ -51,6 +51,7 @@ lint:                         ## format, clippy, documentation, and a program th
 	cargo fmt --manifest-path components/raft/fuzz/Cargo.toml --check
 	cargo fmt $(RELEASED) --check
 	cargo clippy --quiet $(ALL) --all-targets -- -D warnings
+	cargo clippy --quiet $(ALL) --test processes -- -D warnings
 	cargo clippy --quiet $(MIXED) --all-targets -- -D warnings
 	cargo clippy --quiet $(RELEASED) --target-dir $(TARGET)/released/client -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --quiet --no-deps $(ALL)
@@ -70,12 +71,12 @@ PROCESSES := cargo test $(ALL) --test processes --
 # These tests load every core, or ask a store what limits it.
 HEAVY     := overload:: commands::answers::
 # These need other programs, and have targets of their own.
-APART     := clients:: upgrades::rolling:: disks::full:: tikv:: backups::s3::
+APART     := clients:: upgrades::rolling:: disks::full:: tikv:: backups::s3:: console:: deployments::
 # Most process tests wait for stores, so a core serves several of them.
 JOBS      ?= $(shell echo $$((3 * $$(nproc))))
 
 ifeq ($(TEST_TIER),full)
-processes s3: export SHEAF_BIN = $(SHEAF)
+processes s3 console deployments: export SHEAF_BIN = $(SHEAF)
 endif
 
 processes: compile            ## real stores, side by side (JOBS=1 for one after the other)
@@ -92,6 +93,13 @@ clients: build                ## the manual's examples, stock clients, promtool,
 
 s3: compile                   ## backups into a real S3 server (needs rclone, or micromamba to install it)
 	rclone=$$(scripts/s3.sh $(abspath $(TARGET))/tools-s3) && RCLONE=$$rclone $(PROCESSES) backups::s3::
+
+console: compile              ## the console's types, lint and pages (needs npm and chromium)
+	scripts/console.sh $(TARGET)/tools-console
+	$(PROCESSES) --test-threads 1 --show-output console::
+
+deployments: compile          ## the generated files with Kubernetes' API server and Compose, and grpcurl (needs them, or micromamba)
+	path=$$(scripts/deployments.sh $(abspath $(TARGET))/tools-deploy) && PATH=$$path $(PROCESSES) deployments::
 
 tikv: build                   ## `sheaf bench` against TiKV (needs tikv-server and pd-server on the PATH)
 	SHEAF_BIN=$(SHEAF) $(PROCESSES) --test-threads 1 tikv::

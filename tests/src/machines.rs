@@ -69,6 +69,25 @@ impl Machines {
         }
     }
 
+    /// Returns the IP address of a machine.
+    #[must_use]
+    pub fn host(&self, at: usize) -> String {
+        host(at)
+    }
+
+    /// Returns a command that runs its arguments on a machine.
+    #[must_use]
+    pub fn enter(&self, at: usize) -> Command {
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--net=/run/netns/store-{}", at + 1));
+        command
+    }
+
+    /// Takes a machine off the network, so that it does not even refuse a connection.
+    pub fn unplug(&self, at: usize) -> Result<()> {
+        ip(at, "link set wire down")
+    }
+
     /// Drops the packets that one machine sends to the store on another one, or lets them pass again. Connections that the
     /// other store opens go on working, as behind a firewall.
     pub fn set_blocked(&self, from: usize, to: usize, is_blocked: bool) -> Result<()> {

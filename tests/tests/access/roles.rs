@@ -17,8 +17,10 @@ use super::{TIMEOUT, attacks, audited, channel, noted, start, words};
 
 /// One caller for each role, one whose role is revoked, and one without a certificate.
 const CALLERS: [&str; 6] = ["store-1", "client", "operator", "reader", "revoked", "nobody"];
-const PAGES: [&str; 9] = [
+const PAGES: [&str; 11] = [
     "/",
+    "/console/suspects",
+    "/console/answer",
     "/console/page.css",
     "/console/page.js",
     "/console/overview",
@@ -41,7 +43,7 @@ fn allowed(path: &str) -> &'static [&'static str] {
             &["store-1", "client", "operator"]
         }
         "/pd/api/v1/regions" => &["client", "operator", "reader"],
-        _ if has(&["ClusterStatus", "/List", "GetVitals"]) || PAGES.contains(&path) => {
+        _ if has(&["ClusterStatus", "/List", "GetVitals", "GetHistory"]) || PAGES.contains(&path) => {
             &["store-1", "operator", "reader"]
         }
         _ if has(&["/sheaf.", "Split", "Scatter"]) => &["operator"],

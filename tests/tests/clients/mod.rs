@@ -1,8 +1,6 @@
 //! Unmodified stock clients in other languages, while regions are split and merged, and their leaders are moved and
 //! killed. `make clients` installs the clients, and the two other programs that talk to a store: Prometheus and a browser.
 
-mod browser;
-mod console;
 mod examples;
 mod juicefs;
 mod prometheus;

@@ -5,8 +5,8 @@ use std::{fs, process::Command};
 use anyhow::{Result, ensure};
 use serde_json::json;
 
-use super::browser::Browser;
 use crate::bench::Bench;
+use crate::console::browser::Browser;
 
 const HOSTILE: &str =
     "</title></svg><img src=x onerror='document.body.remove()'><script>document.body.remove()</script>";

@@ -24,10 +24,10 @@ pub(crate) enum Class {
 
 /// Nouns with their verbs. The empty noun has the commands of one word.
 const TABLE: &[(Class, &str, &[&str])] = &[
-    (Class::Reads, "", &["status", "check", "top", "events", "explain", "version"]),
+    (Class::Reads, "", &["status", "check", "top", "history", "events", "explain", "version"]),
     (Class::Reads, "store", &["list", "show", "ok-to-stop"]),
     (Class::Reads, "upgrade", &["status"]),
-    (Class::Reads, "region", &["list", "top", "show", "find", "verify"]),
+    (Class::Reads, "region", &["list", "top", "map", "heat", "show", "find", "verify"]),
     (Class::Reads, "op", &["list", "show"]),
     (Class::Reads, "setting", &["list", "get"]),
     (Class::Reads, "key", &["get", "scan", "count"]),
@@ -56,7 +56,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Waits, "op", &["wait"]),
     (Class::Serves, "", &["start", "demo"]),
     (Class::Generates, "generate", &["completion", "man", "systemd", "alerts", "dashboard"]),
-    (Class::Generates, "generate", &["backup-service", "backup-timer"]),
+    (Class::Generates, "generate", &["backup-service", "backup-timer", "kubernetes", "compose"]),
     (Class::Generates, "key", &["export"]),
 ];
 

@@ -33,6 +33,9 @@ const OTHERS: &[&str] = &[
     "docs/manual/transactions.md",
 ];
 
+/// The documents whose examples the tests in `deployments` run.
+const DEPLOYMENTS: [&str; 1] = ["docs/manual/containers.md"];
+
 /// The flags that make a measurement long or large, and the ones that replace them.
 const LONG_FLAGS: [&str; 9] =
     ["--duration", "--ops", "--warmup", "--keys", "--regions", "--active", "--rate", "--p99", "--values"];
@@ -81,7 +84,8 @@ fn no_document_has_an_example_that_no_test_runs() -> Result<()> {
                 folders.push(name);
             } else if name.extension().is_some_and(|extension| extension == "md") {
                 let text = fs::read_to_string(root().join(&name))?;
-                let is_listed = GUIDES.iter().chain(OTHERS).any(|listed| name == Path::new(listed));
+                let is_listed =
+                    GUIDES.iter().chain(OTHERS).chain(&DEPLOYMENTS).any(|listed| name == Path::new(listed));
                 let is_run = |line: &str| is_listed && lines_of(&text).contains(&line);
                 let is_example = |line: &str| line.trim_start_matches([' ', '$']).starts_with("sheaf ");
                 let missed = text.lines().find(|line| is_example(line) && !is_run(line));

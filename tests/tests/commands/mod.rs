@@ -7,6 +7,7 @@ mod dry_runs;
 mod examples;
 mod health;
 mod help;
+mod history;
 mod input;
 mod keys;
 mod minority;

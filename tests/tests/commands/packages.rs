@@ -68,6 +68,21 @@ async fn the_unit_stops_restarting_a_store_that_fails_a_minute_after_each_start(
     Ok(())
 }
 
+#[tokio::test]
+async fn no_flag_can_break_a_generated_manifest() -> Result<()> {
+    for (flag, value, words) in [
+        ("--name", "My_Store", "small letters"),
+        ("--namespace", "a\nb", "small letters"),
+        ("--image", "a\" b", "an image has only"),
+        ("--stores", "2", "3..=200"),
+        ("--memory", "4MiB", "at least 512MiB"),
+    ] {
+        let ended = tests::Verb::run(&["generate", "kubernetes", flag, value]).await?;
+        ensure!(ended.code == Some(2) && ended.error.contains(words) && ended.output.is_empty(), "{ended:?}");
+    }
+    Ok(())
+}
+
 #[test]
 fn the_image_names_its_user_by_number() -> Result<()> {
     let recipe = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../Dockerfile"))?;

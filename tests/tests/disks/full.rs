@@ -123,7 +123,7 @@ async fn fill_up(client: &Client, ttl: Duration) -> Result<Vec<u64>> {
 /// Waits until this many new values fit.
 async fn await_room(client: &Client, count: u64) -> Result<()> {
     let write = async |writer| {
-        for number in (writer..count).step_by(WRITER_COUNT as usize) {
+        for number in (writer..count).step_by(usize::try_from(WRITER_COUNT)?) {
             let put = async || Ok(client.put(format!("new-{number}"), value(number, VALUE_BYTES)).await?);
             eventually("room for a value", 2 * TIMEOUT, put).await?;
         }

@@ -27,7 +27,7 @@ impl Bank {
                 let transfer = async |txn: &mut Transaction| -> Result<()> {
                     for (at, amount) in [(turn * 7, -1), (turn * 13 + 1, 1)] {
                         let key = format!("account/{:02}", at % ACCOUNT_COUNT);
-                        let value = if first % 2 == 0 {
+                        let value = if first.is_multiple_of(2) {
                             txn.get(key.clone()).await?
                         } else {
                             txn.get_for_update(key.clone()).await?
