@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use rustix::process::Signal;
 use script::by_tier;
 use serde_json::json;
 use tests::{Cluster, Options, eventually};
@@ -91,8 +92,10 @@ async fn fifty_regions_show_a_hot_spot_a_split_a_move_and_kills() -> Result<()> 
     browser.look("fifty-unavailable").await?;
     browser.set_screen((DESKTOP.0, 630), "dark").await?;
     browser.take_picture("console-unavailable.png").await?;
-    cluster.kill(0)?;
-    browser.shows("header.stale", "does not answer").await
+    cluster.signal(0, Signal::STOP)?;
+    browser.shows("header.stale", "does not answer").await?;
+    cluster.signal(0, Signal::CONT)?;
+    browser.shows("header.unavailable + main #map:not(.stale)", "").await
 }
 
 /// It prints the figures of docs/reference/benchmarks.md.

@@ -2,6 +2,10 @@
 
 const ANSWER_TIMEOUT_MS = 15_000;
 
+/** This answer is no work for the store. If it is late, the store hangs, and the page must not go on looking healthy. */
+const SUSPECTS_URL = "console/suspects";
+const SUSPECTS_TIMEOUT_MS = 3_000;
+
 /** The time from one question of a view to the next. Figures over time change only every five seconds. @type {Record<string, number>} */
 const INTERVALS_MS = { heat: 5_000, history: 5_000, upgrade: 15_000, events: 2_000 };
 const INTERVAL_MS = 1_000;
@@ -24,9 +28,9 @@ function urlOf(view, query) {
 
 /** @param {string} url @param {AbortSignal} end @returns {Promise<Outcome>} */
 async function ask(url, end) {
-  const askedAt = performance.now();
+  const [askedAt, timeoutMs] = [performance.now(), url === SUSPECTS_URL ? SUSPECTS_TIMEOUT_MS : ANSWER_TIMEOUT_MS];
   try {
-    const response = await fetch(url, { signal: AbortSignal.any([end, AbortSignal.timeout(ANSWER_TIMEOUT_MS)]) });
+    const response = await fetch(url, { signal: AbortSignal.any([end, AbortSignal.timeout(timeoutMs)]) });
     if (response.ok) return { answer: await response.json(), askedAt };
     return { failure: await response.text(), isAboutQuestion: response.status < 500 };
   } catch (error) {
@@ -108,8 +112,8 @@ function followCluster(url, sections, end) {
     for (const section of sections) showSection(section, corrected);
   };
   follow(url, INTERVAL_MS, end, show);
-  follow("console/suspects", SUSPECTS_INTERVAL_MS, end, (outcome) => {
-    if (!("answer" in outcome)) return;
+  follow(SUSPECTS_URL, SUSPECTS_INTERVAL_MS, end, (outcome) => {
+    if (!("answer" in outcome)) return show(outcome);
     const ids = /** @type {number[]} */ (outcome.answer);
     const hasNews = ids.some((id) => !suspects.has(id));
     suspects = new Map(ids.map((id) => [id, suspects.get(id) ?? performance.now()]));
