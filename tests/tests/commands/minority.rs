@@ -29,7 +29,9 @@ fn has_answered(noun: &str, ended: &Verb) -> bool {
     let has_answer = matches!(ended.code, Some(0 | 6 | 10)) && !ended.output.is_empty();
     match noun {
         "key" => ended.code == Some(10) && ended.error.contains("sheaf status"),
-        "events" | "history" | "lock" => has_answer && ended.output.contains("are missing"),
+        "events" | "lock" => has_answer && ended.output.contains("are missing"),
+        // An example asks for one store, which may be the live one.
+        "history" => has_answer && ended.output.contains("are missing") == (ended.code != DONE),
         // They read files, or ask the live stores themselves, so their answers have no age.
         "cert" | "recover" | "explain" | "version" => has_answer,
         _ => has_answer && ended.output.contains("last heard placement at"),
