@@ -54,6 +54,6 @@ pub use operate::refusal;
 #[cfg(feature = "processes")]
 pub use power::{Fsync, PowerSupply, Tail};
 #[cfg(feature = "processes")]
-pub use verb::Verb;
+pub use verb::{Verb, items};
 #[cfg(feature = "processes")]
 pub use wire::{EncodedBatch, streamed, unary, unfinished};

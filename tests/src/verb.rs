@@ -61,3 +61,9 @@ impl Verb {
         })
     }
 }
+
+/// Returns the items of a list in JSON. Any other value has none.
+#[must_use]
+pub fn items(list: &serde_json::Value) -> &[serde_json::Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}

@@ -8,15 +8,10 @@ use proto::admin::{
     inspect_client::InspectClient,
 };
 use rustix::process::Signal;
-use serde_json::Value;
-use tests::{Cluster, Options, eventually};
+use tests::{Cluster, Options, eventually, items};
 use tonic::Code;
 
 use super::END_TIMEOUT;
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
 
 /// Stops the only store, which `ok-to-stop` would never allow.
 fn stop(cluster: &mut Cluster) -> Result<()> {

@@ -16,6 +16,9 @@ use super::{
     browser::{Browser, DESKTOP},
 };
 
+/// The time after which the reports that follow splits have ended. They would count as the cost of the console.
+const SETTLING: Duration = Duration::from_secs(65);
+
 const COLOURS: [&str; 4] = ["leader", "size", "load", "state"];
 
 /// Waits until no cell looks usable, and ensures that for each colouring.
@@ -98,7 +101,15 @@ async fn fifty_regions_show_a_hot_spot_a_split_a_move_and_kills() -> Result<()> 
     browser.shows("header.unavailable + main #map:not(.stale)", "").await
 }
 
-/// It prints the figures of docs/reference/benchmarks.md.
+/// Measures the share of a core that the first store takes in half a minute, after a pause.
+async fn cpu_percent(cluster: &Cluster, pause: Duration) -> Result<f64> {
+    tokio::time::sleep(pause).await;
+    let (began, used) = (Instant::now(), cluster.cpu_time(0)?);
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    Ok(100.0 * (cluster.cpu_time(0)? - used).as_secs_f64() / began.elapsed().as_secs_f64())
+}
+
+/// In the full tier it prints the figures of docs/reference/benchmarks.md.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_regions_fit_on_the_map_and_the_keyboard_reaches_one() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
@@ -111,14 +122,7 @@ async fn ten_thousand_regions_fit_on_the_map_and_the_keyboard_reaches_one() -> R
         Ok(())
     })
     .await?;
-    let cost = async || {
-        let (began, used) = (Instant::now(), cluster.cpu_time(0)?);
-        tokio::time::sleep(Duration::from_secs(by_tier(1, 30))).await;
-        anyhow::Ok(100.0 * (cluster.cpu_time(0)? - used).as_secs_f64() / began.elapsed().as_secs_f64())
-    };
-    // The reports that follow the splits would count as the cost of the console.
-    tokio::time::sleep(Duration::from_secs(by_tier(0, 65))).await;
-    let closed = cost().await?;
+    let closed = if by_tier(false, true) { Some(cpu_percent(&cluster, SETTLING).await?) } else { None };
     let mut browser = Browser::at_console(&cluster).await?;
     browser
         .shows(
@@ -130,7 +134,10 @@ async fn ten_thousand_regions_fit_on_the_map_and_the_keyboard_reaches_one() -> R
         "the first page is complete after {:.0} ms",
         browser.evaluate("performance.now()").await?.as_f64().unwrap_or_default()
     );
-    println!("the store takes {closed:.1} % of a core, and {:.1} % with an open console", cost().await?);
+    if let Some(closed) = closed {
+        let open = cpu_percent(&cluster, Duration::ZERO).await?;
+        println!("the store takes {closed:.1} % of a core, and {open:.1} % with an open console");
+    }
     browser.look("many").await?;
 
     browser.tab_to("#map-cells").await?;

@@ -9,6 +9,7 @@ use std::{env, fs, path::Path, process::Command, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use tests::items;
 
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -31,10 +32,6 @@ fn shell(folder: &Path, lines: &str) -> Result<String> {
     let printed = String::from_utf8([ended.stdout, ended.stderr].concat())?;
     ensure!(ended.status.success(), "{lines}\n{printed}");
     Ok(printed)
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn text(value: &Value) -> String {
