@@ -27,6 +27,14 @@ impl<'a> Changer<'a> {
         Changer { present }
     }
 
+    /// Returns the goal as the next configuration. Only learners may change in one step.
+    pub fn simple(&self, goal: &[Peer], change_id: u64) -> Result<ConfigurationChange> {
+        check_goal(goal)?;
+        let next = ConfigurationChange { peers: sorted(goal.iter().copied()), change_id };
+        self.check(&next)?;
+        Ok(next)
+    }
+
     /// Returns the joint configuration on the way to the goal. A present voter that is missing in the goal is demoted:
     /// as a learner it still receives the entry that removes it.
     pub fn enter_joint(&self, goal: &[Peer], change_id: u64) -> Result<ConfigurationChange> {
@@ -202,7 +210,7 @@ mod tests {
     #[test]
     fn learners_come_and_go_in_one_step() {
         let present = of(&[1, 2, 3], &[4]);
-        let check = |peers| Changer::new(&present).check(&ConfigurationChange { peers, change_id: 9 });
+        let check = |peers: Vec<Peer>| Changer::new(&present).simple(&peers, 9);
         check(peers(&[1, 2, 3], &[5])).expect("only a learner changes");
         assert!(check(peers(&[1, 2, 3], &[4])).is_err(), "nothing changes");
         let mut moved = peers(&[1, 2, 3], &[4]);

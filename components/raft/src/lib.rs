@@ -62,3 +62,7 @@ use options::OwnOptions;
 pub use options::{Behaviour, InitialState, Options};
 pub use ready::{ReadState, Ready, RoleChange};
 pub use status::{Lease, PeerStatus, Replication, Role, SleepContract, SnapshotOutcome, Status};
+
+/// Another name of [`Echo`].
+#[deprecated = "use `Echo`"]
+pub type Stamp = Echo;
