@@ -1,5 +1,5 @@
 //! The JSON of commands and pages keeps every field that a release had, with its type. A field shows only in some states of a
-//! cluster, so the test goes through three.
+//! cluster, so the test goes through several.
 
 use std::{collections::BTreeSet, fs, time::Duration};
 
@@ -95,7 +95,8 @@ impl Fields {
             // A release adds to a list only what the lists before it lack.
             let is_release = std::env::var_os("RELEASE").is_some();
             let present = if is_release { &self.shown - &self.listed } else { self.shown.clone() };
-            let missing = script::find_missing(list, &present);
+            let mut missing = script::find_missing(list, &present);
+            missing.retain(|line| !self.shown.contains(line));
             ensure!(missing.is_empty(), "released fields only grow, and these are gone: {missing:#?}");
             self.listed.clone_from(&self.shown);
             Ok(())
@@ -149,4 +150,30 @@ async fn json_keeps_its_fields_and_their_types() -> Result<()> {
     eventually("a plan", TIMEOUT, async || cluster.sheaf(&plan, 0).await.map(drop)).await?;
     fields.run(&format!("recover show {folder}/plan.json")).await?;
     fields.ask(&cluster, &[], "json-lost").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_json_of_transactions_backups_and_charts_keeps_its_fields_and_their_types() -> Result<()> {
+    let (cluster, mut fields) = (crate::transactions::start(1).await?, Fields::default());
+    let (client, folder) = (cluster.client().await?, cluster.folder().display().to_string());
+    client.put("key", "value").await?;
+    cluster.sheaf(&format!("backup create {folder}/backups"), 0).await?;
+    for verb in ["list", "show", "verify"] {
+        fields.run(&format!("backup {verb} {folder}/backups")).await?;
+    }
+    let bench = format!("--keys 100 --ops 50 --quiet --allow-debug --report {folder}/report.json");
+    fields.run(&format!("bench sweep --over regions --values 1 --spawn 1 {bench}")).await?;
+    fields.run(&format!("bench report {folder}/report.json")).await?;
+    let mut txn = client.begin_transaction(client::TxnOptions::default()).await?;
+    txn.get_for_update("key").await?;
+    eventually("every released field", TIMEOUT, async || {
+        client.put("other", "value").await?;
+        for question in ["lock list", "region verify 2", "region map", "region heat", "history", "status"] {
+            fields.run(&format!("{question} --addr {}", cluster.addresses()[0])).await?;
+        }
+        let missing = script::find_missing("json-transactions", &fields.shown);
+        ensure!(missing.is_empty(), "released fields only grow, and these are gone: {missing:#?}");
+        Ok(())
+    })
+    .await
 }

@@ -7,6 +7,7 @@ mod documents;
 mod files;
 mod imports;
 mod language;
+mod released;
 mod sources;
 
 use std::{

@@ -5,6 +5,8 @@
 
 mod limits;
 mod operation;
+mod raft_api;
+mod transactions;
 
 use std::{env, time::Duration};
 
@@ -31,6 +33,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     // An application moves both into tasks.
     tokio::spawn(write(client.clone())).await?.inspect_err(explain)?;
     tokio::spawn(read(session.clone())).await?.inspect_err(explain)?;
+    transactions::transact(&client).await?;
+    transactions::load(&client).await?;
     Ok(inspect(&client).await?)
 }
 
