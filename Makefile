@@ -107,12 +107,15 @@ tikv: build                   ## `sheaf bench` against TiKV (needs tikv-server a
 ext4: build                   ## a store fills real file systems of 500 MiB to 4 GiB (needs root, and mkfs.ext4)
 	SHEAF_BIN=$(SHEAF) $(PROCESSES) --show-output disks::full::
 
-# The last release of format 1.
-OLD := 6edfa72
+# The last release of each format.
+RELEASE_1 := 6edfa72
+RELEASE_2 := deeb81f4
 
-upgrade: build                ## a rolling upgrade from the binary of an earlier release, which it builds once
-	scripts/released.sh $(OLD) $(TARGET)/released
-	SHEAF_BIN=$(SHEAF) OLD_SHEAF=$(abspath $(TARGET))/released/sheaf-$(OLD) $(PROCESSES) upgrades::rolling::
+upgrade: upgrade-from-1 upgrade-from-2 ## rolling upgrades from the binaries of earlier releases, which it builds once
+
+upgrade-from-%: build
+	scripts/released.sh $(RELEASE_$*) $(TARGET)/released
+	SHEAF_BIN=$(SHEAF) OLD_SHEAF=$(abspath $(TARGET))/released/sheaf-$(RELEASE_$*) OLD_VERSION=$* $(PROCESSES) upgrades::rolling::
 
 FIRST_SEED := $(shell date +%s)000
 

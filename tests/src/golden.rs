@@ -9,17 +9,22 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use client::{Client, KeyMode, TxnOptions};
 use proto::{kvrpcpb, tikvpb::tikv_client::TikvClient};
 use serde::{Deserialize, Serialize};
+use types::{ClusterVersion, memcomparable::encode_key};
 
 use crate::{Cluster, Options, eventually};
 
 const STORES: [&str; 3] = ["store-1", "store-2", "store-3"];
+const BACKUPS: &str = "backups";
 const RECORD: &str = "golden.json";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The contents of a golden cluster. Old archives have this form, so a new field needs a default.
+/// The contents of a golden cluster. Old archives have this form, or a part of it.
 #[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Golden {
     /// Every key that has not expired, in order.
     pub pairs: Vec<(Vec<u8>, GoldenValue)>,
@@ -31,6 +36,12 @@ pub struct Golden {
     pub session: Option<u64>,
     /// Commands, and words that their output must have.
     pub outputs: Vec<(String, Vec<String>)>,
+    /// The id of the backup in [`Golden::repository`].
+    pub last_backup: Option<String>,
+    /// The keys of transactions that begin with `key-`, at some timestamps.
+    pub snapshots: BTreeMap<u64, Vec<(String, String)>>,
+    /// The start of each open transaction, by the name of its [`Golden::lock_keys`].
+    pub locks: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +53,50 @@ pub struct GoldenValue {
 
 impl Golden {
     pub const SESSION_KEY: &str = "session";
+
+    /// The raw key of a cluster with keyspaces.
+    pub const RAW_KEY: &str = "r\0\0\x01raw";
+
+    /// Returns the name of the archive of a format, from 2 on.
+    #[must_use]
+    pub fn name(format: ClusterVersion, keys: KeyMode) -> String {
+        format!("format-{format}-{}", keys.name())
+    }
+
+    #[must_use]
+    pub fn exists(name: &str) -> bool {
+        archive(name).exists()
+    }
+
+    /// Returns the path of the backups beside a cluster's directories.
+    #[must_use]
+    pub fn repository(cluster: &Cluster) -> String {
+        cluster.folder().join(BACKUPS).display().to_string()
+    }
+
+    /// Returns a key of transactions, in keyspace 1 if the cluster has keyspaces.
+    #[must_use]
+    pub fn txn_key(client: &Client, name: &str) -> String {
+        if client.key_mode() == KeyMode::Keyspaces { format!("x\0\0\x01{name}") } else { name.to_owned() }
+    }
+
+    /// Returns the options for such keys.
+    #[must_use]
+    pub fn txn_options() -> TxnOptions {
+        TxnOptions { keyspace: None, ..TxnOptions::default() }
+    }
+
+    /// Returns the stored keys that an open transaction has prewritten, locked and rolled back.
+    #[must_use]
+    pub fn lock_keys(client: &Client, name: &str) -> [Bytes; 3] {
+        ["", "-pessimistic", "-undone"]
+            .map(|kind| encode_key(Golden::txn_key(client, &format!("{name}{kind}")).as_bytes()))
+    }
+
+    /// Notes words that the output of a command must have.
+    pub fn expect(&mut self, line: &str, words: &[&str]) {
+        self.outputs.push((line.to_owned(), words.iter().map(|word| (*word).to_owned()).collect()));
+    }
 
     /// Packs this record and the directories of three killed stores. It never replaces an archive.
     pub fn pack(&self, cluster: &Cluster, name: &str) -> Result<()> {
@@ -57,7 +112,7 @@ impl Golden {
             "--numeric-owner",
             "-czf",
         ]);
-        run(tar.arg(archive(name)).arg("-C").arg(cluster.folder()).arg(RECORD).args(STORES))
+        run(tar.arg(archive(name)).arg("-C").arg(cluster.folder()).args([RECORD, BACKUPS]).args(STORES))
     }
 
     /// Starts the binary under test on the directories of an archive, at new addresses.

@@ -13,6 +13,8 @@ mod bystander;
 #[cfg(feature = "processes")]
 mod cluster;
 #[cfg(feature = "processes")]
+mod damage;
+#[cfg(feature = "processes")]
 mod faulty;
 #[cfg(feature = "processes")]
 mod golden;
@@ -39,6 +41,8 @@ mod wires;
 pub use bystander::{Bystander, Waits};
 #[cfg(feature = "processes")]
 pub use cluster::{Cluster, Options, binary, eventually, free_address};
+#[cfg(feature = "processes")]
+pub use damage::{flip_in_file, noise};
 #[cfg(feature = "processes")]
 pub use faulty::FaultyMachines;
 #[cfg(feature = "processes")]

@@ -57,7 +57,7 @@ fn prewrite(start_ts: Timestamp, key: &str, primary: &str) -> Prewrite {
 }
 
 /// Sends one step of a transaction to one region.
-async fn step(client: &Client, command: TxnCommand) -> Result<TxnOutcome> {
+pub(crate) async fn step(client: &Client, command: TxnCommand) -> Result<TxnOutcome> {
     let Reply::Parts(mut parts) = client.carry_out(command.into()).await? else { bail!("another reply") };
     let (_, Reply::Written(Outcome::Txn(outcome))) = parts.pop().context("a part")? else {
         bail!("another outcome")

@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, time::SystemTime};
 
 use anyhow::{Context, Result, ensure};
-use client::{KeyRange, Ttl};
-use tests::{Cluster, Golden, GoldenValue, Load, eventually};
+use client::{KeyMode, KeyRange, Ttl};
+use tests::{Cluster, Golden, GoldenValue, Load, Options, eventually};
+use types::ClusterVersion;
 
 use super::{TIMEOUT, finalize_with_kills};
 
@@ -21,6 +22,27 @@ async fn the_data_of_6edfa72_opens_whole() -> Result<()> {
     open_and_use("6edfa72").await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_raw_keys_of_format_2_open_whole_and_their_backup_is_restored() -> Result<()> {
+    open_and_use("format-2-raw").await
+}
+
+#[test]
+fn each_format_that_a_later_one_follows_has_an_archive_for_each_form_of_keys() {
+    for format in (2..ClusterVersion::LATEST.0).map(ClusterVersion) {
+        for name in [KeyMode::Raw, KeyMode::Txn, KeyMode::Keyspaces].map(|keys| Golden::name(format, keys)) {
+            assert!(Golden::exists(&name), "tests/golden lacks {name}");
+        }
+    }
+}
+
+/// Returns a new cluster with the keys of a golden cluster's backup.
+pub(super) async fn restored(cluster: &Cluster, keys: KeyMode) -> Result<Cluster> {
+    let copy = Cluster::start(Options { stores: 1, keys, ..Options::default() }).await?;
+    copy.sheaf(&format!("backup restore {} --yes", Golden::repository(cluster)), 0).await?;
+    Ok(copy)
+}
+
 async fn open_and_use(name: &str) -> Result<()> {
     let (mut golden, mut cluster) = Golden::unpack(name)?;
     cluster.whole(3).await?;
@@ -29,6 +51,10 @@ async fn open_and_use(name: &str) -> Result<()> {
     // This comes before any other write, which would let the region forget so old a session.
     if let Some(client_id) = golden.session {
         ensure!(Golden::swap(&cluster, client_id).await?, "a repeated swap gets its first answer");
+    }
+
+    if golden.last_backup.is_some() {
+        compare_keys(&restored(&cluster, KeyMode::Raw).await?, &golden).await?;
     }
 
     let load = Load::over(cluster.client().await?, 4, (0..8).map(|at| format!("load-{at}")).collect());
@@ -76,13 +102,19 @@ async fn compare_placement(cluster: &Cluster, golden: &Golden) -> Result<()> {
     let leaders: BTreeMap<_, _> = operations.map(|row| (row.id, row.goal_leader_store_id)).collect();
     ensure!(!golden.leaders.is_empty());
     ensure!(golden.leaders.iter().all(|(id, store)| leaders.get(id) == Some(store)), "{leaders:?}");
+    compare_outputs(cluster, golden).await
+}
+
+pub(super) async fn compare_outputs(cluster: &Cluster, golden: &Golden) -> Result<()> {
     // A store that has just started may not have heard the settings.
     eventually("the settings and the roles", TIMEOUT, async || {
         for (line, words) in &golden.outputs {
             let output = cluster.sheaf(line, 0).await?.output;
             ensure!(words.iter().all(|word| output.contains(word)), "{line}: {output}");
         }
-        cluster.sheaf("status", 0).await.map(drop)
+        let status = cluster.json("status", 0).await?;
+        ensure!(status["last_backup"]["id"].as_str() == golden.last_backup.as_deref(), "{status}");
+        Ok(())
     })
     .await
 }

@@ -1,16 +1,21 @@
-//! Clusters in which the real binary of 6edfa72 runs beside the one under test. `make upgrade` builds it.
+//! Clusters in which the real binary of a release runs beside the one under test. `make upgrade` builds it.
 
-use std::{env, path::PathBuf};
+use std::{env, path::PathBuf, process::Command};
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 use tests::{Cluster, Load, Options, binary, eventually};
 
-use super::{REFUSED, TIMEOUT, finalize_with_kills, format_of, hold_format, status_says};
+use super::{LATEST, REFUSED, TIMEOUT, finalize_with_kills, format_of, hold_format, status_says};
 
 const KEYS: u64 = 24;
 
 fn old() -> Result<PathBuf> {
     Ok(env::var_os("OLD_SHEAF").context("run `make upgrade`")?.into())
+}
+
+fn old_version() -> Result<u32> {
+    Ok(env::var("OLD_VERSION").context("run `make upgrade`")?.parse()?)
 }
 
 /// Starts a cluster of the old binary, and a load over several regions.
@@ -33,8 +38,12 @@ async fn replace(cluster: &mut Cluster, load: &Load, at: usize, binary: PathBuf)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_upgraded_rolled_back_upgraded_and_finalized_under_load() -> Result<()> {
     let (mut cluster, load) = old_cluster().await?;
-    status_says(&cluster, &["0 of 3 stores support version 2. You can roll back.", "Restart store 1"])
-        .await?;
+    let old_version = old_version()?;
+    status_says(
+        &cluster,
+        &[&format!("0 of 3 stores support version {LATEST}. You can roll back."), "Restart store 1"],
+    )
+    .await?;
     for (round, binary) in [binary()?, old()?, binary()?].into_iter().enumerate() {
         for at in 0..3 {
             replace(&mut cluster, &load, at, binary.clone()).await?;
@@ -53,8 +62,9 @@ async fn a_cluster_is_upgraded_rolled_back_upgraded_and_finalized_under_load() -
     cluster.install(0, &old()?);
     cluster.spawn(0)?;
     ensure!(cluster.wait(0)?.code() == Some(REFUSED));
-    let refusal =
-        "has format 2, and this binary knows format 1\nhint: use the version of sheaf that wrote it";
+    let refusal = &format!(
+        "has format {LATEST}, and this binary knows format {old_version}\nhint: use the version of sheaf that wrote it"
+    );
     ensure!(cluster.log(0).contains(refusal), "{}", cluster.log(0));
     cluster.install(0, &binary()?);
     cluster.resume(0).await?;
@@ -66,15 +76,27 @@ async fn a_cluster_is_upgraded_rolled_back_upgraded_and_finalized_under_load() -
 /// Checks the answers while the last store has the old binary.
 async fn check_mixed(cluster: &Cluster) -> Result<()> {
     let old_id = cluster.store_id(2).await?;
-    status_says(cluster, &["2 of 3 stores support version 2", &format!("Restart store {old_id}")]).await?;
+    status_says(
+        cluster,
+        &[&format!("2 of 3 stores support version {LATEST}"), &format!("Restart store {old_id}")],
+    )
+    .await?;
     let refused = cluster.sheaf("upgrade finalize --yes", REFUSED).await?.error;
-    ensure!(refused.contains(&format!("store {old_id} does not support version 2")), "{refused}");
-    let request = proto::placement::FinalizeUpgrade { version: 2, author: String::new() };
+    ensure!(refused.contains(&format!("store {old_id} does not support version {LATEST}")), "{refused}");
+    let request = proto::placement::FinalizeUpgrade { version: LATEST, author: String::new() };
     let asked = cluster.operate(async |mut admin| admin.finalize_upgrade(request.clone()).await).await;
-    ensure!(tests::refusal(asked)?.message().contains("supports version 2"));
+    ensure!(tests::refusal(asked)?.message().contains(&format!("supports version {LATEST}")));
     let list = cluster.json("store list", 0).await?;
     for store in list["stores"].as_array().context("stores")? {
-        ensure!(store["commit"].is_string() == (store["id"] != old_id), "{store}");
+        let is_old = store["id"] == old_id;
+        let version =
+            Command::new(if is_old { old()? } else { binary()? }).args(["version", "-o", "json"]).output()?;
+        let commit = serde_json::from_slice::<Value>(&version.stdout)?["commit"].take();
+        // Stores of version 1 report none.
+        ensure!(
+            store["commit"] == if is_old && old_version()? == 1 { Value::Null } else { commit },
+            "{store}"
+        );
     }
     Ok(())
 }
@@ -85,7 +107,11 @@ async fn check_old_newcomer(cluster: &mut Cluster) -> Result<()> {
     cluster.install(at, &old()?);
     cluster.spawn(at)?;
     eventually("the refusal", TIMEOUT, async || {
-        ensure!(cluster.log(at).contains("the cluster needs version 2"), "{}", cluster.log(at));
+        ensure!(
+            cluster.log(at).contains(&format!("the cluster needs version {LATEST}")),
+            "{}",
+            cluster.log(at)
+        );
         Ok(())
     })
     .await?;
@@ -95,10 +121,11 @@ async fn check_old_newcomer(cluster: &mut Cluster) -> Result<()> {
     cluster.resume(at).await
 }
 
-/// A store is rolled back after placement has taken the request. It leads, and rewrites the settings without the target.
+/// A store is rolled back after placement has taken the request. It leads, and rewrites the settings. Version 1 drops the target.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_old_binary_that_leads_placement_only_ends_the_attempt() -> Result<()> {
     let (mut cluster, load) = old_cluster().await?;
+    let old_version = old_version()?;
     for at in 0..3 {
         replace(&mut cluster, &load, at, binary()?).await?;
     }
@@ -109,8 +136,13 @@ async fn an_old_binary_that_leads_placement_only_ends_the_attempt() -> Result<()
     cluster.transfer_leader(1, 2).await?;
     cluster.sheaf("setting set replace_after 1h --yes", 0).await?;
     cluster.transfer_leader(1, 0).await?;
-    status_says(&cluster, &["Cluster version 1. 2 of 3 stores", "you cannot roll back"]).await?;
-    ensure!(cluster.status().await?.settings.is_some_and(|settings| settings.target_version == 0));
+    status_says(
+        &cluster,
+        &[&format!("Cluster version {old_version}. 2 of 3 stores"), "you cannot roll back"],
+    )
+    .await?;
+    let target = if old_version == 1 { 0 } else { LATEST };
+    ensure!(cluster.status().await?.settings.is_some_and(|settings| settings.target_version == target));
 
     check_old_newcomer(&mut cluster).await?;
     replace(&mut cluster, &load, 2, binary()?).await?;
@@ -121,15 +153,21 @@ async fn an_old_binary_that_leads_placement_only_ends_the_attempt() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn founders_of_which_one_is_old_begin_at_the_first_version() -> Result<()> {
+async fn founders_of_which_one_is_old_begin_at_its_version() -> Result<()> {
+    let old_version = old_version()?;
     // The store whose address sorts first founds the cluster.
     let mut addresses = (0..3).map(|_| tests::free_address()).collect::<Result<Vec<_>>>()?;
     addresses.sort();
     let binaries = vec![binary()?, binary()?, old()?];
     let cluster = Cluster::start(Options { binaries, addresses, ..Options::default() }).await?;
-    status_says(&cluster, &["Cluster version 1. 2 of 3 stores support version 2. You can roll back."])
-        .await?;
-    ensure!((0..3).all(|at| format_of(&cluster, at).is_ok_and(|format| format == "format 1")));
+    status_says(
+        &cluster,
+        &[&format!(
+            "Cluster version {old_version}. 2 of 3 stores support version {LATEST}. You can roll back."
+        )],
+    )
+    .await?;
+    ensure!((0..3).all(|at| format_of(&cluster, at).is_ok_and(|format| format == old_version)));
     cluster.client().await?.put("key", "value").await?;
     Ok(())
 }

@@ -1,18 +1,11 @@
-#![allow(
-    clippy::disallowed_methods,
-    clippy::disallowed_types,
-    reason = "I/O shell: real processes, real time"
-)]
-//! Writes `tests/golden/NAME.tar.gz` with the binary of a release.
+//! A cluster of raw keys, with every kind of write and of operation.
 
 use std::{
     collections::BTreeMap,
-    path::PathBuf,
     time::{Duration, SystemTime},
 };
 
 use anyhow::{Context, Result, ensure};
-use clap::Parser;
 use client::{Client, KeyRange, Ttl};
 use proto::{
     admin::{DrainRequest, ForgetStoreRequest},
@@ -21,19 +14,9 @@ use proto::{
 };
 use tests::{Cluster, Golden, GoldenValue, Options, eventually};
 
-const TIMEOUT: Duration = Duration::from_secs(20);
-const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
+use crate::{TIMEOUT, back_up, use_settings};
 
-#[derive(Parser)]
-struct Arguments {
-    /// The binary that writes the directories.
-    binary: PathBuf,
-    /// The commit of that binary.
-    name: String,
-    /// Write no merges, sessions, roles and settings, because the binary has none.
-    #[arg(long)]
-    oldest: bool,
-}
+const CENTURY: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// A cluster, with the keys that it should have.
 struct Writer {
@@ -43,13 +26,8 @@ struct Writer {
     golden: Golden,
 }
 
-#[tokio::main]
-async fn main() -> Result<()> {
-    let Arguments { binary, name, oldest } = Arguments::parse();
-    // The stores of a test dial these addresses until they know better, so no other test may have them.
-    let addresses = (1..=4).map(|number| format!("127.0.83.{number}:7160")).collect();
-    let options = Options { stores: 4, binaries: vec![binary; 4], addresses, ..Options::default() };
-    let cluster = Cluster::start(options).await?;
+pub(crate) async fn write(options: Options, name: &str) -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 4, ..options }).await?;
     cluster.settle(3).await?;
     let client = cluster.client().await?;
     let mut writer = Writer { cluster, client, pairs: BTreeMap::new(), golden: Golden::default() };
@@ -59,9 +37,8 @@ async fn main() -> Result<()> {
     writer.move_regions().await?;
     writer.retire_fourth_store().await?;
     writer.write_keys(1).await?;
-    if !oldest {
-        writer.use_later_features().await?;
-    }
+    writer.merge().await?;
+    use_settings(&writer.cluster, &mut writer.golden).await?;
     // A clean stop flushes, so the data is in table files too.
     for at in 0..3 {
         writer.cluster.signal(at, rustix::process::Signal::TERM)?;
@@ -75,13 +52,12 @@ async fn main() -> Result<()> {
     }
     writer.cluster.whole(3).await?;
     writer.write_keys(2).await?;
-    if !oldest {
-        let client_id = (now()? * 1_000) << 18;
-        ensure!(Golden::swap(&writer.cluster, client_id).await?);
-        writer.note(Golden::SESSION_KEY.into(), Golden::SESSION_KEY.into(), None);
-        writer.golden.session = Some(client_id);
-    }
-    writer.kill_and_pack(&name).await
+    let client_id = (now()? * 1_000) << 18;
+    ensure!(Golden::swap(&writer.cluster, client_id).await?);
+    writer.note(Golden::SESSION_KEY.into(), Golden::SESSION_KEY.into(), None);
+    writer.golden.session = Some(client_id);
+    back_up(&writer.cluster, &mut writer.golden).await?;
+    writer.kill_and_pack(name).await
 }
 
 impl Writer {
@@ -100,6 +76,9 @@ impl Writer {
         })
         .await?;
 
+        let store_id = self.cluster.store_id(self.cluster.leader().await?).await?;
+        // The leader proposes the removal of the expired value.
+        self.cluster.sheaf(&format!("store reclaim {store_id} --yes"), 0).await?;
         let step = usize::from(round) + 1;
         let value_of = |at: usize| format!("{round}-{at} ").repeat(at % 40).into_bytes();
         let mut pairs: Vec<_> = (0..600).step_by(step).map(|at| (key(at), value_of(at))).collect();
@@ -126,7 +105,7 @@ impl Writer {
         let cluster = &self.cluster;
         let stores = [cluster.store_id(1).await?, cluster.store_id(2).await?, cluster.store_id(3).await?];
         cluster.ended(cluster.move_peers(2, &stores).await?).await?;
-        // The oldest binary writes a row only for the transfers that placement begins.
+        // The operations that placement begins have a reason in their rows.
         cluster.set_balancing(true).await?;
         eventually("a transfer", TIMEOUT, async || self.check_done(OperationKind::TransferLeader).await)
             .await?;
@@ -154,21 +133,11 @@ impl Writer {
         self.cluster.whole(3).await
     }
 
-    async fn use_later_features(&mut self) -> Result<()> {
-        let merge = format!("region merge {}", self.client.find_region(key(300)).await?.id);
-        let roles = ["role grant shop client --prefix shop/", "role revoke mallory"];
-        let settings = ["setting set replace_after 3h", "setting set session_life 7h"];
-        for change in [merge.as_str(), &merge].iter().chain(&roles).chain(&settings) {
-            self.cluster.sheaf(&format!("{change} --yes"), 0).await?;
-        }
-        let outputs: [(&str, &[&str]); 4] = [
-            ("role list", &["shop", "client", "shop/", "mallory"]),
-            ("setting get replace_after", &["3h"]),
-            ("setting get session_life", &["7h"]),
-            ("op list --ended", &["is to absorb"]),
-        ];
-        let owned = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
-        self.golden.outputs.extend(outputs.map(|(line, words)| (line.to_owned(), owned(words))));
+    async fn merge(&mut self) -> Result<()> {
+        let merge = format!("region merge {} --yes", self.client.find_region(key(300)).await?.id);
+        self.cluster.sheaf(&merge, 0).await?;
+        self.cluster.sheaf(&merge, 0).await?;
+        self.golden.expect("op list --ended", &["is to absorb"]);
         Ok(())
     }
 
@@ -185,11 +154,9 @@ impl Writer {
         }
         let operations = self.cluster.operations().await?;
         for row in operations.iter().filter(|row| row.goal_leader_store_id != 0) {
-            // The oldest binary names a peer.
-            let peer = row.goal_peers.iter().find(|peer| peer.id == row.goal_leader_store_id);
-            self.golden.leaders.insert(row.id, peer.map_or(row.goal_leader_store_id, |peer| peer.store_id));
+            self.golden.leaders.insert(row.id, row.goal_leader_store_id);
         }
-        self.golden.outputs.push(("setting get balancing".to_owned(), vec!["off".to_owned()]));
+        self.golden.expect("setting get balancing", &["off"]);
         self.golden.pairs = self.pairs.into_iter().collect();
         for at in 0..3 {
             eventually("unflushed data", TIMEOUT, async || {
