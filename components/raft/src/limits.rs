@@ -35,9 +35,6 @@ pub(crate) const READ_ATTEMPTS_MAX: usize = 4;
 /// would.
 pub(crate) const PARKED_MAX: usize = 8;
 
-/// The most bytes of entries that one read brings back into memory.
-pub(crate) const LOAD_BYTES_MAX: usize = 1 << 20;
-
 /// The time after which a group asks its [`crate::LogReader`] again for entries that were not in memory.
 pub(crate) const READ_RETRY: Duration = Duration::from_millis(2);
 

@@ -7,15 +7,15 @@
 //!       on disk only        in memory
 //! ```
 //!
-//! Everything above `base` is in memory. After a restart nothing is in memory (`base == last`), and the peer reads entries
-//! back when a message refers to them.
+//! Everything above `base` is in memory. After a restart nothing is in memory (`base == last`), and the peer reads positions
+//! from the disk when a message refers to them.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use types::{Chain, Entry, EntryKind, Index, LogPosition, Term};
 
-use crate::{LogReader, NotInMemory, limits::LOAD_BYTES_MAX};
+use crate::{LogReader, NotInMemory};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Log {
@@ -166,10 +166,13 @@ impl Log {
         self.push(entry);
     }
 
-    /// Removes the entries from `index` on. None of them may be committed.
-    pub(crate) fn truncate_from(&mut self, index: Index, commit: Index) {
+    /// Removes the entries behind `last`. None of them may be committed.
+    pub(crate) fn truncate_after(&mut self, last: LogPosition, commit: Index) {
+        let index = last.index.next();
         assert!(index > commit, "a committed entry would be truncated");
-        assert!(index > self.base.index, "the tail is in memory before it is truncated");
+        if last.index < self.base.index {
+            self.base = last;
+        }
         while self.entries.back().is_some_and(|entry| entry.index >= index) {
             let entry = self.entries.pop_back();
             self.bytes -= entry.map_or(0, |entry| entry.size_bytes());
@@ -239,29 +242,26 @@ impl Log {
         }
     }
 
-    /// Reads all entries after `index` back into memory.
-    pub(crate) fn load_from(&mut self, index: Index, reader: &mut dyn LogReader) -> Result<(), NotInMemory> {
-        if index >= self.base.index {
-            return Ok(());
-        }
-        let start = self.read_position(index, reader)?;
-        let mut loaded = VecDeque::new();
-        let mut bytes = 0;
-        let mut at = start;
-        while at.index < self.base.index {
-            for entry in reader.read_entries(at.index.next(), self.base.index, LOAD_BYTES_MAX)? {
-                assert_eq!(entry.index, at.index.next(), "the log reader returned other entries");
-                at = entry.position();
-                bytes += entry.size_bytes();
-                loaded.push_back(entry);
+    /// Returns the last position from `found` up to `high` that passes a test which only the first part of the log passes.
+    pub(crate) fn find_last(
+        &self,
+        mut found: LogPosition,
+        mut high: Index,
+        reader: &mut dyn LogReader,
+        passes: impl Fn(LogPosition) -> bool,
+    ) -> Result<LogPosition, NotInMemory> {
+        // Mostly all of them pass.
+        let mut next = high;
+        while found.index < high {
+            let position = self.read_position(next, reader)?;
+            if passes(position) {
+                found = position;
+            } else {
+                high = next.prev();
             }
+            next = Index(high.0 - high.since(found.index) / 2);
         }
-        assert_eq!(at, self.base, "the log read back does not end where it ended");
-        loaded.append(&mut self.entries);
-        self.entries = loaded;
-        self.bytes += bytes;
-        self.base = start;
-        Ok(())
+        Ok(found)
     }
 
     /// Searches for the last position up to `index_max` whose term is at most `term`.

@@ -40,6 +40,8 @@ pub struct Ready {
     /// The leader whose log differs from this one at an equal index and term, which means that a disk or a memory has
     /// altered an entry. Nothing was overwritten or acknowledged. It is named once, until a snapshot replaces the log.
     pub diverged_from: Option<PeerId>,
+    /// A leader that lacks an entry which is committed here. Its voters have lost durable writes, so this log may be the only right one.
+    pub contradicted_by: Option<PeerId>,
     /// Set if role, term or leader have changed.
     pub role_change: Option<RoleChange>,
 }

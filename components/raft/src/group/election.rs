@@ -306,6 +306,7 @@ impl RaftGroup {
         assert!(term > self.hard_state.term, "a term is never entered again");
         self.hard_state.term = term;
         self.hard_state.vote = None;
+        self.has_diverged = false;
         // Acknowledgements of the earlier term may concern entries that are about to be truncated before they are
         // durable, and the leader that waits for them has been replaced.
         self.drop_acknowledgements();

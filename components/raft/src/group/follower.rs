@@ -1,24 +1,24 @@
 //! The handling of appends, heartbeats and snapshots by a follower.
 
-use types::{ConfigurationChange, Entry, EntryKind, Index, Instant, LogPosition, PeerId, Term};
+use types::{Chain, ConfigurationChange, Entry, EntryKind, Index, Instant, LogPosition, PeerId, Term};
 
 use super::{RaftGroup, Refused, state::Retry};
 use crate::{
-    Echo, LogReader, Message, MessageBody, SnapshotMeta,
+    Echo, LogReader, Message, MessageBody, NotInMemory, SnapshotMeta,
     limits::{INDEX_MAX, PARKED_MAX},
     log::Search,
 };
 
 /// The relation of an append to the log.
 enum Fit {
-    /// The append continues the log. Its entries from this one on are new; the log already holds those before.
-    NewFrom(usize),
-    /// The log has no entry at `prev`, or one of another term.
-    Conflict,
+    /// The logs are equal up to this position. The append's entries behind it are new.
+    After(LogPosition),
+    /// The log has no entry at `prev`, or one of another term. No position above this one can match.
+    Conflict(LogPosition),
     /// Index and term are equal, but the contents differ.
     ChainMismatch,
-    /// The answer needs entries that are on disk only.
-    NotInMemory,
+    /// The leader lacks an entry that is committed here.
+    Contradiction,
 }
 
 impl RaftGroup {
@@ -30,6 +30,7 @@ impl RaftGroup {
         entries: Vec<Entry>,
         commit: Index,
         echo: Echo,
+        reader: &mut dyn LogReader,
     ) -> Refused {
         check_received(prev, &entries, self.hard_state.term)?;
         let last_sent = entries.last().map_or(prev.index, |entry| entry.index);
@@ -42,24 +43,25 @@ impl RaftGroup {
             self.accept_append(from, self.hard_state.commit.min(self.log.persisted()), echo);
             return Ok(());
         }
-        match self.fit(prev, &entries)? {
-            Fit::NewFrom(start) => {
-                self.append_received(entries, start)?;
+        match self.fit(prev, &entries, reader) {
+            Ok(Fit::After(equal)) => {
+                self.append_received(entries, equal)?;
                 // The commit index may rise only as far as this message has verified the log.
                 self.set_commit(commit.min(last_sent));
                 self.accept_append(from, last_sent, echo);
             }
-            Fit::Conflict => match self.conflict_hint(prev) {
-                Some(hint) => self.reject_append(from, prev, hint, echo),
-                None => {
-                    self.park(from, self.hard_state.term, MessageBody::Append { prev, entries, commit, echo })
+            Ok(Fit::Conflict(hint)) => self.reject_append(from, prev, hint, echo),
+            Ok(Fit::Contradiction) => {
+                if !std::mem::replace(&mut self.has_diverged, true) {
+                    self.outbox.queues().contradicted_by = Some(from);
                 }
-            },
-            Fit::ChainMismatch => {
+                return Err("it contradicts a committed entry");
+            }
+            Ok(Fit::ChainMismatch) => {
                 // There is no answer: after a rejection the leader would probe below the difference, and match there.
                 self.report_divergence(from);
             }
-            Fit::NotInMemory => {
+            Err(NotInMemory) => {
                 self.park(from, self.hard_state.term, MessageBody::Append { prev, entries, commit, echo })
             }
         }
@@ -77,7 +79,13 @@ impl RaftGroup {
     }
 
     /// Handles a snapshot that has arrived at the local store. The leader sent it in this term or an earlier one.
-    pub(super) fn on_snapshot(&mut self, from: PeerId, term: Term, meta: SnapshotMeta) -> Refused {
+    pub(super) fn on_snapshot(
+        &mut self,
+        from: PeerId,
+        term: Term,
+        meta: SnapshotMeta,
+        reader: &mut dyn LogReader,
+    ) -> Refused {
         if matches!(self.role, super::RoleState::Leader(_)) {
             return Err("a leader installs no snapshot");
         }
@@ -95,8 +103,9 @@ impl RaftGroup {
             self.accept_snapshot(self.hard_state.commit.min(self.log.persisted()));
             return Ok(());
         }
-        match self.log.position(position.index) {
-            Some(own) if own.term == position.term => {
+        let is_in_log = position.index <= self.log.last().index;
+        match is_in_log.then(|| self.log.read_position(position.index, reader)) {
+            Some(Ok(own)) if own.term == position.term => {
                 if own.chain != position.chain {
                     self.report_divergence(from);
                     return Err("the logs differ at equal index and term");
@@ -106,10 +115,8 @@ impl RaftGroup {
             }
             // The log above the snapshot may be equal to the leader's and already acknowledged, so the snapshot must
             // not replace it unread.
-            None if position.index <= self.log.last().index => {
-                self.park(from, term, MessageBody::Snapshot { meta })
-            }
-            Some(_) | None => {
+            Some(Err(NotInMemory)) => self.park(from, term, MessageBody::Snapshot { meta }),
+            Some(Ok(_)) | None => {
                 self.install(meta);
                 self.accept_snapshot(position.index);
             }
@@ -126,34 +133,21 @@ impl RaftGroup {
         }
     }
 
-    /// Handles again the messages that had to wait for the disk.
+    /// Handles again the messages that had to wait for the disk. It reads single positions, because memory may not hold the
+    /// entries that they ask about.
     pub(super) fn resume_parked(&mut self, now: Instant, reader: &mut dyn LogReader) {
-        // The first attempt reads back only what the messages ask about. Memory may not hold all entries above the
-        // commit index, and one of these very appends may let them be committed.
-        for is_all in [false, true] {
-            let Some(lowest) = self.lowest_parked() else { return };
-            let commit = self.hard_state.commit;
-            if self.log.load_from(if is_all { commit } else { lowest.max(commit) }, reader).is_err() {
-                self.retry = Retry::at(now + crate::limits::READ_RETRY);
-                return;
-            }
+        if self.has_parked() {
             for message in self.outbox.take_parked() {
-                self.step(now, message);
+                self.step_with(now, message, reader);
             }
+        }
+        if self.has_parked() {
+            self.retry = Retry::at(now + crate::limits::READ_RETRY);
         }
     }
 
-    /// Returns the lowest index that a parked message asks about, or `None` if no message is parked.
-    fn lowest_parked(&self) -> Option<Index> {
-        let last_index = self.log.last().index;
-        let asked = |message: &Message| {
-            if let MessageBody::Append { prev, .. } = &message.body {
-                prev.index.min(last_index)
-            } else {
-                self.hard_state.commit
-            }
-        };
-        self.outbox.peek().and_then(|queues| queues.parked.iter().map(asked).min())
+    pub(super) fn has_parked(&self) -> bool {
+        self.outbox.peek().is_some_and(|queues| !queues.parked.is_empty())
     }
 
     /// Raises the commit index to `commit`, unless it is already higher.
@@ -164,7 +158,7 @@ impl RaftGroup {
         }
     }
 
-    /// Reports that this log differs from that of the leader `from` at an equal index and term. One report suffices, since
+    /// Reports that this log differs from that of the leader `from` at an equal index and term. One report a term suffices:
     /// the leader repeats its message with every heartbeat.
     fn report_divergence(&mut self, from: PeerId) {
         if !std::mem::replace(&mut self.has_diverged, true) {
@@ -185,51 +179,41 @@ impl RaftGroup {
         self.outbox.queues().snapshot = Some(meta);
     }
 
-    fn fit(&self, prev: LogPosition, entries: &[Entry]) -> Result<Fit, &'static str> {
-        let commit = self.hard_state.commit;
-        let last = self.log.last();
+    fn fit(
+        &self,
+        prev: LogPosition,
+        entries: &[Entry],
+        reader: &mut dyn LogReader,
+    ) -> Result<Fit, NotInMemory> {
+        let (commit, last) = (self.hard_state.commit, self.log.last());
         if prev.index > last.index {
-            return Ok(Fit::Conflict);
+            return self.conflict_hint(prev, reader).map(Fit::Conflict);
         }
+        let up_to = |index| &entries[..entries.partition_point(|entry| entry.index <= index)];
+        let is_sent =
+            |own: LogPosition| own.term == up_to(own.index).last().map_or(prev.term, |entry| entry.term);
         // Entries up to the commit index are equal, so the comparison begins there.
-        let Some(anchor) = self.log.position(prev.index.max(commit)) else { return Ok(Fit::NotInMemory) };
-        let start = usize::try_from(anchor.index.since(prev.index)).map_err(|_| "it is too long")?;
-        if start == 0 {
-            if anchor.term != prev.term {
-                return if prev.index == commit {
-                    Err("it contradicts a committed entry")
-                } else {
-                    Ok(Fit::Conflict)
-                };
-            }
-            if anchor.chain != prev.chain {
-                return Ok(Fit::ChainMismatch);
-            }
-        } else if entries.get(start - 1).is_none_or(|entry| entry.term != anchor.term) {
-            return Err("it contradicts a committed entry");
+        let anchor = self.log.read_position(prev.index.max(commit), reader)?;
+        if !is_sent(anchor) {
+            return if anchor.index == commit {
+                Ok(Fit::Contradiction)
+            } else {
+                self.conflict_hint(prev, reader).map(Fit::Conflict)
+            };
         }
-        let mut chain = anchor.chain;
-        for (at, entry) in entries.iter().enumerate().skip(start) {
-            if entry.index > last.index {
-                return Ok(Fit::NewFrom(at));
-            }
-            let Some(own) = self.log.position(entry.index) else { return Ok(Fit::NotInMemory) };
-            if own.term != entry.term {
-                // A truncation at this index needs the position before it, too.
-                let is_in_memory = entry.index > self.log.base().index;
-                return Ok(if is_in_memory { Fit::NewFrom(at) } else { Fit::NotInMemory });
-            }
-            chain = chain.link(entry.index, entry.term, entry.kind, &entry.payload);
-            if own.chain != chain {
-                return Ok(Fit::ChainMismatch);
-            }
-        }
-        Ok(Fit::NewFrom(entries.len()))
+        let last_shared = up_to(last.index).last().map_or(prev.index, |entry| entry.index);
+        let equal = self.log.find_last(anchor, last_shared, reader, is_sent)?;
+        // A chain covers all entries before it.
+        let link =
+            |chain: Chain, entry: &Entry| chain.link(entry.index, entry.term, entry.kind, &entry.payload);
+        let chain = up_to(equal.index).iter().fold(prev.chain, link);
+        Ok(if chain == equal.chain { Fit::After(equal) } else { Fit::ChainMismatch })
     }
 
-    /// Appends the entries from `start` on, in the place of any that the log holds there.
-    fn append_received(&mut self, entries: Vec<Entry>, start: usize) -> Refused {
-        let new = entries.get(start..).unwrap_or_default();
+    /// Appends the entries behind `equal`, in the place of any that the log holds there.
+    fn append_received(&mut self, entries: Vec<Entry>, equal: LogPosition) -> Refused {
+        let start = entries.partition_point(|entry| entry.index <= equal.index);
+        let new = &entries[start..];
         let mut changes = Vec::new();
         for entry in new.iter().filter(|entry| entry.kind == EntryKind::Configuration) {
             let change = ConfigurationChange::decode(&entry.payload)
@@ -238,7 +222,7 @@ impl RaftGroup {
         }
         let Some(first) = new.first() else { return Ok(()) };
         if first.index <= self.log.last().index {
-            self.log.truncate_from(first.index, self.hard_state.commit);
+            self.log.truncate_after(equal, self.hard_state.commit);
             self.persistence.on_truncated(first.index.prev());
             self.configurations.truncate_from(first.index);
         }
@@ -252,15 +236,20 @@ impl RaftGroup {
     }
 
     /// Returns the highest position that can match the leader's log: above it, the log has no entry, or only entries of
-    /// terms that the leader cannot have there. Returns `None` if the answer needs entries that are on disk only.
-    fn conflict_hint(&self, prev: LogPosition) -> Option<LogPosition> {
+    /// terms that the leader cannot have there.
+    fn conflict_hint(
+        &self,
+        prev: LogPosition,
+        reader: &mut dyn LogReader,
+    ) -> Result<LogPosition, NotInMemory> {
         let commit = self.hard_state.commit;
         match self.log.search(prev.index.prev(), prev.term) {
-            Search::Found(hint) if hint.index >= commit => Some(hint),
+            Search::Found(hint) if hint.index >= commit => Ok(hint),
             // The committed part matches, so the search need not look further down.
-            Search::Found(_) => self.log.position(commit),
-            Search::Below(index) if index <= commit => self.log.position(commit),
-            Search::Below(_) => None,
+            Search::Found(LogPosition { index, .. }) | Search::Below(index) => {
+                let committed = self.log.read_position(commit, reader)?;
+                self.log.find_last(committed, index, reader, |own| own.term <= prev.term)
+            }
         }
     }
 

@@ -16,12 +16,11 @@ impl RaftGroup {
     /// retry, for instance when the reader has the entries.
     #[must_use]
     pub fn has_ready(&self) -> bool {
-        let has_parked = self.outbox.peek().is_some_and(|queues| !queues.parked.is_empty());
         self.outbox.peek().is_some_and(Queues::has_output)
             || self.log.has_unoffered()
             || self.is_hard_state_urgent()
             || self.has_role_changed()
-            || (has_parked && !self.retry.is_waiting())
+            || (self.has_parked() && !self.retry.is_waiting())
             || self.has_committed_page()
             || self.wants_read_attempt()
             || self.wants_to_send()
@@ -42,6 +41,7 @@ impl RaftGroup {
             snapshot_wanted: queues.snapshot_wanted,
             memory_lost: queues.memory_lost,
             diverged_from: queues.diverged_from,
+            contradicted_by: queues.contradicted_by,
             ..Ready::default()
         };
         let has_role_changed = self.has_role_changed();

@@ -172,6 +172,7 @@ pub(super) struct Queues {
     pub(super) snapshot_wanted: Vec<PeerId>,
     pub(super) memory_lost: Vec<PeerId>,
     pub(super) diverged_from: Option<PeerId>,
+    pub(super) contradicted_by: Option<PeerId>,
     /// Messages that wait for a part of the log to be read back.
     pub(super) parked: Vec<Message>,
 }
@@ -433,6 +434,7 @@ impl Queues {
             || !self.snapshot_wanted.is_empty()
             || !self.memory_lost.is_empty()
             || self.diverged_from.is_some()
+            || self.contradicted_by.is_some()
             || self.snapshot.is_some()
     }
 }

@@ -4,7 +4,7 @@ use types::{Index, Instant, PeerId, Term};
 
 use super::{RaftGroup, Refused, state::RoleState};
 use crate::{
-    Echo, Message, MessageBody,
+    Echo, LogReader, Message, MessageBody, NoLog,
     limits::{FAILED_ROUNDS_BEFORE_TERM_JUMP, INDEX_MAX, TERM_JUMP_MAX, TERM_MAX},
 };
 
@@ -12,14 +12,18 @@ impl RaftGroup {
     /// Handles a message from another peer, or a snapshot from the local store. It never fails: a message that cannot
     /// be valid is refused and counted.
     pub fn step(&mut self, now: Instant, message: Message) {
+        self.step_with(now, message, &mut NoLog);
+    }
+
+    pub(super) fn step_with(&mut self, now: Instant, message: Message, reader: &mut dyn LogReader) {
         let from = message.from;
-        if let Err(reason) = self.accept(now, message) {
+        if let Err(reason) = self.accept(now, message, reader) {
             self.rejected_count = self.rejected_count.saturating_add(1);
             tracing::debug!(peer = %self.options.id, %from, reason, "message refused");
         }
     }
 
-    fn accept(&mut self, now: Instant, message: Message) -> Refused {
+    fn accept(&mut self, now: Instant, message: Message, reader: &mut dyn LogReader) -> Refused {
         if message.to != self.options.id {
             return Err("it is addressed to another peer");
         }
@@ -35,12 +39,12 @@ impl RaftGroup {
             return self.on_implausible_term(now);
         }
         if message.term < self.hard_state.term {
-            return self.on_earlier_term(message);
+            return self.on_earlier_term(message, reader);
         }
         if message.term > self.hard_state.term && !self.on_later_term(now, &message) {
             return Ok(());
         }
-        self.dispatch(now, message)
+        self.dispatch(now, message, reader)
     }
 
     /// Handles a message whose term the group can hardly have reached. If peers believed every such term, one flipped
@@ -60,7 +64,7 @@ impl RaftGroup {
 
     /// Handles a message of an earlier term. A sender that may believe itself to be a leader or a candidate gets an
     /// answer; other messages are too old to matter.
-    fn on_earlier_term(&mut self, message: Message) -> Refused {
+    fn on_earlier_term(&mut self, message: Message, reader: &mut dyn LogReader) -> Refused {
         match message.body {
             MessageBody::Append { .. } | MessageBody::Heartbeat { .. } => {
                 let last_index = self.log.last().index;
@@ -74,7 +78,9 @@ impl RaftGroup {
                 self.reply(message.from, MessageBody::VoteResponse { is_pre_vote, is_granted: false });
             }
             // The contents of a snapshot are committed, whichever peer sent it and whenever.
-            MessageBody::Snapshot { meta } => return self.on_snapshot(message.from, message.term, meta),
+            MessageBody::Snapshot { meta } => {
+                return self.on_snapshot(message.from, message.term, meta, reader);
+            }
             MessageBody::AppendAccepted { .. }
             | MessageBody::AppendRejected { .. }
             | MessageBody::HeartbeatResponse { .. }
@@ -124,12 +130,12 @@ impl RaftGroup {
         }
     }
 
-    fn dispatch(&mut self, now: Instant, message: Message) -> Refused {
+    fn dispatch(&mut self, now: Instant, message: Message, reader: &mut dyn LogReader) -> Refused {
         let Message { from, term, body, .. } = message;
         match body {
             MessageBody::Append { prev, entries, commit, echo } => {
                 self.recognise(now, from)?;
-                self.on_append(from, prev, entries, commit, echo)
+                self.on_append(from, prev, entries, commit, echo, reader)
             }
             MessageBody::Heartbeat { commit, echo, .. } => {
                 self.recognise(now, from)?;
@@ -138,7 +144,7 @@ impl RaftGroup {
             }
             MessageBody::Snapshot { meta } => {
                 self.recognise(now, from)?;
-                self.on_snapshot(from, term, meta)
+                self.on_snapshot(from, term, meta, reader)
             }
             MessageBody::AppendAccepted { match_index, echo } => {
                 self.on_append_accepted(now, from, match_index, echo)

@@ -612,3 +612,43 @@ fn an_append_needs_no_more_of_the_log_than_it_asks_about() {
     assert_eq!(accepted(&ready.messages), [sent[0].index.0]);
     solo.group.check_invariants();
 }
+
+/// A reader whose memory holds no entry.
+struct OnlyPositions<'a>(&'a Disk);
+
+impl LogReader for OnlyPositions<'_> {
+    fn read_entries(&mut self, _: Index, _: Index, _: usize) -> Result<Vec<Entry>, NotInMemory> {
+        Err(NotInMemory)
+    }
+
+    fn read_position(&mut self, index: Index) -> Result<LogPosition, NotInMemory> {
+        self.0.position(index).ok_or(NotInMemory)
+    }
+}
+
+#[test]
+fn a_follower_compares_and_replaces_a_tail_that_memory_cannot_hold() {
+    let (own, theirs) = ([[1; 500], [3; 500]].concat(), entries(&[[1; 500], [2; 500]].concat()));
+    let mut solo = Solo::new(1, disk(&[1, 2, 3], &own, 4));
+    let mut send = |first: usize, count: usize| {
+        solo.step_only(2, 4, append(theirs[first - 1].position(), &theirs[first..first + count], 1));
+        solo.group.ready(solo.now, &mut OnlyPositions(&solo.disk))
+    };
+    assert_eq!(accepted(&send(10, 5).messages), [theirs[14].index.0]);
+    let refusal = &send(900, 1).messages[0].body;
+    assert!(
+        matches!(refusal, MessageBody::AppendRejected { hint, .. } if *hint == theirs[499].position()),
+        "{refusal:?}"
+    );
+    assert_eq!(send(490, 20).entries, theirs[500..510]);
+    assert_eq!(solo.group.last(), theirs[509].position());
+}
+
+#[test]
+fn a_leader_that_lacks_a_committed_entry_is_reported() {
+    let (own, theirs) = (entries(&[1, 1]), entries(&[1, 2]));
+    let mut solo = Solo::new(1, disk(&[1, 2, 3], &[1, 1], 1));
+    solo.step(2, 1, append(own[1].position(), &[], own[1].index.0));
+    assert_eq!(solo.step(3, 2, append(theirs[1].position(), &[], 1)), []);
+    assert_eq!(Vec::from_iter(solo.readies.iter().filter_map(|ready| ready.contradicted_by)), [PeerId(3)]);
+}
