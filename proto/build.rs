@@ -78,14 +78,14 @@ struct Services;
 
 impl ServiceGenerator for Services {
     fn generate(&mut self, mut service: Service, code: &mut String) {
-        let tonic = || tonic_prost_build::configure().codec_path("crate::codec::Codec");
-        tonic().build_server(false).service_generator().generate(service.clone(), code);
+        let tonic = |codec| tonic_prost_build::configure().codec_path(format!("crate::codec::{codec}"));
+        tonic("ClientCodec").build_server(false).service_generator().generate(service.clone(), code);
         // A server gets the same bytes in forms that let it refuse requests without decoding them.
         for method in service.methods.iter_mut().filter(|method| method.proto_name == "BatchCommands") {
             "crate::batch::Requests".clone_into(&mut method.input_type);
             "crate::batch::Answers".clone_into(&mut method.output_type);
         }
-        tonic().build_client(false).service_generator().generate(service, code);
+        tonic("ServerCodec").build_client(false).service_generator().generate(service, code);
     }
 }
 

@@ -14,6 +14,8 @@
 
 pub mod batch;
 #[cfg(feature = "grpc")]
+pub mod checksum;
+#[cfg(feature = "grpc")]
 mod codec;
 pub mod convert;
 mod fields;

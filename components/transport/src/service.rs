@@ -167,7 +167,7 @@ impl Receiver {
     async fn read(&mut self) -> Result<Option<FrameAck>, Status> {
         loop {
             let frame = tokio::select! {
-                frame = self.frames.message() => frame?,
+                frame = self.frames.message() => frame.map_err(|status| self.on_failure(status))?,
                 () = self.removal.confirmed() => return Err(refuse("removed", self.removed())),
             };
             let Some(frame) = frame else { return Ok(None) };
@@ -177,6 +177,16 @@ impl Receiver {
                 return Ok(Some(FrameAck { sequence: self.sequence }));
             }
         }
+    }
+
+    /// Counts a damaged frame. The sender opens the lane anew, and Raft repeats what was lost.
+    fn on_failure(&self, status: Status) -> Status {
+        if status.code() != tonic::Code::DataLoss {
+            return status;
+        }
+        let store = self.from.0;
+        tracing::warn!(store, "a message of store {store} was damaged on its way: check the network");
+        refuse("damaged", status)
     }
 
     fn removed(&self) -> Status {

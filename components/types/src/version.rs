@@ -37,6 +37,12 @@ pub enum Feature {
     Balancing,
     /// The setting `scrub_every`, digests with their rows, and the local rows of quarantines.
     Scrub,
+    /// The checksum before each message between stores.
+    Checksums,
+    /// Peers that vote in quarantine, the beginning of a dispute in its row, and commit indexes in a store's vitals.
+    Healing,
+    /// The counts of a store's durable writes, in its own rows and in those of the other stores.
+    SyncMarks,
 }
 
 impl Feature {
@@ -55,6 +61,7 @@ impl Feature {
             | Feature::Transactions
             | Feature::Balancing
             | Feature::Scrub => ClusterVersion(2),
+            Feature::Checksums | Feature::Healing | Feature::SyncMarks => ClusterVersion(3),
         }
     }
 }
@@ -64,7 +71,7 @@ impl ClusterVersion {
     pub const FIRST: ClusterVersion = ClusterVersion(1);
 
     /// The highest version that this binary knows.
-    pub const LATEST: ClusterVersion = ClusterVersion(2);
+    pub const LATEST: ClusterVersion = ClusterVersion(3);
 
     /// Reads a field that binaries of the first version leave at zero.
     #[must_use]

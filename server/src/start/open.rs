@@ -142,6 +142,7 @@ impl Parts {
         };
         let (store, mut actors) =
             Store::open(config, ident, ports, ActorId(0)).map_err(|error| failed(&error))?;
+        proto::checksum::use_version(store.cluster_version());
         // The marker may be an older copy.
         self.state.data_dir.raise_format(store.cluster_version()).map_err(|error| failed(&error))?;
         let key_mode = rows.key_mode.unwrap_or_default();
@@ -198,6 +199,7 @@ async fn keep_settings(state: Arc<State>, log: Arc<dyn LogEngine>) {
         else {
             return;
         };
+        proto::checksum::use_version(settings.cluster_version);
         written.clone_from(&settings);
         let log = Arc::clone(&log);
         if let Ok(Err(error)) = spawn_blocking(move || LocalRows::write_settings(&*log, settings)).await {

@@ -100,13 +100,13 @@ async fn a_foreign_directory_is_left_as_it_is() -> Result<()> {
 #[tokio::test]
 async fn a_directory_of_a_newer_format_is_left_as_it_is() -> Result<()> {
     let folder = TempDir::new()?;
-    let marker = "sheaf data directory, format 3\n";
+    let marker = "sheaf data directory, format 99\n";
     fs::write(folder.path().join("SHEAF"), marker)?;
     fs::create_dir(folder.path().join("log"))?;
 
     let refused = start(folder.path(), &[]).await?;
     assert_eq!(refused.code, Some(5), "{refused:?}");
-    assert!(refused.error.contains("format 3"), "{refused:?}");
+    assert!(refused.error.contains("format 99"), "{refused:?}");
     assert!(refused.error.contains("newer"), "what to do: {refused:?}");
     assert_eq!(fs::read_to_string(folder.path().join("SHEAF"))?, marker);
     assert!(names(&folder.path().join("log"))?.is_empty(), "nothing was opened");

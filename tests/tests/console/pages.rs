@@ -55,7 +55,7 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
         ("operation", format!("#/op/{operation}"), "#operation", &transfer),
         ("operations", "#/operations".to_owned(), "#operations", &transfer),
         ("backups", "#/maintenance".to_owned(), "#backups", &backup),
-        ("upgrade", "#/maintenance".to_owned(), "#upgrade", "Cluster version 2"),
+        ("upgrade", "#/maintenance".to_owned(), "#upgrade", "Cluster version 3"),
     ];
     let mut browser = Browser::open(&format!("http://{}/{}", cluster.addresses()[0], pages[1].1)).await?;
     browser.shows("h2", &format!("Store {own}")).await?;

@@ -112,7 +112,7 @@ fn an_old_binary_does_not_join_and_the_checks_find_one_that_does() -> Result<(),
     let record = scene.world.applicant(LAST);
     let refusal = ask_placement(&mut scene, HostId(0), RegisterStore { record: record.clone() })?
         .expect_err("it is too old");
-    assert!(refusal.to_string().contains("the cluster needs version 2"), "{refusal}");
+    assert!(refusal.to_string().contains(&format!("the cluster needs version {NEW}")), "{refusal}");
 
     let unchecked = StoreRecord { cluster_version_max: NEW, ..record };
     let given = ask_placement(&mut scene, HostId(0), RegisterStore { record: unchecked })?
