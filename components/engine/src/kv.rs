@@ -106,6 +106,11 @@ pub trait KvEngine: Send + Sync {
         self.snapshot()
     }
 
+    /// Returns a reader of the flushed data that passes every cache by; `None` if the engine has no caches.
+    fn file_reader(&self) -> Option<Box<dyn FileReader>> {
+        None
+    }
+
     /// Makes all writes so far durable.
     fn flush(&self) -> Result<()>;
 
@@ -164,6 +169,13 @@ pub trait KvEngine: Send + Sync {
 
 /// A function that gets each pair of a scan.
 pub type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> ControlFlow<()>;
+
+/// A reader that finds the damage which caches hide.
+pub trait FileReader: Send {
+    /// Reads about `bytes_max` of a range from the device, and checks their checksums. Returns the key at which to go on, unless
+    /// the range has ended.
+    fn verify(&mut self, start_key: &[u8], end_key: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>>;
+}
 
 /// The state of the data at one moment.
 pub trait KvSnapshot: Send + Sync {

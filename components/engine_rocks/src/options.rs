@@ -139,6 +139,22 @@ impl Options {
         options.get_options_from_string(&self.variant).map_err(|failure| error::of(DiskAction::Open, failure))
     }
 
+    /// Returns the options for a second reader of the KV's files, which shares no cache with the engine.
+    pub(crate) fn read_only() -> rocksdb::Options {
+        let own = Options { block_cache: BlockCache::new(1 << 20), ..Options::default() };
+        let mut options = rocksdb::Options::default();
+        options.set_block_based_table_factory(&own.table());
+        options.set_max_open_files(20);
+        options.set_table_cache_num_shard_bits(0);
+        options.set_max_file_opening_threads(1);
+        // The reader touches only the files of the keys that it reads.
+        options.set_paranoid_checks(false);
+        options.set_skip_stats_update_on_db_open(true);
+        options.set_stats_dump_period_sec(0);
+        options.set_stats_persist_period_sec(0);
+        options
+    }
+
     /// Returns the options for staged files, which hold their values themselves.
     pub(crate) fn staged(&self) -> Result<rocksdb::Options> {
         // Without the first option, dropping the engine would flush. That would do no harm, but in tests an unclean

@@ -4,9 +4,10 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use actor::{Now, Worker};
-use engine::KvSnapshot;
+use engine::{FileReader, KvSnapshot};
 use kv::{
     RegionTime,
+    keys::EngineRange,
     read::Budget,
     rows::{RegionRows, Walk},
 };
@@ -30,6 +31,9 @@ pub(crate) struct Hashing {
     snapshot: Box<dyn KvSnapshot>,
     walk: Walk,
     hasher: Xxh3,
+    /// The snapshot may answer from caches, so a digest is sent only after the device has been read too.
+    files: Option<Box<dyn FileReader>>,
+    unread: Vec<EngineRange>,
 }
 
 /// The actor.
@@ -69,13 +73,47 @@ impl Applier {
         let (index, own_since) = (self.state.position.index, self.state.own_since);
         // A snapshot leaves out no row that is live at this time, so all peers have the same ones.
         let time = RegionTime { clock: self.state.region_clock, present: WallTime(0) };
+        let rows = RegionRows::new(region_id, &self.region.range);
         shared.router.scrubber.send(Box::new(Hashing {
             digest: Digest { region_id, peer_id, began, index, hash: 0, own_since },
             is_urgent,
             snapshot: shared.kv.bulk_snapshot(),
-            walk: RegionRows::new(region_id, &self.region.range).walk_live(time),
+            files: shared.kv.file_reader(),
+            unread: rows.ranges().cloned().collect(),
+            walk: rows.walk_live(time),
             hasher: Xxh3::new(),
         }));
+    }
+}
+
+impl Hashing {
+    /// Hashes a slice of the rows, or then reads one from the files. Returns whether both are at their end.
+    fn advance(&mut self) -> kv::Result<bool> {
+        if !self.walk.is_done() {
+            self.hash_slice()?;
+            return Ok(self.walk.is_done() && self.files.is_none());
+        }
+        while let (Some(files), Some(range)) = (&mut self.files, self.unread.last_mut()) {
+            if let Some(key) = files.verify(&range.start_key, &range.end_key, COUNT_SLICE_BYTES)? {
+                range.start_key = key;
+                return Ok(false);
+            }
+            self.unread.pop();
+        }
+        Ok(true)
+    }
+
+    fn hash_slice(&mut self) -> kv::Result<()> {
+        let mut size_bytes = 0;
+        self.walk.advance(&*self.snapshot, &mut Budget::new(COUNT_SLICE_BYTES), |key, value| {
+            for part in [key, value] {
+                self.hasher.update(&(part.len() as u64).to_le_bytes());
+                self.hasher.update(part);
+                size_bytes += part.len() as u64;
+            }
+        })?;
+        metrics::counter!(names::SCRUB_BYTES).increment(size_bytes);
+        Ok(())
     }
 }
 
@@ -85,24 +123,18 @@ impl Scrubber {
     }
 
     /// Returns whether the rows are at their end, or cannot be read.
-    fn run_slice(&self, Hashing { digest, snapshot, walk, hasher, .. }: &mut Hashing) -> bool {
-        let mut size_bytes = 0;
-        let read = walk.advance(&**snapshot, &mut Budget::new(COUNT_SLICE_BYTES), |key, value| {
-            for part in [key, value] {
-                hasher.update(&(part.len() as u64).to_le_bytes());
-                hasher.update(part);
-                size_bytes += part.len() as u64;
-            }
-        });
-        metrics::counter!(names::SCRUB_BYTES).increment(size_bytes);
+    fn run_slice(&self, hashing: &mut Hashing) -> bool {
+        let read = hashing.advance();
+        let Hashing { digest, hasher, .. } = hashing;
         let is_same_peer = |id| {
             self.shared.views.find(digest.region_id).is_some_and(|it| it.read(|view| view.peer.id) == id)
         };
         match read {
             _ if !is_same_peer(digest.peer_id) => {}
-            Ok(()) if !walk.is_done() => return false,
-            Ok(()) => self.shared.placement.report_digest(Digest { hash: hasher.digest(), ..*digest }),
-            Err(error) => _ = self.shared.damage.note(digest.region_id, &error),
+            Ok(false) => return false,
+            Ok(true) => self.shared.placement.report_digest(Digest { hash: hasher.digest(), ..*digest }),
+            Err(error) if self.shared.damage.note(digest.region_id, &error) => {}
+            Err(error) => tracing::warn!(region = digest.region_id.0, %error, "a copy stays unverified"),
         }
         true
     }

@@ -10,6 +10,7 @@ mod snapshot;
 mod spans;
 mod staged;
 mod throttle;
+mod uncached;
 
 use std::{
     path::{Path, PathBuf},
@@ -20,7 +21,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use engine::{DiskAction, KvBatch, KvEngine, KvSnapshot, KvStats, Reclaim, Result, StagedFile};
+use engine::{DiskAction, FileReader, KvBatch, KvEngine, KvSnapshot, KvStats, Reclaim, Result, StagedFile};
 use parking_lot::Mutex;
 use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
 use types::{ClusterVersion, Feature};
@@ -190,6 +191,10 @@ impl KvEngine for RocksKv {
 
     fn bulk_snapshot(&self) -> Box<dyn KvSnapshot> {
         self.snapshot_for(true)
+    }
+
+    fn file_reader(&self) -> Option<Box<dyn FileReader>> {
+        Some(Box::new(uncached::Uncached::new(self.files.path())))
     }
 
     fn flush(&self) -> Result<()> {
