@@ -144,3 +144,35 @@ fn a_bad_blob_costs_its_key() {
     flip(&files.filter(|path| path.extension().is_some_and(|ending| ending == "blob")).max().unwrap(), 50);
     assert_eq!(salvage(folder.path(), pairs), 1);
 }
+
+#[test]
+fn the_repair_of_a_small_table_that_spans_all_keys_writes_about_its_size() {
+    let folder = tempfile::tempdir().unwrap();
+    let (_, tables) = fill(folder.path(), false);
+    let (newest, mut suspects) = (&tables[3], Suspects::default());
+    let size_bytes = newest.metadata().unwrap().len();
+    flip(newest, 40);
+    suspects.add(folder.path(), &format!("Corruption: in {}", newest.display()));
+    let mut salvage = Salvage::open(folder.path(), &options(), suspects).unwrap();
+    assert_eq!(salvage.find_gaps(&[]).unwrap().len(), 1);
+    salvage.finish().unwrap();
+    let paths = fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().path());
+    let new = paths.filter(|path| path.extension().is_some_and(|it| it == "sst") && !tables.contains(path));
+    let written_bytes: u64 = new.map(|path| path.metadata().unwrap().len()).sum();
+    assert!((1..size_bytes).contains(&written_bytes), "{written_bytes} bytes for {size_bytes}");
+}
+
+#[test]
+fn the_reader_of_files_finds_damage_that_the_cache_hides() {
+    let folder = tempfile::tempdir().unwrap();
+    let (_, tables) = fill(folder.path(), false);
+    let kv = RocksKv::open(folder.path(), &Options { block_cache: BlockCache::new(64 << 20), ..options() })
+        .unwrap();
+    let read_all = || (0..KEY_COUNT).all(|number| kv.get(&key(number)).is_ok());
+    let verify = |bytes_max| kv.file_reader().unwrap().verify(b"u", b"v", bytes_max);
+    assert!(read_all());
+    assert!(verify(1).unwrap() > Some(key(0)) && verify(usize::MAX).unwrap().is_none());
+    flip(&tables[3], 40);
+    assert!(read_all());
+    assert!(verify(usize::MAX).unwrap_err().to_string().contains("checksum mismatch"));
+}
