@@ -216,6 +216,9 @@ pub(crate) const LOG_KEPT_AGE: Duration = Duration::from_secs(60);
 /// entries …
 pub(crate) const LOG_LAG_BYTES_MAX: u64 = 64 << 20;
 
+/// The log at which a peer in quarantine takes no more entries. It applies none, and so truncates none.
+pub(crate) const QUARANTINE_LOG_BYTES_MAX: u64 = 1 << 30;
+
 /// … and their greatest age: longer than the restart of a machine takes.
 pub(crate) const LOG_LAG_AGE: Duration = Duration::from_secs(600);
 

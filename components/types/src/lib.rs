@@ -12,7 +12,9 @@ mod balancing;
 mod chain;
 mod command;
 mod configuration;
+mod copies;
 mod entry;
+mod fitness;
 mod goal;
 mod id;
 mod instant;
@@ -42,7 +44,9 @@ pub use command::{
     Scan, SessionRefusal, SessionStamp, SizeEffect,
 };
 pub use configuration::{Configuration, ConfigurationChange, ConfigurationError};
+pub use copies::{Copies, CopyFacts, Objection, has_majority};
 pub use entry::{Entry, EntryKind, HardState, LogPosition};
+pub use fitness::{Reason, Unfitness};
 pub use goal::Goal;
 pub use id::{ClusterId, Incarnation, Index, PeerId, RegionId, StoreId, Term};
 pub use instant::{Instant, WallTime};

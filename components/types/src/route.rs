@@ -1,6 +1,6 @@
 //! The route to a region.
 
-use crate::{Epoch, PeerId, PeerIdentity, Ranged, Region, RegionSize, Soundness};
+use crate::{Copies, CopyFacts, Epoch, PeerId, PeerIdentity, Ranged, Region, RegionSize, Soundness, StoreId};
 
 /// A region with what a client needs to reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +31,19 @@ impl RegionRoute {
     #[must_use]
     pub fn leader_or_stand_in(&self) -> Option<PeerIdentity> {
         self.leader.or(self.stand_in)
+    }
+
+    /// Returns the copies as their leader and the scrub have reported them. `is_heard` judges their stores.
+    pub fn copies(
+        &self,
+        is_heard: impl Fn(StoreId) -> bool,
+    ) -> Copies<'_, impl Fn(&PeerIdentity) -> CopyFacts> {
+        let facts = move |peer: &PeerIdentity| CopyFacts {
+            is_heard: is_heard(peer.store_id) && !self.down_peers.contains(&peer.id),
+            is_current: !self.pending_peers.contains(&peer.id),
+            is_whole: !self.soundness.damaged_peers.contains(&peer.id),
+        };
+        Copies { peers: &self.region.peers, is_disputed: self.soundness.is_disputed, facts }
     }
 
     /// Returns whether the route has a leader, and this epoch or a newer one.

@@ -42,6 +42,7 @@ impl TryFrom<PeerMessage> for wire::RaftMessage {
             term: message.message.term.0,
             replicated_index: message.replicated_index.0,
             body: Some(message.message.body.try_into()?),
+            ..wire::RaftMessage::default()
         })
     }
 }

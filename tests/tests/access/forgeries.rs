@@ -68,6 +68,7 @@ impl Forgery {
             range: region.range.clone(),
             term,
             replicated_index: 0,
+            is_quarantined: false,
             body: Some(body),
         };
         let heartbeat = |term| {

@@ -8,13 +8,7 @@ use types::{PeerRole, Region, StoreId};
 
 /// Returns whether a majority of a region's voters is on live stores: in both halves of a joint configuration.
 pub fn has_live_majority(region: &Region, is_live: impl Fn(StoreId) -> bool) -> bool {
-    let lives = |changing: PeerRole| {
-        let half = || region.peers.iter().filter(|peer| [PeerRole::Voter, changing].contains(&peer.role));
-        2 * half().filter(|peer| is_live(peer.store_id)).count() > half().count()
-    };
-    let is_changing = |role| matches!(role, PeerRole::IncomingVoter | PeerRole::DemotingVoter);
-    let is_joint = region.peers.iter().any(|peer| is_changing(peer.role));
-    lives(PeerRole::IncomingVoter) && (!is_joint || lives(PeerRole::DemotingVoter))
+    types::has_majority(&region.peers, |peer| is_live(peer.store_id))
 }
 
 /// The number of a region's voters on live stores. One that a joint configuration is about to drop does not count.

@@ -48,6 +48,7 @@ impl RaftGroup {
             retry: Retry::default(),
             rejected_count: 0,
             has_diverged: false,
+            is_applying: true,
             forced: None,
         };
         if group.configurations.is_only_voter(group.options.id) {

@@ -67,6 +67,8 @@ pub struct RaftGroup {
     rejected_count: u32,
     /// True if a difference between this log and the leader's has been reported.
     has_diverged: bool,
+    /// False once the state machine takes no more entries.
+    is_applying: bool,
     /// Set while this peer tries to lead without a quorum.
     forced: Option<Box<Forced>>,
 }
@@ -181,6 +183,12 @@ impl RaftGroup {
     pub fn advance(&mut self, _now: Instant, applied: Index) {
         assert!(applied <= self.handed_out, "what was never handed out is applied");
         self.applied = self.applied.max(applied);
+    }
+
+    /// Hands out no further committed entries, because the state machine cannot apply them. The peer still votes and
+    /// acknowledges, which needs only its log.
+    pub fn stop_applying(&mut self) {
+        self.is_applying = false;
     }
 
     /// Records that the log has been truncated: it now begins after `position`, which is applied and durable.

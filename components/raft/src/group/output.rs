@@ -110,7 +110,8 @@ impl RaftGroup {
     /// Returns the first and the last index that may be handed out now.
     fn committed_page(&self) -> Option<(Index, Index)> {
         let last = self.hard_state.commit.min(self.log.persisted());
-        let is_possible = self.handed_out < last && self.applied >= self.log.truncated().index;
+        let is_possible =
+            self.is_applying && self.handed_out < last && self.applied >= self.log.truncated().index;
         is_possible.then_some((self.handed_out.next(), last))
     }
 
@@ -144,7 +145,7 @@ impl RaftGroup {
     /// With `is_pressed` it drops all entries that can be read back. These are the durable ones; a leader keeps the
     /// uncommitted ones, because it counts their bytes against its limit from memory.
     pub fn release_entries(&mut self, is_pressed: bool) {
-        if !is_pressed {
+        if !is_pressed && self.is_applying {
             return self.drop_entries();
         }
         let persisted = self.log.persisted();

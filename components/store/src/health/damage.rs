@@ -13,7 +13,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     fmt::Display,
-    sync::atomic::{AtomicU64, Ordering},
 };
 
 use engine::DiskAction;
@@ -33,8 +32,8 @@ pub(crate) struct Damage {
     regions: Mutex<BTreeMap<RegionId, bool>>,
     /// The first errors of the engine that have shown it.
     errors: Mutex<BTreeSet<String>>,
-    /// The regions whose log differs from their leader's.
-    diverged_count: AtomicU64,
+    /// The regions whose log differs from their leader's, with `true` for those whose peer must not be replaced.
+    diverged: Mutex<BTreeMap<RegionId, bool>>,
     fatal: Fatal,
 }
 
@@ -49,17 +48,12 @@ pub(crate) enum Cause<'a> {
     /// A read of a region's past has failed: of its earlier ranges, or of a removed peer's data. The store does without.
     Past { doing: &'a str, error: &'a dyn Display },
     /// The log differs from the leader's. The peer refuses the leader's entries, and either store may be the faulty one.
-    Diverged { leader: PeerId },
+    Diverged { leader: PeerId, is_kept: bool },
 }
 
 impl Damage {
     pub(crate) fn new(fatal: Fatal) -> Damage {
-        Damage {
-            regions: Mutex::default(),
-            errors: Mutex::default(),
-            diverged_count: AtomicU64::new(0),
-            fatal,
-        }
+        Damage { regions: Mutex::default(), errors: Mutex::default(), diverged: Mutex::default(), fatal }
     }
 
     /// Logs the damage of a region, and does what its cause demands.
@@ -80,14 +74,18 @@ impl Damage {
                 }
             }
             Cause::Past { doing, error } => tracing::error!(region, doing, %error, "{}", damaged()),
-            Cause::Diverged { leader } => {
-                metrics::counter!(names::RAFT_LOGS_DIVERGED).increment(1);
-                self.diverged_count.fetch_add(1, Ordering::Relaxed);
+            Cause::Diverged { leader, is_kept } => {
+                let is_new = self.diverged.lock().insert(region_id, is_kept).is_none();
+                metrics::counter!(names::RAFT_LOGS_DIVERGED).increment(u64::from(is_new));
+                let how = if is_kept {
+                    "in a committed entry: other stores have lost acknowledged writes; keep this store's directory"
+                } else {
+                    "at the same index and term: the disk or the memory of this store or of the leader's is faulty"
+                };
                 tracing::error!(
                     region,
                     leader = leader.0,
-                    "the log of this region differs from its leader's at the same index and term: the disk or the memory \
-                     of this store or of the leader's is faulty; find out which, and remove that store from the cluster"
+                    "the log of this region differs from its leader's {how}"
                 );
             }
         }
@@ -121,10 +119,15 @@ impl Damage {
 
     pub(crate) fn on_peer_ended(&self, region_id: RegionId) {
         self.regions.lock().remove(&region_id);
+        self.diverged.lock().remove(&region_id);
+    }
+
+    pub(crate) fn on_log_confirmed(&self, region_id: RegionId) {
+        self.diverged.lock().remove(&region_id);
     }
 
     pub(crate) fn diverged_region_count(&self) -> u64 {
-        self.diverged_count.load(Ordering::Relaxed)
+        self.diverged.lock().len() as u64
     }
 }
 
@@ -137,14 +140,21 @@ impl Store {
 
     #[must_use]
     pub fn damaged_peers(&self) -> Vec<DamagedPeer> {
-        let mut peers = Vec::new();
-        // A long read may fail after its peer has ended.
-        self.inner.damage.regions.lock().retain(|&region_id, &mut is_quarantined| {
-            let peer_id = self.inner.views.find(region_id).map(|view| view.read(|view| view.peer.id));
-            peers.extend(peer_id.map(|peer_id| DamagedPeer { region_id, peer_id, is_quarantined }));
-            peer_id.is_some()
-        });
-        peers
+        let peer_of = |region_id| self.inner.views.find(region_id).map(|view| view.read(|view| view.peer.id));
+        let [mut regions, diverged] =
+            [&self.inner.damage.regions, &self.inner.damage.diverged].map(|regions| {
+                let mut regions = regions.lock();
+                // A long read may fail after its peer has ended.
+                regions.retain(|region_id, _| peer_of(*region_id).is_some());
+                regions.clone()
+            });
+        for (region_id, _) in diverged.into_iter().filter(|(_, is_kept)| !is_kept) {
+            regions.entry(region_id).or_insert(false);
+        }
+        let describe = |(region_id, is_quarantined)| {
+            Some(DamagedPeer { region_id, peer_id: peer_of(region_id)?, is_quarantined })
+        };
+        regions.into_iter().filter_map(describe).collect()
     }
 }
 

@@ -42,6 +42,8 @@ pub struct RaftEnvelope {
     pub range: Option<KeyRange>,
     /// The index up to which every peer has the log, if a leader tells it; else zero.
     pub replicated_index: Index,
+    /// True if the sender is in quarantine.
+    pub is_quarantined: bool,
     pub message: raft::Message,
 }
 

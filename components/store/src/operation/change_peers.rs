@@ -16,7 +16,7 @@ use types::{ConfigurationChange, Entry, Epoch, Index, Instant, PeerId, PeerIdent
 use crate::{
     Error, Result,
     apply::{Applier, ApplyError},
-    limits::{CAUGHT_UP_ENTRIES, CHANGE_INTERVAL, SILENT_AFTER},
+    limits::CHANGE_INTERVAL,
     operation::merge::changing,
     peer::Peer,
 };
@@ -26,6 +26,8 @@ use crate::{
 pub(super) struct PeersChange {
     goal: Vec<PeerIdentity>,
     change_id: u64,
+    /// The commit index when this leader got the goal.
+    asked_at: Index,
     /// True if this leader has proposed a step.
     has_begun: bool,
 }
@@ -35,7 +37,7 @@ pub(super) struct PeersChange {
 enum SafeStep {
     /// The configuration is the goal.
     Reached,
-    /// A learner lags, or Raft is leaving a joint configuration.
+    /// A learner lags, the region cannot spare a copy, or Raft is leaving a joint configuration.
     Wait,
     /// The leader proposes these peers.
     Propose(Vec<PeerIdentity>),
@@ -50,6 +52,7 @@ impl SafeStep {
         current: &[PeerIdentity],
         leader: PeerId,
         has_caught_up: impl Fn(PeerId) -> bool,
+        may_lead: impl Fn(PeerId) -> bool,
     ) -> SafeStep {
         let is_joint =
             current.iter().any(|peer| matches!(peer.role, PeerRole::IncomingVoter | PeerRole::DemotingVoter));
@@ -75,7 +78,7 @@ impl SafeStep {
             let present = ConfigurationChange { peers: current.to_vec(), change_id: 0 };
             let changer = Changer::new(&present);
             // Leadership moves into old ∩ new before the joint entry; where that is empty, the old leader leads on.
-            if let Some(heir) = changer.heir(goal, leader) {
+            if let Some(heir) = changer.heir(goal, leader).filter(|heir| may_lead(*heir)) {
                 return SafeStep::HandOver(heir);
             }
             // A joint configuration that Raft refuses does not become possible by waiting, but waiting does no harm
@@ -133,7 +136,12 @@ impl Peer {
         if !is_plain {
             return Err(Error::Refused("a goal names voters and learners only".to_owned()));
         }
-        self.operations.change = Some(Box::new(PeersChange { goal, change_id, has_begun: false }));
+        self.operations.change = Some(Box::new(PeersChange {
+            goal,
+            change_id,
+            asked_at: self.group.commit_index(),
+            has_begun: false,
+        }));
         self.drive_change(now);
         Ok(())
     }
@@ -171,7 +179,7 @@ impl Peer {
             self.operations.change = None;
             return;
         }
-        let Some((index, current)) = self.group.configurations().last() else { return };
+        let Some((index, _)) = self.group.configurations().last() else { return };
         // A region that merges keeps its peers. A leader knows of a merge once it has applied the log of its
         // predecessors.
         let may_merge = self.settled_term().is_none() || self.operations.merge_part().is_some();
@@ -179,23 +187,27 @@ impl Peer {
             self.operations.next_step = self.operations.next_step.min(now + CHANGE_INTERVAL);
             return;
         }
-        let status = self.group.status();
-        let commit_index = self.group.commit_index();
-        // A silent peer with the whole log could not help to commit the joint entry. A peer that has acknowledged
-        // nothing in this term may have no data at all, however short the log is.
-        let has_caught_up = |id: PeerId| {
-            let of_id = status.peers.iter().find(|peer| peer.id == id);
-            of_id.is_some_and(|peer| {
-                peer.match_index > Index(0)
-                    && commit_index.since(peer.match_index) <= CAUGHT_UP_ENTRIES
-                    && now.since(peer.heard_at) <= SILENT_AFTER
-            })
-        };
+        let step = self.next_step(now, &change);
+        self.take_step(now, &change, step);
+    }
+
+    fn next_step(&self, now: Instant, change: &PeersChange) -> SafeStep {
+        let (copies, near) =
+            (self.copies(now, change.asked_at), self.copies(now, change.asked_at.max(self.near_index())));
+        let has_caught_up = |id: PeerId| near.peers.iter().any(|peer| peer.id == id && near.counts(peer));
         // The first voter of the goal that stays becomes the next leader.
         let mut goal = change.goal.clone();
-        goal.sort_by_key(|peer| !self.can_reach(peer.store_id));
-        let step = SafeStep::towards(&goal, &current.peers, self.me.id, has_caught_up);
-        self.take_step(now, &change, step);
+        goal.sort_by_key(|peer| (!copies.counts(peer), !self.can_reach(peer.store_id)));
+        match SafeStep::towards(&goal, copies.peers, self.me.id, has_caught_up, |id| {
+            !self.is_in_quarantine(id)
+        }) {
+            // New learners take nothing away.
+            SafeStep::Propose(peers) if peers.len() > copies.peers.len() => SafeStep::Propose(peers),
+            step @ (SafeStep::Propose(_) | SafeStep::HandOver(_)) => {
+                copies.check_change(&goal).map_or(SafeStep::Wait, |()| step)
+            }
+            step @ (SafeStep::Reached | SafeStep::Wait) => step,
+        }
     }
 
     fn take_step(&mut self, now: Instant, change: &PeersChange, step: SafeStep) {
@@ -271,11 +283,17 @@ mod tests {
         use PeerRole::{DemotingVoter, IncomingVoter, Learner, Voter};
         let goal = peers(&[(1, Voter), (4, Voter), (5, Voter)]);
         let start = peers(&[(1, Voter), (2, Voter), (3, Voter)]);
-        let added = SafeStep::towards(&goal, &start, PeerId(2), |_| false);
+        let added = SafeStep::towards(&goal, &start, PeerId(2), |_| false, |_| true);
         let learning = peers(&[(1, Voter), (2, Voter), (3, Voter), (4, Learner), (5, Learner)]);
         assert_eq!(added, SafeStep::Propose(learning.clone()));
-        assert_eq!(SafeStep::towards(&goal, &learning, PeerId(2), |id| id == PeerId(4)), SafeStep::Wait);
-        assert_eq!(SafeStep::towards(&goal, &learning, PeerId(2), |_| true), SafeStep::HandOver(PeerId(1)));
+        assert_eq!(
+            SafeStep::towards(&goal, &learning, PeerId(2), |id| id == PeerId(4), |_| true),
+            SafeStep::Wait
+        );
+        assert_eq!(
+            SafeStep::towards(&goal, &learning, PeerId(2), |_| true, |_| true),
+            SafeStep::HandOver(PeerId(1))
+        );
         let joint = peers(&[
             (1, Voter),
             (2, DemotingVoter),
@@ -284,12 +302,15 @@ mod tests {
             (5, IncomingVoter),
         ]);
         assert_eq!(
-            SafeStep::towards(&goal, &learning, PeerId(1), |_| true),
+            SafeStep::towards(&goal, &learning, PeerId(1), |_| true, |_| true),
             SafeStep::Propose(joint.clone())
         );
-        assert_eq!(SafeStep::towards(&goal, &joint, PeerId(1), |_| true), SafeStep::Wait);
+        assert_eq!(SafeStep::towards(&goal, &joint, PeerId(1), |_| true, |_| true), SafeStep::Wait);
         let left = peers(&[(1, Voter), (2, Learner), (3, Learner), (4, Voter), (5, Voter)]);
-        assert_eq!(SafeStep::towards(&goal, &left, PeerId(1), |_| true), SafeStep::Propose(goal.clone()));
-        assert_eq!(SafeStep::towards(&goal, &goal, PeerId(1), |_| true), SafeStep::Reached);
+        assert_eq!(
+            SafeStep::towards(&goal, &left, PeerId(1), |_| true, |_| true),
+            SafeStep::Propose(goal.clone())
+        );
+        assert_eq!(SafeStep::towards(&goal, &goal, PeerId(1), |_| true, |_| true), SafeStep::Reached);
     }
 }

@@ -121,8 +121,14 @@ impl Peer {
     }
 
     /// Takes the steps that a Ready asks for.
-    pub(crate) fn on_operations_ready(&mut self, shared: &Shared, ready: &Ready, out: &mut RoundOutput) {
-        ready.snapshot_wanted.iter().for_each(|to| self.send_snapshot(*to, out));
+    pub(crate) fn on_operations_ready(
+        &mut self,
+        now: Instant,
+        shared: &Shared,
+        ready: &Ready,
+        out: &mut RoundOutput,
+    ) {
+        ready.snapshot_wanted.iter().for_each(|to| self.send_snapshot(now, *to, out));
         if let Some(meta) = &ready.snapshot {
             self.accept_snapshot(shared, meta, ready.number, out);
         }
@@ -136,15 +142,12 @@ impl Peer {
 
     /// Takes the steps that follow the Readies of a round.
     pub(crate) fn advance_operations(&mut self, now: Instant, shared: &Shared, out: &mut RoundOutput) {
-        self.report_oversized(now, &*shared.placement);
         self.drop_refused_snapshot(shared, out);
-        self.drive_merge(now, shared, out);
-        self.advance_closing(now, shared, out);
-        self.ask_membership(now, &shared.fence, out);
-    }
-
-    /// Takes the only step of a peer in quarantine.
-    pub(crate) fn advance_quarantined(&mut self, now: Instant, shared: &Shared, out: &mut RoundOutput) {
+        if !self.is_quarantined {
+            self.report_oversized(now, &*shared.placement);
+            self.drive_merge(now, shared, out);
+            self.advance_closing(now, shared, out);
+        }
         self.ask_membership(now, &shared.fence, out);
     }
 

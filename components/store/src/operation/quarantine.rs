@@ -1,5 +1,8 @@
-//! The quarantine of a damaged peer: it does not serve, vote, acknowledge, apply further entries or take snapshots. To its
-//! region it is a peer that has crashed. Placement removes it, and it ends like any removed peer.
+//! The quarantine of a damaged peer: it does not serve, apply further entries or send snapshots. Placement removes it, and it
+//! ends like any removed peer.
+//!
+//! It still votes and acknowledges, so one whole copy has the majority that it needs to replace the others. It may even be
+//! elected, because its log may be the longest. Then it passes the log on, and hands over.
 //!
 //! | cause | after a restart |
 //! | --- | --- |
@@ -17,7 +20,10 @@ use telemetry::names;
 use types::{Feature, Instant, PeerId, PeerRole, RegionId};
 
 use super::{OperationMail, ReachedCommand};
-use crate::{Error, Result, peer::Peer, round::RaftWorker, shared::Shared, view::ViewState};
+use crate::{
+    Error, Result, health::damage::is_damage, limits::QUARANTINE_LOG_BYTES_MAX, peer::Peer,
+    round::RaftWorker, shared::Shared, view::ViewState,
+};
 
 /// The local rows of peers in quarantine. The region's id follows, and the value is the peer's id. A start deletes those of
 /// peers that have ended.
@@ -70,6 +76,15 @@ fn row_of(peer: &Peer) -> (Bytes, Bytes) {
 }
 
 impl Shared {
+    /// Takes a failed read of a peer's log.
+    pub(crate) fn on_unreadable_log(&self, region_id: RegionId, error: &engine::Error) {
+        let doing = "read the log";
+        let is_isolated = is_damage(error) && self.isolate(region_id, doing, error);
+        if !is_isolated && !matches!(error, engine::Error::Poisoned) {
+            self.fail_peer(region_id, doing, error);
+        }
+    }
+
     /// Puts a peer that cannot go on into quarantine, if other voters can take over. Returns whether it has.
     pub(crate) fn isolate(&self, region_id: RegionId, doing: &str, error: &dyn Display) -> bool {
         let enter = |view: &mut ViewState| {
@@ -137,11 +152,22 @@ impl RaftWorker {
 }
 
 impl Peer {
+    /// Returns whether this peer is in quarantine, and must neither hear nor send Raft's messages. A recovery takes it for absent.
+    pub(crate) fn is_silenced(&self, shared: &Shared) -> bool {
+        let mut members =
+            self.group.configurations().last().into_iter().flat_map(|(_, change)| &change.peers);
+        self.is_quarantined
+            && (!shared.version.get().has(Feature::Healing)
+                || self.log_bytes() > QUARANTINE_LOG_BYTES_MAX
+                || members.any(|peer| shared.fence.is_lost(peer.store_id)))
+    }
+
     fn enter_quarantine(&mut self, now: Instant, shared: &Shared) {
         if std::mem::replace(&mut self.is_quarantined, true) {
             return;
         }
         self.view.update(|view| view.is_quarantined = true);
+        self.group.stop_applying();
         self.group.quorum_lost(now);
         self.on_operations_leadership_lost(now);
         self.fail_all();

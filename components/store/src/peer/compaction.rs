@@ -67,13 +67,20 @@ impl Peer {
     }
 
     fn truncate_to(&mut self, shared: &Shared, target: Index, flushed: LogPosition, out: &mut RoundOutput) {
+        // A peer in quarantine sends no snapshot, so a whole copy that is behind needs its log.
+        if self.is_quarantined {
+            return;
+        }
         let truncated = self.group.truncated().index;
         let position = Some(flushed)
             .filter(|flushed| flushed.index == target)
             .or_else(|| self.group.position(target))
             .or_else(|| {
                 let read = shared.log.read_entries(self.region_id, target, target, usize::MAX);
-                shared.or_damage(self.region_id, "read the log", read)?.first().map(Entry::position)
+                read.map_err(|error| shared.on_unreadable_log(self.region_id, &error))
+                    .ok()?
+                    .first()
+                    .map(Entry::position)
             });
         let Some(position) = position else { return };
         let truncated_bytes = self.log_bytes_up_to(target);

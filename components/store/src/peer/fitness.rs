@@ -15,8 +15,8 @@ use crate::{
 
 impl Peer {
     /// Hands the leadership to the best voter whose store can lead. A store that is about to stop takes any live voter;
-    /// another unfit store keeps the leadership if all others are unfit or silent. Returns whether a transfer has
-    /// begun.
+    /// another unfit store keeps the leadership if all others are unfit or silent, unless this peer is in
+    /// quarantine. Returns whether a transfer has begun.
     pub(crate) fn hand_over(
         &mut self,
         now: Instant,
@@ -35,7 +35,9 @@ impl Peer {
             let is_fit = health.unfitness.is_fit();
             let follows = peer.replication == Replication::Replicate && now < peer.heard_at + SILENT_AFTER;
             let is_ready = is_asleep || follows;
-            let can_lead = !health.is_unreachable() && (is_stopping || (is_fit && is_ready));
+            let can_lead = !health.is_unreachable()
+                && !self.is_in_quarantine(peer.id)
+                && (is_stopping || ((is_fit || self.is_quarantined) && is_ready));
             can_lead.then_some((is_fit, is_ready, peer.match_index, peer.heard_at, peer.id))
         };
         let status = self.group.status();

@@ -4,6 +4,8 @@
 //! decides. Operations on the region have a room of their own (`operation/`), and so has sleep (`sleep/`).
 
 mod compaction;
+mod copies;
+mod divergence;
 mod fitness;
 mod log_age;
 mod proposals;
@@ -71,7 +73,7 @@ pub(crate) struct Peer {
     /// The last report of this leadership to placement.
     reported: Option<Box<Reported>>,
     pub(crate) sleep: Sleep,
-    /// True if the peer is damaged. Raft gets no input then, and its output is not carried out.
+    /// True if the peer is damaged. It keeps a log, and neither applies nor serves.
     pub(crate) is_quarantined: bool,
     /// True while this peer is in the round's list.
     pub(crate) is_touched: bool,
@@ -89,6 +91,10 @@ pub(crate) struct Hints {
     pub(crate) removal_confirmations: Vec<StoreId>,
     /// True if placement has said that the region has ended in a merge.
     pub(crate) is_absorbed: bool,
+    /// The other peers that are in quarantine.
+    quarantined: Vec<PeerId>,
+    /// The leader whose log differs from this one, with its term.
+    diverged_from: Option<(PeerId, Term)>,
     /// The keys of the region, as the messages that created this peer named them; used until the peer has a descriptor.
     range: Option<KeyRange>,
 }
@@ -181,7 +187,7 @@ impl Peer {
     /// Returns the time at which this peer needs a round even without mail; never while it sleeps.
     pub(crate) fn deadline(&self, awake_times: AwakeTimes) -> Instant {
         if self.is_quarantined {
-            return self.question_due();
+            return self.question_due().min(self.group.deadline());
         }
         let rest = self.sleep_deadline(awake_times);
         if self.sleep.is_asleep() && self.group.is_asleep() {
@@ -196,9 +202,6 @@ impl Peer {
 
     /// Does the work that is due at `now`.
     pub(crate) fn tick(&mut self, now: Now) {
-        if self.is_quarantined {
-            return;
-        }
         self.group.tick(now.monotonic);
         if let Some(requests) = &mut self.requests {
             requests.reads.expire(now.monotonic, self.region_id);
@@ -216,7 +219,7 @@ impl Peer {
             self.contact.hasten_question(now);
             return;
         }
-        if self.is_quarantined
+        if self.has_diverged_from(envelope.from.id)
             || envelope.message.from != envelope.from.id
             || envelope.message.to != self.me.id
         {
@@ -244,6 +247,7 @@ impl Peer {
         }
         self.replicated_index = self.replicated_index.max(envelope.replicated_index);
         self.note_contact(now, &envelope.message);
+        self.note_quarantine(envelope.from.id, envelope.is_quarantined);
         self.group.step(now, envelope.message);
     }
 
@@ -329,7 +333,9 @@ impl Peer {
             // The leader that sleeps counts on this peer.
             hints.removal_confirmations = Vec::new();
         }
-        self.hints.take_if(|hints| hints.range.is_none() && hints.contacts.is_empty());
+        self.hints.take_if(|hints| {
+            hints.range.is_none() && hints.diverged_from.is_none() && hints.contacts.is_empty()
+        });
     }
 
     fn has_answered(&self, id: PeerId) -> bool {
@@ -347,7 +353,8 @@ impl Peer {
 
     /// Returns the term in which this peer leads with every entry of earlier terms applied, if it does.
     pub(crate) fn settled_term(&self) -> Option<Term> {
-        (self.is_leader() && self.applied_term == self.group.term()).then(|| self.group.term())
+        (self.is_leader() && !self.is_quarantined && self.applied_term == self.group.term())
+            .then(|| self.group.term())
     }
 
     pub(crate) fn check_invariants(&self) {

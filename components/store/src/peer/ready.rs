@@ -9,7 +9,6 @@ use super::Peer;
 use crate::{
     admission::ledger::Account,
     apply::{ApplyMail, CommittedEntries},
-    health::damage::{Cause, is_damage},
     limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX},
     message::RaftEnvelope,
     operation::OperationOutbox,
@@ -92,19 +91,14 @@ impl EngineLog<'_> {
 impl Peer {
     /// Adds to `out` the messages, writes and committed entries of this peer.
     pub(crate) fn collect_ready(&mut self, now: Now, shared: &Shared, out: &mut RoundOutput) {
-        if self.is_quarantined {
-            return self.advance_quarantined(now.monotonic, shared, out);
-        }
         for _ in 0..READIES_PER_ROUND_MAX {
             if !self.group.has_ready() {
                 break;
             }
             let mut log = EngineLog { shared, region_id: self.region_id, failure: None };
             let ready = self.group.ready(now.monotonic, &mut log);
-            let is_isolated =
-                |error: &_| is_damage(error) && shared.isolate(self.region_id, "read the log", error);
-            if let Some(failure) = log.failure.filter(|error| !is_isolated(error)) {
-                shared.or_damage::<()>(self.region_id, "read the log", Err(failure));
+            if let Some(failure) = log.failure {
+                shared.on_unreadable_log(self.region_id, &failure);
             }
             self.on_ready(now.monotonic, shared, ready, out);
         }
@@ -118,6 +112,11 @@ impl Peer {
     fn on_ready(&mut self, now: Instant, shared: &Shared, mut ready: Ready, out: &mut RoundOutput) {
         if let Some(change) = ready.role_change {
             self.on_role_change(now, change);
+        }
+        assert!(!self.is_quarantined || ready.committed.is_empty(), "a peer in quarantine applies nothing");
+        if self.is_silenced(shared) {
+            ready.messages.clear();
+            ready.messages_after_persist.clear();
         }
         let replicated_index = self
             .group
@@ -137,7 +136,7 @@ impl Peer {
                     .push((self.region_id, ApplyMail::Await { region_id: self.region_id, index, read }));
             }
         }
-        self.on_operations_ready(shared, &ready, out);
+        self.on_operations_ready(now, shared, &ready, out);
         for lost in &ready.memory_lost {
             tracing::error!(
                 region = self.region_id.0,
@@ -146,9 +145,7 @@ impl Peer {
                  and let the region get another peer"
             );
         }
-        if let Some(leader) = ready.diverged_from {
-            shared.damage.report(self.region_id, Cause::Diverged { leader });
-        }
+        self.note_divergence(shared, &ready);
         let committed = if ready.must_persist() { self.persist(now, ready, out) } else { ready.committed };
         self.hand_over_committed(now, committed, out);
     }
@@ -251,6 +248,7 @@ impl Peer {
             to,
             range,
             replicated_index,
+            is_quarantined: self.is_quarantined,
             message,
         });
     }
@@ -274,7 +272,7 @@ impl Peer {
         let term = self.group.term();
         let commit_index = self.group.commit_index();
         let applied_index = self.group.applied_index();
-        let lease = self.group.lease(now).map(|lease| LeaseView {
+        let lease = self.group.lease(now).filter(|_| !self.is_quarantined).map(|lease| LeaseView {
             term: lease.term,
             until: lease.until,
             wall_lead_ms: wall_lead_ms(lease.sent_at),

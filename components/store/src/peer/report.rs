@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use raft::{PeerStatus, Replication};
-use types::{Epoch, Instant, LeaderReport, PeerId, Region, RegionSize, Term};
+use types::{Epoch, Index, Instant, LeaderReport, PeerId, Region, RegionSize, Term};
 
 use super::Peer;
 use crate::{
@@ -24,11 +24,22 @@ pub(super) struct Reported {
     since: Instant,
     epoch: Epoch,
     /// In order of id, like `pending_peers`.
-    down_peers: Vec<PeerId>,
-    pending_peers: Vec<PeerId>,
+    down_peers: Box<[PeerId]>,
+    pending_peers: Box<[PeerId]>,
     size: RegionSize,
     /// The time of the next check for changes, unless an event brings it forward.
     check_at: Instant,
+    commits: Commits,
+}
+
+/// Two earlier commit indexes, which measure lag in time: a count of entries says nothing about their bytes or the link.
+#[derive(Clone, Copy, Debug)]
+struct Commits {
+    /// A peer that lacks this one is behind.
+    older: Index,
+    /// A peer that was behind or down has caught up with this one.
+    newer: Index,
+    newer_at: Instant,
 }
 
 impl Reported {
@@ -46,7 +57,8 @@ impl Reported {
 impl Peer {
     /// Adds the report of this peer's region, if it leads and the report has changed.
     pub(crate) fn report(&mut self, now: Instant, changes: &mut LeadChanges) {
-        if !self.is_leader() {
+        // The descriptor of a peer in quarantine may be outdated.
+        if !self.is_leader() || self.is_quarantined {
             return self.report_lost_leadership(changes);
         }
         let term = self.group.term();
@@ -61,27 +73,35 @@ impl Peer {
         let region = Arc::clone(region);
         let reported = reported.filter(|reported| reported.term == term);
         let since = reported.map_or(now, |reported| reported.since);
-        let (down_peers, pending_peers) = self.troubled_peers(now, since);
+        let commit = self.group.commit_index();
+        let commits = match reported.map(|reported| reported.commits) {
+            Some(known) if now.since(known.newer_at) < REPORT_LOOK_INTERVAL => known,
+            known => {
+                Commits { older: known.map_or(commit, |known| known.newer), newer: commit, newer_at: now }
+            }
+        };
+        let (down_peers, pending_peers) = self.troubled_peers(now, since, commits);
         let size = self.view.read(|view| view.size);
         let check_at = now + REPORT_LOOK_INTERVAL;
         if let Some(reported) = &mut self.reported
             && reported.term == term
             && reported.epoch == region.epoch
-            && reported.down_peers == down_peers
-            && reported.pending_peers == pending_peers
+            && *reported.down_peers == *down_peers
+            && *reported.pending_peers == *pending_peers
             && !size.has_moved_from(reported.size)
         {
-            reported.check_at = check_at;
+            (reported.check_at, reported.commits) = (check_at, commits);
             return;
         }
         self.reported = Some(Box::new(Reported {
             term,
             since,
             epoch: region.epoch,
-            down_peers: down_peers.clone(),
-            pending_peers: pending_peers.clone(),
+            down_peers: down_peers.as_slice().into(),
+            pending_peers: pending_peers.as_slice().into(),
             size,
             check_at,
+            commits,
         }));
         changes.leads.push(LeaderReport {
             leader: region.find_peer(self.me.id).unwrap_or(self.me),
@@ -100,9 +120,14 @@ impl Peer {
         }
     }
 
+    /// Returns an index that was committed a second or two ago.
+    pub(super) fn due_index(&self) -> Index {
+        self.reported.as_ref().map_or(Index(0), |reported| reported.commits.older)
+    }
+
     /// Returns the peers that have not been heard for long, and those whose log is far behind, each in order of id. A
     /// new leader still probes for the ends of the other logs; that is no sign of trouble.
-    fn troubled_peers(&self, now: Instant, since: Instant) -> (Vec<PeerId>, Vec<PeerId>) {
+    fn troubled_peers(&self, now: Instant, since: Instant, commits: Commits) -> (Vec<PeerId>, Vec<PeerId>) {
         if let Some(absent) = self.sleep.absent_stores() {
             // A sleeping leader hears no other peer. The peers that are down are those that have not agreed to the
             // sleep.
@@ -114,8 +139,14 @@ impl Peer {
         let others = || status.peers.iter().filter(|peer| peer.id != self.me.id);
         let is_down = |peer: &&PeerStatus| now.since(peer.heard_at) > PEER_DOWN_AFTER;
         let is_new = now.since(since) < REPORT_LOOK_INTERVAL;
-        let is_pending = |peer: &&PeerStatus| {
-            peer.replication != Replication::Replicate && !(is_new && peer.replication == Replication::Probe)
+        let was_troubled =
+            |id| self.reported.iter().any(|it| it.pending_peers.contains(&id) || it.down_peers.contains(&id));
+        let is_pending = |peer: &&PeerStatus| match peer.replication {
+            Replication::Replicate => {
+                peer.match_index < if was_troubled(peer.id) { commits.newer } else { commits.older }
+            }
+            Replication::Probe => !is_new || peer.next_index <= commits.older,
+            Replication::Snapshot => true,
         };
         (
             others().filter(is_down).map(|peer| peer.id).collect(),

@@ -22,6 +22,9 @@ impl Peer {
         if self.find_store(to).is_some_and(|store| !self.can_reach(store)) {
             return Err(raft::Error::ProposalDropped("the store of the next leader is suspected to be down"));
         }
+        if self.is_in_quarantine(to) {
+            return Err(raft::Error::ProposalDropped("the next leader is in quarantine"));
+        }
         self.group.transfer_leader(now, to)?;
         metrics::counter!(names::RAFT_TRANSFERS).increment(1);
         Ok(())

@@ -283,6 +283,9 @@ impl RaftWorker {
         let Some(peer) = found else {
             return metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "no_peer").increment(1);
         };
+        if peer.is_silenced(&self.shared) && envelope.to.id == peer.me.id {
+            return;
+        }
         if self.sleepers.is_premature(peer, &envelope) {
             return metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "asleep").increment(1);
         }

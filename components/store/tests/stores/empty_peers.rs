@@ -28,6 +28,7 @@ fn heartbeat(region_id: RegionId, to: PeerIdentity, term: u64) -> StoreMessage {
         to,
         range,
         replicated_index: types::Index(0),
+        is_quarantined: false,
         message,
     })
 }

@@ -109,7 +109,7 @@ fn a_peer_that_is_added_behind_a_split_can_be_removed_again_under_any_leader() {
     assert_eq!(cluster.admin(FIRST, to_peers(peers.clone(), 9)), Ok(()));
     cluster.advance(Duration::from_millis(300));
     hand_leadership_to_second(&mut cluster);
-    drop(cluster.kill(FIRST));
+    let disk = cluster.kill(FIRST);
     cluster.resume(FOURTH, "snapshot");
     cluster.advance(Duration::from_secs(3));
     cluster.resume(SECOND, "apply-0");
@@ -119,6 +119,8 @@ fn a_peer_that_is_added_behind_a_split_can_be_removed_again_under_any_leader() {
     cluster.pass(Duration::from_secs(20));
     assert_eq!(cluster.ranges(FOURTH), halves()[..1]);
     let leader = cluster.leader(RegionId::FIRST).expect("two of three voters are up");
+    // No live voter goes while a dead one stays.
+    cluster.revive(FIRST, disk);
     assert_eq!(cluster.admin(leader, to_peers(voters, 10)), Ok(()));
     cluster.pass(Duration::from_secs(10));
     assert!(!cluster.has_remains(FOURTH));

@@ -1,4 +1,4 @@
-//! The digests by which placement compares copies, and the peers that take no part because they are damaged.
+//! The digests by which placement compares copies, and the peers that serve nothing because they are damaged.
 
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ const THIRD: StoreId = StoreId(1_002);
 const THIRD_PEER: PeerId = PeerId(2_002);
 const WHILE: Duration = Duration::from_secs(3);
 
-/// Returns three voters of version 2. The first one has applied every write itself.
-fn three_voters() -> Cluster {
+/// Returns three voters. The first one has applied every write itself.
+pub(crate) fn three_voters(version: ClusterVersion) -> Cluster {
     let mut cluster = Cluster::with_stores(3);
-    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
+    cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(version));
     cluster.advance(WHILE);
     assert_eq!(cluster.put(FIRST, "a", "1"), Ok(Outcome::Done));
     cluster.grow_to_three_voters();
@@ -52,7 +52,7 @@ fn is_quarantined(cluster: &Cluster, store: StoreId) -> bool {
 
 #[test]
 fn peers_hash_their_rows_at_one_index_and_tell_since_when_they_are_their_own() {
-    let mut cluster = three_voters();
+    let mut cluster = three_voters(ClusterVersion::LATEST);
     let first = digests(&mut cluster, 50);
     assert!(
         first.iter().all(|digest| (digest.index, digest.hash) == (first[0].index, first[0].hash)),
@@ -68,8 +68,8 @@ fn peers_hash_their_rows_at_one_index_and_tell_since_when_they_are_their_own() {
 }
 
 #[test]
-fn a_peer_in_quarantine_takes_no_part_until_it_is_removed_also_after_a_restart() {
-    let mut cluster = three_voters();
+fn in_version_2_a_peer_in_quarantine_takes_no_part_also_after_a_restart() {
+    let mut cluster = three_voters(ClusterVersion(2));
     assert!(cluster.admin(THIRD, AdminAction::Quarantine(PeerId(7))).is_err(), "that is another peer");
     assert_eq!(cluster.admin(THIRD, AdminAction::Quarantine(THIRD_PEER)), Ok(()));
     cluster.advance(WHILE);
@@ -97,7 +97,7 @@ fn a_peer_in_quarantine_takes_no_part_until_it_is_removed_also_after_a_restart()
 
 #[test]
 fn a_follower_that_cannot_apply_an_entry_goes_into_quarantine_and_its_store_goes_on() {
-    let mut cluster = three_voters();
+    let mut cluster = three_voters(ClusterVersion::LATEST);
     overwrite(&cluster, SECOND, "a", b"\xff\xff\xff");
     let [expected, replacement] = ["1", "2"].map(|value| Some(Bytes::from(value)));
     let swap =
@@ -127,7 +127,7 @@ fn a_store_gives_up_keys_only_if_others_have_them_and_then_starts_in_quarantine(
         cluster.revive(store, disk);
         result
     };
-    let (mut cluster, lost) = (three_voters(), (engine_key("a"), engine_key("b")));
+    let (mut cluster, lost) = (three_voters(ClusterVersion::LATEST), (engine_key("a"), engine_key("b")));
     let own_rows = (Vec::new(), engine_key("b"));
     assert!(give_up(&mut cluster, THIRD, own_rows).is_err_and(|text| text.contains("describes its peers")));
     assert!(!is_quarantined(&cluster, THIRD));
@@ -137,4 +137,21 @@ fn a_store_gives_up_keys_only_if_others_have_them_and_then_starts_in_quarantine(
     let mut alone = Cluster::with_stores(1);
     alone.store(FIRST).raise_version(ClusterVersion::LATEST);
     assert_eq!(give_up(&mut alone, FIRST, lost), Err("region 2 has no other copy".to_owned()));
+}
+
+#[test]
+fn peers_in_quarantine_pass_their_longer_log_to_the_whole_copy_and_let_it_lead() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    cluster.cut(THIRD);
+    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+    for store in [FIRST, SECOND] {
+        let peer = cluster.status(store, RegionId::FIRST).expect("a peer lives there").peer;
+        assert_eq!(cluster.admin(store, AdminAction::Quarantine(peer.id)), Ok(()));
+    }
+    cluster.heal(THIRD);
+    cluster.advance(4 * WHILE);
+    assert_eq!(cluster.read(THIRD, get("a")), value("2"));
+    assert_eq!(cluster.put(THIRD, "b", "1"), Ok(Outcome::Done));
+    cluster.advance(WHILE);
+    assert_eq!([FIRST, SECOND].map(|store| cluster.stored(store, "b")), [None, None]);
 }

@@ -312,6 +312,7 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
             to,
             range: None,
             replicated_index: types::Index(0),
+            is_quarantined: false,
             message,
         })
     };

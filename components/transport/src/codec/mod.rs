@@ -216,14 +216,16 @@ pub(crate) fn decode_lane(number: i32) -> Result<Lane> {
 }
 
 fn encode_raft(envelope: RaftEnvelope) -> Result<wire::RaftMessage> {
-    let RaftEnvelope { region_id, from, to, range, replicated_index, message } = envelope;
-    PeerMessage { region_id, from, to, epoch: None, range, replicated_index, message }.try_into()
+    let RaftEnvelope { region_id, from, to, range, replicated_index, is_quarantined, message } = envelope;
+    let message = PeerMessage { region_id, from, to, epoch: None, range, replicated_index, message };
+    Ok(wire::RaftMessage { is_quarantined, ..message.try_into()? })
 }
 
 fn decode_raft(message: wire::RaftMessage) -> Result<RaftEnvelope> {
+    let is_quarantined = message.is_quarantined;
     let PeerMessage { region_id, from, to, epoch: _, range, replicated_index, message } =
         message.try_into()?;
-    Ok(RaftEnvelope { region_id, from, to, range, replicated_index, message })
+    Ok(RaftEnvelope { region_id, from, to, range, replicated_index, is_quarantined, message })
 }
 
 fn encode_heartbeat(heartbeat: StoreHeartbeat) -> wire::Beat {
@@ -367,6 +369,7 @@ mod tests {
             to: peer(2),
             range: Some(KeyRange::new("a", "b")),
             replicated_index: Index(5),
+            is_quarantined: true,
             message: Message { from: PeerId(1), to: PeerId(2), term: Term(3), body },
         })
     }

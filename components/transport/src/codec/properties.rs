@@ -65,6 +65,7 @@ fn message() -> impl Strategy<Value = StoreMessage> {
                 to,
                 range,
                 replicated_index: Index(id % 7),
+                is_quarantined: id % 3 == 0,
                 message,
             })
         },

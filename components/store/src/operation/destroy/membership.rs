@@ -179,7 +179,8 @@ impl Peer {
     /// Notes a message that only a leader sends: it shows that the region has this peer.
     pub(crate) fn note_contact(&mut self, now: Instant, message: &Message) {
         let is_of_leader = matches!(message.body, MessageBody::Append { .. } | MessageBody::Heartbeat { .. });
-        if is_of_leader && message.term >= self.group.term() {
+        // A peer in quarantine applies no removal and no merge, so it keeps asking.
+        if is_of_leader && !self.is_quarantined && message.term >= self.group.term() {
             self.contact.renew(now);
             // A leader that waits for agreements may fall asleep the next moment: it has not shown itself awake.
             if !matches!(message.body, MessageBody::Heartbeat { offers_sleep: true, .. }) {
@@ -191,7 +192,9 @@ impl Peer {
     /// Returns whether this peer leads a region that goes on. The leader of a sealed region may be left without the
     /// neighbour that was to absorb it.
     pub(crate) fn leads_on(&self) -> bool {
-        self.is_leader() && !self.operations.merge_part().is_some_and(MergePart::is_sealed)
+        self.is_leader()
+            && !self.is_quarantined
+            && !self.operations.merge_part().is_some_and(MergePart::is_sealed)
     }
 
     pub(crate) fn time_without_leader(&self, now: Instant) -> Duration {

@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use raft::{PeerStatus, Replication};
 use types::{Epoch, Index, Instant, MergeCommand, MergeStep, Region, RegionCommand, RegionId};
 
 use super::{Merge, MergeStage};
@@ -11,7 +10,7 @@ use crate::{
     Error,
     apply::AppliedNotice,
     handle::request::Responder,
-    limits::{CAUGHT_UP_ENTRIES, MERGE_FROZEN_MAX, MERGE_INTERVAL, MERGE_WAIT_MAX, SILENT_AFTER},
+    limits::{MERGE_FROZEN_MAX, MERGE_INTERVAL, MERGE_WAIT_MAX},
     merge_part::MergePart,
     operation::OperationMail,
     peer::{Peer, RoundOutput},
@@ -90,7 +89,8 @@ impl Peer {
         }
         // A peer whose first data comes after the source's peer there has ended could not absorb it.
         if !self.are_peers_near(now) {
-            let text = format!("a peer of region {} does not answer or is far behind", self.region_id);
+            let text =
+                format!("a peer of region {} is damaged, does not answer or is far behind", self.region_id);
             return responder.reply(Err(Error::Refused(text)));
         }
         let step = MergeStep::Hold { epoch: merge.epoch, source: (*source).clone() };
@@ -217,8 +217,7 @@ impl Peer {
         if !self.is_leader() {
             return None;
         }
-        let has_all = |peer: &PeerStatus| peer.match_index >= frozen;
-        if self.group.persisted_index() >= frozen && self.group.status().peers.iter().all(has_all) {
+        if self.group.persisted_index() >= frozen && self.copies(now, frozen).check_all().is_ok() {
             return Some(MergeStep::Seal);
         }
         let epoch = self.region()?.epoch;
@@ -245,14 +244,9 @@ impl Peer {
         }
     }
 
-    /// Returns whether every peer is heard and has nearly the whole log.
+    /// Returns whether every copy counts, and has nearly the whole log.
     fn are_peers_near(&self, now: Instant) -> bool {
-        let commit_index = self.group.commit_index();
-        self.group.status().peers.iter().all(|peer| {
-            peer.replication == Replication::Replicate
-                && commit_index.since(peer.match_index) <= CAUGHT_UP_ENTRIES
-                && now.since(peer.heard_at) <= SILENT_AFTER
-        })
+        self.copies(now, self.near_index()).check_all().is_ok()
     }
 
     /// Proposes a step, if this peer leads and knows all region commands before it. The next look repeats it otherwise.

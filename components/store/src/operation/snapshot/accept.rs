@@ -39,7 +39,11 @@ impl RaftWorker {
         }
         let peer = self.peers.get(&region_id).filter(|peer| peer.me.id == header.to.id);
         // Two snapshots may have been admitted while neither was there: the leader sends the second one again, later.
-        let can_take = peer.is_some_and(|peer| peer.can_take_snapshot());
+        let can_take = peer.is_some_and(|peer| {
+            peer.can_take_snapshot()
+                && !peer.is_silenced(&self.shared)
+                && !peer.has_diverged_from(header.from.id)
+        });
         let reserved = if can_take { self.shared.meta.reserve(&received.header.region) } else { None };
         let Some(absorbed) = reserved else {
             return self.out.operations.snapshots.push(SnapshotMail::Finished { files: received.files });
@@ -55,8 +59,10 @@ impl RaftWorker {
 
 impl Peer {
     /// Asks the snapshot worker to send this region's data to a peer that lacks log entries which are truncated here.
-    pub(in crate::operation) fn send_snapshot(&self, to: PeerId, out: &mut RoundOutput) {
-        if let Some(to) = self.find_identity(to) {
+    pub(in crate::operation) fn send_snapshot(&mut self, now: Instant, to: PeerId, out: &mut RoundOutput) {
+        if self.is_quarantined {
+            self.group.report_snapshot(now, to, raft::SnapshotOutcome::Failed);
+        } else if let Some(to) = self.find_identity(to) {
             let (from, term) = (self.me, self.group.term());
             out.operations.snapshots.push(SnapshotMail::Send { region_id: self.region_id, from, to, term });
         }
@@ -71,10 +77,7 @@ impl Peer {
     /// applier has stopped at a command, for the effects of their records enter the KV engine in the order of the
     /// records. The leader sends a snapshot that is not taken again.
     fn can_take_snapshot(&self) -> bool {
-        !self.has_undecided_snapshot()
-            && !self.is_installing()
-            && self.operations.reached.is_none()
-            && !self.is_quarantined
+        !self.has_undecided_snapshot() && !self.is_installing() && self.operations.reached.is_none()
     }
 
     /// Returns whether Raft has still to decide on a snapshot that has arrived.

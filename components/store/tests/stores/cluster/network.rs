@@ -152,6 +152,7 @@ impl Cluster {
             to,
             range: None,
             replicated_index: types::Index(0),
+            is_quarantined: false,
             message,
         })
     }

@@ -1,0 +1,57 @@
+//! A leader's facts about the copies of its region. Placement decides on reports that are seconds old, so the leader asks
+//! [`Copies`] again before it proposes a step.
+
+use raft::Replication;
+use types::{Copies, CopyFacts, Index, Instant, PeerId, PeerIdentity};
+
+use super::Peer;
+use crate::limits::{CAUGHT_UP_ENTRIES, SILENT_AFTER};
+
+impl Peer {
+    /// Returns the copies of the configuration in force. `asked_at` is the commit index at the time of the question.
+    pub(crate) fn copies(
+        &self,
+        now: Instant,
+        asked_at: Index,
+    ) -> Copies<'_, impl Fn(&PeerIdentity) -> CopyFacts> {
+        let (others, due) = (self.group.status().peers, asked_at.max(self.due_index()));
+        let facts = move |peer: &PeerIdentity| {
+            // The status lacks only the leader itself, and peers that are still to be added.
+            let other = others.iter().find(|other| other.id == peer.id);
+            CopyFacts {
+                // A peer that has acknowledged nothing in this term has not been heard, whatever the time says.
+                is_heard: other
+                    .is_none_or(|it| it.match_index > Index(0) && now.since(it.heard_at) <= SILENT_AFTER),
+                is_current: other
+                    .is_none_or(|it| it.match_index >= due && it.replication != Replication::Snapshot),
+                is_whole: !self.is_in_quarantine(peer.id),
+            }
+        };
+        let peers = self.group.configurations().last().map_or(&[][..], |(_, change)| &change.peers);
+        // Only placement compares the copies.
+        Copies { peers, is_disputed: false, facts }
+    }
+
+    /// Returns the index that a peer needs if writes are about to wait for it.
+    pub(crate) fn near_index(&self) -> Index {
+        Index(self.group.commit_index().0.saturating_sub(CAUGHT_UP_ENTRIES))
+    }
+
+    /// Returns whether this peer is in quarantine, or another one by its last message.
+    pub(crate) fn is_in_quarantine(&self, id: PeerId) -> bool {
+        if id == self.me.id {
+            self.is_quarantined
+        } else {
+            self.hints.iter().any(|hints| hints.quarantined.contains(&id))
+        }
+    }
+
+    pub(super) fn note_quarantine(&mut self, id: PeerId, is_quarantined: bool) {
+        if is_quarantined != self.is_in_quarantine(id) {
+            let (members, known) =
+                (self.group.configuration().peers(), &mut self.hints.get_or_insert_default().quarantined);
+            known.retain(|other| *other != id && members.contains(other));
+            known.extend(is_quarantined.then_some(id));
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The one place that says which copies of a region count, and whether the region can spare one.
+//!
+//! A copy *counts* if it is heard, whole and undisputed, and has what was committed when the question was asked. Placement, the
+//! region's leader and the operator's commands each bring the facts that they have.
+
+use crate::{PeerIdentity, PeerRole, StoreId};
+
+/// The facts about one copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CopyFacts {
+    pub is_heard: bool,
+    /// True if its log has what was committed when the question was asked.
+    pub is_current: bool,
+    /// False if its data is known to be damaged. It may still vote and acknowledge.
+    pub is_whole: bool,
+}
+
+/// The copies of a region, with a function that returns the facts about each.
+pub struct Copies<'a, F> {
+    pub peers: &'a [PeerIdentity],
+    /// True if they differ, and it is not known which are right.
+    pub is_disputed: bool,
+    pub facts: F,
+}
+
+/// The reason why a region keeps its copies as they are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Objection {
+    #[error(
+        "its copies differ: find the wrong one with `sheaf region verify`, and remove it with `sheaf region remove-peer`"
+    )]
+    Disputed,
+    #[error("most of its voters are on silent stores: start those stores")]
+    NoMajority,
+    #[error("most of the voters that it would keep are silent or behind")]
+    NoMajorityLeft,
+    #[error("it would keep no copy that is heard, whole and up to date")]
+    LastCopy,
+    #[error("it would have to rely on its copy on store {0}, which is silent, behind or damaged")]
+    Unreliable(StoreId),
+}
+
+impl CopyFacts {
+    /// The facts about a copy without a flaw.
+    pub const SOUND: CopyFacts = CopyFacts { is_heard: true, is_current: true, is_whole: true };
+
+    /// Returns the copy's worth to its region. Of too many copies, those of the least worth go.
+    #[must_use]
+    pub fn worth(self) -> u8 {
+        match self {
+            CopyFacts::SOUND => 3,
+            CopyFacts { is_whole: false, .. } => 0,
+            CopyFacts { is_heard: false, .. } => 1,
+            CopyFacts { is_current: false, .. } => 2,
+        }
+    }
+}
+
+impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
+    pub fn counts(&self, peer: &PeerIdentity) -> bool {
+        !self.is_disputed && (self.facts)(peer) == CopyFacts::SOUND
+    }
+
+    /// Returns the number of voters that count. One that a joint configuration is about to drop does not.
+    pub fn count(&self) -> usize {
+        voters(self.peers).filter(|peer| self.counts(peer)).count()
+    }
+
+    /// Returns whether the copies that count are a majority without those on some stores.
+    pub fn can_spare(&self, is_gone: impl Fn(StoreId) -> bool) -> bool {
+        has_majority(self.peers, |peer| !is_gone(peer.store_id) && self.counts(peer))
+    }
+
+    /// Checks that every copy counts. A merge needs that: it gives a region the flaws of both.
+    pub fn check_all(&self) -> Result<(), Objection> {
+        match self.peers.iter().find(|peer| !self.counts(peer)) {
+            None => Ok(()),
+            Some(_) if self.is_disputed => Err(Objection::Disputed),
+            Some(peer) => Err(Objection::Unreliable(peer.store_id)),
+        }
+    }
+
+    /// Checks that the region may go to these voters and learners. The leader promotes a peer only once it counts, so the
+    /// check takes that for granted.
+    pub fn check_change(&self, goal: &[PeerIdentity]) -> Result<(), Objection> {
+        let is_new = |peer: &PeerIdentity| voters(self.peers).all(|voter| voter.id != peer.id);
+        let after = |peer: &PeerIdentity| if is_new(peer) { CopyFacts::SOUND } else { (self.facts)(peer) };
+        if self.is_disputed {
+            return Err(Objection::Disputed);
+        } else if !has_majority(self.peers, |peer| (self.facts)(peer).is_heard) {
+            return Err(Objection::NoMajority);
+        } else if !self.peers.iter().any(|peer| self.counts(peer))
+            || voters(goal).all(|peer| after(peer) != CopyFacts::SOUND)
+        {
+            return Err(Objection::LastCopy);
+        } else if !has_majority(goal, |peer| after(peer).is_heard && after(peer).is_current) {
+            return Err(Objection::NoMajorityLeft);
+        }
+        let is_kept_for_better = |peer: &PeerIdentity| {
+            let is_better = |other: &&PeerIdentity| after(other).worth() > after(peer).worth();
+            voters(goal).filter(is_better).count() < voters(self.peers).filter(is_better).count()
+        };
+        let is_unreliable = |peer: &&PeerIdentity| {
+            if is_new(peer) { !(self.facts)(peer).is_whole } else { is_kept_for_better(peer) }
+        };
+        voters(goal).find(is_unreliable).map_or(Ok(()), |peer| Err(Objection::Unreliable(peer.store_id)))
+    }
+}
+
+/// Returns whether a majority of the voters passes a test: in both halves of a joint configuration.
+pub fn has_majority(peers: &[PeerIdentity], passes: impl Fn(&PeerIdentity) -> bool) -> bool {
+    [PeerRole::IncomingVoter, PeerRole::DemotingVoter].into_iter().all(|changing| {
+        let half = || peers.iter().filter(|peer| [PeerRole::Voter, changing].contains(&peer.role));
+        2 * half().filter(|peer| passes(peer)).count() > half().count()
+    })
+}
+
+fn voters(peers: &[PeerIdentity]) -> impl Iterator<Item = &PeerIdentity> {
+    peers.iter().filter(|peer| matches!(peer.role, PeerRole::Voter | PeerRole::IncomingVoter))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Objection::*, *};
+    use crate::PeerId;
+
+    fn on(stores: impl IntoIterator<Item = u64>) -> Vec<PeerIdentity> {
+        stores
+            .into_iter()
+            .map(|id| PeerIdentity { id: PeerId(id), store_id: StoreId(id), role: PeerRole::Voter })
+            .collect()
+    }
+
+    /// Checks a change of voters on the stores from 0 on. Each is fine (`.`), silent, behind or damaged.
+    fn change(states: &str, goal: &[u64]) -> Result<(), Objection> {
+        let facts = |peer: &PeerIdentity| {
+            let is_not = |letter| !(0..).zip(states.chars()).any(|it| it == (peer.id.0, letter));
+            CopyFacts { is_heard: is_not('s'), is_current: is_not('b'), is_whole: is_not('d') }
+        };
+        Copies { peers: &on(0..states.len() as u64), is_disputed: false, facts }
+            .check_change(&on(goal.iter().copied()))
+    }
+
+    #[test]
+    fn the_worst_copies_go_first() {
+        assert_eq!(change("...ss", &[0, 1, 2]), Ok(()));
+        assert_eq!(change("...ss", &[0, 1, 3]), Err(Unreliable(StoreId(3))));
+        assert_eq!(change("..bss", &[0, 1, 3]), Err(Unreliable(StoreId(3))));
+        assert_eq!(change("...ss", &[0, 3, 4]), Err(NoMajorityLeft));
+        assert_eq!(change("..d", &[0, 2]), Err(Unreliable(StoreId(2))));
+        assert_eq!(change("..s", &[1, 2, 7]), Ok(()), "a move leaves as many sound copies");
+        assert_eq!(change(".ss", &[0]), Err(NoMajority));
+    }
+
+    #[test]
+    fn damaged_copies_vote_and_are_never_the_last_ones() {
+        assert_eq!(change(".dd", &[0, 1]), Ok(()));
+        assert_eq!(change(".dd", &[1, 2]), Err(LastCopy));
+        assert_eq!(change("ddd", &[0, 1, 7]), Err(LastCopy));
+        assert_eq!(change(".ds", &[0, 2]), Err(NoMajorityLeft));
+    }
+
+    #[test]
+    fn no_copy_of_a_disputed_region_counts() {
+        let copies =
+            Copies { peers: &on(0..3), is_disputed: true, facts: |_: &PeerIdentity| CopyFacts::SOUND };
+        assert_eq!((copies.count(), copies.can_spare(|_| false)), (0, false));
+        assert_eq!([copies.check_all(), copies.check_change(&on(0..4))], [Err(Disputed); 2]);
+    }
+}

@@ -1,0 +1,124 @@
+//! The reasons for which a store should lead nothing now.
+
+/// A reason for which a store should lead nothing now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u32)]
+pub enum Reason {
+    /// It is being stopped.
+    Stopping = 1,
+    /// Its wall clock differs from those of a majority of stores.
+    ClockOff = 1 << 1,
+    /// Its disk has no more room than the reserve.
+    DiskFull = 1 << 2,
+    /// An apply worker has not ended a round for long: the data engine stalls.
+    ApplyStuck = 1 << 3,
+    /// The log writer has not ended a write for long: the disk hangs.
+    LogStuck = 1 << 4,
+    /// An operator has asked for it.
+    Resigned = 1 << 5,
+    /// It has a damaged peer.
+    Damaged = 1 << 6,
+    /// Its fsyncs take much longer than those of the other stores.
+    Slow = 1 << 7,
+}
+
+/// The reasons for which a store should lead nothing now. Without any, it is fit to lead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Unfitness(u32);
+
+impl Reason {
+    /// Every reason.
+    pub const ALL: [Reason; 8] = [
+        Reason::Stopping,
+        Reason::ClockOff,
+        Reason::DiskFull,
+        Reason::ApplyStuck,
+        Reason::LogStuck,
+        Reason::Resigned,
+        Reason::Damaged,
+        Reason::Slow,
+    ];
+
+    /// Returns the label of its metric.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Reason::Stopping => "stopping",
+            Reason::ClockOff => "clock_off",
+            Reason::DiskFull => "disk_full",
+            Reason::ApplyStuck => "apply_stuck",
+            Reason::LogStuck => "log_stuck",
+            Reason::Resigned => "resigned",
+            Reason::Damaged => "damaged",
+            Reason::Slow => "slow",
+        }
+    }
+
+    /// Returns whether the store follows as well as any other, so that its copies count.
+    #[must_use]
+    pub fn is_harmless(self) -> bool {
+        match self {
+            Reason::ClockOff | Reason::Resigned | Reason::Slow => true,
+            Reason::Stopping | Reason::DiskFull | Reason::ApplyStuck | Reason::LogStuck | Reason::Damaged => {
+                false
+            }
+        }
+    }
+
+    /// Returns the same for a name. A reason of a later version is not known to be harmless.
+    #[must_use]
+    pub fn is_harmless_name(name: &str) -> bool {
+        Reason::ALL.into_iter().any(|reason| reason.name() == name && reason.is_harmless())
+    }
+
+    /// Returns the fault, and the remedy for the operator.
+    #[must_use]
+    pub fn advice(self) -> &'static str {
+        match self {
+            Reason::Stopping => "it is being stopped",
+            Reason::ClockOff => {
+                "its wall clock differs from those of most stores: check the time synchronisation of this machine"
+            }
+            Reason::DiskFull => "its disk is full: make room on the device of the data directory",
+            Reason::ApplyStuck => {
+                "its data engine does not finish a write: look at the disk's load and at compactions"
+            }
+            Reason::LogStuck => "its disk does not finish a write of the log: check the device",
+            Reason::Resigned => "an operator has drained its leaders",
+            Reason::Damaged => "its data is damaged: check the device",
+            Reason::Slow => "its disk is slow: check the device",
+        }
+    }
+}
+
+impl Unfitness {
+    /// Restores the reasons from [`Unfitness::bits`]. It keeps the reasons of later versions, which count as well.
+    #[must_use]
+    pub fn from_bits(bits: u32) -> Unfitness {
+        Unfitness(bits)
+    }
+
+    /// Returns one bit for each reason.
+    #[must_use]
+    pub fn bits(self) -> u32 {
+        self.0
+    }
+
+    /// Returns whether there is no reason.
+    #[must_use]
+    pub fn is_fit(self) -> bool {
+        self.0 == 0
+    }
+
+    /// Returns whether this is one of the reasons.
+    #[must_use]
+    pub fn has(self, reason: Reason) -> bool {
+        self.0 & reason as u32 != 0
+    }
+
+    /// Adds a reason if `is_given`.
+    #[must_use]
+    pub fn and(self, reason: Reason, is_given: bool) -> Unfitness {
+        Unfitness(self.0 | if is_given { reason as u32 } else { 0 })
+    }
+}
