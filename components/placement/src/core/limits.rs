@@ -284,6 +284,9 @@ pub const TRANSFER_DEADLINE: Duration = Duration::from_secs(10);
 /// An operation without any progress fails after this time.
 pub const OPERATION_STALLED_AFTER: Duration = Duration::from_secs(180);
 
+/// An operation that has made no progress for this long fails if its region cannot spare a copy. A restart is shorter.
+pub const OBJECTION_WAIT: Duration = Duration::from_secs(15);
+
 /// After an operation has ended early, the placement leader tells the region's leader for this time to stop.
 pub const STOP_REPEAT: Duration = Duration::from_secs(30);
 

@@ -126,6 +126,8 @@ pub(crate) struct Verified {
     pub at: WallTime,
     /// True if a difference was found since.
     pub is_disputed: bool,
+    /// The beginning of the first comparison that has found it. Zero: there is none, or it is not known.
+    pub disputed_at: WallTime,
 }
 
 /// The rows as last read and committed, byte for byte. They make the conditions of a transaction.

@@ -12,7 +12,7 @@ use crate::core::{
     rows::{Row, RowKey, Verified, decode_number, decode_stores, encode_number, encode_stores},
 };
 
-proto::messages! { Verified => wire::VerifiedRow { at as at_millis, is_disputed } }
+proto::messages! { Verified => wire::VerifiedRow { at as at_millis, is_disputed, disputed_at as disputed_at_millis } }
 proto::message_fields! { OperationStatus => wire::OperationRow, RegionGoal => wire::Goal }
 
 impl Row {

@@ -1,6 +1,6 @@
 //! Changes that operators request: the placement leader checks them against the region as it is, and makes them operations.
 
-use types::{Goal, PeerIdentity, PeerRole, Region, StoreId, StoreState};
+use types::{Goal, Objection, PeerIdentity, PeerRole, Region, StoreId, StoreState};
 
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
@@ -69,6 +69,7 @@ impl Serving {
         }
         self.check_free(region)?;
         let (region, goal) = self.goal_of(region, change)?;
+        self.check_goal(region, &goal, true).map_err(|objection| refusal(region, objection))?;
         let count_max = operations_running_max(self.registry.members().count());
         if self.operations.running().len() + begun_count >= count_max {
             return Err(Error::Busy { reason: format!("{count_max} operations are running") });
@@ -186,4 +187,11 @@ impl Serving {
         }
         Err(Error::Invalid(format!("store {id} has not reported for a while: nothing can move there")))
     }
+}
+
+/// Returns the answer to an operator whose change a region cannot afford. The agent repeats the request while stores may return
+/// or catch up.
+pub(super) fn refusal(region: &Region, objection: Objection) -> Error {
+    let reason = format!("region {} cannot change: {objection}", region.id);
+    if objection == Objection::Disputed { Error::Invalid(reason) } else { Error::Unavailable { reason } }
 }

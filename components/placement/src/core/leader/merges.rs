@@ -1,9 +1,9 @@
 //! Merges at the placement leader. One operation holds both regions, and the leader of the left one carries it out. If
 //! an operator names regions on different stores, the operation first moves the smaller one.
 
-use types::{Feature, Goal, PeerRole, Region, RegionId, StoreId, WallTime};
+use types::{Feature, Goal, Objection, PeerRole, Region, RegionId, StoreId, WallTime};
 
-use super::{serving::Serving, transact::Transaction};
+use super::{changes::refusal, serving::Serving, transact::Transaction};
 use crate::core::{
     api::{Error, OperationState, Result},
     limits::{MERGE_BYTES_MAX, MERGE_SPLIT_PART, TRANSFER_DEADLINE},
@@ -25,6 +25,9 @@ impl Serving {
             return refuse("are not neighbours: `sheaf region list` shows them in the order of their keys");
         }
         self.check_free(other)?;
+        if let Some(disputed) = [region, other].into_iter().find(|it| self.verified_of(it.id).is_disputed) {
+            return Err(refusal(disputed, Objection::Disputed));
+        }
         let size_of = |region: &Region| self.soft.size(region.id).map(|size| size.size_bytes);
         let (staying, moving) =
             if size_of(target) < size_of(source) { (source, target) } else { (target, source) };
@@ -65,6 +68,11 @@ impl Serving {
                 txn,
             );
         };
+        // The leaders wait for copies that are behind, but know of no dispute.
+        if let Err(objection @ Objection::Disputed) = self.check_goal(target, &Goal::absorbing(source), true)
+        {
+            return self.draft_end(moved, OperationState::Failed, objection.to_string(), txn);
+        }
         let deadline = WallTime(self.now.wall.0 + TRANSFER_DEADLINE.as_secs() * 1_000);
         let (region_id, goal, epoch) = (target.id, Goal::absorbing(source), target.epoch);
         txn.begin(

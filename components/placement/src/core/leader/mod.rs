@@ -14,6 +14,7 @@
 mod awaited;
 mod calls;
 mod changes;
+mod copies;
 mod load;
 mod merges;
 mod operations;

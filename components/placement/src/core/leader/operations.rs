@@ -39,7 +39,8 @@ impl Serving {
         self.follow_load(&mut plan);
         self.stuck_stores.note(self.now, &plan);
         for Change { region_id, goal, why } in std::mem::take(&mut plan.goals) {
-            let Some(region) = self.find_region(region_id).cloned() else { continue };
+            let region = self.find_region(region_id).filter(|it| self.check_goal(it, &goal, false).is_ok());
+            let Some(region) = region.cloned() else { continue };
             let drafted = if txn.has_room() { self.draft(&region, goal, 0, None) } else { None };
             let Some(operation) = drafted else {
                 // The next transaction has room and ids.
@@ -74,7 +75,8 @@ impl Serving {
                 _ if operation.goal.absorbs().is_some() => self.merge_outcome(operation),
                 Some(region) => {
                     let ended = how_ended(self.now, operation, &region, &mut self.soft)
-                        .or_else(|| self.outdated_transfer(operation));
+                        .or_else(|| self.outdated_transfer(operation))
+                        .or_else(|| self.objected(operation, &region));
                     if ended.is_none() && self.soft.is_newly_stuck(self.now, operation.id) {
                         let reason = self.status_of(operation).reason;
                         tracing::info!(operation = operation.id, region = %region.id, reason, "an operation makes no progress");

@@ -206,6 +206,11 @@ impl Soft {
         }
     }
 
+    /// Returns the peers that a region's leader has reported as down, and as behind.
+    pub(super) fn troubled_peers(&self, region: &Region) -> [&[PeerId]; 2] {
+        self.leader_of(region).map_or([&[], &[]], |leader| [&leader.down_peers, &leader.pending_peers])
+    }
+
     /// Returns the size of a region; `None`: no leader has reported it.
     pub(super) fn size(&self, region_id: RegionId) -> Option<RegionSize> {
         self.leaders.get(&region_id).map(|leader| leader.size)
@@ -227,6 +232,10 @@ impl Soft {
             *step = new;
         }
         step.at
+    }
+
+    pub(super) fn time_without_progress(&self, now: Now, id: u64) -> Duration {
+        self.steps.get(&id).map_or(Duration::ZERO, |step| now.monotonic.since(step.at))
     }
 
     /// Returns, once for each stop, whether an operation has made no progress for a while. The caller logs it.

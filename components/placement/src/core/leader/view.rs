@@ -43,12 +43,15 @@ impl Serving {
             placement_group_changing: group_operation.map(|operation| operation.age(self.now.wall)),
             regions: Vec::with_capacity(self.directory.regions().len()),
             busy: self.soft.loads.busy(self.now.monotonic),
-            damaged: self
+            damaged: self.soft.scrubs.removable_peers(),
+            disputed: self.verified.iter().filter(|(_, row)| row.is_disputed).map(|(id, _)| *id).collect(),
+            compared: self.soft.scrubs.compared_regions(),
+            group_troubled_peers: self
                 .soft
-                .scrubs
-                .damaged_peers()
-                .map(|peer| (peer.peer_id, peer.is_quarantined))
-                .collect(),
+                .placement_group
+                .as_ref()
+                .map(|it| self.soft.troubled_peers(it))
+                .unwrap_or_default(),
             voter_count: self.voter_count(),
             is_trimming: self.settings.is_trimming,
             merge_bytes_max: self.merge_bytes_max(),

@@ -6,6 +6,7 @@
 //! script in `testdata`.
 
 mod balance;
+mod damage;
 mod exchange;
 mod leaders;
 mod load;
@@ -23,7 +24,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use types::{Balance, Balancing, Goal, PeerId, PeerRole, Region, RegionId, StoreId, StoreState};
+use types::{
+    Balance, Balancing, Copies, CopyFacts, Goal, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId,
+    StoreState,
+};
 
 use self::movable::Movable;
 pub(crate) use self::{
@@ -49,8 +53,14 @@ pub(crate) struct ClusterView<'a> {
     pub wanted_learners: BTreeSet<PeerId>,
     /// The regions with many requests.
     pub busy: BTreeMap<RegionId, Busy>,
-    /// The damaged peers, with `true` for those in quarantine.
+    /// The damaged peers, with `true` for those that may go: they are in quarantine, and another copy has proven whole.
     pub damaged: BTreeMap<PeerId, bool>,
+    /// The regions whose copies differ.
+    pub disputed: BTreeSet<RegionId>,
+    /// The regions whose copies are being compared.
+    pub compared: BTreeSet<RegionId>,
+    /// The [`RegionSummary::troubled_peers`] of the placement group.
+    pub group_troubled_peers: [&'a [PeerId]; 2],
     /// The number of voters that a region should have. The placement group has its own rule.
     pub voter_count: usize,
     /// True if a region with more voters loses them.
@@ -158,6 +168,7 @@ pub(crate) fn plan(mut view: ClusterView<'_>, scatters: Vec<Scatter>) -> Plan {
         return plan;
     }
     plan.has_seen_all = view.budget > 0;
+    view.keep_sound_regions();
     locality::spread(&mut view, &mut plan.goals);
     locality::prefer_leaders(&mut view, &mut plan.goals);
     for asked in scatters {
@@ -197,6 +208,30 @@ impl ClusterView<'_> {
         static UNKNOWN: LazyLock<StoreSummary> =
             LazyLock::new(|| StoreSummary { state: StoreState::Removed, ..StoreSummary::default() });
         self.stores.get(&id).unwrap_or_else(|| &UNKNOWN)
+    }
+
+    /// Returns the copies of a region with these peers that are down, and behind.
+    fn copies<'a>(
+        &'a self,
+        region: &'a Region,
+        [down, pending]: [&'a [PeerId]; 2],
+    ) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
+        let facts = move |peer: &PeerIdentity| CopyFacts {
+            is_heard: self.store(peer.store_id).is_heard() && !down.contains(&peer.id),
+            is_current: !pending.contains(&peer.id),
+            is_whole: !self.damaged.contains_key(&peer.id),
+        };
+        Copies { peers: &region.peers, is_disputed: self.disputed.contains(&region.id), facts }
+    }
+
+    /// Leaves the regions to repair whose copies are damaged, differ, or may be about to.
+    fn keep_sound_regions(&mut self) {
+        self.regions.retain(|RegionSummary { region, .. }| {
+            !self.disputed.contains(&region.id)
+                && !self.compared.contains(&region.id)
+                && (self.damaged.is_empty()
+                    || region.peers.iter().all(|peer| !self.damaged.contains_key(&peer.id)))
+        });
     }
 
     /// Adds the goals that `find` returns for regions, as far as the budget allows. Later schedulers do not see these regions.

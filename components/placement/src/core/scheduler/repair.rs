@@ -4,8 +4,6 @@
 //! - The number of voters is odd: an even number survives no more failures than the odd one below, and costs a copy more. So
 //!   a cluster of two stores keeps one voter a region.
 //! - The placement group has three voters, five in a cluster of five stores or more, and no fewer than other regions.
-//! - A peer in quarantine is removed while a majority of the voters is sound and live. Then the region gets a new voter, which
-//!   may be on the same store.
 //! - A voter on a store that drains, is lost or was removed is replaced. It stays until there is a store for its replacement,
 //!   except on a removed store.
 //! - A voter on a store that is merely silent stays: the store may return, and its data are worth more than a new copy.
@@ -14,12 +12,11 @@
 //! - A learner that neither an operator nor a running operation wants is left over from an operation that ended early. It is
 //!   removed.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, fmt, time::Duration};
 
-use types::{Goal, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreState};
+use types::{Goal, Objection, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, StoreState};
 
-use super::{Change, ClusterView, Plan, tie_break};
-use crate::core::need::has_live_majority;
+use super::{Change, ClusterView, Plan, damage, tie_break};
 
 const PLACEMENT_VOTERS_MIN: usize = 3;
 const PLACEMENT_VOTERS_MAX: usize = 5;
@@ -27,8 +24,8 @@ const PLACEMENT_VOTERS_MAX: usize = 5;
 /// The reason why a voter stays on a store that should have none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Obstacle {
-    #[error("most of its voters are on silent stores: start those stores")]
-    NoMajority,
+    #[error(transparent)]
+    Objection(#[from] Objection),
     #[error("its voter on store {0} is needed, and that store is silent")]
     Silent(StoreId),
     /// Every other store has a voter of the region already, drains or is silent.
@@ -56,7 +53,7 @@ pub(crate) struct Stuck {
 pub(super) fn repair(view: &mut ClusterView<'_>, Plan { goals, stuck, .. }: &mut Plan) {
     if view.placement_group_changing.is_none()
         && let Some(group) = view.placement_group
-        && let Some(change) = goal_or_note(group, view, stuck)
+        && let Some(change) = goal_or_note(group, view.group_troubled_peers, view, stuck)
     {
         // The group's head start begins now: no other change does.
         view.placement_group_changing = Some(Duration::ZERO);
@@ -74,7 +71,7 @@ pub(super) fn repair(view: &mut ClusterView<'_>, Plan { goals, stuck, .. }: &mut
         // Every look visits all regions, and nearly all of them are complete.
         let is_complete =
             view.damaged.is_empty() && peers.len() == view.voter_count && peers.iter().all(is_fine);
-        if is_complete { None } else { goal_or_note(summary.region, view, stuck) }
+        if is_complete { None } else { goal_or_note(summary.region, summary.troubled_peers, view, stuck) }
     });
 }
 
@@ -92,13 +89,18 @@ pub(crate) fn provisional_voters_max(voter_count: usize) -> usize {
 /// Returns the region's goal, if it has to change. Notes the obstacle for each voter that should go and stays.
 fn goal_or_note(
     region: &Region,
+    troubled: [&[PeerId]; 2],
     view: &mut ClusterView<'_>,
     stuck: &mut BTreeMap<StoreId, Stuck>,
 ) -> Option<Change> {
-    if region.peers.iter().any(|peer| view.damaged.get(&peer.id) == Some(&true)) {
-        return without_quarantined(region, view);
-    }
-    let obstacle = match goal_for(region, view) {
+    let goal = if region.configuration().is_joint() {
+        Ok(None)
+    } else if let Some(change) = damage::heal(region, troubled, view) {
+        Ok(Some(change))
+    } else {
+        goal_for(region, troubled, view)
+    };
+    let obstacle = match goal {
         Ok(goal) => return goal,
         Err(obstacle) => obstacle,
     };
@@ -109,27 +111,12 @@ fn goal_or_note(
     None
 }
 
-/// Returns the removal of a region's peers in quarantine, if the others can do without them.
-fn without_quarantined(region: &Region, view: &ClusterView<'_>) -> Option<Change> {
-    let is_sound = |id| {
-        view.store(id).is_live && region.find_peer_on(id).is_some_and(|it| !view.damaged.contains_key(&it.id))
-    };
-    if region.configuration().is_joint() || !has_live_majority(region, is_sound) {
-        return None;
-    }
-    let (leaving, peers): (Vec<PeerIdentity>, _) =
-        region.peers.iter().partition(|peer| view.damaged.get(&peer.id) == Some(&true));
-    let sound_count = voters_of(region).into_iter().filter(|id| is_sound(*id)).count();
-    let why =
-        format!("its copy on store {} is damaged, and {sound_count} copies are sound", leaving[0].store_id);
-    Some(Change::new(region, Goal::Peers(peers), why))
-}
-
 /// Returns the peers that the region should have, unless it has them.
-fn goal_for(region: &Region, view: &mut ClusterView<'_>) -> Result<Option<Change>, Obstacle> {
-    if region.configuration().is_joint() {
-        return Ok(None);
-    }
+fn goal_for(
+    region: &Region,
+    troubled: [&[PeerId]; 2],
+    view: &mut ClusterView<'_>,
+) -> Result<Option<Change>, Obstacle> {
     let voters = voters_of(region);
     let (mut staying, leaving): (Vec<StoreId>, Vec<StoreId>) =
         voters.iter().copied().partition(|id| view.store(*id).keeps());
@@ -145,7 +132,7 @@ fn goal_for(region: &Region, view: &mut ClusterView<'_>) -> Result<Option<Change
     }
     if is_group || view.is_trimming {
         // The placement group shrinks with the cluster. Else regions keep the voters that an operator has added.
-        view.keep_best(region, &mut staying, wanted);
+        view.keep_best(region, troubled, &mut staying, wanted);
     }
     let count_min = voters.len().min(wanted);
     let arriving = arriving(region, &staying, count_min, wanted, view);
@@ -158,9 +145,8 @@ fn goal_for(region: &Region, view: &mut ClusterView<'_>) -> Result<Option<Change
     if is_as_it_is || goal.is_empty() {
         return view.obstacle(region).map_or(Ok(None), Err);
     }
-    if !has_live_majority(region, |id| view.store(id).is_live) {
-        return Err(Obstacle::NoMajority);
-    }
+    let peers = Goal::on_stores(region, &goal, &view.staying_learners(region, &goal));
+    view.copies(region, troubled).check_change(peers.peers())?;
     if let Some(id) = goal.iter().find(|id| !view.store(**id).is_live) {
         return Err(Obstacle::Silent(*id));
     }
@@ -186,8 +172,7 @@ fn goal_for(region: &Region, view: &mut ClusterView<'_>) -> Result<Option<Change
             .into_iter()
             .for_each(|store| store.peer_count = store.peer_count.saturating_sub(1));
     }
-    let learners = view.staying_learners(region, &goal);
-    Ok(Some(Change::new(region, Goal::on_stores(region, &goal, &learners), why)))
+    Ok(Some(Change::new(region, peers, why)))
 }
 
 /// Returns the stores of a region's voters, without those that a joint configuration adds or demotes.
@@ -224,7 +209,7 @@ fn arriving(
 
 /// Returns the candidate with the least colocation beside these voters, on their way to `count`. If all such stores are
 /// busy, the region waits for them: a voter in the wrong zone would have to move again.
-fn next_voter(
+pub(super) fn next_voter(
     voters: &[StoreId],
     count: usize,
     candidates: &[StoreId],
@@ -241,9 +226,10 @@ fn next_voter(
 
 /// Returns the stores that may get a voter of the region, the best first. A store with a learner of the region has the data
 /// already.
-fn candidates(region: &Region, view: &ClusterView<'_>) -> Vec<StoreId> {
+pub(super) fn candidates(region: &Region, view: &ClusterView<'_>) -> Vec<StoreId> {
     let voters = voters_of(region);
-    let is_candidate = |id: &StoreId| view.store(*id).has_room() && !voters.contains(id);
+    let is_damaged = |id| region.find_peer_on(id).is_some_and(|peer| view.damaged.contains_key(&peer.id));
+    let is_candidate = |id: &StoreId| view.store(*id).has_room() && !voters.contains(id) && !is_damaged(*id);
     let mut candidates: Vec<StoreId> = view.stores.keys().copied().filter(is_candidate).collect();
     candidates.sort_by_cached_key(|id| {
         let has_learner = region.find_peer_on(*id).is_some();
@@ -265,17 +251,17 @@ impl ClusterView<'_> {
 
     /// Keeps at most `count` stores. Sound copies on live stores that are not provisional go before others, then those that keep
     /// the voters apart, then those on the emptiest stores.
-    fn keep_best(&self, region: &Region, stores: &mut Vec<StoreId>, count: usize) {
+    fn keep_best(&self, region: &Region, troubled: [&[PeerId]; 2], stores: &mut Vec<StoreId>, count: usize) {
         if stores.len() <= count {
             return;
         }
+        let copies = self.copies(region, troubled);
         for at in 0..stores.len() {
             let rank = |id: &StoreId| {
                 let store = self.store(*id);
-                let is_damaged =
-                    region.find_peer_on(*id).is_some_and(|peer| self.damaged.contains_key(&peer.id));
+                let worth = region.find_peer_on(*id).map(|peer| (copies.facts)(&peer).worth());
                 let colocation = self.colocation(&[&stores[..at], &[*id]].concat());
-                (is_damaged, !store.is_live, store.is_provisional, colocation, store.fullness(), *id)
+                (Reverse(worth), store.is_provisional, colocation, store.fullness(), *id)
             };
             let best = (at..stores.len()).min_by_key(|place| rank(&stores[*place])).unwrap_or(at);
             stores.swap(at, best);

@@ -3,9 +3,11 @@
 //!
 //! - A missing digest is unknown, never equal.
 //! - A peer is convicted when it is outvoted twice in a row. Any other difference is an alarm, and nothing is deleted.
+//! - Copying never ends a dispute.
 
 mod damage;
 mod judge;
+mod verdict;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,10 +17,10 @@ use std::{
 use bytes::Bytes;
 use telemetry::names;
 use types::{
-    DamagedPeer, Digest, DigestCommand, Feature, Index, Instant, PeerId, Region, RegionId, StoreId, WallTime,
+    DamagedPeer, Digest, DigestCommand, Epoch, Feature, Index, Instant, PeerId, Region, RegionId, StoreId,
+    WallTime,
 };
 
-use self::judge::{Judgement, judge};
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::{Error, Result},
@@ -39,9 +41,13 @@ pub(super) struct Scrubs {
     wanted: BTreeSet<RegionId>,
     /// The peers that were outvoted in the last comparison of their region.
     suspects: BTreeMap<RegionId, PeerId>,
-    /// Those that were outvoted twice, until their stores report the quarantine.
+    /// Those that were outvoted twice, until they are removed.
     convicted: BTreeMap<RegionId, PeerId>,
     damaged: BTreeMap<RegionId, BTreeMap<StoreId, DamagedPeer>>,
+    /// The damaged peers beside which another copy has since been read whole.
+    spare: BTreeSet<PeerId>,
+    /// The peers of each disputed region at its last comparison, and those that took part.
+    disputes: BTreeMap<RegionId, (Epoch, Vec<PeerId>)>,
     /// The regions for which operators wait, each with the time of the last request.
     asked: BTreeMap<RegionId, (Instant, Verification)>,
     /// The key of the next region of the pass; `None` for the placement group, which comes first.
@@ -58,6 +64,8 @@ pub(super) struct Scrubs {
 #[derive(Debug)]
 struct Run {
     region: Region,
+    /// The peers that take part: all, unless one is damaged.
+    members: Vec<PeerId>,
     command: DigestCommand,
     deadline: Instant,
     /// A new leader may propose the command a second time.
@@ -65,6 +73,10 @@ struct Run {
 }
 
 impl Scrubs {
+    pub(super) fn compared_regions(&self) -> BTreeSet<RegionId> {
+        self.runs.keys().copied().collect()
+    }
+
     pub(super) fn want(&mut self, region_id: RegionId) {
         self.wanted.insert(region_id);
     }
@@ -87,6 +99,12 @@ impl Serving {
             let worse = |one: Verified, other: Verified| Verified {
                 at: one.at.min(other.at),
                 is_disputed: one.is_disputed || other.is_disputed,
+                disputed_at: [one, other]
+                    .iter()
+                    .filter(|it| it.is_disputed)
+                    .map(|it| it.disputed_at)
+                    .min()
+                    .unwrap_or_default(),
             };
             (new.id, parents.map(|old| self.verified_of(old.id)).reduce(worse).unwrap_or_default())
         });
@@ -135,6 +153,7 @@ impl Serving {
         let asked = scrubs.asked.iter().filter(|(_, (_, answer))| answer.verdict == Verdict::Pending);
         let asked: Vec<_> = asked.map(|(id, _)| *id).collect();
         asked.into_iter().for_each(|region_id| self.begin_asked(region_id, txn));
+        self.prove_other_copies(txn);
         if self.soft.scrubs.repeat_at <= now {
             self.repeat(txn);
         }
@@ -168,6 +187,13 @@ impl Serving {
         self.order_quarantines();
         let running: Vec<_> = self.soft.scrubs.runs.keys().copied().collect();
         running.into_iter().for_each(|region_id| self.order_digest(region_id));
+        let mut disputes = std::mem::take(&mut self.soft.scrubs.disputes);
+        // An operator may have removed the wrong copy.
+        let changed = disputes
+            .extract_if(.., |id, (epoch, _)| self.find_region(*id).is_none_or(|it| it.epoch != *epoch));
+        let changed: Vec<_> = changed.map(|(id, _)| id).collect();
+        self.soft.scrubs.wanted.extend(changed);
+        self.soft.scrubs.disputes = disputes;
         let mut wanted = std::mem::take(&mut self.soft.scrubs.wanted);
         wanted.retain(|id| self.find_region(*id).is_some() && !self.begin_if_healthy(*id, true, txn));
         self.soft.scrubs.wanted = wanted;
@@ -206,11 +232,9 @@ impl Serving {
     /// Begins a comparison if all peers can take part. Returns whether it has.
     fn begin_if_healthy(&mut self, region_id: RegionId, is_urgent: bool, txn: &Transaction) -> bool {
         let Some(region) = self.find_region(region_id) else { return false };
-        let scrubs = &self.soft.scrubs;
-        let is_healthy = self.soft.summary_of(self.now, region, Duration::ZERO).is_healthy()
-            && region.peers.iter().all(|peer| self.soft.is_live(self.now, peer.store_id))
-            && scrubs.damaged_stores(region).is_empty()
-            && !scrubs.convicted.contains_key(&region_id);
+        let is_healthy = self.soft.leader_store(region).is_some()
+            && self.copies(region).check_all().is_ok()
+            && !self.soft.scrubs.convicted.contains_key(&region_id);
         is_healthy && self.begin_run(region_id, is_urgent, txn)
     }
 
@@ -225,25 +249,39 @@ impl Serving {
         }
     }
 
+    /// Begins a comparison of all copies, unless they are changing.
     fn begin_run(&mut self, region_id: RegionId, is_urgent: bool, txn: &Transaction) -> bool {
+        let region =
+            self.find_region(region_id).filter(|_| self.operations.find_by_region(region_id).is_none());
+        let members = region.map(|region| region.peers.iter().map(|peer| peer.id).collect());
+        members.is_some_and(|members| self.begin_run_of(region_id, members, is_urgent, txn))
+    }
+
+    fn begin_run_of(
+        &mut self,
+        region_id: RegionId,
+        members: Vec<PeerId>,
+        is_urgent: bool,
+        txn: &Transaction,
+    ) -> bool {
         let scrubs = &self.soft.scrubs;
         let is_free = |region: &&Region| {
             scrubs.runs.len() < SCRUBS_RUNNING_MAX
                 && !scrubs.runs.contains_key(&region_id)
                 && !txn.changes_region(region_id)
-                && self.operations.find_by_region(region_id).is_none()
                 && !region.configuration().is_joint()
         };
         let Some(region) = self.find_region(region_id).filter(is_free).cloned() else { return false };
         let since = scrubs.asked.get(&region_id).map(|(_, answer)| answer.since).unwrap_or_default();
-        let began = self.now.wall.max(since).max(WallTime(self.verified_of(region_id).at.0 + 1));
+        let before = self.verified_of(region_id);
+        let began = self.now.wall.max(since).max(WallTime(before.at.max(before.disputed_at).0 + 1));
         let size_bytes = self.soft.size(region_id).unwrap_or_default().size_bytes;
         let deadline =
             self.now.monotonic + SCRUB_DEADLINE + Duration::from_secs((size_bytes >> 20).min(1 << 20));
         let scrubs = &mut self.soft.scrubs;
         scrubs.last_began = began.max(WallTime(scrubs.last_began.0 + 1));
         let command = DigestCommand { began: scrubs.last_began, is_urgent };
-        scrubs.runs.insert(region_id, Run { region, command, deadline, digests: BTreeMap::new() });
+        scrubs.runs.insert(region_id, Run { region, members, command, deadline, digests: BTreeMap::new() });
         self.order_digest(region_id);
         true
     }
@@ -254,113 +292,6 @@ impl Serving {
         };
         if let Some(leader) = self.soft.leader_store(&run.region) {
             self.order(leader, Order::Digest(region_id, run.command));
-        }
-    }
-
-    /// Returns whether a comparison has ended.
-    fn end_run(&mut self, Run { region, command, deadline, digests }: &Run, txn: &mut Transaction) -> bool {
-        if self.find_region(region.id) != Some(region) {
-            // An urgent comparison is repeated.
-            self.soft.scrubs.wanted.extend(command.is_urgent.then_some(region.id));
-            return true;
-        }
-        let digests: Vec<Digest> = digests.values().copied().collect();
-        let most = digests
-            .chunk_by(|one, other| one.index == other.index)
-            .max_by_key(|it| it.len())
-            .unwrap_or_default();
-        let missing = region.peers.iter().find(|peer| most.iter().all(|digest| digest.peer_id != peer.id));
-        let (verdict, text) = match (self.verdict_on_damage(region), missing) {
-            (Some(damaged), _) => damaged,
-            (None, Some(_)) if self.now.monotonic < *deadline => return false,
-            (None, Some(peer)) => {
-                (Verdict::Unknown, format!("store {} has sent no digest in time", peer.store_id))
-            }
-            (None, None) => self.compare(region, command.began, most, txn),
-        };
-        if verdict != Verdict::Pending {
-            metrics::counter!(names::PLACEMENT_SCRUBS, "verdict" => format!("{verdict:?}").to_lowercase())
-                .increment(1);
-            self.tell(region.id, command.began, verdict, text);
-        }
-        true
-    }
-
-    fn compare(
-        &mut self,
-        region: &Region,
-        began: WallTime,
-        digests: &[Digest],
-        txn: &mut Transaction,
-    ) -> (Verdict, String) {
-        let before = self.verified_of(region.id);
-        let judgement = judge(region, digests, before.at);
-        let is_disputed = judgement != Judgement::Equal;
-        txn.add(Row::Verified(
-            region.id,
-            Verified { at: if is_disputed { before.at } else { began }, is_disputed },
-        ));
-        let stores = |ids: &[PeerId]| {
-            let mut ids: Vec<_> = ids.iter().filter_map(|id| Some(region.find_peer(*id)?.store_id)).collect();
-            ids.sort_unstable();
-            let ids: Vec<_> = ids.iter().map(StoreId::to_string).collect();
-            format!("store{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
-        };
-        let (scrubs, id) = (&mut self.soft.scrubs, region.id.0);
-        let suspect = scrubs.suspects.remove(&region.id);
-        let (verdict, text) = match judgement {
-            Judgement::Equal => return (Verdict::Sound, format!("its {} copies are equal", digests.len())),
-            Judgement::Outvoted(peer_id) if suspect != Some(peer_id) => {
-                scrubs.suspects.insert(region.id, peer_id);
-                scrubs.wanted.insert(region.id);
-                return (Verdict::Pending, String::new());
-            }
-            Judgement::Outvoted(peer_id) => {
-                scrubs.convicted.insert(region.id, peer_id);
-                let others: Vec<_> =
-                    digests.iter().map(|it| it.peer_id).filter(|id| *id != peer_id).collect();
-                let (odd, others) = (stores(&[peer_id]), stores(&others));
-                (
-                    Verdict::Damaged,
-                    format!("its copy on {odd} differs from those on {others}, and is being replaced"),
-                )
-            }
-            Judgement::Split(groups) => {
-                let groups: Vec<_> = groups.iter().map(|group| stores(group)).collect();
-                (
-                    Verdict::Disputed,
-                    format!(
-                        "its copies differ ({}), and no majority is known to be sound",
-                        groups.join(" against ")
-                    ),
-                )
-            }
-        };
-        tracing::warn!(region = id, "region {id} is damaged: {text}");
-        (verdict, text)
-    }
-
-    /// Returns the verdict on a region with a peer that its store has reported.
-    fn verdict_on_damage(&self, region: &Region) -> Option<(Verdict, String)> {
-        let store_id = *self.soft.scrubs.damaged_stores(region).first()?;
-        Some(match self.can_spare(region, store_id) {
-            true => {
-                (Verdict::Damaged, format!("its copy on store {store_id} is damaged, and is being replaced"))
-            }
-            false => (
-                Verdict::Disputed,
-                format!("its copy on store {store_id} is damaged, and no sound majority lives"),
-            ),
-        })
-    }
-
-    /// Gives an operator the verdict of a comparison, if that began late enough.
-    fn tell(&mut self, region_id: RegionId, began: WallTime, verdict: Verdict, text: String) {
-        if let Some((_, answer)) = self.soft.scrubs.asked.get_mut(&region_id)
-            && answer.verdict == Verdict::Pending
-            && answer.since <= began
-        {
-            (answer.verdict, answer.text) = (verdict, text);
         }
     }
 }

@@ -6,7 +6,7 @@ use super::{cluster::Cluster, *};
 use crate::core::{ask::FinalizeUpgrade, rows::Row};
 
 const OLD: ClusterVersion = ClusterVersion(1);
-const NEW: ClusterVersion = ClusterVersion(2);
+const NEW: ClusterVersion = ClusterVersion::LATEST;
 
 impl Cluster {
     /// Returns a cluster of the old version whose stores `a` to `d` all run the new binary.
@@ -91,7 +91,9 @@ fn an_old_or_silent_store_is_named_and_nothing_changes() {
     let mut cluster = Cluster::restarted();
     cluster.install("c", OLD);
     let (c, d) = (cluster.store_id("c"), cluster.store_id("d"));
-    assert!(refusal(cluster.finalize()).contains(&format!("no report that store {c} supports version 2")));
+    assert!(
+        refusal(cluster.finalize()).contains(&format!("no report that store {c} supports version {NEW}"))
+    );
     cluster.install("c", NEW);
     cluster.run("silent d; pass 11s").unwrap();
     assert!(refusal(cluster.finalize()).contains(&format!("store {d} is silent")));
@@ -151,7 +153,7 @@ fn a_target_that_an_old_placement_leader_drops_only_ends_the_attempt() {
     cluster.write(&Row::Settings(ClusterSettings { target_version: OLD, ..cluster.settings() }));
     cluster.run("new-leader; report").unwrap();
     assert_eq!(cluster.versions(), (OLD, OLD));
-    assert!(refusal(cluster.call(applicant(OLD))).contains("the cluster needs version 2"));
+    assert!(refusal(cluster.call(applicant(OLD))).contains(&format!("the cluster needs version {NEW}")));
     cluster.finalize().unwrap();
     cluster.raise_format("d");
     assert_eq!(cluster.versions(), (NEW, NEW));

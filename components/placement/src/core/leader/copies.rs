@@ -1,0 +1,64 @@
+//! The placement leader's question to [`types::Copies`]. No operation begins or goes on against the answer.
+
+use types::{Copies, CopyFacts, Goal, Objection, PeerIdentity, Region};
+
+use super::serving::Serving;
+use crate::core::{api::OperationState, limits::OBJECTION_WAIT, operation::Operation};
+
+impl Serving {
+    /// Returns the copies of a region by the reports of its leader and its stores, without regard to a dispute.
+    pub(super) fn copies<'a>(
+        &'a self,
+        region: &'a Region,
+    ) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
+        let [down, pending] = self.soft.troubled_peers(region);
+        let facts = move |&PeerIdentity { id, store_id, .. }: &PeerIdentity| CopyFacts {
+            is_heard: self.soft.may_be_live(self.now, store_id)
+                && !self.soft.is_suspected(store_id)
+                && !down.contains(&id),
+            is_current: !pending.contains(&id),
+            is_whole: !self.soft.scrubs.is_damaged(region.id, id),
+        };
+        Copies { peers: &region.peers, is_disputed: false, facts }
+    }
+
+    /// Checks that a region can spare the copies that a goal takes. In a dispute it can spare only those that an operator
+    /// removes. A drain names none: its store may be the right one.
+    pub(super) fn check_goal(
+        &self,
+        region: &Region,
+        goal: &Goal,
+        is_of_operator: bool,
+    ) -> Result<(), Objection> {
+        let is_disputed = |region: &Region| self.verified_of(region.id).is_disputed;
+        if let Some((source_id, _)) = goal.absorbs() {
+            let mut both = self.find_region(source_id).into_iter().chain([region]);
+            return both
+                .try_for_each(|it| Copies { is_disputed: is_disputed(it), ..self.copies(it) }.check_all());
+        } else if goal.has_peers_of(region) {
+            return Ok(());
+        }
+        let is_named_removal = is_of_operator && goal.peers().iter().all(|peer| region.peers.contains(peer));
+        Copies { is_disputed: is_disputed(region) && !is_named_removal, ..self.copies(region) }
+            .check_change(goal.peers())
+    }
+
+    /// Ends an operation for which the region's leader would wait in vain, so that the scheduler can choose other copies.
+    pub(super) fn objected(
+        &self,
+        operation: &Operation,
+        region: &Region,
+    ) -> Option<(OperationState, String)> {
+        let objection = self.check_goal(region, &operation.goal, operation.why.is_empty()).err()?;
+        let is_final = match objection {
+            Objection::Disputed => true,
+            // No other goal could be reached either.
+            Objection::NoMajority => false,
+            Objection::NoMajorityLeft | Objection::LastCopy | Objection::Unreliable(_) => {
+                self.soft.time_without_progress(self.now, operation.id) >= OBJECTION_WAIT
+            }
+        };
+        (is_final && !region.configuration().is_joint())
+            .then(|| (OperationState::Failed, objection.to_string()))
+    }
+}

@@ -1,0 +1,158 @@
+//! The end of a comparison: its row, its consequences for peers, and the answer to operators.
+
+use telemetry::names;
+use types::{Digest, Feature, PeerId, Region, RegionId, StoreId, WallTime};
+
+use super::{
+    Run, Serving, Transaction,
+    judge::{Judgement, judge},
+};
+use crate::core::{
+    ask::Verdict,
+    rows::{Row, Verified},
+};
+
+impl Serving {
+    /// Returns whether a comparison has ended.
+    pub(super) fn end_run(&mut self, run: &Run, txn: &mut Transaction) -> bool {
+        let Run { region, members, command, deadline, digests } = run;
+        if self.find_region(region.id) != Some(region) {
+            // An urgent comparison is repeated.
+            self.soft.scrubs.wanted.extend(command.is_urgent.then_some(region.id));
+            return true;
+        }
+        let digests: Vec<Digest> = digests.values().copied().collect();
+        let most = digests
+            .chunk_by(|one, other| one.index == other.index)
+            .max_by_key(|it| it.len())
+            .unwrap_or_default();
+        let mut peers = region.peers.iter().filter(|peer| members.contains(&peer.id));
+        let missing = peers.find(|peer| most.iter().all(|digest| digest.peer_id != peer.id));
+        let has_damaged = members.iter().any(|id| self.soft.scrubs.is_damaged(region.id, *id));
+        let (verdict, text) = match (self.verdict_on_damage(region).filter(|_| has_damaged), missing) {
+            (Some(damaged), _) => damaged,
+            (None, Some(_)) if self.now.monotonic < *deadline => return false,
+            (None, Some(peer)) => {
+                (Verdict::Unknown, format!("store {} has sent no digest in time", peer.store_id))
+            }
+            (None, None) => self.compare(run, most, txn),
+        };
+        if verdict != Verdict::Pending {
+            metrics::counter!(names::PLACEMENT_SCRUBS, "verdict" => format!("{verdict:?}").to_lowercase())
+                .increment(1);
+            self.tell(region.id, command.began, verdict, text);
+        }
+        true
+    }
+
+    /// Judges the digests, and writes the region's row.
+    fn record(
+        &mut self,
+        Run { region, members, command, .. }: &Run,
+        digests: &[Digest],
+        txn: &mut Transaction,
+    ) -> Judgement {
+        let (before, scrubs) = (self.verified_of(region.id), &mut self.soft.scrubs);
+        // A conviction has decided the dispute, if the wrong copy is out of the way.
+        let is_decided = scrubs.convicted.get(&region.id).is_some_and(|id| scrubs.is_damaged(region.id, *id));
+        let judgement =
+            judge(region, digests, Verified { is_disputed: before.is_disputed && !is_decided, ..before });
+        let row = if judgement == Judgement::Equal {
+            scrubs.disputes.remove(&region.id);
+            let at = if members.len() == region.peers.len() { command.began } else { before.at };
+            Verified { at, ..Verified::default() }
+        } else {
+            scrubs.disputes.insert(region.id, (region.epoch, members.clone()));
+            let is_first =
+                before.disputed_at == WallTime(0) && self.settings.cluster_version.has(Feature::Healing);
+            Verified {
+                is_disputed: true,
+                disputed_at: if is_first { command.began } else { before.disputed_at },
+                ..before
+            }
+        };
+        if row != before {
+            txn.add(Row::Verified(region.id, row));
+        }
+        judgement
+    }
+
+    fn compare(&mut self, run: &Run, digests: &[Digest], txn: &mut Transaction) -> (Verdict, String) {
+        let (region, judgement) = (&run.region, self.record(run, digests, txn));
+        let stores = |ids: &[PeerId]| {
+            let mut ids: Vec<_> = ids.iter().filter_map(|id| Some(region.find_peer(*id)?.store_id)).collect();
+            ids.sort_unstable();
+            let ids: Vec<_> = ids.iter().map(StoreId::to_string).collect();
+            format!("store{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
+        };
+        let (scrubs, id) = (&mut self.soft.scrubs, region.id.0);
+        let suspect = scrubs.suspects.remove(&region.id);
+        let (verdict, text) = match judgement {
+            Judgement::Equal if digests.len() < region.peers.len() => {
+                self.on_proven(region.id);
+                return (Verdict::Pending, String::new());
+            }
+            Judgement::Unproven(peers) => (
+                Verdict::Disputed,
+                format!(
+                    "its copies differed, and the data on {} is damaged or was copied since",
+                    stores(&peers)
+                ),
+            ),
+            Judgement::Equal => return (Verdict::Sound, format!("its {} copies are equal", digests.len())),
+            Judgement::Outvoted(peer_id) if suspect != Some(peer_id) => {
+                scrubs.suspects.insert(region.id, peer_id);
+                scrubs.wanted.insert(region.id);
+                return (Verdict::Pending, String::new());
+            }
+            Judgement::Outvoted(peer_id) => {
+                scrubs.convicted.insert(region.id, peer_id);
+                let others: Vec<_> =
+                    digests.iter().map(|it| it.peer_id).filter(|id| *id != peer_id).collect();
+                let (odd, others) = (stores(&[peer_id]), stores(&others));
+                (
+                    Verdict::Damaged,
+                    format!("its copy on {odd} differs from those on {others}, and is being replaced"),
+                )
+            }
+            Judgement::Split(groups) => {
+                let groups: Vec<_> = groups.iter().map(|group| stores(group)).collect();
+                (
+                    Verdict::Disputed,
+                    format!(
+                        "its copies differ ({}), and no majority is known to be sound",
+                        groups.join(" against ")
+                    ),
+                )
+            }
+        };
+        tracing::warn!(region = id, "region {id} is damaged: {text}");
+        (verdict, text)
+    }
+
+    /// Returns the verdict on a region with a peer that its store has reported.
+    pub(super) fn verdict_on_damage(&self, region: &Region) -> Option<(Verdict, String)> {
+        let store_id = *self.soft.scrubs.damaged_stores(region).first()?;
+        let is_undecided =
+            self.verified_of(region.id).is_disputed && !self.soft.scrubs.convicted.contains_key(&region.id);
+        Some(match self.may_quarantine(region, store_id) && !is_undecided {
+            true => {
+                (Verdict::Damaged, format!("its copy on store {store_id} is damaged, and is being replaced"))
+            }
+            false => (
+                Verdict::Disputed,
+                format!("its copy on store {store_id} is damaged, and no sound majority lives"),
+            ),
+        })
+    }
+
+    /// Gives an operator the verdict of a comparison, if that began late enough.
+    pub(super) fn tell(&mut self, region_id: RegionId, began: WallTime, verdict: Verdict, text: String) {
+        if let Some((_, answer)) = self.soft.scrubs.asked.get_mut(&region_id)
+            && answer.verdict == Verdict::Pending
+            && answer.since <= began
+        {
+            (answer.verdict, answer.text) = (verdict, text);
+        }
+    }
+}
