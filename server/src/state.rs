@@ -1,7 +1,7 @@
 //! The state that all services of the process share: its identity, its phase, and the store once it runs.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -106,6 +106,8 @@ pub(crate) struct State {
     pub(crate) cluster_seen: Notify,
     /// Notified when another process seems to run as this store.
     pub(crate) twin_heard: Notify,
+    /// True once the store has made up for the time before its start. Later lag does not take it out of service.
+    pub(crate) has_caught_up: AtomicBool,
 }
 
 /// The parts of a store that serves.
@@ -164,6 +166,7 @@ impl State {
             init,
             cluster_seen: Notify::new(),
             twin_heard: Notify::new(),
+            has_caught_up: AtomicBool::new(false),
         };
         (Arc::new(state), requests)
     }

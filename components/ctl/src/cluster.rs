@@ -42,6 +42,8 @@ pub(crate) struct StoreLine {
     pub(crate) capacity_bytes: Option<u64>,
     /// True if the store should lead nothing now: its disk is full or stuck, its clock is off, or it is stopping.
     pub(crate) is_unfit: bool,
+    /// True if it is unfit for a reason for which its copies do not count.
+    pub(crate) has_fault: bool,
     /// Regions whose log there differs from their leader's.
     pub(crate) diverged_regions: u64,
     /// The reason why regions stay on a store that drains.
@@ -274,6 +276,8 @@ fn store_line(view: &StoreView, status: &ClusterStatusResponse, now_millis: u64)
         free_bytes: view.stats.map(|stats| stats.available_bytes),
         capacity_bytes: view.stats.map(|stats| stats.capacity_bytes),
         is_unfit: view.stats.is_some_and(|stats| stats.is_unfit),
+        has_fault: stats_of(status, row.id)
+            .is_some_and(|it| !it.unfit_reasons.iter().all(|it| types::Reason::is_harmless_name(it))),
         diverged_regions: view.stats.map_or(0, |stats| stats.diverged_region_count),
         obstacle: Some(view.obstacle.clone()).filter(|obstacle| !obstacle.is_empty()),
         version: row.binary_version,

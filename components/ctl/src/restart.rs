@@ -1,28 +1,32 @@
 //! `sheaf store ok-to-stop`: the regions that would lose their majority with one store.
 //!
-//! It uses only answers that stores of every version give, because it guards each step of an upgrade.
+//! It guards each step of an upgrade, so it works with stores of every version. From version 3 on they show their commit indexes.
+//! Below that it relies on the leaders' reports, which are a second or two old.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use client::KeyRange;
 use proto::{
     admin::{ClusterStatusResponse, VitalsRequest},
     placement::RegionView,
-    vocabulary::{Peer, PeerRole},
+    vocabulary::Peer,
 };
 use serde_json::json;
-use types::RegionId;
+use types::{Feature, PeerIdentity, PeerRole, Reason, RegionId, RegionRoute};
 
 use crate::{
-    Code, Context, Result,
-    cluster::{leader_store, no_store, region_of, stats_of},
+    Code, Context, Failure, Result,
+    cluster::{no_store, stats_of},
     output::{Answer, Reading},
     print_error, units,
     wait::{Progress, WaitFlags, Waited},
 };
 
-/// The reasons for which a store that answers may acknowledge no entry soon.
-const UNRELIABLE: [&str; 4] = ["stopping", "disk_full", "log_stuck", "apply_stuck"];
+/// The time in which followers learn of a commit: a few heartbeats.
+const COMMIT_WAIT: Duration = Duration::from_millis(500);
 
 /// The entries by which a store's copy of the placement group may lag. The stores are not asked at the same moment.
 const PLACEMENT_LAG_MAX: u64 = 16;
@@ -47,7 +51,7 @@ pub struct Args {
 pub(crate) struct Copies {
     pub(crate) status: ClusterStatusResponse,
     /// The placement group comes first.
-    regions: Vec<RegionView>,
+    regions: Vec<RegionRoute>,
     reliable: BTreeSet<u64>,
 }
 
@@ -72,24 +76,55 @@ pub(crate) async fn run(store_id: u64, args: Args) -> Result<Code> {
 
 impl Copies {
     pub(crate) async fn ask(context: &Context) -> Result<Copies> {
-        let vitals = VitalsRequest { region_id: RegionId::PLACEMENT.0, ..VitalsRequest::default() };
-        let status = context.status_with(Some(vitals)).await?;
+        let vitals = VitalsRequest {
+            region_id: RegionId::PLACEMENT.0,
+            has_commit_indexes: true,
+            ..VitalsRequest::default()
+        };
+        let mut status = context.status_with(Some(vitals)).await?;
+        let mut committed = BTreeMap::<u64, u64>::new();
+        let indexes = || status.vitals.iter().flat_map(|vitals| &vitals.commit_indexes);
+        for (id, index) in indexes() {
+            committed.entry(*id).and_modify(|most| *most = *index.max(most)).or_insert(*index);
+        }
+        if indexes().any(|(id, index)| *index < committed[id]) {
+            tokio::time::sleep(COMMIT_WAIT).await;
+            status = context.status_with(Some(vitals)).await?;
+        }
         let found = context.known_regions(&status, KeyRange::ALL, None).await?;
-        Ok(Copies::new(status, found.into_iter().map(|found| found.view)))
+        Copies::new(status, found.into_iter().map(|found| found.view), &committed)
     }
 
-    fn new(status: ClusterStatusResponse, regions: impl IntoIterator<Item = RegionView>) -> Copies {
-        let is_reliable = |reasons: &[String]| reasons.iter().all(|it| !UNRELIABLE.contains(&it.as_str()));
-        let answering = status.vitals.iter().filter(|vitals| is_reliable(&vitals.unfit_reasons));
+    /// Judges the copies by the commit index that each region had when the question was asked.
+    fn new(
+        status: ClusterStatusResponse,
+        regions: impl IntoIterator<Item = RegionView>,
+        committed: &BTreeMap<u64, u64>,
+    ) -> Result<Copies> {
+        let answering =
+            status.vitals.iter().filter(|it| it.unfit_reasons.iter().all(|it| Reason::is_harmless_name(it)));
         let reliable = answering.map(|vitals| vitals.store_id).collect();
-        Copies { regions: placement_view(&status).into_iter().chain(regions).collect(), reliable, status }
+        let judge = |view: RegionView| {
+            let mut route = RegionRoute::try_from(view)
+                .map_err(|error| Failure::new(Code::Failed, "read a region").because(&error))?;
+            let id = &route.region.id.0;
+            let lags = |peer: &&PeerIdentity| {
+                let vitals = stats_of(&status, peer.store_id.0)
+                    .filter(|it| it.cluster_version >= Feature::Healing.since().0);
+                vitals.is_some_and(|it| it.commit_indexes.get(id) < committed.get(id))
+            };
+            route.pending_peers.extend(route.region.peers.iter().filter(lags).map(|peer| peer.id));
+            Ok(route)
+        };
+        let regions = placement_view(&status).into_iter().chain(regions).map(judge).collect::<Result<_>>()?;
+        Ok(Copies { regions, reliable, status })
     }
 
     /// Returns the number of regions whose copy on a store is not up to date.
     pub(crate) fn behind_count(&self, store_id: u64) -> u64 {
-        let is_behind = |view: &&RegionView| {
-            let peers = view.region.iter().flat_map(|region| &region.peers);
-            peers.filter(|peer| peer.store_id == store_id).any(|peer| !is_current(view, peer))
+        let is_behind = |route: &&RegionRoute| {
+            let peer = route.region.peers.iter().find(|peer| peer.store_id.0 == store_id);
+            peer.map(route.copies(|_| true).facts).is_some_and(|it| !it.is_heard || !it.is_current)
         };
         self.regions.iter().filter(is_behind).count() as u64
     }
@@ -109,24 +144,17 @@ impl Copies {
 
     /// Returns the regions with a voter on the store that are not known to go on without it.
     fn needing(&self, store_id: u64) -> Vec<u64> {
-        let needs = |view: &&RegionView| {
-            let peers = region_of(view).peers;
-            let counts = |peer: &&Peer| {
-                peer.store_id != store_id && self.reliable.contains(&peer.store_id) && is_current(view, peer)
-            };
-            // While its peers change, a region needs a majority of its old voters and one of its new ones.
-            let has_majority = |changing: PeerRole| {
-                let voters =
-                    || peers.iter().filter(|peer| [PeerRole::Voter, changing].contains(&peer.role()));
-                2 * voters().filter(counts).count() > voters().count()
-            };
+        let needs = |route: &&RegionRoute| {
+            let copies = route.copies(|id| self.reliable.contains(&id.0));
             // Only a leader knows which copies are up to date.
-            let goes_on = leader_store(view).is_some()
-                && has_majority(PeerRole::DemotingVoter)
-                && has_majority(PeerRole::IncomingVoter);
-            !goes_on && peers.iter().any(|peer| peer.store_id == store_id && peer.role() != PeerRole::Learner)
+            let goes_on = route.leader.is_some() && copies.can_spare(|id| id.0 == store_id);
+            !goes_on
+                && copies
+                    .peers
+                    .iter()
+                    .any(|peer| peer.store_id.0 == store_id && peer.role != PeerRole::Learner)
         };
-        self.regions.iter().filter(needs).map(|view| region_of(view).id).collect()
+        self.regions.iter().filter(needs).map(|route| route.region.id.0).collect()
     }
 
     fn check_store(&self, store_id: u64) -> Result<()> {
@@ -176,20 +204,25 @@ fn placement_view(status: &ClusterStatusResponse) -> Option<RegionView> {
     })
 }
 
-fn is_current(view: &RegionView, peer: &Peer) -> bool {
-    !view.pending_peers.contains(&peer.id) && view.down_peers.iter().all(|down| down.peer_id != peer.id)
-}
-
 #[cfg(test)]
 mod tests {
-    use proto::{admin::Vitals, placement::DownPeer, vocabulary::Region};
+    use proto::{
+        admin::Vitals,
+        placement::DownPeer,
+        vocabulary::{PeerRole, Region},
+    };
 
     use super::*;
 
     /// Returns a region that store 1 leads. Its peers are on the stores from 1 on, and have their ids.
     fn view(id: u64, roles: &[PeerRole]) -> RegionView {
         let peers = (1..).zip(roles).map(|(id, role)| Peer { id, store_id: id, role: (*role).into() });
-        let region = Region { id, peers: peers.collect(), ..Region::default() };
+        let region = Region {
+            id,
+            peers: peers.collect(),
+            range: Some(KeyRange::ALL.into()),
+            epoch: Some(types::Epoch::FIRST.into()),
+        };
         RegionView { region: Some(region), leader_peer_id: 1, ..RegionView::default() }
     }
 
@@ -206,7 +239,7 @@ mod tests {
 
     /// Returns the stores that may be stopped.
     fn stoppable(status: ClusterStatusResponse, region: RegionView) -> Vec<u64> {
-        let copies = Copies::new(status, [region]);
+        let copies = Copies::new(status, [region], &[(2, 50)].into()).unwrap();
         (1..=5).filter(|id| copies.obstacle(*id).is_none()).collect()
     }
 
@@ -234,6 +267,17 @@ mod tests {
         }
         let from_memory = ClusterStatusResponse { is_from_memory: true, ..status() };
         assert_eq!(stoppable(from_memory, view(2, &[PeerRole::Voter; 3])), [0; 0]);
+    }
+
+    #[test]
+    fn a_copy_that_is_damaged_or_disputed_or_lacks_a_commit_does_not_count() {
+        let (whole, mut asked) = (view(2, &[PeerRole::Voter; 3]), status());
+        assert_eq!(stoppable(status(), RegionView { damaged_peers: vec![3], ..whole.clone() }), [3, 4, 5]);
+        assert_eq!(stoppable(status(), RegionView { is_disputed: true, ..whole.clone() }), [4, 5]);
+        for (vitals, index) in asked.vitals.iter_mut().zip([60, 49, 50]) {
+            (vitals.cluster_version, vitals.commit_indexes) = (3, [(2, index)].into());
+        }
+        assert_eq!(stoppable(asked, whole), [2, 4, 5]);
     }
 
     #[test]

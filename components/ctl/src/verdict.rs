@@ -10,10 +10,6 @@ use serde::Serialize;
 
 use crate::{links::broken_links, units, zones};
 
-/// The reasons for which a store leads nothing and still follows as well as any other. Every other reason is a fault, also one
-/// of a later version.
-const HARMLESS_REASONS: [&str; 3] = ["clock_off", "resigned", "slow"];
-
 /// The least share of refused requests, and their least rate, on a store that is overloaded. The hand-over of a leadership
 /// refuses a few, too.
 const OVERLOAD_SHARE_MIN: f64 = 0.05;
@@ -167,8 +163,7 @@ fn health(status: &ClusterStatusResponse) -> Judgement {
 fn faults(status: &ClusterStatusResponse) -> String {
     let mut stores = BTreeMap::<&str, Vec<u64>>::new();
     for vitals in &status.vitals {
-        let reasons =
-            vitals.unfit_reasons.iter().filter(|reason| !HARMLESS_REASONS.contains(&reason.as_str()));
+        let reasons = vitals.unfit_reasons.iter().filter(|reason| !types::Reason::is_harmless_name(reason));
         reasons.for_each(|reason| stores.entry(reason).or_default().push(vitals.store_id));
     }
     let sentence = |(reason, ids): (&str, Vec<u64>)| {

@@ -1,11 +1,11 @@
-//! The problems of regions: the one place that says which copies count (docs/reference/health.md). `status`, the lists of
+//! The problems of regions: the faults of stores, and the copies that count (docs/reference/health.md). `status`, the lists of
 //! regions and the gauges all ask here, so they agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use placement::{has_live_majority, live_copy_count};
 use store::{Reason, Unfitness};
-use types::{PeerId, RegionId, RegionRoute, StoreId};
+use types::{Copies, CopyFacts, PeerId, PeerIdentity, RegionId, RegionRoute, StoreId};
 
 /// A reason for an operator to look at a region, the worst one first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -125,7 +125,7 @@ impl Conditions {
         // The leader may reach stores that this one does not, so its complaints are judged by themselves.
         let commits = |leader| takes_writes(leader) && has_live_majority(region, |id| follows(route, id));
         let is_writable = has_live_majority(region, takes_writes) && leader.is_none_or(commits);
-        let copy_count = live_copy_count(region, |id| self.counts(route, id));
+        let copy_count = self.copies(route).count();
         // Each voter raises the majority, so a region with more of them than wanted needs those too.
         let needed_count = self.copies_wanted.max(live_copy_count(region, |_| true));
         let problems = [
@@ -141,15 +141,14 @@ impl Conditions {
         RegionHealth { problems: problems.collect(), copy_count }
     }
 
-    /// Returns whether the region's copy on a store counts.
-    pub(super) fn counts(&self, route: &RegionRoute, id: StoreId) -> bool {
-        self.live.get(&id).is_some_and(|store| !store.is_doubted)
-            && self.faults(id).next().is_none()
-            && follows(route, id)
-            && route
-                .region
-                .find_peer_on(id)
-                .is_none_or(|peer| !route.soundness.damaged_peers.contains(&peer.id))
+    pub(super) fn copies<'a>(
+        &'a self,
+        route: &'a RegionRoute,
+    ) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
+        let is_harmless =
+            |store: &LiveStore| Reason::ALL.iter().all(|it| it.is_harmless() || !store.unfitness.has(*it));
+        route
+            .copies(move |id| self.live.get(&id).is_some_and(|store| !store.is_doubted && is_harmless(store)))
     }
 
     fn faults(&self, id: StoreId) -> impl Iterator<Item = Fault> {
@@ -192,8 +191,8 @@ impl Health {
 
     fn add_vital_zones(&mut self, route: &RegionRoute, conditions: &Conditions) {
         for store in route.region.peers.iter().filter_map(|peer| conditions.live.get(&peer.store_id)) {
-            let remains = |id| conditions.counts(route, id) && conditions.live[&id].zone != store.zone;
-            if !self.vital_zones.contains(&store.zone) && !has_live_majority(&route.region, remains) {
+            let is_in_zone = |id| conditions.live.get(&id).is_some_and(|other| other.zone == store.zone);
+            if !self.vital_zones.contains(&store.zone) && !conditions.copies(route).can_spare(is_in_zone) {
                 self.vital_zones.insert(store.zone.clone());
             }
         }

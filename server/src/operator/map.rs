@@ -132,7 +132,7 @@ fn state_of(
             CopyState::Unavailable
         }
         _ if peer.role == PeerRole::Learner => CopyState::Copying,
-        _ if route.soundness.is_disputed || !conditions.counts(route, peer.store_id) => CopyState::Faulty,
+        _ if !conditions.copies(route).counts(peer) => CopyState::Faulty,
         Some(Problem::Damaged | Problem::FewCopies) => CopyState::FewCopies,
         Some(Problem::Behind) | None => CopyState::Sound,
     }

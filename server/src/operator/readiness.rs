@@ -1,26 +1,44 @@
 //! The checks that a store passes before it serves clients (docs/reference/health.md).
 
-use placement::GetCluster;
-use store::StoreCondition;
-use types::{RegionId, StoreState};
+use std::sync::atomic::Ordering;
 
-use super::health::Fault;
+use placement::GetCluster;
+use store::{Reason, StoreCondition};
+use types::{PeerRole, RegionId, StoreState};
+
+use super::{health::Fault, regions::visit_regions};
 use crate::state::{Phase, Running, State};
 
 /// The name of each check, and true if the store passes it.
-type Checks = [(&'static str, bool); 8];
+type Checks = [(&'static str, bool); 9];
 
 /// Returns the checks of this store.
 pub(crate) async fn readiness(state: &State) -> Checks {
     let Some(running) = state.running() else {
-        return checks(state.phase(), &StoreCondition::default(), false);
+        return checks(state.phase(), &StoreCondition::default(), false, false);
     };
     let mut condition = running.store.condition();
     // The only store of a cluster waits for no other clock.
     condition.is_time_doubted &=
         state.book.records().iter().filter(|store| store.state != StoreState::Removed).count() > 1;
     let is_leader_known = is_placement_leader_known(running, &condition).await;
-    checks(state.phase(), &condition, is_leader_known)
+    // A full store cannot catch up before deletions reach it.
+    let is_current = condition.unfitness.has(Reason::DiskFull)
+        || state.has_caught_up.load(Ordering::Relaxed)
+        || (is_leader_known && has_caught_up(running).await);
+    state.has_caught_up.fetch_or(is_current, Ordering::Relaxed);
+    checks(state.phase(), &condition, is_leader_known, is_current)
+}
+
+/// Returns whether no leader waits for a voter on this store. Damage has a check of its own, and a dispute is not this store's.
+async fn has_caught_up(running: &Running) -> bool {
+    let mut is_current = true;
+    let visited = visit_regions(running, |route| {
+        let own = route.region.find_peer_on(running.ident.store_id).filter(|it| it.role != PeerRole::Learner);
+        is_current &=
+            own.as_ref().map(route.copies(|_| true).facts).is_none_or(|it| it.is_heard && it.is_current);
+    });
+    visited.await.is_ok() && is_current
 }
 
 /// Returns false also if the store only remembers a leader: that one is suspected, or has lost its majority.
@@ -31,7 +49,7 @@ async fn is_placement_leader_known(running: &Running, condition: &StoreCondition
         && own_peer.is_none_or(|group| group.leader.is_some())
 }
 
-fn checks(phase: Phase, condition: &StoreCondition, is_leader_known: bool) -> Checks {
+fn checks(phase: Phase, condition: &StoreCondition, is_leader_known: bool, has_caught_up: bool) -> Checks {
     let (mut is_leaving, mut is_stuck, mut is_damaged) = (phase >= Phase::Draining, false, false);
     for fault in Fault::all(condition.unfitness) {
         match fault {
@@ -51,6 +69,7 @@ fn checks(phase: Phase, condition: &StoreCondition, is_leader_known: bool) -> Ch
         ("clock-confirmed", !condition.is_time_doubted),
         ("disk-responds", !is_stuck),
         ("data-undamaged", !is_damaged),
+        ("caught-up", has_caught_up),
     ]
 }
 
@@ -63,7 +82,7 @@ mod tests {
 
     /// Returns the answer as docs/reference/health.md writes it: the code, and the first check that fails.
     fn answer(phase: Phase, condition: &StoreCondition) -> String {
-        let failed = checks(phase, condition, true).into_iter().find(|(_, is_passed)| !is_passed);
+        let failed = checks(phase, condition, true, true).into_iter().find(|(_, is_passed)| !is_passed);
         failed.map_or_else(|| "200".to_owned(), |(name, _)| format!("503: `{name}`"))
     }
 

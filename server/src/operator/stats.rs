@@ -142,9 +142,20 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         disk_use: Some(disk_use_of(running.store.disk_use())),
         unreadable_rows: state.unreadable_rows.lock().clone().unwrap_or_default(),
         sizes,
+        commit_indexes: if request.has_commit_indexes {
+            commit_indexes(&running.store)
+        } else {
+            BTreeMap::new()
+        },
         callers: if request.has_callers { state.access.seen_names() } else { Vec::new() },
         ..Vitals::default()
     }
+}
+
+fn commit_indexes(store: &store::Store) -> BTreeMap<u64, u64> {
+    let peers =
+        if store.cluster_version().has(types::Feature::Healing) { store.regions() } else { Vec::new() };
+    peers.iter().map(|peer| (peer.id.0, if peer.is_quarantined { 0 } else { peer.commit_index.0 })).collect()
 }
 
 /// Returns the sizes of the regions that this store leads. Only a leader corrects its estimate by counting.

@@ -29,6 +29,7 @@ interface Store {
   state: "up" | "down" | "draining" | "removed";
   silent_seconds: number | null;
   is_unfit: boolean;
+  has_fault: boolean;
   obstacle: string | null;
   regions: number | null;
   leads: number | null;

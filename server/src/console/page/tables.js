@@ -38,9 +38,9 @@ function stateOf({ state, silent_seconds, is_unfit }) {
 }
 
 /** @param {Store} store */
-function toneOf({ state, is_unfit }) {
+function toneOf({ state, has_fault }) {
   if (state === "down") return "unavailable";
-  return is_unfit || state === "draining" ? "degraded" : "";
+  return has_fault || state === "draining" ? "degraded" : "";
 }
 
 /** @param {Status} status */
