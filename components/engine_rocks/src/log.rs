@@ -91,6 +91,12 @@ impl Writer {
 }
 
 impl RocksLog {
+    /// Returns whether the note of the durable writes lies beside this folder. Opening the log writes it anew.
+    #[must_use]
+    pub fn has_note(path: &Path) -> bool {
+        crate::files::SyncedFile::path_for(path).exists()
+    }
+
     /// Opens the log in this folder, or creates it. A last write that a loss of power has left unfinished is dropped,
     /// since it was never acknowledged. Fails if the files are damaged.
     pub fn open(path: &Path, options: &Options) -> Result<RocksLog> {

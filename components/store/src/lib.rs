@@ -78,12 +78,13 @@ pub use health::{
     fitness::{LeaderPreference, Reason, Unfitness},
     liveness::Unreachable,
     own::StoreCondition,
+    witness::accept_lost_writes,
 };
 pub use load::{LoadMeter, RegionLoad};
 pub use message::{
     MembershipMessage, PlacementMessage, RaftEnvelope, Section, SleepDigest, SleepMessage, SleepOffer,
     Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus,
-    StoreHeartbeat, StoreMessage,
+    StoreHeartbeat, StoreMessage, SyncMark,
 };
 pub use open::{OpenError, Ports};
 pub use past::scan as past_scan;

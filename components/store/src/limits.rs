@@ -219,6 +219,16 @@ pub(crate) const LOG_LAG_BYTES_MAX: u64 = 64 << 20;
 /// The log at which a peer in quarantine takes no more entries. It applies none, and so truncates none.
 pub(crate) const QUARANTINE_LOG_BYTES_MAX: u64 = 1 << 30;
 
+/// The longest wait of a starting store for a store that neither sends heartbeats nor refuses connections. Regions that need
+/// the starting store wait as long.
+pub(crate) const WITNESS_WAIT: Duration = Duration::from_secs(3);
+
+/// The number of own runs whose last marks a store keeps. A witness of an older one is not heard.
+pub(crate) const RUNS_KEPT: u64 = 256;
+
+/// The interval at which a store writes the marks of the others. A witness that crashes forgets newer ones.
+pub(crate) const MARKS_SAVE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// … and their greatest age: longer than the restart of a machine takes.
 pub(crate) const LOG_LAG_AGE: Duration = Duration::from_secs(600);
 

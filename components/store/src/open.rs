@@ -1,7 +1,7 @@
 //! Opening a store: replay of lifecycle records, then peers, then actors.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64},
@@ -67,6 +67,11 @@ pub enum OpenError {
         "region {region_id}: {message}; writes that this store acknowledged may be lost, so it must not vote again"
     )]
     Corrupt { region_id: RegionId, message: String },
+    /// Another store knows of durable writes that the directory lacks.
+    #[error(
+        "the data directory is an older copy: store {0} knows of later writes of this store, so it must not vote again"
+    )]
+    Outdated(types::StoreId),
 }
 
 impl Store {
@@ -98,6 +103,7 @@ impl Store {
         let shared = share(config, ident, ports, first_actor, last_record, fence, version);
         let endings = ending_peers(&records);
         let mut peers = load_peers(&shared, &endings)?;
+        await_witnesses(&shared, &peers)?;
         quarantine::resume(&shared, &mut peers)?;
         let store = Store {
             inner: Arc::new(Inner {
@@ -118,6 +124,7 @@ impl Store {
                 session_life: Arc::clone(&shared.session_life),
                 damage: Arc::clone(&shared.damage),
                 fence: Arc::clone(&shared.fence),
+                witnesses: Arc::clone(&shared.witnesses),
                 version: Arc::clone(&shared.version),
                 reclaiming: Arc::clone(&shared.reclaiming),
                 hold: Arc::clone(&shared.hold),
@@ -129,6 +136,18 @@ impl Store {
         let upkeep = Upkeep::new(Arc::clone(&shared), records, trash);
         Ok((store, make_actors(&shared, peers, &endings, upkeep)))
     }
+}
+
+/// Lets the peers wait for the stores with which they share a region.
+fn await_witnesses(shared: &Shared, peers: &[Peer]) -> Result<(), OpenError> {
+    let members =
+        peers.iter().filter_map(|peer| peer.group.configurations().last()).flat_map(|(_, it)| &it.peers);
+    let mut awaited: BTreeSet<_> = members.map(|peer| peer.store_id).collect();
+    awaited.retain(|id| {
+        shared.witnesses().is_some() && *id != shared.ident.store_id && !shared.fence.is_lost(*id)
+    });
+    let own = crate::SyncMark { incarnation: shared.ident.incarnation, count: 0, nonce: shared.config.seed };
+    shared.witnesses.start(&*shared.log, shared.clock.monotonic(), own, awaited)
 }
 
 fn share(
@@ -184,6 +203,7 @@ fn share(
         session_life: Arc::new(SessionLife::new()),
         damage: Arc::new(Damage::new(ports.fatal)),
         fence: Arc::new(fence),
+        witnesses: Arc::default(),
         version: Arc::new(version),
         reclaiming: Arc::default(),
         hold: Arc::default(),

@@ -15,7 +15,7 @@ use crate::{
     cut::{Hold, Pins},
     directory::Meta,
     disk::{reclaim::Reclaiming, version::ActiveVersion},
-    health::{damage::Damage, fence::Fence, own::OwnHealth},
+    health::{damage::Damage, fence::Fence, own::OwnHealth, witness::Witnesses},
     load::Loads,
     ports::{PlacementClient, Transport},
     router::Router,
@@ -46,6 +46,7 @@ pub(crate) struct Shared {
     pub(crate) session_life: Arc<SessionLife>,
     pub(crate) damage: Arc<Damage>,
     pub(crate) fence: Arc<Fence>,
+    pub(crate) witnesses: Arc<Witnesses>,
     pub(crate) version: Arc<ActiveVersion>,
     pub(crate) reclaiming: Arc<Reclaiming>,
     pub(crate) hold: Arc<Hold>,
@@ -56,6 +57,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
+    /// Returns the witnesses, if the store may write and send marks.
+    pub(crate) fn witnesses(&self) -> Option<&Witnesses> {
+        self.version.get().has(types::Feature::SyncMarks).then_some(&self.witnesses)
+    }
+
     /// Returns the sequence of a new lifecycle record.
     pub(crate) fn next_record(&self) -> u64 {
         self.last_record.fetch_add(1, Ordering::AcqRel) + 1

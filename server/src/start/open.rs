@@ -10,7 +10,7 @@ use engine::{KvEngine, LogEngine, StoreIdent};
 use engine_rocks::{BlockCache, Options, RocksKv, RocksLog};
 use parking_lot::Mutex;
 use placement::{Client, PlacementSetup, PlacementWorker};
-use store::{Ports, Store, Transport};
+use store::{OpenError, Ports, Store, Transport};
 use tokio::{runtime::Handle, task::spawn_blocking};
 use transport::{GrpcTransport, Identity, Membership};
 use types::ClusterSettings;
@@ -51,7 +51,14 @@ pub(super) async fn engines(state: &State) -> Result<(Engines, Files)> {
             .hint(open_files::hint_for(&error.to_string()))
     };
     let (log, kv) = blocking(move || {
-        let log = RocksLog::open(&log_path, &options);
+        // An operator deletes the note to do without the store's last writes.
+        let is_loss_accepted = !RocksLog::has_note(&log_path);
+        let log = RocksLog::open(&log_path, &options).and_then(|log| {
+            if is_loss_accepted {
+                store::accept_lost_writes(&log)?;
+            }
+            Ok(log)
+        });
         log.iter().for_each(|log| salvage::run(log, &kv_path, &options));
         let kv = RocksKv::open(&kv_path, &options);
         (log, kv)
@@ -141,7 +148,7 @@ impl Parts {
             }),
         };
         let (store, mut actors) =
-            Store::open(config, ident, ports, ActorId(0)).map_err(|error| failed(&error))?;
+            Store::open(config, ident, ports, ActorId(0)).map_err(|error| not_opened(&self.path, &error))?;
         proto::checksum::use_version(store.cluster_version());
         // The marker may be an older copy.
         self.state.data_dir.raise_format(store.cluster_version()).map_err(|error| failed(&error))?;
@@ -169,6 +176,14 @@ impl Parts {
         let (load, placement) = (store.meter_load(), client);
         let running = Running { ident, store, load, placement, transport: transport.clone(), key_mode };
         Ok((Threads { ident, pool }, running, transport))
+    }
+}
+
+fn not_opened(path: &std::path::Path, error: &OpenError) -> Failure {
+    let with = |code| Failure::new(code, format!("open the store in {}", path.display())).because(error);
+    match error {
+        OpenError::Outdated(_) => with(Code::Refused).hint(KEEP_DATA),
+        OpenError::Engine(_) | OpenError::Corrupt { .. } => with(Code::Failed),
     }
 }
 

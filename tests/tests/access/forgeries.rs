@@ -69,6 +69,7 @@ impl Forgery {
             term,
             replicated_index: 0,
             is_quarantined: false,
+            sync_mark: None,
             body: Some(body),
         };
         let heartbeat = |term| {

@@ -25,8 +25,9 @@ use rocksdb::{DB, properties};
 pub(crate) use self::{
     mend::{END_MARK, drop_tables},
     room::property,
+    synced::SyncedFile,
 };
-use self::{room::CompactionRoom, sequence::Reach, synced::SyncedFile, watch::Appended};
+use self::{room::CompactionRoom, sequence::Reach, watch::Appended};
 use crate::{Options, error, folder};
 
 /// The files of an open database.

@@ -14,14 +14,14 @@ use std::{
 use super::watch::is_same_file;
 use crate::folder;
 
-pub(super) struct SyncedFile {
+pub(crate) struct SyncedFile {
     path: PathBuf,
     file: File,
     sequence: u64,
 }
 
 impl SyncedFile {
-    pub(super) fn path_for(folder: &Path) -> PathBuf {
+    pub(crate) fn path_for(folder: &Path) -> PathBuf {
         folder.with_extension("synced")
     }
 

@@ -55,9 +55,15 @@ impl Worker for LogWriter {
         let mut joined = join(mail);
         // 1. One write, one fsync.
         if !joined.batch.is_empty() {
+            let witnesses = self.shared.witnesses().filter(|_| joined.is_synced);
+            joined.batch.local_rows.extend(witnesses.map(|it| it.next_row()));
             let result = self.shared.log.write(&joined.batch, joined.is_synced);
             if self.shared.or_fatal("write the log", result).is_none() {
                 return;
+            }
+            if let Some(witnesses) = witnesses {
+                witnesses.on_synced();
+                joined.messages.add_marks(|to| witnesses.own_mark(to));
             }
             let took = self.shared.clock.monotonic().since(now.monotonic);
             self.shared.stages.fsync.record(took, usize::from(joined.is_synced));

@@ -34,6 +34,7 @@ use crate::{
         fence::Fence,
         liveness::{LivenessMail, Unreachable},
         own::OwnHealth,
+        witness::Witnesses,
     },
     load::{LoadMeter, Loads},
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
@@ -76,6 +77,7 @@ pub(crate) struct Inner {
     pub(crate) session_life: Arc<SessionLife>,
     pub(crate) damage: Arc<Damage>,
     pub(crate) fence: Arc<Fence>,
+    pub(crate) witnesses: Arc<Witnesses>,
     pub(crate) version: Arc<ActiveVersion>,
     pub(crate) reclaiming: Arc<Reclaiming>,
     pub(crate) hold: Arc<Hold>,
@@ -199,18 +201,20 @@ impl Store {
     /// Takes a batch of messages from another store. Those that name a third store as their sender are refused, and so
     /// is everything from a store that was declared lost.
     pub fn receive(&self, from: StoreId, messages: Vec<StoreMessage>) {
-        if self.inner.fence.note(self.inner.clock.monotonic(), from) {
+        let now = self.inner.clock.monotonic();
+        if self.inner.fence.note(now, from) {
             let refused = metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "lost");
             return refused.increment(messages.len() as u64);
         }
         let router = &self.inner.router;
-        let mut envelopes = Vec::new();
+        let (takes_part, mut envelopes) = (self.hear_witness(now, from, &messages), Vec::new());
         for message in messages {
             if message.sender().is_some_and(|sender| sender != from) {
                 metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "sender").increment(1);
                 continue;
             }
             match message {
+                StoreMessage::Raft(_) if !takes_part => {}
                 StoreMessage::Raft(envelope) => envelopes.extend(self.take_in(envelope)),
                 StoreMessage::Heartbeat(heartbeat) => {
                     router.liveness.send(LivenessMail::Heartbeat { from, heartbeat })

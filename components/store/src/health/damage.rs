@@ -106,6 +106,11 @@ impl Damage {
         !self.regions.lock().is_empty()
     }
 
+    /// Ends a store whose directory went back in time.
+    pub(crate) fn on_outdated(&self, witness: types::StoreId) {
+        (self.fatal)(&crate::OpenError::Outdated(witness).to_string());
+    }
+
     pub(crate) fn keep_error(&self, error: &dyn Display) {
         let mut errors = self.errors.lock();
         if errors.len() < DAMAGE_ERRORS_MAX {

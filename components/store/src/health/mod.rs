@@ -6,3 +6,4 @@ pub(crate) mod fence;
 pub(crate) mod fitness;
 pub(crate) mod liveness;
 pub(crate) mod own;
+pub(crate) mod witness;

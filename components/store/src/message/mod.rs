@@ -44,6 +44,8 @@ pub struct RaftEnvelope {
     pub replicated_index: Index,
     /// True if the sender is in quarantine.
     pub is_quarantined: bool,
+    /// The mark of the write that this message has waited for. The first message of a batch has it.
+    pub sync_mark: Option<Box<SyncMark>>,
     pub message: raft::Message,
 }
 
@@ -64,6 +66,20 @@ pub struct StoreHeartbeat {
     pub unfitness: Unfitness,
     /// The mean time of the sender's recent fsyncs of its log. Zero: it had none.
     pub sync_micros: u32,
+    /// The sender's last mark.
+    pub sync_mark: Option<SyncMark>,
+    /// The receiver's last mark that the sender knows.
+    pub heard_mark: Option<SyncMark>,
+}
+
+/// A place in the sequence of a store's durable writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SyncMark {
+    pub incarnation: Incarnation,
+    /// The number of synced writes of that run.
+    pub count: u64,
+    /// A random number of the run: an older copy of a directory repeats incarnations.
+    pub nonce: u64,
 }
 
 /// The exchange by which a peer learns that it was removed. The leader sends it no log any more, so it has to ask.

@@ -249,6 +249,7 @@ impl Peer {
             range,
             replicated_index,
             is_quarantined: self.is_quarantined,
+            sync_mark: None,
             message,
         });
     }

@@ -6,7 +6,7 @@ use raft::MessageBody;
 use types::StoreId;
 
 use crate::{
-    message::{RaftEnvelope, StoreMessage},
+    message::{RaftEnvelope, StoreMessage, SyncMark},
     ports::{Lane, Transport},
 };
 
@@ -34,6 +34,15 @@ impl Outbox {
     pub(crate) fn absorb(&mut self, other: Outbox) {
         for (key, messages) in other.batches {
             self.batches.entry(key).or_default().extend(messages);
+        }
+    }
+
+    /// Gives each batch the mark for its store.
+    pub(crate) fn add_marks(&mut self, mark_for: impl Fn(StoreId) -> Option<SyncMark>) {
+        for ((to, _), messages) in &mut self.batches {
+            if let Some(StoreMessage::Raft(first)) = messages.first_mut() {
+                first.sync_mark = mark_for(*to).map(Box::new);
+            }
         }
     }
 

@@ -29,6 +29,7 @@ fn heartbeat(region_id: RegionId, to: PeerIdentity, term: u64) -> StoreMessage {
         range,
         replicated_index: types::Index(0),
         is_quarantined: false,
+        sync_mark: None,
         message,
     })
 }

@@ -313,6 +313,7 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
             range: None,
             replicated_index: types::Index(0),
             is_quarantined: false,
+            sync_mark: None,
             message,
         })
     };

@@ -11,7 +11,7 @@ use proto::{
 use raft::MessageBody;
 use store::{
     Lane, MembershipMessage, PlacementMessage, RaftEnvelope, SleepMessage, SnapshotAck, SnapshotChunk,
-    SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, Unfitness,
+    SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SyncMark, Unfitness,
 };
 use types::{Entry, Incarnation, PeerId, PeerIdentity, Region, RegionId, SplitTrace, Term, WallTime};
 use wire::store_message::Message as Body;
@@ -216,16 +216,22 @@ pub(crate) fn decode_lane(number: i32) -> Result<Lane> {
 }
 
 fn encode_raft(envelope: RaftEnvelope) -> Result<wire::RaftMessage> {
-    let RaftEnvelope { region_id, from, to, range, replicated_index, is_quarantined, message } = envelope;
+    let RaftEnvelope { region_id, from, to, range, replicated_index, is_quarantined, sync_mark, message } =
+        envelope;
     let message = PeerMessage { region_id, from, to, epoch: None, range, replicated_index, message };
-    Ok(wire::RaftMessage { is_quarantined, ..message.try_into()? })
+    Ok(wire::RaftMessage {
+        is_quarantined,
+        sync_mark: sync_mark.map(|it| encode_mark(*it)),
+        ..message.try_into()?
+    })
 }
 
 fn decode_raft(message: wire::RaftMessage) -> Result<RaftEnvelope> {
-    let is_quarantined = message.is_quarantined;
+    let (is_quarantined, sync_mark) =
+        (message.is_quarantined, message.sync_mark.map(decode_mark).map(Box::new));
     let PeerMessage { region_id, from, to, epoch: _, range, replicated_index, message } =
         message.try_into()?;
-    Ok(RaftEnvelope { region_id, from, to, range, replicated_index, is_quarantined, message })
+    Ok(RaftEnvelope { region_id, from, to, range, replicated_index, is_quarantined, sync_mark, message })
 }
 
 fn encode_heartbeat(heartbeat: StoreHeartbeat) -> wire::Beat {
@@ -236,6 +242,8 @@ fn encode_heartbeat(heartbeat: StoreHeartbeat) -> wire::Beat {
         heard_number: heartbeat.heard_number,
         wall_millis: heartbeat.wall.0,
         unfitness: heartbeat.unfitness.bits(),
+        sync_mark: heartbeat.sync_mark.map(encode_mark),
+        heard_mark: heartbeat.heard_mark.map(encode_mark),
         sync_micros: heartbeat.sync_micros,
     }
 }
@@ -248,8 +256,18 @@ fn decode_heartbeat(heartbeat: wire::Beat) -> StoreHeartbeat {
         heard_incarnation: Incarnation(heartbeat.heard_incarnation),
         wall: WallTime(heartbeat.wall_millis),
         unfitness: Unfitness::from_bits(heartbeat.unfitness),
+        sync_mark: heartbeat.sync_mark.map(decode_mark),
+        heard_mark: heartbeat.heard_mark.map(decode_mark),
         sync_micros: heartbeat.sync_micros,
     }
+}
+
+fn encode_mark(SyncMark { incarnation, count, nonce }: SyncMark) -> wire::SyncMark {
+    wire::SyncMark { incarnation: incarnation.0, count, nonce }
+}
+
+fn decode_mark(wire::SyncMark { incarnation, count, nonce }: wire::SyncMark) -> SyncMark {
+    SyncMark { incarnation: Incarnation(incarnation), count, nonce }
 }
 
 fn encode_header(header: SnapshotHeader) -> wire::SnapshotHeader {
@@ -370,6 +388,7 @@ mod tests {
             range: Some(KeyRange::new("a", "b")),
             replicated_index: Index(5),
             is_quarantined: true,
+            sync_mark: Some(Box::new(SyncMark { incarnation: Incarnation(1), count: 2, nonce: 3 })),
             message: Message { from: PeerId(1), to: PeerId(2), term: Term(3), body },
         })
     }
@@ -409,6 +428,8 @@ mod tests {
         let mut messages = vec![
             append(),
             StoreMessage::Heartbeat(StoreHeartbeat {
+                sync_mark: Some(SyncMark { incarnation: Incarnation(1), count: 2, nonce: 3 }),
+                heard_mark: Some(SyncMark::default()),
                 incarnation: Incarnation(2),
                 number: 9,
                 heard_number: 8,

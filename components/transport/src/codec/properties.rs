@@ -66,6 +66,7 @@ fn message() -> impl Strategy<Value = StoreMessage> {
                 range,
                 replicated_index: Index(id % 7),
                 is_quarantined: id % 3 == 0,
+                sync_mark: None,
                 message,
             })
         },

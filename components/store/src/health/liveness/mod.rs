@@ -12,6 +12,7 @@ mod speed;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use actor::{Now, Worker};
+use engine::LogBatch;
 use telemetry::names;
 use types::{Instant, StoreId};
 
@@ -118,7 +119,10 @@ impl Liveness {
     fn on_mail(&mut self, now: Instant, mail: LivenessMail) {
         match mail {
             LivenessMail::Heartbeat { from, heartbeat } => self.on_heartbeat(now, from, heartbeat),
-            LivenessMail::Unreachable { store, how: Unreachable::Refused } => self.suspect(now, store),
+            LivenessMail::Unreachable { store, how: Unreachable::Refused } => {
+                self.shared.witnesses.excuse(|id| id == store);
+                self.suspect(now, store);
+            }
             // The transport reconnects first. Only a refusal shows that no process is there.
             LivenessMail::Unreachable { how: Unreachable::Broken, .. } => {}
             LivenessMail::Stores(stores) => self.on_stores(now, &stores),
@@ -148,6 +152,7 @@ impl Liveness {
     }
 
     fn on_stores(&mut self, now: Instant, stores: &[StoreId]) {
+        self.shared.witnesses.excuse(|id| !stores.contains(&id));
         let gone: Vec<_> = self.stores.keys().filter(|id| !stores.contains(id)).copied().collect();
         for id in gone {
             // No peer may sleep by an agreement with a store whose heartbeats are ignored.
@@ -217,12 +222,19 @@ impl Liveness {
         let own = self.shared.ident.incarnation;
         let mut outbox = Outbox::default();
         let is_wedged = self.is_wedged(now);
+        let witnesses = self.shared.witnesses();
+        if let Some(local_rows) = witnesses.map(|it| it.take_unsaved(now)).filter(|rows| !rows.is_empty()) {
+            let batch = LogBatch { local_rows, ..LogBatch::default() };
+            self.shared.router.log_writer.send(LogTask { batch, ..LogTask::default() });
+        }
         for (id, store) in self.stores.iter_mut().filter(|_| !is_wedged) {
             outbox.push(
                 *id,
                 Lane::Liveness,
                 StoreMessage::Heartbeat(StoreHeartbeat {
                     sync_micros: self.speed.sync_micros,
+                    sync_mark: witnesses.and_then(|it| it.own_mark(*id)),
+                    heard_mark: witnesses.and_then(|it| it.mark_of(*id)),
                     ..store.next_heartbeat(own, wall, self.unfitness)
                 }),
             );

@@ -105,7 +105,7 @@ impl OtherStore {
             heard_incarnation: self.heard_incarnation,
             wall,
             unfitness,
-            sync_micros: 0,
+            ..StoreHeartbeat::default()
         }
     }
 

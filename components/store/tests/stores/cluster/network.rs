@@ -153,6 +153,7 @@ impl Cluster {
             range: None,
             replicated_index: types::Index(0),
             is_quarantined: false,
+            sync_mark: None,
             message,
         })
     }

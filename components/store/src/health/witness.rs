@@ -1,0 +1,207 @@
+//! The witnesses of a store's durable writes (decision 0049). A directory that went back in time looks whole, but has forgotten
+//! votes and acknowledgements. Only other stores can know.
+//!
+//! - Each synced batch of the log writer holds the next [`SyncMark`]. Its acknowledgements carry the mark, and so do heartbeats.
+//! - Each store remembers the last mark of every other one, and returns it with its heartbeats.
+//! - A store that lacks a returned mark ends, and its directory never opens again.
+//! - A store that starts takes no message of Raft until its witnesses have spoken, are known to be down, or have had time to.
+//! - It tells a witness no new mark before it has checked the old one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use engine::{LogBatch, LogEngine};
+use parking_lot::Mutex;
+use types::{Incarnation, Instant, StoreId};
+
+use crate::{
+    OpenError, Store,
+    limits::{MARKS_SAVE_INTERVAL, RUNS_KEPT, WITNESS_WAIT},
+    message::{StoreMessage, SyncMark},
+};
+
+/// The local rows with the last mark of each own run, by incarnation, and of each other store, by id.
+const OWN_PREFIX: &[u8] = b"sync-mark:";
+const OTHER_PREFIX: &[u8] = b"sync-mark-of:";
+
+/// The local row with the id of the store that has shown this directory to be outdated.
+const OUTDATED_ROW: &[u8] = b"outdated";
+
+/// The local row with the last incarnation whose writes an operator does without.
+const ACCEPTED_ROW: &[u8] = b"loss-accepted";
+
+type Row = (Bytes, Option<Bytes>);
+
+#[derive(Default)]
+pub(crate) struct Witnesses(Mutex<Marks>);
+
+#[derive(Default)]
+struct Marks {
+    /// The last durable mark of this run. Its count is zero before the first one.
+    own: SyncMark,
+    earlier: BTreeMap<Incarnation, SyncMark>,
+    /// Marks up to this incarnation are not checked.
+    forgotten: Incarnation,
+    others: BTreeMap<StoreId, SyncMark>,
+    unsaved: BTreeSet<StoreId>,
+    save_at: Instant,
+    /// The stores whose memory of this one has been checked.
+    checked: BTreeSet<StoreId>,
+    awaited: BTreeSet<StoreId>,
+    awaited_until: Instant,
+    is_outdated: bool,
+}
+
+/// Lets a directory open although it may lack writes of its runs so far.
+pub fn accept_lost_writes(log: &dyn LogEngine) -> engine::Result<()> {
+    let has_marks =
+        log.local_rows()?.iter().any(|(key, _)| key.starts_with(OWN_PREFIX) || key == OUTDATED_ROW);
+    let Some(ident) = log.ident()?.filter(|_| has_marks) else { return Ok(()) };
+    let local_rows =
+        vec![(OUTDATED_ROW.into(), None), (ACCEPTED_ROW.into(), Some(encode(&[ident.incarnation.0])))];
+    log.write(&LogBatch { local_rows, ..LogBatch::default() }, true)
+}
+
+impl Witnesses {
+    /// Begins a run with the mark `own`, and the wait for these stores and for those whose marks it has.
+    pub(crate) fn start(
+        &self,
+        log: &dyn LogEngine,
+        now: Instant,
+        own: SyncMark,
+        awaited: BTreeSet<StoreId>,
+    ) -> Result<(), OpenError> {
+        let oldest = Incarnation(own.incarnation.0.saturating_sub(RUNS_KEPT));
+        let mut marks =
+            Marks { own, forgotten: oldest, awaited, awaited_until: now + WITNESS_WAIT, ..Marks::default() };
+        let mut local_rows = Vec::new();
+        for (key, value) in log.local_rows()? {
+            let mark = decode(&value).map(|[run, count, nonce]| SyncMark {
+                incarnation: Incarnation(run),
+                count,
+                nonce,
+            });
+            match (mark, key.strip_prefix(OTHER_PREFIX).and_then(decode), decode(&value)) {
+                (.., Some([id])) if key == OUTDATED_ROW => return Err(OpenError::Outdated(StoreId(id))),
+                (.., Some([run])) if key == ACCEPTED_ROW => marks.forgotten = oldest.max(Incarnation(run)),
+                (Some(mark), Some([id]), _) => _ = marks.others.insert(StoreId(id), mark),
+                (Some(mark), ..) if key.starts_with(OWN_PREFIX) => {
+                    marks.earlier.insert(mark.incarnation, mark);
+                    local_rows.extend((mark.incarnation <= oldest).then_some((key, None)));
+                }
+                _ => {}
+            }
+        }
+        if !local_rows.is_empty() {
+            log.write(&LogBatch { local_rows, ..LogBatch::default() }, false)?;
+        }
+        marks.awaited.extend(marks.others.keys());
+        *self.0.lock() = marks;
+        Ok(())
+    }
+
+    /// Returns the row for the log writer's next synced batch.
+    pub(crate) fn next_row(&self) -> Row {
+        let own = self.0.lock().own;
+        row(OWN_PREFIX, own.incarnation.0, SyncMark { count: own.count + 1, ..own })
+    }
+
+    /// Notes that this batch is durable.
+    pub(crate) fn on_synced(&self) {
+        self.0.lock().own.count += 1;
+    }
+
+    /// Returns the own mark that another store may be told.
+    pub(crate) fn own_mark(&self, to: StoreId) -> Option<SyncMark> {
+        let marks = self.0.lock();
+        Some(marks.own).filter(|own| own.count > 0 && marks.checked.contains(&to))
+    }
+
+    pub(crate) fn mark_of(&self, id: StoreId) -> Option<SyncMark> {
+        self.0.lock().others.get(&id).copied()
+    }
+
+    /// Returns the rows of other stores' marks that are due. They need no sync: an older mark is still true.
+    pub(crate) fn take_unsaved(&self, now: Instant) -> Vec<Row> {
+        let mut marks = self.0.lock();
+        if now < marks.save_at {
+            return Vec::new();
+        }
+        marks.save_at = now + MARKS_SAVE_INTERVAL;
+        std::mem::take(&mut marks.unsaved)
+            .iter()
+            .map(|id| row(OTHER_PREFIX, id.0, marks.others[id]))
+            .collect()
+    }
+
+    /// Ends the wait for stores that are down, or no members any more.
+    pub(crate) fn excuse(&self, is_gone: impl Fn(StoreId) -> bool) {
+        self.0.lock().awaited.retain(|id| !is_gone(*id));
+    }
+}
+
+impl Marks {
+    fn take(&mut self, from: StoreId, message: &StoreMessage) {
+        let told = match message {
+            StoreMessage::Raft(envelope) => envelope.sync_mark.as_deref().copied(),
+            StoreMessage::Heartbeat(heartbeat) => {
+                let is_first = self.checked.insert(from);
+                self.awaited.remove(&from);
+                // Later heartbeats return the marks of this run.
+                let earlier =
+                    heartbeat.heard_mark.filter(|it| is_first || it.incarnation < self.own.incarnation);
+                self.is_outdated |= earlier.is_some_and(|mark| !self.has(mark));
+                heartbeat.sync_mark
+            }
+            StoreMessage::Snapshot(_)
+            | StoreMessage::Placement(_)
+            | StoreMessage::Membership(_)
+            | StoreMessage::Sleep(_) => None,
+        };
+        if let Some(mark) = told.filter(|mark| Some(mark) > self.others.get(&from)) {
+            self.others.insert(from, mark);
+            self.unsaved.insert(from);
+        }
+    }
+
+    fn has(&self, mark: SyncMark) -> bool {
+        let last = self.earlier.get(&mark.incarnation);
+        mark.incarnation <= self.forgotten
+            || last.is_some_and(|last| last.nonce == mark.nonce && last.count >= mark.count)
+    }
+}
+
+impl Store {
+    /// Takes the marks in another store's messages. Returns whether this store's peers may take part in their regions.
+    pub(crate) fn hear_witness(&self, now: Instant, from: StoreId, messages: &[StoreMessage]) -> bool {
+        let mut marks = self.inner.witnesses.0.lock();
+        if marks.is_outdated {
+            return false;
+        }
+        messages.iter().for_each(|message| marks.take(from, message));
+        if !marks.is_outdated {
+            return marks.awaited.is_empty() || now >= marks.awaited_until;
+        }
+        marks.checked.clear();
+        drop(marks);
+        // The witness may be gone at the next start.
+        let local_rows = vec![(OUTDATED_ROW.into(), Some(encode(&[from.0])))];
+        if let Err(error) = self.inner.log.write(&LogBatch { local_rows, ..LogBatch::default() }, true) {
+            tracing::error!(%error, "the directory cannot be marked as outdated");
+        }
+        self.inner.damage.on_outdated(from);
+        false
+    }
+}
+
+fn row(prefix: &[u8], id: u64, mark: SyncMark) -> Row {
+    ([prefix, &id.to_be_bytes()].concat().into(), Some(encode(&[mark.incarnation.0, mark.count, mark.nonce])))
+}
+
+fn encode(numbers: &[u64]) -> Bytes {
+    numbers.iter().flat_map(|number| number.to_be_bytes()).collect()
+}
+
+fn decode<const N: usize>(bytes: &[u8]) -> Option<[u64; N]> {
+    <[[u8; 8]; N]>::try_from(bytes.as_chunks().0).ok().map(|numbers| numbers.map(u64::from_be_bytes))
+}
