@@ -1,104 +1,78 @@
-//! The janitor of a store with transactions. It ends the locks of dead clients in the regions that the store leads. On the store
-//! that leads placement it also advances the safe points. It does both as a client would, by `client::core::txn`.
+//! The store as its janitor sees it. [`janitor`] makes the decisions.
 
 use std::{sync::Arc, time::Duration};
 
-use client::core::txn::{self, Cluster, Patience};
+use client::{
+    Client,
+    core::txn::janitor::{self, Failure, OwnStore},
+};
 use placement::MoveSafePoints;
 use telemetry::names;
-use tokio::{task::spawn_blocking, time::sleep};
-use types::{Feature, KeyRange, RegionId};
+use tokio::task::spawn_blocking;
+use types::{
+    ClusterSettings, Feature, KeyRange, RegionId, WallTime,
+    txn::{Lock, SafePoints, Timestamp},
+};
 
 use crate::state::{Phase, Running, State};
 
-/// The pause between two looks at the locks, and at the safe points.
-const INTERVAL: Duration = Duration::from_secs(1);
-
-/// The time for which an expired lock is left to the clients that meet it, in milliseconds. It also covers a store's clock that
-/// is ahead of placement's.
-const GRACE_MS: u64 = 3_000;
-
-type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+struct Process(Arc<State>);
 
 /// Works until the store stops.
 pub(crate) async fn run(state: Arc<State>) {
-    let Some((running, range)) =
-        state.running().and_then(|running| Some((running, running.key_mode.txn_range()?)))
-    else {
-        return;
-    };
-    let locks = async {
-        loop {
-            pause(running).await;
-            note("expired locks", end_expired_locks(&state, running, range.clone()).await);
-        }
-    };
-    let safe_points = async {
-        loop {
-            pause(running).await;
-            note("old versions", advance(&state, running, range.clone()).await);
-        }
-    };
+    let Some(range) = state.running().and_then(|running| running.key_mode.txn_range()) else { return };
+    let process = Process(Arc::clone(&state));
     tokio::select! {
         () = state.reached(Phase::Draining) => {}
-        () = Box::pin(locks) => {}
-        () = Box::pin(safe_points) => {}
+        () = Box::pin(janitor::run(&process, range)) => {}
     }
 }
 
-/// Pauses, also for as long as the cluster's version has no transactions.
-async fn pause(running: &Running) {
-    sleep(INTERVAL).await;
-    while !running.store.cluster_version().has(Feature::Transactions) {
-        sleep(INTERVAL).await;
+impl Process {
+    fn running(&self) -> &Running {
+        self.0.running().expect("a janitor begins in a store that runs")
     }
 }
 
-/// `sheaf check` names what stays, so a failure is no warning.
-fn note(what: &str, result: Result<()>) {
-    if let Err(error) = result {
-        tracing::debug!(%error, "the janitor leaves {what} for its next round");
-    }
-}
+impl OwnStore for Process {
+    type Client = Client;
 
-async fn end_expired_locks(state: &State, running: &Running, range: KeyRange) -> Result<()> {
-    let (mut rest, mut result) = (Some(range), Ok(()));
-    while let Some(range) = rest {
-        let store = running.store.clone();
-        let mut locks;
-        (locks, rest) = spawn_blocking(move || store.find_locks(&range)).await??;
-        let now = running.store.now().wall;
-        // After an error of placement's clock, timestamps are ahead of the time.
-        locks.retain(|lock| {
-            lock.expiry().0.saturating_add(GRACE_MS) < now.0 || lock.start_ts.time().0 > now.0 + GRACE_MS
-        });
-        if !locks.is_empty() {
-            match txn::end_expired(state.client().await?, locks).await {
-                Ok(count) => metrics::counter!(names::TXN_EXPIRED_LOCKS).increment(count as u64),
-                Err(error) => result = Err(error.into()),
-            }
-        }
+    async fn client(&self) -> Result<&Client, Failure> {
+        Ok(self.0.client().await?)
     }
-    result
-}
 
-async fn advance(state: &State, running: &Running, range: KeyRange) -> Result<()> {
-    if running.store.region(RegionId::PLACEMENT).is_none_or(|status| status.leader != Some(status.peer)) {
-        return Ok(());
+    async fn sleep(&self, time: Duration) {
+        tokio::time::sleep(time).await;
     }
-    let (due, mut points) = {
-        let settings = state.access.settings.borrow();
-        (settings.due_safe_point(running.store.now().wall), (*settings.safe_points).clone())
-    };
-    if let Some(txn) = due {
-        points = running.ask(MoveSafePoints { txn, ..MoveSafePoints::default() }).await?;
+
+    fn wall(&self) -> WallTime {
+        self.running().store.now().wall
     }
-    if points.gc < points.txn {
-        let client = state.client().await?;
-        // A commit could still get a timestamp below one that placement has not given out.
-        let gc = points.txn.min(client.timestamp().await?);
-        txn::sweep(client, range, gc, Patience::None).await?;
-        running.ask(MoveSafePoints { gc, ..MoveSafePoints::default() }).await?;
+
+    fn has_transactions(&self) -> bool {
+        self.running().store.cluster_version().has(Feature::Transactions)
     }
-    Ok(())
+
+    async fn find_locks(&self, range: KeyRange) -> Result<(Vec<Lock>, Option<KeyRange>), Failure> {
+        let store = self.running().store.clone();
+        Ok(spawn_blocking(move || store.find_locks(&range)).await??)
+    }
+
+    fn settings_if_leading(&self) -> Option<ClusterSettings> {
+        let group = self.running().store.region(RegionId::PLACEMENT)?;
+        (group.leader == Some(group.peer)).then(|| self.0.access.settings.borrow().clone())
+    }
+
+    async fn move_safe_points(&self, txn: Timestamp, gc: Timestamp) -> Result<SafePoints, Failure> {
+        Ok(self.running().ask(MoveSafePoints { txn, gc, ..MoveSafePoints::default() }).await?)
+    }
+
+    fn on_locks_ended(&self, count: usize) {
+        metrics::counter!(names::TXN_EXPIRED_LOCKS).increment(count as u64);
+    }
+
+    /// `sheaf check` names what stays, so a failure is no warning.
+    fn on_failure(&self, error: &Failure) {
+        tracing::debug!(%error, "the janitor leaves work for its next round");
+    }
 }

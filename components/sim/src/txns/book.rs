@@ -53,8 +53,10 @@ impl Book {
 
     /// Takes the fate that a primary has shown.
     pub(super) fn on_status(&mut self, start_ts: Timestamp, commit_ts: Timestamp) {
-        self.primaries.remove(&start_ts);
-        self.on_fate(start_ts, commit_ts);
+        // Another janitor may have asked first, and let the versions go.
+        if self.primaries.remove(&start_ts).is_some() {
+            self.on_fate(start_ts, commit_ts);
+        }
     }
 
     /// Returns a transaction that began up to a timestamp, with its primary, which has not shown its fate.

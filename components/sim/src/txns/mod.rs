@@ -1,12 +1,13 @@
 //! Transactions, with the production code of `client::core::txn` over the simulated network, beside the raw clients.
 //!
-//! Clients of every commit mode move money, lock keys, die and freeze. A janitor ends expired locks, and raises the safe points to
-//! a few seconds ago. Before versions may go, it asks the primaries for all fates, which must be those that clients were told.
+//! Clients of every commit mode move money, lock keys, die and freeze. The stores' janitors end expired locks, and raise the
+//! safe points to a few seconds ago.
 
 mod bank;
 mod book;
 mod client;
 mod invariants;
+mod janitors;
 
 use std::{
     cell::{Cell, RefCell},
@@ -17,10 +18,7 @@ use std::{
     time::Duration,
 };
 
-use ::client::core::{
-    Reply,
-    txn::{self, Cluster, Patience},
-};
+use ::client::core::txn::{self, Cluster, Patience};
 use bytes::Bytes;
 use check::txn::Record;
 use futures::{
@@ -30,17 +28,14 @@ use futures::{
     stream::FuturesUnordered,
 };
 use kv::keys::TxnRow;
-use placement::MoveSafePoints;
-use types::{
-    Feature, KeyRange, Outcome, StoredPair,
-    memcomparable::encode_key,
-    txn::{CheckStatus, Lock, Status, Timestamp, TxnCommand, TxnOutcome},
-};
+use placement::{ChangeSettings, MoveSafePoints};
+use types::{Feature, KeyRange, StoredPair, memcomparable::encode_key, txn::Timestamp};
 
 use self::{
     book::Book,
     client::SimClient,
     invariants::{Answers, Watch},
+    janitors::Janitors,
 };
 use crate::{
     backups::POLL,
@@ -50,10 +45,10 @@ use crate::{
     world::{Alarm, AnswerBody, Answered, CallId, Rng, World, network::Site},
 };
 
-/// The number of the alarm at which the janitor looks at the stores' locks. Higher numbers end a sleep.
+/// The number of the alarm at which the rows are checked. Higher numbers end a sleep.
 const LOOK: u64 = 0;
 
-const JANITOR_INTERVAL: Duration = Duration::from_secs(1);
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Txns {
     shared: Rc<Shared>,
@@ -61,6 +56,7 @@ pub struct Txns {
     calls: BTreeMap<CallId, Sender<AnswerBody>>,
     sleepers: BTreeMap<u64, Sender<()>>,
     watch: Watch,
+    janitors: Janitors,
 }
 
 /// The state that all tasks share.
@@ -74,8 +70,6 @@ struct Shared {
     answers: RefCell<Answers>,
     unanswered_read_count: Cell<u64>,
     spawned: RefCell<Vec<LocalBoxFuture<'static, ()>>>,
-    /// The locks that the janitor has found and not looked at.
-    locks: RefCell<Vec<Lock>>,
     working_count: Cell<usize>,
     is_stopping: Cell<bool>,
     /// True when every fate is known, and every old version may go.
@@ -98,22 +92,21 @@ impl Txns {
             answers: RefCell::default(),
             unanswered_read_count: Cell::new(0),
             spawned: RefCell::default(),
-            locks: RefCell::default(),
             working_count: Cell::new(client_count),
             is_stopping: Cell::new(false),
             is_swept: Cell::new(false),
             has_settled: Cell::new(false),
         });
         (0..client_count).for_each(|_| shared.spawn(work(Rc::clone(&shared))));
-        shared.spawn(end_expired_locks(Rc::clone(&shared)));
-        shared.spawn(advance_safe_points(Rc::clone(&shared)));
-        world.alarm(world.now() + JANITOR_INTERVAL, Alarm::Txn(LOOK));
+        shared.spawn(await_sweep(Rc::clone(&shared)));
+        world.alarm(world.now() + LOOK_INTERVAL, Alarm::Txn(LOOK));
         Txns {
             shared,
             tasks: FuturesUnordered::new(),
             calls: BTreeMap::new(),
             sleepers: BTreeMap::new(),
             watch: Watch::default(),
+            janitors: Janitors::default(),
         }
     }
 
@@ -204,16 +197,14 @@ impl Txns {
             sleeper.send(()).unwrap_or_default();
         } else if number == LOOK && !self.shared.is_swept.get() {
             self.watch.look(world, &mut self.shared.book.borrow_mut());
-            let stores = world.hosts().filter_map(|host| world.store(host));
-            let locks = stores.flat_map(|store| store.find_locks(&KeyRange::ALL).unwrap_or_default().0);
-            self.shared.locks.replace(locks.collect());
-            world.alarm(world.now() + JANITOR_INTERVAL, Alarm::Txn(LOOK));
+            world.alarm(world.now() + LOOK_INTERVAL, Alarm::Txn(LOOK));
         }
         self.advance(world)
     }
 
     /// Runs the tasks until all wait for the world, and carries out their orders.
     fn advance(&mut self, world: &mut World) -> Result<(), Violation> {
+        self.janitors.follow(world, &self.shared);
         let Shared { port, spawned, book, .. } = &*self.shared;
         while port.poll(world, &mut self.tasks).is_some() || !spawned.borrow().is_empty() {
             self.tasks.extend(spawned.take());
@@ -281,78 +272,30 @@ async fn work(shared: Rc<Shared>) {
     shared.working_count.update(|count| count - 1);
 }
 
-async fn end_expired_locks(shared: Rc<Shared>) {
+/// Gives versions a short life. After the clients have stopped, waits until the janitors have done away with all that they left.
+async fn await_sweep(shared: Rc<Shared>) {
     let (client, _) = SimClient::new(&shared, &Rc::default(), u64::MAX);
-    while !shared.is_swept.get() {
-        client.sleep(JANITOR_INTERVAL).await;
-        drop(txn::end_expired(&client, shared.locks.take()).await);
+    let version_life = Some(Duration::from_secs(shared.pick(&[5, 5, 8])));
+    while client.ask(ChangeSettings { version_life, ..ChangeSettings::default() }).await.is_none() {
+        client.sleep(LOOK_INTERVAL).await;
     }
-}
-
-async fn advance_safe_points(shared: Rc<Shared>) {
-    let (client, _) = SimClient::new(&shared, &Rc::default(), u64::MAX);
-    // The safe point is this many intervals old.
-    let (age, mut timestamps) = (1 + shared.rng.borrow_mut().place(8), Vec::new());
-    // After the clients have stopped, the janitor alone must end their locks, and their late requests come.
-    let mut calm_count = 0;
-    while !shared.is_swept.get() {
-        client.sleep(JANITOR_INTERVAL).await;
-        timestamps.extend(client.timestamp().await);
-        if shared.working_count.get() > 0 {
-            if let Some(ts) = timestamps.len().checked_sub(age + 1).map(|at| timestamps[at]) {
-                advance(&client, &shared, ts).await;
-            }
-            continue;
-        }
-        calm_count += 1;
-        if calm_count > 8
-            && txn::sweep(
-                &client,
-                KeyRange::ALL,
-                *timestamps.last().unwrap_or(&Timestamp::ZERO),
-                Patience::Waits(Duration::ZERO),
-            )
-            .await
-            .is_ok()
+    while shared.working_count.get() > 0 {
+        client.sleep(LOOK_INTERVAL).await;
+    }
+    // Their late requests come.
+    client.sleep(8 * LOOK_INTERVAL).await;
+    let end = loop {
+        if let Ok(ts) = client.timestamp().await
+            && txn::sweep(&client, KeyRange::ALL, ts, Patience::Waits(Duration::ZERO)).await.is_ok()
             && bank::audit(&client, &shared, None).await.is_ok()
             && let Ok(ts) = client.timestamp().await
         {
-            shared.is_swept.set(advance(&client, &shared, ts).await.is_some());
+            break ts;
         }
+        client.sleep(LOOK_INTERVAL).await;
+    };
+    while client.ask(MoveSafePoints::default()).await.is_none_or(|points| points.gc < end) {
+        client.sleep(LOOK_INTERVAL).await;
     }
-}
-
-/// Raises both safe points, as a store's janitor does.
-async fn advance(client: &SimClient, shared: &Shared, ts: Timestamp) -> Option<()> {
-    let raised = client.ask(MoveSafePoints { txn: ts, ..MoveSafePoints::default() }).await?;
-    txn::sweep(client, KeyRange::ALL, ts, Patience::None).await.ok()?;
-    loop {
-        let Some((start_ts, primary)) = shared.book.borrow().find_open(ts) else { break };
-        let ask = CheckStatus {
-            primary,
-            start_ts,
-            current_ts: Timestamp::MAX,
-            rolls_back_absent: true,
-            ..CheckStatus::default()
-        };
-        let Reply::Parts(mut parts) = client.carry_out(TxnCommand::CheckStatus(ask).into()).await.ok()?
-        else {
-            return None;
-        };
-        let (_, Reply::Written(Outcome::Txn(outcome))) = parts.pop()? else { return None };
-        let TxnOutcome::Status(status) = *outcome else { return None };
-        let commit_ts = match status {
-            Status::Committed(commit_ts) => commit_ts,
-            Status::RolledBack | Status::Expired | Status::Abandoned => Timestamp::ZERO,
-            Status::Locked { .. } | Status::Unlocked | Status::NotLocked => return None,
-        };
-        shared.book.borrow_mut().on_status(start_ts, commit_ts);
-    }
-    let last = client.ask(MoveSafePoints { gc: ts, ..MoveSafePoints::default() }).await?;
-    // A placement leader that has been replaced knows older safe points, and moves none.
-    let is_moved = last.gc >= ts;
-    if last.gc > last.txn || (is_moved && (last.txn < raised.txn || last.gc < raised.gc)) {
-        shared.book.borrow_mut().fail(format!("T24: the safe points go from {raised:?} to {last:?}"));
-    }
-    is_moved.then_some(())
+    shared.is_swept.set(true);
 }

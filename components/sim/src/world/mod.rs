@@ -35,6 +35,7 @@ use raft::MessageBody;
 use store::{Lane, RegionStatus, SnapshotMessage, SnapshotStatus, Store, StoreMessage, Unreachable};
 use types::{ClusterVersion, Incarnation, RegionId, StoreId, StoreRecord, StoreSurvey, Token};
 
+pub(crate) use self::process::KnownSettings;
 pub use self::{
     agenda::Alarm,
     call::{AnswerBody, Answered, Call, CallBody, CallId},
@@ -198,6 +199,10 @@ impl World {
     #[must_use]
     pub fn store(&self, host: HostId) -> Option<&Store> {
         self.hosts[host.0].process.as_ref().map(|process| &process.store)
+    }
+
+    pub(crate) fn settings(&self, host: HostId) -> Option<KnownSettings> {
+        self.hosts[host.0].process.as_ref().map(|process| Arc::clone(&process.news.settings))
     }
 
     /// Returns whether it is known how a machine gets its store.

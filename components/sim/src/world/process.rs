@@ -76,7 +76,11 @@ pub(super) struct News {
     marker: Arc<Marker>,
     /// The space that the store reports to placement, if a scenario has set it.
     pub(super) space: Mutex<Option<DiskSpace>>,
+    pub(super) settings: KnownSettings,
 }
+
+/// The settings that a process has heard last.
+pub(crate) type KnownSettings = Arc<Mutex<ClusterSettings>>;
 
 impl Process {
     /// Starts the store on a disk that has joined a cluster.
@@ -226,7 +230,9 @@ impl News {
 }
 
 impl PlacementEvents for News {
-    fn on_settings(&self, _: ClusterSettings) {}
+    fn on_settings(&self, settings: ClusterSettings) {
+        *self.settings.lock() = settings;
+    }
 
     fn on_relayed(&self, _: RelayedChange) {}
 

@@ -4,10 +4,12 @@
 //! | --- | --- |
 //! | `transaction.rs` | reads, and keeps writes |
 //! | `commit.rs` | commits them |
-//! | `resolve.rs` | ends the locks of other transactions, also for the stores' janitors |
+//! | `resolve.rs` | ends the locks of other transactions |
+//! | `janitor.rs` | does that in each store, and advances the safe points |
 //! | `work.rs` | divides a step into regions |
 
 mod commit;
+pub mod janitor;
 mod resolve;
 mod transaction;
 mod work;
