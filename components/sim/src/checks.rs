@@ -96,6 +96,9 @@ pub enum Violation {
     /// Transactions have broken snapshot isolation, or have left something behind.
     #[error("transactions: {0}")]
     Txn(String),
+    /// A step of the cluster has put a region at risk.
+    #[error("{0}")]
+    Misstep(String),
     /// No order of the requests explains the clients' answers.
     #[error(transparent)]
     History(Box<history::Violation>),
@@ -183,6 +186,9 @@ impl Checks {
         if let Some(what) = world.find_early_version() {
             return Err(Violation::EarlyVersion(what));
         }
+        if let Some(what) = &world.misstep {
+            return Err(Violation::Misstep(what.clone()));
+        }
         self.event_count += 1;
         if self.event_count >= self.next_status { self.look(world) } else { Ok(()) }
     }
@@ -192,7 +198,7 @@ impl Checks {
         let peers = store.regions();
         self.pauses.insert(host, peers.len() as u64 / REGIONS_EACH);
         for peer in peers {
-            if peer.is_quarantined && !world.has_had_damage(host) {
+            if peer.is_quarantined && !world.has_had_damage(host) && !world.has_had_wrong_value {
                 return Err(Violation::Quarantined { region_id: peer.id, peer: peer.peer.id });
             }
             self.check_position(&peer)?;
@@ -324,7 +330,7 @@ pub fn show(world: &World) -> String {
         for peer in store.regions() {
             writeln!(
                 text,
-                "host {}: region {} peer {} term {} leader {:?} last {} committed {} applied {} awake {}",
+                "host {}: region {} peer {} term {} leader {:?} last {} committed {} applied {} awake {}{}",
                 host.0,
                 peer.id,
                 peer.peer.id,
@@ -333,7 +339,8 @@ pub fn show(world: &World) -> String {
                 peer.last.index,
                 peer.commit_index,
                 peer.applied.index,
-                world.is_awake(host)
+                world.is_awake(host),
+                if peer.is_quarantined { " in quarantine" } else { "" }
             )
             .expect("writing to a string does not fail");
         }

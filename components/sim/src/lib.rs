@@ -26,6 +26,7 @@
 //! survive a loss of power. Parallel threads and the bytes on the wire are not simulated; tests with real processes cover them.
 
 pub mod backups;
+pub mod care;
 pub mod checks;
 pub mod clients;
 pub mod operator;

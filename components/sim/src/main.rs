@@ -72,6 +72,7 @@ fn main() -> ExitCode {
     println!("total    {totals}");
     let kinds: Vec<_> = totals.by_kind.iter().map(|(kind, count)| format!("{kind} {count}")).collect();
     println!("faults by kind: {}", kinds.join(", "));
+    println!("{}\nruns with a region beyond repair: {}", totals.overlaps, totals.beyond_repair);
     if failed.is_empty() {
         return ExitCode::SUCCESS;
     }

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 use crate::{
     backups::Backups,
+    care::{Overlaps, ending},
     checks::{self, Violation},
     clients::{Clients, Workload},
     operator::{Operator, REGIONS_MAX},
@@ -109,6 +110,9 @@ pub struct Totals {
     /// Requests that a store refused because its memory was full.
     pub refusals: u64,
     pub by_kind: BTreeMap<String, u64>,
+    pub overlaps: Overlaps,
+    /// Runs that ended early, because damage had left a region no whole copy.
+    pub beyond_repair: u64,
 }
 
 /// The result of a run.
@@ -148,7 +152,7 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     }
     let clients = Clients::new(seed, workload);
     let operator = Operator::new(seed, workload.key_count, region_count);
-    let mut scene = Scene::new(world, clients, operator, Plan::new(seed, workload.client_count));
+    let mut scene = Scene::new(world, clients, operator, Plan::of_all(seed, workload.client_count));
     scene.readers = Readers::new(seed, READER_COUNT, workload.key_count);
     if rng.happens(200) {
         scene.operator.begin_upgrade(&mut scene.world, seed);
@@ -213,6 +217,7 @@ fn play(scene: &mut Scene, goal: Goal, time: &mut Duration) -> Result<(), Violat
     scene.clients.begin(&mut scene.world);
     scene.readers.begin(&mut scene.world);
     scene.plan.begin(&mut scene.world);
+    scene.care.look(&mut scene.world, false)?;
     // 1. Faults, until there were enough events of each kind.
     let end = Moment::ZERO + goal.time;
     let is_enough = |scene: &Scene| {
@@ -222,7 +227,13 @@ fn play(scene: &mut Scene, goal: Goal, time: &mut Duration) -> Result<(), Violat
     };
     scene.advance(end + EXTRA, is_enough)?;
     *time = scene.world.now().since(Moment::ZERO);
-    recover(scene)
+    if !ending::heal(scene)? {
+        scene.clients.stop();
+        scene.advance(scene.world.now() + SWEEP_MAX, |scene| scene.clients.are_idle())?;
+        return check_history(scene);
+    }
+    recover(scene)?;
+    ending::end_operations(scene)
 }
 
 /// Ends all faults, and checks that the cluster serves every client again, that its peers become equal, and that clients saw
@@ -273,8 +284,11 @@ pub fn recover(scene: &mut Scene) -> Result<(), Violation> {
     let hosts: Vec<_> = scene.world.hosts().collect();
     hosts.into_iter().for_each(|host| scene.world.count_refusals(host));
     // 4. Some order of the requests explains the clients' answers.
-    scene.clients.history().check().map_err(|violation| Violation::History(Box::new(violation)))?;
-    Ok(())
+    check_history(scene)
+}
+
+fn check_history(scene: &Scene) -> Result<(), Violation> {
+    scene.clients.history().check().map(drop).map_err(|violation| Violation::History(Box::new(violation)))
 }
 
 /// Stops the transactions, and checks that their locks and old versions go, and that they had snapshot isolation.
@@ -334,6 +348,8 @@ impl Totals {
             stops: counters.stops,
             refusals: counters.refusals,
             by_kind: scene.plan.by_kind.clone(),
+            overlaps: scene.care.overlaps.clone(),
+            beyond_repair: u64::from(scene.care.is_beyond_repair(&scene.world)),
         }
     }
 
@@ -371,6 +387,8 @@ impl Totals {
         self.wakes += other.wakes;
         self.timestamps += other.timestamps;
         self.stops += other.stops;
+        self.overlaps.add(&other.overlaps);
+        self.beyond_repair += other.beyond_repair;
         self.refusals += other.refusals;
         for (kind, count) in &other.by_kind {
             *self.by_kind.entry(kind.clone()).or_default() += count;

@@ -55,8 +55,9 @@ pub fn run_all(
     mut on_end: impl FnMut(SeedEnd),
 ) {
     let next = AtomicU64::new(seeds.start);
-    let (sender, receiver) = mpsc::channel();
     thread::scope(|scope| {
+        // A panic of `on_end` drops the receiver, which ends the threads.
+        let (sender, receiver) = mpsc::channel();
         for _ in 0..thread_count {
             let (sender, next, end) = (sender.clone(), &next, seeds.end);
             scope.spawn(move || {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::{
     backups::Backups,
+    care::Care,
     checks::{Checks, Violation},
     clients::Clients,
     operator::Operator,
@@ -29,11 +30,14 @@ pub struct Scene {
     pub operator: Operator,
     pub plan: Plan,
     pub checks: Checks,
+    pub care: Care,
     /// The number of steps of the world so far.
     pub step_count: u64,
     /// The last call of [`Scene::ask`].
     asked: Option<CallId>,
     answer: Option<AnswerBody>,
+    /// True if a store has answered a backup since the last look at the copies.
+    has_backup_call: bool,
 }
 
 impl Scene {
@@ -50,9 +54,11 @@ impl Scene {
             operator,
             plan,
             checks: Checks::new(),
+            care: Care::default(),
             step_count: 0,
             asked: None,
             answer: None,
+            has_backup_call: false,
         }
     }
 
@@ -92,8 +98,14 @@ impl Scene {
                     }
                     Site::Client(at) => self.clients.on_answer(&mut self.world, at, *answered),
                     Site::Operator if self.asked == Some(answered.id) => self.answer = Some(answered.body),
+                    Site::Operator if self.care.awaits(answered.id) => {
+                        self.care.on_answer(&mut self.world, *answered)
+                    }
                     Site::Operator => self.operator.on_answer(&mut self.world, *answered)?,
-                    Site::Backup => self.feed_backups(|backups| backups.on_answer(*answered))?,
+                    Site::Backup => {
+                        self.has_backup_call = true;
+                        self.feed_backups(|backups| backups.on_answer(*answered))?;
+                    }
                     Site::Txns => self
                         .txns
                         .as_mut()
@@ -110,6 +122,9 @@ impl Scene {
                 }
                 Step::Alarm(Alarm::Txn(number)) => {
                     self.txns.as_mut().map_or(Ok(()), |txns| txns.on_alarm(&mut self.world, number))?
+                }
+                Step::Alarm(Alarm::Care) => {
+                    self.care.look(&mut self.world, std::mem::take(&mut self.has_backup_call))?
                 }
                 Step::Alarm(Alarm::Fault(number)) => {
                     self.plan.on_alarm(&mut self.world, &mut self.operator, number)

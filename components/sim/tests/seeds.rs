@@ -11,13 +11,12 @@ use sim::{
 fn the_first_seeds_hold() {
     let goal = Goal::default();
     let mut totals = Totals::default();
-    let mut failures = Vec::new();
     let mut regions_most = 0;
     runner::run_all(by_tier(1..26, 1..101), goal, 2, false, |end| {
         totals.add(&end.totals);
         regions_most = regions_most.max(end.totals.regions);
         match end.failure {
-            Some(failure) => failures.push(format!("cargo sim --seed {}: {failure}", end.seed)),
+            Some(failure) => panic!("cargo sim --seed {}: {failure}", end.seed),
             None => {
                 assert!(end.totals.time >= goal.time, "seed {} took {:?}", end.seed, end.totals.time);
                 assert!(end.totals.requests >= goal.requests, "seed {}: {}", end.seed, end.totals);
@@ -26,7 +25,7 @@ fn the_first_seeds_hold() {
         }
     });
     println!("         {}\ntotal    {totals}\n{regions_most} regions at the most", Totals::HEADER);
-    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(totals.beyond_repair <= by_tier(1, 4), "{} runs have ended early", totals.beyond_repair);
     assert!(totals.succeeded * 2 > totals.requests, "most requests succeed in spite of everything");
     assert!(totals.backups > 25, "backups succeed too: {}", totals.backups);
     assert!(totals.transactions > 100, "and transactions: {}", totals.transactions);
@@ -54,7 +53,7 @@ fn assert_covered(totals: &Totals, regions_most: u64) {
     assert!(totals.past_scans > 0);
     assert!(totals.regions > 400, "some runs begin with many regions");
     assert!(regions_most > 150, "some with as many as there may be: {regions_most}");
-    assert_eq!(totals.by_kind.len(), 32, "every kind of fault: {:?}", totals.by_kind);
+    assert_eq!(totals.by_kind.len(), 39, "every kind of fault: {:?}", totals.by_kind);
     assert!(totals.own_regions > 0);
     assert!(totals.returns > 0);
     assert!(totals.snapshots > 0);

@@ -19,7 +19,7 @@ type Pairs = Arc<Vec<(Bytes, Bytes)>>;
 type Rows = Arc<BTreeMap<Bytes, Bytes>>;
 
 /// The three layers of the KV, and its staged files.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct KvLayers {
     applied: Rows,
     in_flight: Vec<Change>,
@@ -30,6 +30,7 @@ pub(super) struct KvLayers {
 }
 
 /// One change in the order of writes.
+#[derive(Clone)]
 enum Change {
     Batch(KvBatch),
     /// Pairs that are already durable. They stay in the list, so that repeating the writes before them does not
@@ -37,7 +38,7 @@ enum Change {
     Ingest(Pairs),
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Staged {
     pairs: Pairs,
     size_bytes: u64,

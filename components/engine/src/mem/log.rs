@@ -18,7 +18,7 @@ pub(super) struct MemLog {
 }
 
 /// The three layers of the log.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct LogLayers {
     applied: LogRows,
     in_flight: Vec<LogBatch>,

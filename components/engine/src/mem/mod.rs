@@ -110,6 +110,20 @@ impl MemDisk {
         MemDisk { state: Arc::new(Mutex::new(state)) }
     }
 
+    /// Returns another disk with what a crash would leave on this one now.
+    #[must_use]
+    pub fn image(&self, draw: Draw<'_>) -> MemDisk {
+        let image = MemDisk::new();
+        let (log, kv) = {
+            let own = self.lock();
+            (own.log.clone(), own.kv.clone())
+        };
+        image.lock().log = log;
+        image.lock().kv = kv;
+        image.crash(draw);
+        image
+    }
+
     /// Opens the disk, for the first time or after [`MemDisk::crash`] or [`MemDisk::power_loss`].
     ///
     /// # Panics

@@ -226,7 +226,7 @@ impl Operator {
             .map(|request| VerifyRegion { since: found.since, ..request });
         self.verification_count += u64::from(found.verdict == Verdict::Sound);
         let is_alarm = [Verdict::Damaged, Verdict::Disputed].contains(&found.verdict);
-        match is_alarm && !world.hosts().any(|host| world.has_had_damage(host)) {
+        match is_alarm && !world.has_had_any_damage() {
             true => Err(Violation::Misinformed(found.text.clone())),
             false => Ok(()),
         }
@@ -310,6 +310,10 @@ impl Operator {
             }
         };
 
+        // In a dispute that would name the wrong copy at random.
+        if world.has_had_wrong_value && matches!(change, RegionChange::RemovePeer(_)) {
+            return;
+        }
         let request = ChangeRequest::new(region_id, change.clone());
         let body = CallBody::Placement(request.into());
         let call = world.call(Site::Operator, self.any_host(world), body);

@@ -13,16 +13,20 @@ pub(super) const STEP: u64 = u64::MAX - 3;
 
 pub(super) struct Upgrade {
     rng: Rng,
+    /// The version of the old binary.
+    old: ClusterVersion,
 }
 
 impl Upgrade {
     /// Installs the old binary on most machines, before they found their cluster.
     pub(super) fn begin(world: &mut World, seed: u64) -> Upgrade {
-        let mut upgrade = Upgrade { rng: Rng::new(seed, "upgrade") };
+        let mut rng = Rng::new(seed, "upgrade");
+        let old = ClusterVersion(rng.pick(&Vec::from_iter(1..ClusterVersion::LATEST.0)));
+        let mut upgrade = Upgrade { rng, old };
         let certain = upgrade.any_host(world);
         for host in world.hosts() {
             if host == certain || upgrade.rng.happens(700) {
-                world.install(host, ClusterVersion::FIRST);
+                world.install(host, old);
             }
         }
         upgrade.pause(world);
@@ -33,6 +37,11 @@ impl Upgrade {
     pub(super) fn step(&mut self, world: &mut World) -> bool {
         if world.is_at(ClusterVersion::LATEST) {
             return false;
+        }
+        // The witnesses of an older directory have to live.
+        if world.hosts().any(|host| world.is_on_image(host)) {
+            self.pause(world);
+            return true;
         }
         let old = world.hosts().find(|host| world.binary(*host) < ClusterVersion::LATEST);
         match old.filter(|_| self.rng.happens(800)) {
@@ -45,7 +54,7 @@ impl Upgrade {
                 // Placement still has this store's report of its support.
                 let host = self.any_host(world);
                 if self.rng.happens(500) && world.store(host).is_some() {
-                    self.restart(world, host, ClusterVersion::FIRST);
+                    self.restart(world, host, self.old);
                 }
             }
         }

@@ -43,6 +43,8 @@ pub(crate) enum HostEvent {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alarm {
+    /// The next look at the copies.
+    Care,
     /// A reminder for a client. The number distinguishes its reminders.
     Client(usize, u64),
     /// A reminder for the operator.

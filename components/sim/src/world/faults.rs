@@ -37,7 +37,39 @@ pub struct Counters {
     pub stops: u64,
 }
 
+/// The size of a disk that no run fills.
+const AMPLE_BYTES: u64 = 1 << 40;
+
 impl World {
+    /// Starts the processes that are down.
+    pub(crate) fn start_all(&mut self) {
+        self.hosts().for_each(|id| self.agenda.add(self.now, Event::Start(id)));
+    }
+
+    /// Leaves a disk this much room beside its data, or all that a run needs.
+    pub(crate) fn limit_disk(&mut self, id: HostId, room_bytes: Option<u64>) {
+        self.hosts[id.0].capacity_bytes =
+            Some(self.used_bytes(id).zip(room_bytes).map_or(AMPLE_BYTES, |(used, room)| used + room));
+    }
+
+    /// Lets the free space of limited disks follow their data.
+    pub(crate) fn measure_disks(&mut self) {
+        for id in self.hosts() {
+            let Some((capacity_bytes, used)) = self.hosts[id.0].capacity_bytes.zip(self.used_bytes(id))
+            else {
+                continue;
+            };
+            let available_bytes = capacity_bytes.saturating_sub(used);
+            self.hosts[id.0].disk.set_free_bytes(available_bytes);
+            self.set_space(id, DiskSpace { capacity_bytes, available_bytes });
+            self.hosts[id.0].capacity_bytes.take_if(|bytes| *bytes == AMPLE_BYTES);
+        }
+    }
+
+    fn used_bytes(&self, id: HostId) -> Option<u64> {
+        self.engines(id).map(|(log, kv)| log.disk_bytes() + kv.disk_bytes())
+    }
+
     /// Ends all faults for good.
     pub fn calm(&mut self) {
         self.is_calm = true;
@@ -50,6 +82,7 @@ impl World {
         for host in &mut self.hosts {
             host.binary = ClusterVersion::LATEST;
             host.disk_health = DiskHealth::Good;
+            host.capacity_bytes = host.capacity_bytes.and(Some(AMPLE_BYTES));
             host.disk.set_full(false);
             host.disk.set_free_bytes(u64::MAX);
             host.is_disk_full = false;
@@ -214,7 +247,10 @@ impl World {
         let Some((_, kv)) = self.engines(id).filter(|_| !self.has_stalled_round()) else { return false };
         let mut batch = engine::KvBatch::new();
         batch.put(&key, &[row]);
-        let is_done = matches!(kv.get(&kv::keys::join(key)), Ok(Some(_)))
+        // A planned failure of the disk is for the store to meet.
+        let is_failing = self.hosts[id.0].is_disk_failing || self.hosts[id.0].is_disk_full;
+        let is_done = !is_failing
+            && matches!(kv.get(&kv::keys::join(key)), Ok(Some(_)))
             && kv.write(&batch).and_then(|()| kv.flush()).is_ok();
         self.note(format_args!("host {}: a value is damaged: {is_done}", id.0));
         self.hosts[id.0].has_had_damage |= is_done;
@@ -224,6 +260,10 @@ impl World {
     #[must_use]
     pub fn has_had_damage(&self, id: HostId) -> bool {
         self.hosts[id.0].has_had_damage
+    }
+
+    pub(crate) fn has_had_any_damage(&self) -> bool {
+        self.hosts.iter().any(|host| host.has_had_damage)
     }
 
     /// Adds up the refusals of the ledger of a store that is about to end.
@@ -238,6 +278,7 @@ impl World {
     pub(super) fn resume(&mut self, id: HostId, number: u64) -> Step {
         let host = &mut self.hosts[id.0];
         let Some(pause) = host.pause.take_if(|pause| pause.number == number) else { return Step::Host(id) };
+        host.resumed_at = self.now;
         match pause.missed {
             Some((Clocks::Monotonic, missed)) => host.clock.miss_time(missed),
             Some((Clocks::Both, missed)) => host.clock.stand_still(missed),
@@ -260,7 +301,7 @@ impl World {
         self.end_process(id);
         let rng = &mut self.disk_rng;
         self.hosts[id.0].disk.crash(&mut |bound| rng.below(bound));
-        if !is_expected {
+        if !self.drop_image(id) && !is_expected {
             return Step::Stopped(id, reason);
         }
         self.counters.stops += 1;

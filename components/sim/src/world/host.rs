@@ -6,9 +6,10 @@ use engine::mem::{MemCounters, MemDisk};
 use types::{ClusterVersion, StoreId, StoreRecord};
 
 use super::{
-    CallId, Rng,
+    CallId, Moment, Rng,
     agenda::HostEvent,
     clock::MachineClock,
+    images::Image,
     network::Site,
     pool::{Work, draw_service_time},
     process::{Origin, Process},
@@ -52,6 +53,13 @@ pub(crate) struct Host {
     pub(crate) is_disk_full: bool,
     /// True if a value on the disk was ever damaged.
     pub(crate) has_had_damage: bool,
+    /// The size of a disk that the data can fill.
+    pub(crate) capacity_bytes: Option<u64>,
+    pub(crate) image: Image,
+    pub(crate) image_count: u64,
+    /// The time of its last message, and the end of its last pause.
+    pub(crate) sent_at: Moment,
+    pub(crate) resumed_at: Moment,
 }
 
 /// A pause of a process (SIGSTOP), or the suspension of a machine.
@@ -105,6 +113,11 @@ impl Host {
             is_disk_failing: false,
             is_disk_full: false,
             has_had_damage: false,
+            capacity_bytes: None,
+            image: Image::None,
+            image_count: 0,
+            sent_at: Moment::ZERO,
+            resumed_at: Moment::ZERO,
         }
     }
 

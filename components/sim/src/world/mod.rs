@@ -11,9 +11,11 @@ mod call;
 pub mod clock;
 mod faults;
 mod host;
+mod images;
 pub mod network;
 pub mod pool;
 mod process;
+mod proposals;
 mod rng;
 mod scans;
 mod stall;
@@ -95,6 +97,12 @@ pub struct World {
     open_data: OpenData,
     /// The highest version of an entry that was sent, with its sender.
     highest_sent: Option<(ClusterVersion, HostId)>,
+    /// The entries with configurations that leaders have sent.
+    proposed: BTreeSet<(RegionId, types::Term, types::Index)>,
+    /// A message that its store should not have sent.
+    pub(crate) misstep: Option<String>,
+    /// True if a disk has had a value that is wrong and readable. Snapshots may have copied it.
+    pub(crate) has_had_wrong_value: bool,
 }
 
 /// The function that opens the log of a machine. It gets the log in memory, which knows the faults of the disk.
@@ -143,6 +151,9 @@ impl World {
             open_log: Box::new(|_, log| Ok(log)),
             open_data: Box::new(|_, kv| kv),
             highest_sent: None,
+            proposed: BTreeSet::new(),
+            misstep: None,
+            has_had_wrong_value: false,
         }
     }
 
@@ -198,7 +209,7 @@ impl World {
     /// Returns the store of a machine if its process runs. The process may be paused.
     #[must_use]
     pub fn store(&self, host: HostId) -> Option<&Store> {
-        self.hosts[host.0].process.as_ref().map(|process| &process.store)
+        self.hosts[host.0].process.as_ref().filter(|_| !self.is_on_image(host)).map(|process| &process.store)
     }
 
     pub(crate) fn settings(&self, host: HostId) -> Option<KnownSettings> {
@@ -481,6 +492,11 @@ impl World {
     fn transmit(&mut self, id: HostId, from: StoreId, to: StoreId, lane: Lane, messages: Vec<StoreMessage>) {
         let Some(target) = self.host_of(to) else { return };
         self.note_versions(id, &messages);
+        self.hosts[id.0].sent_at = self.now;
+        for message in &messages {
+            self.watch_images(id, target, message);
+            self.watch_proposals(id, message);
+        }
         self.counters.frames += 1;
         self.counters.snapshots += messages.iter().filter(|message| is_snapshot_end(message)).count() as u64;
         let generation = self.hosts[target.0].generation;
@@ -565,6 +581,7 @@ impl World {
         let host = &mut self.hosts[id.0];
         let generation = host.generation;
         let process = host.process.insert(process);
+        process.store.set_stores(host.known_stores.iter().map(|store| store.id).collect());
         for ticket in process.pool.wake_all() {
             let at = self.now + draw_wake_delay(&mut self.rng);
             self.agenda.add(at, Event::Host(id, HostEvent::Look { generation, ticket }));

@@ -4,6 +4,8 @@
 //! with few kinds of faults reaches states that a run with all of them never does.) Faults overlap, and a majority of
 //! the stores may be down at times.
 
+mod lasting;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
@@ -11,6 +13,7 @@ use engine::mem::Fault as DiskFault;
 use store::RequestContext;
 use types::{ClusterVersion, Command, CompareAndSwap, RegionId, Request};
 
+use self::lasting::Lasting;
 use crate::{
     clients,
     operator::Operator,
@@ -40,6 +43,7 @@ enum Kind {
     /// The leader's machine stands still for a while, together with both of its clocks.
     StandStill,
     Cut(Cut),
+    Lasting(Lasting),
     JumpClock,
     /// A wall clock is wrong by days for a few seconds, which is longer than values live.
     LeapClock,
@@ -137,6 +141,7 @@ enum Mend {
     Links(Vec<(Site, Site)>),
     Disk(HostId),
     Space(HostId),
+    Capacity(HostId),
     /// Corrects the wall clock by this many milliseconds.
     Clock(HostId, i64),
 }
@@ -149,6 +154,7 @@ pub struct Plan {
     mends: BTreeMap<u64, Mend>,
     last_number: u64,
     is_over: bool,
+    pub(crate) has_lasting_effects: bool,
     /// True if the next fault follows within milliseconds, because a merge is over by then.
     is_hurried: bool,
     /// The number of faults so far.
@@ -195,6 +201,7 @@ impl Plan {
             mends: BTreeMap::new(),
             last_number: NEXT,
             is_over: false,
+            has_lasting_effects: false,
             is_hurried: false,
             fault_count: 0,
             partition_count: 0,
@@ -226,7 +233,10 @@ impl Plan {
         if self.is_over {
             return;
         }
-        if self.mends.values().any(|mend| matches!(mend, Mend::Clock(..))) {
+        // A wrong clock and an older directory need witnesses.
+        if self.mends.values().any(|mend| matches!(mend, Mend::Clock(..)))
+            || world.hosts().any(|host| world.is_on_image(host))
+        {
             return self.plan_next(world);
         }
         let kind = self.draw_kind();
@@ -281,6 +291,7 @@ impl Plan {
                 let clocks = (!world.has_lease_reads()).then_some(Clocks::Both);
                 world.pause(self.leader(world), length, clocks);
             }
+            Kind::Lasting(kind) => self.inject_lasting(world, operator, kind),
             Kind::Cut(cut) => self.partition(world, cut),
             Kind::JumpClock => {
                 let by_ms = i64::try_from(self.rng.below(20_001)).unwrap_or(0) - 10_000;
@@ -453,6 +464,7 @@ impl Plan {
                 links.iter().for_each(|(from, to)| world.network().mend(*from, *to));
             }
             Mend::Disk(host) => world.slow_disk(host, None),
+            Mend::Capacity(host) => world.limit_disk(host, None),
             Mend::Space(host) => world.clear_disk(host),
             Mend::Clock(host, by_ms) => {
                 world.note(format_args!("host {}: the wall clock is set by {by_ms} ms", host.0));

@@ -1,0 +1,93 @@
+//! The faults and orders whose effects last until the cluster or an operator ends them.
+
+use std::time::Duration;
+
+use placement::{
+    ChangeSettings, SetStoreState,
+    limits::{REPLACE_AFTER_MIN, SCRUB_EVERY_MIN},
+};
+use types::StoreState;
+
+use super::{Kind, Mend, Plan};
+use crate::{
+    care::damage::{Truth, inflict},
+    operator::Operator,
+    world::World,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lasting {
+    /// Values change on one or two disks.
+    Damage(Truth),
+    /// A disk has room for little more than its data.
+    SmallDisk,
+    /// A store stays down for longer than placement waits.
+    StayDown,
+    /// A machine comes back with an older directory.
+    Image,
+    /// An operator changes the number of copies.
+    Copies,
+    /// An operator drains a store, or takes that back.
+    Drain,
+}
+
+const KINDS: [(Lasting, u64); 7] = [
+    (Lasting::Damage(Truth::Unreadable), 30),
+    (Lasting::Damage(Truth::Wrong), 25),
+    (Lasting::SmallDisk, 12),
+    (Lasting::StayDown, 12),
+    (Lasting::Image, 20),
+    (Lasting::Copies, 12),
+    (Lasting::Drain, 8),
+];
+
+impl Plan {
+    /// Returns the plan of a run that draws from all kinds.
+    pub(crate) fn of_all(seed: u64, client_count: usize) -> Plan {
+        let mut plan = Plan::new(seed, client_count);
+        let weights = KINDS.map(|(kind, weight)| (Kind::Lasting(kind), weight * plan.rng.pick(&[0, 1, 3])));
+        plan.weights.extend(weights);
+        plan
+    }
+
+    pub(super) fn inject_lasting(&mut self, world: &mut World, operator: &mut Operator, kind: Lasting) {
+        let (host, mut change) = (self.any(world), ChangeSettings::default());
+        self.has_lasting_effects = true;
+        match kind {
+            Lasting::Damage(truth) => {
+                let region_id = self.client_region(world);
+                inflict(world, &mut self.rng, region_id, truth);
+                operator.verify(world, region_id);
+                change.scrub_every = Some(SCRUB_EVERY_MIN);
+            }
+            Lasting::SmallDisk => {
+                world.limit_disk(host, Some(self.rng.below(8 << 10)));
+                self.mend_later(world, Mend::Capacity(host), Duration::from_secs(30));
+            }
+            // With most stores down for long, the clients of a run would have no time to work.
+            Lasting::StayDown
+                if 2 * (1 + world.hosts().filter(|it| world.store(*it).is_none()).count())
+                    > world.hosts().count() => {}
+            Lasting::StayDown => {
+                world.crash(host, self.rng.duration(Duration::from_secs(8), Duration::from_secs(40)));
+                change.replace_after = self.rng.happens(500).then_some(REPLACE_AFTER_MIN);
+            }
+            Lasting::Image => world.use_image(host),
+            Lasting::Copies => {
+                // The only copy of a region cannot be repaired.
+                let has_damage =
+                    self.weights.iter().any(|it| matches!(it, (Kind::Lasting(Lasting::Damage(_)), 1..)));
+                change.voter_count = Some(self.rng.pick(&[1, 3, 5][usize::from(has_damage)..]));
+            }
+            Lasting::Drain => {
+                let Some(store_id) = world.store(host).map(|store| store.ident().store_id) else { return };
+                let state = if self.rng.happens(700) { StoreState::Draining } else { StoreState::Up };
+                operator.request(world, SetStoreState { store_id, state, author: String::new() });
+            }
+        }
+        if change != ChangeSettings::default() {
+            operator.request(world, change);
+        }
+        self.is_hurried = self.rng.happens(300);
+    }
+}
