@@ -1,4 +1,4 @@
-# The commands of this project. `make demo` and `make test` need nothing but a Rust toolchain, a C++ compiler, git and make.
+# The commands of this project. Each first installs or names the programs that it needs; scripts/setup.sh has the lists.
 #
 # Every step of the tests names the same packages and features, so that Cargo compiles them once (decision 0028).
 
@@ -11,7 +11,7 @@ PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
-        s3 console deployments ext4 tikv upgrade seeds scale model mutants fuzz deny power-loss bench bench-large bench-raft
+        s3 console deployments ext4 tikv juicefs upgrade seeds scale model mutants fuzz deny power-loss bench bench-large bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -29,6 +29,9 @@ setup:                        ## installs what is missing, and compiles RocksDB
 	@scripts/setup.sh
 	@scripts/rocksdb.sh
 
+needs-%:
+	@scripts/setup.sh $*
+
 install:                      ## what `make build` has built, with manual pages and completions, below PREFIX
 	scripts/install.sh $(SHEAF) $(DESTDIR)$(PREFIX) $(PREFIX)
 
@@ -36,7 +39,7 @@ release: PROFILE = production
 release: build                ## an archive for this kind of machine, with its checksum, in target/dist
 	scripts/release.sh $(SHEAF) $(TARGET)/dist
 
-test:                         ## every kind of test
+test:                         ## the tests that need no other servers or clients
 	@scripts/steps.sh setup lint compile unit mixed processes
 
 test-full:                    ## the same at full size on the optimised binary, and the long searches
@@ -45,7 +48,7 @@ test-full:                    ## the same at full size on the optimised binary, 
 scale:                        ## placement with 100 simulated stores and 200,000 regions
 	SCALE=1 cargo test --quiet --release -p placement --lib scale:: -- --nocapture
 
-lint:                         ## format, clippy, documentation, and a program that uses the released client
+lint:                         ## format, clippy, documentation, and a program that uses the released crates
 	cargo fmt --all --check
 	cargo fmt --manifest-path tests/raft_mixed/Cargo.toml --check
 	cargo fmt --manifest-path components/raft/fuzz/Cargo.toml --check
@@ -79,39 +82,42 @@ ifeq ($(TEST_TIER),full)
 processes s3 console deployments: export SHEAF_BIN = $(SHEAF)
 endif
 
-processes: compile            ## real stores, side by side (JOBS=1 for one after the other)
+processes: needs-processes compile ## real stores, side by side (JOBS=1 for one after the other)
 	$(PROCESSES) --test-threads $(JOBS) $(addprefix --skip ,$(HEAVY) $(APART))
 	$(PROCESSES) --test-threads 2 $(HEAVY)
 
-process-test: build           ## those with NAME in their names, at full size on the optimised binary, with their output
+process-test: needs-processes build ## those with NAME in their names, at full size on the optimised binary, with their output
 	TEST_TIER=full SHEAF_BIN=$(SHEAF) $(PROCESSES) --test-threads 1 --show-output $(addprefix --skip ,$(APART)) $(NAME)
 
-clients: build                ## the manual's examples, stock clients, promtool, a browser and etcd with real stores (needs python3, go, a JDK, mvn and chromium)
+clients: needs-clients build  ## the manual's examples, stock clients, promtool, a browser and etcd with real stores
 	scripts/clients.sh $(abspath $(TARGET))/clients
 	scripts/examples.sh build $(TARGET)/clients/examples
-	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients PATH="$$PATH:$(abspath $(TARGET))/clients" $(PROCESSES) clients::
+	SHEAF_BIN=$(SHEAF) CLIENTS=$(abspath $(TARGET))/clients PATH="$$PATH:$(abspath $(TARGET))/clients" $(PROCESSES) clients:: --skip juicefs::
 
-s3: compile                   ## backups into a real S3 server (needs rclone, or micromamba to install it)
+juicefs: needs-juicefs build  ## JuiceFS with its metadata in Sheaf
+	SHEAF_BIN=$(SHEAF) $(PROCESSES) clients::juicefs::
+
+s3: needs-s3 compile          ## backups into a real S3 server
 	rclone=$$(scripts/s3.sh $(abspath $(TARGET))/tools-s3) && RCLONE=$$rclone $(PROCESSES) backups::s3::
 
-console: compile              ## the console's types, lint and pages (needs npm and chromium)
+console: needs-console compile ## the console's types, lint and pages
 	scripts/console.sh $(TARGET)/tools-console
 	$(PROCESSES) --test-threads 1 --show-output console::
 
-deployments: compile          ## the generated files with Kubernetes' API server and Compose, and grpcurl (needs them, or micromamba)
+deployments: needs-deployments compile ## the generated files with Kubernetes' API server and Compose, and grpcurl
 	path=$$(scripts/deployments.sh $(abspath $(TARGET))/tools-deploy) && PATH=$$path $(PROCESSES) deployments::
 
-tikv: build                   ## `sheaf bench` against TiKV (needs tikv-server and pd-server on the PATH)
+tikv: needs-tikv build        ## `sheaf bench` against TiKV
 	SHEAF_BIN=$(SHEAF) $(PROCESSES) --test-threads 1 tikv::
 
-ext4: build                   ## a store fills real file systems of 500 MiB to 4 GiB (needs root, and mkfs.ext4)
+ext4: needs-ext4 build        ## a store fills real file systems of 500 MiB to 4 GiB
 	SHEAF_BIN=$(SHEAF) $(PROCESSES) --show-output disks::full::
 
 # The last release of each format.
 RELEASE_1 := 6edfa72
 RELEASE_2 := deeb81f4
 
-upgrade: upgrade-from-1 upgrade-from-2 ## rolling upgrades from the binaries of earlier releases, which it builds once
+upgrade: needs-upgrade upgrade-from-1 upgrade-from-2 ## rolling upgrades from the binaries of earlier releases, which it builds once
 
 upgrade-from-%: build
 	scripts/released.sh $(RELEASE_$*) $(TARGET)/released
@@ -122,7 +128,7 @@ FIRST_SEED := $(shell date +%s)000
 seeds: compile                ## a hundred seeds of the simulator that no run has seen (FIRST_SEED=N repeats them)
 	$(TARGET)/debug/sim --seeds $(FIRST_SEED)..$$(($(FIRST_SEED) + 100))
 
-deny:                         ## advisories, licences and sources of all dependencies (needs cargo-deny)
+deny: needs-deny              ## advisories, licences and sources of all dependencies
 	cargo deny --all-features check
 
 model:                        ## the Raft core in 28 million states
@@ -145,7 +151,7 @@ fuzz:                         ## invalid messages to a Raft group, for a minute 
 mutants:                      ## deliberate faults in a copy of Raft and of transactions, which their tests must find
 	cargo test --package script --test mutants -- --run
 
-power-loss: build             ## a store on real ext4 and XFS that are shut down under load (needs root and xfsprogs)
+power-loss: needs-power-loss build ## a store on real ext4 and XFS that are shut down under load
 	scripts/power-loss.sh $(SHEAF) 200
 
 bench: build                  ## Sheaf beside TiKV and etcd, if they are on the PATH; writes the table of benchmarks.md, and sheaf-bench-table.json

@@ -4,16 +4,6 @@
 set -euo pipefail
 folder=$1
 sources=$(cd "$(dirname "$0")/../tests/clients" && pwd)
-for tool in python3 go chromium; do
-    command -v "$tool" >/dev/null || { echo "error: $tool is not installed" >&2; exit 1; }
-done
-if ! command -v javac >/dev/null || ! command -v mvn >/dev/null; then
-    if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null; then
-        echo "error: a JDK (17 or later) and Maven are not installed" >&2
-        exit 1
-    fi
-    apt-get update -q && apt-get install -q -y default-jdk-headless maven
-fi
 mkdir -p "$folder"
 if [ ! -x "$folder/python/bin/python" ]; then
     # The wheel of `tikv-client` on PyPI is for Python 3.11 on x86-64 Linux.

@@ -6,10 +6,6 @@ PATH=$PATH:$folder/bin
 
 for program in kube-apiserver kubectl etcd docker-compose grpcurl; do
     command -v "$program" >/dev/null && continue
-    if ! command -v micromamba >/dev/null; then
-        echo "error: neither $program nor micromamba is installed" >&2
-        exit 1
-    fi
     micromamba create -q -y -p "$folder" -c conda-forge kubernetes-server kubernetes-client etcd docker-compose grpcurl >&2
 done
 echo "$PATH"

@@ -1,39 +1,81 @@
 #!/usr/bin/env bash
-# Installs clang and libclang, which RocksDB and its bindings need besides a Rust toolchain and a C++ compiler, and the
-# programs that the tests call. Does nothing if they are installed. Without apt, or without the permission to use it, prints
-# the packages to install.
+# `setup.sh [TARGET…]` provides the programs that a build and these targets of the Makefile need. It installs Debian's packages
+# if it may. Else, and for needs that no package meets, it names all that is missing, and fails.
 set -euo pipefail
+PATH=$PATH:/usr/sbin:/sbin
 
-missing=()
-command -v git >/dev/null || missing+=(git)
-command -v openssl >/dev/null || missing+=(openssl)
-command -v make >/dev/null || missing+=(make)
-command -v clang++ >/dev/null || missing+=(clang)
-if [ "$(uname)" = Linux ]; then
-    PATH="$PATH:/usr/sbin:/sbin" command -v ip >/dev/null || missing+=(iproute2)
-    command -v nsenter >/dev/null || missing+=(util-linux)
-fi
-if [ -z "$(find /usr/lib* -name 'libclang*.so*' -print -quit 2>/dev/null)" ]; then
-    missing+=(libclang-dev)
-fi
+packages=() others=()
 
-if ! command -v cargo >/dev/null; then
-    echo "error: no Rust toolchain" >&2
-    echo "hint: install one from https://rustup.rs; rust-toolchain.toml names the version" >&2
-    exit 1
-fi
-if [ ${#missing[@]} -eq 0 ]; then
-    exit 0
-fi
+has() { command -v "$1" >/dev/null; }
+
+# Usage: need PROGRAM[:PACKAGE]…
+need() {
+    local it
+    for it; do
+        has "${it%:*}" || packages+=("${it#*:}")
+    done
+}
+
+# Notes programs that the target's own script installs from conda-forge.
+need_conda() {
+    local it
+    for it; do
+        has "$it" || has micromamba || others+=("$it, or micromamba to install it")
+    done
+}
+
+need_root() { [ "$(id -u)" -eq 0 ] || others+=("the rights of root, for \`make $1\`"); }
+
+needs_of() {
+    case $1 in
+    processes)
+        need openssl tar cc:gcc
+        if [ "$(uname)" = Linux ]; then
+            need ip:iproute2 nsenter:util-linux unshare:util-linux
+            ! has unshare || unshare -rnm true 2>/dev/null || others+=("user namespaces: \`unshare -rnm true\` fails")
+        fi
+        ;;
+    examples)
+        need go:golang-go
+        python3 -c 'import ensurepip' 2>/dev/null || packages+=(python3-venv)
+        ;;
+    clients)
+        needs_of examples
+        need chromium javac:default-jdk-headless mvn:maven
+        has apt-get || need promtool:prometheus etcd:etcd-server
+        ;;
+    console) need npm chromium ;;
+    s3) need_conda rclone ;;
+    deployments) need_conda kube-apiserver kubectl etcd docker-compose grpcurl ;;
+    ext4) need_root "$1" && need mkfs.ext4:e2fsprogs ;;
+    power-loss) need_root "$1" && need mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs ;;
+    upgrade) [ "$(git rev-parse --is-shallow-repository 2>&1)" = false ] || others+=("a clone with the whole history") ;;
+    juicefs) has juicefs || others+=("juicefs 1.4.1") ;;
+    tikv) { has tikv-server && has pd-server; } || others+=("tikv-server and pd-server") ;;
+    deny) has cargo-deny || others+=(cargo-deny) ;;
+    esac
+}
+
+has cargo || others+=("a Rust toolchain, from https://rustup.rs; rust-toolchain.toml names the version")
+# RocksDB needs the compiler, and its bindings the library.
+need git make clang++:clang
+[ -n "$(find /usr/lib* -name 'libclang*.so*' -print -quit 2>/dev/null)" ] || packages+=(libclang-dev)
+for target; do
+    needs_of "$target"
+done
 
 as_root=()
 [ "$(id -u)" -eq 0 ] || as_root=(sudo)
-if command -v apt-get >/dev/null && { [ "$(id -u)" -eq 0 ] || command -v sudo >/dev/null; }; then
-    echo "installing ${missing[*]}"
-    "${as_root[@]}" apt-get update -qq
-    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${missing[@]}" >/dev/null
-else
-    echo "error: missing: ${missing[*]} (Debian's names)" >&2
-    echo "hint: install them with your system's packages, then run this again" >&2
+if [ ${#packages[@]} -gt 0 ]; then
+    if [ ${#others[@]} -eq 0 ] && has apt-get && has "${as_root[0]:-true}"; then
+        echo "installing ${packages[*]}"
+        "${as_root[@]}" apt-get update -qq
+        "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "${packages[@]}" >/dev/null
+    else
+        others+=("the packages ${packages[*]} (Debian's names)")
+    fi
+fi
+if [ ${#others[@]} -gt 0 ]; then
+    printf 'error: missing: %s\n' "${others[@]}" >&2
     exit 1
 fi

@@ -2,6 +2,9 @@
 # Makes these targets of the Makefile one after the other, up to the first that fails. Then prints the time of each.
 set -euo pipefail
 
+# No target fails for a missing program after the others have taken their time.
+"$(dirname "$0")/setup.sh" "$@"
+
 times=()
 report() {
     printf '\n'

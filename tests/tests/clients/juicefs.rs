@@ -1,4 +1,4 @@
-//! JuiceFS with its metadata in Sheaf, where `juicefs` is on the `PATH`.
+//! JuiceFS with its metadata in Sheaf. `make juicefs` runs these tests, with the `juicefs` on the `PATH`.
 
 use std::{
     fs,
@@ -22,16 +22,12 @@ struct Volume {
 }
 
 impl Volume {
-    /// Returns `None` if JuiceFS is not installed.
-    async fn format() -> Result<Option<Volume>> {
-        if Command::new("juicefs").arg("version").output().await.is_err() {
-            println!("left out: juicefs is not on the PATH");
-            return Ok(None);
-        }
+    async fn format() -> Result<Volume> {
+        Command::new("juicefs").arg("version").output().await.context("juicefs is not on the PATH")?;
         let cluster = start(3).await?;
         let volume = Volume { url: format!("tikv://{}/vol", cluster.addresses().join(",")), cluster };
         volume.run("format --storage file --bucket {}/objects --trash-days 0 URL vol").await?;
-        Ok(Some(volume))
+        Ok(volume)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -85,7 +81,7 @@ fn count_inodes(dump: &Path) -> Result<usize> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn its_commands_work_over_split_regions() -> Result<()> {
-    let Some(volume) = Volume::format().await? else { return Ok(()) };
+    let volume = Volume::format().await?;
     write_files(&volume.path("in"))?;
     volume.run("sync {}/in/ jfs://vol/files/").await?;
     volume.split().await?;
@@ -112,7 +108,7 @@ async fn its_commands_work_over_split_regions() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_mount_survives_the_kill_of_each_store() -> Result<()> {
-    let Some(mut volume) = Volume::format().await? else { return Ok(()) };
+    let mut volume = Volume::format().await?;
     let point = volume.path("mount");
     let line = "mount URL {}/mount --no-usage-report --cache-dir memory --metrics 127.0.0.1:0 --attr-cache 0 --entry-cache 0";
     let mut mount = volume.command(line).stderr(Stdio::null()).spawn()?;
