@@ -419,6 +419,12 @@ impl Cluster {
         Ok(())
     }
 
+    /// Flips a bit of these bytes when they next go to a store. The cluster must have been started with wires.
+    pub fn flip_on_wire(&self, at: usize, bytes: &'static [u8]) -> Result<()> {
+        self.wires.as_ref().context("started without wires")?.flip(at, bytes);
+        Ok(())
+    }
+
     /// Returns the stores that run and are neither paused nor cut off.
     pub fn answering(&self) -> impl Iterator<Item = usize> {
         let is_answering = |at: &usize| {

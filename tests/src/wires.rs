@@ -49,11 +49,13 @@ struct Shared {
     losses: Losses,
 }
 
-/// The loss of answers to clients.
+/// The loss of answers to clients, and of a bit.
 #[derive(Default)]
 struct Losses {
     is_on: AtomicBool,
     answer_count: AtomicU64,
+    /// Bytes of which a bit flips, once, on their way to a store.
+    flip: Mutex<Option<(usize, &'static [u8])>>,
 }
 
 struct Wire {
@@ -120,6 +122,10 @@ impl Wires {
     /// Begins or ends the loss of answers to clients.
     pub(crate) fn lose_answers(&self, is_on: bool) {
         self.shared.losses.is_on.store(is_on, Ordering::Relaxed);
+    }
+
+    pub(crate) fn flip(&self, store: usize, bytes: &'static [u8]) {
+        *self.shared.losses.flip.lock().expect("no task panics under the lock") = Some((store, bytes));
     }
 
     /// Cuts a store off from all other processes, or connects it again.
@@ -232,6 +238,13 @@ impl Cut {
 }
 
 impl Losses {
+    fn flip_in(&self, to: usize, data: &mut [u8]) {
+        self.flip.lock().expect("no task panics under the lock").take_if(|(store, bytes)| {
+            let found = data.windows(bytes.len()).position(|it| *store == to && it == *bytes);
+            found.inspect(|at| data[*at] ^= 8).is_some()
+        });
+    }
+
     /// Returns whether the next answer on a connection is lost. Only connections that are known to be a client's lose answers.
     fn happens(&self, cut: &Cut) -> bool {
         self.is_on.load(Ordering::Relaxed)
@@ -251,13 +264,19 @@ async fn carry(socket: TcpStream, target: String, mut cut: Cut, losses: &Losses)
     let (from_reader, from_writer) = socket.into_split();
     let (to_reader, to_writer) = onward.into_split();
     tokio::select! {
-        () = pump(from_reader, to_writer, cut.clone(), None) => {}
-        () = pump(to_reader, from_writer, cut, Some(losses)) => {}
+        () = pump(from_reader, to_writer, cut.clone(), losses, false) => {}
+        () = pump(to_reader, from_writer, cut, losses, true) => {}
     }
 }
 
 /// Copies data in one direction until one side closes, or data are lost.
-async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut cut: Cut, losses: Option<&Losses>) {
+async fn pump(
+    mut from: OwnedReadHalf,
+    mut to: OwnedWriteHalf,
+    mut cut: Cut,
+    losses: &Losses,
+    is_answer: bool,
+) {
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         cut.mended().await;
@@ -268,7 +287,8 @@ async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut cut: Cut, los
             count = from.read(&mut buffer) => count,
         };
         cut.mended().await;
-        if losses.is_some_and(|losses| losses.happens(&cut)) {
+        losses.flip_in(cut.to, &mut buffer[..*count.as_ref().unwrap_or(&0)]);
+        if is_answer && losses.happens(&cut) {
             return;
         }
         match count {

@@ -31,7 +31,7 @@ pub(crate) struct Bench {
 
 impl Bench {
     /// Starts a run without a warm-up. An underscore in a word of `line` stands for a space.
-    fn start(line: &str) -> Result<Bench> {
+    pub(crate) fn start(line: &str) -> Result<Bench> {
         let mut command = Command::new(tests::binary()?);
         command.arg("bench").args(
             line.split(' ')
@@ -71,16 +71,16 @@ impl Bench {
     }
 
     /// Waits for the line of a second with successes, or of one without any.
-    async fn prints_second(&mut self, has_success: bool) -> Result<()> {
+    pub(crate) async fn prints_second(&mut self, has_success: bool) -> Result<()> {
         self.prints(|words| words.len() == 13 && words[0] != "time" && (words[4] != "-") == has_success).await
     }
 
-    fn signal(&self, signal: Signal) -> Result<()> {
+    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
         let pid = Pid::from_raw(self.child.id().context("it runs")?.cast_signed());
         Ok(kill_process(pid.context("a process id")?, signal)?)
     }
 
-    async fn report(mut self, code: i32) -> Result<Value> {
+    pub(crate) async fn report(mut self, code: i32) -> Result<Value> {
         let mut errors = String::new();
         let listen = async {
             while let Some(line) = self.lines.next_line().await? {

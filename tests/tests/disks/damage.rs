@@ -97,14 +97,14 @@ async fn read_all(client: &Client, key_count: u64, value_bytes: usize) -> Result
     Ok(())
 }
 
-async fn await_log(cluster: &Cluster, at: usize, words: &str) -> Result<()> {
+pub(super) async fn await_log(cluster: &Cluster, at: usize, words: &str) -> Result<()> {
     eventually(words, TIMEOUT, async || {
         cluster.log(at).contains(words).then_some(()).context("it is not in the log")
     })
     .await
 }
 
-async fn await_soundness(cluster: &Cluster) -> Result<()> {
+pub(super) async fn await_soundness(cluster: &Cluster) -> Result<()> {
     eventually("three equal copies", TIMEOUT, async || {
         for region in cluster.regions().await?.into_iter().filter_map(|view| view.region) {
             let said = cluster.sheaf(&format!("region verify {}", region.id), 0).await?.output;

@@ -3,6 +3,7 @@
 mod damage;
 mod files;
 mod full;
+mod last_copy;
 mod slow;
 mod space;
 

@@ -51,7 +51,7 @@ fn reported(action: impl FnOnce()) -> Vec<RegionId> {
 }
 
 /// Returns the reported regions, and the reason for which `action` ends a store.
-fn ended(action: impl FnOnce()) -> (Vec<RegionId>, String) {
+pub(crate) fn ended(action: impl FnOnce()) -> (Vec<RegionId>, String) {
     let mut reason = String::new();
     let regions = reported(|| {
         // The cluster's `Fatal` port panics.

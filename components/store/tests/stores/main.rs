@@ -3,6 +3,7 @@
 
 mod clocks;
 mod cluster;
+mod copies;
 mod crashes;
 mod damage;
 mod disk_readers;

@@ -1,0 +1,102 @@
+//! Copies that do not count: those that are silent, behind, diverged, or from an older directory.
+
+use std::time::Duration;
+
+use raft::MessageBody;
+use store::StoreMessage;
+use types::{ClusterVersion, Outcome, PeerId, RegionId, StoreId};
+
+use crate::{
+    FIRST,
+    cluster::{Cluster, to_peers},
+    damage::ended,
+    quarantine::three_voters,
+};
+
+const SECOND: StoreId = StoreId(1_001);
+const THIRD: StoreId = StoreId(1_002);
+const WHILE: Duration = Duration::from_secs(4);
+
+#[test]
+fn a_leader_drops_no_live_voter_beside_a_dead_one() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let (peers, disk) = (cluster.region(FIRST).peers.clone(), cluster.kill(THIRD));
+    cluster.advance(Duration::from_millis(400));
+    let last_index = cluster.last_index(FIRST);
+    assert_eq!(cluster.admin(FIRST, to_peers(vec![peers[0], peers[2]], 9)), Ok(()));
+    cluster.advance(WHILE);
+    assert_eq!(cluster.last_index(FIRST), last_index);
+    cluster.revive(THIRD, disk);
+    cluster.advance(WHILE);
+    assert_eq!(cluster.region(FIRST).peers, [peers[0], peers[2]]);
+}
+
+#[test]
+fn a_follower_that_answers_and_lacks_entries_is_reported_as_behind() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let pending_after_writes = |cluster: &mut Cluster| {
+        for _ in 0..8 {
+            assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+            cluster.advance(WHILE / 8);
+        }
+        let changes = cluster.placement.changes.lock().expect("no test panics here");
+        let last = changes.iter().flat_map(|it| &it.leads).rfind(|it| it.region.id == RegionId::FIRST);
+        last.expect("it has reported").pending_peers.clone()
+    };
+    cluster.hang(THIRD, "log-writer");
+    assert_eq!(pending_after_writes(&mut cluster), [PeerId(2_002)]);
+    cluster.resume(THIRD, "log-writer");
+    assert_eq!(pending_after_writes(&mut cluster), []);
+}
+
+/// Returns the stores with a damaged peer, after some followers have taken another value than their leader.
+fn damaged_after_divergence(followers: &'static [StoreId]) -> Vec<StoreId> {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    cluster.alter(move |message| {
+        if let StoreMessage::Raft(envelope) = message
+            && followers.contains(&envelope.to.store_id)
+            && let MessageBody::Append { entries, .. } = &mut envelope.message.body
+        {
+            for entry in entries {
+                if let Some(at) = entry.payload.windows(4).position(|bytes| bytes == b"1000") {
+                    entry.payload = [&entry.payload[..at], b"9", &entry.payload[at + 1..]].concat().into();
+                }
+            }
+        }
+    });
+    assert_eq!(cluster.put(FIRST, "a", "1000"), Ok(Outcome::Done));
+    let _next = cluster.start_put(FIRST, "b", "1");
+    cluster.advance(3 * WHILE);
+    assert_eq!(cluster.put_to(RegionId::FIRST, "c", "1"), Ok(Outcome::Done));
+    cluster.stores().into_iter().filter(|id| !cluster.store(*id).damaged_peers().is_empty()).collect()
+}
+
+#[test]
+fn the_log_that_differs_from_the_majority_is_the_damaged_one_also_if_it_is_the_leaders() {
+    assert_eq!(damaged_after_divergence(&[THIRD]), [THIRD]);
+    assert_eq!(damaged_after_divergence(&[SECOND, THIRD]), [FIRST]);
+}
+
+#[test]
+fn an_older_directory_waits_for_a_slow_witness_of_its_last_acknowledgement_and_ends() {
+    for restarts_witness in [false, true] {
+        let mut cluster = three_voters(ClusterVersion::LATEST);
+        cluster.advance(WHILE);
+        let third = cluster.kill(THIRD);
+        let image = cluster.disk(SECOND).0.image(&mut |_| 0);
+        assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+        cluster.kill(SECOND);
+        cluster.advance(WHILE);
+        if restarts_witness {
+            cluster.restart(FIRST);
+        }
+        cluster.cut(FIRST);
+        cluster.revive(THIRD, third);
+        cluster.revive(SECOND, image);
+        cluster.advance(Duration::from_millis(2_500));
+        assert_eq!(cluster.leaders(RegionId::FIRST), []);
+        cluster.heal(FIRST);
+        let (_, reason) = ended(|| cluster.advance(WHILE));
+        assert!(reason.contains("is an older copy: store 1000 knows"), "{reason}");
+    }
+}
