@@ -138,7 +138,10 @@ impl Copies {
         (!needing.is_empty()).then(|| {
             let count = units::counted(needing.len() as u64, "region");
             let first = units::listed(&needing[..needing.len().min(NAMED_MAX)]);
-            format!("without it {count} would have no majority that is up to date (first: {first})")
+            let is_disputed =
+                self.regions.iter().any(|it| it.soundness.is_disputed && needing.contains(&it.region.id.0));
+            let dispute = if is_disputed { "; no copy of a disputed region counts" } else { "" };
+            format!("without it {count} would have no majority that is up to date (first: {first}){dispute}")
         })
     }
 

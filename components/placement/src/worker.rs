@@ -232,6 +232,7 @@ impl PlacementWorker {
                 Effect::Destroy(region) => self.order(region.id, AdminAction::DestroyPeer(region)),
                 Effect::ConfirmAbsorbed(region_id) => self.order(region_id, AdminAction::ConfirmAbsorbed),
                 Effect::Digest(region_id, command) => self.order(region_id, AdminAction::Digest(command)),
+                Effect::Dispute(region_id) => self.order(region_id, AdminAction::Dispute),
                 Effect::Quarantine(region_id, peer_id) => {
                     self.order(region_id, AdminAction::Quarantine(peer_id))
                 }

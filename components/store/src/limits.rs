@@ -223,6 +223,12 @@ pub(crate) const QUARANTINE_LOG_BYTES_MAX: u64 = 1 << 30;
 /// the starting store wait as long.
 pub(crate) const WITNESS_WAIT: Duration = Duration::from_secs(3);
 
+/// The longest wait before it also votes. Placement takes a store for alive as long.
+pub(crate) const WITNESS_WAIT_TO_VOTE: Duration = Duration::from_secs(10);
+
+/// The time for which a peer remembers a dispute. Placement repeats it each second, unless it elects a leader.
+pub(crate) const DISPUTE_KNOWN_FOR: Duration = Duration::from_secs(20);
+
 /// The number of own runs whose last marks a store keeps. A witness of an older one is not heard.
 pub(crate) const RUNS_KEPT: u64 = 256;
 

@@ -134,7 +134,9 @@ impl Scrubber {
             Ok(false) => return false,
             Ok(true) => self.shared.placement.report_digest(Digest { hash: hasher.digest(), ..*digest }),
             Err(error) if self.shared.damage.note(digest.region_id, &error) => {}
-            Err(error) => tracing::warn!(region = digest.region_id.0, %error, "a copy stays unverified"),
+            Err(error) => {
+                tracing::error!(region = digest.region_id.0, %error, "the files of a copy cannot be checked")
+            }
         }
         true
     }

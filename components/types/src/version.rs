@@ -39,7 +39,7 @@ pub enum Feature {
     Scrub,
     /// The checksum before each message between stores.
     Checksums,
-    /// Peers that vote in quarantine, the beginning of a dispute in its row, and commit indexes in a store's vitals.
+    /// Peers that vote in quarantine, the order and the beginning of a dispute, and commit indexes in a store's vitals.
     Healing,
     /// The counts of a store's durable writes, in its own rows and in those of the other stores.
     SyncMarks,

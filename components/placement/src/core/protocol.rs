@@ -110,6 +110,8 @@ pub(crate) enum Order {
     /// The leader proposes the command.
     Digest(RegionId, DigestCommand),
     Quarantine(RegionId, PeerId),
+    /// The peer learns that the copies differ.
+    Dispute(RegionId),
 }
 
 /// A peer that knows no leader. Its region may have removed it while it was away.

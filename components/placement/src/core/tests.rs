@@ -315,6 +315,7 @@ impl World {
             | agent::Effect::ConfirmAbsorbed(_)
             | agent::Effect::Digest(..)
             | agent::Effect::Quarantine(..)
+            | agent::Effect::Dispute(_)
             | agent::Effect::Stores(_)
             | agent::Effect::Settings(_)
             | agent::Effect::RaiseFormat(_)

@@ -41,6 +41,15 @@ pub(super) fn truth(world: &World, region: &Region, peer: &PeerIdentity) -> Opti
     Some(if status.is_quarantined { Truth::Quarantined } else { worst })
 }
 
+/// Returns whether all copies of a region have the same wrong values. No comparison can find those.
+pub(super) fn are_equally_wrong(world: &World, region: &Region) -> bool {
+    let wrong_rows = |host| {
+        Vec::from_iter(rows(world, host, region).into_iter().filter(|(_, row)| row.starts_with(WRONG)))
+    };
+    let all: Vec<_> = region.peers.iter().map(|peer| world.host_of(peer.store_id).map(wrong_rows)).collect();
+    all.iter().all(|rows| *rows == all[0])
+}
+
 /// Returns whether a region has a readable voter that the log of the others can bring up to date. A store that is down may have one.
 pub(super) fn has_whole_copy(world: &World, region: &Region) -> bool {
     let log_of = |peer: &PeerIdentity| {

@@ -101,10 +101,11 @@ impl Care {
             |host: &HostId| world.store(*host).is_none_or(|store| !store.damaged_peers().is_empty());
         let is_flawed =
             |truths: &[Option<Truth>]| truths.iter().any(|it| *it != truths[0] || *it > Some(Truth::Wrong));
-        let flawed = self
-            .regions
-            .values()
-            .find(|(region, truths)| is_flawed(truths) || self.disputes.contains_key(&region.id));
+        let flawed = self.regions.values().find(|(region, truths)| {
+            is_flawed(truths)
+                || !damage::are_equally_wrong(world, region)
+                || self.disputes.contains_key(&region.id)
+        });
         let flawed = flawed
             .map(|it| format!("{it:?}, disputes {:?}, operations {:?}", self.disputes, self.operations));
         flawed.or_else(|| {
@@ -196,10 +197,11 @@ fn newest_regions(world: &World) -> Vec<Arc<Region>> {
 fn remove_wrong_copy(
     world: &mut World,
     host: HostId,
-    RegionRoute { region, leader, soundness, .. }: &RegionRoute,
+    RegionRoute { region, leader, soundness, pending_peers, .. }: &RegionRoute,
 ) {
     let rank = |peer: &&PeerIdentity| {
         (
+            pending_peers.contains(&peer.id),
             soundness.damaged_peers.contains(&peer.id),
             truth(world, region, peer).unwrap_or(Truth::Quarantined),
             Some(**peer) != *leader,

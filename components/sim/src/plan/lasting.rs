@@ -70,6 +70,7 @@ impl Plan {
                     > world.hosts().count() => {}
             Lasting::StayDown => {
                 world.crash(host, self.rng.duration(Duration::from_secs(8), Duration::from_secs(40)));
+                (0..3).for_each(|_| self.mend_later(world, Mend::Move, Duration::from_secs(10)));
                 change.replace_after = self.rng.happens(500).then_some(REPLACE_AFTER_MIN);
             }
             Lasting::Image => world.use_image(host),

@@ -142,6 +142,8 @@ enum Mend {
     Disk(HostId),
     Space(HostId),
     Capacity(HostId),
+    /// An operator changes peers before placement takes a store for dead.
+    Move,
     /// Corrects the wall clock by this many milliseconds.
     Clock(HostId, i64),
 }
@@ -226,7 +228,7 @@ impl Plan {
     pub fn on_alarm(&mut self, world: &mut World, operator: &mut Operator, number: u64) {
         if number != NEXT {
             if let Some(mend) = self.mends.remove(&number) {
-                self.mend(world, mend);
+                self.mend(world, operator, mend);
             }
             return;
         }
@@ -457,7 +459,7 @@ impl Plan {
         }
     }
 
-    fn mend(&mut self, world: &mut World, mend: Mend) {
+    fn mend(&mut self, world: &mut World, operator: &mut Operator, mend: Mend) {
         match mend {
             Mend::Links(links) => {
                 world.note(format_args!("mend {links:?}"));
@@ -465,6 +467,7 @@ impl Plan {
             }
             Mend::Disk(host) => world.slow_disk(host, None),
             Mend::Capacity(host) => world.limit_disk(host, None),
+            Mend::Move => operator.move_peer(world, self.region(world)),
             Mend::Space(host) => world.clear_disk(host),
             Mend::Clock(host, by_ms) => {
                 world.note(format_args!("host {}: the wall clock is set by {by_ms} ms", host.0));

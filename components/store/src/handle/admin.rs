@@ -34,8 +34,10 @@ pub enum AdminAction {
     ConfirmAbsorbed,
     /// Lets every peer hash the region's rows at one index, and report that to placement.
     Digest(DigestCommand),
-    /// Takes the peer with this id, which need not lead, out of its region until it is removed. A restart does not undo it.
+    /// Puts the peer with this id, which need not lead, into quarantine until it is removed. A restart does not undo it.
     Quarantine(PeerId),
+    /// Tells the peer, which need not lead, that the copies differ. Placement repeats it while they do.
+    Dispute,
 }
 
 /// Keys at which a region can be divided into nearly equal parts.

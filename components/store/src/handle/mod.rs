@@ -207,14 +207,14 @@ impl Store {
             return refused.increment(messages.len() as u64);
         }
         let router = &self.inner.router;
-        let (takes_part, mut envelopes) = (self.hear_witness(now, from, &messages), Vec::new());
+        let (part, mut envelopes) = (self.hear_witness(now, from, &messages), Vec::new());
         for message in messages {
             if message.sender().is_some_and(|sender| sender != from) {
                 metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "sender").increment(1);
                 continue;
             }
             match message {
-                StoreMessage::Raft(_) if !takes_part => {}
+                StoreMessage::Raft(envelope) if !part.allows(&envelope.message.body) => {}
                 StoreMessage::Raft(envelope) => envelopes.extend(self.take_in(envelope)),
                 StoreMessage::Heartbeat(heartbeat) => {
                     router.liveness.send(LivenessMail::Heartbeat { from, heartbeat })

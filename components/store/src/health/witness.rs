@@ -12,11 +12,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use engine::{LogBatch, LogEngine};
 use parking_lot::Mutex;
+use raft::MessageBody;
 use types::{Incarnation, Instant, StoreId};
 
 use crate::{
     OpenError, Store,
-    limits::{MARKS_SAVE_INTERVAL, RUNS_KEPT, WITNESS_WAIT},
+    limits::{MARKS_SAVE_INTERVAL, RUNS_KEPT, WITNESS_WAIT, WITNESS_WAIT_TO_VOTE},
     message::{StoreMessage, SyncMark},
 };
 
@@ -48,8 +49,30 @@ struct Marks {
     /// The stores whose memory of this one has been checked.
     checked: BTreeSet<StoreId>,
     awaited: BTreeSet<StoreId>,
-    awaited_until: Instant,
+    started_at: Instant,
     is_outdated: bool,
+}
+
+/// The part that a store's peers take in their regions.
+#[derive(Clone, Copy)]
+pub(crate) enum Part {
+    None,
+    /// They follow leaders that others have elected.
+    Follower,
+    Full,
+}
+
+impl Part {
+    pub(crate) fn allows(self, body: &MessageBody) -> bool {
+        match self {
+            Part::None => false,
+            Part::Follower => !matches!(
+                body,
+                MessageBody::VoteRequest { .. } | MessageBody::VoteResponse { .. } | MessageBody::TimeoutNow
+            ),
+            Part::Full => true,
+        }
+    }
 }
 
 /// Lets a directory open although it may lack writes of its runs so far.
@@ -72,8 +95,7 @@ impl Witnesses {
         awaited: BTreeSet<StoreId>,
     ) -> Result<(), OpenError> {
         let oldest = Incarnation(own.incarnation.0.saturating_sub(RUNS_KEPT));
-        let mut marks =
-            Marks { own, forgotten: oldest, awaited, awaited_until: now + WITNESS_WAIT, ..Marks::default() };
+        let mut marks = Marks { own, forgotten: oldest, awaited, started_at: now, ..Marks::default() };
         let mut local_rows = Vec::new();
         for (key, value) in log.local_rows()? {
             let mark = decode(&value).map(|[run, count, nonce]| SyncMark {
@@ -172,15 +194,19 @@ impl Marks {
 }
 
 impl Store {
-    /// Takes the marks in another store's messages. Returns whether this store's peers may take part in their regions.
-    pub(crate) fn hear_witness(&self, now: Instant, from: StoreId, messages: &[StoreMessage]) -> bool {
+    /// Takes the marks in another store's messages. Returns the part that its peers may take in their regions.
+    pub(crate) fn hear_witness(&self, now: Instant, from: StoreId, messages: &[StoreMessage]) -> Part {
         let mut marks = self.inner.witnesses.0.lock();
         if marks.is_outdated {
-            return false;
+            return Part::None;
         }
         messages.iter().for_each(|message| marks.take(from, message));
         if !marks.is_outdated {
-            return marks.awaited.is_empty() || now >= marks.awaited_until;
+            return match now.since(marks.started_at) {
+                waited if marks.awaited.is_empty() || waited >= WITNESS_WAIT_TO_VOTE => Part::Full,
+                waited if waited >= WITNESS_WAIT => Part::Follower,
+                _ => Part::None,
+            };
         }
         marks.checked.clear();
         drop(marks);
@@ -190,7 +216,7 @@ impl Store {
             tracing::error!(%error, "the directory cannot be marked as outdated");
         }
         self.inner.damage.on_outdated(from);
-        false
+        Part::None
     }
 }
 

@@ -200,6 +200,10 @@ impl RaftWorker {
             (AdminAction::Quarantine(peer_id), _) => {
                 responder.reply(self.on_quarantine(now.monotonic, region_id, peer_id))
             }
+            (AdminAction::Dispute, _) => {
+                peer.note_dispute(now.monotonic);
+                responder.reply(Ok(()));
+            }
             (_, Err(error)) => responder.reply(Err(error)),
             (AdminAction::Digest(command), Ok(())) => {
                 responder.reply(peer.propose_digest(now.monotonic, command, &self.shared))

@@ -60,6 +60,8 @@ impl Peer {
     ) -> u64 {
         let (truncated, target) =
             (self.group.truncated().index, flushed.index.min(self.group.applied_index()));
+        let target =
+            if self.is_disputed(shared.clock.monotonic()) { target.min(self.index_of_all()) } else { target };
         if target > truncated {
             self.truncate_to(shared, target, flushed, out);
         }
@@ -104,6 +106,9 @@ impl Peer {
     fn truncation_target(&self, now: Instant, shared: &Shared, flushed: Index, room: LogRoom) -> Index {
         let done = flushed.min(self.group.applied_index());
         let kept_entries = shared.config.log_kept_entries;
+        if self.is_disputed(now) && room.may_wait {
+            return self.index_of_all().min(done);
+        }
         let bounds = if self.is_leader() && room.may_wait {
             let entries = shared.config.log_lag_entries_max.saturating_add(kept_entries);
             Bounds { entries, bytes: LOG_LAG_BYTES_MAX, age: LOG_LAG_AGE }
@@ -116,7 +121,12 @@ impl Peer {
         };
         let empty = LogAge::default();
         let limit = self.log_age.as_deref().unwrap_or(&empty).find_limit(now, done, &bounds);
-        limit.max(self.group.replicated_index().unwrap_or(self.replicated_index)).min(done)
+        limit.max(self.index_of_all()).min(done)
+    }
+
+    /// Returns the index up to which every peer has the log.
+    fn index_of_all(&self) -> Index {
+        self.group.replicated_index().unwrap_or(self.replicated_index)
     }
 
     /// Returns whether a truncation is worth a write of the Raft state: not for a few entries, unless the log is empty

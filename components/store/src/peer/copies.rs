@@ -5,7 +5,7 @@ use raft::Replication;
 use types::{Copies, CopyFacts, Index, Instant, PeerId, PeerIdentity};
 
 use super::Peer;
-use crate::limits::{CAUGHT_UP_ENTRIES, SILENT_AFTER};
+use crate::limits::{CAUGHT_UP_ENTRIES, DISPUTE_KNOWN_FOR, SILENT_AFTER};
 
 impl Peer {
     /// Returns the copies of the configuration in force. `asked_at` is the commit index at the time of the question.
@@ -28,8 +28,17 @@ impl Peer {
             }
         };
         let peers = self.group.configurations().last().map_or(&[][..], |(_, change)| &change.peers);
-        // Only placement compares the copies.
+        // Placement knows whether an operator has named the copy that a disputed region loses.
         Copies { peers, is_disputed: false, facts }
+    }
+
+    pub(crate) fn note_dispute(&mut self, now: Instant) {
+        self.hints.get_or_insert_default().disputed_until = Some(now + DISPUTE_KNOWN_FOR);
+    }
+
+    /// Returns whether the copies differ. A snapshot could then replace the only right one, so voters catch up by the log.
+    pub(crate) fn is_disputed(&self, now: Instant) -> bool {
+        self.hints.iter().any(|hints| hints.disputed_until > Some(now))
     }
 
     /// Returns the index that a peer needs if writes are about to wait for it.

@@ -16,10 +16,16 @@ impl Peer {
         self.hints.iter().any(|hints| hints.diverged_from.is_some_and(|(leader, _)| leader == id))
     }
 
+    /// Returns whether a snapshot of this peer would overwrite a log that may be the right one.
+    pub(crate) fn keeps_log_from(&self, id: PeerId) -> bool {
+        self.has_diverged_from(id)
+            || self.hints.iter().any(|hints| hints.diverged_from.is_some() && hints.is_contradicted)
+    }
+
     pub(super) fn note_divergence(&mut self, shared: &Shared, ready: &Ready) {
         if let Some(leader) = ready.diverged_from.or(ready.contradicted_by) {
-            self.hints.get_or_insert_default().diverged_from = Some((leader, self.group.term()));
-            let is_kept = ready.contradicted_by.is_some();
+            let (hints, is_kept) = (self.hints.get_or_insert_default(), ready.contradicted_by.is_some());
+            (hints.diverged_from, hints.is_contradicted) = (Some((leader, self.group.term())), is_kept);
             shared.damage.report(self.region_id, Cause::Diverged { leader, is_kept });
         } else if let (Some(hints), Some(committed)) = (&mut self.hints, ready.committed.last())
             && hints.diverged_from.take_if(|(_, term)| committed.term > *term).is_some()

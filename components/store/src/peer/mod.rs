@@ -95,6 +95,9 @@ pub(crate) struct Hints {
     quarantined: Vec<PeerId>,
     /// The leader whose log differs from this one, with its term.
     diverged_from: Option<(PeerId, Term)>,
+    /// True if that leader lacks an entry which is committed here.
+    is_contradicted: bool,
+    disputed_until: Option<Instant>,
     /// The keys of the region, as the messages that created this peer named them; used until the peer has a descriptor.
     range: Option<KeyRange>,
 }
@@ -334,7 +337,10 @@ impl Peer {
             hints.removal_confirmations = Vec::new();
         }
         self.hints.take_if(|hints| {
-            hints.range.is_none() && hints.diverged_from.is_none() && hints.contacts.is_empty()
+            hints.range.is_none()
+                && hints.diverged_from.is_none()
+                && hints.disputed_until.is_none()
+                && hints.contacts.is_empty()
         });
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft::MessageBody;
-use store::StoreMessage;
+use store::{AdminAction, StoreMessage};
 use types::{ClusterVersion, Outcome, PeerId, RegionId, StoreId};
 
 use crate::{
@@ -93,10 +93,31 @@ fn an_older_directory_waits_for_a_slow_witness_of_its_last_acknowledgement_and_e
         cluster.cut(FIRST);
         cluster.revive(THIRD, third);
         cluster.revive(SECOND, image);
-        cluster.advance(Duration::from_millis(2_500));
+        cluster.advance(2 * WHILE);
         assert_eq!(cluster.leaders(RegionId::FIRST), []);
         cluster.heal(FIRST);
         let (_, reason) = ended(|| cluster.advance(WHILE));
         assert!(reason.contains("is an older copy: store 1000 knows"), "{reason}");
+    }
+}
+
+#[test]
+fn in_a_dispute_a_follower_catches_up_by_the_log() {
+    for is_disputed in [false, true] {
+        let mut cluster = three_voters(ClusterVersion::LATEST);
+        let (last_index, disk) = (cluster.last_index(THIRD), cluster.kill(THIRD));
+        if is_disputed {
+            assert_eq!(cluster.admin(FIRST, AdminAction::Dispute), Ok(()));
+        }
+        for _ in 0..300 {
+            assert_eq!(cluster.put(FIRST, "a", &"2".repeat(1_000)), Ok(Outcome::Done));
+        }
+        cluster.advance(WHILE);
+        assert_eq!(cluster.truncated(FIRST, RegionId::FIRST) <= last_index, is_disputed);
+        // If the log is gone already, the follower keeps its data.
+        assert_eq!(cluster.admin(FIRST, AdminAction::Dispute), Ok(()));
+        cluster.revive(THIRD, disk);
+        cluster.advance(WHILE);
+        assert_eq!(cluster.stored(THIRD, "a") == cluster.stored(FIRST, "a"), is_disputed);
     }
 }

@@ -115,3 +115,80 @@ async fn advance(store: &impl OwnStore, range: KeyRange) -> Result<(), Failure> 
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use futures::FutureExt;
+    use types::{
+        Instant,
+        txn::{Heartbeat, TxnCommand},
+    };
+
+    use super::*;
+    use crate::{
+        Cause,
+        core::{Reply, Work},
+    };
+
+    /// A store whose regions do not answer, with the safe points of placement.
+    #[derive(Default)]
+    struct CutOff(RefCell<SafePoints>);
+
+    const NOW: WallTime = WallTime(1 << 40);
+
+    impl Cluster for CutOff {
+        type Heart = ();
+
+        async fn carry_out(&self, _: Work) -> crate::Result<Reply> {
+            Err(crate::Error::Failed(Cause::NotSent("cut off".to_owned())))
+        }
+        async fn timestamp(&self) -> crate::Result<Timestamp> {
+            Ok(Timestamp::at(NOW))
+        }
+        fn has_keyspaces(&self) -> bool {
+            false
+        }
+        fn now(&self) -> Instant {
+            Instant::ZERO
+        }
+        async fn sleep(&self, _: Duration) {}
+        fn detach(&self, _: TxnCommand) {}
+        fn start_heart(&self, _: Heartbeat) {}
+    }
+
+    impl OwnStore for CutOff {
+        type Client = CutOff;
+
+        async fn client(&self) -> Result<&CutOff, Failure> {
+            Ok(self)
+        }
+        async fn sleep(&self, _: Duration) {}
+        fn wall(&self) -> WallTime {
+            NOW
+        }
+        fn has_transactions(&self) -> bool {
+            true
+        }
+        async fn find_locks(&self, _: KeyRange) -> Result<(Vec<Lock>, Option<KeyRange>), Failure> {
+            Ok((Vec::new(), None))
+        }
+        fn settings_if_leading(&self) -> Option<ClusterSettings> {
+            Some(ClusterSettings::default())
+        }
+        async fn move_safe_points(&self, txn: Timestamp, gc: Timestamp) -> Result<SafePoints, Failure> {
+            let mut points = self.0.borrow_mut();
+            (points.txn, points.gc) = (points.txn.max(txn), points.gc.max(gc));
+            Ok(points.clone())
+        }
+    }
+
+    #[test]
+    fn no_version_may_go_before_the_sweep_has_ended() {
+        let store = CutOff::default();
+        assert!(advance(&store, KeyRange::ALL).now_or_never().unwrap().is_err());
+        let points = store.0.take();
+        assert!(points.txn > Timestamp::ZERO && points.gc == Timestamp::ZERO, "{points:?}");
+    }
+}

@@ -105,6 +105,8 @@ pub(crate) enum Effect {
     Digest(RegionId, DigestCommand),
     /// Put this store's peer of a region into quarantine.
     Quarantine(RegionId, PeerId),
+    /// Tell this store's peer of a region that the copies differ.
+    Dispute(RegionId),
     /// Tell the process the new address book.
     Stores(Vec<StoreRecord>),
     /// Pass the new settings of the cluster on to the store.

@@ -1,4 +1,4 @@
-//! The orders of the placement leader that are no operations: splits by load, digests and quarantines.
+//! The orders of the placement leader that are no operations: splits by load, digests, disputes and quarantines.
 
 use actor::Now;
 use types::Digest;
@@ -25,6 +25,7 @@ impl Agent {
                     self.effects.push(Effect::Digest(region_id, command));
                 }
             }
+            Order::Dispute(region_id) => self.effects.push(Effect::Dispute(region_id)),
             Order::Quarantine(region_id, peer_id) => {
                 self.effects.push(Effect::Quarantine(region_id, peer_id))
             }

@@ -43,6 +43,7 @@ impl From<Order> for wire::Order {
         let (region_id, order, epoch) = match order {
             Order::Split(region_id, epoch, key) => (region_id, WireOrder::SplitKey(key), Some(epoch.into())),
             Order::Digest(region_id, command) => (region_id, WireOrder::Digest(command.into()), None),
+            Order::Dispute(region_id) => (region_id, WireOrder::IsDisputed(true), None),
             Order::Quarantine(region_id, peer_id) => {
                 (region_id, WireOrder::QuarantinedPeerId(peer_id.0), None)
             }
@@ -61,6 +62,7 @@ impl TryFrom<wire::Order> for Order {
                 Order::Split(region_id, required(epoch, "Order", "epoch")?.into(), key)
             }
             WireOrder::Digest(command) => Order::Digest(region_id, command.try_into()?),
+            WireOrder::IsDisputed(_) => Order::Dispute(region_id),
             WireOrder::QuarantinedPeerId(peer_id) => Order::Quarantine(region_id, PeerId(peer_id)),
         })
     }

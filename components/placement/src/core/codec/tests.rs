@@ -324,6 +324,7 @@ pub(super) fn responses() -> Vec<Response> {
         orders: vec![
             Order::Split(RegionId(7), Epoch::FIRST, "m".into()),
             Order::Digest(RegionId(7), types::DigestCommand { began: WallTime(1), is_urgent: true }),
+            Order::Dispute(RegionId(7)),
             Order::Quarantine(RegionId(7), PeerId(8)),
         ],
         wanted: vec![KeyRange::new("a", "m"), KeyRange::ALL],

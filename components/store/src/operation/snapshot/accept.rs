@@ -42,7 +42,7 @@ impl RaftWorker {
         let can_take = peer.is_some_and(|peer| {
             peer.can_take_snapshot()
                 && !peer.is_silenced(&self.shared)
-                && !peer.has_diverged_from(header.from.id)
+                && !peer.keeps_log_from(header.from.id)
         });
         let reserved = if can_take { self.shared.meta.reserve(&received.header.region) } else { None };
         let Some(absorbed) = reserved else {
@@ -60,7 +60,7 @@ impl RaftWorker {
 impl Peer {
     /// Asks the snapshot worker to send this region's data to a peer that lacks log entries which are truncated here.
     pub(in crate::operation) fn send_snapshot(&mut self, now: Instant, to: PeerId, out: &mut RoundOutput) {
-        if self.is_quarantined {
+        if self.is_quarantined || (self.is_disputed(now) && self.group.configuration().is_voter(to)) {
             self.group.report_snapshot(now, to, raft::SnapshotOutcome::Failed);
         } else if let Some(to) = self.find_identity(to) {
             let (from, term) = (self.me, self.group.term());

@@ -177,7 +177,9 @@ impl Bench {
                     self.searches.push((change_id, region_id, part_count));
                 }
                 Effect::Goal(goal) => self.goals.push(goal),
-                Effect::Digest(..) | Effect::Quarantine(..) => panic!("no test gives that order"),
+                Effect::Digest(..) | Effect::Quarantine(..) | Effect::Dispute(_) => {
+                    panic!("no test gives that order")
+                }
                 Effect::Destroy(region) => self.destroyed.push(region),
                 Effect::ConfirmAbsorbed(region_id) => panic!("no test has merged region {region_id}"),
                 Effect::Stores(stores) => self.stores.push(stores),

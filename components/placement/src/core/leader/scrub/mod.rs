@@ -185,6 +185,7 @@ impl Serving {
         }
         self.soft.scrubs.repeat_at = self.now.monotonic + GOAL_REPEAT_INTERVAL;
         self.order_quarantines();
+        self.announce_disputes();
         let running: Vec<_> = self.soft.scrubs.runs.keys().copied().collect();
         running.into_iter().for_each(|region_id| self.order_digest(region_id));
         let mut disputes = std::mem::take(&mut self.soft.scrubs.disputes);
@@ -197,6 +198,20 @@ impl Serving {
         let mut wanted = std::mem::take(&mut self.soft.scrubs.wanted);
         wanted.retain(|id| self.find_region(*id).is_some() && !self.begin_if_healthy(*id, true, txn));
         self.soft.scrubs.wanted = wanted;
+    }
+
+    fn announce_disputes(&mut self) {
+        if !self.settings.cluster_version.has(Feature::Healing) {
+            return;
+        }
+        // A disputed region has been compared, is being compared, or waits for that.
+        let Scrubs { disputes, runs, wanted, .. } = &self.soft.scrubs;
+        let ids =
+            disputes.keys().chain(runs.keys()).chain(wanted).filter(|id| self.verified_of(**id).is_disputed);
+        let regions = ids.filter_map(|id| self.find_region(*id));
+        let peers: BTreeSet<_> =
+            regions.flat_map(|it| it.peers.iter().map(|peer| (peer.store_id, it.id))).collect();
+        peers.into_iter().for_each(|(store_id, region_id)| self.order(store_id, Order::Dispute(region_id)));
     }
 
     /// Goes on with the pass, so that it visits every region once in `scrub_every`. It passes over a region that was verified in

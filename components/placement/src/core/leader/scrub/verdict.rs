@@ -32,7 +32,14 @@ impl Serving {
         let (verdict, text) = match (self.verdict_on_damage(region).filter(|_| has_damaged), missing) {
             (Some(damaged), _) => damaged,
             (None, Some(_)) if self.now.monotonic < *deadline => return false,
+            // A store that cannot send a digest must not keep the others from proving their copies.
+            (None, Some(_)) if members.len() < region.peers.len() && !most.is_empty() => {
+                self.compare(run, most, txn)
+            }
             (None, Some(peer)) => {
+                // A dispute stays open until it has been compared.
+                let is_disputed = self.verified_of(region.id).is_disputed;
+                self.soft.scrubs.wanted.extend(is_disputed.then_some(region.id));
                 (Verdict::Unknown, format!("store {} has sent no digest in time", peer.store_id))
             }
             (None, None) => self.compare(run, most, txn),

@@ -69,6 +69,7 @@ impl Cluster {
         for order in orders {
             match order {
                 Order::Quarantine(_, peer_id) => drop(self.disks.damaged.insert(peer_id, true)),
+                Order::Dispute(_) => {}
                 Order::Split(..) => panic!("no store has load"),
                 Order::Digest(region_id, command) => {
                     for PeerIdentity { id: peer_id, store_id, .. } in self.regions[&region_id].peers.clone() {
