@@ -38,9 +38,6 @@ async fn status_says(cluster: &Cluster, words: &[&str]) -> Result<()> {
 /// Finalizes an upgrade of three stores. It is refused while one is dead. Then each is killed while the version is under way.
 async fn finalize_with_kills(cluster: &mut Cluster) -> Result<()> {
     let old = format_of(cluster, 0)?;
-    if old == LATEST {
-        return Ok(());
-    }
     let dead_id = cluster.store_id(1).await?;
     cluster.kill(1)?;
     let refused = cluster.sheaf("upgrade finalize --yes", REFUSED).await?.error;
