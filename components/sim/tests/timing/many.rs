@@ -213,6 +213,9 @@ fn ten_thousand_regions_are_led_again_soon_by_few_frames_and_syncs() {
     assert!(outage.frame_count < count, "{} frames", outage.frame_count);
     assert!(outage.sync_count < count / 40, "{} syncs", outage.sync_count);
 
+    // A store that starts waits for a silent witness, but not for one whose machine refuses the connection.
+    many.fall_asleep();
+    many.cluster.world.crash(HostId(0), Duration::from_secs(10));
     let all: Vec<_> = many.cluster.world.hosts().collect();
     many.cluster.world.power_loss(&all[1..], Duration::from_millis(100));
     let outage = many.wait_until_led();

@@ -88,7 +88,8 @@ fn an_older_directory_waits_for_a_slow_witness_of_its_last_acknowledgement_and_e
         cluster.kill(SECOND);
         cluster.advance(WHILE);
         if restarts_witness {
-            cluster.restart(FIRST);
+            let disk = cluster.kill(FIRST);
+            cluster.revive(FIRST, disk);
         }
         cluster.cut(FIRST);
         cluster.revive(THIRD, third);
