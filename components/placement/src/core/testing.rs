@@ -26,6 +26,8 @@ pub(crate) struct Group {
     pub(crate) is_silent: bool,
     /// True if reads and proofs of leadership fail.
     pub(crate) is_unconfirmed: bool,
+    /// The most rows of a transaction for which the store has memory.
+    pub(crate) rows_max: Option<usize>,
     pub(crate) applied_count: usize,
 }
 
@@ -42,6 +44,9 @@ impl Group {
     pub(crate) fn apply(&mut self, txn: &PlacementTxn) -> Result<(), String> {
         if txn.term != self.term {
             return Err("another store leads".to_owned());
+        }
+        if self.rows_max.is_some_and(|most| txn.writes.len() > most) {
+            return Err("too many bytes are under way".to_owned());
         }
         let holds = |condition: &Condition| match condition {
             Condition::Absent { key } => !self.rows.contains_key(key),

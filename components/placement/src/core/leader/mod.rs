@@ -89,6 +89,9 @@ pub(crate) struct PlacementLeader {
     identity: Identity,
     /// The size of a transaction, which the store's memory has to take.
     txn_bytes_max: usize,
+    /// The room of the next transaction. A failure halves it, and a full transaction doubles it. Sizes are estimates, and a store
+    /// that has refused a transaction for its size would refuse the same again.
+    txn_bytes: usize,
     phase: Phase,
     /// The soft state, which a serving placement leader has taken over.
     soft: Soft,
@@ -134,9 +137,11 @@ impl Loading {
 impl PlacementLeader {
     pub(crate) fn new(identity: Identity, memory_limit_bytes: u64) -> PlacementLeader {
         let memory_part = usize::try_from(memory_limit_bytes / TXN_MEMORY_PART).unwrap_or(usize::MAX);
+        let txn_bytes_max = memory_part.min(TXN_BYTES_MAX);
         PlacementLeader {
             identity,
-            txn_bytes_max: memory_part.min(TXN_BYTES_MAX),
+            txn_bytes_max,
+            txn_bytes: txn_bytes_max,
             phase: Phase::Idle,
             soft: Soft::default(),
             early: VecDeque::new(),
@@ -217,7 +222,7 @@ impl PlacementLeader {
                 return loading.rows.extend(page);
             }
         };
-        let loaded = Serving::load(&self.identity, self.txn_bytes_max, tag.term, now, rows, local_regions);
+        let loaded = Serving::load(&self.identity, self.txn_bytes, tag.term, now, rows, local_regions);
         self.set_unreadable(loaded.as_ref().err().map(ToString::to_string));
         match loaded {
             Ok(serving) => {
@@ -236,6 +241,7 @@ impl PlacementLeader {
             return;
         }
         if let Err(reason) = outcome {
+            self.txn_bytes = self.txn_bytes.div_ceil(2);
             self.on_failure(tag.term, "its rows cannot be changed", &reason);
             self.abandon();
             // The directory that the placement leader reads anew lacks the descriptors that did not tile yet.
@@ -245,6 +251,10 @@ impl PlacementLeader {
             return;
         }
         self.failure_count = 0;
+        if serving.in_flight.as_ref().is_some_and(|txn| !txn.has_room()) {
+            self.txn_bytes = self.txn_bytes_max.min(2 * self.txn_bytes);
+            serving.txn_bytes_max = self.txn_bytes;
+        }
         let was_founded = serving.is_founded;
         serving.now = now;
         serving.on_committed();

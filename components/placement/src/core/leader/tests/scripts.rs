@@ -84,6 +84,7 @@ impl Cluster {
             ["silent", names @ ..] => self.silence(self.store_ids(names)),
             ["unfit", names @ ..] => self.unfit = self.store_ids(names),
             ["free", percent] => self.free_percent = number(percent),
+            ["rows-max", count] => self.group.rows_max = Some(number(count).try_into().unwrap()),
             ["new-leader"] => self.replace_placement_leader(),
             ["report"] => self.report_all(),
             ["report", name, content @ ..] => self.report(self.store_id(name), content),
