@@ -287,14 +287,17 @@ fn how_ended(
     if is_joint(region) {
         return None;
     }
+    // The next leader may be damaged or behind, and its repair waits for the end of this operation.
+    let is_handing_over = matches!(&operation.goal, Goal::PeersAndLeader(peers, _) if *peers == region.peers);
+    let stalled_after = if is_handing_over { TRANSFER_DEADLINE } else { OPERATION_STALLED_AFTER };
     let reason = if operation.is_overtaken(region) {
         "another request has changed the region's peers".to_owned()
     } else if let Some(id) = operation.find_silent_store(region, |id| soft.may_be_live(now, id)) {
         format!("store {id} has not reported for a while, or has no voter any more")
     } else if now.wall >= operation.deadline {
         format!("it has timed out: {stage}")
-    } else if now.monotonic.since(since) >= OPERATION_STALLED_AFTER {
-        format!("it has made no progress for {OPERATION_STALLED_AFTER:?}: {stage}")
+    } else if now.monotonic.since(since) >= stalled_after {
+        format!("it has made no progress for {stalled_after:?}: {stage}")
     } else {
         return None;
     };
