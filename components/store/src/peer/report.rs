@@ -23,9 +23,8 @@ pub(super) struct Reported {
     /// The time of the first report.
     since: Instant,
     epoch: Epoch,
-    /// In order of id, like `pending_peers`.
-    down_peers: Box<[PeerId]>,
-    pending_peers: Box<[PeerId]>,
+    /// The peers that are down and those that are behind, if there are any.
+    troubled_peers: Option<Box<[Vec<PeerId>; 2]>>,
     size: RegionSize,
     /// The time of the next check for changes, unless an event brings it forward.
     check_at: Instant,
@@ -46,11 +45,7 @@ impl Reported {
     /// Returns whether to check for changes: always while a peer is down or behind, for this may be the last check
     /// before the region sleeps.
     fn is_due(&self, now: Instant, term: Term, epoch: Epoch) -> bool {
-        self.term != term
-            || self.epoch != epoch
-            || !self.pending_peers.is_empty()
-            || !self.down_peers.is_empty()
-            || self.check_at <= now
+        self.term != term || self.epoch != epoch || self.troubled_peers.is_some() || self.check_at <= now
     }
 }
 
@@ -81,13 +76,14 @@ impl Peer {
             }
         };
         let (down_peers, pending_peers) = self.troubled_peers(now, since, commits);
+        let troubled_peers = (down_peers.len() + pending_peers.len() > 0)
+            .then(|| Box::new([down_peers.clone(), pending_peers.clone()]));
         let size = self.view.read(|view| view.size);
         let check_at = now + REPORT_LOOK_INTERVAL;
         if let Some(reported) = &mut self.reported
             && reported.term == term
             && reported.epoch == region.epoch
-            && *reported.down_peers == *down_peers
-            && *reported.pending_peers == *pending_peers
+            && reported.troubled_peers == troubled_peers
             && !size.has_moved_from(reported.size)
         {
             (reported.check_at, reported.commits) = (check_at, commits);
@@ -97,8 +93,7 @@ impl Peer {
             term,
             since,
             epoch: region.epoch,
-            down_peers: down_peers.as_slice().into(),
-            pending_peers: pending_peers.as_slice().into(),
+            troubled_peers,
             size,
             check_at,
             commits,
@@ -139,8 +134,13 @@ impl Peer {
         let others = || status.peers.iter().filter(|peer| peer.id != self.me.id);
         let is_down = |peer: &&PeerStatus| now.since(peer.heard_at) > PEER_DOWN_AFTER;
         let is_new = now.since(since) < REPORT_LOOK_INTERVAL;
-        let was_troubled =
-            |id| self.reported.iter().any(|it| it.pending_peers.contains(&id) || it.down_peers.contains(&id));
+        let was_troubled = |id| {
+            self.reported
+                .iter()
+                .filter_map(|it| it.troubled_peers.as_deref())
+                .flatten()
+                .any(|ids| ids.contains(&id))
+        };
         let is_pending = |peer: &&PeerStatus| match peer.replication {
             Replication::Replicate => {
                 peer.match_index < if was_troubled(peer.id) { commits.newer } else { commits.older }

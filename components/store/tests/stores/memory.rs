@@ -102,13 +102,13 @@ fn bytes_of_a_peer(past: Past) -> u64 {
     bytes as u64 / (many - few) / STORES.len() as u64
 }
 
-/// The limit is about 2 KiB.
+/// The limit is 2 KiB.
 #[test]
 fn a_peer_that_sleeps_takes_little() {
     let [born, used] = [Past::Born, Past::Used].map(bytes_of_a_peer);
     println!("a peer that was born and slept takes {born} bytes, one that has worked {used}");
-    assert!(born <= 2_056, "{born} bytes");
-    assert!(used <= 2_056, "{used} bytes");
+    assert!(born <= 2_048, "{born} bytes");
+    assert!(used <= 2_048, "{used} bytes");
 }
 
 /// Sleeping regions need no timer, no round of a raft worker and no allocation.
