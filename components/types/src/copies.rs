@@ -83,18 +83,25 @@ impl<F: Fn(&PeerIdentity) -> CopyFacts> Copies<'_, F> {
     /// Checks that the region may go to these voters and learners. The leader promotes a peer only once it counts, so the
     /// check takes that for granted.
     pub fn check_change(&self, goal: &[PeerIdentity]) -> Result<(), Objection> {
+        if self.is_disputed { Err(Objection::Disputed) } else { self.check_named_change(goal) }
+    }
+
+    /// Checks a change that an operator may have named. In a dispute the operator decides which copies go, and none may come.
+    pub fn check_named_change(&self, goal: &[PeerIdentity]) -> Result<(), Objection> {
         let is_new = |peer: &PeerIdentity| voters(self.peers).all(|voter| voter.id != peer.id);
         let after = |peer: &PeerIdentity| if is_new(peer) { CopyFacts::SOUND } else { (self.facts)(peer) };
-        if self.is_disputed {
+        if self.is_disputed && !goal.iter().all(|peer| self.peers.contains(peer)) {
             return Err(Objection::Disputed);
         } else if !has_majority(self.peers, |peer| (self.facts)(peer).is_heard) {
             return Err(Objection::NoMajority);
-        } else if !self.peers.iter().any(|peer| self.counts(peer))
+        } else if self.peers.iter().all(|peer| (self.facts)(peer) != CopyFacts::SOUND)
             || voters(goal).all(|peer| after(peer) != CopyFacts::SOUND)
         {
             return Err(Objection::LastCopy);
         } else if !has_majority(goal, |peer| after(peer).is_heard && after(peer).is_current) {
             return Err(Objection::NoMajorityLeft);
+        } else if self.is_disputed {
+            return Ok(());
         }
         let is_kept_for_better = |peer: &PeerIdentity| {
             let is_better = |other: &&PeerIdentity| after(other).worth() > after(peer).worth();
@@ -131,14 +138,14 @@ mod tests {
             .collect()
     }
 
-    /// Checks a change of voters on the stores from 0 on. Each is fine (`.`), silent, behind or damaged.
+    /// Checks a change of voters on the stores from 0 on. Each is fine (`.`), silent, behind, damaged or wrong.
     fn change(states: &str, goal: &[u64]) -> Result<(), Objection> {
         let facts = |peer: &PeerIdentity| {
             let is_not = |letter| !(0..).zip(states.chars()).any(|it| it == (peer.id.0, letter));
             CopyFacts { is_heard: is_not('s'), is_current: is_not('b'), is_whole: is_not('d') }
         };
-        Copies { peers: &on(0..states.len() as u64), is_disputed: false, facts }
-            .check_change(&on(goal.iter().copied()))
+        Copies { peers: &on(0..states.len() as u64), is_disputed: states.contains('w'), facts }
+            .check_named_change(&on(goal.iter().copied()))
     }
 
     #[test]
@@ -158,6 +165,15 @@ mod tests {
         assert_eq!(change(".dd", &[1, 2]), Err(LastCopy));
         assert_eq!(change("ddd", &[0, 1, 7]), Err(LastCopy));
         assert_eq!(change(".ds", &[0, 2]), Err(NoMajorityLeft));
+    }
+
+    #[test]
+    fn an_operator_ends_a_dispute_beside_a_damaged_copy() {
+        assert_eq!(change(".wd", &[0, 2]), Ok(()));
+        assert_eq!(change("wbd", &[0, 2]), Ok(()), "no snapshot brings the second one up to date");
+        assert_eq!(change("wbd", &[1, 2]), Err(LastCopy));
+        assert_eq!(change(".ws", &[0, 2]), Err(NoMajorityLeft));
+        assert_eq!(change(".w.", &[0, 2, 7]), Err(Disputed));
     }
 
     #[test]

@@ -11,7 +11,9 @@
 
 use engine::KvEngine;
 use raft::confchange::Changer;
-use types::{ConfigurationChange, Entry, Epoch, Index, Instant, PeerId, PeerIdentity, PeerRole, StoreId};
+use types::{
+    ConfigurationChange, Copies, Entry, Epoch, Index, Instant, PeerId, PeerIdentity, PeerRole, StoreId,
+};
 
 use crate::{
     Error, Result,
@@ -197,14 +199,16 @@ impl Peer {
         let has_caught_up = |id: PeerId| near.peers.iter().any(|peer| peer.id == id && near.counts(peer));
         // The first voter of the goal that stays becomes the next leader.
         let mut goal = change.goal.clone();
-        goal.sort_by_key(|peer| (!copies.counts(peer), !self.can_reach(peer.store_id)));
-        match SafeStep::towards(&goal, copies.peers, self.me.id, has_caught_up, |id| {
-            !self.is_in_quarantine(id)
-        }) {
+        goal.sort_by_key(|peer| (!copies.counts(peer), !self.would_lead(peer.id)));
+        match SafeStep::towards(&goal, copies.peers, self.me.id, has_caught_up, |id| self.would_lead(id)) {
             // New learners take nothing away.
             SafeStep::Propose(peers) if peers.len() > copies.peers.len() => SafeStep::Propose(peers),
             step @ (SafeStep::Propose(_) | SafeStep::HandOver(_)) => {
-                copies.check_change(&goal).map_or(SafeStep::Wait, |()| step)
+                // Placement sends a disputed region only removals that an operator has named. A peer remembers a dispute for
+                // a while after its end, and that must not delay the repair.
+                let is_disputed =
+                    self.is_disputed(now) && goal.iter().all(|peer| copies.peers.contains(peer));
+                Copies { is_disputed, ..copies }.check_named_change(&goal).map_or(SafeStep::Wait, |()| step)
             }
             step @ (SafeStep::Reached | SafeStep::Wait) => step,
         }

@@ -75,7 +75,7 @@ impl RaftWorker {
     /// Adds a peer to this worker's.
     pub(crate) fn add_peer(&mut self, mut peer: Peer) {
         peer.group.set_priority(self.priority());
-        peer.unreachable.clone_from(&self.sleepers.unreachable);
+        peer.avoided.clone_from(&self.sleepers.avoided);
         let region_id = peer.region_id;
         if peer.region().is_none() {
             self.lifecycle.without_data.insert(region_id);

@@ -1,14 +1,15 @@
 //! A leader's facts about the copies of its region. Placement decides on reports that are seconds old, so the leader asks
 //! [`Copies`] again before it proposes a step.
 
-use raft::Replication;
+use raft::{Message, MessageBody, Replication};
 use types::{Copies, CopyFacts, Index, Instant, PeerId, PeerIdentity};
 
-use super::Peer;
+use super::{Peer, shows_log};
 use crate::limits::{CAUGHT_UP_ENTRIES, DISPUTE_KNOWN_FOR, SILENT_AFTER};
 
 impl Peer {
-    /// Returns the copies of the configuration in force. `asked_at` is the commit index at the time of the question.
+    /// Returns the copies of the configuration in force, without regard to a dispute. `asked_at` is the commit index at the time
+    /// of the question.
     pub(crate) fn copies(
         &self,
         now: Instant,
@@ -28,7 +29,6 @@ impl Peer {
             }
         };
         let peers = self.group.configurations().last().map_or(&[][..], |(_, change)| &change.peers);
-        // Placement knows whether an operator has named the copy that a disputed region loses.
         Copies { peers, is_disputed: false, facts }
     }
 
@@ -39,6 +39,23 @@ impl Peer {
     /// Returns whether the copies differ. A snapshot could then replace the only right one, so voters catch up by the log.
     pub(crate) fn is_disputed(&self, now: Instant) -> bool {
         self.hints.iter().any(|hints| hints.disputed_until > Some(now))
+    }
+
+    /// Returns whether a snapshot would replace a voter's copy in a dispute. A voter that has missed a split has no copy to lose,
+    /// and the majority may need it.
+    pub(crate) fn keeps_copy_of(&self, now: Instant, id: PeerId) -> bool {
+        self.is_disputed(now)
+            && self.group.configuration().is_voter(id)
+            && self.hints.iter().all(|hints| !hints.empty_peers.contains(&id))
+    }
+
+    pub(super) fn note_empty_peer(&mut self, Message { from, body, .. }: &Message) {
+        let Some(hints) = self.hints.as_mut().filter(|hints| hints.disputed_until.is_some()) else { return };
+        let is_empty = matches!(body, MessageBody::HeartbeatResponse { last_index: Index(0), .. });
+        if is_empty || shows_log(body) {
+            hints.empty_peers.retain(|id| id != from && self.group.configuration().is_voter(*id));
+            hints.empty_peers.extend(is_empty.then_some(*from));
+        }
     }
 
     /// Returns the index that a peer needs if writes are about to wait for it.

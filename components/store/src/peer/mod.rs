@@ -28,6 +28,7 @@ pub(crate) use self::{
     proposals::ProposedCounts,
     ready::RoundOutput,
     start::{PeerStart, behaviour, options},
+    transfer::AvoidedStores,
 };
 use self::{log_age::LogAge, proposals::Proposals, reads::WaitingReads, report::Reported};
 use crate::{
@@ -54,8 +55,7 @@ pub(crate) struct Peer {
     pub(crate) region: Option<Arc<Region>>,
     /// Peers that have shown a log in this run, so that messages to them need not name the region's range.
     answered: Box<[PeerId]>,
-    /// The stores that get no leadership now. All peers of a raft worker share the list.
-    pub(crate) unreachable: Arc<Vec<StoreId>>,
+    pub(crate) avoided: Arc<AvoidedStores>,
     pub(crate) hints: Option<Box<Hints>>,
     /// The term of the last applied entry.
     applied_term: Term,
@@ -98,6 +98,8 @@ pub(crate) struct Hints {
     /// True if that leader lacks an entry which is committed here.
     is_contradicted: bool,
     disputed_until: Option<Instant>,
+    /// The peers without data, by their last answers in a dispute.
+    empty_peers: Vec<PeerId>,
     /// The keys of the region, as the messages that created this peer named them; used until the peer has a descriptor.
     range: Option<KeyRange>,
 }
@@ -148,7 +150,7 @@ impl Peer {
             view: start.view,
             region: start.region,
             answered: Box::default(),
-            unreachable: Arc::default(),
+            avoided: Arc::default(),
             hints: hints.map(Box::new),
             applied_term: start.applied_term,
             written_index,
@@ -241,6 +243,7 @@ impl Peer {
             let kept = if self.answered.len() < CONTACTS_MAX { &*self.answered } else { &[] };
             self.answered = [kept, &[envelope.from.id]].concat().into();
         }
+        self.note_empty_peer(&envelope.message);
         if let (None, Some(range)) = (&self.region, envelope.range) {
             self.hints.get_or_insert_default().range = Some(range);
         }

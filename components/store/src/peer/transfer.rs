@@ -9,6 +9,13 @@ use types::{Instant, PeerId, StoreId};
 use super::Peer;
 use crate::health::liveness::OtherHealth;
 
+/// The stores that should get no leadership now. All peers of a raft worker share the lists.
+#[derive(Default)]
+pub(crate) struct AvoidedStores {
+    pub(crate) unreachable: Vec<StoreId>,
+    pub(crate) unfit: Vec<StoreId>,
+}
+
 impl OtherHealth {
     /// Returns whether there is evidence that a message to the store would get no answer.
     pub(crate) fn is_unreachable(self) -> bool {
@@ -19,7 +26,7 @@ impl OtherHealth {
 impl Peer {
     /// Begins a transfer of the leadership, if this store can reach the store of `to`.
     pub(crate) fn transfer_leader(&mut self, now: Instant, to: PeerId) -> raft::Result<()> {
-        if self.find_store(to).is_some_and(|store| !self.can_reach(store)) {
+        if self.find_store(to).is_some_and(|store| self.avoided.unreachable.contains(&store)) {
             return Err(raft::Error::ProposalDropped("the store of the next leader is suspected to be down"));
         }
         if self.is_in_quarantine(to) {
@@ -30,7 +37,12 @@ impl Peer {
         Ok(())
     }
 
-    pub(crate) fn can_reach(&self, store: StoreId) -> bool {
-        !self.unreachable.contains(&store)
+    /// Returns whether a peer would take the leadership and keep it. An unfit store hands it back at once.
+    pub(crate) fn would_lead(&self, id: PeerId) -> bool {
+        let AvoidedStores { unreachable, unfit } = &*self.avoided;
+        !self.is_in_quarantine(id)
+            && self
+                .find_store(id)
+                .is_none_or(|store| !unreachable.contains(&store) && !unfit.contains(&store))
     }
 }

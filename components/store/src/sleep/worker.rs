@@ -21,7 +21,7 @@ use crate::{
     },
     limits::{OFFER_TIMEOUTS, SLEEP_ITEMS_MAX},
     message::{RaftEnvelope, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList, StoreMessage},
-    peer::Peer,
+    peer::{AvoidedStores, Peer},
     ports::Lane,
     round::RaftWorker,
 };
@@ -32,8 +32,7 @@ pub(crate) struct Sleepers {
     health_by_store: BTreeMap<StoreId, OtherHealth>,
     /// True if the disk of another store is full.
     has_full_store: bool,
-    /// The stores that get no leadership now.
-    pub(crate) unreachable: Arc<Vec<StoreId>>,
+    pub(crate) avoided: Arc<AvoidedStores>,
     /// Idle leaders that will offer sleep together.
     candidates: BTreeSet<RegionId>,
     /// The time of their offers.
@@ -363,8 +362,10 @@ impl RaftWorker {
         let before = self.sleepers.health_by_store.insert(store, health).unwrap_or_default();
         let mut health_by_store = self.sleepers.health_by_store.values();
         self.sleepers.has_full_store = health_by_store.any(|other| other.unfitness.has(Reason::DiskFull));
-        if before.is_unreachable() != health.is_unreachable() {
-            self.share_unreachable();
+        if before.is_unreachable() != health.is_unreachable()
+            || before.unfitness.is_fit() != health.unfitness.is_fit()
+        {
+            self.share_avoided();
         }
         let is_restarted = before.incarnation.0 > 0 && before.incarnation != health.incarnation;
         if is_restarted || (health.is_suspected && !before.is_suspected) {
@@ -380,11 +381,16 @@ impl RaftWorker {
     }
 
     /// Tells every peer which stores get no leadership now.
-    fn share_unreachable(&mut self) {
-        let stores = self.sleepers.health_by_store.iter().filter(|(_, health)| health.is_unreachable());
-        let unreachable = Arc::new(stores.map(|(id, _)| *id).collect());
-        self.peers.values_mut().for_each(|peer| peer.unreachable = Arc::clone(&unreachable));
-        self.sleepers.unreachable = unreachable;
+    fn share_avoided(&mut self) {
+        let stores = |is_meant: fn(OtherHealth) -> bool| {
+            self.sleepers.health_by_store.iter().filter(|(_, it)| is_meant(**it)).map(|(id, _)| *id).collect()
+        };
+        let avoided = Arc::new(AvoidedStores {
+            unreachable: stores(OtherHealth::is_unreachable),
+            unfit: stores(|it| !it.unfitness.is_fit()),
+        });
+        self.peers.values_mut().for_each(|peer| peer.avoided = Arc::clone(&avoided));
+        self.sleepers.avoided = avoided;
     }
 
     /// Lets the regions elect other leaders whose leaders were on a store that is down or has restarted.

@@ -32,6 +32,17 @@ fn a_leader_drops_no_live_voter_beside_a_dead_one() {
 }
 
 #[test]
+fn a_leader_that_leaves_does_not_wait_for_an_unfit_heir() {
+    let mut cluster = three_voters(ClusterVersion::LATEST);
+    let goal = cluster.region(FIRST).peers[1..].to_vec();
+    [SECOND, THIRD].into_iter().for_each(|id| cluster.set_free_bytes(id, 200 << 20));
+    cluster.advance(WHILE);
+    assert_eq!(cluster.admin(FIRST, to_peers(goal, 9)), Ok(()));
+    cluster.advance(WHILE);
+    assert_eq!(cluster.region(SECOND).configuration().voters.len(), 2);
+}
+
+#[test]
 fn a_follower_that_answers_and_lacks_entries_is_reported_as_behind() {
     let mut cluster = three_voters(ClusterVersion::LATEST);
     let pending_after_writes = |cluster: &mut Cluster| {
@@ -120,5 +131,14 @@ fn in_a_dispute_a_follower_catches_up_by_the_log() {
         cluster.revive(THIRD, disk);
         cluster.advance(WHILE);
         assert_eq!(cluster.stored(THIRD, "a") == cluster.stored(FIRST, "a"), is_disputed);
+        // The recorded messages hold memory of their senders.
+        cluster.sent.clear();
+        // An operator removes it, also beside a damaged copy.
+        let goal = cluster.region(FIRST).peers[..2].to_vec();
+        assert_eq!(cluster.admin(SECOND, AdminAction::Quarantine(goal[1].id)), Ok(()));
+        assert_eq!(cluster.put(FIRST, "a", "3"), Ok(Outcome::Done));
+        assert_eq!(cluster.admin(FIRST, to_peers(goal.clone(), 9)), Ok(()));
+        cluster.advance(WHILE);
+        assert_eq!(cluster.region(FIRST).peers, goal);
     }
 }

@@ -136,6 +136,16 @@ fn ask_the_third_again(cluster: &mut Cluster, split: AdminAction) -> store::Resu
     cluster.admin(THIRD, split)
 }
 
+#[test]
+fn a_voter_that_has_missed_a_split_gets_its_data_in_a_dispute_too() {
+    let (mut cluster, _) = split_without_the_third();
+    let child = cluster.find_region(FIRST, "z").expect("it has split");
+    assert_eq!(cluster.admin_of(FIRST, child, AdminAction::Dispute), Ok(()));
+    cluster.heal(THIRD);
+    cluster.advance(Duration::from_secs(10));
+    assert_eq!(cluster.find_region(THIRD, "z"), Some(child));
+}
+
 /// A peer with data from a snapshot knows the region's last split as well as the peers that have applied it.
 #[test]
 fn a_snapshot_tells_of_the_last_split_and_so_does_who_has_it_from_a_snapshot() {

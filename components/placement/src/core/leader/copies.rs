@@ -1,6 +1,6 @@
 //! The placement leader's question to [`types::Copies`]. No operation begins or goes on against the answer.
 
-use types::{Copies, CopyFacts, Goal, Objection, PeerIdentity, Region};
+use types::{Copies, CopyFacts, Feature, Goal, Objection, PeerIdentity, Region};
 
 use super::serving::Serving;
 use crate::core::{api::OperationState, limits::OBJECTION_WAIT, operation::Operation};
@@ -38,9 +38,14 @@ impl Serving {
         } else if goal.has_peers_of(region) {
             return Ok(());
         }
-        let is_named_removal = is_of_operator && goal.peers().iter().all(|peer| region.peers.contains(peer));
-        Copies { is_disputed: is_disputed(region) && !is_named_removal, ..self.copies(region) }
-            .check_change(goal.peers())
+        let copies = Copies { is_disputed: is_disputed(region), ..self.copies(region) };
+        if !is_of_operator {
+            return copies.check_change(goal.peers());
+        }
+        copies.check_named_change(goal.peers())?;
+        // A leader that is not told of the dispute would wait.
+        let is_told = self.settings.cluster_version.has(Feature::Healing);
+        if is_told { Ok(()) } else { self.copies(region).check_change(goal.peers()) }
     }
 
     /// Ends an operation for which the region's leader would wait in vain, so that the scheduler can choose other copies.
