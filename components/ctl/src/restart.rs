@@ -25,8 +25,8 @@ use crate::{
     wait::{Progress, WaitFlags, Waited},
 };
 
-/// The time in which followers learn of a commit: a few heartbeats.
-const COMMIT_WAIT: Duration = Duration::from_millis(500);
+/// The pauses in which followers may learn of a commit. Each is followed by another look, and the first is a heartbeat long.
+const COMMIT_WAITS_MS: [u64; 3] = [125, 375, 1_000];
 
 /// The entries by which a store's copy of the placement group may lag. The stores are not asked at the same moment.
 const PLACEMENT_LAG_MAX: u64 = 16;
@@ -83,12 +83,15 @@ impl Copies {
         };
         let mut status = context.status_with(Some(vitals)).await?;
         let mut committed = BTreeMap::<u64, u64>::new();
-        let indexes = || status.vitals.iter().flat_map(|vitals| &vitals.commit_indexes);
-        for (id, index) in indexes() {
+        for (id, index) in status.vitals.iter().flat_map(|vitals| &vitals.commit_indexes) {
             committed.entry(*id).and_modify(|most| *most = *index.max(most)).or_insert(*index);
         }
-        if indexes().any(|(id, index)| *index < committed[id]) {
-            tokio::time::sleep(COMMIT_WAIT).await;
+        for wait_ms in COMMIT_WAITS_MS {
+            let mut indexes = status.vitals.iter().flat_map(|vitals| &vitals.commit_indexes);
+            if indexes.all(|(id, index)| Some(index) >= committed.get(id)) {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(wait_ms)).await;
             status = context.status_with(Some(vitals)).await?;
         }
         let found = context.known_regions(&status, KeyRange::ALL, None).await?;
