@@ -156,6 +156,7 @@ pub fn run(seed: u64, goal: Goal, is_trace_kept: bool) -> Report {
     scene.readers = Readers::new(seed, READER_COUNT, workload.key_count);
     if rng.happens(200) {
         scene.operator.begin_upgrade(&mut scene.world, seed);
+        scene.plan.favour_merges();
     }
     if rng.happens(400) {
         scene.world.stall_engine_calls();

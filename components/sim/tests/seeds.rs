@@ -36,6 +36,7 @@ fn the_first_seeds_hold() {
 
 fn assert_covered(totals: &Totals, regions_most: u64) {
     assert!(totals.follower_reads > 0, "followers answer sessions");
+    assert_eq!(totals.overlaps.missing(), [], "all features meet:\n{}", totals.overlaps);
     assert!(totals.crashes > 0);
     assert!(totals.power_losses > 0);
     assert!(totals.pauses > 0);

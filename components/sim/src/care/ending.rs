@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use placement::{Call, ChangeSettings, FinalizeUpgrade, SetStoreState, limits::SCRUB_EVERY_MIN};
+use placement::{
+    Call, ChangeSettings, FinalizeUpgrade, SetStoreState,
+    limits::{SCRUB_EVERY_MAX, SCRUB_EVERY_MIN},
+};
 use types::{ClusterVersion, StoreState};
 
 use crate::{
@@ -48,6 +51,8 @@ pub(crate) fn heal(scene: &mut Scene) -> Result<bool, Violation> {
     await_quiet(scene, |scene| {
         scene.care.unhealed(&scene.world).filter(|_| !scene.care.is_beyond_repair(&scene.world))
     })?;
+    // Comparisons of many regions would leave the placement group no moment in which its peers are equal.
+    order(scene, &ChangeSettings { scrub_every: Some(SCRUB_EVERY_MAX), ..ChangeSettings::default() }.into())?;
     Ok(!scene.care.is_beyond_repair(&scene.world))
 }
 

@@ -50,6 +50,11 @@ impl Plan {
         plan
     }
 
+    /// Makes splits and merges frequent. An upgrade takes seconds, and would seldom meet a merge.
+    pub(crate) fn favour_merges(&mut self) {
+        self.weights.extend([(Kind::Split, 90), (Kind::Merge, 150)]);
+    }
+
     pub(super) fn inject_lasting(&mut self, world: &mut World, operator: &mut Operator, kind: Lasting) {
         let (host, mut change) = (self.any(world), ChangeSettings::default());
         self.has_lasting_effects = true;
