@@ -20,6 +20,7 @@ if [ -e .cargo/rocksdb.toml ] && [ "$(rocksdb .)" = "$(rocksdb "$folder/$commit"
 else
     "$folder/$commit/scripts/rocksdb.sh"
 fi
-(cd "$folder/$commit" && cargo build --locked --release -p server)
-mv "$CARGO_TARGET_DIR/release/sheaf" "$folder/sheaf-$commit"
+# The dev profile compiles in half the time, and its assertions check what the new version sends.
+(cd "$folder/$commit" && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false cargo build --locked -p server)
+mv "$CARGO_TARGET_DIR/debug/sheaf" "$folder/sheaf-$commit"
 rm -rf "${folder:?}/$commit" "$CARGO_TARGET_DIR"
