@@ -62,8 +62,10 @@ async fn a_cluster_is_upgraded_rolled_back_upgraded_and_finalized_under_load() -
     cluster.install(0, &old()?);
     cluster.spawn(0)?;
     ensure!(cluster.wait(0)?.code() == Some(REFUSED));
+    let known =
+        if old_version == 1 { "format 1".to_owned() } else { format!("the formats 1 to {old_version}") };
     let refusal = &format!(
-        "has format {LATEST}, and this binary knows format {old_version}\nhint: use the version of sheaf that wrote it"
+        "has format {LATEST}, and this binary knows {known}\nhint: use the version of sheaf that wrote it"
     );
     ensure!(cluster.log(0).contains(refusal), "{}", cluster.log(0));
     cluster.install(0, &binary()?);
