@@ -18,7 +18,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use client::{Client, Credentials, KeyMode, core::RetryPolicy};
 use proto::pdpb::{GetRegionByIdRequest, GetRegionResponse, RequestHeader, pd_client::PdClient};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 
@@ -440,7 +440,12 @@ impl Cluster {
         }
         let child = self.stores[at].child.as_ref().context("the store does not run")?;
         let pid = Pid::from_raw(i32::try_from(child.id())?).context("a process id")?;
-        Ok(kill_process(pid, signal)?)
+        kill_process(pid, signal)?;
+        if signal == Signal::STOP {
+            // The other threads answer requests until the one that gets the signal has had a core.
+            waitid(WaitId::Pid(pid), WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?;
+        }
+        Ok(())
     }
 
     /// Returns the exit status of a store, if it has ended.
