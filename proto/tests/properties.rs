@@ -63,8 +63,11 @@ fn log_command() -> impl Strategy<Value = LogCommand> {
             is_part,
         },
     );
-    let request =
-        (option::weighted(0.9, stamp), command()).prop_map(|(session, command)| Request { session, command });
+    let request = (option::weighted(0.9, stamp), command()).prop_map(|(session, command)| Request {
+        session,
+        owner: 0,
+        command,
+    });
     (
         ClusterVersion::FIRST.0..=ClusterVersion::LATEST.0,
         number(),

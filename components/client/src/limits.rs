@@ -66,7 +66,7 @@ pub const LOOKUPS_MAX: usize = 2;
 /// has about 16 KiB.
 pub const LOOKUP_REGIONS_MAX: u32 = 128;
 /// The longest key for which a lookup is made, in bytes.
-pub const KEY_BYTES_MAX: usize = 8 * 1024;
+pub const KEY_BYTES_MAX: usize = types::size::KEY_BYTES_MAX;
 /// The number of sessions that the client gets with one request to placement. Each has 1,024 numbers for open writes.
 pub const SESSIONS_PER_REQUEST: u32 = 1_024;
 /// The age at which a client begins new sessions. A region forgets sessions that are idle for long, and then refuses every

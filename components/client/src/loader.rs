@@ -21,7 +21,18 @@ pub struct Loader(Client);
 impl Loader {
     /// Connects like [`Client::connect_with`], to a cluster with keys of this mode.
     pub async fn connect(addresses: &[String], options: Options, key_mode: KeyMode) -> Result<Loader> {
+        Loader::connect_as(addresses, options, key_mode, 0).await
+    }
+
+    /// Connects for the owner of a restore. Stores refuse its writes once another command has taken the restore over.
+    pub async fn connect_as(
+        addresses: &[String],
+        options: Options,
+        key_mode: KeyMode,
+        owner: u64,
+    ) -> Result<Loader> {
         let mut driver = Driver::connect(addresses, options).await?;
+        driver.owner = owner;
         driver.has_keyspaces = key_mode == KeyMode::Keyspaces;
         Ok(Loader(Client { driver: Arc::new(driver), session: None }))
     }
@@ -48,6 +59,11 @@ impl Loader {
     /// Removes the versions and locks of a range, whatever transactions are under way.
     pub async fn destroy(&self, range: KeyRange) -> Result<()> {
         Ok(txn::destroy(&self.0, range).await?)
+    }
+
+    /// Returns a new timestamp.
+    pub async fn timestamp(&self) -> Result<Timestamp> {
+        self.0.timestamp().await
     }
 
     /// Returns a new timestamp, once no transaction that commits up to it has a lock in a range.

@@ -39,6 +39,9 @@ pub enum Error {
         "timestamp {ts} is not above the safe point {safe_point}, so its versions may be gone: begin a new transaction, or raise the setting version_life"
     )]
     BelowSafePoint { ts: Timestamp, safe_point: Timestamp },
+    /// The command belongs to a former owner of a restore.
+    #[error("another command has taken this restore over, or has ended it")]
+    Fenced,
     /// The session of a command does not allow it. None of it was applied this time.
     #[error(transparent)]
     Session(#[from] SessionRefusal),
@@ -71,6 +74,7 @@ impl Error {
             | Error::AnswerTooLarge { .. }
             | Error::TooManyAsked { .. }
             | Error::BelowSafePoint { .. }
+            | Error::Fenced
             | Error::Session(_) => true,
             Error::Corruption { .. } | Error::Engine(_) => false,
         }

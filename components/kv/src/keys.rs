@@ -10,6 +10,7 @@
 //! | lifecycle mark | `6c` `6d` sequence:8 | the store's: the record with this sequence has taken effect (decision 0018) |
 //! | tombstone | `6c` `74` region:8 peer:8 | the store's: this peer was destroyed on this store and never returns |
 //! | apply state | `72` region:8 `61` | the store's: the position up to which the region's log is applied |
+//! | fence | `72` region:8 `66` | the least owner whose restore may write; every peer has the same row |
 //! | safe point | `72` region:8 `67` | the timestamp up to which old versions may be gone; every peer has the same row |
 //! | merge row | `72` region:8 `6d` | the region's part in a merge under way; every peer has the same row |
 //! | region state | `72` region:8 `73` | the store's: the region's descriptor and the state of its peer on this store |
@@ -21,7 +22,7 @@
 //! | mark | `79` user key ~start:8 | |
 //!
 //! The kind bytes are the letters `c` (clients' sessions), `l` (store-local), `r` (region-local), `s` (system), `u`
-//! (user) and `v` to `y` (transactions); the row bytes are the letters `m`, `t`, `a`, `g` and `s`. Kinds and rows that are not listed do
+//! (user) and `v` to `y` (transactions); the row bytes are the letters `m`, `t`, `a`, `f`, `g` and `s`. Kinds and rows that are not listed do
 //! not occur. User keys are stored as they come; those of transactions come in memcomparable form. [`crate::rows`] describes the rows that regions replicate.
 
 use types::{KeyRange, PeerId, RegionId, txn::Timestamp};
@@ -45,6 +46,7 @@ const ROW_ABSORBED: u8 = b'a';
 const ROW_LIFECYCLE_MARK: u8 = b'm';
 const ROW_TOMBSTONE: u8 = b't';
 const ROW_APPLY_STATE: u8 = b'a';
+const ROW_FENCE: u8 = b'f';
 const ROW_MERGE: u8 = b'm';
 const ROW_REGION_STATE: u8 = b's';
 const ROW_SAFE_POINT: u8 = b'g';
@@ -70,6 +72,7 @@ pub enum Key<'a> {
     Merge(RegionId),
     RegionState(RegionId),
     SafePoint(RegionId),
+    Fence(RegionId),
     /// A row of transactions, by its user key.
     Txn(TxnRow, &'a [u8]),
     /// A placement row, by its key without the kind byte.
@@ -170,6 +173,12 @@ pub fn merge_key(region_id: RegionId) -> [u8; FIXED_LEN] {
 #[must_use]
 pub fn safe_point_key(region_id: RegionId) -> [u8; FIXED_LEN] {
     region_row(region_id, ROW_SAFE_POINT)
+}
+
+/// Returns the key of the row with the least owner whose restore may write to a region.
+#[must_use]
+pub fn fence_key(region_id: RegionId) -> [u8; FIXED_LEN] {
+    region_row(region_id, ROW_FENCE)
 }
 
 /// Returns the key of the row with the past ranges of a region that a neighbour has absorbed.
@@ -295,6 +304,7 @@ pub fn parse(key: &[u8]) -> Option<Key<'_>> {
             match *row {
                 ROW_APPLY_STATE => Some(Key::ApplyState(region_id)),
                 ROW_SAFE_POINT => Some(Key::SafePoint(region_id)),
+                ROW_FENCE => Some(Key::Fence(region_id)),
                 ROW_MERGE => Some(Key::Merge(region_id)),
                 ROW_REGION_STATE => Some(Key::RegionState(region_id)),
                 _ => None,

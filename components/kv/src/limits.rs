@@ -1,16 +1,10 @@
 //! The bounds of this crate, each with its unit and its reason.
 
-/// The longest key, in bytes. The tests of stock clients use keys of up to this length, and an index block still holds
-/// several of them.
-pub const KEY_BYTES_MAX: usize = 8 << 10;
+pub use types::size::{COMMAND_BYTES_MAX, KEY_BYTES_MAX, PAIR_OVERHEAD_BYTES};
 
 /// The longest key as it is stored, in bytes. With keyspaces a key has four more bytes, and its memcomparable form takes
 /// nine bytes for each eight.
 pub const STORED_KEY_BYTES_MAX: usize = ((KEY_BYTES_MAX + 4) / 8 + 1) * 9;
-
-/// The largest command, in bytes. It has room for the largest value that a stock client writes (4 MiB), and does not
-/// delay its region for long.
-pub const COMMAND_BYTES_MAX: usize = 6 << 20;
 
 /// The largest answer, in bytes. An answer is whole or refused, never cut short: a client that gets fewer pairs than it
 /// asked for takes that for the end of the region. Java's client sends no end key, and so asks for the rest of a region
@@ -27,9 +21,6 @@ pub const QUERY_PAIRS_MAX: usize = 65_536;
 
 /// The most ranges in one query. Each of them costs a seek, even if it is empty.
 pub const QUERY_RANGES_MAX: usize = 1_024;
-
-/// The bytes that a pair counts beside its key and value, in a command or an answer: lengths, expiry, framing.
-pub const PAIR_OVERHEAD_BYTES: usize = 16;
 
 /// The longest value that a region keeps, in bytes, to repeat the answer of a compare-and-swap that found it. The answers of
 /// one client then take 1 MiB at the most.

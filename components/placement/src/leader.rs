@@ -92,7 +92,7 @@ impl PlacementWorker {
             };
             PlacementMail::Leader(LeaderMail::Proposed(tag, outcome))
         });
-        let request = Request { session: None, command };
+        let request = Request::from(command);
         self.store.submit(vec![Proposal { context: context(tag.term), request, responder }]);
     }
 }

@@ -523,7 +523,9 @@ pub(crate) fn body_of(call: client::core::Call) -> CallBody {
         ..RequestContext::default()
     };
     match Body::from(call.work) {
-        Body::Write(command) => CallBody::Write(context, types::Request { session: call.stamp, command }),
+        Body::Write(command) => {
+            CallBody::Write(context, types::Request { session: call.stamp, owner: 0, command })
+        }
         Body::Read(query) => CallBody::Read(context, query),
     }
 }

@@ -193,7 +193,7 @@ impl Readers {
             ..RequestContext::default()
         };
         let body = match Body::from(call.work.clone()) {
-            Body::Write(command) => CallBody::Write(context, Request { session: None, command }),
+            Body::Write(command) => CallBody::Write(context, Request::from(command)),
             Body::Read(query) => CallBody::Read(context, query),
         };
         let id = world.call(Site::Client(FIRST_READER + at), host, body);

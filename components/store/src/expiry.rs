@@ -148,7 +148,7 @@ impl Remover {
                 is_light: true,
                 ..RequestContext::default()
             },
-            request: Request { session: None, command: removal.command },
+            request: Request::from(removal.command),
             responder: Responder::new(move |result| {
                 mailbox.send(RemoverMail::Removed(result.map(|_| size_bytes)))
             }),

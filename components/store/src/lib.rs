@@ -43,6 +43,7 @@ mod past;
 mod peer;
 mod ports;
 mod read;
+mod restore;
 mod round;
 mod router;
 mod scrub;

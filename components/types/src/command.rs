@@ -31,6 +31,8 @@ pub enum Command {
     RemoveExpired { range: KeyRange, expired_by: WallTime },
     /// A step of a client's transaction.
     Txn(Box<TxnCommand>),
+    /// Lets the region with these keys refuse every later write with an [owner](Request::owner) below this one.
+    Fence { range: KeyRange, least_owner: u64 },
 }
 
 /// The effect of a command on the size of its region.
@@ -101,7 +103,10 @@ impl Command {
             Command::BatchPut { pairs } => pairs.first().map(|pair| &pair.key),
             Command::BatchDelete { keys } => keys.first(),
             Command::Txn(command) => command.keys().next(),
-            Command::DeleteRange { .. } | Command::Placement(_) | Command::RemoveExpired { .. } => None,
+            Command::DeleteRange { .. }
+            | Command::Placement(_)
+            | Command::RemoveExpired { .. }
+            | Command::Fence { .. } => None,
         }
     }
 
@@ -117,6 +122,7 @@ impl Command {
             | Command::RemoveExpired { .. } => SizeEffect::RemovesKeys,
             Command::DeleteRange { .. } => SizeEffect::RemovesRange,
             Command::Txn(command) => command.size_effect(),
+            Command::Fence { .. } => SizeEffect::Finishes,
         }
     }
 
@@ -141,6 +147,7 @@ impl Command {
             | Command::DeleteRange { .. }
             | Command::Placement(_)
             | Command::RemoveExpired { .. }
+            | Command::Fence { .. }
             | Command::Txn(_) => None,
         }
     }
@@ -156,7 +163,9 @@ impl Command {
             Command::BatchPut { pairs } => pairs.iter_mut().try_for_each(|pair| on_key(&mut pair.key)),
             Command::Delete { key } => on_key(key),
             Command::BatchDelete { keys } => keys.iter_mut().try_for_each(on_key),
-            Command::DeleteRange { range } | Command::RemoveExpired { range, .. } => {
+            Command::DeleteRange { range }
+            | Command::RemoveExpired { range, .. }
+            | Command::Fence { range, .. } => {
                 on_range(range);
                 Ok(())
             }
@@ -196,6 +205,12 @@ impl SessionStamp {
         let is_inside = (1..u64::MAX).contains(&self.sequence)
             && distance.is_some_and(|distance| distance < SessionStamp::WINDOW);
         if is_inside { Ok(()) } else { Err(SessionRefusal::OutsideWindow) }
+    }
+}
+
+impl From<Command> for Request {
+    fn from(command: Command) -> Request {
+        Request { session: None, owner: 0, command }
     }
 }
 
@@ -307,6 +322,8 @@ pub enum SessionRefusal {
 pub struct Request {
     /// The session of the request, if it has one.
     pub session: Option<SessionStamp>,
+    /// The [owner](crate::OpenRestore::owner) of the restore that writes, or zero.
+    pub owner: u64,
     pub command: Command,
 }
 

@@ -28,6 +28,7 @@ mod region;
 mod report;
 mod route;
 mod scrub;
+pub mod size;
 mod store;
 mod token;
 pub mod txn;

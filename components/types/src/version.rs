@@ -43,6 +43,10 @@ pub enum Feature {
     Healing,
     /// The counts of a store's durable writes, in its own rows and in those of the other stores.
     SyncMarks,
+    /// The owner of a restore: in placement's record, in writes, and in the fences of regions.
+    RestoreOwners,
+    /// Encrypted objects in a repository of backups.
+    EncryptedBackups,
 }
 
 impl Feature {
@@ -61,7 +65,11 @@ impl Feature {
             | Feature::Transactions
             | Feature::Balancing
             | Feature::Scrub => ClusterVersion(2),
-            Feature::Checksums | Feature::Healing | Feature::SyncMarks => ClusterVersion(3),
+            Feature::Checksums
+            | Feature::Healing
+            | Feature::SyncMarks
+            | Feature::RestoreOwners
+            | Feature::EncryptedBackups => ClusterVersion(3),
         }
     }
 }

@@ -75,7 +75,13 @@ fn encode_request(request: Request, previous: Option<SessionStamp>) -> wire::Req
     let steps = previous.zip(request.session).and_then(|(previous, stamp)| steps_between(previous, stamp));
     let session = request.session.filter(|_| steps.is_none()).map(Into::into);
     let (sequence_step, mark_step) = steps.unwrap_or_default();
-    wire::Request { session, sequence_step, mark_step, command: Some(request.command.into()) }
+    wire::Request {
+        session,
+        sequence_step,
+        mark_step,
+        owner: request.owner,
+        command: Some(request.command.into()),
+    }
 }
 
 /// Returns the steps of sequence number and low-water mark, if they can stand for `stamp`.
@@ -89,7 +95,7 @@ fn steps_between(previous: SessionStamp, stamp: SessionStamp) -> Option<(i32, i3
 fn decode_request(request: wire::Request, previous: Option<SessionStamp>) -> Result<Request> {
     let command = required(request.command, "Request", "a known command")?.try_into()?;
     if request.sequence_step == 0 {
-        return Ok(Request { session: request.session.map(Into::into), command });
+        return Ok(Request { session: request.session.map(Into::into), owner: request.owner, command });
     }
     let previous = required(previous, "Request", "a stamp before its step")?;
     let stamp = SessionStamp {
@@ -98,7 +104,7 @@ fn decode_request(request: wire::Request, previous: Option<SessionStamp>) -> Res
         low_water_mark: previous.low_water_mark.wrapping_add_signed(request.mark_step.into()),
         is_part: false,
     };
-    Ok(Request { session: Some(stamp), command })
+    Ok(Request { session: Some(stamp), owner: request.owner, command })
 }
 
 impl From<Command> for wire::request::Command {
@@ -114,6 +120,9 @@ impl From<Command> for wire::request::Command {
             Command::DeleteRange { range } => Wire::DeleteRange(range.into()),
             Command::CompareAndSwap(swap) => Wire::CompareAndSwap(swap.into()),
             Command::Txn(command) => Wire::Txn(Box::new((*command).into())),
+            Command::Fence { range, least_owner } => {
+                Wire::Fence(wire::Fence { range: Some(range.into()), least_owner })
+            }
             Command::Placement(txn) => Wire::Placement(txn.into()),
             Command::RemoveExpired { range, expired_by } => Wire::RemoveExpired(wire::RemoveExpired {
                 range: Some(range.into()),
@@ -138,6 +147,9 @@ impl TryFrom<wire::request::Command> for Command {
             Wire::DeleteRange(range) => Command::DeleteRange { range: range.into() },
             Wire::CompareAndSwap(swap) => Command::CompareAndSwap(swap.into()),
             Wire::Txn(command) => TxnCommand::try_from(*command)?.into(),
+            Wire::Fence(wire::Fence { range, least_owner }) => {
+                Command::Fence { range: required(range, "Fence", "range")?.into(), least_owner }
+            }
             Wire::Placement(txn) => Command::Placement(txn.try_into()?),
             Wire::RemoveExpired(removal) => Command::RemoveExpired {
                 range: required(removal.range, "RemoveExpired", "range")?.into(),
@@ -220,6 +232,7 @@ mod tests {
             Command::BatchDelete { keys: vec!["d".into(), Bytes::new()] },
             Command::DeleteRange { range: KeyRange::new("a", "") },
             Command::RemoveExpired { range: KeyRange::new("a", "b"), expired_by: WallTime(7) },
+            Command::Fence { range: KeyRange::new("a", "b"), least_owner: 8 },
             // The conversion must not confuse an empty value with a missing one.
             swap(None, Some("")),
             swap(Some(""), None),
@@ -238,7 +251,11 @@ mod tests {
             Some(SessionStamp { client_id: 1, sequence: u64::MAX, low_water_mark: 0, is_part: false });
         let requests = commands.into_iter().enumerate();
         let requests = requests
-            .map(|(at, command)| Request { session: session.filter(|_| at % 2 == 0), command })
+            .map(|(at, command)| Request {
+                session: session.filter(|_| at % 2 == 0),
+                owner: at as u64,
+                command,
+            })
             .collect();
         LogCommand {
             version: ClusterVersion::LATEST,
@@ -266,7 +283,7 @@ mod tests {
     }
 
     fn deletions(stamps: impl IntoIterator<Item = Option<SessionStamp>>) -> LogCommand {
-        let delete = |session| Request { session, command: Command::Delete { key: "k".into() } };
+        let delete = |session| Request { session, owner: 0, command: Command::Delete { key: "k".into() } };
         let requests = stamps.into_iter().map(delete).collect();
         LogCommand {
             version: ClusterVersion::FIRST,
@@ -308,7 +325,7 @@ mod tests {
     fn bytes_of_version_1() {
         let put = Command::Put(Pair { key: "k".into(), value: "v".into(), ttl_seconds: 5 });
         let session = Some(SessionStamp { client_id: 9, sequence: 2, low_water_mark: 1, is_part: false });
-        let requests = vec![Request { session, command: put }];
+        let requests = vec![Request { session, owner: 0, command: put }];
         let command = LogCommand {
             version: ClusterVersion::FIRST,
             wall: WallTime(300),

@@ -34,6 +34,8 @@ pub struct RequestContext {
     pub is_stale_read: bool,
     /// The session of the request, and its number in it.
     pub session: Option<SessionStamp>,
+    /// The owner of the restore that writes, or zero.
+    pub owner: u64,
     /// The time for which the client waits for an answer, in whole milliseconds.
     pub timeout: Option<Duration>,
 }
@@ -72,6 +74,7 @@ impl From<RequestContext> for wire::Context {
             sheaf_sequence: session.sequence,
             sheaf_low_water_mark: session.low_water_mark,
             sheaf_is_part: session.is_part,
+            sheaf_owner: context.owner,
             sheaf_token: context.token.map(|token| Box::new(token.into())),
             // Zero would mean that there is no bound.
             sheaf_staleness_max_ms: context.staleness_max.map_or(0, |staleness| millis(staleness).max(1)),
@@ -111,6 +114,7 @@ impl TryFrom<wire::Context> for RequestContext {
             token: context.sheaf_token.map(|token| Token::from(*token)),
             staleness_max: duration(context.sheaf_staleness_max_ms),
             is_stale_read: context.stale_read,
+            owner: context.sheaf_owner,
             session: (session.client_id != 0).then_some(session),
             timeout: duration(context.max_execution_duration_ms),
         })
@@ -177,6 +181,7 @@ mod tests {
             token: None,
             staleness_max: None,
             is_stale_read: false,
+            owner: 0,
             session: None,
             timeout: None,
         };
@@ -195,6 +200,7 @@ mod tests {
             }),
             staleness_max: Some(Duration::from_millis(14)),
             is_stale_read: true,
+            owner: 9,
             session: Some(SessionStamp { client_id: 7, sequence: 8, low_water_mark: 9, is_part: false }),
             timeout: Some(Duration::from_millis(10)),
             ..sparse.clone()

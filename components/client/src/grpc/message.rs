@@ -77,8 +77,9 @@ pub(super) fn encode(
     cluster_id: ClusterId,
     timeout: Duration,
     has_keyspaces: bool,
+    owner: u64,
 ) -> Result<Outgoing, CallError> {
-    let mut context = context(&call, attempt, cluster_id, timeout);
+    let mut context = RequestContext { owner, ..context(&call, attempt, cluster_id, timeout) };
     if has_keyspaces {
         context.api_version = ApiVersion::V2;
         decode_keys(&mut call.work);
@@ -195,6 +196,7 @@ fn context(
         staleness_max: demands.staleness_max,
         is_stale_read: false,
         session: call.stamp,
+        owner: 0,
         timeout: Some(timeout),
     }
 }

@@ -75,6 +75,8 @@ pub(crate) struct Driver {
     turn: AtomicUsize,
     /// True for a [`crate::Loader`] of a cluster with keyspaces.
     pub(crate) has_keyspaces: bool,
+    /// The owner of the restore for which a [`crate::Loader`] writes, or zero.
+    pub(crate) owner: u64,
 }
 
 /// A request in progress. When it is dropped, its numbers are given back.
@@ -102,6 +104,7 @@ impl Driver {
             stores: RwLock::default(),
             turn: AtomicUsize::new(0),
             has_keyspaces: false,
+            owner: 0,
         })
     }
 
@@ -260,7 +263,14 @@ impl Driver {
         let size_bytes = message::size_bytes(&call.work);
         let has_keyspaces = self.has_keyspaces
             || (matches!(call.work, Work::Txn(_)) && self.key_mode() == KeyMode::Keyspaces);
-        match message::encode(call, attempt, self.placement.cluster_id(), call_timeout, has_keyspaces)? {
+        match message::encode(
+            call,
+            attempt,
+            self.placement.cluster_id(),
+            call_timeout,
+            has_keyspaces,
+            self.owner,
+        )? {
             Outgoing::Batched(cmd) => {
                 let answer = link.call(cmd, size_bytes, call_timeout);
                 answer.await.unwrap_or_else(|_| Err(CallError::Unanswered("the client is closed".to_owned())))

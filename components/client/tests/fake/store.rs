@@ -462,7 +462,7 @@ fn apply(state: &mut State, command: Command) -> Outcome {
             }
             return Outcome::Swapped { is_swapped, previous };
         }
-        Command::Placement(_) | Command::RemoveExpired { .. } | Command::Txn(_) => {
+        Command::Placement(_) | Command::Fence { .. } | Command::RemoveExpired { .. } | Command::Txn(_) => {
             unreachable!("not sent here")
         }
     }

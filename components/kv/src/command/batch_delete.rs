@@ -5,7 +5,7 @@ use engine::KvEngine;
 use types::Outcome;
 
 use super::{Bounds, Handler, Invalid, Scope, invalid::check_key};
-use crate::{Result, Round, keys, limits::PAIR_OVERHEAD_BYTES};
+use crate::{Result, Round, keys};
 
 pub(super) struct BatchDelete<'a>(pub(super) &'a [Bytes]);
 
@@ -16,10 +16,6 @@ impl<'a> Handler<'a> for BatchDelete<'a> {
 
     fn bounds(&self) -> Bounds<'a> {
         Bounds::of_keys(self.0.iter())
-    }
-
-    fn size_bytes(&self) -> usize {
-        self.0.iter().map(|key| key.len() + PAIR_OVERHEAD_BYTES).sum()
     }
 
     fn apply(&self, _scope: &Scope<'_>, _engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {

@@ -17,10 +17,6 @@ impl<'a> Handler<'a> for BatchPut<'a> {
         Bounds::of_keys(self.0.iter().map(|pair| &pair.key))
     }
 
-    fn size_bytes(&self) -> usize {
-        self.0.iter().map(put::pair_bytes).sum()
-    }
-
     fn apply(&self, scope: &Scope<'_>, _engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {
         // The engine applies writes in order, so the last pair wins if a key repeats.
         for pair in self.0 {

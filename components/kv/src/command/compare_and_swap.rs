@@ -5,7 +5,7 @@ use engine::KvEngine;
 use types::{CompareAndSwap, Outcome};
 
 use super::{Bounds, Handler, Invalid, Scope, invalid::check_key, put};
-use crate::{Error, Result, Round, keys, limits::PAIR_OVERHEAD_BYTES, value};
+use crate::{Error, Result, Round, keys, value};
 
 pub(super) struct Swap<'a>(pub(super) &'a CompareAndSwap);
 
@@ -16,14 +16,6 @@ impl<'a> Handler<'a> for Swap<'a> {
 
     fn bounds(&self) -> Bounds<'a> {
         Bounds::Keys { first_key: &self.0.key, last_key: &self.0.key }
-    }
-
-    fn size_bytes(&self) -> usize {
-        let value_bytes = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
-        self.0.key.len()
-            + value_bytes(&self.0.expected)
-            + value_bytes(&self.0.replacement)
-            + PAIR_OVERHEAD_BYTES
     }
 
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {

@@ -4,7 +4,7 @@ use engine::KvEngine;
 use types::{KeyRange, Outcome};
 
 use super::{Bounds, Handler, Invalid, Scope};
-use crate::{Result, Round, keys, limits::PAIR_OVERHEAD_BYTES};
+use crate::{Result, Round, keys};
 
 pub(super) struct DeleteRange<'a>(pub(super) &'a KeyRange);
 
@@ -17,10 +17,6 @@ impl<'a> Handler<'a> for DeleteRange<'a> {
 
     fn bounds(&self) -> Bounds<'a> {
         Bounds::of_range(self.0)
-    }
-
-    fn size_bytes(&self) -> usize {
-        self.0.start_key.len() + self.0.end_key.len() + PAIR_OVERHEAD_BYTES
     }
 
     fn apply(&self, _scope: &Scope<'_>, _engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {

@@ -8,6 +8,7 @@ mod bounds;
 mod compare_and_swap;
 mod delete;
 mod delete_range;
+pub mod fence;
 mod invalid;
 mod placement;
 mod put;
@@ -69,9 +70,6 @@ pub(crate) trait Handler<'a> {
     /// Returns the keys that the command reads or writes.
     fn bounds(&self) -> Bounds<'a>;
 
-    /// Returns the bytes of keys and values, plus a fixed number for each pair.
-    fn size_bytes(&self) -> usize;
-
     /// Adds the command's writes to the round and returns the outcome. The caller has checked that the bounds lie
     /// within the scope. If there is a deterministic error, this must find it before the first write.
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome>;
@@ -93,13 +91,10 @@ pub fn apply(
 
 /// Checks a command before it is proposed. The error tells the sender what to do.
 pub fn check(command: &Command) -> std::result::Result<(), Invalid> {
-    with_handler(command, |handler| {
-        let size_bytes = handler.size_bytes();
-        if size_bytes > SIZE_BYTES_MAX {
-            return Err(Invalid::TooLarge { size_bytes });
-        }
-        handler.check()
-    })
+    if command.is_too_large() {
+        return Err(Invalid::TooLarge { size_bytes: command.size_bytes() });
+    }
+    with_handler(command, |handler| handler.check())
 }
 
 /// Returns the keys that a command reads or writes.
@@ -108,10 +103,10 @@ pub fn bounds(command: &Command) -> Bounds<'_> {
     with_handler(command, |handler| handler.bounds())
 }
 
-/// Returns the bytes that a command counts in budgets: its keys and values, plus a fixed number for each pair.
+/// Returns [`Command::size_bytes`].
 #[must_use]
 pub fn size_bytes(command: &Command) -> usize {
-    with_handler(command, |handler| handler.size_bytes())
+    command.size_bytes()
 }
 
 /// Cuts off the part of a command that lies after its region. This happens once, before the command is proposed.
@@ -136,6 +131,7 @@ fn with_handler<'a, T>(command: &'a Command, ask: impl FnOnce(&dyn Handler<'a>) 
         Command::BatchDelete { keys } => ask(&batch_delete::BatchDelete(keys)),
         Command::DeleteRange { range } => ask(&delete_range::DeleteRange(range)),
         Command::CompareAndSwap(swap) => ask(&compare_and_swap::Swap(swap)),
+        Command::Fence { range, least_owner } => ask(&fence::Fence { range, least_owner: *least_owner }),
         Command::Txn(command) => ask(&txn::Step(command)),
         Command::Placement(txn) => ask(&placement::Transaction(txn)),
         Command::RemoveExpired { range, expired_by } => {

@@ -4,7 +4,7 @@ use engine::KvEngine;
 use types::{Condition, Outcome, PlacementTxn};
 
 use super::{Bounds, Handler, Invalid, Scope, invalid::check_key};
-use crate::{Result, Round, keys, limits::PAIR_OVERHEAD_BYTES};
+use crate::{Result, Round, keys};
 
 pub(super) struct Transaction<'a>(pub(super) &'a PlacementTxn);
 
@@ -16,21 +16,6 @@ impl<'a> Handler<'a> for Transaction<'a> {
 
     fn bounds(&self) -> Bounds<'a> {
         Bounds::Placement
-    }
-
-    fn size_bytes(&self) -> usize {
-        let conditions = self.0.conditions.iter().map(|condition| {
-            let value_bytes = match condition {
-                Condition::Absent { .. } | Condition::AtMost { .. } => 0,
-                Condition::Equals { value, .. } => value.len(),
-            };
-            key_of(condition).len() + value_bytes + PAIR_OVERHEAD_BYTES
-        });
-        let writes = self.0.writes.iter().map(|(key, value)| {
-            let value_bytes = value.as_ref().map_or(0, bytes::Bytes::len);
-            key.len() + value_bytes + PAIR_OVERHEAD_BYTES
-        });
-        conditions.chain(writes).sum()
     }
 
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {

@@ -4,7 +4,7 @@ use engine::KvEngine;
 use types::{KeyRange, Outcome, WallTime};
 
 use super::{Bounds, Handler, Invalid, Scope};
-use crate::{Result, Round, keys, limits::PAIR_OVERHEAD_BYTES, value};
+use crate::{Result, Round, keys, value};
 
 pub(super) struct RemoveExpired<'a> {
     pub(super) range: &'a KeyRange,
@@ -18,10 +18,6 @@ impl<'a> Handler<'a> for RemoveExpired<'a> {
 
     fn bounds(&self) -> Bounds<'a> {
         Bounds::of_range(self.range)
-    }
-
-    fn size_bytes(&self) -> usize {
-        self.range.start_key.len() + self.range.end_key.len() + PAIR_OVERHEAD_BYTES
     }
 
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {

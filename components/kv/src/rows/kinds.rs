@@ -22,6 +22,7 @@ macro_rules! txn_kind {
 
 pub(super) const ALL: &[RowKind] = &[
     SESSION,
+    FENCE,
     SAFE_POINT,
     MERGE,
     PLACEMENT,
@@ -38,6 +39,14 @@ const SESSION: RowKind = RowKind {
     user_key: |_| &[],
     size_bytes: None,
     is_live: |_, _, _| Ok(true),
+};
+
+/// The least owner whose restore may write to a region.
+const FENCE: RowKind = RowKind {
+    range: |region_id, _| {
+        (region_id != RegionId::PLACEMENT).then(|| keys::single_range(keys::fence_key(region_id)))
+    },
+    ..MERGE
 };
 
 /// The timestamp up to which a region's old versions may be gone.

@@ -11,7 +11,7 @@
 //! # Caveats
 //!
 //! Rows whose key holds a user key follow a split or a merge by themselves. Rows whose key holds the region's id do not:
-//! these operations must copy them.
+//! these operations must copy them, as [`inherit`] does.
 
 mod kinds;
 mod sizes;
@@ -19,13 +19,18 @@ mod sizes;
 mod tests;
 mod walk;
 
+use engine::{KvBatch, KvEngine};
 use types::{KeyRange, RegionId};
 
 pub use self::{
     sizes::SizeWalk,
     walk::{Slice, Walk},
 };
-use crate::{RegionTime, keys::EngineRange, value::Malformed};
+use crate::{
+    RegionTime,
+    keys::{self, EngineRange},
+    value::Malformed,
+};
 
 /// A function of a row's engine key and engine value that returns the bytes that the row counts.
 pub type RowSize = fn(&[u8], &[u8]) -> u64;
@@ -113,4 +118,26 @@ impl RegionRows {
     pub fn walk_sizes(self, time: RegionTime) -> SizeWalk {
         SizeWalk::new(self, time)
     }
+}
+
+/// Returns the keys of a region's numbers that never fall: its fence and its safe point.
+#[must_use]
+pub fn inherited_keys(region_id: RegionId) -> [Vec<u8>; 2] {
+    [keys::fence_key(region_id), keys::safe_point_key(region_id)].map(Vec::from)
+}
+
+/// Gives a region those numbers of one whose keys it takes over, unless its own are higher.
+pub fn inherit(
+    heir: RegionId,
+    from: RegionId,
+    engine: &dyn KvEngine,
+    batch: &mut KvBatch,
+) -> engine::Result<()> {
+    for (own_key, key) in inherited_keys(heir).into_iter().zip(inherited_keys(from)) {
+        // The bytes have the order of the numbers.
+        if let Some(row) = engine.get(&key)? {
+            batch.put(&[&own_key], &[&row.max(engine.get(&own_key)?.unwrap_or_default())]);
+        }
+    }
+    Ok(())
 }

@@ -373,6 +373,7 @@ fn effect_of(command: &Command) -> Outcome {
         | Command::Delete { .. }
         | Command::BatchDelete { .. }
         | Command::DeleteRange { .. }
+        | Command::Fence { .. }
         | Command::RemoveExpired { .. } => Outcome::Done,
     }
 }

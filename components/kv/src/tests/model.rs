@@ -133,7 +133,7 @@ impl Model {
                     Outcome::Done
                 })
             }
-            Command::Placement(_) | Command::Txn(_) => unreachable!("not generated"),
+            Command::Placement(_) | Command::Fence { .. } | Command::Txn(_) => unreachable!("not generated"),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use engine::{KvBatch, KvEngine, KvSnapshot};
+use engine::KvSnapshot;
 use types::{
     KeyRange, RegionId,
     txn::{Collect, Mark, Timestamp, TxnOutcome},
@@ -12,7 +12,7 @@ use types::{
 use super::{codec::MarkRow, rows::Rows};
 use crate::{
     Error, Result,
-    keys::{self, EngineRange, TxnRow},
+    keys::{EngineRange, TxnRow},
     limits::{COLLECT_BYTES_MAX, COLLECT_MARKS_MAX},
     read::Budget,
 };
@@ -66,22 +66,6 @@ impl Search {
             Err,
         )
     }
-}
-
-/// Gives a region the safe point of one whose keys it takes over, unless its own is later.
-pub fn inherit_safe_point(
-    heir: RegionId,
-    from: RegionId,
-    engine: &dyn KvEngine,
-    batch: &mut KvBatch,
-) -> engine::Result<()> {
-    let key = keys::safe_point_key(heir);
-    // The bytes have the order of the timestamps.
-    if let Some(row) = engine.get(&keys::safe_point_key(from))? {
-        let own = engine.get(&key)?.unwrap_or_default();
-        batch.put(&[&key], &[&row.max(own)]);
-    }
-    Ok(())
 }
 
 pub(super) fn apply(ask: &Collect, rows: &mut Rows<'_>) -> Result<TxnOutcome> {

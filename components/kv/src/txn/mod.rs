@@ -13,25 +13,25 @@ mod read;
 mod rows;
 mod status;
 
-use bytes::Bytes;
 use engine::KvEngine;
 use types::{
     Outcome,
-    txn::{LockKeys, Mutation, Prewrite, TxnCommand, TxnOutcome},
+    txn::{TxnCommand, TxnOutcome},
 };
 
 pub(crate) use self::read::TxnReading;
 use self::rows::Rows;
 pub use self::{
-    collect::{Search, inherit_safe_point},
+    collect::Search,
     read::{find_locks, page},
     rows::is_locked,
 };
+/// The released name of [`crate::rows::inherit`].
+pub use crate::rows::inherit as inherit_safe_point;
 use crate::{
     Invalid, Result, Round,
     command::{Bounds, Handler, Scope, check_key},
     keys::TxnRow,
-    limits::PAIR_OVERHEAD_BYTES,
 };
 
 /// The handler of all commands of transactions.
@@ -39,7 +39,7 @@ pub(crate) struct Step<'a>(pub(crate) &'a TxnCommand);
 
 impl<'a> Handler<'a> for Step<'a> {
     fn check(&self) -> std::result::Result<(), Invalid> {
-        self.0.keys().chain(self.named_keys()).try_for_each(|key| check_key(key))?;
+        self.0.keys().chain(self.0.named_keys()).try_for_each(|key| check_key(key))?;
         let require = |holds: bool, text| if holds { Ok(()) } else { Err(Invalid::Txn(text)) };
         require(
             self.0.locking_ts().is_none_or(|ts| !ts.is_zero()),
@@ -75,28 +75,6 @@ impl<'a> Handler<'a> for Step<'a> {
         }
     }
 
-    /// Counts the primary for each lock, which repeats it.
-    fn size_bytes(&self) -> usize {
-        let of_locks = |mutations: &[Mutation], primary: &Bytes| {
-            mutations.iter().map(|mutation| mutation.value.len() + primary.len()).sum::<usize>()
-        };
-        let keys = self.0.keys().chain(self.named_keys()).map(|key| key.len() + PAIR_OVERHEAD_BYTES);
-        keys.sum::<usize>()
-            + match self.0 {
-                TxnCommand::Prewrite(Prewrite { mutations, primary, .. })
-                | TxnCommand::LockKeys(LockKeys { mutations, primary, .. }) => of_locks(mutations, primary),
-                TxnCommand::Resolve(resolve) => resolve.fates.len() * PAIR_OVERHEAD_BYTES,
-                TxnCommand::DeleteRange(range) => range.start_key.len() + range.end_key.len(),
-                TxnCommand::Commit(_)
-                | TxnCommand::Rollback(_)
-                | TxnCommand::Unlock(_)
-                | TxnCommand::Heartbeat(_)
-                | TxnCommand::CheckStatus(_)
-                | TxnCommand::CheckSecondaries(_)
-                | TxnCommand::Collect(_) => 0,
-            }
-    }
-
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {
         let mut rows = Rows::new(scope.region_id, engine, round);
         if let Some(start_ts) = self.0.locking_ts() {
@@ -124,19 +102,5 @@ impl<'a> Handler<'a> for Step<'a> {
             rows.write();
         }
         Ok(outcome.into())
-    }
-}
-
-impl<'a> Step<'a> {
-    /// Returns the keys that the command stores in locks. They may lie in other regions.
-    fn named_keys(&self) -> impl Iterator<Item = &'a Bytes> {
-        let (primary, secondaries) = if let TxnCommand::Prewrite(prewrite) = self.0 {
-            (Some(&prewrite.primary), &prewrite.secondaries[..])
-        } else if let TxnCommand::LockKeys(ask) = self.0 {
-            (Some(&ask.primary), &[][..])
-        } else {
-            (None, &[][..])
-        };
-        primary.into_iter().chain(secondaries)
     }
 }

@@ -113,7 +113,7 @@ pub(super) fn write_idle_key(world: &mut World, region: &Region) {
             ttl_seconds: 0,
         });
         let context = RequestContext { region_id: region.id, ..RequestContext::default() };
-        world.call(Site::Operator, host, CallBody::Write(context, Request { session: None, command }));
+        world.call(Site::Operator, host, CallBody::Write(context, Request::from(command)));
     }
 }
 

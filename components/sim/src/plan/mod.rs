@@ -430,7 +430,7 @@ impl Plan {
             let (replacement, ttl_seconds) = (Some(Bytes::from(vec![b'e'; 60])), self.rng.between(1, 3));
             let command = Command::CompareAndSwap(CompareAndSwap { key, expected, replacement, ttl_seconds });
             let context = RequestContext { region_id, ..RequestContext::default() };
-            world.call(Site::Operator, host, CallBody::Write(context, Request { session: None, command }));
+            world.call(Site::Operator, host, CallBody::Write(context, Request::from(command)));
         }
     }
 

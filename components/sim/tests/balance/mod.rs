@@ -354,7 +354,7 @@ impl Cluster {
             epoch: status.region.map(|region| region.epoch),
             ..RequestContext::default()
         };
-        let request = Request { session: None, command: Command::Put(pair) };
+        let request = Request::from(Command::Put(pair));
         self.ask(host, CallBody::Write(context, request), Question::Write(waiting));
         self.write_later();
     }

@@ -119,7 +119,8 @@ fn set_cut_off(scene: &mut Scene, host: HostId, is_cut_off: bool) {
 /// Writes a key that no client uses. Its value is the key itself.
 fn put(scene: &mut Scene, key: &Bytes, ttl_seconds: u64) -> Result<(), Violation> {
     let command = Command::Put(Pair { key: key.clone(), value: key.clone(), ttl_seconds });
-    let write = |context| CallBody::Write(context, Request { session: None, command: command.clone() });
+    let write =
+        |context| CallBody::Write(context, Request { session: None, owner: 0, command: command.clone() });
     ask_leader(scene, key, write).map(drop)
 }
 

@@ -71,7 +71,7 @@ fn write_as(scene: &mut Scene, client_id: u64) -> Result<store::Result<Outcome>,
     for _ in 0..30 {
         if let Some(host) = leader(scene, RegionId::FIRST) {
             let context = RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() };
-            let call = CallBody::Write(context, Request { session, command: command.clone() });
+            let call = CallBody::Write(context, Request { session, owner: 0, command: command.clone() });
             if let Some(AnswerBody::Written(answer @ (Ok(_) | Err(store::Error::Session(_))))) =
                 scene.ask(host, call, 5 * SECOND)?
             {

@@ -121,7 +121,7 @@ impl Queues {
                 tell(responder, "refused at once");
                 continue;
             }
-            let request = Request { session: None, command: Command::Delete { key: Bytes::new() } };
+            let request = Request::from(Command::Delete { key: Bytes::new() });
             let proposal = Proposal { context, request, responder };
             let reservation = ledger.reserve(Account::Proposals, 1).unwrap();
             self.writes.push(Admitted { proposal, arrived: self.now, size_bytes, reservation });

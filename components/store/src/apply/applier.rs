@@ -8,10 +8,15 @@ use std::{
 };
 
 use engine::KvEngine;
-use kv::{RegionTime, command::Scope, keys, session::ForgottenReset};
+use kv::{
+    RegionTime,
+    command::{Scope, fence},
+    keys,
+    session::ForgottenReset,
+};
 use types::{
-    Command, Digest, DigestCommand, Entry, EntryKind, Feature, Index, Instant, LogPosition, Outcome, Region,
-    RegionId, RegionSize, Token, WallTime,
+    ClusterVersion, Command, Digest, DigestCommand, Entry, EntryKind, Feature, Index, Instant, LogPosition,
+    Outcome, Region, RegionId, RegionSize, Token, WallTime,
 };
 
 use super::{
@@ -262,12 +267,8 @@ impl Applier {
         let term = entry.term;
         let command = codec::decode_command(entry.payload)
             .map_err(|error| ApplyError::Corrupt(format!("entry {}: {error}", entry.index)))?;
-        let is_first = self.state.region_clock == WallTime(0);
-        if is_first && self.state.size == SizeEstimate::EMPTY && command.version.has(Feature::RemoveExpired) {
-            self.state.size.expiring = Expiring::NEVER;
-        }
-        if is_first && command.version.has(Feature::Scrub) {
-            self.state.own_since = Digest::ALWAYS;
+        if self.state.region_clock == WallTime(0) {
+            self.on_first_command(command.version);
         }
         let time = RegionTime::new(self.state.region_clock, command.wall);
         self.state.region_clock = time.clock;
@@ -304,9 +305,11 @@ impl Applier {
                 min_commit_ts: command.min_commit_ts,
             };
             let before = self.state.size.begin(round.batch());
-            let result = match &request.session {
-                None => kv::command::apply(&request.command, &scope, engine, round),
-                Some(stamp) => {
+            let result = match (fence::check(request.owner, scope.region_id, engine, round), &request.session)
+            {
+                (Err(error), _) => Err(error),
+                (Ok(()), None) => kv::command::apply(&request.command, &scope, engine, round),
+                (Ok(()), Some(stamp)) => {
                     let sessions =
                         OpenSessions::of(self.region.id, &mut self.sessions, engine, &mut effects.sessions)?;
                     sessions.apply(stamp, &request.command, &scope, engine, round)
@@ -324,6 +327,15 @@ impl Applier {
             sessions.end_entry(command.session_horizon, round);
         }
         Ok(())
+    }
+
+    fn on_first_command(&mut self, version: ClusterVersion) {
+        if self.state.size == SizeEstimate::EMPTY && version.has(Feature::RemoveExpired) {
+            self.state.size.expiring = Expiring::NEVER;
+        }
+        if version.has(Feature::Scrub) {
+            self.state.own_since = Digest::ALWAYS;
+        }
     }
 
     /// Turns a deterministic refusal into an answer. The applier cannot go on after any other error.
@@ -494,6 +506,7 @@ pub(crate) fn from_kv(error: kv::Error, region: &Region) -> Error {
         kv::Error::WrongGroup { .. }
         | kv::Error::AnswerTooLarge { .. }
         | kv::Error::TooManyAsked { .. }
+        | kv::Error::Fenced
         | kv::Error::BelowSafePoint { .. } => Error::Invalid(error.to_string()),
         kv::Error::Session(refusal) => Error::Session(refusal),
         kv::Error::Corruption { .. } | kv::Error::Engine(_) => {

@@ -96,7 +96,10 @@ impl Store {
     pub fn submit(&self, proposals: Vec<Proposal>) {
         let router = &self.inner.router;
         let arrived = self.inner.clock.monotonic();
-        let proposals = proposals.into_iter().filter_map(|proposal| self.admit_txn_write(proposal)).collect();
+        let proposals = proposals
+            .into_iter()
+            .filter_map(|proposal| self.admit_txn_write(self.admit_owner(proposal)?))
+            .collect();
         let (overloaded, proposals) = self.partition_overloaded(proposals);
         if !overloaded.is_empty() {
             refuse_late(overloaded, &Error::late(WRITES_OVERLOADED));

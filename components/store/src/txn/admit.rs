@@ -154,7 +154,7 @@ impl Sweep {
         });
         store.submit(vec![Proposal {
             context,
-            request: Request { session: None, command: command.into() },
+            request: Request { session: None, owner: 0, command: command.into() },
             responder,
         }]);
     }

@@ -121,7 +121,11 @@ impl Collector {
                 let proposal = Proposal {
                     // It has one request at a time, so an overload does not starve it.
                     context: RequestContext { region_id, epoch, is_light: true, ..RequestContext::default() },
-                    request: Request { session: None, command: TxnCommand::Collect(collect).into() },
+                    request: Request {
+                        session: None,
+                        owner: 0,
+                        command: TxnCommand::Collect(collect).into(),
+                    },
                     responder: Responder::new(move |result| {
                         mailbox.send(CollectorMail::Removed(result.ok().map(|_| count)))
                     }),

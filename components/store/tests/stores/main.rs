@@ -25,6 +25,7 @@ mod quarantine;
 mod recovery;
 mod removals;
 mod reports;
+mod restores;
 mod sessions;
 mod sizes;
 mod sleep;

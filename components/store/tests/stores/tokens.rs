@@ -38,7 +38,7 @@ fn put(cluster: &mut Cluster, region_id: RegionId, key: &'static str, value: &'s
     let (pending, responder) = shown();
     let context = RequestContext { region_id, wants_token: true, ..RequestContext::default() };
     let pair = Pair { key: Bytes::from(key), value: Bytes::from(value), ttl_seconds: 0 };
-    let request = Request { session: None, command: Command::Put(pair) };
+    let request = Request::from(Command::Put(pair));
     cluster.store(leader).submit(vec![Proposal { context, request, responder }]);
     let (outcome, token) = cluster.finish(pending).expect("the leader writes");
     assert_eq!(outcome, Outcome::Done);

@@ -21,7 +21,7 @@ use crate::{
 
 const SECOND: StoreId = StoreId(1_001);
 
-fn upgraded(mut cluster: Cluster) -> Cluster {
+pub(crate) fn upgraded(mut cluster: Cluster) -> Cluster {
     cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
     cluster.settle();
     cluster

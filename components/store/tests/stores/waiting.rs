@@ -59,7 +59,7 @@ impl Client {
     }
 
     fn write(&self, cluster: &Cluster, command: Command) -> Pending<Outcome> {
-        let request = Request { session: None, command };
+        let request = Request::from(command);
         let (pending, responder) = self.responder();
         cluster.store(FIRST).submit(vec![Proposal { context: self.context(), request, responder }]);
         pending
@@ -330,7 +330,7 @@ fn a_write_of_the_placement_group_waits_for_as_long_as_it_takes() {
     let answers = ["a", "b"].map(|row| {
         let writes = vec![(Bytes::from_static(row.as_bytes()), Some(Bytes::new()))];
         let txn = PlacementTxn { term: Term(2), conditions: Vec::new(), writes };
-        let request = Request { session: None, command: Command::Placement(txn) };
+        let request = Request::from(Command::Placement(txn));
         let (pending, responder) = Client::default().responder();
         cluster.store(FIRST).submit(vec![Proposal { context, request, responder }]);
         cluster.settle();

@@ -44,7 +44,7 @@ impl Gate {
         let command = encode_command(command, self.key_mode).map_err(Refusal::text)?;
         // Only the leader writes.
         let store_context = RequestContext { replica_read: None, ..self.store_context(&context) };
-        Ok((store_context, Request { session: context.session, command }))
+        Ok((store_context, Request { session: context.session, owner: context.owner, command }))
     }
 
     /// Converts a read for the store.

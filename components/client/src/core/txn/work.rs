@@ -14,7 +14,7 @@ use crate::{
         Position, Work,
         work::{batch_prefix, cut_keys, cut_range},
     },
-    limits::BATCH_KEYS_MAX,
+    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX},
 };
 
 /// A step of a transaction. A scan has one range, and goes only to its first region.
@@ -68,6 +68,8 @@ impl TxnWork {
 
     /// Keeps the part for one call to the region with these keys, and returns the rest.
     pub(in crate::core) fn cut(&mut self, region: &KeyRange) -> Option<TxnWork> {
+        let lock_bytes = if let TxnWork::Write(command) = self { command.lock_overhead_bytes() } else { 0 };
+        let locks_max = BATCH_KEYS_MAX.min(BATCH_BYTES_MAX / lock_bytes.max(1));
         // The rest is a clone with the items that do not fit.
         let mut rest = match self.divided() {
             Divided::Keys(keys) => {
@@ -80,7 +82,7 @@ impl TxnWork {
             }
             Divided::Mutations(mutations) => {
                 let sizes = mutations.iter().map(|it| (&it.key, it.key.len() + it.value.len()));
-                let later = Some(mutations.split_off(batch_prefix(sizes, region, BATCH_KEYS_MAX)))
+                let later = Some(mutations.split_off(batch_prefix(sizes, region, locks_max)))
                     .filter(|it| !it.is_empty())?;
                 self.with(|divided| {
                     if let Divided::Mutations(mutations) = divided {

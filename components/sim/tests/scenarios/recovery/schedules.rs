@@ -48,10 +48,7 @@ fn a_merge_in_the_log_of_a_survivor_does_not_swallow_a_healthy_region() -> Resul
         move_to(world, child, &[one, four, five]);
         let write = |region_id| {
             let command = Command::Put(Pair { key: key.clone(), value: key.clone(), ttl_seconds: 0 });
-            CallBody::Write(
-                RequestContext { region_id, ..RequestContext::default() },
-                Request { session: None, command },
-            )
+            CallBody::Write(RequestContext { region_id, ..RequestContext::default() }, Request::from(command))
         };
         let (host, _) = world.leader_of(child).expect("it is led");
         world.call(Site::Operator, host, write(child));

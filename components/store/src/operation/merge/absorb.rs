@@ -170,8 +170,8 @@ pub(in crate::operation) fn write_effect(
     put_rows(rows, region, Some(&trace), &state);
     rows.delete(&[&keys::merge_key(region.id)]);
     rows.delete(&[&keys::merge_key(source.region_id)]);
-    kv::txn::inherit_safe_point(region.id, source.region_id, kv, rows)?;
-    rows.delete(&[&keys::safe_point_key(source.region_id)]);
+    kv::rows::inherit(region.id, source.region_id, kv, rows)?;
+    kv::rows::inherited_keys(source.region_id).iter().for_each(|key| rows.delete(&[key]));
     kv::session::join(region.id, source.region_id, kv, rows).map_err(|error| {
         let text = error.to_string();
         match error {
@@ -181,6 +181,7 @@ pub(in crate::operation) fn write_effect(
             | kv::Error::AnswerTooLarge { .. }
             | kv::Error::TooManyAsked { .. }
             | kv::Error::BelowSafePoint { .. }
+            | kv::Error::Fenced
             | kv::Error::Session(_)
             | kv::Error::Corruption { .. } => codec::damaged(source.region_id, "session", &text),
         }

@@ -122,7 +122,7 @@ pub(in crate::operation) fn write_effect(
         if *is_dropped {
             delete_data(rows, child.id, &child.range);
         } else {
-            kv::txn::inherit_safe_point(child.id, region.id, kv, rows)?;
+            kv::rows::inherit(child.id, region.id, kv, rows)?;
             put_rows(
                 rows,
                 child,

@@ -47,7 +47,7 @@ impl Cluster {
         context: RequestContext,
         command: Command,
     ) -> Pending<Outcome> {
-        self.start_request(to, context, Request { session: None, command })
+        self.start_request(to, context, Request::from(command))
     }
 
     /// Sends a command with its stamp to the leader of a region.
@@ -59,7 +59,7 @@ impl Cluster {
     ) -> Pending<Outcome> {
         let leader = self.leader(region_id).expect("the region has a leader");
         let context = RequestContext { region_id, ..RequestContext::default() };
-        self.start_request(leader, context, Request { session: Some(stamp), command })
+        self.start_request(leader, context, Request { session: Some(stamp), owner: 0, command })
     }
 
     pub(crate) fn submit_as(
@@ -72,7 +72,12 @@ impl Cluster {
         self.finish(pending)
     }
 
-    fn start_request(&mut self, to: StoreId, context: RequestContext, request: Request) -> Pending<Outcome> {
+    pub(crate) fn start_request(
+        &mut self,
+        to: StoreId,
+        context: RequestContext,
+        request: Request,
+    ) -> Pending<Outcome> {
         let (pending, responder) = pending();
         self.stores[&to].store.submit(vec![Proposal { context, request, responder }]);
         self.settle();
@@ -122,7 +127,7 @@ impl Cluster {
             let key = Bytes::from(format!("k{:06}", region_id.0));
             let command = Command::Put(Pair { key, value: Bytes::from_static(b"value"), ttl_seconds: 0 });
             let context = RequestContext { region_id: *region_id, ..RequestContext::default() };
-            let request = Request { session: None, command };
+            let request = Request::from(command);
             self.stores[&leader].store.submit(vec![Proposal { context, request, responder }]);
         }
         answers.into_iter().for_each(|answer| assert_eq!(self.finish(answer), Ok(Outcome::Done)));
