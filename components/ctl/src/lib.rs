@@ -31,6 +31,7 @@ mod history;
 mod init;
 mod key;
 mod key_format;
+mod lines;
 mod links;
 mod lock;
 mod moment;

@@ -1,31 +1,52 @@
-//! `sheaf key import`. The first pass over the file checks and counts it, and the second one writes.
+//! `sheaf key import`. The first pass over the file checks it, and the last one writes the last row of each key.
 
 use std::{
     fs::File,
+    hash::{BuildHasher, RandomState},
     io::{self, Seek},
     path::{Path, PathBuf},
 };
 
-use client::{Client, KeyMode, Pair, core::Work};
-use types::WallTime;
+use client::{Bytes, Client, KeyMode, Pair, core::Work};
+use types::{WallTime, size::needs_version_3};
+use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use super::file::{Flaw, Format, RowReader};
-use crate::{Changing, Code, Failure, Moment, Result, print_line, request::patiently, units};
+use super::file::{Format, RowReader};
+use crate::{
+    Changing, Code, Context, Failure, Moment, Result, lines::Flaw, print_line, request::patiently, units,
+};
 
-/// The bytes and the pairs at which a batch is full. Batches go one after the other, so the last line of a key wins.
+/// The bytes and the pairs at which a batch is full.
 const BATCH_BYTES: usize = 4 << 20;
 const BATCH_PAIRS: usize = 8_192;
+
+/// The bits of a row's number beside the hash of its key. The other 88 tell billions of keys apart.
+const ROW_BITS: u32 = 40;
 
 /// The flags of `key import`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The file, or `-` for standard input. It names `key` and `value`, and perhaps `expires_at`, `ttl` and `encoding`.
     file: PathBuf,
-    /// The form of the file. Default: as its first line shows.
+    /// The form of the file. Default: as its first lines show.
     #[arg(long, value_enum)]
     format: Option<Format>,
     #[command(flatten)]
     changing: Changing,
+}
+
+/// The result of the first pass.
+#[derive(Default)]
+struct Survey {
+    row_count: u64,
+    size_bytes: u64,
+    skipped_count: u64,
+    /// The first row that a cluster of transactions would refuse.
+    not_for_txn: Option<Flaw>,
+    /// The first line that it would refuse below version 3.
+    largest_line: Option<u64>,
+    /// The numbers of the rows whose keys come again, ascending.
+    superseded: Vec<u64>,
 }
 
 pub(super) async fn run(Args { file, format, changing }: Args) -> Result<Code> {
@@ -33,28 +54,35 @@ pub(super) async fn run(Args { file, format, changing }: Args) -> Result<Code> {
     let unreadable = |error| Failure::new(Code::Usage, format!("could not read {name}")).because(&error);
     let flawed =
         |flaw: Flaw| Failure::new(Code::Usage, format!("{name}, line {}: {}", flaw.line, flaw.cause));
-    let mut source = open(&file).map_err(unreadable)?;
-    let (count, bytes, has_ttl) = count(&source, format)
+    let source = open(&file).map_err(unreadable)?;
+    let survey = survey(&source, format)
         .map_err(|flaw| flawed(flaw).hint("nothing was written: correct the file, and repeat the command"))?;
-    let client = changing.endpoints.context()?.client().await?;
-    if has_ttl && client.key_mode() == KeyMode::Txn {
-        let text =
-            format!("nothing was written: {name} has values that expire, and those of transactions cannot");
-        return Err(Failure::new(Code::Refused, text).hint("remove `expires_at` and `ttl` from the file"));
+    let context = changing.endpoints.context()?;
+    let client = context.client().await?;
+    if let Some(cause) = survey.refusal(&context, client.key_mode()).await? {
+        return Err(Failure::new(Code::Refused, format!("nothing was written: {name}, {cause}")));
     }
-    let (keys, size) = (units::counted(count, "key"), units::size(bytes));
-    if !changing.is_agreed(&format!(
-        "This sets {keys} ({size}) from {name}, and replaces the values of those that exist"
-    ))? {
+    let Survey { row_count, size_bytes, skipped_count, superseded, .. } = survey;
+    let (keys, size) = (units::counted(row_count - superseded.len() as u64, "key"), units::size(size_bytes));
+    let mut consequences =
+        format!("This sets {keys} ({size}) from {name}, and replaces the values of those that exist");
+    if skipped_count > 0 {
+        consequences += &format!("\nIt skips {} above the data", units::counted(skipped_count, "line"));
+    }
+    if !superseded.is_empty() {
+        consequences +=
+            &format!("\nIt skips {} whose key comes again", units::counted(superseded.len() as u64, "row"));
+    }
+    if !changing.is_agreed(&consequences)? {
         return Ok(Code::Done);
     }
-    source.rewind().map_err(unreadable)?;
-    let mut rows = RowReader::new(&source, format).map_err(flawed)?;
+    let mut rows = rows_of(&source, format).map_err(flawed)?;
     let (mut written_count, mut expired_count, mut is_done) = (0, 0, false);
     while !is_done {
         let (mut pairs, mut bytes, now) = (Vec::new(), 0, WallTime(Moment::now().0));
         while !is_done && bytes < BATCH_BYTES && pairs.len() < BATCH_PAIRS {
             match rows.read().map_err(flawed)?.map(|row| row.into_pair(now)) {
+                Some(_) if superseded.binary_search(&rows.count).is_ok() => {}
                 Some(Some(pair)) => {
                     bytes += pair.key.len() + pair.value.len();
                     pairs.push(pair);
@@ -74,7 +102,27 @@ pub(super) async fn run(Args { file, format, changing }: Args) -> Result<Code> {
     Ok(Code::Done)
 }
 
-/// Opens a file that can be read twice. A stream goes to a temporary file.
+impl Survey {
+    /// Returns the reason for which the cluster would refuse a row.
+    async fn refusal(&self, context: &Context, key_mode: KeyMode) -> Result<Option<String>> {
+        Ok(match (key_mode, &self.not_for_txn, self.largest_line) {
+            (KeyMode::Keyspaces, ..) => {
+                Some("like all of `sheaf key`, needs a cluster without keyspaces".to_owned())
+            }
+            (KeyMode::Txn, Some(Flaw { line, cause }), _) => Some(format!("line {line}: {cause}")),
+            (KeyMode::Txn, None, Some(line)) => {
+                (context.settings().await?.0.cluster_version < 3).then(|| {
+                    format!(
+                        "line {line}: so large a value needs cluster version 3: run `sheaf upgrade finalize`"
+                    )
+                })
+            }
+            (KeyMode::Raw | KeyMode::Txn, ..) => None,
+        })
+    }
+}
+
+/// Opens a file that can be read again. A stream goes to a temporary file.
 fn open(path: &Path) -> io::Result<File> {
     let mut stream: Box<dyn io::Read> = if path == "-" {
         Box::new(io::stdin())
@@ -85,18 +133,47 @@ fn open(path: &Path) -> io::Result<File> {
     };
     let mut copy = tempfile::tempfile()?;
     io::copy(&mut stream, &mut copy)?;
-    copy.rewind()?;
     Ok(copy)
 }
 
-/// Returns the number of rows, the bytes of their keys and values, and whether a value expires.
-fn count(source: &File, format: Option<Format>) -> std::result::Result<(u64, u64, bool), Flaw> {
-    let (mut rows, mut sums) = (RowReader::new(source, format)?, (0, 0, false));
+fn rows_of(mut source: &File, format: Option<Format>) -> std::result::Result<RowReader<&File>, Flaw> {
+    source.rewind().map_err(|error| Flaw { line: 1, cause: error.to_string() })?;
+    RowReader::new(source, format)
+}
+
+fn survey(source: &File, format: Option<Format>) -> std::result::Result<Survey, Flaw> {
+    let mut rows = rows_of(source, format)?;
+    let mut survey = Survey { skipped_count: rows.skipped_count, ..Survey::default() };
+    let (mut last_key, mut ascends) = (Bytes::new(), true);
     while let Some(row) = rows.read()? {
-        let (bytes, pair) = (row.pair.size_bytes(), row.into_pair(WallTime(0)));
-        sums = (sums.0 + 1, sums.1 + bytes, sums.2 || pair.is_none_or(|pair| pair.ttl_seconds > 0));
+        survey.row_count += 1;
+        survey.size_bytes += row.pair.size_bytes();
+        if survey.not_for_txn.is_none() {
+            survey.not_for_txn = row.check(KeyMode::Txn).err().map(|cause| Flaw { line: rows.line, cause });
+        }
+        if needs_version_3(&KeyMode::Txn.stored_bound(row.pair.key.clone()), &row.pair.value) {
+            survey.largest_line.get_or_insert(rows.line);
+        }
+        ascends &= last_key < row.pair.key;
+        last_key = row.pair.key;
     }
-    Ok(sums)
+    // The keys of an export ascend, so it needs no memory for each row.
+    if !ascends {
+        survey.superseded = find_superseded(rows_of(source, format)?)?;
+    }
+    Ok(survey)
+}
+
+fn find_superseded(mut rows: RowReader<&File>) -> std::result::Result<Vec<u64>, Flaw> {
+    let (seed, mut marks) = (RandomState::new().hash_one(0), Vec::new());
+    while let Some(row) = rows.read()? {
+        marks.push(xxh3_128_with_seed(&row.pair.key, seed) << ROW_BITS | u128::from(rows.count));
+    }
+    marks.sort_unstable();
+    let earlier = marks.windows(2).filter(|pair| pair[0] >> ROW_BITS == pair[1] >> ROW_BITS);
+    let mut numbers: Vec<_> = earlier.flat_map(|pair| u64::try_from(pair[0] % (1 << ROW_BITS))).collect();
+    numbers.sort_unstable();
+    Ok(numbers)
 }
 
 async fn write(client: &Client, pairs: Vec<Pair>, written_count: u64) -> Result<u64> {

@@ -25,10 +25,6 @@ use crate::{
     units,
 };
 
-/// The most bytes of a key, and of a key with its value, that a store takes.
-const KEY_BYTES_MAX: usize = 8 << 10;
-const PAIR_BYTES_MAX: usize = (6 << 20) - 16;
-
 /// The verbs of a key.
 #[derive(clap::Subcommand)]
 pub enum Verb {

@@ -13,7 +13,7 @@ use client::{
 };
 use serde_json::json;
 
-use super::{PAIR_BYTES_MAX, delete_below};
+use super::delete_below;
 use crate::{
     Changing, Code, Context, Failure, Result,
     key_format::KeyFormat,
@@ -123,7 +123,7 @@ pub(super) async fn get(GetArgs { key: text, raw, key_format, reading }: GetArgs
 pub(super) async fn put(args: PutArgs) -> Result<Code> {
     let key = key_of(&args.key, args.key_format)?;
     let value = match &args.file {
-        Some(path) => read_value(path, PAIR_BYTES_MAX.saturating_sub(key.len()))?,
+        Some(path) => read_value(path, types::size::value_bytes_max(&key))?,
         None => bytes_of(&args.value.unwrap_or_default(), args.key_format)?,
     };
     let expected = expected(args.expect, args.key_format)?.or_else(|| args.if_absent.then_some(None));

@@ -1,24 +1,31 @@
 //! The files of `key export` and `key import` (docs/manual/keys.md). Both forms have the same fields.
 
 mod csv;
+mod fields;
 mod jsonl;
-mod lines;
 #[cfg(test)]
 mod tests;
 
 use std::io::{self, Read, Write};
 
-use base64::{Engine, engine::general_purpose::STANDARD};
-use client::{Bytes, Pair};
-use time::{OffsetDateTime, format_description::well_known::Rfc3339};
-use types::{StoredPair, WallTime};
+use client::{KeyMode, Pair};
+use types::{
+    StoredPair, WallTime,
+    size::{KEY_BYTES_MAX, value_bytes_max},
+};
 
-use self::{csv::CsvReader, lines::Lines};
-use super::{KEY_BYTES_MAX, PAIR_BYTES_MAX, single::parse_ttl};
-use crate::{Moment, key_format::KeyFormat, units};
+use self::{
+    csv::{CsvReader, Header},
+    jsonl::JsonReader,
+};
+use crate::{
+    Moment,
+    lines::{Flaw, Lines},
+    units,
+};
 
-/// The names of the fields, in the order of [`Fields`].
-const NAMES: [&str; 5] = ["key", "value", "expires_at", "ttl", "encoding"];
+/// The most lines above the header.
+const PREAMBLE_LINES_MAX: usize = 100;
 
 /// The last millisecond that RFC 3339 can write. A later expiry is exported as this one.
 const EXPIRY_MAX: u64 = 253_402_300_799_999;
@@ -35,13 +42,6 @@ pub(super) enum Format {
     Csv,
 }
 
-/// The reason for which a file cannot be imported.
-#[derive(Debug)]
-pub(super) struct Flaw {
-    pub(super) line: u64,
-    pub(super) cause: String,
-}
-
 /// One key of a file. It has an expiry, or a time to live, or neither.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Row {
@@ -49,13 +49,22 @@ pub(super) struct Row {
     ttl_seconds: u64,
 }
 
-/// The texts of a row, in the order of [`NAMES`].
+/// The texts of a row, in the order of [`fields::NAMES`].
 type Fields = [Option<String>; 5];
 
 pub(super) struct RowReader<R> {
     lines: Lines<R>,
-    /// `None` for JSON Lines.
-    csv: Option<Box<CsvReader>>,
+    parser: Parser,
+    /// The number of lines with text above the header, or above the first object.
+    pub(super) skipped_count: u64,
+    /// The number of rows so far, and the first line of the last one.
+    pub(super) count: u64,
+    pub(super) line: u64,
+}
+
+enum Parser {
+    Csv(Box<CsvReader>),
+    Json(JsonReader),
 }
 
 pub(super) struct RowWriter<W> {
@@ -65,24 +74,47 @@ pub(super) struct RowWriter<W> {
 }
 
 impl<R: Read> RowReader<R> {
-    /// Begins to read, in the form that the first line shows unless one is given.
+    /// Begins to read at the first header or object, as far as `format` allows either.
     pub(super) fn new(source: R, format: Option<Format>) -> Result<RowReader<R>, Flaw> {
-        let mut lines = Lines::new(source)?;
-        let shown = if lines.first_byte().is_none_or(|byte| b"{[".contains(&byte)) {
-            Format::Jsonl
-        } else {
-            Format::Csv
+        let (mut lines, mut above) = (Lines::new(source)?, Vec::<(u64, String)>::new());
+        let parser = loop {
+            let Some(text) = lines.read()?.filter(|_| above.len() < PREAMBLE_LINES_MAX) else {
+                let Some((line, text)) = above.first() else {
+                    break Parser::Json(JsonReader::new(String::new()));
+                };
+                return Err(Flaw { line: *line, cause: no_beginning(text, format).to_owned() });
+            };
+            let line = lines.number;
+            if format != Some(Format::Csv) && jsonl::begins(&text) {
+                break Parser::Json(JsonReader::new(text));
+            }
+            match Header::parse(&text).filter(|_| format != Some(Format::Jsonl)) {
+                Some(Ok(header)) => break Parser::Csv(Box::new(CsvReader::new(header))),
+                Some(Err(cause)) if !is_comment(&text) => return Err(Flaw { line, cause }),
+                _ if text.chars().all(|letter| is_blank(letter) || ",;|\"".contains(letter)) => {}
+                Some(Err(_)) | None => above.push((line, text)),
+            }
         };
-        let csv = (format.unwrap_or(shown) == Format::Csv).then(|| CsvReader::new(&mut lines)).transpose()?;
-        Ok(RowReader { lines, csv: csv.map(Box::new) })
+        let is_data =
+            |text: &str| !is_comment(text) && (csv::may_be_row(text) || text.trim_end().ends_with('}'));
+        if let Some((line, _)) = above.iter().find(|(_, text)| is_data(text)) {
+            let cause = format!(
+                "it looks like data, which begins only in line {}: move it, or begin it with #",
+                lines.number
+            );
+            return Err(Flaw { line: *line, cause });
+        }
+        Ok(RowReader { lines, parser, skipped_count: above.len() as u64, count: 0, line: 0 })
     }
 
     pub(super) fn read(&mut self) -> Result<Option<Row>, Flaw> {
-        let read = match &mut self.csv {
-            Some(csv) => csv.read(&mut self.lines)?,
-            None => jsonl::read(&mut self.lines)?,
+        let read = match &mut self.parser {
+            Parser::Csv(csv) => csv.read(&mut self.lines)?,
+            Parser::Json(json) => json.read(&mut self.lines)?,
         };
-        read.map(|(line, fields)| Row::of(fields).map_err(|cause| Flaw { line, cause })).transpose()
+        let Some((line, fields)) = read else { return Ok(None) };
+        (self.count, self.line) = (self.count + 1, line);
+        Row::of(fields).map(Some).map_err(|cause| Flaw { line, cause })
     }
 }
 
@@ -106,30 +138,38 @@ impl<W: Write> RowWriter<W> {
 
 impl Row {
     fn of([key, value, expires_at, ttl, encoding]: Fields) -> Result<Row, String> {
-        let [expires_at, ttl, encoding] = [expires_at, ttl, encoding]
-            .map(|text| text.map(|text| text.trim().to_owned()).filter(|text| !text.is_empty()));
+        let [expires_at, ttl, encoding] =
+            [&expires_at, &ttl, &encoding].map(|text| fields::filled(text.as_deref()));
         let decode = |name: &str, text: Option<String>| {
             let text = text.ok_or_else(|| format!("there is no {name}"))?;
-            decode(text, encoding.as_deref()).map_err(|cause| format!("the {name} {cause}"))
+            fields::decode(text, encoding).map_err(|cause| format!("the {name} {cause}"))
         };
         let (key, value) = (decode("key", key)?, decode("value", value)?);
         if !(1..=KEY_BYTES_MAX).contains(&key.len()) {
             return Err(format!("the key has {} bytes, and may have 1 to {KEY_BYTES_MAX}", key.len()));
         }
-        if key.len() + value.len() > PAIR_BYTES_MAX {
-            return Err(format!(
-                "key and value have more than {} bytes",
-                units::count(PAIR_BYTES_MAX as u64)
-            ));
-        }
+
         if expires_at.is_some() && ttl.is_some() {
             return Err("there are both expires_at and ttl: keep one".to_owned());
         }
-        let ttl = ttl.map(|text| {
-            parse_ttl(&input::in_seconds(&text)).map_err(|cause| format!("ttl is {}: {cause}", quoted(&text)))
-        });
-        let expires = expires_at.map(|text| parse_expiry(&text)).transpose()?;
-        Ok(Row { pair: StoredPair { key, value, expires }, ttl_seconds: ttl.transpose()?.unwrap_or(0) })
+        let expires = expires_at.map(fields::parse_expiry).transpose()?;
+        let row = Row {
+            pair: StoredPair { key, value, expires },
+            ttl_seconds: ttl.map_or(Ok(0), fields::parse_ttl)?,
+        };
+        row.check(KeyMode::Raw).map(|()| row)
+    }
+
+    /// Returns the reason for which the stores of such a cluster would refuse the row.
+    pub(super) fn check(&self, key_mode: KeyMode) -> Result<(), String> {
+        let bytes_max = value_bytes_max(&key_mode.stored_bound(self.pair.key.clone()));
+        if self.pair.value.len() > bytes_max {
+            Err(format!("with this key a value has at most {} bytes", units::count(bytes_max as u64)))
+        } else if key_mode == KeyMode::Txn && (self.ttl_seconds > 0 || self.pair.expires.is_some()) {
+            Err("the file has values that expire, and those of transactions cannot: remove `expires_at` and `ttl`".to_owned())
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the write of the row; `None` if it has expired.
@@ -140,35 +180,26 @@ impl Row {
     }
 }
 
-/// Returns the place of a field. Case, and spaces or hyphens for underscores, make no difference.
-fn place_of(name: &str) -> Result<usize, String> {
-    let plain = name.trim().to_lowercase().replace([' ', '-'], "_");
-    NAMES
-        .iter()
-        .position(|known| *known == plain)
-        .ok_or_else(|| format!("{} is none of {}", quoted(name), NAMES.join(", ")))
+fn no_beginning(first_line: &str, format: Option<Format>) -> &'static str {
+    if first_line.contains('\0') {
+        "the file is binary data, and no text"
+    } else if first_line.starts_with('<') {
+        "the file is HTML or XML: save it as CSV"
+    } else if format == Some(Format::Jsonl) {
+        "it is no whole JSON object"
+    } else {
+        "no header names the columns key and value, between commas, semicolons, tabs or bars: begin the file with one"
+    }
 }
 
-fn decode(text: String, encoding: Option<&str>) -> Result<Bytes, String> {
-    let bytes = match encoding.map(str::to_lowercase).as_deref() {
-        None | Some("text") => Ok(text.into_bytes()),
-        Some("escaped") => KeyFormat::Text
-            .parse(&text)
-            .map_err(|_| r"has a backslash that is neither \\ nor \xNN".to_owned()),
-        Some("hex") => KeyFormat::Hex
-            .parse(text.trim())
-            .map_err(|_| "is no even number of hexadecimal digits".to_owned()),
-        Some("base64") => STANDARD.decode(text.trim()).map_err(|error| format!("is no Base64: {error}")),
-        Some(other) => Err(format!("has the encoding {}: write text, escaped, hex or base64", quoted(other))),
-    };
-    bytes.map(Bytes::from)
+/// Returns whether a character is a space or an invisible mark.
+fn is_blank(letter: char) -> bool {
+    letter.is_whitespace()
+        || matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
 }
 
-fn parse_expiry(text: &str) -> Result<WallTime, String> {
-    let time = OffsetDateTime::parse(text, &Rfc3339).map_err(|_| {
-        format!("expires_at is {}: write a time with its zone, such as 2030-01-31T12:00:00Z", quoted(text))
-    })?;
-    Ok(WallTime(u64::try_from(time.unix_timestamp_nanos() / 1_000_000).unwrap_or(0)))
+fn is_comment(line: &str) -> bool {
+    ["#", "// ", "-- "].into_iter().any(|start| line.trim_start_matches(is_blank).starts_with(start))
 }
 
 fn expiry_text(pair: &StoredPair) -> Option<String> {

@@ -34,12 +34,36 @@ fn awkward_pairs() -> Vec<StoredPair> {
         "\u{202e}".as_bytes(),
     ];
     let texts = (0..pieces.len().pow(3)).map(|at| [1, 17, 289].map(|step| pieces[at / step % 17]).concat());
+    // In other files these are refused.
+    let doubtful = [
+        "#a",
+        "// a",
+        "NULL",
+        "\\N",
+        "#N/A",
+        "1E+11",
+        "'a'",
+        "“a”",
+        "\u{feff}a",
+        "\u{200b}",
+        "\u{fffd}",
+        "(2 rows)",
+        ":::",
+        "───",
+    ];
+    let doubtful = doubtful.into_iter().map(|text| (text, text)).chain([
+        ("key", "value"),
+        ("value", "key"),
+        ("\u{feff}", ""),
+    ]);
+    let doubtful =
+        doubtful.rev().map(|(key, value)| StoredPair { key: key.into(), value: value.into(), expires: None });
     let pair = |(at, text): (u64, Vec<u8>)| {
         let expires = at.is_multiple_of(3).then_some(WallTime(1_900_000_000_000 + at));
         let key = if text.is_empty() || at.is_multiple_of(2) { b"k".to_vec() } else { text.clone() };
         StoredPair { key: key.into(), value: text.into(), expires }
     };
-    (0..).zip(texts).map(pair).collect()
+    doubtful.chain((0..).zip(texts).map(pair)).collect()
 }
 
 #[test]
@@ -76,7 +100,7 @@ fn files_as_people_save_them_have_the_same_rows() {
     };
     for file in [
         "key,value,ttl\na,\"x, \"\"y\"\"\",90\ngrün,C:\\new,\n",
-        "\u{feff}key,value,ttl\r\na,\"x, \"\"y\"\"\",90\r\ngrün,C:\\new",
+        "\u{feff}key,value,ttl\r\na,\"x, \"\"y\"\"\",90\r\ngrün,C:\\new,",
         "key,value,ttl\ra,\"x, \"\"y\"\"\",90\rgrün,C:\\new,\r",
         "sep=;\n\n;;;\nTTL;Value;KEY;\n1.5min;\"x, \"\"y\"\"\";a;\n\n;;;\n  \n;C:\\new;grün;\n\n",
         "\"Key\"\t\"Value\"\t\"ttl\"\tExpires At\na\tx, \"y\"\t90 s\ngrün\tC:\\new\t0\n",
@@ -92,9 +116,9 @@ fn files_as_people_save_them_have_the_same_rows() {
 fn a_flaw_is_named_with_its_line() {
     let long_key = format!("key,value\n{},v\n", "k".repeat(KEY_BYTES_MAX + 1));
     let endless = format!("key,value\na,\"{}", format!("{}\n", "x".repeat(1 << 20)).repeat(41));
-    let cases: [(&[u8], u64, &str); 21] = [
-        (b"\xff\xfek\0", 1, "UTF-16"),
-        (b"My keys\nkey,value\n", 1, "no header"),
+    let cases: [(&[u8], u64, &str); 19] = [
+        (b"\xff\xfek\0e", 1, "inside a character"),
+        (b"My keys\na,b\n", 1, "no header"),
         (b"\r\n\r\nkey,value,tll\r\n", 3, "\"tll\" is none of"),
         (b"key,value,Key\n", 1, "key twice"),
         (b"key,value\r\n\r\na,\"1\r\n2\"\r\nb,1,5\r\n", 5, "cell 3 has no name"),
@@ -104,13 +128,11 @@ fn a_flaw_is_named_with_its_line() {
         (b"key,value\na,\"v\nb,w\n", 2, "none closes it"),
         (endless.as_bytes(), 2, "none closes it"),
         (b"key,value\na,\"v\" w\n", 2, "out of place"),
-        (b"key,value\na,v\rb,w\n", 2, "out of place"),
         (b"key, value\na, v\n", 2, "padding"),
         (b"key,value\na,gr\xfcn\n", 2, "not in UTF-8"),
         (b"key,value,expires_at\na,v,01/02/2030\n", 2, "with its zone"),
         (b"key,value,expires_at,ttl\na,v,2030-01-02T00:00:00Z,5\n", 2, "keep one"),
         (b"key,value,ttl\na,v,-5\n", 2, "ttl is \"-5\""),
-        (b"[{\"key\":\"a\",\"value\":\"v\"}]", 1, "one object on each line"),
         (b"{\"key\":\"a\",\"value\":\"v\"}\n\n{\"key\":\"a\",", 3, "no whole JSON object"),
         (b"{\"key\":\"a\",\"value\":1.0}", 1, "value is no string"),
         (b"{\"key\":\"a\",\"value\":\"!\",\"encoding\":\"base64\"}", 1, "is no Base64"),
@@ -118,5 +140,149 @@ fn a_flaw_is_named_with_its_line() {
     for (file, line, cause) in cases {
         let flaw = read(file).expect_err(cause);
         assert!(flaw.line == line && flaw.cause.contains(cause), "{cause}: {flaw:?}");
+    }
+}
+
+#[test]
+fn no_cut_export_gives_a_row_that_it_did_not_have() {
+    let pairs: Vec<_> = awkward_pairs().into_iter().step_by(97).collect();
+    for file in [Format::Jsonl, Format::Csv].map(|format| export(format, &pairs)) {
+        for (len, rows) in (0..file.len()).filter_map(|len| Some((len, read(&file[..len]).ok()?))) {
+            assert!(rows.iter().map(|row| &row.pair).eq(&pairs[..rows.len()]), "{len} bytes");
+        }
+    }
+}
+
+#[test]
+fn a_file_with_one_meaning_is_read_in_any_unicode_and_with_any_line_ends() {
+    let clean = read("key,value\na,1\nb,😀\n".as_bytes()).expect("it is clean");
+    for file in [
+        "Our keys, as of today\nSource:,staging\nkey,value\na,1\nb,😀",
+        "Report of 2030,\n,\nKeys,Values,\na,1,\nb,😀,\n\x1a",
+        "#TYPE System.Management.Automation.PSCustomObject\n\"Key\",\"Value\"\n\"a\",\"1\"\n\"b\",\"😀\"\n",
+        "key|value|TTL (seconds)|expiresAt\n# a remark\na|1|NULL|\\N\nb|😀||never\n(2 rows)\n",
+        "# key,value\n---------\na,1,\nb,😀,\n",
+        "key,value,expires_at,encoding\na,1,,\n\u{feff}key,value,expires_at,encoding\nb,😀,,UTF-8\n",
+        "key,value,encoding\n0x61,\\x31,Hexadecimal\nYg==,\"8J+Y\ngA==\",Base-64\n",
+        "[\n  {\n    \"key\": \"a\",\n    \"value\": \"1\"\n  },\n  {\"key\": \"b\", \"value\": \"😀\"}\n]\n",
+        "Our keys\n{\"key\":\"a\",\"value\":\"1\"}\u{feff}{\"key\":\"b\",\"value\":\"😀\"}\n// the end\n",
+    ] {
+        for text in ["\n", "\r\n", "\r", "\r\r\n"].map(|end| format!("\u{feff}{}", file.replace('\n', end))) {
+            let forms: [Vec<u8>; 5] = [
+                text.clone().into(),
+                text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+                text.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(),
+                text.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(),
+            ];
+            for form in forms {
+                assert_eq!(
+                    read(&form).unwrap_or_else(|flaw| panic!("{text:?}: {flaw:?}")),
+                    clean,
+                    "{text:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_time_is_read_as_programs_write_it() {
+    for text in [
+        "2030-01-31t12:00:00z",
+        "2030-01-31 12:00:00+00",
+        "2030-01-31 12:00 UTC",
+        "2030-01-31 13:00:00 +0100 CET",
+        "2030-01-31 07:00:00.0000000 -05:00",
+        "2030/01/31 13:00:00 GMT+01:00",
+        "2030-01-31T13:00+01:00[Europe/Paris]",
+        "20300131T120000Z",
+        "2030/1/31 3:0:0 -09:00",
+        "Thu, 31 Jan 2030 12:00:00 GMT",
+        "/Date(1896091200000)/",
+    ] {
+        assert_eq!(fields::parse_expiry(text), Ok(WallTime(1_896_091_200_000)), "{text}");
+    }
+    for text in [
+        "2030-01-31",
+        "2030-01-31 12:00",
+        "2030-01-31 12:00 CST",
+        "2030-01-31 12.30 UTC",
+        "2030-01-31 01:00 PM Z",
+        "01/02/2030 12:00Z",
+        "0001-01-01T00:00:00Z",
+    ] {
+        assert!(fields::parse_expiry(text).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn a_cell_in_doubt_is_refused_unless_it_has_quotes() {
+    for text in [
+        " a",
+        "a\u{a0}",
+        "\u{feff}a",
+        "a\u{200b}",
+        "a\0",
+        "\u{fffd}",
+        "NULL",
+        "\\N",
+        "#N/A",
+        "1.2E+11",
+        "'a'",
+        "“a”",
+    ] {
+        assert_eq!(read(format!("key,value\nk,{text}\n").as_bytes()).expect_err(text).line, 2);
+        assert_eq!(read(format!("key,value\nk,\"{text}\"\n").as_bytes()).expect(text)[0].pair.value, text);
+    }
+    for text in [
+        "86.400",
+        "1.000 s",
+        "8.64E+04",
+        "1896091200",
+        "1896091200000",
+        "20300131",
+        "20300131120000",
+        "000",
+        "0.041666667",
+        "1,5",
+        "01:00:00",
+    ] {
+        assert!(fields::parse_ttl(text).is_err(), "{text}");
+    }
+    assert_eq!(
+        ["60.0", "1896091200s", "3153600000"].map(fields::parse_ttl),
+        [60, 1_896_091_200, 3_153_600_000].map(Ok)
+    );
+}
+
+#[test]
+fn a_line_in_doubt_is_refused() {
+    for (file, line, cause) in [
+        ("key,value\na,1\nKEY,VALUE\n", 3, "second header"),
+        ("\"key\",\"value\"\n\u{feff}\"key\",\"value\"\n", 2, "second header"),
+        ("key,value,ttl\nvalue,key,ttl\n", 2, "second header"),
+        ("a,1\nb,2\nkey,value\nz,3\n", 1, "looks like data"),
+        ("key,value\n---,-----\n", 2, "rule"),
+        (" key | value\n-----+------\n a   | 1\n", 3, "padding"),
+        ("key,value\n#a,1\n", 2, "comment"),
+        ("key,value,ttl\na,1,5\nb,12", 3, "may be cut"),
+        ("key,value,ttl\nprice,1,50,\n", 2, "4 cells"),
+        ("key,value\na,1\nb,2,\n", 3, "3 cells"),
+        ("ue\":\"1\"}\n{\"key\":\"b\",\"value\":\"2\"}\n", 1, "looks like data"),
+        ("{\"key\":\"a\",\"value\":\"1\",\"key\":\"b\"}", 1, "key is there twice"),
+        ("[\n{\"key\":\"a\",\"value\":\"1\"},\n", 2, "is cut"),
+        ("key,value\na,1\nb\0,\x002\0\n", 3, "control character"),
+        ("a;1\n\nkey,value\nz,3\n", 1, "looks like data"),
+        ("key|value\nfile|a=1\n# its second line\n", 3, "comment"),
+        ("key,value\na,v\rb,w\n", 2, "carriage return"),
+        ("key,value,ttl\na,x\nprice,1,50\n", 3, "unlike the rows above"),
+        ("key,value\na,1\nTotal,1\n", 3, "sum"),
+        ("key,value,expires_at,encoding\r\na,#WERT!,,\r\n", 2, "spreadsheet"),
+        ("key,value,expires_at,encoding\na,NULL,NULL,NULL\n", 2, "missing"),
+        ("PK\x03\x04", 1, ".xlsx"),
+    ] {
+        let flaw = read(file.as_bytes()).expect_err(file);
+        assert!(flaw.line == line && flaw.cause.contains(cause), "{file:?}: {flaw:?}");
     }
 }

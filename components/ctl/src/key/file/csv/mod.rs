@@ -1,0 +1,162 @@
+//! CSV: the header, and the cells of rows. [`sense`] says whether they are what the author has meant.
+
+mod sense;
+mod write;
+
+use std::io::Read;
+
+use csv_core::{ReadRecordResult, ReaderBuilder};
+
+pub(super) use self::write::write;
+use super::{
+    Fields, Flaw,
+    fields::{KEY, NAMES, VALUE, place_of},
+    is_blank,
+};
+use crate::lines::{Lines, ROW_BYTES_MAX};
+
+const DELIMITERS: [u8; 4] = *b",;\t|";
+
+const EXPORT_HEADER: [&str; 4] = ["key", "value", "expires_at", "encoding"];
+
+/// The most cells of a row. A spreadsheet saves empty ones as far as any was ever used.
+const CELLS_MAX: usize = 16_384;
+
+pub(super) struct CsvReader {
+    parser: csv_core::Reader,
+    /// The end of each cell of a row.
+    ends: Vec<usize>,
+    header: Header,
+    /// The number of cells in the last row of data.
+    last_width: Option<usize>,
+}
+
+pub(super) struct Header {
+    delimiter: u8,
+    /// The field of each column; `None` for one without a name.
+    columns: Vec<Option<usize>>,
+    is_quoted: bool,
+    /// True if it has the names that `key export` writes.
+    is_export: bool,
+    terminator: String,
+}
+
+struct Cell {
+    text: String,
+    is_quoted: bool,
+}
+
+impl Header {
+    /// Returns `None` unless a line names the columns key and value.
+    pub(super) fn parse(line: &str) -> Option<Result<Header, String>> {
+        let (line, terminator) = line.split_at(line.trim_end_matches(['\r', '\n']).len());
+        DELIMITERS.into_iter().find_map(|delimiter| {
+            let names: Vec<_> = line.splitn(CELLS_MAX, char::from(delimiter)).collect();
+            let is_named = |name: &str| !name.chars().all(|letter| is_blank(letter) || letter == '"');
+            let places: Vec<_> = names
+                .iter()
+                .map(|name| is_named(name).then(|| place_of(name.trim_matches('"'))).transpose())
+                .collect();
+            let count = |place| places.iter().filter(|found| **found == Ok(Some(place))).count();
+            if count(KEY) == 0 || count(VALUE) == 0 {
+                return None;
+            }
+            if let Some(place) = (0..NAMES.len()).find(|place| count(*place) > 1) {
+                return Some(Err(format!("the header has {} twice", NAMES[place])));
+            }
+            let columns: Result<_, _> = places.into_iter().collect();
+            let (is_quoted, is_export) = (line.contains('"'), delimiter == b',' && names == EXPORT_HEADER);
+            let header = columns.map(|columns| Header {
+                delimiter,
+                columns,
+                is_quoted,
+                is_export,
+                terminator: terminator.to_owned(),
+            });
+            Some(header.map_err(|cause| format!("the column {cause}: remove or rename it")))
+        })
+    }
+}
+
+/// Returns whether a line above the header may be a row, as in a file that was sorted. A title is one cell, prose, or a label.
+pub(super) fn may_be_row(line: &str) -> bool {
+    let is_filled = |cell: &&str| !cell.is_empty() && !cell.starts_with(' ') && !cell.ends_with(':');
+    DELIMITERS.into_iter().any(|delimiter| {
+        let mut reader = csv::ReaderBuilder::new().delimiter(delimiter).from_reader(line.as_bytes());
+        reader.headers().is_ok_and(|cells| cells.iter().filter(is_filled).count() > 1)
+    })
+}
+
+impl CsvReader {
+    pub(super) fn new(header: Header) -> CsvReader {
+        let (mut parser, mut ends) =
+            (ReaderBuilder::new().delimiter(header.delimiter).build(), vec![0; CELLS_MAX]);
+        // The parser drops a byte order mark from its first input, where it would be a part of a key.
+        parser.read_record(b"\n", &mut [0], &mut ends);
+        CsvReader { parser, ends, header, last_width: None }
+    }
+
+    /// Returns the fields of the next row of data, with the number of its first line.
+    pub(super) fn read(&mut self, lines: &mut Lines<impl Read>) -> Result<Option<(u64, Fields)>, Flaw> {
+        while let Some(first) = lines.read()? {
+            if first.chars().all(is_blank) {
+                continue;
+            }
+            let line = lines.number;
+            let cells = self.cells(first, lines)?;
+            if let Some(fields) =
+                self.fields(cells, lines.is_terminated).map_err(|cause| Flaw { line, cause })?
+            {
+                return Ok(Some((line, fields)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the cells of the row that begins with the line `text`. A quoted cell may go on in further lines.
+    fn cells(&mut self, mut text: String, lines: &mut Lines<impl Read>) -> Result<Vec<Cell>, Flaw> {
+        let line = lines.number;
+        let flaw = |cause: &str| Flaw { line, cause: cause.to_owned() };
+        let (mut bytes, mut read_len, mut bytes_len, mut count) = (Vec::new(), 0, 0, 0);
+        loop {
+            bytes.resize(text.len() + 1, 0);
+            let (result, read, written, ended) = self.parser.read_record(
+                &text.as_bytes()[read_len..],
+                &mut bytes[bytes_len..],
+                &mut self.ends[count..],
+            );
+            (read_len, bytes_len, count) = (read_len + read, bytes_len + written, count + ended);
+            match result {
+                ReadRecordResult::Record | ReadRecordResult::End => break,
+                ReadRecordResult::OutputFull | ReadRecordResult::OutputEndsFull => {
+                    return Err(flaw("the row has too many cells"));
+                }
+                ReadRecordResult::InputEmpty => {
+                    let more = lines.read()?.filter(|more| text.len() + more.len() < ROW_BYTES_MAX);
+                    text += &more.ok_or_else(|| flaw("a quote opens a cell, and none closes it"))?;
+                }
+            }
+        }
+        if text.ends_with('\r') && self.header.terminator != "\r" {
+            return Err(flaw("a carriage return is out of place: end all lines alike, or quote its cell"));
+        }
+        let starts = [0].into_iter().chain(self.ends.iter().copied());
+        let texts = starts
+            .zip(&self.ends[..count])
+            .map(|(start, end)| String::from_utf8_lossy(&bytes[start..*end]).into_owned());
+        self.spelled(&text, texts)
+            .ok_or_else(|| flaw("a quote is out of place: quote the whole cell, and double each quote in it"))
+    }
+
+    /// Returns the cells, if a row is exactly these texts. The parser never fails: it would read `"a" b` as `a b`.
+    fn spelled(&self, mut row: &str, texts: impl Iterator<Item = String>) -> Option<Vec<Cell>> {
+        let mut cells = Vec::new();
+        for text in texts {
+            let quoted = row.starts_with('"').then(|| format!("\"{}\"", text.replace('"', "\"\"")));
+            row = row.strip_prefix(quoted.as_ref().unwrap_or(&text))?;
+            row = row.strip_prefix(char::from(self.header.delimiter)).unwrap_or(row);
+            cells.push(Cell { text, is_quoted: quoted.is_some() });
+        }
+        row.trim_matches(['\r', '\n']).is_empty().then_some(cells)
+    }
+}
