@@ -94,6 +94,29 @@ pub struct OpenRestore {
     /// The cluster of the backup.
     pub origin: String,
     pub range: KeyRange,
+    /// The fencing token of the command that may write: a timestamp of the cluster. Zero below cluster version 3.
+    pub owner: u64,
+}
+
+/// Placement's record of restores.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Restores {
+    pub open: Option<OpenRestore>,
+    /// The number of changes of `open` from cluster version 3 on.
+    pub revision: u64,
+}
+
+impl Restores {
+    /// Sets the open restore for a caller that has seen `seen_revision`. Returns false if another caller came first.
+    #[must_use]
+    pub fn compare_and_set(&mut self, seen_revision: u64, open: Option<OpenRestore>) -> bool {
+        let wanted = Restores { open, revision: seen_revision.saturating_add(1) };
+        let is_set = self.revision == seen_revision || *self == wanted;
+        if is_set {
+            *self = wanted;
+        }
+        is_set
+    }
 }
 
 impl CutStep {

@@ -36,7 +36,7 @@ mod version;
 
 pub use access::{AccessRole, Rights};
 pub use backup::{
-    CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, StoredPair,
+    CutReport, CutStep, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, Restores, StoredPair,
 };
 pub use balancing::{Balance, Balancing};
 pub use chain::Chain;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{
     Balance, Balancing, ClusterId, ClusterVersion, Feature, Incarnation, KeyRange, LastBackup, OpenRestore,
-    Region, Rights, StoreId, WallTime, memcomparable,
+    Region, Restores, Rights, StoreId, WallTime, memcomparable,
     txn::{SafePoints, Timestamp},
 };
 
@@ -121,6 +121,8 @@ pub struct ClusterSettings {
     pub backup_max_age: Duration,
     pub last_backup: Option<LastBackup>,
     pub restore: Option<Box<OpenRestore>>,
+    /// See [`Restores::revision`].
+    pub restore_revision: u64,
     /// `None`: the default. See [`ClusterSettings::version_life`].
     pub version_life: Option<Duration>,
     pub safe_points: Box<SafePoints>,
@@ -197,6 +199,11 @@ pub struct Drain {
 }
 
 impl ClusterSettings {
+    #[must_use]
+    pub fn restores(&self) -> Restores {
+        Restores { open: self.restore.as_deref().cloned(), revision: self.restore_revision }
+    }
+
     /// The name under which `changed` has the time at which the cluster version became active.
     pub const VERSION_CHANGE: &str = "cluster_version";
 

@@ -1,6 +1,6 @@
 //! The steps of a cut, and placement's records of backups and restores.
 
-use types::{CutReport, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, StoredPair};
+use types::{CutReport, LastBackup, LogEnd, OpenRestore, Page, PinRead, PinnedPeer, Restores, StoredPair};
 
 use crate::{admin, placement};
 
@@ -12,5 +12,6 @@ messages! {
     Page => admin::Page { pairs, next_key }
     StoredPair => admin::StoredPair { key, value, expires as expires_at_millis }
     LastBackup => placement::LastBackup { id, taken_at as taken_at_millis }
-    OpenRestore => placement::OpenRestore { backup_id, origin, range }
+    OpenRestore => placement::OpenRestore { backup_id, origin, range, owner }
+    Restores => placement::Restores { open, revision }
 }

@@ -137,6 +137,7 @@ impl From<ClusterSettings> for wire::SettingsRow {
             merge_after_millis: settings.merge_after.into_wire(),
             backup_max_age_millis: settings.backup_max_age.into_wire(),
             last_backup: settings.last_backup.map(Into::into),
+            restore_revision: settings.restore_revision,
             restore: settings.restore.map(|open| (*open).into()),
             version_life_millis: settings.version_life.into_wire(),
             safe_points: Some(*settings.safe_points).filter(is_set).map(Into::into),
@@ -201,6 +202,7 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             merge_after: Duration::from_millis(row.merge_after_millis),
             backup_max_age: Duration::from_millis(row.backup_max_age_millis),
             last_backup: row.last_backup.map(TryInto::try_into).transpose()?,
+            restore_revision: row.restore_revision,
             restore: row.restore.map(TryInto::try_into).transpose()?.map(Box::new),
             version_life: Field::from_wire(row.version_life_millis, "SettingsRow", "version_life_millis")?,
             safe_points: Box::new(row.safe_points.unwrap_or_default().into()),
@@ -253,6 +255,15 @@ mod tests {
 
     use super::*;
 
+    fn open_restore() -> types::OpenRestore {
+        types::OpenRestore {
+            owner: 7,
+            backup_id: "b".to_owned(),
+            origin: "7".to_owned(),
+            range: types::KeyRange::new("c", "d"),
+        }
+    }
+
     #[test]
     fn stores_and_settings_round_trip() {
         for state in [StoreState::Up, StoreState::Draining, StoreState::Removed] {
@@ -298,11 +309,8 @@ mod tests {
                 merge_after: Duration::from_secs(60),
                 backup_max_age: Duration::from_secs(80),
                 last_backup: Some(types::LastBackup { id: "a".to_owned(), taken_at: WallTime(5) }),
-                restore: Some(Box::new(types::OpenRestore {
-                    backup_id: "b".to_owned(),
-                    origin: "7".to_owned(),
-                    range: types::KeyRange::new("c", "d"),
-                })),
+                restore_revision: 3,
+                restore: Some(Box::new(open_restore())),
                 version_life: Some(Duration::from_secs(50)),
                 safe_points: Box::new(types::txn::SafePoints {
                     txn: types::txn::Timestamp(8),

@@ -73,6 +73,7 @@ fn describe(call: Call) -> (&'static str, String, String) {
             | LeaderCall::GetAllStores(_)
             | LeaderCall::Rehearse(_)
             | LeaderCall::ReportWait(_)
+            | LeaderCall::GetRestores(_)
             | LeaderCall::VerifyRegion(_)
             | LeaderCall::ListOperations(_),
         ) => unsigned("Question", String::new()),

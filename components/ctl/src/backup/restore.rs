@@ -47,7 +47,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let (repository, manifest) = args.place.find(args.id).await?;
     let cluster = Cluster::connect(&args.changing.endpoints).await?;
     let (backup_id, origin) = (manifest.id.to_string(), manifest.origin.cluster_id.clone());
-    let open = OpenRestore { backup_id, origin, range: stored(range, cluster.settings.key_mode) };
+    let open = OpenRestore { backup_id, origin, range: stored(range, cluster.settings.key_mode), owner: 0 };
     let is_resumed = check_cluster(&cluster, &manifest, &open)?;
     let first_key = if is_resumed { None } else { first_key(&cluster, &open.range).await? };
     if let Some(key) = first_key.as_ref().filter(|_| !args.replace) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use types::{
     Balancing, ClusterSettings, ClusterVersion, Epoch, KeyRange, LastBackup, OpenRestore, Region, RegionId,
-    RegionRoute, Rights, StoreId, StoreRecord, StoreState, StoreStatus, WallTime,
+    RegionRoute, Restores, Rights, StoreId, StoreRecord, StoreState, StoreStatus, WallTime,
     txn::{self, SafePoints},
 };
 
@@ -131,6 +131,7 @@ calls! {
         SetStoreState(SetStoreState) => (),
         RetireLostStore(RetireLostStore) => (),
         ChangeSettings(ChangeSettings) => (),
+        GetRestores(GetRestores) => Box<Restores>,
         FinalizeUpgrade(FinalizeUpgrade) => (),
         Rehearse(Rehearse) => (),
         CancelOperation(CancelOperation) => (),
@@ -150,6 +151,7 @@ impl LeaderCall {
             | LeaderCall::ScanPage(_)
             | LeaderCall::GetStore(_)
             | LeaderCall::GetAllStores(_)
+            | LeaderCall::GetRestores(_)
             | LeaderCall::Rehearse(_)
             | LeaderCall::ReportWait(_)
             | LeaderCall::ListOperations(_) => false,
@@ -262,6 +264,10 @@ pub struct GetAllStores {
     pub has_removed: bool,
 }
 
+/// A request for the record of restores. It passes through the log, so a deposed leader cannot answer it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GetRestores {}
+
 impl GetAllStores {
     pub(super) fn includes(self, record: &StoreRecord) -> bool {
         self.has_removed || record.state != StoreState::Removed
@@ -330,6 +336,8 @@ pub struct ChangeSettings {
     pub begun_restore: Option<Box<OpenRestore>>,
     /// Placement ignores it unless this restore is open.
     pub ended_restore: Option<Box<OpenRestore>>,
+    /// With this, `begun_restore` replaces the open restore by [`Restores::compare_and_set`].
+    pub seen_restore_revision: Option<u64>,
     /// The time for which transactions can read a version after it was replaced.
     pub version_life: Option<Duration>,
     /// The number of voters of a region.

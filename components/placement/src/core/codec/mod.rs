@@ -17,9 +17,9 @@ use super::{
     api::{self, ScatterRequest, Timestamp},
     ask::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, Found,
-        GetAllStores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints, RegisterStore,
-        Registered, ReportWait, RetireLostStore, ScanPage, Scattered, SetStoreState, SplitRegions,
-        Verification, VerifyRegion,
+        GetAllStores, GetRestores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints,
+        RegisterStore, Registered, ReportWait, RetireLostStore, ScanPage, Scattered, SetStoreState,
+        SplitRegions, Verification, VerifyRegion,
     },
     protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport, Traffic},
 };
@@ -31,6 +31,7 @@ proto::messages! {
     Found => wire::GetRegionResponse { route as region, next as current }
     ScanPage => wire::ScanRegions { range, limit }
     GetAllStores => wire::GetAllStores { has_removed }
+    GetRestores => wire::GetRestores {}
     GetStore => wire::GetStore { store_id }
     RegisterStore => wire::RegisterStore { record as store }
     Registered => wire::RegisterStoreResponse { store_id if is_set, settings, stores if have_ids }
@@ -45,7 +46,7 @@ proto::messages! {
     ChangeSettings => wire::ChangeSettings {
         is_balancing, replace_after as replace_after_millis, session_life as session_life_millis,
         merge_after as merge_after_millis, leader_zones, grant, expected_revision, author,
-        backup_max_age as backup_max_age_millis, last_backup, begun_restore, ended_restore,
+        backup_max_age as backup_max_age_millis, last_backup, begun_restore, ended_restore, seen_restore_revision,
         version_life as version_life_millis, voter_count, balance_by, scrub_every as scrub_every_millis,
     }
     MoveSafePoints => wire::MoveSafePoints { txn, gc, service, service_ts, service_life as service_life_millis }
@@ -157,6 +158,7 @@ placement_leader_calls! {
     MoveSafePoints as MoveSafePoints,
     ReportWait as ReportWait => ReportWaitResponse { is_deadlock },
     VerifyRegion as VerifyRegion,
+    GetRestores as GetRestores,
 }
 
 fn report_from(mut report: wire::StoreReport) -> Result<StoreReport> {

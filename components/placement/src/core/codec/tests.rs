@@ -70,7 +70,9 @@ pub(super) fn settings() -> ClusterSettings {
         merge_after: Duration::from_secs(60),
         backup_max_age: Duration::from_secs(80),
         last_backup: Some(types::LastBackup { id: "a".to_owned(), taken_at: WallTime(5) }),
+        restore_revision: 3,
         restore: Some(Box::new(types::OpenRestore {
+            owner: 7,
             backup_id: "b".to_owned(),
             origin: "7".to_owned(),
             range: types::KeyRange::new("c", "d"),
@@ -246,6 +248,7 @@ fn requests_come_back() {
         SetStoreState { store_id: StoreId(4), state: StoreState::Draining, author: "ada".into() }.into(),
         ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() }.into(),
         Rehearse::ChangeSettings(ChangeSettings::default()).into(),
+        GetRestores {}.into(),
         Rehearse::ChangeRegion(ChangeRequest::new(RegionId(3), RegionChange::Merge(RegionId(4)))).into(),
         ChangeSettings {
             leader_zones: Some(Vec::new()),
@@ -261,6 +264,7 @@ fn requests_come_back() {
             last_backup: settings().last_backup,
             begun_restore: settings().restore,
             ended_restore: Some(Box::default()),
+            seen_restore_revision: Some(0),
             is_balancing: None,
             replace_after: Some(Duration::from_secs(60)),
             session_life: Some(Duration::from_secs(400)),
@@ -362,6 +366,7 @@ pub(super) fn responses() -> Vec<Response> {
         }),
         LeaderAnswer::SetStoreState(()),
         LeaderAnswer::ChangeSettings(()),
+        LeaderAnswer::GetRestores(Box::new(settings().restores())),
         LeaderAnswer::Rehearse(()),
         LeaderAnswer::CancelOperation(()),
         LeaderAnswer::RetireLostStore(()),

@@ -88,6 +88,7 @@ impl Serving {
             | LeaderCall::RetireLostStore(_)
             | LeaderCall::FinalizeUpgrade(_)
             | LeaderCall::MoveSafePoints(_)
+            | LeaderCall::GetRestores(_)
             | LeaderCall::CancelOperation(_) => return self.enqueue(Some(caller), call).map(|()| None),
         };
         Ok(Some(answer))

@@ -67,7 +67,8 @@ pub(super) fn changed(
     }
     let mut new = old.clone();
     new.grants.extend(ask.grant.clone());
-    record_backups(&mut new, &ask)?;
+    set(&mut new.last_backup, ask.last_backup.clone().map(Some));
+    record_restore(&mut new, &ask)?;
     let changes = [
         ("balancing", set(&mut new.is_balancing, ask.is_balancing)),
         ("replace_after", set(&mut new.replace_after, ask.replace_after)),
@@ -106,18 +107,36 @@ pub(super) fn changed(
     Ok(new)
 }
 
-/// Notes a complete backup, and the beginning or the end of a restore.
-fn record_backups(settings: &mut ClusterSettings, ask: &ChangeSettings) -> Result<(), Error> {
-    if ask.last_backup.is_some() {
-        settings.last_backup.clone_from(&ask.last_backup);
-    }
-    settings.restore.take_if(|open| ask.ended_restore.as_ref() == Some(open));
-    match &ask.begun_restore {
-        Some(begun) if settings.restore.get_or_insert_with(|| begun.clone()) != begun => {
-            Err(Error::Invalid("another restore has not ended: `sheaf status` names it".to_owned()))
+/// Notes the beginning of a restore, a new owner, or the end.
+fn record_restore(settings: &mut ClusterSettings, ask: &ChangeSettings) -> Result<(), Error> {
+    let refused = |text: &str| Err(Error::Invalid(text.to_owned()));
+    let (mut restores, begun) = (settings.restores(), ask.begun_restore.as_deref().cloned());
+    let has_owners = settings.cluster_version.has(Feature::RestoreOwners);
+    let has_owner = restores.open.iter().chain(&begun).any(|open| open.owner > 0);
+    match ask.seen_restore_revision {
+        Some(_) if !has_owners => {
+            return refused("this needs cluster version 3: run `sheaf upgrade finalize`");
         }
-        Some(_) | None => Ok(()),
+        Some(seen) => {
+            if !restores.compare_and_set(seen, begun) {
+                return refused("another command has begun or ended a restore: look at `sheaf status`");
+            }
+        }
+        None if begun.is_none() && ask.ended_restore.is_none() => {}
+        // Such a caller would not fence the owner.
+        None if has_owner => {
+            return refused("the restore has an owner: use a binary that knows cluster version 3");
+        }
+        None => {
+            restores.open.take_if(|open| ask.ended_restore.as_deref() == Some(open));
+            if begun.is_some_and(|begun| *restores.open.get_or_insert_with(|| begun.clone()) != begun) {
+                return refused("another restore has not ended: `sheaf status` names it");
+            }
+            restores.revision += u64::from(has_owners && restores != settings.restores());
+        }
     }
+    (settings.restore, settings.restore_revision) = (restores.open.map(Box::new), restores.revision);
+    Ok(())
 }
 
 /// Refuses settings and records that an older binary would drop, or that are too large for the row.
@@ -195,6 +214,43 @@ mod tests {
         assert!(revoke(&first, "ada", "bob", Some(0)).is_err());
         assert!(revoke(&first, "carol", "bob", Some(0)).is_err(), "the revision alone refuses it");
         assert_eq!(revoke(&first, "bob", "ada", Some(0)), Ok(first), "a retry succeeds, and changes nothing");
+    }
+
+    #[test]
+    fn only_a_caller_that_has_seen_the_last_change_replaces_an_owner() -> Result<(), Error> {
+        let restore = |owner| Some(Box::new(types::OpenRestore { owner, ..Default::default() }));
+        let change = |settings: &ClusterSettings, seen_restore_revision, begun_restore| {
+            let ask = ChangeSettings {
+                begun_restore,
+                ended_restore: restore(0),
+                seen_restore_revision,
+                ..Default::default()
+            };
+            changed(settings, ask, WallTime(1))
+        };
+        let at =
+            |feature: Feature| ClusterSettings { cluster_version: feature.since(), ..Default::default() };
+        assert!(
+            [Some(0), None]
+                .iter()
+                .all(|seen| change(&at(Feature::BackupRecords), *seen, restore(5)).is_err())
+        );
+        let first = change(&at(Feature::RestoreOwners), Some(0), restore(5))?;
+        assert_eq!(change(&first, Some(0), restore(5))?, first, "a retry changes nothing");
+        assert!(change(&first, Some(0), restore(6)).is_err() && change(&first, None, None).is_err());
+        let ended = change(&change(&first, Some(1), restore(6))?, Some(2), None)?;
+        assert_eq!(ended.restores(), types::Restores { open: None, revision: 3 });
+        assert!(
+            change(&ended, Some(1), None).is_err(),
+            "the former owner learns that it has not ended the restore"
+        );
+        assert!(change(&ended, Some(0), restore(5)).is_err(), "a late beginning opens nothing");
+        assert_eq!(
+            change(&ended, None, restore(0))?.restore_revision,
+            4,
+            "others notice a restore without an owner"
+        );
+        Ok(())
     }
 
     #[test]

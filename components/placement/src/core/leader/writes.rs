@@ -34,6 +34,7 @@ impl Serving {
             | LeaderCall::RetireLostStore(_)
             | LeaderCall::SetStoreState(_)
             | LeaderCall::ChangeSettings(_)
+            | LeaderCall::GetRestores(_)
             | LeaderCall::FinalizeUpgrade(_)
             | LeaderCall::MoveSafePoints(_)
                 if txn.changes_status() =>
@@ -55,6 +56,10 @@ impl Serving {
             LeaderCall::ChangeSettings(ask) => {
                 txn.add(Row::Settings(settings::changed(&self.settings, ask.clone(), self.now.wall)?));
                 LeaderAnswer::ChangeSettings(())
+            }
+            LeaderCall::GetRestores(_) => {
+                txn.add(Row::Settings(self.settings.clone()));
+                LeaderAnswer::GetRestores(Box::new(self.settings.restores()))
             }
             LeaderCall::MoveSafePoints(ask) => {
                 LeaderAnswer::MoveSafePoints(self.draft_safe_points(ask, txn)?)
