@@ -7,23 +7,24 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures::{
     StreamExt, TryStreamExt,
     future::{Either, select},
     stream,
 };
-use types::{Instant, KeyRange, StoredPair, WallTime};
+use types::{Instant, KeyMode, KeyRange, StoredPair, WallTime};
 
 use crate::{
     BackupId, Error, Guarantee, Manifest, Objects, Origin, Progress, Repository, Result, Stores,
-    cut::{Cut, Piece},
+    cut::{Cut, Piece, check_whole},
+    error::unless_damaged,
     limits::{CONCURRENCY, CUTS_LOST_MAX, RENEW_INTERVAL},
     repository::{
-        CUT, MANIFEST, STARTED,
+        CUT, MANIFEST,
         chunk::{self, Content},
+        claim::{Claim, Holder},
         manifest::{Chunk, Range},
-        name_of, object,
+        name_of,
     },
 };
 
@@ -77,15 +78,22 @@ impl<O: Objects> Repository<O> {
         progress: &Progress,
     ) -> Result<Created> {
         let (id, is_resumed) = self.plan_backup(options).await?;
-        self.objects.put(&name_of(id, STARTED), Bytes::new()).await?;
+        let revision = check_whole(stores, &KeyRange::ALL).await?.revision;
+        // A second `started` would hide that a pruning has dropped the backup, and is about to delete its chunks.
+        if !is_resumed {
+            self.put_started(id).await?;
+        }
+        // One timestamp gives transactions their instant, so no write has to wait.
+        let kind =
+            if options.origin.keys == KeyMode::Txn.name() { Guarantee::PerRegion } else { options.guarantee };
         // B3: from here on no chunk is pruned.
         let base = if options.is_full { None } else { self.newest_manifest().await? };
         let upload = Upload::new(self, stores, id, options, progress, base).await?;
-        let (mut kept, mut lost_count) = (self.living_cut(stores, id, options.guarantee).await?, 0);
+        let (mut kept, mut lost_count) = (self.living_cut(stores, id, kind).await?, 0);
         let (cut, ranges) = loop {
             let cut = match kept.take() {
                 Some(cut) => cut,
-                None => Cut::take(stores, &KeyRange::ALL, options.guarantee).await?,
+                None => Cut::take_whole(stores, &KeyRange::ALL, kind).await?,
             };
             self.put_json(id, CUT, &cut).await?;
             match upload.copy(&cut).await {
@@ -95,11 +103,15 @@ impl<O: Objects> Repository<O> {
             }
             cut.unpin(stores).await;
         };
-        let Cut { guarantee, taken_at_millis, held_millis, ts, .. } = cut;
+        let (&Cut { taken_at_millis, held_millis, ts, .. }, guarantee) = (&cut, options.guarantee);
         let (origin, timestamp) = (options.origin.clone(), (ts > 0).then(|| ts.to_string()));
         let manifest = Manifest { id, origin, guarantee, taken_at_millis, held_millis, timestamp, ranges };
-        self.finish(&manifest).await?;
+        self.finish(&manifest, stores.draw_pin_id()).await?;
         cut.unpin(stores).await;
+        if let Ok(cluster_id) = options.origin.cluster_id.parse() {
+            // An abandoned restore knows no repository. The backup is complete without this.
+            drop(self.release_claims(cluster_id, revision).await);
+        }
         Ok(Created { manifest, is_resumed, uploaded_bytes: upload.uploaded_bytes.get() })
     }
 
@@ -114,14 +126,22 @@ impl<O: Objects> Repository<O> {
         let listing = self.list().await?;
         Ok(match (listing.complete.last().copied(), listing.unfinished.last().copied()) {
             (newest, Some(id)) if newest < Some(id) => (id, true),
-            (newest, Some(_) | None) => (BackupId::after(newest, options.now), false),
+            (newest, Some(_) | None) => {
+                // A pruning may still be deleting the chunks of a backup that is gone, so its id is not free.
+                let uploader = self.chunks().await?.pop_last().and_then(|(name, _)| Chunk::uploader(&name));
+                (BackupId::after(newest.max(uploader), options.now), false)
+            }
         })
     }
 
-    /// Returns the newest manifest, unless it is damaged: that must not prevent the next backup.
+    /// Returns the newest manifest that is sound. Damage must neither prevent the next backup nor let another cluster in.
     async fn newest_manifest(&self) -> Result<Option<Manifest>> {
-        let Some(id) = self.list().await?.complete.pop_last() else { return Ok(None) };
-        unless_damaged(self.manifest(id).await)
+        for id in self.list().await?.complete.into_iter().rev() {
+            if let Some(manifest) = unless_damaged(self.manifest(id).await)? {
+                return Ok(Some(manifest));
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the cut of an interrupted command, if the stores still have it.
@@ -141,22 +161,26 @@ impl<O: Objects> Repository<O> {
     }
 
     /// Writes the manifest, by B1.
-    async fn finish(&self, manifest: &Manifest) -> Result<()> {
+    async fn finish(&self, manifest: &Manifest, number: u64) -> Result<()> {
         let id = manifest.id;
         manifest.check(id).expect("a cut covers all keys");
-        let sizes = self.chunks().await?;
-        if !self.list().await?.unfinished.contains(&id) {
-            return Err(Error::Overtaken(id));
+        let claim = Claim { id, holder: Holder::Create, number };
+        self.put_json(id, &claim.to_string(), manifest).await?;
+        let mut is_own = self.list().await?.unfinished.contains(&id);
+        if is_own {
+            manifest.check_sizes(&self.chunks().await?)?;
+            self.put_json(id, MANIFEST, manifest).await?;
+            // A pruning drops the claim once a newer backup is sound.
+            is_own = self.list().await?.claims.contains(&claim);
+            if !is_own {
+                self.objects.delete(&name_of(id, MANIFEST)).await?;
+            }
         }
-        if let Some(chunk) =
-            manifest.chunks().find(|chunk| sizes.get(&chunk.name()) != Some(&chunk.object_bytes))
-        {
-            return Err(Error::damaged(&chunk.name(), "has vanished or changed during the backup"));
+        // The result stands without this, and pruning removes these objects too.
+        for name in [claim.name(), name_of(id, CUT)] {
+            drop(self.objects.delete(&name).await);
         }
-        self.put_json(id, MANIFEST, manifest).await?;
-        // The backup is complete without this, and pruning removes the object too.
-        drop(self.objects.delete(&name_of(id, CUT)).await);
-        Ok(())
+        if is_own { Ok(()) } else { Err(Error::Overtaken(id)) }
     }
 }
 
@@ -172,7 +196,7 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
     ) -> Result<Upload<'a, O, S>> {
         let (mut sizes, mut ranges) =
             (repository.chunks().await?, base.map(|base| base.ranges).unwrap_or_default());
-        let exists = |chunk: &Chunk| sizes.get(&chunk.name()) == Some(&chunk.object_bytes);
+        let exists = |chunk: &Chunk| chunk.is_among(&sizes);
         let chunks = ranges.iter().flat_map(|range| &range.chunks).filter(|chunk| exists(chunk));
         let chunks = chunks.map(|chunk| (chunk.sha256.clone(), chunk.clone())).collect();
         ranges.retain(|range| range.chunks.iter().all(exists));
@@ -220,7 +244,7 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
         while let Some(start_key) = next_key {
             let page = cut.read(self.stores, piece, KeyRange { start_key, ..piece.range.clone() }).await?;
             for pair in &page.pairs {
-                if content.push(pair) {
+                if content.push(pair, self.repository.key.as_ref()) {
                     chunks.push(self.store(std::mem::take(&mut content)).await?);
                 }
             }
@@ -239,11 +263,11 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
     /// Uploads a chunk, unless the repository has it.
     async fn store(&self, content: Content) -> Result<Chunk> {
         let Content { bytes, first_key, pair_count, data_bytes } = content;
-        let sha256 = chunk::hash(&bytes);
+        let sha256 = chunk::hash(&bytes, self.repository.key.as_ref());
         if let Some(known) = self.chunks.borrow().get(&sha256) {
             return Ok(known.clone());
         }
-        let object = object::seal(&bytes);
+        let object = self.repository.seal(&Chunk::name_of(self.id, &sha256), &bytes);
         let chunk = Chunk {
             backup: self.id,
             sha256,
@@ -253,7 +277,7 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
             object_bytes: object.len() as u64,
         };
         // Some servers leave a part of an object when they die.
-        if self.leftovers.get(&chunk.name()) != Some(&chunk.object_bytes) {
+        if !chunk.is_among(&self.leftovers) {
             self.repository.objects.put(&chunk.name(), object).await?;
             self.uploaded_bytes.update(|bytes| bytes + chunk.object_bytes);
         }
@@ -270,8 +294,4 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
         }
         self.progress.advance(bytes);
     }
-}
-
-fn unless_damaged<T>(read: Result<T>) -> Result<Option<T>> {
-    if matches!(read, Err(Error::Damaged { .. })) { Ok(None) } else { read.map(Some) }
 }

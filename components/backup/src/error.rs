@@ -1,9 +1,9 @@
 //! The errors of backups.
 
 use bytes::Bytes;
-use types::{RegionId, StoreId};
+use types::{OpenRestore, RegionId, StoreId};
 
-use crate::BackupId;
+use crate::{BackupId, KeyFlaw};
 
 /// The reason for which a procedure has ended early.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +38,28 @@ pub enum Error {
     OtherCluster(String),
     #[error("another command has finished or pruned backup {0}")]
     Overtaken(BackupId),
+    #[error(transparent)]
+    Key(#[from] KeyFlaw),
+    /// The repository lacks this backup, or has none at all.
+    #[error("there is no such complete backup")]
+    NoBackup(Option<BackupId>),
+    #[error("no backup is sound")]
+    NoSoundBackup,
+    #[error("backup {id} stays: {reason}")]
+    Needed { id: BackupId, reason: &'static str },
+    #[error("other commands keep changing the repository")]
+    Contended,
+    /// Keys that the procedure needs are incomplete, or belong to another restore.
+    #[error("the restore of backup {} has not ended", .0.backup_id)]
+    RestoreOpen(OpenRestore),
+    #[error("another command has begun, taken over or ended a restore")]
+    RestoreChanged,
+    /// The first key of a range that should have none.
+    #[error("the cluster has keys in the range")]
+    NotEmpty(Bytes),
+    /// The first key whose region has not taken a fence.
+    #[error("a region takes no write")]
+    NotFenced(Bytes),
     /// The cluster differs from the backup after a restore.
     #[error("a key {how}")]
     Differs { key: Bytes, how: &'static str },
@@ -53,4 +75,9 @@ impl Error {
     pub(crate) fn damaged(object: &str, cause: impl Into<String>) -> Error {
         Error::Damaged { object: object.to_owned(), cause: cause.into() }
     }
+}
+
+/// Returns `None` in place of damage.
+pub(crate) fn unless_damaged<T>(read: Result<T>) -> Result<Option<T>> {
+    if matches!(read, Err(Error::Damaged { .. })) { Ok(None) } else { read.map(Some) }
 }

@@ -10,7 +10,7 @@
 //! The procedures are futures over the [ports](Stores), and need no runtime. The command line gives them gRPC and S3, and the
 //! simulator polls the same code under its faults. The crate must not know sockets, files, clocks, or the inside of a store.
 //!
-//! Start reading at `cut/mod.rs`, then `repository/mod.rs` and `create.rs`.
+//! Start reading at `cut/mod.rs`, then `repository/mod.rs`, `create.rs` and `restore/mod.rs`.
 
 mod create;
 mod cut;
@@ -30,12 +30,18 @@ pub use self::{
     error::{Error, Result},
     ports::{Objects, Stores, Target},
     progress::Progress,
-    prune::{Pruned, Pruning, Retention},
+    prune::{Fate, Pruned, Pruning, Retention},
     repository::{
         Listing, Repository,
+        catalog::{Entry, State, Summary},
         id::BackupId,
+        key::{Key, KeyFlaw},
         manifest::{Manifest, Origin, Totals},
     },
-    restore::{RestoreOptions, Restored},
+    restore::{
+        Restore, RestoreOptions, abandon,
+        copy::Restored,
+        facts::{Facts, Tally},
+    },
     verify::{Damage, Verified},
 };

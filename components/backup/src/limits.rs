@@ -8,8 +8,15 @@ pub(crate) const CUT_ATTEMPTS_MAX: u32 = 10;
 /// The pause after the first invalid cut. It grows by as much with each further one, so all of them outlast an election.
 pub(crate) const CUT_PAUSE: Duration = Duration::from_millis(200);
 
-/// The longest wait for the writes under way. The rest of a store's hold is for the pin and its confirmation.
+/// The longest wait for the writes under way at one site. The rest of a store's hold is for the pin and its confirmation.
 pub(crate) const DRAIN_MAX: Duration = Duration::from_millis(130);
+
+/// The time by which that wait and the hold grow with each attempt. Stores may be far from each other, although near the command.
+pub(crate) const DRAIN_GROWTH: Duration = Duration::from_millis(30);
+
+/// The round trip that the fixed times allow for, and the longest one that lengthens a hold.
+pub(crate) const ROUND_TRIP_NEAR: Duration = Duration::from_millis(10);
+pub(crate) const ROUND_TRIP_MAX: Duration = Duration::from_millis(300);
 
 /// The interval at which the stores are asked for their writes under way.
 pub(crate) const DRAIN_POLL: Duration = Duration::from_millis(2);
@@ -57,3 +64,15 @@ pub(crate) const CLOCK_SKEW_MS: u64 = 2_000;
 
 /// The milliseconds by which a restored expiry may differ. A time to live counts from its write, which retries delay.
 pub(crate) const EXPIRY_DRIFT_MS: u64 = 120_000;
+
+/// The pause before a store is asked for its fences again.
+pub(crate) const FENCE_PAUSE: Duration = Duration::from_millis(200);
+
+/// The longest wait for the fences of a range. It outlasts elections, and a write to each of 100,000 regions.
+pub(crate) const FENCE_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// The time for which a restore counts the keys that it would delete. After it the count is a lower bound.
+pub(crate) const COUNT_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The attempts at reading all manifests while no other command changes their list.
+pub(crate) const SWEEP_ATTEMPTS_MAX: u32 = 10;

@@ -11,9 +11,9 @@ use std::{
 
 use bytes::Bytes;
 use types::{
-    CutReport, CutStep, Epoch, Index, Instant, KeyRange, LogEnd, LogPosition, Page, Pair, PeerId,
-    PeerIdentity, PeerRole, PinRead, PinnedPeer, Region, RegionId, StoreId, StoredPair, WallTime,
-    txn::Timestamp,
+    CutReport, CutStep, Epoch, Index, Instant, KeyRange, LogEnd, LogPosition, OpenRestore, Page, Pair,
+    PeerId, PeerIdentity, PeerRole, PinRead, PinnedPeer, Region, RegionId, Restores, StoreId, StoredPair,
+    WallTime, txn::Timestamp,
 };
 
 use crate::{Error, Objects, Result, Stores, Target};
@@ -28,13 +28,16 @@ pub type Pairs = BTreeMap<Bytes, StoredPair>;
 #[derive(Clone, Default)]
 pub struct MemObjects(pub Rc<RefCell<BTreeMap<String, Bytes>>>);
 
-/// A cluster of one store with one region.
+/// A cluster of one store with one region. Each request yields once, likewise.
 #[derive(Default)]
 pub struct MemCluster {
     pub pairs: RefCell<Pairs>,
     pub pins: RefCell<BTreeMap<u64, (Index, Pairs)>>,
     /// The time of both clocks. Only a sleep that ends moves it.
     pub now: Cell<Instant>,
+    pub restores: RefCell<Restores>,
+    /// The least owner that may write.
+    pub fence: Cell<u64>,
     applied: Cell<Index>,
     last_pin_id: Cell<u64>,
 }
@@ -81,7 +84,11 @@ impl MemCluster {
         WallTime(self.now.get().0 / 1_000_000)
     }
 
-    fn change(&self, change: impl FnOnce(&mut Pairs)) -> Result<()> {
+    async fn change(&self, owner: u64, change: impl FnOnce(&mut Pairs)) -> Result<()> {
+        yield_once().await;
+        if (1..self.fence.get()).contains(&owner) {
+            return Err(Error::port("the write is fenced"));
+        }
         self.applied.update(Index::next);
         change(&mut self.pairs.borrow_mut());
         Ok(())
@@ -93,16 +100,22 @@ impl Stores for MemCluster {
         ready(Ok(vec![ONLY_PEER.store_id]))
     }
 
+    async fn restores(&self) -> Result<Restores> {
+        yield_once().await;
+        Ok(self.restores.borrow().clone())
+    }
+
     fn settle(&self, _: &KeyRange) -> impl Future<Output = Result<Option<(KeyRange, Timestamp)>>> {
         ready(Ok(None))
     }
 
-    fn step(&self, _: StoreId, step: CutStep, pin_id: u64) -> impl Future<Output = Result<CutReport>> {
+    async fn step(&self, _: StoreId, step: CutStep, pin_id: u64) -> Result<CutReport> {
+        yield_once().await;
         let (mut pins, last_index) = (self.pins.borrow_mut(), self.applied.get());
         match step {
             CutStep::Pin => drop(pins.insert(pin_id, (last_index, self.pairs.borrow().clone()))),
             CutStep::Unpin => drop(pins.remove(&pin_id)),
-            CutStep::Look | CutStep::Hold | CutStep::Confirm | CutStep::Release => {}
+            CutStep::Look | CutStep::Hold(_) | CutStep::Confirm | CutStep::Release => {}
         }
         let peer = pins.get(&pin_id).map(|(index, _)| PinnedPeer {
             region: Region {
@@ -115,16 +128,17 @@ impl Stores for MemCluster {
             is_frozen: false,
             size_bytes: 0,
         });
-        ready(Ok(CutReport {
+        Ok(CutReport {
             wall: self.wall(),
             lagging_count: 0,
             has_pin: peer.is_some(),
             log_ends: vec![LogEnd { region_id: RegionId::FIRST, peer_id: ONLY_PEER.id, last_index }],
             peers: peer.into_iter().collect(),
-        }))
+        })
     }
 
-    fn read(&self, _: StoreId, read: PinRead) -> impl Future<Output = Result<Page>> {
+    async fn read(&self, _: StoreId, read: PinRead) -> Result<Page> {
+        yield_once().await;
         let page = self.pins.borrow().get(&read.pin_id).map(|(_, pairs)| {
             let from = pairs.range(read.range.start_key.clone()..).map(|(_, pair)| pair.clone());
             let mut rest = from.take_while(|pair| read.range.contains_key(&pair.key));
@@ -133,7 +147,7 @@ impl Stores for MemCluster {
                 next_key: rest.next().map(|pair| pair.key),
             }
         });
-        ready(page.ok_or_else(|| Error::port("there is no such pin")))
+        page.ok_or_else(|| Error::port("there is no such pin"))
     }
 
     fn now(&self) -> Instant {
@@ -153,22 +167,44 @@ impl Stores for MemCluster {
 }
 
 impl Target for MemCluster {
+    fn check(&self, _: &StoredPair) -> Result<()> {
+        Ok(())
+    }
+
+    async fn draw_owner(&self) -> Result<u64> {
+        yield_once().await;
+        Ok(self.draw_pin_id())
+    }
+
+    async fn record(&self, seen: &Restores, open: Option<OpenRestore>) -> Result<Restores> {
+        yield_once().await;
+        let mut restores = self.restores.borrow_mut();
+        restores
+            .compare_and_set(seen.revision, open)
+            .then(|| restores.clone())
+            .ok_or_else(|| Error::port("the record has changed"))
+    }
+
+    async fn fence(&self, _: StoreId, range: &KeyRange, least_owner: u64) -> Result<Vec<KeyRange>> {
+        yield_once().await;
+        self.fence.update(|fence| fence.max(least_owner));
+        Ok(vec![range.clone()])
+    }
+
     /// The only region stays whole.
     fn split(&self, _: Vec<Bytes>) -> impl Future<Output = Result<()>> {
         ready(Ok(()))
     }
 
-    async fn put(&self, pairs: Vec<Pair>) -> Result<()> {
-        yield_once().await;
+    async fn put(&self, restore: &OpenRestore, pairs: Vec<Pair>) -> Result<()> {
         let stored = pairs.into_iter().map(|Pair { key, value, ttl_seconds }| {
             let expires = (ttl_seconds > 0).then(|| WallTime(self.wall().0 + 1_000 * ttl_seconds));
             (key.clone(), StoredPair { key, value, expires })
         });
-        self.change(|pairs| pairs.extend(stored))
+        self.change(restore.owner, |pairs| pairs.extend(stored)).await
     }
 
-    async fn delete(&self, range: KeyRange) -> Result<()> {
-        yield_once().await;
-        self.change(|pairs| pairs.retain(|key, _| !range.contains_key(key)))
+    async fn delete(&self, restore: &OpenRestore, range: KeyRange) -> Result<()> {
+        self.change(restore.owner, |pairs| pairs.retain(|key, _| !range.contains_key(key))).await
     }
 }

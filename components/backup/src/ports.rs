@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use types::{CutReport, CutStep, Instant, KeyRange, Page, Pair, PinRead, StoreId, txn::Timestamp};
+use types::{
+    CutReport, CutStep, Instant, KeyRange, OpenRestore, Page, Pair, PinRead, Restores, StoreId, StoredPair,
+    txn::Timestamp,
+};
 
 use crate::Result;
 
@@ -26,6 +29,9 @@ pub trait Stores {
     /// Returns the stores that are not removed.
     fn find(&self) -> impl Future<Output = Result<Vec<StoreId>>>;
 
+    /// Returns placement's record, with every change that it has acknowledged.
+    fn restores(&self) -> impl Future<Output = Result<Restores>>;
+
     /// Returns the keys of transactions in a range, if there can be some, with a new timestamp. No transaction that commits up to
     /// that timestamp has a lock there any more.
     fn settle(&self, range: &KeyRange) -> impl Future<Output = Result<Option<(KeyRange, Timestamp)>>>;
@@ -38,16 +44,33 @@ pub trait Stores {
 
     fn sleep(&self, time: Duration) -> impl Future<Output = ()>;
 
-    /// Returns a number that no other command has for a pin.
+    /// Returns a number that no other command has, for a pin or a claim.
     fn draw_pin_id(&self) -> u64;
 }
 
 /// The cluster that a restore writes. Keys are in their stored form, and each write happens once.
 pub trait Target {
+    /// Fails if the stores would refuse a pair.
+    fn check(&self, pair: &StoredPair) -> Result<()>;
+
+    /// Returns an owner above all earlier ones; zero if the cluster knows no owners.
+    fn draw_owner(&self) -> impl Future<Output = Result<u64>>;
+
+    /// Replaces the open restore, unless the record has changed since it was `seen`. Returns the new record.
+    fn record(&self, seen: &Restores, open: Option<OpenRestore>) -> impl Future<Output = Result<Restores>>;
+
+    /// Lets the regions of a range that one store leads refuse the writes of lower owners. Returns the keys of those that do.
+    fn fence(
+        &self,
+        store_id: StoreId,
+        range: &KeyRange,
+        least_owner: u64,
+    ) -> impl Future<Output = Result<Vec<KeyRange>>>;
+
     /// Lets regions begin at these keys, and spreads them over the stores.
     fn split(&self, keys: Vec<Bytes>) -> impl Future<Output = Result<()>>;
 
-    fn put(&self, pairs: Vec<Pair>) -> impl Future<Output = Result<()>>;
+    fn put(&self, restore: &OpenRestore, pairs: Vec<Pair>) -> impl Future<Output = Result<()>>;
 
-    fn delete(&self, range: KeyRange) -> impl Future<Output = Result<()>>;
+    fn delete(&self, restore: &OpenRestore, range: KeyRange) -> impl Future<Output = Result<()>>;
 }

@@ -1,98 +1,221 @@
 //! The removal of old backups, and of the chunks that only they have needed.
+//!
+//! A plan rests on the newest backup that it has read whole, and removes no sound one that is newer. So two prunings never
+//! remove each other's, and one of them stays.
 
-use std::time::Duration;
-
-use futures::{StreamExt, TryStreamExt, stream};
-use types::WallTime;
-
-use crate::{
-    BackupId, Error, Objects, Repository, Result,
-    limits::CONCURRENCY,
-    repository::{CUT, MANIFEST, STARTED, name_of},
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
 };
 
-/// The backups to keep: those that one of the rules names, and always the newest. Without a rule, all complete ones.
+use futures::{StreamExt, TryStreamExt, stream};
+use types::KeyRange;
+
+use crate::{
+    BackupId, Entry, Error, Listing, Objects, Progress, Repository, Result, State,
+    error::unless_damaged,
+    limits::{CONCURRENCY, SWEEP_ATTEMPTS_MAX},
+    repository::{
+        CUT, MANIFEST, STARTED,
+        claim::{Claim, Holder},
+        manifest::Chunk,
+        name_of,
+    },
+};
+
+/// The backups to keep: those that one of the rules names, and always the newest sound one. Without a rule, all with a manifest.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Retention {
+    /// Damaged backups do not count.
     pub last_count: Option<usize>,
-    /// The age before the newest backup. So neither a wrong clock nor a schedule that has stopped empties the repository.
+    /// The age before the newest sound backup. So neither a wrong clock nor a schedule that has stopped empties the repository.
     pub within: Option<Duration>,
+    /// A backup that goes, whatever the rules say.
+    pub removed: Option<BackupId>,
     /// True if the caller knows that no backup runs.
     pub drops_unfinished: bool,
+    /// True if the caller knows that no restore runs, or will be repeated.
+    pub forgets_restores: bool,
 }
 
-/// The plan of a pruning, the oldest backups first.
+/// The plan of a pruning.
 #[derive(Debug, Default)]
 pub struct Pruning {
-    pub kept: Vec<BackupId>,
-    pub removed: Vec<BackupId>,
-    /// The unfinished backups to remove.
-    pub dropped: Vec<BackupId>,
+    /// The oldest first.
+    pub backups: Vec<(Entry, Fate)>,
+    forgotten: Vec<Claim>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fate {
+    /// It stays as the newest sound backup. The plan has read it whole.
+    Verified,
+    Kept,
+    /// It stays for a restore into this cluster.
+    Restoring(u64),
+    /// It stays because no backup of another cluster replaces it.
+    Foreign,
+    Removed,
 }
 
 /// The result of a pruning.
 #[derive(Debug, Default)]
 pub struct Pruned {
+    /// The backups that a restore has claimed since the plan. They stay.
+    pub spared: Vec<BackupId>,
     pub chunk_count: u64,
     pub freed_bytes: u64,
     /// An unfinished backup, which may need any chunk. Then none was deleted.
     pub waits_for: Option<BackupId>,
+    /// The newest backup with a damaged manifest. The chunks stay that it may name, for a sound copy may turn up.
+    pub unreadable: Option<BackupId>,
+}
+
+impl Pruning {
+    pub fn with_fate(&self, fate: Fate) -> impl Iterator<Item = &Entry> {
+        self.backups.iter().filter(move |(_, own)| *own == fate).map(|(entry, _)| entry)
+    }
 }
 
 impl<O: Objects> Repository<O> {
     /// Chooses the backups to remove. It changes nothing.
-    pub async fn plan_pruning(&self, retention: Retention) -> Result<Pruning> {
-        let Retention { last_count, within, drops_unfinished } = retention;
-        let listing = self.list().await?;
-        let dropped = listing.unfinished.into_iter().filter(|_| drops_unfinished).collect();
-        let (mut pruning, mut newest_at) = (Pruning { dropped, ..Pruning::default() }, None);
-        for (age, id) in listing.complete.into_iter().rev().enumerate() {
-            let is_young = match within {
-                Some(within) => {
-                    let taken_at = self.taken_at(id).await?;
-                    u128::from(newest_at.get_or_insert(taken_at).0.saturating_sub(taken_at.0))
-                        <= within.as_millis()
-                }
-                None => last_count.is_none(),
-            };
-            let is_kept = is_young || age < last_count.unwrap_or(0).max(1);
-            if is_kept { &mut pruning.kept } else { &mut pruning.removed }.insert(0, id);
+    pub async fn plan_pruning(&self, retention: Retention, progress: &Progress) -> Result<Pruning> {
+        let claims = self.list().await?.claims.into_iter();
+        let forgotten =
+            claims.filter(|claim| retention.forgets_restores && claim.target().is_some()).collect();
+        let mut entries = self.catalog(None).await?;
+        if retention.removed.is_some_and(|id| entries.iter().all(|entry| entry.id != id)) {
+            return Err(Error::NoBackup(retention.removed));
         }
-        Ok(pruning)
+        let sound = self.newest_sound(&mut entries, progress).await?;
+        let (mut backups, mut newer_count) = (Vec::new(), 0);
+        for entry in entries.into_iter().rev() {
+            let fate = retention.fate(&entry, sound.as_ref(), newer_count)?;
+            newer_count += usize::from(entry.state == State::Complete && fate != Fate::Removed);
+            backups.insert(0, (entry, fate));
+        }
+        Ok(Pruning { backups, forgotten })
     }
 
-    /// Removes the backups of a plan, and then every chunk that no manifest names. It may be repeated after an interruption.
+    /// Removes the backups of a plan, and then every chunk that nothing names. It may be repeated after an interruption.
     pub async fn prune(&self, pruning: &Pruning) -> Result<Pruned> {
-        // The manifest goes last, so that a backup that is half removed never looks unfinished.
-        let own =
-            pruning.removed.iter().flat_map(|id| [CUT, STARTED, MANIFEST].map(|part| name_of(*id, part)));
-        for name in
-            own.chain(pruning.dropped.iter().flat_map(|id| [CUT, STARTED].map(|part| name_of(*id, part))))
-        {
-            self.objects.delete(&name).await?;
+        for claim in &pruning.forgotten {
+            self.objects.delete(&claim.name()).await?;
         }
-        // B3, in this order: the listing shows every backup that has uploaded one of these chunks, or has read a manifest that
-        // is gone.
-        let mut unused = self.chunks().await?;
-        let listing = self.list().await?;
-        if let Some(id) = listing.unfinished.first() {
-            return Ok(Pruned { waits_for: Some(*id), ..Pruned::default() });
-        }
-        for id in listing.complete {
-            for chunk in self.manifest(id).await?.chunks() {
-                unused.remove(&chunk.name());
+        let (listing, mut pruned) = (self.list().await?, Pruned::default());
+        for Entry { id, state, .. } in pruning.with_fate(Fate::Removed) {
+            if listing.restored_into(*id).is_some() {
+                pruned.spared.push(*id);
+                continue;
+            }
+            // The manifest goes last, so that a backup that is half removed never looks unfinished. One that was written
+            // since the plan stays.
+            for part in [CUT, STARTED].into_iter().chain((*state != State::Unfinished).then_some(MANIFEST)) {
+                self.objects.delete(&name_of(*id, part)).await?;
             }
         }
+        self.drop_late_claims(pruning.with_fate(Fate::Verified).next().map(|sound| sound.id)).await?;
+        let unused = self.unused_chunks(&mut pruned).await?;
         let deletions = stream::iter(unused.keys()).map(|name| self.objects.delete(name));
         deletions.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
-        Ok(Pruned { chunk_count: unused.len() as u64, freed_bytes: unused.values().sum(), waits_for: None })
+        Ok(Pruned { chunk_count: unused.len() as u64, freed_bytes: unused.values().sum(), ..pruned })
     }
 
-    /// Returns the time of a backup's cut. That of its id stands in if the manifest is damaged.
-    async fn taken_at(&self, id: BackupId) -> Result<WallTime> {
-        match self.manifest(id).await {
-            Err(Error::Damaged { .. }) => Ok(id.began()),
-            read => Ok(WallTime(read?.taken_at_millis)),
+    /// Reads backups from the newest on until one is sound, and marks the others. Returns `None` if none has a manifest.
+    async fn newest_sound(&self, entries: &mut [Entry], progress: &Progress) -> Result<Option<Entry>> {
+        for entry in entries.iter_mut().rev().filter(|entry| entry.state == State::Complete) {
+            let verified = self.verify(&[entry.id], &KeyRange::ALL, progress).await?;
+            if !verified.pruned.is_empty() {
+                return Err(Error::Overtaken(entry.id));
+            }
+            if verified.damage.is_empty() {
+                return Ok(Some(entry.clone()));
+            }
+            entry.state = State::Damaged;
         }
+        let damaged: BTreeSet<_> =
+            entries.iter().filter(|entry| entry.state == State::Damaged).map(|entry| entry.id).collect();
+        if damaged.is_empty() {
+            return Ok(None);
+        }
+        // Another pruning may have removed the sound one for a backup that is newer than these entries.
+        Err(if self.list().await?.complete == damaged { Error::NoSoundBackup } else { Error::Contended })
+    }
+
+    /// Deletes the claims of backups that were removed while they finished. Only behind a sound backup can nothing come to rest
+    /// on their late manifests.
+    async fn drop_late_claims(&self, sound_id: Option<BackupId>) -> Result<()> {
+        let Listing { complete, unfinished, claims } = self.list().await?;
+        let is_gone = |id| Some(id) < sound_id && !complete.contains(&id) && !unfinished.contains(&id);
+        for claim in claims.iter().filter(|claim| claim.holder == Holder::Create && is_gone(claim.id)) {
+            self.objects.delete(&claim.name()).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the names and sizes of the chunks that no backup needs, or ever will.
+    async fn unused_chunks(&self, pruned: &mut Pruned) -> Result<BTreeMap<String, u64>> {
+        for _ in 0..SWEEP_ATTEMPTS_MAX {
+            // B3, in this order: the listing shows every backup that has uploaded one of these chunks, or has read a manifest
+            // that is gone.
+            let (mut unused, listing) = (self.chunks().await?, self.list().await?);
+            (pruned.waits_for, pruned.unreadable) = (listing.unfinished.first().copied(), None);
+            if pruned.waits_for.is_some() {
+                return Ok(BTreeMap::new());
+            }
+            let mut keep = |chunk: &Chunk| _ = unused.remove(&chunk.name());
+            for id in &listing.complete {
+                match unless_damaged(self.manifest(*id).await)? {
+                    Some(manifest) => manifest.chunks().for_each(&mut keep),
+                    None => pruned.unreadable = Some(*id),
+                }
+            }
+            // A restore may run as another user, so its claim is read only in place of the manifest.
+            for claim in
+                listing.claims.iter().filter(|it| it.target().is_none() || !listing.complete.contains(&it.id))
+            {
+                self.claimed(*claim).await?.iter().flat_map(|manifest| manifest.chunks()).for_each(&mut keep);
+            }
+            // An object that has vanished meanwhile may have passed its chunks on to a new one.
+            if self.list().await? == listing {
+                unused.retain(|name, _| Chunk::uploader(name) > pruned.unreadable);
+                return Ok(unused);
+            }
+        }
+        Err(Error::Contended)
+    }
+}
+
+impl Retention {
+    /// Decides on a backup, of which `newer_count` complete ones stay. Fails if the caller has named one that must stay.
+    fn fate(self, entry: &Entry, sound: Option<&Entry>, newer_count: usize) -> Result<Fate> {
+        let is_named = self.removed == Some(entry.id);
+        let needed =
+            |fate, reason| if is_named { Err(Error::Needed { id: entry.id, reason }) } else { Ok(fate) };
+        let Some(sound) = sound.filter(|_| entry.state != State::Unfinished) else {
+            return Ok(if is_named || self.drops_unfinished { Fate::Removed } else { Fate::Kept });
+        };
+        let is_foreign =
+            entry.summary.iter().zip(&sound.summary).any(|(own, other)| own.cluster_id != other.cluster_id);
+        if entry.id == sound.id {
+            needed(Fate::Verified, "it is the newest sound one")
+        } else if !is_named && (entry.id > sound.id || self.keeps(entry, sound, newer_count)) {
+            Ok(Fate::Kept)
+        } else if let Some(cluster_id) = entry.restored_into.filter(|_| !self.forgets_restores) {
+            needed(Fate::Restoring(cluster_id), "a restore of it has not ended")
+        } else {
+            Ok(if is_foreign && !is_named { Fate::Foreign } else { Fate::Removed })
+        }
+    }
+
+    fn keeps(self, entry: &Entry, sound: &Entry, newer_count: usize) -> bool {
+        // The time of the id stands in if the manifest is damaged.
+        let taken_at = |entry: &Entry| {
+            entry.summary.as_ref().map_or_else(|| entry.id.began().0, |it| it.taken_at_millis)
+        };
+        let age = Duration::from_millis(taken_at(sound).saturating_sub(taken_at(entry)));
+        self.last_count.is_some_and(|count| newer_count < count)
+            || self.within.is_some_and(|within| age <= within)
+            || (self.last_count, self.within) == (None, None)
     }
 }

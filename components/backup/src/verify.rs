@@ -15,6 +15,8 @@ pub struct Verified {
     pub stored_bytes: u64,
     /// In the order of the objects' names.
     pub damage: Vec<Damage>,
+    /// The backups that were pruned during the check. They are neither sound nor damaged.
+    pub pruned: Vec<BackupId>,
 }
 
 /// An object that is missing, cut or changed.
@@ -50,7 +52,11 @@ impl<O: Objects> Repository<O> {
         });
         let found: Vec<_> = checks.buffered(CONCURRENCY).try_collect().await?;
         damage.extend(found.into_iter().flatten());
-        Ok(Verified { chunk_count, stored_bytes, damage })
+        let left = self.list().await?.complete;
+        damage.iter_mut().for_each(|damage| damage.backups.retain(|id| left.contains(id)));
+        damage.retain(|damage| !damage.backups.is_empty());
+        let pruned = ids.iter().copied().filter(|id| !left.contains(id)).collect();
+        Ok(Verified { chunk_count, stored_bytes, damage, pruned })
     }
 }
 

@@ -13,7 +13,7 @@ pub struct Changing {
     pub(crate) endpoints: Endpoints,
     /// Show what would happen, and do nothing.
     #[arg(long)]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
     /// Do it without a question. Needed where standard input is no terminal.
     #[arg(short, long, conflicts_with = "dry_run")]
     yes: bool,
@@ -41,6 +41,21 @@ impl Changing {
             return Ok(false);
         }
         ask_consent(consequences, self.yes).map(|()| true)
+    }
+
+    /// Returns false if the command will only show its consequences.
+    pub(crate) fn can_be_agreed(&self) -> bool {
+        !self.dry_run && (self.yes || stdin().is_terminal())
+    }
+
+    /// Asks like [`Changing::is_agreed`]. It warns of a danger, and at a terminal asks once more for that.
+    pub(crate) fn is_agreed_despite(&self, consequences: &str, danger: Option<&str>) -> Result<bool> {
+        let Some(danger) = danger else { return self.is_agreed(consequences) };
+        let is_agreed = self.is_agreed(&format!("{consequences}\nWARNING: {danger}"))?;
+        if is_agreed && !self.yes {
+            ask_consent(&format!("Once more: {danger}"), false)?;
+        }
+        Ok(is_agreed)
     }
 }
 

@@ -10,7 +10,7 @@ use proto::{
 use tokio::time::timeout;
 use tonic::{Response, Status, transport::Channel};
 
-use crate::{Code, Failure, Result};
+use crate::{Code, Failure, Result, request::patiently};
 
 /// The environment variable that names the stores to ask.
 pub const ENDPOINTS_VARIABLE: &str = "SHEAF_CLUSTER";
@@ -118,8 +118,11 @@ impl Context {
     }
 
     /// Returns a writer of keys in their stored form.
-    pub(crate) async fn loader(&self, key_mode: KeyMode) -> Result<Loader> {
-        Loader::connect(&self.addresses(), self.client_options(), key_mode).await.map_err(unreachable)
+    pub(crate) async fn loader(&self, key_mode: KeyMode, owner: u64) -> Result<Loader> {
+        // A client waits a second for its first answer, which a new connection over a slow link may exceed.
+        let connect =
+            async || Loader::connect_as(&self.addresses(), self.client_options(), key_mode, owner).await;
+        Box::pin(patiently("connect to the stores", connect)).await
     }
 
     fn client_options(&self) -> Options {

@@ -70,6 +70,10 @@ impl RangeArgs {
         Ok(KeyRange::new(parse(&self.from)?, parse(&self.to)?))
     }
 
+    pub(crate) fn has_empty_bound(&self) -> bool {
+        [&self.prefix, &self.from, &self.to].into_iter().flatten().any(String::is_empty)
+    }
+
     /// Returns the range, unless no key can lie in it.
     pub(crate) fn filled(&self, format: KeyFormat) -> crate::Result<KeyRange> {
         let range = self.range(format).map_err(|reason| Failure::new(Code::Usage, reason))?;

@@ -58,6 +58,7 @@ mod zones;
 use clap::Subcommand;
 
 pub use self::{
+    backup::KEY_FILE_VARIABLE,
     change::{Changing, ask_consent, print_dry_run},
     check::finding_kinds,
     console::{Question, View},

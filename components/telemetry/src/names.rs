@@ -85,7 +85,7 @@ metrics! {
     KV_PENDING_COMPACTION_BYTES = "sheaf_kv_pending_compaction_bytes", Gauge, [], "Estimate of the bytes that the KV engine's compactions still have to rewrite.";
     TRASH_BYTES = "sheaf_trash_bytes", Gauge, [], "Bytes of removed peers' data that the store keeps for an hour.";
 
-    BACKUP_HOLDS = "sheaf_backup_holds_total", Counter, [], "Attempts at the cut of a backup. Each keeps writes waiting for at most 200 ms.";
+    BACKUP_HOLDS = "sheaf_backup_holds_total", Counter, [], "Attempts at the cut of a backup. Each keeps writes waiting for at most 1.5 s.";
     BACKUP_LAST_SECONDS = "sheaf_backup_last_timestamp_seconds", Gauge, [], "Time that the cluster's last backup shows, in seconds since 1970; 0 if there is none.";
     BACKUP_OVERDUE = "sheaf_backup_overdue", Gauge, [], "Set to 1 if backup_max_age is set, and the last backup is older or missing.";
     BACKUP_PINS = "sheaf_backup_pins", Gauge, [], "Engine snapshots that the store keeps for backups, restores and exports.";

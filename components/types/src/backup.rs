@@ -11,8 +11,8 @@ use crate::{Index, KeyRange, LogPosition, Pair, PeerId, Region, RegionId, WallTi
 pub enum CutStep {
     /// Counts the peers that lag, and renews the pin.
     Look,
-    /// Stops the proposals of writes until `Release`, and at most for [`CutStep::HOLD_MAX`].
-    Hold,
+    /// Stops the proposals of writes until `Release`, and at most for this time, which the store keeps within its bounds.
+    Hold(Duration),
     /// Takes an engine snapshot, the pin.
     Pin,
     /// Reports the ends of the logs.
@@ -120,8 +120,10 @@ impl Restores {
 }
 
 impl CutStep {
-    /// The longest hold. It is shorter than the time for which a write may wait in its queue.
-    pub const HOLD_MAX: Duration = Duration::from_millis(200);
+    /// The time of a hold at one site, and of every hold in a binary of version 2.
+    pub const HOLD_MIN: Duration = Duration::from_millis(200);
+    /// The longest hold. It is shorter than the timeouts of clients.
+    pub const HOLD_MAX: Duration = Duration::from_millis(1_500);
 }
 
 impl Page {

@@ -57,9 +57,9 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     (ADMIN, &["RegisterStore"], Rule::Change(&[Store])),
     (INSPECT, &["GetVitals", "GetHistory", "ListEvents", "ListLocalOperations"], LOOK),
     (INSPECT, &["ListAudit", "ListLocks"], Rule::For(&[Operator, Store])),
-    (BACKUP, &["Hold", "Pin", "Unpin"], OPERATE),
+    (BACKUP, &["Hold", "Pin", "Unpin", "Fence"], OPERATE),
     // The line of `Pin` stands for all reads of that pin, which would else rotate every change out of the trail.
-    (BACKUP, &["Look", "Confirm", "Release", "ReadPin"], Rule::For(&[Operator])),
+    (BACKUP, &["Look", "Confirm", "Release", "ReadPin", "GetRestores"], Rule::For(&[Operator])),
     (RECOVERY, &["Plan", "Verify"], Rule::For(&[Operator])),
     (RECOVERY, &["Advance"], OPERATE),
     (RECOVERY, &["Survey"], Rule::For(&[Store])),

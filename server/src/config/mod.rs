@@ -224,7 +224,7 @@ fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<(String, String
     let known: Vec<String> = KEYS.iter().map(keys::Key::environment).collect();
     let is_unknown = |name: &String| {
         name.starts_with("SHEAF_")
-            && ![ENDPOINTS_VARIABLE, CERTS_VARIABLE].contains(&name.as_str())
+            && ![ENDPOINTS_VARIABLE, CERTS_VARIABLE, ctl::KEY_FILE_VARIABLE].contains(&name.as_str())
             && !known.contains(name)
     };
     let nearest = |name: &str| known.iter().min_by_key(|known| value::distance(name, known)).cloned();

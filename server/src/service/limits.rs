@@ -65,3 +65,9 @@ pub(crate) const HEALTH_BYTES_MAX: usize = 1_024;
 
 /// The most addresses that an operator introduces in one call. Each costs a connection.
 pub(crate) const INTRODUCED_MAX: usize = 128;
+
+/// The regions that a store fences at a time. They share the rounds of its log.
+pub(crate) const FENCES_MAX: usize = 512;
+
+/// The longest wait for the fence of one region. The command asks again for the keys that are left.
+pub(crate) const FENCE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,13 +1,17 @@
 //! A cluster with transactions: versions, locks, a rollback and a safe point. It also has an open restore and a quarantine.
 
-use std::{collections::BTreeMap, fs, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CommitMode, KeyMode, Loader, Pair, TxnOptions, core::txn::Cluster as _};
 use proto::pdpb::{RequestHeader, UpdateServiceGcSafePointRequest, pd_client::PdClient};
+use proto::placement::ChangeSettings;
 use tests::{Cluster, Golden, Options, eventually, flip_in_file, noise};
-use types::memcomparable::encode_key;
 use types::txn::{LockKeys, Mutation, Prewrite, Rollback, TxnCommand};
+use types::{
+    KeyRange, OpenRestore,
+    memcomparable::{encode_key, encode_range},
+};
 
 use crate::{TIMEOUT, back_up, use_settings};
 
@@ -99,26 +103,23 @@ async fn leave_locks(client: &Client, golden: &mut Golden, name: &str) -> Result
     Ok(())
 }
 
-/// Lets a restore fail at damaged chunks.
+/// Leaves a restore open, as a command does that is killed.
 async fn leave_restore(cluster: &Cluster, client: &Client, prefix: &str) -> Result<()> {
     let mut txn = client.begin_transaction(Golden::txn_options()).await?;
     txn.delete(prefix.to_owned());
     txn.commit().await?;
-    let (repository, mut chunks) = (Golden::repository(cluster), Vec::new());
-    for backup in fs::read_dir(format!("{repository}/chunks"))? {
-        for chunk in fs::read_dir(backup?.path())? {
-            let path = chunk?.path();
-            let bytes = fs::read(&path)?;
-            fs::write(&path, vec![0; bytes.len()])?;
-            chunks.push((path, bytes));
-        }
-    }
-    let prefix = prefix.as_bytes().escape_ascii();
-    cluster.sheaf(&format!("backup restore {repository} --prefix {prefix} --yes"), 1).await?;
+    let mut range = KeyRange::with_prefix(prefix.as_bytes());
+    encode_range(&mut range);
+    let open = OpenRestore { range, owner: client.timestamp().await?.0, ..OpenRestore::default() };
+    let begin = ChangeSettings {
+        begun_restore: Some(open.into()),
+        seen_restore_revision: Some(0),
+        ..ChangeSettings::default()
+    };
+    cluster.operate(async |mut admin| admin.change_settings(begin.clone()).await).await?;
     let is_open =
         async || cluster.json("status", 0).await?["restore"].as_object().map(drop).context("there is none");
-    eventually("an open restore", TIMEOUT, is_open).await?;
-    chunks.into_iter().try_for_each(|(path, bytes)| Ok(fs::write(path, bytes)?))
+    eventually("an open restore", TIMEOUT, is_open).await
 }
 
 /// Kills all stores while the last one has a peer in quarantine.

@@ -10,16 +10,26 @@ use super::*;
 const KEY_ID: &str = "the-id-of-the-test";
 const SECRET: &str = "the-secret-of-the-test";
 
-/// A server on loopback that keeps the bucket `vault` in a folder.
+/// A server on loopback that keeps the bucket `vault` in a folder. It has a private CA.
 struct Server {
     folder: TempDir,
     address: String,
     process: Option<Child>,
+    /// The folder of a CA, and of the certificate `bucket`.
+    certs: TempDir,
 }
 
 impl Server {
     async fn new() -> Result<Server> {
-        let mut server = Server { folder: TempDir::new()?, address: tests::free_address()?, process: None };
+        let mut server = Server {
+            folder: TempDir::new()?,
+            address: tests::free_address()?,
+            process: None,
+            certs: TempDir::new()?,
+        };
+        for line in ["ca", "store bucket --hosts 127.0.0.1"] {
+            alone(&format!("cert {line} --dir {}", server.certs.path().display()), 0).await?;
+        }
         fs::create_dir(server.folder.path().join("vault"))?;
         server.start().await?;
         Ok(server)
@@ -37,6 +47,7 @@ impl Server {
             "--auth-key",
             &format!("{KEY_ID},{SECRET}"),
         ]);
+        command.current_dir(self.certs.path().join("bucket")).args(["--cert", "tls.crt", "--key", "tls.key"]);
         self.process =
             Some(command.arg(self.folder.path()).stderr(Stdio::null()).kill_on_drop(true).spawn()?);
         eventually("the server", TIMEOUT, async || Ok(TcpStream::connect(&self.address).await.map(drop)?))
@@ -50,8 +61,12 @@ impl Server {
     fn spawn(&self, cluster: &Cluster, line: &str, secret: &str) -> Result<Child> {
         let [addresses] = cluster_variable(cluster);
         let keys = [("AWS_ACCESS_KEY_ID", KEY_ID.to_owned()), ("AWS_SECRET_ACCESS_KEY", secret.to_owned())];
-        let line = format!("backup {line} s3://vault/prod/a --s3-endpoint http://{}", self.address);
-        spawn(&line, &[&keys[..], &[addresses]].concat())
+        let line = format!("backup {line} s3://vault/prod/a --s3-endpoint https://{}", self.address);
+        spawn(
+            &line,
+            &[&keys[..], &[addresses, ("AWS_CA_BUNDLE", format!("{}/ca.crt", self.certs.path().display()))]]
+                .concat(),
+        )
     }
 
     async fn run(&self, cluster: &Cluster, line: &str, code: i32) -> Result<Verb> {
@@ -102,7 +117,7 @@ async fn a_bucket_takes_every_verb_and_no_secret_leaves_the_command() -> Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_resumes_after_the_death_of_its_server_and_outlives_a_restart() -> Result<()> {
     let (mut server, source, target) = (Server::new().await?, filled(1).await?, start(1).await?);
-    let failing = server.spawn(&source, "create --rate 1MiB", SECRET)?;
+    let failing = server.spawn(&source, "create --rate 1MiB --s3-retry-for 2s", SECRET)?;
     await_chunk(server.repository()).await?;
     server.kill().await?;
     ensure!(end(failing, 1).await?.error.contains("could not write chunks/"));

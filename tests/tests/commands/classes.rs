@@ -50,7 +50,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Changes, "debug", &["bundle"]),
     (Class::Changes, "bench", &["clean"]),
     (Class::Creates, "", &["init"]),
-    (Class::Creates, "backup", &["create"]),
+    (Class::Creates, "backup", &["create", "keygen"]),
     (Class::Creates, "cert", &["ca", "store", "client", "operator", "reader"]),
     (Class::Measures, "bench", &["put", "get", "mixed", "load", "run", "sweep"]),
     (Class::Waits, "op", &["wait"]),

@@ -2,7 +2,7 @@
 //!
 //! | round | each store |
 //! | --- | --- |
-//! | `Hold` | stops proposing writes, for 200 ms at the most. The command polls until the writes under way are applied |
+//! | `Hold` | stops proposing writes, for a time that follows the round trips. The command polls until the writes under way are applied |
 //! | `Pin` | takes an engine snapshot |
 //! | `Confirm` | reports the end of each peer's log |
 //! | `Release` | proposes again, and lists the peers in its pin |
@@ -22,6 +22,8 @@
 //!
 //! The keys of transactions are read at one timestamp, which is [settled](Stores::settle) before the cut begins. So both kinds
 //! of cut have every version up to it, and no lock needs a look.
+//!
+//! A cut is [whole](Cut::take_whole) if no restore of its keys was open before it, and placement's record is the same after it.
 
 mod judge;
 pub(crate) mod reader;
@@ -35,13 +37,13 @@ use std::{
 
 use futures::future::{Either, join_all, select};
 use serde::{Deserialize, Serialize};
-use types::{CutReport, CutStep, KeyRange, Page, PinRead, RegionId, StoreId, txn::Timestamp};
+use types::{CutReport, CutStep, KeyRange, Page, PinRead, RegionId, Restores, StoreId, txn::Timestamp};
 
 use crate::{
     Error, Result, Stores,
     limits::{
-        APPLY_WAIT, CUT_ATTEMPTS_MAX, CUT_PAUSE, DRAIN_MAX, DRAIN_POLL, PIN_TIMEOUT, READ_PASSES, READ_PAUSE,
-        READ_TIMEOUT, STEP_TIMEOUT,
+        APPLY_WAIT, CUT_ATTEMPTS_MAX, CUT_PAUSE, DRAIN_GROWTH, DRAIN_MAX, DRAIN_POLL, PIN_TIMEOUT,
+        READ_PASSES, READ_PAUSE, READ_TIMEOUT, ROUND_TRIP_MAX, ROUND_TRIP_NEAR, STEP_TIMEOUT,
     },
     repository::encoded,
 };
@@ -102,6 +104,25 @@ struct Rounds<'a, S> {
 }
 
 impl Cut {
+    /// Takes a cut that covers `range` at a time at which no restore has left its keys incomplete.
+    pub(crate) async fn take_whole(
+        stores: &impl Stores,
+        range: &KeyRange,
+        guarantee: Guarantee,
+    ) -> Result<Cut> {
+        for _ in 0..CUT_ATTEMPTS_MAX {
+            let before = check_whole(stores, range).await?;
+            let cut = Cut::take(stores, range, guarantee).await?;
+            let after = stores.restores().await;
+            if after.as_ref().is_ok_and(|after| *after == before) {
+                return Ok(cut);
+            }
+            cut.unpin(stores).await;
+            after?;
+        }
+        Err(Error::RestoreChanged)
+    }
+
     /// Takes a cut that covers `range`.
     pub(crate) async fn take(stores: &impl Stores, range: &KeyRange, guarantee: Guarantee) -> Result<Cut> {
         let mut attempt = 1;
@@ -125,17 +146,21 @@ impl Cut {
         let settled = stores.settle(range).await?;
         let mut rounds = Rounds { stores, members: all.clone(), pin_id: stores.draw_pin_id() };
         rounds.drop_silent().await?;
+        let delay = rounds.measure_delay().await;
         let began = stores.now();
         let (pinned, confirmed, held) = match guarantee {
             Guarantee::OneInstant => {
-                rounds.hold().await;
-                let pinned = rounds.ask(CutStep::Pin, PIN_TIMEOUT * number).await;
+                // The hold and the writes under way take a round trip each, and so do the pin and its confirmation.
+                let slack = 2 * delay + DRAIN_GROWTH * (number - 1);
+                let hold = (CutStep::HOLD_MIN + slack + 2 * delay).min(CutStep::HOLD_MAX);
+                rounds.hold(hold, DRAIN_MAX + slack).await;
+                let pinned = rounds.ask(CutStep::Pin, PIN_TIMEOUT * number + delay).await;
                 let confirmed = rounds.ask(CutStep::Confirm, STEP_TIMEOUT).await;
-                (pinned, confirmed, stores.now().since(began).min(CutStep::HOLD_MAX))
+                (pinned, confirmed, stores.now().since(began).min(hold))
             }
             Guarantee::PerRegion => {
                 let confirmed = rounds.ask(CutStep::Confirm, STEP_TIMEOUT).await;
-                stores.sleep(APPLY_WAIT * number * number).await;
+                stores.sleep(APPLY_WAIT * number * number + delay).await;
                 (rounds.ask(CutStep::Pin, STEP_TIMEOUT).await, confirmed, Duration::ZERO)
             }
         };
@@ -227,10 +252,17 @@ impl<S: Stores> Rounds<'_, S> {
         failure.filter(|_| self.members.is_empty()).map_or(Ok(()), Err)
     }
 
-    /// Holds the writes, and waits until all peers have applied their logs.
-    async fn hold(&self) {
-        let end = self.stores.now() + DRAIN_MAX;
-        self.ask(CutStep::Hold, DRAIN_MAX).await;
+    /// Returns the time by which the slowest round trip exceeds one at a single site. The connections are open by now.
+    async fn measure_delay(&self) -> Duration {
+        let began = self.stores.now();
+        self.ask(CutStep::Look, ROUND_TRIP_MAX).await;
+        self.stores.now().since(began).min(ROUND_TRIP_MAX).saturating_sub(ROUND_TRIP_NEAR)
+    }
+
+    /// Holds the writes, and waits at most for `drain` until all peers have applied their logs.
+    async fn hold(&self, hold: Duration, drain: Duration) {
+        let end = self.stores.now() + drain;
+        self.ask(CutStep::Hold(hold), drain).await;
         while self.stores.now() < end {
             self.stores.sleep(DRAIN_POLL).await;
             let reports = self.ask(CutStep::Look, end.since(self.stores.now())).await;
@@ -252,6 +284,15 @@ impl<S: Stores> Rounds<'_, S> {
         };
         join_all(self.members.iter().map(call)).await
     }
+}
+
+/// Returns the record of restores, unless an open one has keys of `range`.
+pub(crate) async fn check_whole(stores: &impl Stores, range: &KeyRange) -> Result<Restores> {
+    let mut restores = stores.restores().await?;
+    restores
+        .open
+        .take_if(|open| open.range.overlaps(range))
+        .map_or(Ok(restores), |open| Err(Error::RestoreOpen(open)))
 }
 
 async fn within<T>(

@@ -14,18 +14,26 @@ use crate::{Error, Result, Stores, limits::CUTS_LOST_MAX};
 pub struct Reader<'a, S> {
     stores: &'a S,
     range: KeyRange,
+    /// False for a restore, which reads its own incomplete keys.
+    is_whole: bool,
     cut: Mutex<Option<Rc<Cut>>>,
     /// The stores' time at the last cut, with the instant here. The clock of this machine may be wrong.
     clock: Cell<Option<(WallTime, Instant)>>,
 }
 
 impl<'a, S: Stores> Reader<'a, S> {
+    /// Returns a reader that fails while a restore of its keys is open.
+    ///
     /// # Panics
     ///
     /// If the range is empty.
     pub fn new(stores: &'a S, range: KeyRange) -> Reader<'a, S> {
         assert!(!range.is_empty(), "a cut covers at least one key");
-        Reader { stores, range, cut: Mutex::default(), clock: Cell::default() }
+        Reader { stores, range, is_whole: true, cut: Mutex::default(), clock: Cell::default() }
+    }
+
+    pub(crate) fn of_restore(stores: &'a S, range: KeyRange) -> Reader<'a, S> {
+        Reader { is_whole: false, ..Reader::new(stores, range) }
     }
 
     /// Returns the first pairs of a part of the range that have not expired. A page may be empty although more follow.
@@ -87,7 +95,11 @@ impl<'a, S: Stores> Reader<'a, S> {
         if let Some(cut) = &*own {
             return Ok(Rc::clone(cut));
         }
-        let cut = Cut::take(self.stores, &self.range, Guarantee::PerRegion).await?;
+        let cut = if self.is_whole {
+            Box::pin(Cut::take_whole(self.stores, &self.range, Guarantee::PerRegion)).await?
+        } else {
+            Box::pin(Cut::take(self.stores, &self.range, Guarantee::PerRegion)).await?
+        };
         self.clock.set(Some((WallTime(cut.taken_at_millis), self.stores.now())));
         Ok(Rc::clone(own.insert(Rc::new(cut))))
     }

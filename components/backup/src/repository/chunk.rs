@@ -7,11 +7,17 @@
 //! | the lengths | the key as it is stored, and the value |
 
 use bytes::{Buf, BufMut, Bytes};
-use ring::digest::{SHA256, digest};
+use ring::{
+    digest::{SHA256, digest},
+    hmac,
+};
 use types::{StoredPair, WallTime};
-use xxhash_rust::xxh3::xxh3_64;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::limits::{CHUNK_BYTES_FULL, CHUNK_BYTES_MIN, CHUNK_BYTES_SPREAD};
+use crate::{
+    Key,
+    limits::{CHUNK_BYTES_FULL, CHUNK_BYTES_MIN, CHUNK_BYTES_SPREAD},
+};
 
 /// The content of a chunk that is being filled.
 #[derive(Default)]
@@ -26,7 +32,7 @@ pub(crate) struct Content {
 impl Content {
     /// Adds a pair. Returns whether the chunk ends with it. The hashes of the keys choose the ends, so a new or missing pair
     /// moves no end of a distant chunk.
-    pub(crate) fn push(&mut self, pair: &StoredPair) -> bool {
+    pub(crate) fn push(&mut self, pair: &StoredPair, key: Option<&Key>) -> bool {
         if self.pair_count == 0 {
             // A slice would keep its whole page in memory for as long as the manifest.
             self.first_key = Bytes::copy_from_slice(&pair.key);
@@ -40,7 +46,8 @@ impl Content {
         self.bytes.put_slice(&pair.value);
         self.pair_count += 1;
         self.data_bytes += pair.size_bytes();
-        let is_drawn = xxh3_64(&pair.key) % CHUNK_BYTES_SPREAD < (self.bytes.len() - before) as u64;
+        let hash = xxh3_64_with_seed(&pair.key, key.map_or(0, |key| key.seed));
+        let is_drawn = hash % CHUNK_BYTES_SPREAD < (self.bytes.len() - before) as u64;
         self.bytes.len() >= if is_drawn { CHUNK_BYTES_MIN } else { CHUNK_BYTES_FULL }
     }
 }
@@ -61,9 +68,13 @@ pub(crate) fn decode(content: &Bytes) -> Option<Vec<StoredPair>> {
     pairs.is_sorted_by(|left, right| left.key < right.key).then_some(pairs)
 }
 
-/// Returns the SHA-256 of a content, in hexadecimal digits.
-pub(crate) fn hash(content: &[u8]) -> String {
-    digest(&SHA256, content).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+/// Returns the SHA-256 of a content, or with a key its HMAC, in hexadecimal digits.
+pub(crate) fn hash(content: &[u8], key: Option<&Key>) -> String {
+    let digits = |hash: &[u8]| hash.iter().map(|byte| format!("{byte:02x}")).collect();
+    key.map_or_else(
+        || digits(digest(&SHA256, content).as_ref()),
+        |key| digits(hmac::sign(&key.names, content).as_ref()),
+    )
 }
 
 #[cfg(test)]
@@ -74,7 +85,7 @@ mod tests {
     fn the_format_does_not_change_and_a_cut_content_is_malformed() {
         let pair = StoredPair { key: "k".into(), value: "va".into(), expires: Some(WallTime(0x0102)) };
         let mut content = Content::default();
-        content.push(&pair);
+        content.push(&pair, None);
         assert_eq!(content.bytes, b"\0\0\0\x01\0\0\0\x02\0\0\0\0\0\0\x01\x02kva");
         let bytes = Bytes::from(content.bytes);
         assert_eq!(decode(&bytes), Some(vec![pair]));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use types::KeyRange;
 
 use super::encoded;
-use crate::{BackupId, Guarantee};
+use crate::{BackupId, Error, Guarantee};
 
 /// The description of a complete backup. It names all chunks, also those that earlier backups have uploaded.
 #[derive(Debug, Serialize, Deserialize)]
@@ -96,6 +96,12 @@ impl Manifest {
         self.ranges.iter().flat_map(|range| &range.chunks)
     }
 
+    /// Fails with the first chunk that `sizes` lacks, or has with another size.
+    pub(crate) fn check_sizes(&self, sizes: &BTreeMap<String, u64>) -> crate::Result<()> {
+        let lacking = self.chunks().find(|chunk| !chunk.is_among(sizes));
+        lacking.map_or(Ok(()), |chunk| Err(Error::damaged(&chunk.name(), "is missing, or has another size")))
+    }
+
     /// Divides `range` into spans without a gap, each with the chunk that has all of its pairs. The span before the first
     /// chunk has none.
     pub(crate) fn spans(&self, range: &KeyRange) -> Vec<(KeyRange, Option<&Chunk>)> {
@@ -127,7 +133,7 @@ impl Manifest {
             Err("has a gap between its ranges".to_owned())
         } else if !self.ranges.iter().all(is_inside)
             || !self.chunks().is_sorted_by(|left, right| left.first_key < right.first_key)
-            || !self.chunks().all(|chunk| Chunk::is_name(&chunk.name()))
+            || !self.chunks().all(|chunk| Chunk::uploader(&chunk.name()).is_some())
         {
             Err("has malformed chunks".to_owned())
         } else {
@@ -145,10 +151,13 @@ impl Chunk {
         format!("chunks/{backup}/{sha256}")
     }
 
-    pub(crate) fn is_name(name: &str) -> bool {
-        let ["chunks", id, sha256] = name.split('/').collect::<Vec<_>>()[..] else { return false };
-        id.parse::<BackupId>().is_ok()
-            && sha256.len() == 64
-            && sha256.bytes().all(|byte| byte.is_ascii_hexdigit())
+    pub(crate) fn is_among(&self, sizes: &BTreeMap<String, u64>) -> bool {
+        sizes.get(&self.name()) == Some(&self.object_bytes)
+    }
+
+    /// Returns the backup in the name of a chunk; `None` if it is no such name.
+    pub(crate) fn uploader(name: &str) -> Option<BackupId> {
+        let ["chunks", id, sha256] = name.split('/').collect::<Vec<_>>()[..] else { return None };
+        id.parse().ok().filter(|_| sha256.len() == 64 && sha256.bytes().all(|byte| byte.is_ascii_hexdigit()))
     }
 }

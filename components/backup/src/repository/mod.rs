@@ -1,20 +1,24 @@
 //! The repository: the objects of all backups of one cluster (docs/internals/backup.md).
 //!
 //! ```text
-//!  backups/ID/started    backups/ID/cut    backups/ID/manifest    chunks/ID/SHA256
+//!  backups/ID/started    backups/ID/cut    backups/ID/manifest    backups/ID/CLAIM    chunks/ID/SHA256
 //! ```
 //!
-//! - **B1** The manifest is written last, and only if all its chunks exist and its ranges have no gap.
-//! - **B2** A manifest or a sound chunk never changes. A chunk's name has the backup that uploaded it.
-//! - **B3** A backup writes `started` before it chooses chunks to reuse, and reuses only those of the newest manifest. Pruning
-//!   deletes manifests first, never the newest, and no chunk while a backup is unfinished.
+//! - **B1** The manifest is written last, under a claim, and only if all its chunks exist and its ranges have no gap.
+//! - **B2** A sound chunk never changes. A chunk's name has the backup that uploaded it.
+//! - **B3** A backup writes `started`, once, before it chooses chunks to reuse. Pruning deletes manifests first, no chunk while
+//!   a backup is unfinished, and none that a [claim] names.
 //! - **B4** Every later binary restores every backup.
+//! - **B5** Pruning removes a sound backup only after it has read a newer one whole.
 
+pub(crate) mod catalog;
 pub(crate) mod chunk;
+pub(crate) mod claim;
 pub(crate) mod encoded;
 pub(crate) mod id;
+pub(crate) mod key;
 pub(crate) mod manifest;
-pub(crate) mod object;
+mod object;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,13 +26,14 @@ use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
 use types::StoredPair;
 
-use self::manifest::Chunk;
+use self::{claim::Claim, manifest::Chunk};
 use crate::{
-    BackupId, Error, Manifest, Objects, Result,
+    BackupId, Error, Key, KeyFlaw, Manifest, Objects, Result,
+    error::unless_damaged,
     limits::{CHUNK_BYTES_MAX, MANIFEST_BYTES_MAX},
 };
 
-/// The empty object with which a backup begins.
+/// The object with which a backup begins. It has no content, and without a key no bytes.
 pub(crate) const STARTED: &str = "started";
 /// The cut of an unfinished backup, which a repeated command continues while its pins live.
 pub(crate) const CUT: &str = "cut";
@@ -37,19 +42,52 @@ pub(crate) const MANIFEST: &str = "manifest";
 /// The backups in a directory or a bucket.
 pub struct Repository<O> {
     pub(crate) objects: O,
+    pub(crate) key: Option<Key>,
 }
 
 /// The backups of a repository, the oldest first.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct Listing {
     pub complete: BTreeSet<BackupId>,
     /// Those without a manifest. They run, or were interrupted.
     pub unfinished: BTreeSet<BackupId>,
+    pub(crate) claims: BTreeSet<Claim>,
+}
+
+impl Listing {
+    /// Returns the cluster of a restore that has claimed a backup.
+    pub(crate) fn restored_into(&self, id: BackupId) -> Option<u64> {
+        self.claims.iter().filter(|claim| claim.id == id).find_map(|claim| claim.target())
+    }
 }
 
 impl<O: Objects> Repository<O> {
+    /// Returns a repository that is not encrypted.
     pub fn new(objects: O) -> Repository<O> {
-        Repository { objects }
+        Repository { objects, key: None }
+    }
+
+    /// Returns a repository, if its newest sound object fits the key, or the lack of one. An empty one takes any key.
+    pub async fn open(objects: O, key: Option<Key>) -> Result<Repository<O>> {
+        let repository = Repository { objects, key };
+        repository.check_key().await?;
+        Ok(repository)
+    }
+
+    async fn check_key(&self) -> Result<()> {
+        let Listing { complete, unfinished, .. } = self.list().await?;
+        let manifests = complete.iter().rev().map(|id| name_of(*id, MANIFEST));
+        for name in manifests.chain(complete.union(&unfinished).map(|id| name_of(*id, STARTED))) {
+            let Some(object) = self.objects.get(&name).await? else { continue };
+            if object.is_empty() && name.ends_with(STARTED) {
+                return if self.key.is_some() { Err(KeyFlaw::Needless.into()) } else { Ok(()) };
+            }
+            match object::open(&name, &object, MANIFEST_BYTES_MAX, self.key.as_ref()) {
+                Err(Error::Damaged { .. } | Error::LaterFormat { .. }) => {}
+                opened => return opened.map(drop),
+            }
+        }
+        Ok(())
     }
 
     /// Lists the backups. It ignores the objects of other programs.
@@ -60,7 +98,8 @@ impl<O: Objects> Repository<O> {
             match (id.parse(), part) {
                 (Ok(id), MANIFEST) => listing.complete.insert(id),
                 (Ok(id), STARTED) => listing.unfinished.insert(id),
-                (Ok(_) | Err(_), _) => false,
+                (Ok(id), _) => Claim::parse(id, part).is_some_and(|claim| listing.claims.insert(claim)),
+                (Err(_), _) => false,
             };
         }
         listing.unfinished.retain(|id| !listing.complete.contains(id));
@@ -69,17 +108,29 @@ impl<O: Objects> Repository<O> {
 
     /// Reads and checks the manifest of a complete backup.
     pub async fn manifest(&self, id: BackupId) -> Result<Manifest> {
-        let manifest: Manifest = self.get_json(id, MANIFEST).await?;
-        manifest.check(id).map_err(|cause| Error::damaged(&name_of(id, MANIFEST), cause))?;
+        self.manifest_in(id, MANIFEST).await
+    }
+
+    /// Returns the copy of a manifest in a claim, unless that is damaged or gone.
+    pub(crate) async fn claimed(&self, claim: Claim) -> Result<Option<Manifest>> {
+        unless_damaged(self.manifest_in(claim.id, &claim.to_string()).await)
+    }
+
+    async fn manifest_in(&self, id: BackupId, part: &str) -> Result<Manifest> {
+        let manifest: Manifest = self.get_json(id, part).await?;
+        manifest.check(id).map_err(|cause| Error::damaged(&name_of(id, part), cause))?;
         Ok(manifest)
     }
 
     /// Reads a chunk, and compares it with its line in a manifest.
     pub(crate) async fn pairs(&self, chunk: &Chunk) -> Result<Vec<StoredPair>> {
         let name = chunk.name();
-        let content = self.get(&name, CHUNK_BYTES_MAX).await?;
+        let content = match self.get(&name, CHUNK_BYTES_MAX).await {
+            Err(Error::Key(_)) => return Err(Error::damaged(&name, "is not encrypted as its manifest is")),
+            read => read?,
+        };
         let pairs = chunk::decode(&content).filter(|pairs| {
-            chunk::hash(&content) == chunk.sha256
+            chunk::hash(&content, self.key.as_ref()) == chunk.sha256
                 && pairs.len() as u64 == chunk.pair_count
                 && pairs.first().is_some_and(|pair| pair.key == chunk.first_key)
         });
@@ -89,7 +140,7 @@ impl<O: Objects> Repository<O> {
     /// Returns the names and sizes of all chunks.
     pub(crate) async fn chunks(&self) -> Result<BTreeMap<String, u64>> {
         let mut chunks = self.objects.list("chunks").await?;
-        chunks.retain(|name, _| Chunk::is_name(name));
+        chunks.retain(|name, _| Chunk::uploader(name).is_some());
         Ok(chunks)
     }
 
@@ -102,12 +153,22 @@ impl<O: Objects> Repository<O> {
 
     pub(crate) async fn put_json(&self, id: BackupId, part: &str, value: &impl Serialize) -> Result<()> {
         let content = serde_json::to_vec(value).expect("all keys of maps are strings");
-        self.objects.put(&name_of(id, part), object::seal(&content)).await
+        let name = name_of(id, part);
+        self.objects.put(&name, self.seal(&name, &content)).await
+    }
+
+    pub(crate) async fn put_started(&self, id: BackupId) -> Result<()> {
+        let name = name_of(id, STARTED);
+        self.objects.put(&name, if self.key.is_some() { self.seal(&name, &[]) } else { Bytes::new() }).await
+    }
+
+    pub(crate) fn seal(&self, name: &str, content: &[u8]) -> Bytes {
+        object::seal(name, content, self.key.as_ref())
     }
 
     async fn get(&self, name: &str, bytes_max: u64) -> Result<Bytes> {
         let object = self.objects.get(name).await?.ok_or_else(|| Error::damaged(name, "is missing"))?;
-        object::open(name, &object, bytes_max)
+        object::open(name, &object, bytes_max, self.key.as_ref())
     }
 }
 

@@ -1,19 +1,21 @@
 //! `sheaf backup create`.
 
-use backup::{CreateOptions, Created, Guarantee, Origin, Progress};
+use backup::{
+    CreateOptions, Created, Damage, Error, Guarantee, Origin, Progress, Repository, Retention, Stores,
+};
 use client::KeyRange;
 use proto::placement::{ChangeSettings, LastBackup};
 use types::{Feature, WallTime};
 
 use super::{
     moments,
-    storage::{IfMissing, Place},
+    storage::{IfMissing, Place, Storage},
     stores::Cluster,
     watch,
 };
 use crate::{
-    Code, Endpoints, Moment, Result, cluster::keys_of, print_dry_run, print_error, print_line, role, setting,
-    units,
+    Code, Endpoints, Failure, Moment, Result, cluster::keys_of, print_dry_run, print_error, print_line, role,
+    setting, units,
 };
 
 /// The least rate. Below it a page would take longer than its pin lives.
@@ -33,6 +35,9 @@ pub struct Args {
     /// Reuse no chunk of an earlier backup, as is needed after `backup verify` has found damage.
     #[arg(long)]
     full: bool,
+    /// Read the backup back before the cluster hears of it. If it has inherited damage, make a full one.
+    #[arg(long)]
+    verify: bool,
     /// Show what would happen, and do nothing.
     #[arg(long)]
     dry_run: bool,
@@ -41,9 +46,18 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args) -> Result<Code> {
-    let repository = args.place.open(if args.dry_run { IfMissing::Pretend } else { IfMissing::Create })?;
+    let repository =
+        args.place.open(if args.dry_run { IfMissing::Pretend } else { IfMissing::Create }).await?;
     let cluster = Cluster::connect(&args.endpoints).await?;
-    let options = CreateOptions {
+    // The cluster may still go back to a binary that cannot read such a backup.
+    if args.place.has_key() && !cluster.settings.cluster_version.has(Feature::EncryptedBackups) {
+        return Err(Failure::new(
+            Code::Refused,
+            "nothing was done: an encrypted backup needs cluster version 3",
+        )
+        .hint("run `sheaf upgrade finalize`"));
+    }
+    let mut options = CreateOptions {
         origin: origin(&cluster),
         now: WallTime(Moment::now().0),
         guarantee: if args.per_region { Guarantee::PerRegion } else { Guarantee::OneInstant },
@@ -51,6 +65,9 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         is_full: args.full,
     };
     if args.dry_run {
+        if let Some(open) = cluster.restores().await?.open {
+            return Err(cluster.failure(Error::RestoreOpen(open)));
+        }
         let (id, is_resumed) = repository.plan_backup(&options).await?;
         let (verb, regions) = (
             if is_resumed { "resumes" } else { "makes" },
@@ -63,10 +80,54 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         return Ok(Code::Done);
     }
     let progress = Progress::default();
-    let created = watch(&progress, repository.create(&cluster, &options, &progress)).await?;
+    let (mut created, mut damage) = make(&repository, &cluster, &options, args.verify).await?;
+    if let Some(cause) = damage.as_ref().filter(|_| !options.is_full) {
+        let retention = Retention { removed: Some(created.manifest.id), ..Retention::default() };
+        print_error(&format!(
+            "Backup {} is DAMAGED: {cause}. A full one follows, and replaces it.",
+            created.manifest.id
+        ));
+        options.is_full = true;
+        (created, damage) = make(&repository, &cluster, &options, true).await?;
+        // It would look complete, and push a sound one out of the retention.
+        let removal = async { repository.prune(&repository.plan_pruning(retention, &progress).await?).await };
+        if let Err(error) = watch(&progress, removal).await? {
+            print_error(
+                &Failure::from(error)
+                    .hint("the damaged backup stays: remove it with `sheaf backup prune --id`")
+                    .to_string(),
+            );
+        }
+    }
+    damage.map_or(Ok(()), Err)?;
     print_line(&summary(&created));
-    print_line(&format!("To read it back: {} --id {}", args.place.command("verify"), created.manifest.id));
+    let unread = format!("To read it back: {} --id {}", args.place.command("verify"), created.manifest.id);
+    print_line(if args.verify { "It was read back, and is sound." } else { &unread });
     Ok(record(&cluster, &created).await)
+}
+
+/// Makes a backup. If it `verifies`, it also returns the first damage.
+async fn make(
+    repository: &Repository<Storage>,
+    cluster: &Cluster,
+    options: &CreateOptions,
+    verifies: bool,
+) -> Result<(Created, Option<Error>)> {
+    let progress = Progress::default();
+    let work = async {
+        let created = repository.create(cluster, options, &progress).await?;
+        if !verifies {
+            return Ok((created, None));
+        }
+        let verified = repository.verify(&[created.manifest.id], &KeyRange::ALL, &progress).await?;
+        let damage = verified
+            .damage
+            .into_iter()
+            .next()
+            .map(|Damage { object, cause, .. }| Error::Damaged { object, cause });
+        verified.pruned.first().map_or(Ok((created, damage)), |id| Err(Error::Overtaken(*id)))
+    };
+    watch(&progress, Box::pin(work)).await?.map_err(|error| cluster.failure(error))
 }
 
 fn origin(cluster: &Cluster) -> Origin {
@@ -115,7 +176,7 @@ async fn record(cluster: &Cluster, Created { manifest, .. }: &Created) -> Code {
     let last_backup =
         Some(LastBackup { id: manifest.id.to_string(), taken_at_millis: manifest.taken_at_millis });
     let change = ChangeSettings { last_backup, ..ChangeSettings::default() };
-    cluster.record("note the backup in the cluster", change).await.map_or_else(
+    cluster.change("note the backup in the cluster", change).await.map_or_else(
         |failure| {
             print_error(
                 &failure.hint("the backup is complete, but `sheaf status` does not show it").to_string(),

@@ -1,6 +1,6 @@
 //! `sheaf backup list`, `show` and `verify`. They need no cluster.
 
-use backup::{BackupId, Damage, Error, Guarantee, Manifest, Progress, Totals, Verified};
+use backup::{BackupId, Damage, Entry, Guarantee, Progress, State, Totals, Verified};
 use client::KeyRange;
 use serde::Serialize;
 use serde_json::json;
@@ -42,11 +42,11 @@ pub struct Args {
     output: Output,
 }
 
-/// A backup, as answers show it. Only a complete one has a time, a guarantee and totals.
+/// A backup, as answers show it. Only one with a sound manifest has a time, a guarantee and totals.
 #[derive(Serialize)]
 struct Line {
     id: BackupId,
-    state: &'static str,
+    state: State,
     taken_at: Option<Moment>,
     guarantee: Option<Guarantee>,
     #[serde(flatten)]
@@ -54,21 +54,18 @@ struct Line {
 }
 
 pub(super) async fn list(ListArgs { place, output }: ListArgs) -> Result<Code> {
-    let repository = place.open(IfMissing::Fail)?;
+    let repository = place.open(IfMissing::Fail).await?;
     let answer = async || {
-        let listing = repository.list().await?;
-        let mut lines: Vec<_> = listing.unfinished.iter().map(|id| Line::bare(*id, "unfinished")).collect();
-        for id in listing.complete {
-            lines.push(match repository.manifest(id).await {
-                Err(Error::Damaged { .. }) => Line::bare(id, "damaged"),
-                manifest => Line::of(&manifest?),
-            });
-        }
-        lines.sort_by_key(|line| line.id);
+        let entries = repository.catalog(None).await?;
+        let lines: Vec<_> = entries.iter().map(Line::of).collect();
+        let restores = entries.iter().filter_map(|entry| {
+            Some(format!("A restore of {} into cluster {} has not ended.", entry.id, entry.restored_into?))
+        });
         let head = units::counted(lines.len() as u64, "backup");
         let answer = Answer::new("sheaf.backup.list/v1", json!({ "backups": lines }), head);
         Ok(answer
             .table("backups", table(&lines))
+            .foot(restores)
             .foot([format!("To check their objects: {}", place.command("verify"))]))
     };
     output.show(answer).await
@@ -76,8 +73,11 @@ pub(super) async fn list(ListArgs { place, output }: ListArgs) -> Result<Code> {
 
 pub(super) async fn show(Args { place, id, output }: Args) -> Result<Code> {
     let answer = async || {
-        let (_, manifest) = place.find(id).await?;
-        let (line, origin) = (Line::of(&manifest), &manifest.origin);
+        let repository = place.open(IfMissing::Fail).await?;
+        let found = repository.list().await?.complete.into_iter().rfind(|own| id.is_none_or(|id| id == *own));
+        let manifest = repository.manifest(found.ok_or_else(|| place.no_backup(id))?).await?;
+        let entry = repository.catalog(found).await?.pop().ok_or_else(|| place.no_backup(id))?;
+        let (line, origin) = (Line::of(&entry), &manifest.origin);
         let head = format!(
             "Backup {} of cluster {}, with {} keys. {}",
             line.id,
@@ -99,23 +99,24 @@ pub(super) async fn show(Args { place, id, output }: Args) -> Result<Code> {
 }
 
 pub(super) async fn verify(Args { place, id, output }: Args) -> Result<Code> {
-    let repository = place.open(IfMissing::Fail)?;
+    let repository = place.open(IfMissing::Fail).await?;
     let answer = async || {
         let (listing, progress) = (repository.list().await?, Progress::default());
         let is_asked = |own: &BackupId| id.is_none_or(|id| id == *own);
-        let ids: Vec<_> = listing.complete.into_iter().filter(is_asked).collect();
+        let mut ids: Vec<_> = listing.complete.into_iter().filter(is_asked).collect();
         let unfinished: Vec<_> = listing.unfinished.into_iter().filter(is_asked).collect();
+        let verified = watch(&progress, repository.verify(&ids, &KeyRange::ALL, &progress)).await??;
+        ids.retain(|id| !verified.pruned.contains(id));
         if ids.is_empty() {
             return Err(place.no_backup(id));
         }
-        let verified = watch(&progress, repository.verify(&ids, &KeyRange::ALL, &progress)).await?;
         Ok(verdict(&place, &ids, &unfinished, &verified))
     };
     output.show(answer).await
 }
 
 fn verdict(place: &Place, ids: &[BackupId], unfinished: &[BackupId], verified: &Verified) -> Answer {
-    let Verified { chunk_count, stored_bytes, damage } = verified;
+    let Verified { chunk_count, stored_bytes, damage, .. } = verified;
     let sound: Vec<_> = ids.iter().filter(|id| damage.iter().all(|it| !it.backups.contains(id))).collect();
     let (backups, chunks) =
         (units::counted(ids.len() as u64, "backup"), units::counted(*chunk_count, "chunk"));
@@ -153,7 +154,7 @@ fn table(lines: &[Line]) -> Table {
             line.guarantee.map(|it| if it == Guarantee::OneInstant { "one-instant" } else { "per-region" });
         [
             line.id.to_string().into(),
-            line.state.into(),
+            <&str>::from(line.state).into(),
             shows.map(Cell::from).into(),
             total(|totals| Cell::count(totals.keys)),
             total(|totals| Cell::size(totals.bytes)),
@@ -178,16 +179,13 @@ fn table(lines: &[Line]) -> Table {
 }
 
 impl Line {
-    fn of(manifest: &Manifest) -> Line {
+    fn of(Entry { id, state, summary, .. }: &Entry) -> Line {
         Line {
-            taken_at: Some(Moment(manifest.taken_at_millis)),
-            guarantee: Some(manifest.guarantee),
-            totals: Some(manifest.totals(&KeyRange::ALL)),
-            ..Line::bare(manifest.id, "complete")
+            id: *id,
+            state: *state,
+            taken_at: summary.as_ref().map(|it| Moment(it.taken_at_millis)),
+            guarantee: summary.as_ref().map(|it| it.guarantee),
+            totals: summary.as_ref().map(|it| it.totals),
         }
-    }
-
-    fn bare(id: BackupId, state: &'static str) -> Line {
-        Line { id, state, taken_at: None, guarantee: None, totals: None }
     }
 }

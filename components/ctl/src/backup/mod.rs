@@ -1,6 +1,7 @@
 //! `sheaf backup`. The crate `backup` has the procedures. Here they get their ports, and their results get words.
 
 mod create;
+mod failure;
 mod inspect;
 mod prune;
 pub(crate) mod records;
@@ -10,21 +11,20 @@ pub(crate) mod stores;
 
 use std::{pin::pin, time::Duration};
 
-use backup::{Error, Manifest, Progress};
+use backup::{Manifest, Progress};
 use tokio::{
     signal::ctrl_c,
+    sync::oneshot,
     time::{Instant, sleep},
 };
 use types::KeyMode;
 
-use crate::{Changing, Code, Failure, Moment, Result, key_format::KeyFormat, print_error, units};
+pub use self::storage::key::KEY_FILE_VARIABLE;
+use crate::{Changing, Code, Failure, Moment, Result, print_error, units};
 
 /// The interval at which progress is looked at, and that at which it is shown although its percentage stands still.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
-
-/// The most regions that an error names.
-const NAMED_MAX: usize = 10;
 
 /// The verbs of a backup.
 #[derive(clap::Subcommand)]
@@ -41,15 +41,18 @@ pub enum Verb {
     /// Read every object of all backups, or of one, and name those that are missing, cut or changed.
     #[command(after_help = "Example: sheaf backup verify backups")]
     Verify(inspect::Args),
-    /// Remove old backups, and the chunks that only they need. The newest backup always stays.
+    /// Remove old backups, and the chunks that only they need. It reads the newest sound one, which always stays.
     #[command(after_help = "Example: sheaf backup prune backups --keep-last 7 --keep-within 30d --yes")]
     Prune(prune::Args),
     /// Write a backup, by default the newest, into a cluster, and compare the two. Repeated, it resumes.
     #[command(after_help = "Example: sheaf backup restore backups --prefix user/ --replace --yes")]
     Restore(restore::Args),
-    /// End an interrupted restore, and leave its range as it is.
+    /// End a restore, also one that still runs, and leave its range as it is.
     #[command(after_help = "Example: sheaf backup abandon --yes")]
     Abandon(Changing),
+    /// Write a new key, with which `backup create --key-file` encrypts a repository.
+    #[command(after_help = "Example: sheaf backup keygen backup.key")]
+    Keygen(storage::key::Args),
 }
 
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
@@ -60,17 +63,18 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Verify(args) => inspect::verify(args).await,
         Verb::Prune(args) => prune::run(args).await,
         Verb::Restore(args) => Box::pin(restore::run(args)).await,
-        Verb::Abandon(changing) => restore::abandon(changing).await,
+        Verb::Abandon(changing) => Box::pin(restore::abandon(changing)).await,
+        Verb::Keygen(args) => storage::key::generate(args),
     }
 }
 
-/// Awaits a procedure, and shows its progress meanwhile.
-async fn watch<T>(progress: &Progress, work: impl Future<Output = backup::Result<T>>) -> Result<T> {
+/// Awaits a procedure, and shows its progress meanwhile. Fails at Ctrl-C.
+async fn watch<T>(progress: &Progress, work: impl Future<Output = T>) -> Result<T> {
     let (mut work, mut interrupt) = (Box::pin(work), pin!(ctrl_c()));
     let (mut stage, mut began, mut shown) = ("", (Instant::now(), 0), (None, Instant::now()));
     loop {
         tokio::select! {
-            done = &mut work => return Ok(done?),
+            done = &mut work => return Ok(done),
             _ = &mut interrupt => {
                 return Err(Failure::new(Code::Interrupted, "interrupted").hint("repeat the command to go on"));
             }
@@ -96,6 +100,13 @@ async fn watch<T>(progress: &Progress, work: impl Future<Output = backup::Result
     }
 }
 
+/// Asks the operator. Once [`watch`] has run, Ctrl-C no longer ends the process, so the question needs a thread of its own.
+async fn ask<T: Send + 'static>(question: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let (sender, answer) = oneshot::channel();
+    std::thread::spawn(move || drop(sender.send(question())));
+    watch(&Progress::default(), answer).await?.expect("the question does not panic")
+}
+
 /// Returns the sentence that says which moments a backup shows.
 fn moments(manifest: &Manifest) -> String {
     let at = Moment(manifest.taken_at_millis);
@@ -111,57 +122,5 @@ fn moments(manifest: &Manifest) -> String {
         }
         Some(ts) => format!("{raw} It shows transactions at timestamp {ts}."),
         None => raw,
-    }
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        let key_text = |key: &[u8]| KeyFormat::Text.show(key);
-        match error {
-            Error::Port(error) => error
-                .downcast()
-                .map_or_else(|other| Failure::new(Code::Failed, other.to_string()), |own| *own),
-            Error::Silent(_) => Failure::new(Code::Unreachable, error.to_string()),
-            Error::NoCut { key, regions, silent } => {
-                let named: Vec<_> = regions.iter().take(NAMED_MAX).map(|id| id.0).collect();
-                let mut text = format!(
-                    "no store can show that it has the latest state of the keys from \"{}\" on",
-                    key_text(&key)
-                );
-                if !named.is_empty() {
-                    text += &format!(
-                        "\nIt concerns {}, such as {}.",
-                        units::counted(regions.len() as u64, "region"),
-                        units::listed(&named)
-                    );
-                }
-                if !silent.is_empty() {
-                    let ids: Vec<_> = silent.iter().map(|id| id.0).collect();
-                    text += &format!("\nNo answer came in time from {}.", units::stores(&ids));
-                }
-                Failure::new(Code::Unavailable, text).hint(
-                    "look at `sheaf status`. On an overloaded cluster, or far from its stores, `backup create` needs --per-region",
-                )
-            }
-            Error::PinLost { .. } => Failure::new(Code::Unavailable, "the stores have lost too many cuts")
-                .because(&error)
-                .hint("look at `sheaf check`"),
-            Error::Damaged { .. } => Failure::new(Code::Failed, "the repository is damaged")
-                .because(&error)
-                .hint("`sheaf backup verify` names the backups that this concerns"),
-            Error::LaterFormat { .. } => {
-                Failure::new(Code::Refused, error.to_string()).hint("use a newer binary")
-            }
-            Error::OtherCluster(_) => Failure::new(Code::Refused, error.to_string())
-                .hint("give each cluster a directory or a prefix of its own"),
-            Error::Overtaken(_) => {
-                Failure::new(Code::Failed, error.to_string()).hint("look at `sheaf backup list`")
-            }
-            Error::Differs { key, how } => Failure::new(
-                Code::Failed,
-                format!("the cluster differs from the backup: key \"{}\" {how}", key_text(&key)),
-            )
-            .hint("stop the clients that write this range, and repeat the command with --replace"),
-        }
     }
 }

@@ -2,9 +2,13 @@
 
 use std::time::Duration;
 
-use backup::{BackupId, Pruned, Retention};
+use backup::{BackupId, Entry, Fate, Progress, Pruned, Pruning, Retention, State};
 
-use super::storage::{IfMissing, Place};
+use super::{
+    ask,
+    storage::{IfMissing, Place},
+    watch,
+};
 use crate::{Code, Result, ask_consent, print_dry_run, print_line, units};
 
 /// The flags of `backup prune`.
@@ -16,12 +20,18 @@ pub struct Args {
     /// Keep this number of the newest backups.
     #[arg(long, value_name = "N", group = "rule", value_parser = clap::value_parser!(u32).range(1..))]
     keep_last: Option<u32>,
-    /// Keep the backups that are at most this much older than the newest one, such as 30d.
+    /// Keep the backups that are at most this much older than the newest sound one, such as 30d.
     #[arg(long, value_name = "DURATION", group = "rule", value_parser = input::duration)]
     keep_within: Option<Duration>,
     /// Remove unfinished backups too. A `backup create` that still runs then fails.
     #[arg(long, group = "rule")]
     unfinished: bool,
+    /// Remove this backup, such as a damaged one.
+    #[arg(long, group = "rule")]
+    id: Option<BackupId>,
+    /// Keep no backup for a restore that has not ended. Such a restore may then fail for good.
+    #[arg(long, group = "rule")]
+    forget_restores: bool,
     /// Show what would happen, and do nothing.
     #[arg(long)]
     dry_run: bool,
@@ -31,30 +41,78 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args) -> Result<Code> {
-    let repository = args.place.open(IfMissing::Fail)?;
-    let last_count = args.keep_last.map(|count| count as usize);
-    let pruning = repository
-        .plan_pruning(Retention { last_count, within: args.keep_within, drops_unfinished: args.unfinished })
-        .await?;
-    let gone: Vec<_> = pruning.removed.iter().chain(&pruning.dropped).map(BackupId::to_string).collect();
-    let (removed, kept) = (units::counted(gone.len() as u64, "backup"), pruning.kept.len());
-    let names: String = gone.iter().map(|id| format!("\n  {id}")).collect();
-    let consequences =
-        format!("This keeps {kept} and removes {removed}, and the chunks that no kept backup needs{names}");
+    let (repository, progress) = (args.place.open(IfMissing::Fail).await?, Progress::default());
+    let retention = Retention {
+        last_count: args.keep_last.map(|count| count as usize),
+        within: args.keep_within,
+        removed: args.id,
+        drops_unfinished: args.unfinished,
+        forgets_restores: args.forget_restores,
+    };
+    let pruning = watch(&progress, repository.plan_pruning(retention, &progress)).await??;
+    let (consequences, has_agreed) = (consequences(&pruning), args.yes);
     if args.dry_run {
         print_dry_run(&consequences);
         return Ok(Code::Done);
     }
-    ask_consent(&consequences, args.yes)?;
-    let Pruned { chunk_count, freed_bytes, waits_for } = repository.prune(&pruning).await?;
+    ask(move || ask_consent(&consequences, has_agreed)).await?;
+    let pruned = watch(&Progress::default(), repository.prune(&pruning)).await??;
+    Ok(report(&args.place, &pruning, pruned))
+}
+
+fn consequences(pruning: &Pruning) -> String {
+    let line = |(entry, fate): &(Entry, Fate)| {
+        let verb = if *fate == Fate::Removed { "remove" } else { "keep" };
+        let keys = entry.summary.as_ref().map(|it| {
+            format!(", {}, {}", units::counted(it.totals.keys, "key"), units::size(it.totals.bytes))
+        });
+        let reason = match fate {
+            Fate::Verified => ": it was read, and is sound".to_owned(),
+            Fate::Restoring(id) => format!(
+                ": its restore into cluster {id} has not ended. If that is over, say --forget-restores"
+            ),
+            Fate::Foreign => ": it belongs to another cluster, and only --id removes it".to_owned(),
+            Fate::Kept | Fate::Removed => String::new(),
+        };
+        format!(
+            "\n  {verb:6}  {}  {}{}{reason}",
+            entry.id,
+            <&str>::from(entry.state),
+            keys.unwrap_or_default()
+        )
+    };
+    let removed_count = pruning.with_fate(Fate::Removed).count();
+    format!(
+        "This keeps {} and removes {}, and the chunks that no kept backup needs{}",
+        pruning.backups.len() - removed_count,
+        units::counted(removed_count as u64, "backup"),
+        pruning.backups.iter().map(line).collect::<String>(),
+    )
+}
+
+fn report(place: &Place, pruning: &Pruning, pruned: Pruned) -> Code {
+    let Pruned { spared, chunk_count, freed_bytes, waits_for, unreadable } = pruned;
+    let removed = units::counted((pruning.with_fate(Fate::Removed).count() - spared.len()) as u64, "backup");
     print_line(&format!(
         "Removed {removed} and {}, {}.",
         units::counted(chunk_count, "chunk"),
         units::size(freed_bytes)
     ));
-    let Some(id) = waits_for else { return Ok(Code::Done) };
+    spared
+        .iter()
+        .for_each(|id| print_line(&format!("Backup {id} stays, because a restore of it has begun.")));
+    let mut code = Code::Done;
+    for Entry { id, .. } in pruning.with_fate(Fate::Kept).filter(|entry| entry.state == State::Damaged) {
+        let chunks = if unreadable == Some(*id) { ", and all chunks stay that it may name" } else { "" };
+        print_line(&format!(
+            "Backup {id} is DAMAGED{chunks}. To remove it: {} --id {id}",
+            place.command("prune")
+        ));
+        code = Code::Attention;
+    }
+    let Some(id) = waits_for else { return code };
     print_line(&format!(
         "All chunks stay, because the unfinished backup {id} may need them. Prune again after its end, or with --unfinished."
     ));
-    Ok(Code::Partial)
+    Code::Partial
 }

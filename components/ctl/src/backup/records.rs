@@ -3,12 +3,12 @@
 use client::KeyRange;
 use proto::admin::ClusterStatusResponse;
 use serde_json::{Value, json};
-use types::{ClusterSettings, OpenRestore, WallTime};
+use types::{ClusterSettings, KeyMode, OpenRestore, WallTime, memcomparable};
 
 use crate::{Moment, key_format::KeyFormat, units};
 
 /// The settings of a status; the defaults if it has none.
-pub(crate) struct Records(ClusterSettings);
+pub(crate) struct Records(pub(super) ClusterSettings);
 
 impl Records {
     pub(crate) fn of(status: &ClusterStatusResponse) -> Records {
@@ -37,7 +37,7 @@ impl Records {
     }
 
     pub(crate) fn open_restore(&self) -> Option<String> {
-        self.0.restore.as_deref().map(restore_text)
+        self.0.restore.as_deref().map(|open| restore_text(open, self.0.key_mode))
     }
 
     /// Returns the last backup and the open restore for programs.
@@ -48,25 +48,31 @@ impl Records {
             .as_ref()
             .map(|last| json!({ "id": last.id, "taken_at": Moment(last.taken_at.0) }));
         let restore = self.0.restore.as_deref().map(|OpenRestore { backup_id, range, .. }| {
-            json!({ "backup": backup_id, "from": KeyFormat::Text.show(&range.start_key), "to": KeyFormat::Text.show(&range.end_key) })
+            json!({ "backup": backup_id, "from": key_text(&range.start_key, self.0.key_mode), "to": key_text(&range.end_key, self.0.key_mode) })
         });
         [json!(last), json!(restore)]
     }
 }
 
-pub(super) fn restore_text(open: &OpenRestore) -> String {
+pub(super) fn restore_text(open: &OpenRestore, key_mode: KeyMode) -> String {
     format!(
         "The restore of backup {} has not ended, so {} are incomplete.",
         input::escaped(&open.backup_id),
-        keys_text(&open.range)
+        keys_text(&open.range, key_mode)
     )
 }
 
-pub(super) fn keys_text(range: &KeyRange) -> String {
-    let [from, to] = [&range.start_key, &range.end_key].map(|key| KeyFormat::Text.show(key));
+pub(super) fn keys_text(range: &KeyRange, key_mode: KeyMode) -> String {
+    let [from, to] = [&range.start_key, &range.end_key].map(|key| key_text(key, key_mode));
     match (from.is_empty(), to.is_empty()) {
         (true, true) => "the keys of the whole cluster".to_owned(),
         (false, true) => format!("the keys from \"{from}\" on"),
         (_, false) => format!("the keys from \"{from}\" to \"{to}\""),
     }
+}
+
+/// Returns a stored key as the operator types it for a restore.
+pub(super) fn key_text(key: &[u8], key_mode: KeyMode) -> String {
+    KeyFormat::Text
+        .show(memcomparable::decode_key(key).filter(|_| key_mode != KeyMode::Raw).as_deref().unwrap_or(key))
 }

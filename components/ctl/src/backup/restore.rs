@@ -1,14 +1,15 @@
 //! `sheaf backup restore` and `abandon`.
 
-use backup::{BackupId, Manifest, Progress, Reader, Repository, RestoreOptions, Restored};
-use client::{Bytes, KeyRange};
-use proto::placement::ChangeSettings;
-use types::{Feature, KeyMode, OpenRestore, memcomparable};
+use std::time::Duration;
+
+use backup::{BackupId, Error, Facts, Manifest, Progress, RestoreOptions, Restored, Stores, Tally};
+use tokio::time::timeout;
+use types::{Feature, KeyMode, memcomparable};
 
 use super::{
-    moments,
+    ask, moments,
     records::{keys_text, restore_text},
-    storage::{Place, Storage},
+    storage::{IfMissing, Place, Storage},
     stores::Cluster,
     watch,
 };
@@ -16,18 +17,21 @@ use crate::{
     Changing, Code, Failure, Result,
     cluster::keys_of,
     key_format::{KeyFormat, RangeArgs},
-    print_line, units,
+    print_error, print_line, units,
 };
 
 /// The size of regions in a cluster whose stores split none by themselves.
 const REGION_BYTES_DEFAULT: u64 = 96 << 20;
+
+/// The longest wait for the repository after a failure, of which it may be the cause.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The flags of `backup restore`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
     place: Place,
-    /// The backup, as `backup list` names it.
+    /// The backup, as `backup list` names it. Default: that of the open restore, or else the newest.
     #[arg(long)]
     id: Option<BackupId>,
     #[command(flatten)]
@@ -38,153 +42,226 @@ pub struct Args {
     /// Delete the keys that the cluster has in the range. Without this, the range must be empty.
     #[arg(long)]
     replace: bool,
+    /// Refuse unless the cluster has this id. The backup must be its own, too, unless `--expect-origin` says otherwise.
+    #[arg(long, value_name = "ID")]
+    expect_cluster: Option<u64>,
+    /// Refuse unless the backup belongs to the cluster with this id.
+    #[arg(long, value_name = "ID")]
+    expect_origin: Option<u64>,
     #[command(flatten)]
     changing: Changing,
 }
 
+type Restore<'a> = backup::Restore<'a, Storage, Cluster>;
+
 pub(super) async fn run(args: Args) -> Result<Code> {
-    let range = args.range.filled(args.key_format)?;
-    let (repository, manifest) = args.place.find(args.id).await?;
+    let mut range = args.range.filled(args.key_format)?;
+    let repository = args.place.open(IfMissing::Fail).await?;
     let cluster = Cluster::connect(&args.changing.endpoints).await?;
-    let (backup_id, origin) = (manifest.id.to_string(), manifest.origin.cluster_id.clone());
-    let open = OpenRestore { backup_id, origin, range: stored(range, cluster.settings.key_mode), owner: 0 };
-    let is_resumed = check_cluster(&cluster, &manifest, &open)?;
-    let first_key = if is_resumed { None } else { first_key(&cluster, &open.range).await? };
-    if let Some(key) = first_key.as_ref().filter(|_| !args.replace) {
-        let text = format!(
-            "nothing was done: the cluster has keys in the range, such as \"{}\"",
-            KeyFormat::Text.show(key)
-        );
-        return Err(Failure::new(Code::Refused, text)
-            .hint("say --replace to delete them, or name an empty range with --prefix"));
+    let (cluster_id, key_mode) = (cluster.settings.cluster_id.0, cluster.settings.key_mode);
+    if key_mode != KeyMode::Raw {
+        memcomparable::encode_range(&mut range);
     }
-    if !args.changing.is_agreed(&consequences(&manifest, &open.range, is_resumed, args.replace))? {
-        return Ok(Code::Done);
-    }
-    let progress = Progress::default();
-    if first_key.is_some() {
-        check_objects(&repository, &manifest, &open.range, &progress).await?;
-    }
-    let begin = ChangeSettings { begun_restore: Some(open.clone().into()), ..ChangeSettings::default() };
-    cluster.record("begin the restore", begin).await?;
     // Half of the size at which a store splits leaves room to grow.
     let split_bytes =
         cluster.status.stores.iter().filter_map(|view| view.stats).map(|stats| stats.region_split_bytes);
     let region_bytes = split_bytes.filter(|bytes| *bytes > 0).min().unwrap_or(REGION_BYTES_DEFAULT) / 2;
-    let options =
-        RestoreOptions { range: open.range.clone(), region_bytes, is_resumed, replaces: args.replace };
-    let Restored { key_count, data_bytes, written_count } =
-        watch(&progress, repository.restore(&cluster, &manifest, &options, &progress)).await?;
-    end(&cluster, open).await?;
-    let written = if is_resumed {
-        format!(" This run has written {}.", units::count(written_count))
-    } else {
-        String::new()
+    let options = RestoreOptions { id: args.id, cluster_id, range, region_bytes, replaces: args.replace };
+    let restore = match repository.restore(&cluster, options).await {
+        Err(Error::NoBackup(id)) => return Err(args.place.no_backup(id)),
+        Err(Error::RestoreOpen(other)) => {
+            let hint = "repeat the command of that restore, or end it: sheaf backup abandon";
+            return refused(&format!("another restore is open. {}", restore_text(&other, key_mode)), hint);
+        }
+        prepared => prepared?,
     };
-    print_line(&format!(
-        "Restored {}, {}. The range matches backup {}.{written}\nSettings and roles are not restored. To see them: {} --id {2}",
-        units::counted(key_count, "key"),
-        units::size(data_bytes),
-        manifest.id,
-        args.place.command("show"),
-    ));
-    Ok(Code::Done)
+    check_cluster(&args, &cluster, &restore.manifest)?;
+    let done = Box::pin(carry_out(&args, &cluster, &restore)).await;
+    if done.is_err() && args.changing.can_be_agreed() {
+        drop(timeout(WITHDRAW_TIMEOUT, restore.withdraw()).await);
+    }
+    done.map(|()| Code::Done)
 }
 
 pub(super) async fn abandon(changing: Changing) -> Result<Code> {
     let cluster = Cluster::connect(&changing.endpoints).await?;
-    let open = cluster.settings.restore.as_deref().cloned();
-    let consequences = open.as_ref().map_or_else(
+    let seen = cluster.restores().await?;
+    let consequences = seen.open.as_ref().map_or_else(
         || "No restore is open, so there is nothing to abandon".to_owned(),
-        |open| format!("{} They stay so, and `sheaf status` stops saying it", restore_text(open)),
+        |open| {
+            format!(
+                "{} They stay so, and `sheaf status` stops saying it",
+                restore_text(open, cluster.settings.key_mode)
+            )
+        },
     );
     if changing.is_agreed(&consequences)? {
-        if let Some(open) = open {
-            end(&cluster, open).await?;
-        }
+        backup::abandon(&cluster, &seen).await.map_err(|error| cluster.failure(error))?;
         print_line("No restore is open.");
     }
     Ok(Code::Done)
 }
 
-/// Refuses a cluster that cannot take the backup now. Returns whether this restore has begun there.
-fn check_cluster(cluster: &Cluster, manifest: &Manifest, open: &OpenRestore) -> Result<bool> {
-    let refused = |text: String, hint: String| {
-        Err(Failure::new(Code::Refused, format!("nothing was done: {text}")).hint(hint))
+async fn carry_out(args: &Args, cluster: &Cluster, restore: &Restore<'_>) -> Result<()> {
+    let (id, progress, is_dry_run) = (restore.manifest.id, Progress::default(), args.changing.dry_run);
+    if args.changing.can_be_agreed() && restore.claim().await?.is_err() {
+        print_error(&format!(
+            "WARNING: the repository takes no write, so nothing keeps `backup prune` from {id}. Stop its schedule."
+        ));
+    }
+    let facts = match watch(&progress, restore.facts(is_dry_run, &progress)).await? {
+        Err(damage @ Error::Damaged { .. }) => {
+            return Err(Failure::new(
+                Code::Failed,
+                format!("nothing was done: backup {id} is damaged: {damage}"),
+            )
+            .hint("`sheaf backup verify` shows which backups are sound; name one with --id"));
+        }
+        facts => facts.map_err(|error| cluster.failure(error))?,
     };
+    if facts.going.key_count > 0 && !facts.has_more {
+        check_room(cluster, restore, &facts)?;
+    }
+    let (changing, danger) = (args.changing.clone(), danger(args, &facts));
+    let consequences = consequences(cluster, restore, &facts);
+    if !ask(move || changing.is_agreed_despite(&consequences, danger.as_deref())).await? {
+        return Ok(());
+    }
+    let Restored { key_count, data_bytes, written_count } =
+        watch(&progress, restore.run(&facts, &progress)).await?.map_err(|error| cluster.failure(error))?;
+    let written =
+        restore.is_resumed().then(|| format!(" This run has written {}.", units::count(written_count)));
+    print_line(&format!(
+        "Restored {}, {}. The range matches backup {id} of {}.{}\nSettings and roles are not restored. To see them: {} --id {id}",
+        units::counted(key_count, "key"),
+        units::size(data_bytes),
+        origin_text(cluster, &restore.manifest),
+        written.unwrap_or_default(),
+        args.place.command("show"),
+    ));
+    Ok(())
+}
+
+/// Refuses a cluster that cannot take the backup, and clusters that the operator does not expect.
+fn check_cluster(args: &Args, cluster: &Cluster, manifest: &Manifest) -> Result<()> {
+    let (own, origin) = (cluster.settings.cluster_id.0, &manifest.origin.cluster_id);
+    if let Some(expected) = args.expect_cluster.filter(|expected| *expected != own) {
+        return refused(
+            &format!("this is cluster {own}, not {expected}"),
+            "correct --addr, or --expect-cluster",
+        );
+    }
+    if let Some(expected) =
+        args.expect_origin.or(args.expect_cluster).filter(|expected| expected.to_string() != *origin)
+    {
+        let text = format!("backup {} belongs to cluster {origin}, not {expected}", manifest.id);
+        return refused(&text, "name another repository, or that cluster with --expect-origin");
+    }
     let (wanted, keys) =
         (&manifest.origin.keys, cluster.status.settings.as_ref().map(keys_of).unwrap_or_default());
     if *wanted != keys {
         return refused(
-            format!("the backup has {wanted} keys, and the cluster {keys}"),
-            format!("found a cluster with: sheaf init --keys {wanted}"),
+            &format!("the backup has {wanted} keys, and the cluster {keys}"),
+            &format!("found a cluster with: sheaf init --keys {wanted}"),
         );
     }
     if !cluster.settings.cluster_version.has(Feature::BackupRecords) {
-        return refused(
-            "a restore needs cluster version 2".to_owned(),
-            "run `sheaf upgrade finalize`".to_owned(),
-        );
+        return refused("a restore needs cluster version 2", "run `sheaf upgrade finalize`");
     }
-    match cluster.settings.restore.as_deref() {
-        Some(other) if other != open => {
-            let hint = "repeat the command of that restore, or end it: sheaf backup abandon";
-            refused(format!("another restore is open. {}", restore_text(other)), hint.to_owned())
-        }
-        own => Ok(own.is_some()),
-    }
+    Ok(())
 }
 
-/// Returns a range with the bounds that stores compare.
-fn stored(mut range: KeyRange, key_mode: KeyMode) -> KeyRange {
-    if key_mode != KeyMode::Raw {
-        memcomparable::encode_range(&mut range);
-    }
-    range
-}
-
-async fn first_key(cluster: &Cluster, range: &KeyRange) -> Result<Option<Bytes>> {
-    let reader = Reader::new(cluster, range.clone());
-    let found = Box::pin(reader.first_key()).await;
-    reader.close().await;
-    Ok(found?)
-}
-
-fn consequences(manifest: &Manifest, range: &KeyRange, is_resumed: bool, replaces: bool) -> String {
-    format!(
-        "This {} {} from backup {}, up to {}. {}\n{}No client may write to the range until the end",
-        if is_resumed { "goes on to restore" } else { "restores" },
-        keys_text(range),
-        manifest.id,
-        units::size(manifest.totals(range).bytes),
-        moments(manifest),
-        if replaces { "The keys that the cluster has there are DELETED. " } else { "" },
-    )
-}
-
-/// Reads the chunks once before any key is deleted for them.
-async fn check_objects(
-    repository: &Repository<Storage>,
-    manifest: &Manifest,
-    range: &KeyRange,
-    progress: &Progress,
-) -> Result<()> {
-    let verified = watch(progress, repository.verify(&[manifest.id], range, progress)).await?;
-    verified.damage.first().map_or(Ok(()), |damage| {
+/// Refuses a backup that cannot fit, even if stores compress it as well as the repository, and free the keys that go.
+fn check_room(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Result<()> {
+    let live = cluster.status.stores.iter().filter(|view| view.is_alive);
+    let Some(disks) =
+        live.map(|view| view.stats.filter(|it| it.capacity_bytes > 0)).collect::<Option<Vec<_>>>()
+    else {
+        return Ok(());
+    };
+    let free_bytes: u64 =
+        disks.iter().map(|disk| disk.available_bytes.saturating_sub(disk.reserve_bytes)).sum();
+    let copy_count = u64::from(cluster.settings.voter_count).min(disks.len() as u64);
+    let Some(room) = free_bytes.checked_div(copy_count).map(|free| free + facts.going.data_bytes) else {
+        return Ok(());
+    };
+    let totals = restore.manifest.totals(&restore.options.range);
+    let needed = totals
+        .stored_bytes
+        .min(totals.bytes)
+        .saturating_sub(totals.bytes.saturating_sub(facts.coming.data_bytes));
+    if needed > room {
         let text = format!(
-            "nothing was done: backup {} is damaged: {} {}",
-            manifest.id, damage.object, damage.cause
+            "each copy of the keys needs at least {}, and the stores have room for {}",
+            units::size(needed),
+            units::size(room)
         );
-        Err(Failure::new(Code::Failed, text)
-            .hint("`sheaf backup verify` shows which backups are sound; name one with --id"))
-    })
+        return refused(&text, "add stores or space, or restore a part with --prefix");
+    }
+    Ok(())
 }
 
-async fn end(cluster: &Cluster, open: OpenRestore) -> Result<()> {
-    cluster
-        .record(
-            "end the restore",
-            ChangeSettings { ended_restore: Some(open.into()), ..ChangeSettings::default() },
-        )
-        .await
+fn consequences(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> String {
+    let (manifest, settings) = (&restore.manifest, &cluster.settings);
+    let amount = |tally: Tally| {
+        format!("{} ({})", units::counted(tally.key_count, "key"), units::size(tally.data_bytes))
+    };
+    let head = format!(
+        "This {} {} from backup {} of {}, into cluster {}. {}",
+        if restore.is_resumed() { "goes on to restore" } else { "restores" },
+        keys_text(&restore.options.range, settings.key_mode),
+        manifest.id,
+        origin_text(cluster, manifest),
+        settings.cluster_id,
+        moments(manifest),
+    );
+    let lines = [
+        Some(head),
+        restore.passed_over.map(|id| {
+            format!(
+                "The newer backup {id} has no manifest: it runs, was interrupted, or has lost that object."
+            )
+        }),
+        restore.options.replaces.then(|| {
+            format!("It DELETES {}{}.", if facts.has_more { "at least " } else { "" }, amount(facts.going))
+        }),
+        Some(format!(
+            "It writes {}{}.",
+            amount(facts.coming),
+            if facts.is_verified { "" } else { ", less those that have expired" }
+        )),
+        (facts.coming.key_count == 0).then(|| "The backup has NO key in this range.".to_owned()),
+        (facts.coming.key_count == 0 && settings.key_mode == KeyMode::Keyspaces)
+            .then(|| r"A key begins with its kind and its keyspace, as in r\x00\x00\x01user/.".to_owned()),
+        (restore.is_resumed() && !settings.cluster_version.has(Feature::RestoreOwners)).then(|| {
+            "End the earlier command first: stores refuse its writes only from cluster version 3 on."
+                .to_owned()
+        }),
+        Some("No client may write to the range until the end".to_owned()),
+    ];
+    lines.into_iter().flatten().collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the loss that an operator has hardly meant.
+fn danger(args: &Args, facts: &Facts) -> Option<String> {
+    let going = (facts.going.key_count > 0).then(|| units::counted(facts.going.key_count, "key"))?;
+    if facts.coming.key_count == 0 {
+        return Some(format!("this replaces {going} by none"));
+    }
+    args.range
+        .has_empty_bound()
+        .then(|| format!("an empty key, as from an unset variable, is no bound: this deletes {going}"))
+}
+
+fn origin_text(cluster: &Cluster, manifest: &Manifest) -> String {
+    let origin = input::escaped(&manifest.origin.cluster_id);
+    if origin == cluster.settings.cluster_id.0.to_string() {
+        "this cluster".to_owned()
+    } else {
+        format!("ANOTHER cluster, {origin}")
+    }
+}
+
+fn refused<T>(text: &str, hint: &str) -> Result<T> {
+    Err(Failure::new(Code::Refused, format!("nothing was done: {text}")).hint(hint))
 }

@@ -9,18 +9,23 @@ use std::{
 
 use backup::{Error, Stores, Target};
 use client::{Bytes, KeyRange, Loader, Pair};
+use futures::future::join_all;
 use proto::{
-    admin::{self, ClusterStatusResponse, CutRequest, backup_client::BackupClient},
+    admin::{self, ClusterStatusResponse, CutRequest, FenceRequest, backup_client::BackupClient},
     pdpb::{RequestHeader, SplitAndScatterRegionsRequest, pd_client::PdClient},
-    placement::ChangeSettings,
+    placement::{ChangeSettings, GetRestores},
 };
-use tokio::{sync::OnceCell, time::sleep};
+use tokio::{
+    sync::OnceCell,
+    time::{sleep, timeout},
+};
 use tonic::{Response, Status, transport::Channel};
 use types::{
-    ClusterSettings, ClusterVersion, CutReport, CutStep, Feature, KeyMode, Page, PinRead, StoreId,
-    txn::Timestamp,
+    ClusterSettings, ClusterVersion, CutReport, CutStep, Feature, KeyMode, OpenRestore, Page, PinRead,
+    Restores, StoreId, StoredPair, size::needs_version_3, txn::Timestamp,
 };
 
+use super::records::{Records, key_text};
 use crate::{Code, Context, Endpoints, Failure, Result, cluster::store_lines, request::patiently};
 
 /// The longest wait for a store. It is longer than a split with its scatter; the procedures wait less for all else.
@@ -29,8 +34,12 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(90);
 /// The keys of one call that splits regions.
 const SPLIT_KEYS_MAX: usize = 1_024;
 
-/// The attempts at a change of placement's records, a second apart. They outlast an election.
+/// The attempts at a change of placement's records, and the pause between two. They outlast an election.
 const RECORD_ATTEMPTS: u32 = 10;
+const RECORD_PAUSE: Duration = Duration::from_secs(1);
+
+/// The longest wait for a store's answer about restores. It outlasts an election.
+const RESTORES_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A cluster, with its state at the beginning of the command.
 pub(crate) struct Cluster {
@@ -40,8 +49,10 @@ pub(crate) struct Cluster {
     /// The stores as they were last found.
     stores: RefCell<BTreeMap<StoreId, Context>>,
     /// As last found: an upgrade may end during the command.
-    has_transactions: Cell<bool>,
+    version: Cell<ClusterVersion>,
     loader: OnceCell<Loader>,
+    /// The loader of a restore's owner. A command is one owner at most.
+    writer: OnceCell<Loader>,
     began: Instant,
 }
 
@@ -57,7 +68,8 @@ impl Cluster {
             settings,
             given,
             stores: RefCell::default(),
-            has_transactions: Cell::default(),
+            version: Cell::default(),
+            writer: OnceCell::new(),
             loader: OnceCell::new(),
             began: Instant::now(),
         };
@@ -66,7 +78,7 @@ impl Cluster {
     }
 
     /// Changes placement's records of backups and restores.
-    pub(crate) async fn record(&self, action: &str, change: ChangeSettings) -> Result<()> {
+    pub(crate) async fn change(&self, action: &str, change: ChangeSettings) -> Result<()> {
         let mut attempt = 1;
         loop {
             match self.any().ask(action, async |mut admin| admin.change_settings(change.clone()).await).await
@@ -74,8 +86,13 @@ impl Cluster {
                 Err(failure) if failure.may_pass() && attempt < RECORD_ATTEMPTS => attempt += 1,
                 recorded => return recorded.map(drop),
             }
-            sleep(Duration::from_secs(1)).await;
+            sleep(RECORD_PAUSE).await;
         }
+    }
+
+    /// Returns the failure of a procedure, with keys as the operator types them.
+    pub(crate) fn failure(&self, error: Error) -> Failure {
+        super::failure::of(error, self.settings.key_mode)
     }
 
     /// Returns the way to any store, for the given ones may die during a long command.
@@ -94,11 +111,11 @@ impl Cluster {
         }
         self.stores.replace(stores);
         let version = ClusterVersion::of_field(status.settings.as_ref().map_or(0, |row| row.cluster_version));
-        self.has_transactions.update(|has| has || version.has(Feature::Transactions));
+        self.version.update(|known| known.max(version));
         Ok(())
     }
 
-    async fn call<W, T: TryFrom<W, Error = proto::convert::Error>>(
+    async fn call<W, T: TryFrom<W, Error: std::error::Error + Send + Sync + 'static>>(
         &self,
         store_id: StoreId,
         question: impl AsyncFn(BackupClient<Channel>) -> std::result::Result<Response<W>, Status>,
@@ -112,13 +129,47 @@ impl Cluster {
 
     /// Returns the part of a range that has keys of transactions.
     fn txn_part(&self, range: &KeyRange) -> Option<KeyRange> {
-        let all = self.settings.key_mode.txn_range().filter(|_| self.has_transactions.get())?;
+        let all =
+            self.settings.key_mode.txn_range().filter(|_| self.version.get().has(Feature::Transactions))?;
         Some(all.intersection(range)).filter(|part| !part.is_empty())
     }
 
     async fn loader(&self) -> backup::Result<&Loader> {
-        let connect = async || self.any().loader(self.settings.key_mode).await;
+        let connect = async || self.any().loader(self.settings.key_mode, 0).await;
         self.loader.get_or_try_init(connect).await.map_err(Error::port)
+    }
+
+    async fn writer(&self, restore: &OpenRestore) -> backup::Result<&Loader> {
+        // No store refuses a restore without an owner, so the command looks before each write.
+        if restore.owner == 0 {
+            self.await_open(Some(restore)).await?;
+        }
+        let connect = async || self.any().loader(self.settings.key_mode, restore.owner).await;
+        self.writer.get_or_try_init(connect).await.map_err(Error::port)
+    }
+
+    /// Fails unless a store soon knows this as the open restore. Returns the revision of its settings.
+    async fn await_open(&self, open: Option<&OpenRestore>) -> backup::Result<u64> {
+        for _ in 0..RECORD_ATTEMPTS {
+            let Records(settings) = Records::of(&self.any().status().await.map_err(Error::port)?);
+            if settings.restore.as_deref() == open {
+                return Ok(settings.revision);
+            }
+            sleep(RECORD_PAUSE).await;
+        }
+        Err(Error::RestoreChanged)
+    }
+
+    /// Returns the newest record of restores that a store has heard of.
+    async fn remembered_restores(&self) -> backup::Result<Restores> {
+        let stores: Vec<_> = self.stores.borrow().values().cloned().chain([self.given.clone()]).collect();
+        let answers = join_all(stores.iter().map(|store| timeout(RESTORES_TIMEOUT, store.status()))).await;
+        let known = answers.into_iter().flatten().flatten().map(|status| Records::of(&status).0);
+        let newest =
+            known.filter(|it| it.cluster_id == self.settings.cluster_id).max_by_key(|it| it.revision);
+        newest
+            .map(|settings| settings.restores())
+            .ok_or_else(|| Error::port(Failure::new(Code::Unreachable, "no store answers")))
     }
 }
 
@@ -126,6 +177,18 @@ impl Stores for Cluster {
     async fn find(&self) -> backup::Result<Vec<StoreId>> {
         self.any().status().await.and_then(|status| self.note_stores(&status)).map_err(Error::port)?;
         Ok(self.stores.borrow().keys().copied().collect())
+    }
+
+    /// Without placement no restore begins, and a backup is needed most. So the stores' memory stands in.
+    async fn restores(&self) -> backup::Result<Restores> {
+        if self.version.get().has(Feature::RestoreOwners) {
+            let question = async |channel| BackupClient::new(channel).get_restores(GetRestores {}).await;
+            match Box::pin(self.any().call(RESTORES_TIMEOUT, "ask for open restores", question)).await {
+                Err(failure) if failure.may_pass() => {}
+                answer => return answer.map_err(Error::port)?.try_into().map_err(Error::port),
+            }
+        }
+        self.remembered_restores().await
     }
 
     async fn settle(&self, range: &KeyRange) -> backup::Result<Option<(KeyRange, Timestamp)>> {
@@ -141,10 +204,22 @@ impl Stores for Cluster {
     }
 
     async fn step(&self, store_id: StoreId, step: CutStep, pin_id: u64) -> backup::Result<CutReport> {
-        let request = CutRequest { cluster_id: self.settings.cluster_id.0, store_id: store_id.0, pin_id };
+        let request = CutRequest {
+            cluster_id: self.settings.cluster_id.0,
+            store_id: store_id.0,
+            pin_id,
+            hold_millis: 0,
+        };
         let question = async |mut store: BackupClient<Channel>| match step {
             CutStep::Look => store.look(request).await,
-            CutStep::Hold => store.hold(request).await,
+            CutStep::Hold(time) => {
+                store
+                    .hold(CutRequest {
+                        hold_millis: time.as_millis().try_into().unwrap_or(u64::MAX),
+                        ..request
+                    })
+                    .await
+            }
             CutStep::Pin => store.pin(request).await,
             CutStep::Confirm => store.confirm(request).await,
             CutStep::Release => store.release(request).await,
@@ -172,6 +247,69 @@ impl Stores for Cluster {
 }
 
 impl Target for Cluster {
+    fn check(&self, pair: &StoredPair) -> backup::Result<()> {
+        let is_txn = || self.txn_part(&KeyRange::ALL).is_some_and(|part| part.contains_key(&pair.key));
+        if !needs_version_3(&pair.key, &pair.value) || self.version.get() >= ClusterVersion(3) || !is_txn() {
+            return Ok(());
+        }
+        let text = format!(
+            "nothing was done: stores of version 2 refuse the large value of \"{:.40}\"",
+            key_text(&pair.key, self.settings.key_mode)
+        );
+        Err(Error::port(Failure::new(Code::Refused, text).hint("run `sheaf upgrade finalize`")))
+    }
+
+    async fn draw_owner(&self) -> backup::Result<u64> {
+        if !self.version.get().has(Feature::RestoreOwners) {
+            return Ok(0);
+        }
+        let loader = self.loader().await?;
+        Ok(Box::pin(patiently("get a timestamp", async || loader.timestamp().await))
+            .await
+            .map_err(Error::port)?
+            .0)
+    }
+
+    async fn record(&self, seen: &Restores, open: Option<OpenRestore>) -> backup::Result<Restores> {
+        let has_owner = match open.as_ref().or(seen.open.as_ref()) {
+            Some(open) => open.owner > 0,
+            None if self.version.get().has(Feature::RestoreOwners) => true,
+            None => return Ok(seen.clone()),
+        };
+        if !has_owner {
+            let revision = self.await_open(seen.open.as_ref()).await?;
+            // A whole restore leaves no other trace than two changes of the settings.
+            if seen.open.is_none() && revision >= self.settings.revision + 2 {
+                return Err(Error::RestoreChanged);
+            }
+        }
+        let change = ChangeSettings {
+            begun_restore: open.clone().map(Into::into),
+            ended_restore: seen.open.clone().filter(|_| open.is_none()).map(Into::into),
+            seen_restore_revision: has_owner.then_some(seen.revision),
+            ..ChangeSettings::default()
+        };
+        let action = if open.is_some() { "become the owner of the restore" } else { "end the restore" };
+        Box::pin(self.change(action, change)).await.map_err(Error::port)?;
+        Ok(Restores { open, revision: seen.revision + u64::from(has_owner) })
+    }
+
+    async fn fence(
+        &self,
+        store_id: StoreId,
+        range: &KeyRange,
+        least_owner: u64,
+    ) -> backup::Result<Vec<KeyRange>> {
+        let request = FenceRequest {
+            cluster_id: self.settings.cluster_id.0,
+            range: Some(range.clone().into()),
+            least_owner,
+        };
+        let report: admin::FenceReport =
+            Box::pin(self.call(store_id, async |mut store| store.fence(request.clone()).await)).await?;
+        Ok(report.ranges.into_iter().map(Into::into).collect())
+    }
+
     async fn split(&self, keys: Vec<Bytes>) -> backup::Result<()> {
         for keys in keys.chunks(SPLIT_KEYS_MAX) {
             let request = SplitAndScatterRegionsRequest {
@@ -188,8 +326,8 @@ impl Target for Cluster {
         Ok(())
     }
 
-    async fn put(&self, pairs: Vec<Pair>) -> backup::Result<()> {
-        let (loader, part) = (self.loader().await?, self.txn_part(&KeyRange::ALL));
+    async fn put(&self, restore: &OpenRestore, pairs: Vec<Pair>) -> backup::Result<()> {
+        let (loader, part) = (self.writer(restore).await?, self.txn_part(&KeyRange::ALL));
         let (versions, raw): (Vec<_>, _) = pairs
             .into_iter()
             .partition(|pair| part.as_ref().is_some_and(|part| part.contains_key(&pair.key)));
@@ -198,8 +336,8 @@ impl Target for Cluster {
         write("write the keys", async || loader.put_versions(versions.clone()).await).await
     }
 
-    async fn delete(&self, range: KeyRange) -> backup::Result<()> {
-        let loader = self.loader().await?;
+    async fn delete(&self, restore: &OpenRestore, range: KeyRange) -> backup::Result<()> {
+        let loader = self.writer(restore).await?;
         if let Some(part) = self.txn_part(&range) {
             write("delete the keys", async || loader.destroy(part.clone()).await).await?;
         }

@@ -88,7 +88,10 @@ async fn export(
     let copy = async {
         let (mut key_count, mut next_key) = (0, Some(range.start_key.clone()));
         while let Some(start_key) = next_key {
-            let mut page = reader.read(&KeyRange { start_key, ..range.clone() }).await?;
+            let mut page = reader
+                .read(&KeyRange { start_key, ..range.clone() })
+                .await
+                .map_err(|error| cluster.failure(error))?;
             page.pairs.iter_mut().for_each(|pair| pair.key = key_mode.named_bound(pair.key.clone()));
             if let Err(error) = rows.write(&page.pairs) {
                 return Ok(Err(error));

@@ -20,7 +20,7 @@ use futures::{
     future::{AbortHandle, Aborted, LocalBoxFuture, abortable},
     stream::FuturesUnordered,
 };
-use types::{CutStep, KeyRange, StoredPair, WallTime, txn::Timestamp};
+use types::{CutStep, StoredPair, WallTime, txn::Timestamp};
 
 use crate::{
     checks::Violation,
@@ -64,6 +64,8 @@ struct Marks {
 }
 
 pub struct Backups {
+    /// True if stores ignore the time of a hold, as those of version 2 do.
+    pub has_short_holds: bool,
     rng: Rng,
     shortcut: Option<Shortcut>,
     port: Rc<Port>,
@@ -91,6 +93,7 @@ impl Backups {
     pub fn begin(world: &mut World, seed: u64, shortcut: Option<Shortcut>) -> Backups {
         world.alarm(world.now() + Duration::from_secs(1), Alarm::Backup(NEXT));
         Backups {
+            has_short_holds: false,
             rng: Rng::new(seed, "backups"),
             shortcut,
             port: Rc::default(),
@@ -192,7 +195,7 @@ impl Backups {
     }
 
     fn carry_out(&mut self, world: &mut World, clients: &mut Clients, txns: Option<&Txns>, order: Order) {
-        let (store_id, body, caller) = match order {
+        let (store_id, mut body, caller) = match order {
             Order::Sleep(time, sleeper) => return self.remind(world, time, Reminder::Wake(sleeper)),
             Order::Settle(caller) => {
                 match txns.filter(|_| Txns::are_possible(world)) {
@@ -219,7 +222,10 @@ impl Backups {
                     .for_each(|marks| _ = marks.released.get_or_insert_with(&mut mark)),
                 // A command drops its cut last.
                 CutStep::Unpin => self.last_pin_id = pin_id,
-                CutStep::Look | CutStep::Hold | CutStep::Pin => {}
+                CutStep::Hold(_) if self.has_short_holds => {
+                    body = CallBody::Cut(CutStep::Hold(CutStep::HOLD_MIN), pin_id)
+                }
+                CutStep::Look | CutStep::Hold(_) | CutStep::Pin => {}
             }
         }
         if let Some(host) = world.host_of(store_id) {
@@ -254,13 +260,12 @@ async fn take_and_restore(
     let (repository, progress, target) =
         (Repository::new(objects), Progress::default(), MemCluster::default());
     let id = repository.create(&*port, &options, &progress).await?.manifest.id;
-    repository
-        .prune(&repository.plan_pruning(Retention { last_count: Some(1), ..Retention::default() }).await?)
-        .await?;
-    let manifest = repository.manifest(id).await?;
-    let options =
-        RestoreOptions { range: KeyRange::ALL, region_bytes: u64::MAX, is_resumed: false, replaces: false };
-    repository.restore(&target, &manifest, &options, &progress).await?;
+    let retention = Retention { last_count: Some(1), ..Retention::default() };
+    repository.prune(&repository.plan_pruning(retention, &progress).await?).await?;
+    let options = RestoreOptions { id: Some(id), region_bytes: u64::MAX, ..RestoreOptions::default() };
+    let restore = repository.restore(&target, options).await?;
+    restore.run(&restore.facts(false, &progress).await?, &progress).await?;
+    let manifest = restore.manifest;
     let ts = manifest.timestamp.and_then(|text| text.parse().ok()).map(Timestamp);
     Ok(Restored { guarantee: manifest.guarantee, ts, pairs: target.pairs.take() })
 }

@@ -4,7 +4,7 @@ use std::{future::ready, time::Duration};
 
 use backup::{Error, Result, Stores};
 use futures::channel::oneshot;
-use types::{CutReport, CutStep, Instant, KeyRange, Page, PinRead, StoreId, txn::Timestamp};
+use types::{CutReport, CutStep, Instant, KeyRange, Page, PinRead, Restores, StoreId, txn::Timestamp};
 
 use crate::{
     port::{Order, Port},
@@ -14,6 +14,11 @@ use crate::{
 impl Stores for Port {
     fn find(&self) -> impl Future<Output = Result<Vec<StoreId>>> {
         ready(Ok(self.store_ids()))
+    }
+
+    /// Backups are restored into a map, and never into the simulated cluster.
+    fn restores(&self) -> impl Future<Output = Result<Restores>> {
+        ready(Ok(Restores::default()))
     }
 
     /// The transactions' janitor does the work, over its own port.

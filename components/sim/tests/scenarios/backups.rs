@@ -42,6 +42,7 @@ fn the_backup_cannot_reach_a_leader() -> Result<(), Violation> {
 #[test]
 fn a_hold_ends_before_the_last_pin() -> Result<(), Violation> {
     assert_found(Shortcut::NoProof, |scene, _| {
+        scene.backups.as_mut().expect("they run").has_short_holds = true;
         for (host, millis) in [(0, 120), (1, 130), (2, 330)] {
             scene.world.network().slow_down(
                 Site::Backup,
@@ -59,11 +60,11 @@ fn a_hold_keeps_writes_waiting_and_ends_by_itself() -> Result<(), Violation> {
     let (host, key) = (leader(&scene, RegionId::FIRST).expect("it is led"), Bytes::from("held"));
     put(&mut scene, &key, 0)?;
     let began = scene.world.now();
-    scene.ask(host, CallBody::Cut(types::CutStep::Hold, 1), Duration::from_secs(1))?;
-    assert!(has(&mut scene, &key)? && scene.world.now() < began + types::CutStep::HOLD_MAX, "reads go on");
+    scene.ask(host, CallBody::Cut(types::CutStep::Hold(Duration::ZERO), 1), Duration::from_secs(1))?;
+    assert!(has(&mut scene, &key)? && scene.world.now() < began + types::CutStep::HOLD_MIN, "reads go on");
     put(&mut scene, &key, 0)?;
     let waited = scene.world.now().since(began);
-    assert!((types::CutStep::HOLD_MAX..2 * types::CutStep::HOLD_MAX).contains(&waited), "{waited:?}");
+    assert!((types::CutStep::HOLD_MIN..2 * types::CutStep::HOLD_MIN).contains(&waited), "{waited:?}");
     recover(&mut scene)
 }
 

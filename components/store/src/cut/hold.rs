@@ -1,6 +1,6 @@
 //! The hold: for a moment no leader proposes a write of a client. Reads and the placement group go on.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use parking_lot::Mutex;
 use types::{CutStep, Instant, RegionId};
@@ -22,10 +22,10 @@ pub(crate) struct HeldRegions {
 
 impl Hold {
     /// Begins a hold. One that is under way keeps its end, so that two cuts cannot hold writes for longer than one.
-    pub(super) fn begin(&self, now: Instant, pin_id: u64) {
+    pub(super) fn begin(&self, now: Instant, pin_id: u64, time: Duration) {
         let mut hold = self.0.lock();
         if hold.1 <= now {
-            *hold = (pin_id, now + CutStep::HOLD_MAX);
+            *hold = (pin_id, now + time.clamp(CutStep::HOLD_MIN, CutStep::HOLD_MAX));
         }
     }
 

@@ -39,8 +39,8 @@ impl Store {
                     })
                     .len() as u64;
             }
-            CutStep::Hold => {
-                inner.hold.begin(now, pin_id);
+            CutStep::Hold(time) => {
+                inner.hold.begin(now, pin_id, time);
                 metrics::counter!(names::BACKUP_HOLDS).increment(1);
                 inner.router.broadcast_raft(|| RaftMail::Hold);
             }

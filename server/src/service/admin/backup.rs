@@ -1,14 +1,22 @@
-//! This store's part in the cut of a backup. The command runs the rounds, and moves the data.
+//! This store's part in backups and restores. The command runs the rounds, and moves the data.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use proto::admin::{self, CutRequest, backup_server};
-use tokio::task::spawn_blocking;
+use futures::{StreamExt, stream};
+use placement::{AllocateTimestamps, GetRestores};
+use proto::{
+    admin::{self, CutRequest, FenceReport, FenceRequest, backup_server},
+    placement as wire,
+};
+use store::{Proposal, RequestContext, Responder, Store};
+use tokio::{sync::oneshot, task::spawn_blocking, time::timeout};
 use tonic::{Request, Response, Status};
-use types::{CutStep, PinRead};
+use types::{Command, CutStep, Feature, KeyRange, PinRead, RegionId};
 
+use super::status_of;
 use crate::{
     access::audited,
+    service::limits::{FENCE_TIMEOUT, FENCES_MAX},
     state::{Running, State},
 };
 
@@ -27,6 +35,14 @@ impl Backup {
         Ok(Response::new(blocking(move || store.cut(step, request.pin_id)).await?.into()))
     }
 
+    fn with_owners(&self) -> Result<&Running, Status> {
+        let running = self.0.started()?;
+        let has_owners = running.store.cluster_version().has(Feature::RestoreOwners);
+        has_owners
+            .then_some(running)
+            .ok_or_else(|| Status::unavailable("this store has not heard of cluster version 3"))
+    }
+
     async fn audited_step(&self, step: CutStep, request: Request<CutRequest>) -> Reported {
         self.step(step, audited(request, |ask| format!("pin {:016x}", ask.pin_id)).0).await
     }
@@ -39,7 +55,7 @@ impl backup_server::Backup for Backup {
     }
 
     async fn hold(&self, request: Request<CutRequest>) -> Reported {
-        self.audited_step(CutStep::Hold, request).await
+        self.audited_step(CutStep::Hold(Duration::from_millis(request.get_ref().hold_millis)), request).await
     }
 
     async fn pin(&self, request: Request<CutRequest>) -> Reported {
@@ -65,6 +81,42 @@ impl backup_server::Backup for Backup {
         let page = blocking(move || store.read_pin(&read)).await?;
         Ok(Response::new(page.map_err(|error| Status::failed_precondition(error.to_string()))?.into()))
     }
+
+    async fn get_restores(&self, _: Request<wire::GetRestores>) -> Result<Response<wire::Restores>, Status> {
+        let restores = self.with_owners()?.ask(GetRestores {}).await.map_err(status_of)?;
+        Ok(Response::new((*restores).into()))
+    }
+
+    async fn fence(&self, request: Request<FenceRequest>) -> Result<Response<FenceReport>, Status> {
+        let (FenceRequest { cluster_id, range, least_owner }, _) =
+            audited(request, |ask| format!("owner {}", ask.least_owner));
+        let running = self.with_owners()?;
+        if cluster_id != running.ident.cluster_id.0 {
+            return Err(Status::failed_precondition(format!("this is cluster {}", running.ident.cluster_id)));
+        }
+        // A fence in the future would keep out every restore until then.
+        if least_owner > running.ask(AllocateTimestamps { count: 1 }).await.map_err(status_of)?.version() {
+            return Err(Status::invalid_argument(format!(
+                "owner {least_owner} is no timestamp of this cluster"
+            )));
+        }
+        let range = range.ok_or_else(|| Status::invalid_argument("the request has no range"))?.into();
+        let fences = stream::iter(running.store.led_parts(&range))
+            .map(|(region_id, part)| fence(&running.store, region_id, part, least_owner));
+        let fenced: Vec<_> = fences.buffer_unordered(FENCES_MAX).collect().await;
+        Ok(Response::new(FenceReport { ranges: fenced.into_iter().flatten().map(Into::into).collect() }))
+    }
+}
+
+/// Returns the range, if its region has applied the fence.
+async fn fence(store: &Store, region_id: RegionId, range: KeyRange, least_owner: u64) -> Option<KeyRange> {
+    let (sender, answer) = oneshot::channel();
+    store.submit(vec![Proposal {
+        context: RequestContext { region_id, is_light: true, ..RequestContext::default() },
+        request: Command::Fence { range: range.clone(), least_owner }.into(),
+        responder: Responder::new(move |result| drop(sender.send(result))),
+    }]);
+    matches!(timeout(FENCE_TIMEOUT, answer).await, Ok(Ok(Ok(_)))).then_some(range)
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {

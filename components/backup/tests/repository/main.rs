@@ -1,10 +1,10 @@
-//! The procedures over a repository in memory: increments, interruptions at every step, damage, and races with pruning.
+//! The procedures over a repository in memory: increments, interruptions at every step, and damage.
 
-use std::{
-    collections::BTreeMap,
-    task::{Context, Poll, Waker},
-    time::Duration,
-};
+mod encryption;
+mod interleavings;
+mod pruning;
+
+use std::time::Duration;
 
 use backup::{
     BackupId, CreateOptions, Created, Error, Guarantee, Objects, Origin, Progress, Repository,
@@ -13,10 +13,16 @@ use backup::{
 };
 use bytes::Bytes;
 use futures::{FutureExt, executor::block_on};
-use types::{KeyRange, Pair, Random, WallTime};
+use types::{KeyRange, OpenRestore, Pair, Random, WallTime};
 
 const DAY: Duration = Duration::from_secs(86_400);
-const KEEP_ONE: Retention = Retention { last_count: Some(1), within: None, drops_unfinished: false };
+const KEEP_ONE: Retention = Retention {
+    last_count: Some(1),
+    within: None,
+    removed: None,
+    drops_unfinished: false,
+    forgets_restores: false,
+};
 
 fn key(number: u64) -> Bytes {
     format!("key-{number:06}").into()
@@ -29,7 +35,7 @@ fn write(cluster: &MemCluster, numbers: std::ops::Range<u64>, value_bytes: usize
         let value: Vec<u8> = (0..value_bytes / 8).flat_map(|_| random.draw().to_le_bytes()).collect();
         Pair { key: key(number), value: value.into(), ttl_seconds: 0 }
     });
-    block_on(cluster.put(pairs.collect())).expect("it is written");
+    block_on(cluster.put(&OpenRestore::default(), pairs.collect())).expect("it is written");
 }
 
 /// Returns a cluster with a few chunks.
@@ -39,20 +45,23 @@ fn filled() -> MemCluster {
     cluster
 }
 
-async fn create(objects: impl Objects, cluster: &MemCluster) -> Result<Created> {
-    let options = CreateOptions {
-        origin: Origin::default(),
+fn options() -> CreateOptions {
+    CreateOptions {
+        origin: Origin { cluster_id: "0".to_owned(), ..Origin::default() },
         now: WallTime(0),
         guarantee: Guarantee::OneInstant,
         bytes_per_second: 0,
         is_full: false,
-    };
-    Repository::new(objects).create(cluster, &options, &Progress::default()).await
+    }
+}
+
+async fn create(objects: impl Objects, cluster: &MemCluster) -> Result<Created> {
+    Repository::new(objects).create(cluster, &options(), &Progress::default()).await
 }
 
 async fn prune(objects: impl Objects, retention: Retention) -> Result<backup::Pruned> {
     let repository = Repository::new(objects);
-    repository.prune(&repository.plan_pruning(retention).await?).await
+    repository.prune(&repository.plan_pruning(retention, &Progress::default()).await?).await
 }
 
 fn ids(objects: &MemObjects) -> Vec<BackupId> {
@@ -68,14 +77,47 @@ async fn restore(
     objects: &MemObjects,
     target: &MemCluster,
     range: KeyRange,
-    is_resumed: bool,
     replaces: bool,
 ) -> Result<Restored> {
-    let repository = Repository::new(objects.clone());
-    let manifest =
-        repository.manifest(repository.list().await?.complete.pop_last().expect("a backup")).await?;
-    let options = RestoreOptions { range, region_bytes: 1 << 20, is_resumed, replaces };
-    repository.restore(target, &manifest, &options, &Progress::default()).await
+    restore_with(
+        &Repository::new(objects.clone()),
+        target,
+        RestoreOptions { range, replaces, ..RestoreOptions::default() },
+    )
+    .await
+}
+
+async fn restore_with(
+    repository: &Repository<impl Objects>,
+    target: &MemCluster,
+    options: RestoreOptions,
+) -> Result<Restored> {
+    let (restore, progress) = (repository.restore(target, options).await?, Progress::default());
+    let run = async {
+        restore.claim().await??;
+        restore.run(&restore.facts(false, &progress).await?, &progress).await
+    };
+    let restored = run.await;
+    if restored.is_err() {
+        restore.withdraw().await;
+    }
+    restored
+}
+
+/// Flips a bit in the last object whose name has this part.
+fn flip(objects: &MemObjects, part: &str) {
+    let mut objects = objects.0.borrow_mut();
+    let (_, bytes) = objects.iter_mut().rfind(|(name, _)| name.contains(part)).expect("there is one");
+    *bytes = [&[bytes[0] ^ 1], &bytes[1..]].concat().into();
+}
+
+/// Kills a restore as soon as it has changed a key.
+fn interrupt_restore(objects: &MemObjects, target: &MemCluster, options: RestoreOptions) {
+    let (repository, before) = (Repository::new(objects.clone()), target.pairs.borrow().clone());
+    let mut restore = Box::pin(restore_with(&repository, target, options));
+    while *target.pairs.borrow() == before {
+        assert!(restore.as_mut().now_or_never().is_none());
+    }
 }
 
 /// Polls a future at most this often, and then drops it, as a kill would.
@@ -95,7 +137,7 @@ fn a_contiguous_change_uploads_little_and_no_change_nothing() -> Result<()> {
     assert!((1..full / 10).contains(&increment), "{increment} of {full}");
     assert_eq!(block_on(prune(objects.clone(), KEEP_ONE))?.waits_for, None);
     let target = MemCluster::default();
-    assert_eq!(block_on(restore(&objects, &target, KeyRange::ALL, false, false))?.key_count, 20_000);
+    assert_eq!(block_on(restore(&objects, &target, KeyRange::ALL, false))?.key_count, 20_000);
     assert!(target.pairs == cluster.pairs, "the last backup needs no earlier one");
     assert!(cluster.pins.borrow().is_empty() && target.pins.borrow().is_empty());
     Ok(())
@@ -131,13 +173,14 @@ fn a_restore_resumes_after_a_kill_at_any_step_and_writes_no_pair_twice() -> Resu
     block_on(create(objects.clone(), &cluster))?;
     for poll_count in 1.. {
         let target = MemCluster::default();
-        if run_for(poll_count, restore(&objects, &target, KeyRange::ALL, false, false)).is_some() {
+        run_for(poll_count, restore(&objects, &target, KeyRange::ALL, false));
+        if target.restores.borrow().revision == 2 {
             assert!(poll_count > 5);
             break;
         }
         let kept_count = target.pairs.borrow().len() as u64;
         assert_eq!(
-            block_on(restore(&objects, &target, KeyRange::ALL, true, false))?.written_count,
+            block_on(restore(&objects, &target, KeyRange::ALL, false))?.written_count,
             100 - kept_count
         );
         assert!(target.pairs == cluster.pairs);
@@ -150,10 +193,15 @@ fn a_restore_keeps_to_its_range_and_notices_a_foreign_key() -> Result<()> {
     let (objects, cluster, target) = (MemObjects::default(), filled(), MemCluster::default());
     block_on(create(objects.clone(), &cluster))?;
     let range = KeyRange::new(key(95), key(105));
+    interrupt_restore(
+        &objects,
+        &target,
+        RestoreOptions { range: range.clone(), ..RestoreOptions::default() },
+    );
     write(&target, 104..106, 8, 3);
-    let differs = block_on(restore(&objects, &target, range.clone(), false, false));
+    let differs = block_on(restore(&objects, &target, range.clone(), false));
     assert!(matches!(&differs, Err(Error::Differs { key: found, .. }) if *found == key(104)), "{differs:?}");
-    block_on(restore(&objects, &target, range, true, true))?;
+    block_on(restore(&objects, &target, range, true))?;
     assert!(target.pairs.borrow().keys().cloned().eq((95..100).chain([105]).map(key)));
     Ok(())
 }
@@ -162,10 +210,15 @@ fn a_restore_keeps_to_its_range_and_notices_a_foreign_key() -> Result<()> {
 fn values_keep_their_expiry() -> Result<()> {
     let (objects, cluster, target) = (MemObjects::default(), MemCluster::default(), MemCluster::default());
     let pair = |key: &'static str, ttl_seconds| Pair { key: key.into(), value: Bytes::new(), ttl_seconds };
-    block_on(cluster.put(vec![pair("day", 86_400), pair("ever", 0), pair("week", 7 * 86_400)]))?;
+    block_on(
+        cluster.put(
+            &OpenRestore::default(),
+            vec![pair("day", 86_400), pair("ever", 0), pair("week", 7 * 86_400)],
+        ),
+    )?;
     block_on(create(objects.clone(), &cluster))?;
     target.now.update(|now| now + 2 * DAY);
-    block_on(restore(&objects, &target, KeyRange::ALL, false, false))?;
+    block_on(restore(&objects, &target, KeyRange::ALL, false))?;
     let ends: Vec<_> = target
         .pairs
         .take()
@@ -217,87 +270,13 @@ fn a_backup_reuses_no_chunk_that_is_missing_or_cut() -> Result<()> {
 }
 
 #[test]
-fn pruning_keeps_by_count_or_age_and_always_the_newest() -> Result<()> {
+fn a_restore_that_is_abandoned_before_its_beginning_deletes_nothing() -> Result<()> {
     let (objects, cluster) = (MemObjects::default(), MemCluster::default());
-    for _ in 0..5 {
-        block_on(create(objects.clone(), &cluster))?;
-        cluster.now.update(|now| now + DAY);
-    }
-    let (repository, hour) = (Repository::new(objects.clone()), DAY / 24);
-    for (last_count, within, kept_count) in [
-        (None, None, 5),
-        (Some(2), None, 2),
-        (Some(0), None, 1),
-        (None, Some(hour), 1),
-        (Some(2), Some(2 * DAY + hour), 3),
-        (Some(4), Some(DAY), 4),
-    ] {
-        let pruning =
-            block_on(repository.plan_pruning(Retention { last_count, within, drops_unfinished: false }))?;
-        assert_eq!((&pruning.removed[..], &pruning.kept[..]), ids(&objects).split_at(5 - kept_count));
-    }
-    Ok(())
-}
-
-/// Objects whose listings may hide unfinished backups: the deliberate fault.
-struct Hiding(MemObjects, bool);
-
-impl Objects for Hiding {
-    async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
-        self.0.put(name, bytes).await
-    }
-
-    async fn get(&self, name: &str) -> Result<Option<Bytes>> {
-        self.0.get(name).await
-    }
-
-    async fn list(&self, folder: &str) -> Result<BTreeMap<String, u64>> {
-        let listed = self.0.list(folder).await?.into_iter();
-        Ok(listed.filter(|(name, _)| !self.1 || !name.ends_with("started")).collect())
-    }
-
-    async fn delete(&self, name: &str) -> Result<()> {
-        self.0.delete(name).await
-    }
-}
-
-/// Lets a backup and two prunings take turns as a seed draws them. Returns whether every backup is complete and sound.
-fn race(seed: u64, is_hiding: bool) -> Result<bool> {
-    let (objects, cluster, mut random) = (MemObjects::default(), MemCluster::default(), Random::new(seed));
-    for round in 0..2 {
-        write(&cluster, 0..1, 8, round);
-        block_on(create(objects.clone(), &cluster))?;
-    }
-    // The next backup uploads a chunk, or has that of the first backup again, or reuses that of the second.
-    write(&cluster, 0..1, 8, random.below(3));
-    // A pruning fails if the other one takes a manifest from under it.
-    let pruning = || prune(Hiding(objects.clone(), is_hiding), KEEP_ONE).map(|_| true).boxed_local();
-    let mut running = vec![
-        create(objects.clone(), &cluster).map(|created| created.is_ok()).boxed_local(),
-        pruning(),
-        pruning(),
-    ];
-    let mut is_well = true;
-    while !running.is_empty() {
-        let at = random.place(running.len());
-        for _ in 0..=random.below(12) {
-            if let Poll::Ready(has_succeeded) =
-                running[at].poll_unpin(&mut Context::from_waker(Waker::noop()))
-            {
-                is_well &= has_succeeded;
-                drop(running.remove(at));
-                break;
-            }
-        }
-    }
-    Ok(is_well && verify(&objects).damage.is_empty())
-}
-
-#[test]
-fn pruning_never_harms_a_running_backup_and_a_naive_one_does() -> Result<()> {
-    let harmed =
-        |is_hiding| (0..1_000).map(|seed| Ok(u32::from(!race(seed, is_hiding)?))).sum::<Result<u32>>();
-    assert_eq!(harmed(false)?, 0);
-    assert!(harmed(true)? > 0);
+    block_on(create(objects.clone(), &cluster))?;
+    write(&cluster, 0..1, 8, 1);
+    let mut stalled = Box::pin(restore(&objects, &cluster, KeyRange::ALL, true));
+    assert!(run_for(5, stalled.as_mut()).is_none());
+    block_on(backup::abandon(&cluster, &types::Restores::default()))?;
+    assert!(matches!(block_on(stalled), Err(Error::RestoreChanged)) && cluster.pairs.borrow().len() == 1);
     Ok(())
 }

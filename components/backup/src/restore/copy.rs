@@ -1,4 +1,4 @@
-//! The restore of a range: split, write, compare.
+//! The way of the pairs into a cluster: split, write, compare.
 //!
 //! A restore keeps no cursor. A repeated one compares each span with its chunk, and writes those that differ.
 
@@ -6,29 +6,16 @@ use std::{cell::Cell, cmp::Ordering};
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use types::{KeyRange, Pair, StoredPair, WallTime};
+use types::{KeyRange, OpenRestore, Pair, StoredPair, WallTime};
 
 use crate::{
-    Error, Manifest, Objects, Progress, Reader, Repository, Result, Stores, Target,
+    Error, Objects, Progress, Reader, Repository, Restore, Result, Stores, Target,
     limits::{CLOCK_SKEW_MS, CONCURRENCY, EXPIRY_DRIFT_MS},
     repository::{
         chunk::{self, Content},
         manifest::Chunk,
     },
 };
-
-/// The choices for a restore.
-#[derive(Clone, Debug)]
-pub struct RestoreOptions {
-    /// The keys in their stored form.
-    pub range: KeyRange,
-    /// The bytes of keys and values for each new region.
-    pub region_bytes: u64,
-    /// True if an interrupted restore has written a part of the range.
-    pub is_resumed: bool,
-    /// True if the keys that the backup lacks are deleted.
-    pub replaces: bool,
-}
 
 /// The pairs that a range has after its restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,49 +27,47 @@ pub struct Restored {
 }
 
 /// A part of the range, with the chunk that has its pairs.
-type Span<'a> = (KeyRange, Option<&'a Chunk>);
+pub(super) type Span<'a> = (KeyRange, Option<&'a Chunk>);
 
-struct Restore<'a, O, C> {
-    repository: &'a Repository<O>,
-    cluster: &'a C,
-    options: &'a RestoreOptions,
+/// The work of a restore's owner.
+pub(super) struct Transfer<'a, O, C> {
+    restore: &'a Restore<'a, O, C>,
+    open: &'a OpenRestore,
+    progress: &'a Progress,
+    spans: Vec<Span<'a>>,
     reader: Reader<'a, C>,
     restored: Cell<Restored>,
 }
 
-impl<O: Objects> Repository<O> {
-    /// Writes a range of a backup into a cluster, and checks that the cluster then has exactly these pairs.
-    pub async fn restore(
-        &self,
-        cluster: &(impl Stores + Target),
-        manifest: &Manifest,
-        options: &RestoreOptions,
-        progress: &Progress,
-    ) -> Result<Restored> {
-        let spans = manifest.spans(&options.range);
-        if options.replaces && !options.is_resumed {
-            cluster.delete(options.range.clone()).await?;
-        }
-        cluster.split(split_keys(&spans, options.region_bytes)).await?;
-        let reader = Reader::new(cluster, options.range.clone());
-        let restore = Restore { repository: self, cluster, options, reader, restored: Cell::default() };
-        let done = restore.run(&spans, progress).await;
-        restore.reader.close().await;
-        done.map(|()| restore.restored.get())
+impl<'a, O: Objects, C: Stores + Target> Transfer<'a, O, C> {
+    pub(super) fn new(
+        restore: &'a Restore<'a, O, C>,
+        open: &'a OpenRestore,
+        progress: &'a Progress,
+    ) -> Transfer<'a, O, C> {
+        let (spans, reader) =
+            (restore.manifest.spans(&open.range), Reader::of_restore(restore.cluster, open.range.clone()));
+        Transfer { restore, open, progress, spans, reader, restored: Cell::default() }
     }
-}
 
-impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
-    async fn run(&self, spans: &[Span<'_>], progress: &Progress) -> Result<()> {
+    pub(super) async fn write(&self) -> Result<()> {
+        let Restore { cluster, options, .. } = self.restore;
+        // This takes the stores' time, and shows before the first deletion that the range can be read back.
         self.reader.now().await?;
-        if !self.options.is_resumed {
-            self.reader.close().await;
+        self.close().await;
+        if options.replaces && !self.restore.is_resumed() {
+            cluster.delete(self.open, options.range.clone()).await?;
         }
-        for_each(spans, "writing", progress, async |span| self.write(span).await).await?;
-        self.reader.close().await;
-        for_each(spans, "comparing", progress, async |span| {
+        cluster.split(split_keys(&self.spans, options.region_bytes)).await?;
+        for_each(&self.spans, "writing", self.progress, async |span| self.write_span(span).await).await
+    }
+
+    /// Checks that the cluster has exactly the backup's pairs.
+    pub(super) async fn compare(&self) -> Result<Restored> {
+        self.close().await;
+        for_each(&self.spans, "comparing", self.progress, async |span| {
             let present = self.read(span).await?;
-            self.compare(span, &present).await?;
+            self.compare_span(span, &present).await?;
             self.restored.update(|sum| Restored {
                 key_count: sum.key_count + present.len() as u64,
                 data_bytes: sum.data_bytes + present.iter().map(StoredPair::size_bytes).sum::<u64>(),
@@ -90,25 +75,32 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
             });
             Ok(())
         })
-        .await
+        .await?;
+        Ok(self.restored.get())
     }
 
-    async fn write(&self, span: &Span<'_>) -> Result<()> {
-        let present = if self.options.is_resumed { self.read(span).await? } else { Vec::new() };
+    /// Drops the pins.
+    pub(super) async fn close(&self) {
+        self.reader.close().await;
+    }
+
+    async fn write_span(&self, span: &Span<'_>) -> Result<()> {
+        let Restore { cluster, options, repository, .. } = self.restore;
+        let present = if self.restore.is_resumed() { self.read(span).await? } else { Vec::new() };
         if !present.is_empty() {
-            match self.compare(span, &present).await {
-                Err(Error::Differs { .. }) if self.options.replaces => {
-                    self.cluster.delete(span.0.clone()).await?
-                }
+            match self.compare_span(span, &present).await {
                 Err(Error::Differs { .. }) => {}
                 compared => return compared,
             }
         }
-        let pairs = self.expected(span).await?;
+        let pairs = repository.pairs_of(span).await?;
+        if options.replaces && !present.is_empty() {
+            cluster.delete(self.open, span.0.clone()).await?;
+        }
         let now = self.reader.now().await?;
         let pairs: Vec<Pair> = pairs.into_iter().filter_map(|pair| pair.into_pair(now)).collect();
         self.restored.update(|sum| Restored { written_count: sum.written_count + pairs.len() as u64, ..sum });
-        self.cluster.put(pairs).await
+        cluster.put(self.open, pairs).await
     }
 
     /// Returns the cluster's pairs of a span. It ends early once they are more than the chunk can have.
@@ -124,29 +116,31 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
     }
 
     /// Fails with the first difference between a span of the backup and of the cluster.
-    async fn compare(&self, span: &Span<'_>, present: &[StoredPair]) -> Result<()> {
-        let mut content = Content::default();
+    async fn compare_span(&self, span: &Span<'_>, present: &[StoredPair]) -> Result<()> {
+        let (mut content, key) = (Content::default(), self.restore.repository.key.as_ref());
         for pair in present {
-            content.push(pair);
+            content.push(pair, key);
         }
         // The hash in the manifest saves the download, unless a value expires or the range ends inside the chunk.
-        if span.1.is_some_and(|own| own.sha256 == chunk::hash(&content.bytes)) {
+        if span.1.is_some_and(|own| own.sha256 == chunk::hash(&content.bytes, key)) {
             return Ok(());
         }
-        let expected = self.expected(span).await?;
+        let expected = self.restore.repository.pairs_of(span).await?;
         find_difference(&expected, present, self.reader.now().await?).map_or(Ok(()), Err)
     }
+}
 
-    async fn expected(&self, (range, chunk): &Span<'_>) -> Result<Vec<StoredPair>> {
+impl<O: Objects> Repository<O> {
+    pub(super) async fn pairs_of(&self, (range, chunk): &Span<'_>) -> Result<Vec<StoredPair>> {
         let Some(chunk) = chunk else { return Ok(Vec::new()) };
-        let mut pairs = self.repository.pairs(chunk).await?;
+        let mut pairs = self.pairs(chunk).await?;
         pairs.retain(|pair| range.contains_key(&pair.key));
         Ok(pairs)
     }
 }
 
 /// Works on all spans, in a few distant parts of the range at a time, so that several leaders share the load.
-async fn for_each<'a>(
+pub(super) async fn for_each<'a>(
     spans: &[Span<'a>],
     stage: &'static str,
     progress: &Progress,

@@ -1,0 +1,80 @@
+//! The state of each backup, as far as manifests and the sizes of chunks show it.
+
+use serde::Serialize;
+use types::KeyRange;
+
+use crate::{BackupId, Guarantee, Objects, Repository, Result, Totals, error::unless_damaged};
+
+/// One backup of a repository.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    pub id: BackupId,
+    pub state: State,
+    /// `None` without a sound manifest.
+    pub summary: Option<Summary>,
+    /// The cluster of a restore that runs, or was interrupted.
+    pub restored_into: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(into = "&str")]
+pub enum State {
+    Unfinished,
+    /// Its manifest is sound, and each chunk is there with its size. Only [`Repository::verify`] reads the chunks.
+    Complete,
+    Damaged,
+}
+
+/// The facts of a manifest, without its chunks.
+#[derive(Clone, Debug)]
+pub struct Summary {
+    pub cluster_id: String,
+    pub guarantee: Guarantee,
+    pub taken_at_millis: u64,
+    pub totals: Totals,
+}
+
+impl<O: Objects> Repository<O> {
+    /// Describes one backup, or all of them, the oldest first.
+    pub async fn catalog(&self, only: Option<BackupId>) -> Result<Vec<Entry>> {
+        let (listing, sizes) = (self.list().await?, self.chunks().await?);
+        let mut entries = Vec::new();
+        for &id in
+            listing.complete.union(&listing.unfinished).filter(|id| only.is_none_or(|only| only == **id))
+        {
+            let mut entry = Entry {
+                id,
+                state: State::Unfinished,
+                summary: None,
+                restored_into: listing.restored_into(id),
+            };
+            if listing.complete.contains(&id) {
+                let manifest = unless_damaged(self.manifest(id).await)?;
+                let is_complete =
+                    manifest.as_ref().is_some_and(|manifest| manifest.check_sizes(&sizes).is_ok());
+                entry.state = if is_complete { State::Complete } else { State::Damaged };
+                entry.summary = manifest.map(|manifest| Summary {
+                    totals: manifest.totals(&KeyRange::ALL),
+                    cluster_id: manifest.origin.cluster_id,
+                    guarantee: manifest.guarantee,
+                    taken_at_millis: manifest.taken_at_millis,
+                });
+            }
+            entries.push(entry);
+        }
+        // A backup that was pruned meanwhile is not damaged.
+        let left = self.list().await?.complete;
+        entries.retain(|entry| entry.state == State::Unfinished || left.contains(&entry.id));
+        Ok(entries)
+    }
+}
+
+impl From<State> for &'static str {
+    fn from(state: State) -> &'static str {
+        match state {
+            State::Unfinished => "unfinished",
+            State::Complete => "complete",
+            State::Damaged => "damaged",
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! The keys that a restore would delete, and those that it would write.
+
+use std::cell::Cell;
+
+use types::{KeyRange, StoredPair, WallTime};
+
+use super::{
+    Restore,
+    copy::{Span, for_each},
+    unless_changed,
+};
+use crate::{Error, Objects, Progress, Reader, Result, Stores, Target, limits::COUNT_TIME_MAX};
+
+/// The effect of a restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Facts {
+    pub going: Tally,
+    /// True if the count of `going` has ended early.
+    pub has_more: bool,
+    pub coming: Tally,
+    /// True if every chunk was read. Else `coming` may include values that have expired.
+    pub is_verified: bool,
+}
+
+/// A number of keys, with the bytes of keys and values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub key_count: u64,
+    pub data_bytes: u64,
+}
+
+impl Tally {
+    fn with(self, pair: &StoredPair) -> Tally {
+        Tally { key_count: self.key_count + 1, data_bytes: self.data_bytes + pair.size_bytes() }
+    }
+}
+
+impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
+    /// Counts the keys. It reads every chunk if a key would be deleted, or if `verifies`. It changes nothing.
+    pub async fn facts(&self, verifies: bool, progress: &Progress) -> Result<Facts> {
+        if !self.options.replaces && !self.is_resumed() {
+            self.check_empty().await?;
+        }
+        let reader = Reader::of_restore(self.cluster, self.options.range.clone());
+        let read = async { Ok::<_, Error>((self.count_going(&reader).await?, reader.now().await?)) }.await;
+        reader.close().await;
+        let ((going, has_more), now) = read?;
+        let is_verified = verifies || going.key_count > 0;
+        // The claim of a restore that was abandoned meanwhile keeps no chunk.
+        let coming = self.count_coming(is_verified, now, progress).await;
+        Ok(Facts {
+            going,
+            has_more,
+            coming: unless_changed(self.cluster, &self.seen, coming).await?,
+            is_verified,
+        })
+    }
+
+    pub(super) async fn check_empty(&self) -> Result<()> {
+        let reader = Reader::of_restore(self.cluster, self.options.range.clone());
+        let found = reader.first_key().await;
+        reader.close().await;
+        unless_changed(self.cluster, &self.seen, found?.map_or(Ok(()), |key| Err(Error::NotEmpty(key)))).await
+    }
+
+    /// Returns the keys that would be deleted, and whether there may be more.
+    async fn count_going(&self, reader: &Reader<'_, C>) -> Result<(Tally, bool)> {
+        let (range, end) = (&self.options.range, self.cluster.now() + COUNT_TIME_MAX);
+        let (mut going, mut next_key) =
+            (Tally::default(), self.options.replaces.then(|| range.start_key.clone()));
+        while let Some(start_key) = next_key.take_if(|_| going.key_count == 0 || self.cluster.now() < end) {
+            let page = match reader.read(&KeyRange { start_key, ..range.clone() }).await {
+                // Keys that cannot be read are a reason for a restore.
+                Err(Error::PinLost { .. }) if going.key_count > 0 => return Ok((going, true)),
+                page => page?,
+            };
+            (going, next_key) = (page.pairs.iter().fold(going, Tally::with), page.next_key);
+        }
+        Ok((going, next_key.is_some()))
+    }
+
+    async fn count_coming(&self, verifies: bool, now: WallTime, progress: &Progress) -> Result<Tally> {
+        let (range, coming) = (&self.options.range, Cell::new(Tally::default()));
+        let count = async |span: &Span<'_>| {
+            let is_edge = span.0.start_key == range.start_key
+                || (span.0.end_key == range.end_key && !range.end_key.is_empty());
+            if verifies || is_edge {
+                let pairs = self.repository.pairs_of(span).await?;
+                pairs.iter().try_for_each(|pair| self.cluster.check(pair))?;
+                coming.update(|sum| pairs.iter().filter(|pair| pair.is_live(now)).fold(sum, Tally::with));
+            } else if let Some(chunk) = span.1 {
+                coming.update(|sum| Tally {
+                    key_count: sum.key_count + chunk.pair_count,
+                    data_bytes: sum.data_bytes + chunk.data_bytes,
+                });
+            }
+            Ok(())
+        };
+        for_each(&self.manifest.spans(range), "verifying", progress, count).await?;
+        Ok(coming.get())
+    }
+}

@@ -1,0 +1,201 @@
+//! The restore of a range.
+//!
+//! | step | what it ensures |
+//! | --- | --- |
+//! | [`Repository::restore`] | reads placement's record, and chooses the backup |
+//! | [`Restore::claim`] | no pruning takes the backup |
+//! | [`Restore::facts`] | the operator knows which keys go and come. If any go, every chunk is sound |
+//! | [`Restore::run`] | becomes the owner, unless the record has changed. Fences, writes, fences, compares, and ends |
+//!
+//! - **R1** No key is deleted before the chunks were read, and every region of the range has taken a write.
+//! - **R2** A restore ends only after every region of its range refuses the writes of all its owners.
+
+pub(crate) mod copy;
+pub(crate) mod facts;
+mod fence;
+
+use std::cell::Cell;
+
+use types::{KeyRange, OpenRestore, Restores};
+
+use self::{copy::Transfer, fence::fence};
+use crate::{
+    BackupId, Error, Facts, Listing, Manifest, Objects, Progress, Repository, Restored, Result, Stores,
+    Target,
+    repository::claim::{Claim, Holder},
+};
+
+/// The choices for a restore.
+#[derive(Clone, Debug, Default)]
+pub struct RestoreOptions {
+    /// `None`: the backup of the open restore, or else the newest one.
+    pub id: Option<BackupId>,
+    /// The cluster that is written.
+    pub cluster_id: u64,
+    /// The keys in their stored form.
+    pub range: KeyRange,
+    /// The bytes of keys and values for each new region.
+    pub region_bytes: u64,
+    /// True if the keys that the backup lacks are deleted.
+    pub replaces: bool,
+}
+
+/// A restore of one backup into one cluster.
+pub struct Restore<'a, O, C> {
+    pub manifest: Manifest,
+    /// A newer backup, which was not chosen because it has no manifest.
+    pub passed_over: Option<BackupId>,
+    repository: &'a Repository<O>,
+    cluster: &'a C,
+    pub options: RestoreOptions,
+    /// The record on which the facts and the consent rest.
+    seen: Restores,
+    claim: Claim,
+    /// True while a repetition of the command may need the claim.
+    keeps_claim: Cell<bool>,
+}
+
+impl<O: Objects> Repository<O> {
+    /// Prepares a restore, or the continuation of the open one. It changes nothing.
+    pub async fn restore<'a, C: Stores + Target>(
+        &'a self,
+        cluster: &'a C,
+        options: RestoreOptions,
+    ) -> Result<Restore<'a, O, C>> {
+        let (seen, listing) = (cluster.restores().await?, self.list().await?);
+        let named = options.id.or_else(|| seen.open.as_ref()?.backup_id.parse().ok());
+        let id = named.or_else(|| listing.complete.last().copied()).ok_or(Error::NoBackup(None))?;
+        let manifest = match earlier_claim(&listing, id, options.cluster_id, &seen) {
+            _ if listing.complete.contains(&id) => match self.manifest(id).await {
+                Err(Error::Damaged { .. }) if !self.list().await?.complete.contains(&id) => {
+                    return Err(Error::Overtaken(id));
+                }
+                read => Some(read?),
+            },
+            Some(claim) => self.claimed(claim).await?,
+            None => None,
+        };
+        let is_own = |open: &OpenRestore| {
+            manifest.as_ref().is_some_and(|it| *open == record_of(it, &options.range, open.owner))
+        };
+        if let Some(other) = seen.open.clone().filter(|open| !is_own(open)) {
+            return Err(Error::RestoreOpen(other));
+        }
+        let holder = Holder::Restore { cluster_id: options.cluster_id, revision: seen.revision };
+        Ok(Restore {
+            manifest: manifest.ok_or(Error::NoBackup(named))?,
+            passed_over: listing.unfinished.last().copied().filter(|newer| named.is_none() && *newer > id),
+            repository: self,
+            cluster,
+            options,
+            seen,
+            claim: Claim { id, holder, number: cluster.draw_pin_id() },
+            keeps_claim: Cell::new(false),
+        })
+    }
+}
+
+impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
+    /// Returns whether another command has begun this restore.
+    pub fn is_resumed(&self) -> bool {
+        self.seen.open.is_some()
+    }
+
+    /// Keeps every pruning from the backup. The inner error says that the repository takes no write, which stops no restore.
+    pub async fn claim(&self) -> Result<Result<()>> {
+        let id = self.manifest.id;
+        let claimed = self.repository.put_json(id, &self.claim.to_string(), &self.manifest).await;
+        let listing = self.repository.list().await?;
+        let is_kept = listing.complete.contains(&id)
+            || earlier_claim(&listing, id, self.options.cluster_id, &self.seen).is_some();
+        if is_kept { Ok(claimed) } else { Err(Error::Overtaken(id)) }
+    }
+
+    /// Takes the claim back after a failure, unless the command has to be repeated. A claim that stays costs only space.
+    pub async fn withdraw(&self) {
+        if !self.keeps_claim.get() {
+            drop(self.repository.objects.delete(&self.claim.name()).await);
+        }
+    }
+
+    /// Writes the range, and checks that the cluster then has exactly the backup's pairs.
+    pub async fn run(&self, facts: &Facts, progress: &Progress) -> Result<Restored> {
+        let was_empty = !self.is_resumed() && facts.going.key_count == 0;
+        if was_empty {
+            // Nobody has agreed to the loss of a key that has come since.
+            self.check_empty().await?;
+        }
+        let open = record_of(&self.manifest, &self.options.range, self.cluster.draw_owner().await?);
+        self.keeps_claim.set(true);
+        let restored = self.run_as(&open, progress).await;
+        // No repetition mends damage, and no key was deleted for this backup.
+        self.keeps_claim.set(!(was_empty && matches!(restored, Err(Error::Damaged { .. }))));
+        restored
+    }
+
+    async fn run_as(&self, open: &OpenRestore, progress: &Progress) -> Result<Restored> {
+        let copy = Transfer::new(self, open, progress);
+        let work = async {
+            copy.write().await?;
+            // A late repetition of one of the command's own writes must not follow the comparison.
+            fence(self.cluster, open, open.owner + 1).await?;
+            copy.compare().await
+        };
+        let owned = own(self.cluster, &self.seen, open, Box::pin(work)).await;
+        copy.close().await;
+        let (restored, ended) = owned?;
+        // Without owners the revision stands still. The next backup also releases the claims.
+        drop(self.repository.release_claims(self.options.cluster_id, ended.revision.max(1)).await);
+        Ok(restored)
+    }
+}
+
+/// Ends the restore that is open in `seen`, and leaves its range as it is. No write of it takes effect afterwards.
+pub async fn abandon(cluster: &(impl Stores + Target), seen: &Restores) -> Result<()> {
+    let Some(open) = seen.open.clone() else {
+        // A command that still verifies its backup must not begin afterwards.
+        return unless_changed(cluster, seen, cluster.record(seen, None).await).await.map(drop);
+    };
+    let open = OpenRestore { owner: cluster.draw_owner().await?, ..open };
+    own(cluster, seen, &open, async { Ok(()) }).await.map(drop)
+}
+
+/// Becomes the owner of a restore, fences its former owners, works, and ends it. Returns the record after that.
+async fn own<T>(
+    cluster: &(impl Stores + Target),
+    seen: &Restores,
+    open: &OpenRestore,
+    work: impl Future<Output = Result<T>>,
+) -> Result<(T, Restores)> {
+    let own = unless_changed(cluster, seen, cluster.record(seen, Some(open.clone())).await).await?;
+    let ended = async {
+        fence(cluster, open, open.owner).await?;
+        Ok((work.await?, cluster.record(&own, None).await?))
+    };
+    unless_changed(cluster, &own, ended.await).await
+}
+
+/// Names another command as the cause of a failure, if it has changed the record.
+async fn unless_changed<T>(cluster: &impl Stores, expected: &Restores, result: Result<T>) -> Result<T> {
+    if result.is_err() && cluster.restores().await.is_ok_and(|present| present != *expected) {
+        return Err(Error::RestoreChanged);
+    }
+    result
+}
+
+/// Returns the claim under which the open restore has begun. It stands in for a manifest that was pruned at that moment.
+fn earlier_claim(listing: &Listing, id: BackupId, cluster_id: u64, seen: &Restores) -> Option<Claim> {
+    let mut claims = listing.claims.iter().copied();
+    claims.find(|claim| {
+        seen.open.is_some() && claim.id == id && claim.precedes(cluster_id, seen.revision.max(1))
+    })
+}
+
+fn record_of(manifest: &Manifest, range: &KeyRange, owner: u64) -> OpenRestore {
+    OpenRestore {
+        backup_id: manifest.id.to_string(),
+        origin: manifest.origin.cluster_id.clone(),
+        range: range.clone(),
+        owner,
+    }
+}

@@ -1,0 +1,67 @@
+//! Encrypted repositories.
+
+use std::sync::atomic::{AtomicU8, Ordering};
+
+use backup::{Key, KeyFlaw};
+
+use super::*;
+
+fn open(objects: &MemObjects, key: Option<u8>) -> Result<Repository<MemObjects>> {
+    static NONCE: AtomicU8 = AtomicU8::new(0);
+    let key = key.map(|byte| Key::new(&[byte; 32], || [NONCE.fetch_add(1, Ordering::Relaxed); 12]));
+    block_on(Repository::open(objects.clone(), key))
+}
+
+#[test]
+fn an_encrypted_backup_is_incremental_and_shows_no_key() -> Result<()> {
+    let (cluster, progress) = (filled(), Progress::default());
+    write(&cluster, 100..300, 64 << 10, 2);
+    let [plain, objects, other] = [(); 3].map(|()| MemObjects::default());
+    let back_up = |objects, key| {
+        Ok::<_, Error>(block_on(open(objects, key)?.create(&cluster, &options(), &progress))?.uploaded_bytes)
+    };
+    back_up(&plain, None)?;
+    back_up(&other, Some(2))?;
+    let full = back_up(&objects, Some(1))?;
+    let shows_key = |objects: &MemObjects| {
+        objects.0.borrow().values().any(|bytes| bytes.windows(7).any(|it| it == b"key-000"))
+    };
+    assert!(shows_key(&plain) && !shows_key(&objects));
+    for name in objects.0.borrow().keys().filter(|name| name.starts_with("chunks")) {
+        assert!(!plain.0.borrow().contains_key(name) && !other.0.borrow().contains_key(name));
+    }
+    write(&cluster, 50..51, 64 << 10, 3);
+    assert!((1..full / 2).contains(&back_up(&objects, Some(1))?));
+    let (repository, target) = (open(&objects, Some(1))?, MemCluster::default());
+    assert_eq!(
+        block_on(repository.prune(&block_on(repository.plan_pruning(KEEP_ONE, &progress))?))?.chunk_count,
+        1
+    );
+    block_on(restore_with(&repository, &target, RestoreOptions::default()))?;
+    assert!(target.pairs == cluster.pairs);
+    Ok(())
+}
+
+#[test]
+fn a_key_that_does_not_fit_is_named_from_the_first_object_on_and_despite_damage() -> Result<()> {
+    let cluster = MemCluster::default();
+    for (own, given, flaw) in [
+        (Some(1), None, KeyFlaw::Missing),
+        (Some(1), Some(2), KeyFlaw::Wrong),
+        (None, Some(1), KeyFlaw::Needless),
+    ] {
+        let (objects, options, progress) = (MemObjects::default(), options(), Progress::default());
+        let is_named = || {
+            matches!(open(&objects, given), Err(Error::Key(found)) if found == flaw)
+                && open(&objects, own).is_ok()
+        };
+        let repository = open(&objects, own)?;
+        let mut create = Box::pin(repository.create(&cluster, &options, &progress));
+        while create.as_mut().now_or_never().is_none() {
+            assert!(objects.0.borrow().is_empty() || is_named());
+        }
+        flip(&objects, "manifest");
+        assert!(is_named());
+    }
+    Ok(())
+}

@@ -1,0 +1,70 @@
+//! The errors of the crate `backup`, with their exit codes and hints.
+
+use backup::{Error, KeyFlaw};
+use types::{KeyMode, RegionId, StoreId};
+
+use super::{
+    KEY_FILE_VARIABLE,
+    records::{key_text, restore_text},
+};
+use crate::{Code, Failure, units};
+
+/// The most regions that an error names.
+const NAMED_MAX: usize = 10;
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        of(error, KeyMode::Raw)
+    }
+}
+
+pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
+    let (text, key_text) = (error.to_string(), |key: &[u8]| key_text(key, key_mode));
+    let hinted = |code, hint: &str| Failure::new(code, &text).hint(hint);
+    let refused = |hint: &str| Failure::new(Code::Refused, format!("nothing was done: {text}")).hint(hint);
+    match error {
+        Error::Port(error) => error.downcast().map_or_else(|_| Failure::new(Code::Failed, &text), |own| *own),
+        Error::Silent(_) => Failure::new(Code::Unreachable, text),
+        Error::NoCut { key, regions, silent } => no_cut(&key_text(&key), &regions, &silent),
+        Error::PinLost { .. } => Failure::new(Code::Unavailable, "the stores have lost too many cuts").because(&error).hint("look at `sheaf check`"),
+        Error::Damaged { .. } => Failure::new(Code::Failed, "the repository is damaged")
+            .because(&error)
+            .hint("`sheaf backup verify` names the backups that this concerns"),
+        Error::LaterFormat { .. } => hinted(Code::Refused, "use a newer binary"),
+        Error::OtherCluster(_) => hinted(Code::Refused, "give each cluster a directory or a prefix of its own"),
+        Error::Overtaken(_) | Error::Contended => hinted(Code::Failed, "look at `sheaf backup list`"),
+        Error::Key(KeyFlaw::Missing | KeyFlaw::Wrong) => refused(&format!("name its key with --key-file, or in {KEY_FILE_VARIABLE}")),
+        Error::Key(KeyFlaw::Needless) => refused(&format!("leave out --key-file and {KEY_FILE_VARIABLE}. To encrypt, begin a new repository")),
+        Error::NoBackup(_) => hinted(Code::NotFound, "look at `sheaf backup list`"),
+        Error::NoSoundBackup => Failure::new(Code::Failed, "nothing was removed: every backup is damaged")
+            .hint("`sheaf backup verify` names the damage, and `sheaf backup create --full` makes a sound backup"),
+        Error::Needed { .. } => refused("`sheaf backup list` shows the backups, and --forget-restores ends their claims"),
+        Error::RestoreOpen(open) => Failure::new(Code::Refused, restore_text(&open, key_mode))
+            .hint("wait for that restore, repeat its command, or end it: sheaf backup abandon"),
+        Error::RestoreChanged => hinted(Code::Failed, "this one has stopped: look at `sheaf status` before you repeat it"),
+        Error::NotEmpty(key) => Failure::new(Code::Refused, format!("nothing was done: {text}, such as \"{}\"", key_text(&key)))
+            .hint("say --replace to delete them, or name an empty range with --prefix"),
+        Error::NotFenced(key) => Failure::new(Code::Unavailable, format!("the region of key \"{}\" takes no write, and the restore stays open", key_text(&key)))
+            .hint("look at `sheaf status`, and repeat the command"),
+        Error::Differs { key, how } => Failure::new(Code::Failed, format!("the cluster differs from the backup: key \"{}\" {how}", key_text(&key)))
+            .hint("stop the clients that write this range, and repeat the command with --replace"),
+    }
+}
+
+fn no_cut(key: &str, regions: &[RegionId], silent: &[StoreId]) -> Failure {
+    let named: Vec<_> = regions.iter().take(NAMED_MAX).map(|id| id.0).collect();
+    let mut text = format!("no store can show that it has the latest state of the keys from \"{key}\" on");
+    if !named.is_empty() {
+        text += &format!(
+            "\nIt concerns {}, such as {}.",
+            units::counted(regions.len() as u64, "region"),
+            units::listed(&named)
+        );
+    }
+    if !silent.is_empty() {
+        let ids: Vec<_> = silent.iter().map(|id| id.0).collect();
+        text += &format!("\nNo answer came in time from {}.", units::stores(&ids));
+    }
+    Failure::new(Code::Unavailable, text)
+        .hint("look at `sheaf status`. On an overloaded cluster `backup create` needs --per-region")
+}

@@ -1,0 +1,165 @@
+//! The storage of a repository: a directory or a bucket, through the crate `object_store`.
+
+pub(super) mod key;
+mod retry;
+mod s3;
+
+use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::PathBuf};
+
+use backup::{BackupId, Error, Objects, Repository};
+use client::Bytes;
+use futures::TryStreamExt;
+use object_store::{ObjectStore, ObjectStoreExt, local::LocalFileSystem, memory::InMemory};
+use rustix::{
+    fs::Mode,
+    process::{geteuid, umask},
+};
+
+use crate::{Code, Failure, Result, print_error};
+
+/// The place of a repository.
+#[derive(Debug, clap::Args)]
+pub(super) struct Place {
+    /// A directory, or `s3://BUCKET/PREFIX` with keys in `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`.
+    #[arg(value_name = "REPOSITORY", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    location: String,
+    /// The key of an encrypted repository, as `backup keygen` writes it. With it, `create` encrypts a new repository.
+    #[arg(long, value_name = "FILE", env = key::KEY_FILE_VARIABLE, hide_env_values = true)]
+    key_file: Option<PathBuf>,
+    #[command(flatten)]
+    s3: s3::Flags,
+}
+
+/// The answer to a directory that does not exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum IfMissing {
+    Fail,
+    Create,
+    /// It counts as empty, for a dry run.
+    Pretend,
+}
+
+pub(super) struct Storage {
+    store: Box<dyn ObjectStore>,
+    location: String,
+    /// Servers quote parts of a request in their errors.
+    secrets: Vec<String>,
+}
+
+impl Place {
+    /// Opens the repository, and checks the key.
+    pub(super) async fn open(&self, if_missing: IfMissing) -> Result<Repository<Storage>> {
+        let key = self.key_file.as_deref().map(key::read).transpose()?;
+        let store = match self.location.split_once("://") {
+            None => self.directory(if_missing)?,
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") => self.s3.bucket(rest)?,
+            Some((scheme, _)) => {
+                return Err(Failure::new(Code::Usage, format!("a repository cannot lie at {scheme}://"))
+                    .hint("name a directory, or s3://BUCKET/PREFIX; the address of an S3 server goes into --s3-endpoint"));
+            }
+        };
+        Ok(Repository::open(Storage { store, location: self.location.clone(), secrets: s3::secrets() }, key)
+            .await?)
+    }
+
+    pub(super) fn has_key(&self) -> bool {
+        self.key_file.is_some()
+    }
+
+    pub(super) fn no_backup(&self, id: Option<BackupId>) -> Failure {
+        let id = id.map(|id| format!(" {id}")).unwrap_or_default();
+        Failure::new(Code::NotFound, format!("{} has no complete backup{id}", self.location))
+            .hint(format!("look with: {}", self.command("list")))
+    }
+
+    /// Returns a command line for this repository.
+    pub(super) fn command(&self, verb: &str) -> String {
+        let key =
+            self.key_file.as_ref().map(|path| format!(" --key-file {}", shell_word(&path.to_string_lossy())));
+        format!(
+            "sheaf backup {verb} {}{}{}",
+            shell_word(&self.location),
+            if self.location.contains("://") { self.s3.words() } else { String::new() },
+            key.unwrap_or_default()
+        )
+    }
+
+    fn directory(&self, if_missing: IfMissing) -> Result<Box<dyn ObjectStore>> {
+        // The files get every key of the cluster, and the library has no setting for their mode.
+        umask(Mode::RWXG | Mode::RWXO);
+        let path = std::path::Path::new(&self.location);
+        let unusable =
+            || Failure::new(Code::Failed, format!("could not use the directory {}", self.location));
+        if if_missing == IfMissing::Create
+            && let Ok(owner) = path.join("backups").metadata().map(|it| it.uid())
+            && owner != geteuid().as_raw()
+        {
+            print_error(&format!(
+                "WARNING: user {owner} owns this repository, and cannot use it with your files in it. Afterwards run: chown -R {owner} {}",
+                shell_word(&self.location)
+            ));
+        }
+        match if_missing {
+            _ if path.is_dir() => {}
+            _ if path.exists() => {
+                return Err(Failure::new(Code::Usage, format!("{} is no directory", self.location)));
+            }
+            IfMissing::Fail => {
+                return Err(Failure::new(Code::NotFound, format!("there is no directory {}", self.location)));
+            }
+            IfMissing::Pretend => return Ok(Box::new(InMemory::new())),
+            IfMissing::Create => fs::create_dir_all(path).map_err(|error| unusable().because(&error))?,
+        }
+        let store = LocalFileSystem::new_with_prefix(path).map_err(|error| unusable().because(&error))?;
+        Ok(Box::new(store.with_fsync(true).with_automatic_cleanup(true)))
+    }
+}
+
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/:._-".contains(letter));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+impl Storage {
+    fn failure(&self, verb: &str, name: &str, error: &object_store::Error) -> Error {
+        let failure = Failure::new(Code::Failed, format!("could not {verb} {name} in {}", self.location))
+            .because(error);
+        Error::port(
+            failure
+                .without(&self.secrets)
+                .hint("mend the cause, and repeat the command: it goes on where it has stopped"),
+        )
+    }
+
+    /// Returns `None` for an object that does not exist.
+    fn found<T>(&self, verb: &str, name: &str, result: object_store::Result<T>) -> backup::Result<Option<T>> {
+        match result {
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            result => result.map(Some).map_err(|error| self.failure(verb, name, &error)),
+        }
+    }
+}
+
+impl Objects for Storage {
+    async fn put(&self, name: &str, bytes: Bytes) -> backup::Result<()> {
+        self.store
+            .put(&name.into(), bytes.into())
+            .await
+            .map(drop)
+            .map_err(|error| self.failure("write", name, &error))
+    }
+
+    async fn get(&self, name: &str) -> backup::Result<Option<Bytes>> {
+        self.found("read", name, async { self.store.get(&name.into()).await?.bytes().await }.await)
+    }
+
+    async fn list(&self, folder: &str) -> backup::Result<BTreeMap<String, u64>> {
+        let objects =
+            self.store.list(Some(&folder.into())).map_ok(|object| (object.location.to_string(), object.size));
+        objects.try_collect().await.map_err(|error| self.failure("list", folder, &error))
+    }
+
+    async fn delete(&self, name: &str) -> backup::Result<()> {
+        self.found("delete", name, self.store.delete(&name.into()).await).map(drop)
+    }
+}
