@@ -6,6 +6,8 @@ ARG PROFILE=production
 RUN make build && make install DESTDIR=/image
 
 FROM debian:bookworm-slim
+# Backups to S3 need the public roots of TLS.
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*
 COPY --from=build /image/usr/local /usr/local
 RUN useradd --system --uid 999 sheaf && install -d -o sheaf /var/lib/sheaf
 # Kubernetes' runAsNonRoot accepts only a number.

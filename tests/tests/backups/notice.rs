@@ -14,14 +14,21 @@ async fn a_forgotten_backup_is_noticed_and_the_generated_unit_makes_one() -> Res
         .await
     };
     shows(false).await?;
-    cluster.sheaf("setting set backup_max_age 1h --yes", 0).await?;
-    shows(true).await?;
 
     let unit =
         alone("generate backup-service", 0).await?.output.replace("${REPOSITORY}", &repository_of(&cluster));
-    for line in unit.lines().filter_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/sheaf ")) {
-        end(spawn(line, &cluster_variable(&cluster))?, 0).await?;
-    }
+    let lines: Vec<_> = unit.lines().filter_map(|line| line.split_once("/usr/local/bin/sheaf ")).collect();
+    let [(_, arm), (_, create), ("ExecStart=-", prune)] = lines[..] else { anyhow::bail!(unit) };
+    let run = async |line, code| end(spawn(line, &cluster_variable(&cluster))?, code).await;
+    run(arm, 0).await?;
+    shows(true).await?;
+    cluster.client().await?.put("key", "value").await?;
+    run(create, 0).await?;
+    // The next backup inherits this damage, and so a full one follows.
+    let chunk = chunks(repository_of(&cluster)).swap_remove(0);
+    fs::write(&chunk, vec![0; fs::read(&chunk)?.len()])?;
+    ensure!(run(create, 0).await?.error.contains("A full one follows"));
+    ensure!(run(prune, 0).await?.error.contains("This keeps 2 "));
     shows(false).await?;
     let id = cluster.json("status", 0).await?["last_backup"]["id"].clone();
     alone(&format!("backup verify {} --id {}", repository_of(&cluster), id.as_str().context("an id")?), 0)

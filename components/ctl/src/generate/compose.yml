@@ -73,7 +73,7 @@ services:
     command: [init, --keys, <keys>, --wait-for, "3"]
     restart: on-failure
 
-  # Makes a backup each day, and prunes old ones.
+  # Makes a backup each day, reads it back, and prunes old ones. A failed backup is resumed after half an hour.
   backup:
     <<: *operator
     depends_on: { init: { condition: service_completed_successfully } }
@@ -83,8 +83,10 @@ services:
       - sh
       - -ec
       - |
-        sheaf backup create /var/lib/sheaf/backups
-        sheaf backup prune /var/lib/sheaf/backups --keep-last 7 --keep-within 30d --yes
+        # Arms the alert SheafBackupOverdue. It is refused once the cluster has an age.
+        sheaf setting set backup_max_age 26h --expect never --yes || true
+        timeout 20h sheaf backup create /var/lib/sheaf/backups --verify || exec sleep 1800
+        timeout 3h sheaf backup prune /var/lib/sheaf/backups --keep-last 7 --keep-within 30d --yes || true
         exec sleep 86400
 
   # The command line of the operator.

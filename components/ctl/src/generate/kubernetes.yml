@@ -144,7 +144,13 @@ spec:
       containers:
         - name: init
           image: "<image>"
-          command: [sheaf, init, --keys, <keys>, --wait-for, "3"]
+          command:
+            - sh
+            - -ec
+            - |
+              sheaf init --keys <keys> --wait-for 3
+              # Arms the alert SheafBackupOverdue, also for a CronJob that never starts. 5 means that the cluster has an age.
+              sheaf setting set backup_max_age 26h --expect never --yes || [ $? = 5 ]
           env:
             - { name: SHEAF_CLUSTER, value: "<founders>" }
             - { name: SHEAF_CERTS, value: /etc/sheaf/certs }
@@ -152,15 +158,18 @@ spec:
           volumeMounts: [{ name: certs, mountPath: /etc/sheaf/certs, readOnly: true }]
       volumes: [{ name: certs, secret: { secretName: "<name>-operator", defaultMode: 0440 } }]
 ---
-# Makes a backup, and prunes old ones. A failed backup is resumed, and no backup is pruned after it.
+# Makes a backup, reads it back, and prunes old ones. A failed backup is resumed, and no backup is pruned after it.
 apiVersion: batch/v1
 kind: CronJob
 metadata: { name: "<name>-backup", namespace: "<namespace>" }
 spec:
   schedule: "17 1 * * *"
   concurrencyPolicy: Forbid
+  startingDeadlineSeconds: 43200
   jobTemplate:
     spec:
+      # A stuck pod would block all later runs.
+      activeDeadlineSeconds: 72000
       template:
         spec:
           securityContext:
@@ -180,8 +189,11 @@ spec:
                 - sh
                 - -ec
                 - |
-                  sheaf backup create "$REPOSITORY"
-                  sheaf backup prune "$REPOSITORY" --keep-last 7 --keep-within 30d --yes
+                  if [ -e /etc/sheaf/backup/key ]; then export SHEAF_BACKUP_KEY_FILE=/etc/sheaf/backup/key; fi
+                  if [ -e /etc/sheaf/backup/ca.crt ]; then export AWS_CA_BUNDLE=/etc/sheaf/backup/ca.crt; fi
+                  sheaf backup create "$REPOSITORY" --verify
+                  # A failed pruning is no reason for another backup.
+                  sheaf backup prune "$REPOSITORY" --keep-last 7 --keep-within 30d --yes || true
               envFrom: [{ secretRef: { name: "<name>-backup" } }]
               env:
                 - { name: SHEAF_CLUSTER, value: "<founders>" }
@@ -189,7 +201,9 @@ spec:
               securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
               volumeMounts:
                 - { name: certs, mountPath: /etc/sheaf/certs, readOnly: true }
+                - { name: files, mountPath: /etc/sheaf/backup, readOnly: true }
                 - { name: tmp, mountPath: /tmp }
           volumes:
+            - { name: files, secret: { secretName: "<name>-backup", defaultMode: 0440 } }
             - { name: certs, secret: { secretName: "<name>-operator", defaultMode: 0440 } }
             - { name: tmp, emptyDir: {} }

@@ -35,20 +35,26 @@ TimeoutStopSec=90
 WantedBy=multi-user.target
 ";
 
-/// A unit that makes a backup and prunes old ones. A failed backup is resumed, and no backup is pruned after it.
+/// A unit that makes a backup, reads it back, and prunes old ones. A failed backup is resumed, and no backup is pruned after it.
 const BACKUP_SERVICE: &str = "\
 [Unit]
 Description=Sheaf backup
 Wants=network-online.target
 After=network-online.target
+StartLimitIntervalSec=12h
+StartLimitBurst=12
 
 [Service]
 Type=oneshot
 User=sheaf
-# REPOSITORY, SHEAF_CLUSTER, SHEAF_CERTS, and the AWS_ variables of a bucket. Only root needs to read this file.
+# REPOSITORY, SHEAF_CLUSTER, SHEAF_CERTS, SHEAF_BACKUP_KEY_FILE, and the AWS_ variables of a bucket. Only root needs to read this file.
 EnvironmentFile=/etc/sheaf-backup.env
-ExecStart=/usr/local/bin/sheaf backup create ${REPOSITORY}
-ExecStart=/usr/local/bin/sheaf backup prune ${REPOSITORY} --keep-last 7 --keep-within 30d --yes
+# Arms the alert SheafBackupOverdue. It is refused once the cluster has an age.
+ExecStartPre=-/usr/local/bin/sheaf setting set backup_max_age 26h --expect never --yes
+ExecStart=/usr/local/bin/sheaf backup create ${REPOSITORY} --verify
+# A failed pruning is no reason for another backup.
+ExecStart=-/usr/local/bin/sheaf backup prune ${REPOSITORY} --keep-last 7 --keep-within 30d --yes
+TimeoutStartSec=20h
 Restart=on-failure
 RestartSec=5min
 # These need an operator, or mean that the backup is complete.
