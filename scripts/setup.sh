@@ -31,7 +31,7 @@ needs_of() {
     processes)
         need openssl tar cc:gcc
         if [ "$(uname)" = Linux ]; then
-            need ip:iproute2 nsenter:util-linux unshare:util-linux
+            need ip:iproute2 nsenter:util-linux unshare:util-linux script:bsdutils
             ! has unshare || unshare -rnm true 2>/dev/null || others+=("user namespaces: \`unshare -rnm true\` fails")
         fi
         ;;

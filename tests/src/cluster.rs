@@ -419,6 +419,12 @@ impl Cluster {
         Ok(())
     }
 
+    /// Puts a store, or with `None` all clients, at least a round trip away. The cluster must have been started with wires.
+    pub fn set_distance(&self, far: Option<usize>, round_trip: Duration) -> Result<()> {
+        self.wires.as_ref().context("started without wires")?.set_distance(far, round_trip);
+        Ok(())
+    }
+
     /// Flips a bit of these bytes when they next go to a store. The cluster must have been started with wires.
     pub fn flip_on_wire(&self, at: usize, bytes: &'static [u8]) -> Result<()> {
         self.wires.as_ref().context("started without wires")?.flip(at, bytes);

@@ -49,13 +49,15 @@ struct Shared {
     losses: Losses,
 }
 
-/// The loss of answers to clients, and of a bit.
+/// The loss of answers to clients, of a bit, and of time.
 #[derive(Default)]
 struct Losses {
     is_on: AtomicBool,
     answer_count: AtomicU64,
     /// Bytes of which a bit flips, once, on their way to a store.
     flip: Mutex<Option<(usize, &'static [u8])>>,
+    /// The store, or `None` for all clients, whose data wait for this time.
+    distance: Mutex<(Option<usize>, Duration)>,
 }
 
 struct Wire {
@@ -126,6 +128,10 @@ impl Wires {
 
     pub(crate) fn flip(&self, store: usize, bytes: &'static [u8]) {
         *self.shared.losses.flip.lock().expect("no task panics under the lock") = Some((store, bytes));
+    }
+
+    pub(crate) fn set_distance(&self, far: Option<usize>, round_trip: Duration) {
+        *self.shared.losses.distance.lock().expect("no task panics under the lock") = (far, round_trip / 2);
     }
 
     /// Cuts a store off from all other processes, or connects it again.
@@ -238,6 +244,13 @@ impl Cut {
 }
 
 impl Losses {
+    async fn delay(&self, cut: &Cut) {
+        let (far, delay) = *self.distance.lock().expect("no task panics under the lock");
+        if !delay.is_zero() && [Some(cut.to), cut.opener().await].contains(&far) {
+            tokio::time::sleep(delay).await;
+        }
+    }
+
     fn flip_in(&self, to: usize, data: &mut [u8]) {
         self.flip.lock().expect("no task panics under the lock").take_if(|(store, bytes)| {
             let found = data.windows(bytes.len()).position(|it| *store == to && it == *bytes);
@@ -286,6 +299,7 @@ async fn pump(
             () = watched.happens() => continue,
             count = from.read(&mut buffer) => count,
         };
+        losses.delay(&cut).await;
         cut.mended().await;
         losses.flip_in(cut.to, &mut buffer[..*count.as_ref().unwrap_or(&0)]);
         if is_answer && losses.happens(&cut) {

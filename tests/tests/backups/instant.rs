@@ -1,6 +1,10 @@
 //! One instant, while a client writes and regions change.
 
-use tokio::time::{Instant, sleep};
+use client::KeyMode;
+use tokio::{
+    task::JoinSet,
+    time::{Instant, sleep},
+};
 
 use super::*;
 use crate::protocol::merge_at;
@@ -67,5 +71,41 @@ async fn a_backup_shows_one_instant_during_splits_merges_moves_and_with_a_store_
     source.kill(source.leader().await?)?;
     Box::pin(back_up(&source)).await?;
     writer.abort();
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_gets_its_instant_with_the_command_or_a_leader_100_ms_away() -> Result<()> {
+    for (keys, shown) in [(KeyMode::Raw, "It shows one instant"), (KeyMode::Txn, "It shows one snapshot")] {
+        let cluster = Cluster::start(Options { keys, has_wires: true, ..Options::default() }).await?;
+        cluster.settle(3).await?;
+        cluster.split_at(&["f", "l"].map(str::to_owned)).await?;
+        let (client, repository) = (cluster.client().await?, repository_of(&cluster));
+        let mut writers = JoinSet::new();
+        for (number, (key, client)) in (0..).zip(CHAIN.repeat(2).into_iter().zip(std::iter::repeat(client))) {
+            writers.spawn(async move {
+                loop {
+                    drop(client.put(format!("{key}{number}"), "it").await);
+                    sleep(Duration::from_millis(10 + number)).await;
+                }
+            });
+        }
+        for far in [Some(cluster.leader().await?), None] {
+            cluster.set_distance(far, Duration::from_millis(100))?;
+            let said = cluster.sheaf(&format!("backup create {repository}"), 0).await?.output;
+            ensure!(
+                said.contains(shown) && said.contains("at most 0 ms") == (keys == KeyMode::Txn),
+                "{said}"
+            );
+        }
+        writers.shutdown().await;
+        ensure!(
+            cluster
+                .sheaf(&format!("backup restore {repository} --replace --yes"), 0)
+                .await?
+                .output
+                .contains("Restored 16 keys")
+        );
+    }
     Ok(())
 }

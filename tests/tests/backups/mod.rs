@@ -1,9 +1,14 @@
 //! Backups and restores between real clusters, through a directory or a real S3 server.
 
+mod bucket;
+mod consent;
+mod encryption;
 mod faults;
 mod golden;
 mod instant;
+mod limits;
 mod notice;
+mod owners;
 mod restores;
 mod s3;
 
