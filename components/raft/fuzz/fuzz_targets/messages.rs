@@ -6,5 +6,6 @@ mod input;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     let life = input::run(bytes);
-    assert!(life.committed_count < u64::MAX / 2, "{life:?}");
+    // A group takes a snapshot just below half of all indexes, and its log grows from there, an entry at a time.
+    assert!(life.committed_count < u64::MAX / 2 + (1 << 32), "{life:?}");
 });
