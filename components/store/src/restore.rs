@@ -1,8 +1,8 @@
 //! A store's part in a restore: it fences the regions that it leads. The crate `backup` has the procedure.
 
-use types::{Command, Feature, KeyRange, RegionId};
+use types::{Command, Feature, KeyRange, RegionId, size::COMMAND_BYTES_MAX};
 
-use crate::{Error, Proposal, Store};
+use crate::{Error, Proposal, Store, peer::from_invalid};
 
 impl Store {
     /// Returns the parts of a range that this store leads, each with its region.
@@ -19,14 +19,21 @@ impl Store {
         inside.map(|region| (region.id, region.range.intersection(range))).collect()
     }
 
-    /// Returns a proposal, unless it has a fence or an owner that some peer might not know.
-    pub(crate) fn admit_owner(&self, proposal: Proposal) -> Option<Proposal> {
-        let has_owner =
-            proposal.request.owner > 0 || matches!(proposal.request.command, Command::Fence { .. });
-        if has_owner && !self.inner.version.get().has(Feature::RestoreOwners) {
-            proposal.responder.reply(Err(Error::busy("the store has not heard of cluster version 3")));
-            return None;
-        }
-        Some(proposal)
+    /// Returns a proposal, unless it has a fence, an owner or a size that some peer might not know.
+    pub(crate) fn admit_for_version(&self, proposal: Proposal) -> Option<Proposal> {
+        let (version, command) = (self.inner.version.get(), &proposal.request.command);
+        let has_owner = proposal.request.owner > 0 || matches!(command, Command::Fence { .. });
+        let error = if has_owner && !version.has(Feature::RestoreOwners) {
+            Error::busy("the store has not heard of cluster version 3")
+        } else if !version.has(Feature::LargePrewrites) && command.size_bytes() > COMMAND_BYTES_MAX {
+            from_invalid(
+                &kv::Invalid::TooLarge { size_bytes: command.size_bytes() },
+                proposal.context.region_id,
+            )
+        } else {
+            return Some(proposal);
+        };
+        proposal.responder.reply(Err(error));
+        None
     }
 }

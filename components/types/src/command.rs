@@ -46,6 +46,8 @@ pub enum SizeEffect {
     RemovesKeys,
     /// It removes every key of a range.
     RemovesRange,
+    /// It writes a row that does not count in the size, and passes an overload and a full disk.
+    None,
 }
 
 /// A key and its new value.
@@ -122,7 +124,7 @@ impl Command {
             | Command::RemoveExpired { .. } => SizeEffect::RemovesKeys,
             Command::DeleteRange { .. } => SizeEffect::RemovesRange,
             Command::Txn(command) => command.size_effect(),
-            Command::Fence { .. } => SizeEffect::Finishes,
+            Command::Fence { .. } => SizeEffect::None,
         }
     }
 
@@ -211,6 +213,12 @@ impl SessionStamp {
 impl From<Command> for Request {
     fn from(command: Command) -> Request {
         Request { session: None, owner: 0, command }
+    }
+}
+
+impl From<TxnCommand> for Request {
+    fn from(command: TxnCommand) -> Request {
+        Command::from(command).into()
     }
 }
 

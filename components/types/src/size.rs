@@ -24,7 +24,7 @@ pub fn value_bytes_max(stored_key: &[u8]) -> usize {
     COMMAND_BYTES_MAX.saturating_sub(of_key(stored_key))
 }
 
-/// Returns whether a binary of version 2 refuses a transaction of this one pair. It counts the primary of the first lock too.
+/// Returns whether a transaction of this one pair needs [`Feature::LargePrewrites`](crate::Feature::LargePrewrites).
 #[must_use]
 pub fn needs_version_3(stored_key: &[u8], value: &[u8]) -> bool {
     value.len() + of_first_primary(stored_key) > value_bytes_max(stored_key)

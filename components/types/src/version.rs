@@ -47,6 +47,8 @@ pub enum Feature {
     RestoreOwners,
     /// Encrypted objects in a repository of backups.
     EncryptedBackups,
+    /// Prewrites that exceed the limit of a command by the primary of their first lock.
+    LargePrewrites,
 }
 
 impl Feature {
@@ -69,7 +71,8 @@ impl Feature {
             | Feature::Healing
             | Feature::SyncMarks
             | Feature::RestoreOwners
-            | Feature::EncryptedBackups => ClusterVersion(3),
+            | Feature::EncryptedBackups
+            | Feature::LargePrewrites => ClusterVersion(3),
         }
     }
 }

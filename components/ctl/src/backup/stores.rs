@@ -249,7 +249,10 @@ impl Stores for Cluster {
 impl Target for Cluster {
     fn check(&self, pair: &StoredPair) -> backup::Result<()> {
         let is_txn = || self.txn_part(&KeyRange::ALL).is_some_and(|part| part.contains_key(&pair.key));
-        if !needs_version_3(&pair.key, &pair.value) || self.version.get() >= ClusterVersion(3) || !is_txn() {
+        if !needs_version_3(&pair.key, &pair.value)
+            || self.version.get().has(Feature::LargePrewrites)
+            || !is_txn()
+        {
             return Ok(());
         }
         let text = format!(

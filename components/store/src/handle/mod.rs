@@ -98,7 +98,7 @@ impl Store {
         let arrived = self.inner.clock.monotonic();
         let proposals = proposals
             .into_iter()
-            .filter_map(|proposal| self.admit_txn_write(self.admit_owner(proposal)?))
+            .filter_map(|proposal| self.admit_txn_write(self.admit_for_version(proposal)?))
             .collect();
         let (overloaded, proposals) = self.partition_overloaded(proposals);
         if !overloaded.is_empty() {
@@ -154,7 +154,7 @@ impl Store {
         let is_refused = |proposal: &mut Proposal| {
             let size_bytes = || kv::command::size_bytes(&proposal.request.command);
             overloads.next().is_some_and(|overload| overload.refuses(proposal.context.is_light, size_bytes))
-                && proposal.request.command.size_effect() != SizeEffect::Finishes
+                && !matches!(proposal.request.command.size_effect(), SizeEffect::Finishes | SizeEffect::None)
         };
         let overloaded = proposals.extract_if(.., is_refused);
         (overloaded.map(|proposal| proposal.responder).collect(), proposals)

@@ -26,6 +26,7 @@ use types::{Epoch, Index, Instant, KeyRange, PeerId, PeerIdentity, Region, Regio
 pub(crate) use self::{
     compaction::LogRoom,
     proposals::ProposedCounts,
+    proposals::from_invalid,
     ready::RoundOutput,
     start::{PeerStart, behaviour, options},
     transfer::AvoidedStores,

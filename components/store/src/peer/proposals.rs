@@ -399,7 +399,7 @@ fn join(first: QueuedWrite, others: &mut Peekable<vec::IntoIter<QueuedWrite>>, b
     Joined { requests, responders, reservation, arrived }
 }
 
-fn from_invalid(invalid: &kv::Invalid, region_id: RegionId) -> Error {
+pub(crate) fn from_invalid(invalid: &kv::Invalid, region_id: RegionId) -> Error {
     match *invalid {
         kv::Invalid::TooLarge { size_bytes } => Error::EntryTooLarge {
             region_id,

@@ -65,8 +65,6 @@ impl SizeEstimate {
     pub(crate) fn note(&mut self, command: &Command, now: WallTime, before: Before, batch: &KvBatch) {
         let key_count = (batch.len() - before.write_count) as u64;
         match command.size_effect() {
-            // Its row does not count in the size of a region.
-            SizeEffect::Finishes if matches!(command, Command::Fence { .. }) => {}
             SizeEffect::Writes | SizeEffect::Finishes => {
                 let size_bytes = (batch.size_bytes() - before.size_bytes) as u64;
                 self.written += RegionSize { size_bytes, key_count };
@@ -77,7 +75,7 @@ impl SizeEstimate {
             }
             SizeEffect::RemovesKeys => self.removed_count = self.removed_count.saturating_add(key_count),
             SizeEffect::RemovesRange if key_count > 0 => self.removed_count = self.estimate().key_count,
-            SizeEffect::RemovesRange => {}
+            SizeEffect::RemovesRange | SizeEffect::None => {}
         }
     }
 

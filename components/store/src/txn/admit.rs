@@ -152,11 +152,7 @@ impl Sweep {
             Ok(outcome) if outcome == TxnOutcome::Done.into() => self.search(),
             ended => self.responder.reply(ended),
         });
-        store.submit(vec![Proposal {
-            context,
-            request: Request { session: None, owner: 0, command: command.into() },
-            responder,
-        }]);
+        store.submit(vec![Proposal { context, request: Request::from(command), responder }]);
     }
 
     fn means(&self, lock: &Lock) -> bool {

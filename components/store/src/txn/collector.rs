@@ -121,11 +121,7 @@ impl Collector {
                 let proposal = Proposal {
                     // It has one request at a time, so an overload does not starve it.
                     context: RequestContext { region_id, epoch, is_light: true, ..RequestContext::default() },
-                    request: Request {
-                        session: None,
-                        owner: 0,
-                        command: TxnCommand::Collect(collect).into(),
-                    },
+                    request: Request::from(TxnCommand::Collect(collect)),
                     responder: Responder::new(move |result| {
                         mailbox.send(CollectorMail::Removed(result.ok().map(|_| count)))
                     }),

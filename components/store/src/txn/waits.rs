@@ -94,11 +94,7 @@ impl Waits {
             None
         };
         let context = RequestContext { region_id, is_light: true, ..RequestContext::default() };
-        let proposal = Proposal {
-            context,
-            request: Request { session: None, owner: 0, command: command.into() },
-            responder,
-        };
+        let proposal = Proposal { context, request: Request::from(command), responder };
         let Some(admitted) = proposal.admit(now, &shared.ledger) else { return };
         let Some((lock, (start_ts, wait_max, is_first, is_forced))) = lock.zip(terms) else {
             return shared.router.send_raft(region_id, RaftMail::Propose(vec![admitted]));
