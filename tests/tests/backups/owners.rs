@@ -46,6 +46,10 @@ async fn an_open_restore_keeps_its_backup_and_a_former_owner_writes_nothing() ->
             );
         }
         cluster.sheaf("key export --prefix other/", 0).await?;
+        let file = cluster.folder().join("keys.csv");
+        fs::write(&file, "key,value\nuser/1,new\n")?;
+        let warned = cluster.sheaf(&format!("key import {} --dry-run", file.display()), 0).await?;
+        ensure!(warned.output.contains(&ids[0]), "{warned:?}");
         ensure!(
             bucket
                 .run(&cluster, "prune --keep-last 1 --unfinished --yes", 0)

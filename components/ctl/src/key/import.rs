@@ -8,12 +8,13 @@ use std::{
 };
 
 use client::{Bytes, Client, KeyMode, Pair, core::Work};
-use types::{WallTime, size::needs_version_3};
+use types::{ClusterVersion, Feature, WallTime, size::needs_version_3};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::file::{Format, RowReader};
 use crate::{
-    Changing, Code, Context, Failure, Moment, Result, lines::Flaw, print_line, request::patiently, units,
+    Changing, Code, Context, Failure, Moment, Result, backup::records::Records, lines::Flaw, print_line,
+    request::patiently, units,
 };
 
 /// The bytes and the pairs at which a batch is full.
@@ -73,6 +74,10 @@ pub(super) async fn run(Args { file, format, changing }: Args) -> Result<Code> {
         consequences +=
             &format!("\nIt skips {} whose key comes again", units::counted(superseded.len() as u64, "row"));
     }
+    // The role of a client may write keys, but not read the status.
+    if let Some(open) = context.status().await.ok().and_then(|status| Records::of(&status).open_restore()) {
+        consequences += &format!("\nWARNING: {open} It may delete imported keys there");
+    }
     if !changing.is_agreed(&consequences)? {
         return Ok(Code::Done);
     }
@@ -111,7 +116,8 @@ impl Survey {
             }
             (KeyMode::Txn, Some(Flaw { line, cause }), _) => Some(format!("line {line}: {cause}")),
             (KeyMode::Txn, None, Some(line)) => {
-                (context.settings().await?.0.cluster_version < 3).then(|| {
+                let version = ClusterVersion::of_field(context.settings().await?.0.cluster_version);
+                (!version.has(Feature::LargePrewrites)).then(|| {
                     format!(
                         "line {line}: so large a value needs cluster version 3: run `sheaf upgrade finalize`"
                     )
