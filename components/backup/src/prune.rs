@@ -43,6 +43,12 @@ pub struct Retention {
 pub struct Pruning {
     /// The oldest first.
     pub backups: Vec<(Entry, Fate)>,
+    /// The ids of those with a manifest that stay.
+    pub kept: Vec<BackupId>,
+    /// The backups with a manifest to remove.
+    pub removed: Vec<BackupId>,
+    /// The unfinished backups to remove.
+    pub dropped: Vec<BackupId>,
     forgotten: Vec<Claim>,
 }
 
@@ -88,13 +94,19 @@ impl<O: Objects> Repository<O> {
             return Err(Error::NoBackup(retention.removed));
         }
         let sound = self.newest_sound(&mut entries, progress).await?;
-        let (mut backups, mut newer_count) = (Vec::new(), 0);
+        let (mut pruning, mut newer_count) = (Pruning { forgotten, ..Pruning::default() }, 0);
         for entry in entries.into_iter().rev() {
             let fate = retention.fate(&entry, sound.as_ref(), newer_count)?;
             newer_count += usize::from(entry.state == State::Complete && fate != Fate::Removed);
-            backups.insert(0, (entry, fate));
+            match (entry.state, fate) {
+                (State::Unfinished, Fate::Removed) => pruning.dropped.insert(0, entry.id),
+                (State::Unfinished, _) => {}
+                (_, Fate::Removed) => pruning.removed.insert(0, entry.id),
+                _ => pruning.kept.insert(0, entry.id),
+            }
+            pruning.backups.insert(0, (entry, fate));
         }
-        Ok(Pruning { backups, forgotten })
+        Ok(pruning)
     }
 
     /// Removes the backups of a plan, and then every chunk that nothing names. It may be repeated after an interruption.
@@ -103,14 +115,15 @@ impl<O: Objects> Repository<O> {
             self.objects.delete(&claim.name()).await?;
         }
         let (listing, mut pruned) = (self.list().await?, Pruned::default());
-        for Entry { id, state, .. } in pruning.with_fate(Fate::Removed) {
+        for id in pruning.removed.iter().chain(&pruning.dropped) {
             if listing.restored_into(*id).is_some() {
                 pruned.spared.push(*id);
                 continue;
             }
             // The manifest goes last, so that a backup that is half removed never looks unfinished. One that was written
             // since the plan stays.
-            for part in [CUT, STARTED].into_iter().chain((*state != State::Unfinished).then_some(MANIFEST)) {
+            for part in [CUT, STARTED].into_iter().chain((!pruning.dropped.contains(id)).then_some(MANIFEST))
+            {
                 self.objects.delete(&name_of(*id, part)).await?;
             }
         }

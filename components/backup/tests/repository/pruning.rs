@@ -1,6 +1,6 @@
 //! The backups that a pruning keeps.
 
-use backup::{Fate, State};
+use backup::State;
 
 use super::*;
 
@@ -33,7 +33,7 @@ fn pruning_keeps_by_count_or_age_and_always_the_newest() -> Result<()> {
         let pruning = block_on(
             repository.plan_pruning(Retention { last_count, within, ..KEEP_ONE }, &Progress::default()),
         )?;
-        assert!(pruning.with_fate(Fate::Removed).map(|entry| &entry.id).eq(&ids(&objects)[..5 - kept_count]));
+        assert_eq!((&pruning.removed[..], &pruning.kept[..]), ids(&objects).split_at(5 - kept_count));
     }
     Ok(())
 }
