@@ -59,7 +59,12 @@ pub enum Error {
     NotEmpty(Bytes),
     /// The first key whose region has not taken a fence.
     #[error("a region takes no write")]
-    NotFenced(Bytes),
+    NotFenced {
+        key: Bytes,
+        /// The last failure of a store.
+        #[source]
+        cause: Option<Box<Error>>,
+    },
     /// The cluster differs from the backup after a restore.
     #[error("a key {how}")]
     Differs { key: Bytes, how: &'static str },

@@ -26,7 +26,7 @@ mod verify;
 
 pub use self::{
     create::{CreateOptions, Created},
-    cut::{Guarantee, reader::Reader},
+    cut::{Guarantee, check_whole, reader::Reader},
     error::{Error, Result},
     ports::{Objects, Stores, Target},
     progress::Progress,

@@ -47,7 +47,7 @@ impl KeyFormat {
 
     /// Returns a key in this format, quoted for a shell.
     pub(crate) fn quote(self, key: &[u8]) -> String {
-        format!("'{}'", self.show(key).replace('\'', r"'\''"))
+        shell_quoted(&self.show(key))
     }
 
     /// Returns the flags that name a range in this format, quoted for a shell. With `=`, a key may begin with a hyphen.
@@ -58,6 +58,11 @@ impl KeyFormat {
         flags.extend((self == KeyFormat::Hex).then(|| "--key-format hex".to_owned()));
         flags.join(" ")
     }
+}
+
+/// Returns a text as one word for a shell.
+pub(crate) fn shell_quoted(text: &str) -> String {
+    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 impl RangeArgs {

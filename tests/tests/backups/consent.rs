@@ -57,3 +57,28 @@ async fn a_restore_names_both_clusters_and_the_keys_that_go_and_come() -> Result
     ensure!(target.sheaf(&format!("{restore} --dry-run"), 1).await?.error.contains("is damaged"));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_that_cannot_fit_deletes_nothing() -> Result<()> {
+    let (source, target) = (filled(1).await?, crate::bad_input::disk::on_small_device().await?);
+    source.sheaf(&format!("backup create {}", repository_of(&source)), 0).await?;
+    target.client().await?.put("kept", "it").await?;
+    let restore = format!("backup restore {} --replace", repository_of(&source));
+    target.sheaf(&format!("{restore} --dry-run"), 0).await?;
+
+    let device = format!("/proc/{}/root{}", target.pid(0)?, target.data_dir(0).display());
+    let space = rustix::fs::statvfs(&*device)?;
+    let left_bytes = (crate::bad_input::disk::RESERVE_MIB + 4) << 20;
+    fs::write(
+        format!("{device}/filler"),
+        vec![1; usize::try_from(space.f_bavail * space.f_frsize)? - left_bytes],
+    )?;
+    eventually("placement to hear of the device", TIMEOUT, async || {
+        target.sheaf(&format!("{restore} --dry-run"), 5).await.map(drop)
+    })
+    .await?;
+    let refused = target.sheaf(&format!("{restore} --yes"), 5).await?;
+    ensure!(refused.error.contains("the stores have room for"), "{refused:?}");
+    assert_eq!(sum(&target).await?.total_pairs, 1);
+    Ok(())
+}

@@ -19,11 +19,11 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The sizes of the small device, of the file that fills it at first, and of the space that the store keeps free.
 const DEVICE_MIB: usize = 512;
 const FILLER_MIB: usize = 320;
-const RESERVE_MIB: usize = 128;
+pub(crate) const RESERVE_MIB: usize = 128;
 
 /// Returns a store on a small device of its own. Only the store's process sees the mounted device, which vanishes with
 /// it, however the test ends.
-async fn on_small_device() -> Result<Cluster> {
+pub(crate) async fn on_small_device() -> Result<Cluster> {
     let mount = format!("mount -t tmpfs -o size={DEVICE_MIB}m sheaf-test \"$DATA_DIR\" && exec \"$@\"");
     let own_users = if rustix::process::getuid().is_root() { "--mount" } else { "--map-root-user" };
     let launcher = ["unshare", "--mount", own_users, "--propagation", "private", "sh", "-c", &mount, "sh"];

@@ -1,7 +1,7 @@
 //! Invalid input for real stores. Each is refused with a text that says what to do, and harms nothing else.
 
 mod clusters;
-mod disk;
+pub(crate) mod disk;
 mod forged;
 mod limits;
 mod messages;

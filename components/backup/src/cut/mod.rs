@@ -287,7 +287,7 @@ impl<S: Stores> Rounds<'_, S> {
 }
 
 /// Returns the record of restores, unless an open one has keys of `range`.
-pub(crate) async fn check_whole(stores: &impl Stores, range: &KeyRange) -> Result<Restores> {
+pub async fn check_whole(stores: &impl Stores, range: &KeyRange) -> Result<Restores> {
     let mut restores = stores.restores().await?;
     restores
         .open

@@ -87,13 +87,13 @@ impl<'a, O: Objects, C: Stores + Target> Transfer<'a, O, C> {
     async fn write_span(&self, span: &Span<'_>) -> Result<()> {
         let Restore { cluster, options, repository, .. } = self.restore;
         let present = if self.restore.is_resumed() { self.read(span).await? } else { Vec::new() };
-        if !present.is_empty() {
-            match self.compare_span(span, &present).await {
-                Err(Error::Differs { .. }) => {}
-                compared => return compared,
-            }
+        if !present.is_empty() && self.has_hash(span, &present) {
+            return Ok(());
         }
-        let pairs = repository.pairs_of(span).await?;
+        let (pairs, now) = (repository.pairs_of(span).await?, self.reader.now().await?);
+        if !present.is_empty() && find_difference(&pairs, &present, now).is_none() {
+            return Ok(());
+        }
         if options.replaces && !present.is_empty() {
             cluster.delete(self.open, span.0.clone()).await?;
         }
@@ -117,16 +117,20 @@ impl<'a, O: Objects, C: Stores + Target> Transfer<'a, O, C> {
 
     /// Fails with the first difference between a span of the backup and of the cluster.
     async fn compare_span(&self, span: &Span<'_>, present: &[StoredPair]) -> Result<()> {
-        let (mut content, key) = (Content::default(), self.restore.repository.key.as_ref());
-        for pair in present {
-            content.push(pair, key);
-        }
-        // The hash in the manifest saves the download, unless a value expires or the range ends inside the chunk.
-        if span.1.is_some_and(|own| own.sha256 == chunk::hash(&content.bytes, key)) {
+        if self.has_hash(span, present) {
             return Ok(());
         }
         let expected = self.restore.repository.pairs_of(span).await?;
         find_difference(&expected, present, self.reader.now().await?).map_or(Ok(()), Err)
+    }
+
+    /// Returns whether pairs have the hash of a span's chunk. That saves its download, unless a value expires or the range ends in it.
+    fn has_hash(&self, span: &Span<'_>, pairs: &[StoredPair]) -> bool {
+        let (mut content, key) = (Content::default(), self.restore.repository.key.as_ref());
+        for pair in pairs {
+            content.push(pair, key);
+        }
+        span.1.is_some_and(|own| own.sha256 == chunk::hash(&content.bytes, key))
     }
 }
 

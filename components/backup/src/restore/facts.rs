@@ -42,7 +42,8 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
             self.check_empty().await?;
         }
         let reader = Reader::of_restore(self.cluster, self.options.range.clone());
-        let read = async { Ok::<_, Error>((self.count_going(&reader).await?, reader.now().await?)) }.await;
+        let read =
+            async { Ok::<_, Error>((self.count_going(&reader, progress).await?, reader.now().await?)) }.await;
         reader.close().await;
         let ((going, has_more), now) = read?;
         let is_verified = verifies || going.key_count > 0;
@@ -64,19 +65,29 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
     }
 
     /// Returns the keys that would be deleted, and whether there may be more.
-    async fn count_going(&self, reader: &Reader<'_, C>) -> Result<(Tally, bool)> {
-        let (range, end) = (&self.options.range, self.cluster.now() + COUNT_TIME_MAX);
-        let (mut going, mut next_key) =
-            (Tally::default(), self.options.replaces.then(|| range.start_key.clone()));
-        while let Some(start_key) = next_key.take_if(|_| going.key_count == 0 || self.cluster.now() < end) {
-            let page = match reader.read(&KeyRange { start_key, ..range.clone() }).await {
-                // Keys that cannot be read are a reason for a restore.
-                Err(Error::PinLost { .. }) if going.key_count > 0 => return Ok((going, true)),
-                page => page?,
-            };
-            (going, next_key) = (page.pairs.iter().fold(going, Tally::with), page.next_key);
+    async fn count_going(&self, reader: &Reader<'_, C>, progress: &Progress) -> Result<(Tally, bool)> {
+        let (going, has_more) = (Cell::new(Tally::default()), Cell::new(false));
+        let end = self.cluster.now() + COUNT_TIME_MAX;
+        let count = async |(range, _): &Span<'_>| {
+            let mut next_key = Some(range.start_key.clone());
+            while let Some(start_key) = next_key.take().filter(|_| !has_more.get()) {
+                match reader.read(&KeyRange { start_key, ..range.clone() }).await {
+                    // Keys that cannot be read are a reason for a restore.
+                    Err(Error::PinLost { .. }) if going.get().key_count > 0 => has_more.set(true),
+                    Err(error) => return Err(error),
+                    Ok(page) => {
+                        going.update(|sum| page.pairs.iter().fold(sum, Tally::with));
+                        next_key = page.next_key;
+                    }
+                }
+                has_more.update(|known| known || (going.get().key_count > 0 && self.cluster.now() >= end));
+            }
+            Ok(())
+        };
+        if self.options.replaces {
+            for_each(&self.manifest.spans(&self.options.range), "counting", progress, count).await?;
         }
-        Ok((going, next_key.is_some()))
+        Ok((going.get(), has_more.get()))
     }
 
     async fn count_coming(&self, verifies: bool, now: WallTime, progress: &Progress) -> Result<Tally> {

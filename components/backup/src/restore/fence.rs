@@ -1,6 +1,9 @@
 //! The fence around a range. Each store fences the regions that it leads, and a region passes its fence on in splits and merges.
 
-use std::{cell::RefCell, pin::pin};
+use std::{
+    cell::{Cell, RefCell},
+    pin::pin,
+};
 
 use futures::future::{select, select_all};
 use types::{KeyRange, OpenRestore, StoreId};
@@ -19,13 +22,15 @@ pub(super) async fn fence(
     if open.owner == 0 {
         return Ok(());
     }
-    let fenced = RefCell::new(Vec::new());
+    let (fenced, cause) = (RefCell::new(Vec::new()), Cell::new(None));
     let rest = || rest_of(&open.range, &mut fenced.borrow_mut());
     // Each store is asked at its own pace, so that a silent one delays nothing.
     let ask = async |store_id: StoreId| {
         while let Some(range) = rest() {
-            let parts = cluster.fence(store_id, &range, least_owner).await;
-            fenced.borrow_mut().extend(parts.unwrap_or_default());
+            match cluster.fence(store_id, &range, least_owner).await {
+                Ok(parts) => fenced.borrow_mut().extend(parts),
+                Err(error) => cause.set(Some(Box::new(error))),
+            }
             if rest().is_some() {
                 cluster.sleep(FENCE_PAUSE).await;
             }
@@ -35,7 +40,7 @@ pub(super) async fn fence(
     if !asks.is_empty() {
         select(select_all(asks), pin!(cluster.sleep(FENCE_TIMEOUT))).await;
     }
-    rest().map_or(Ok(()), |rest| Err(Error::NotFenced(rest.start_key)))
+    rest().map_or(Ok(()), |rest| Err(Error::NotFenced { key: rest.start_key, cause: cause.take() }))
 }
 
 /// Returns the least range with all keys of `range` that no part has.

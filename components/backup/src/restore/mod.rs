@@ -38,6 +38,8 @@ pub struct RestoreOptions {
     pub region_bytes: u64,
     /// True if the keys that the backup lacks are deleted.
     pub replaces: bool,
+    /// True if an interrupted restore has written a part of the range. An open record implies it.
+    pub is_resumed: bool,
 }
 
 /// A restore of one backup into one cluster.
@@ -98,7 +100,7 @@ impl<O: Objects> Repository<O> {
 impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
     /// Returns whether another command has begun this restore.
     pub fn is_resumed(&self) -> bool {
-        self.seen.open.is_some()
+        self.options.is_resumed || self.seen.open.is_some()
     }
 
     /// Keeps every pruning from the backup. The inner error says that the repository takes no write, which stops no restore.

@@ -1,8 +1,6 @@
 //! `sheaf backup create`.
 
-use backup::{
-    CreateOptions, Created, Damage, Error, Guarantee, Origin, Progress, Repository, Retention, Stores,
-};
+use backup::{CreateOptions, Created, Damage, Error, Guarantee, Origin, Progress, Repository, Retention};
 use client::KeyRange;
 use proto::placement::{ChangeSettings, LastBackup};
 use types::{Feature, WallTime};
@@ -65,9 +63,7 @@ pub(super) async fn run(args: Args) -> Result<Code> {
         is_full: args.full,
     };
     if args.dry_run {
-        if let Some(open) = cluster.restores().await?.open {
-            return Err(cluster.failure(Error::RestoreOpen(open)));
-        }
+        backup::check_whole(&cluster, &types::KeyRange::ALL).await.map_err(|error| cluster.failure(error))?;
         let (id, is_resumed) = repository.plan_backup(&options).await?;
         let (verb, regions) = (
             if is_resumed { "resumes" } else { "makes" },

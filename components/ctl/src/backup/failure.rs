@@ -44,7 +44,8 @@ pub(super) fn of(error: Error, key_mode: KeyMode) -> Failure {
         Error::RestoreChanged => hinted(Code::Failed, "this one has stopped: look at `sheaf status` before you repeat it"),
         Error::NotEmpty(key) => Failure::new(Code::Refused, format!("nothing was done: {text}, such as \"{}\"", key_text(&key)))
             .hint("say --replace to delete them, or name an empty range with --prefix"),
-        Error::NotFenced(key) => Failure::new(Code::Unavailable, format!("the region of key \"{}\" takes no write, and the restore stays open", key_text(&key)))
+        Error::NotFenced { ref key, .. } => Failure::new(Code::Unavailable, format!("the region of key \"{}\" takes no write, and the restore stays open", key_text(key)))
+            .because(&error)
             .hint("look at `sheaf status`, and repeat the command"),
         Error::Differs { key, how } => Failure::new(Code::Failed, format!("the cluster differs from the backup: key \"{}\" {how}", key_text(&key)))
             .hint("stop the clients that write this range, and repeat the command with --replace"),

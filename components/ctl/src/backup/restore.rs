@@ -66,7 +66,14 @@ pub(super) async fn run(args: Args) -> Result<Code> {
     let split_bytes =
         cluster.status.stores.iter().filter_map(|view| view.stats).map(|stats| stats.region_split_bytes);
     let region_bytes = split_bytes.filter(|bytes| *bytes > 0).min().unwrap_or(REGION_BYTES_DEFAULT) / 2;
-    let options = RestoreOptions { id: args.id, cluster_id, range, region_bytes, replaces: args.replace };
+    let options = RestoreOptions {
+        id: args.id,
+        cluster_id,
+        range,
+        region_bytes,
+        replaces: args.replace,
+        is_resumed: false,
+    };
     let restore = match repository.restore(&cluster, options).await {
         Err(Error::NoBackup(id)) => return Err(args.place.no_backup(id)),
         Err(Error::RestoreOpen(other)) => {

@@ -15,7 +15,7 @@ use rustix::{
     process::{geteuid, umask},
 };
 
-use crate::{Code, Failure, Result, print_error};
+use crate::{Code, Failure, Result, key_format::shell_quoted, print_error};
 
 /// The place of a repository.
 #[derive(Debug, clap::Args)]
@@ -117,7 +117,7 @@ impl Place {
 
 fn shell_word(text: &str) -> String {
     let is_plain = text.chars().all(|letter| letter.is_alphanumeric() || "/:._-".contains(letter));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    if is_plain { text.to_owned() } else { shell_quoted(text) }
 }
 
 impl Storage {
