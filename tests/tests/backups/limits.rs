@@ -152,8 +152,14 @@ async fn version_2_refuses_the_largest_pair_of_a_transaction_before_any_change()
 
     let (_, old) = tests::Golden::unpack("format-2-txn")?;
     old.whole(3).await?;
+    // The archive has an open restore, and locks that never end.
+    eventually("the open restore", TIMEOUT, async || {
+        old.json("status", 0).await?["restore"].as_object().map(drop).context("there is none")
+    })
+    .await?;
+    old.sheaf("backup abandon --yes", 0).await?;
     for line in [
-        format!("backup restore {repository} --replace --yes"),
+        format!("backup restore {repository} --prefix large --replace --yes"),
         format!("key import {repository}/keys.csv --yes"),
     ] {
         let refused = old.sheaf(&line, 5).await?;
