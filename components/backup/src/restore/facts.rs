@@ -70,7 +70,11 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
         let end = self.cluster.now() + COUNT_TIME_MAX;
         let count = async |(range, _): &Span<'_>| {
             let mut next_key = Some(range.start_key.clone());
-            while let Some(start_key) = next_key.take().filter(|_| !has_more.get()) {
+            while let Some(start_key) = next_key.take() {
+                if has_more.get() || (going.get().key_count > 0 && self.cluster.now() >= end) {
+                    has_more.set(true);
+                    break;
+                }
                 match reader.read(&KeyRange { start_key, ..range.clone() }).await {
                     // Keys that cannot be read are a reason for a restore.
                     Err(Error::PinLost { .. }) if going.get().key_count > 0 => has_more.set(true),
@@ -80,7 +84,6 @@ impl<O: Objects, C: Stores + Target> Restore<'_, O, C> {
                         next_key = page.next_key;
                     }
                 }
-                has_more.update(|known| known || (going.get().key_count > 0 && self.cluster.now() >= end));
             }
             Ok(())
         };
