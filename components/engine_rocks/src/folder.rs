@@ -18,7 +18,7 @@ const BLOCK_BYTES: u64 = 512;
 /// The lock of a folder, which this process alone uses until the lock is dropped. RocksDB locks its folder, too, but
 /// only after this crate has checked and repaired files in it.
 pub(crate) struct FolderLock {
-    _file: File,
+    file: File,
 }
 
 impl FolderLock {
@@ -33,13 +33,21 @@ impl FolderLock {
         };
         let file = open().map_err(|failure| error::of(DiskAction::Open, failure))?;
         match file.try_lock() {
-            Ok(()) => Ok(FolderLock { _file: file }),
+            Ok(()) => Ok(FolderLock { file }),
             Err(TryLockError::WouldBlock) => {
                 let message = format!("{} is already in use by another process", path.display());
                 Err(error::io_error(DiskAction::Open, message))
             }
             Err(TryLockError::Error(failure)) => Err(error::of(DiskAction::Open, failure)),
         }
+    }
+}
+
+impl Drop for FolderLock {
+    /// Unlocks the folder. Closing is not enough: a child that another thread spawns shares the file until its `exec`.
+    fn drop(&mut self) {
+        // After a failure, the last close unlocks.
+        drop(self.file.unlock());
     }
 }
 
@@ -111,4 +119,19 @@ pub(crate) fn numbered_files(path: &Path, ending: &str) -> io::Result<Vec<PathBu
 /// Returns the name without this ending, or `None` if it has another one.
 pub(crate) fn strip_ending(name: &OsStr, ending: &str) -> Option<String> {
     name.to_str()?.strip_suffix(ending).map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_ends_though_a_child_shares_its_file() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let lock = FolderLock::take(folder.path()).expect("it is free");
+        let _of_child = lock.file.try_clone().expect("a second descriptor");
+        assert!(FolderLock::take(folder.path()).is_err());
+        drop(lock);
+        assert!(FolderLock::take(folder.path()).is_ok());
+    }
 }
