@@ -122,6 +122,6 @@ mod tests {
         bench.settle(&mut group);
         bench.placement_leader.on_leader(bench.now, None, None);
         bench.settle(&mut group);
-        assert!(matches!(bench.take(caller), Some(Response::Failed(Error::Busy { .. }))));
+        assert!(matches!(bench.take(caller), Some(Response::Failed(Error::Unavailable { .. }))));
     }
 }

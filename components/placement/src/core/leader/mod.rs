@@ -373,9 +373,10 @@ impl PlacementLeader {
     }
 }
 
+/// Answers a caller for whom no leader serves. `Busy` would pass for a refusal, though the call may have taken effect.
 fn not_ready(caller: Caller) -> Effect {
     let reason = "the placement leader is reading its rows; retry".to_owned();
-    Effect::Respond(caller, Response::Failed(Error::Busy { reason }))
+    Effect::Respond(caller, Response::Failed(Error::Unavailable { reason }))
 }
 
 #[cfg(test)]

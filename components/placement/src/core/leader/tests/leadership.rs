@@ -77,7 +77,7 @@ fn waiting_callers_are_answered_when_leadership_is_lost() {
     let id = bench.send(FOUNDER, Request::Call(AllocateIds { count: 1 }.into()));
     bench.placement_leader.on_leader(bench.now, None, None);
     bench.settle(&mut group);
-    assert!(matches!(bench.answers.remove(&id), Some(Response::Failed(Error::Busy { .. }))));
+    assert!(matches!(bench.answers.remove(&id), Some(Response::Failed(Error::Unavailable { .. }))));
     assert!(matches!(bench.tso(&mut group, 1), Err(Error::NotLeader { hint: None, .. })));
 }
 
@@ -91,7 +91,7 @@ fn after_an_unknown_outcome_the_placement_leader_reads_its_rows() {
     effects.into_iter().for_each(|effect| bench.carry_out(effect, &mut group));
     group.is_silent = false;
     bench.settle(&mut group);
-    assert!(matches!(bench.answers.remove(&id), Some(Response::Failed(Error::Busy { .. }))));
+    assert!(matches!(bench.answers.remove(&id), Some(Response::Failed(Error::Unavailable { .. }))));
     bench.pass(PLACEMENT_LEADER_RELOAD_AFTER, &mut group);
     // The block of the lost answer is lost too, and no caller gets it again.
     assert!(bench.ids(&mut group, 1) >= before + 20);
@@ -107,7 +107,7 @@ fn a_placement_leader_of_an_older_term_changes_nothing() {
     // The old placement leader does not know the new one yet.
     let id = old.send(FOUNDER, Request::Call(AllocateIds { count: 5 }.into()));
     old.settle(&mut group);
-    assert!(matches!(old.answers.remove(&id), Some(Response::Failed(Error::Busy { .. }))));
+    assert!(matches!(old.answers.remove(&id), Some(Response::Failed(Error::Unavailable { .. }))));
     assert!(
         matches!(old.placement_leader.phase, Phase::Loading(_)),
         "the old placement leader reads its rows"

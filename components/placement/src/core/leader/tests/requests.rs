@@ -105,7 +105,7 @@ fn callers_are_answered_after_their_operations_are_committed() {
     bench.placement_leader.on_proposed(bench.now, tag, Err("the answer was lost".to_owned()));
     let effects = bench.placement_leader.end_round(bench.now);
     assert_eq!(answered(&effects), 1);
-    let is_refusal = |effect: &Effect| matches!(effect, Effect::Respond(to, Response::Failed(Error::Busy { .. })) if *to == caller);
+    let is_refusal = |effect: &Effect| matches!(effect, Effect::Respond(to, Response::Failed(Error::Unavailable { .. })) if *to == caller);
     assert!(effects.iter().any(is_refusal), "{effects:?}");
 }
 
