@@ -55,7 +55,10 @@ async fn lose_power_under_load(fsync: Option<Fsync>) -> Result<Aftermath> {
     .await?;
     if let Some(at) = refused {
         let log = cluster.log(at);
-        ensure!(log.contains("writes that this store acknowledged may be lost"), "store {at} ended: {log}");
+        // The store's own files may show the loss, or another store remembers its writes.
+        let causes =
+            ["writes that this store acknowledged may be lost", "knows of later writes of this store"];
+        ensure!(causes.iter().any(|cause| log.contains(cause)), "store {at} ended: {log}");
         return Ok(Aftermath::Refused);
     }
     load.set_read_only(false);
