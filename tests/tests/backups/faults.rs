@@ -141,8 +141,9 @@ async fn without_a_majority_there_is_no_backup() -> Result<()> {
         end(spawn(&format!("backup create {}", repository_of(&cluster)), &cluster_variable(&cluster))?, 10)
             .await?
             .error;
+    // The survivor may not know a store that has joined a moment ago.
     ensure!(
-        error.contains("1 region, such as 2") && error.contains("No answer came in time from stores"),
+        error.contains("1 region, such as 2") && error.contains("No answer came in time from store"),
         "{error}"
     );
     Ok(())
