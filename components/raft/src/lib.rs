@@ -26,6 +26,8 @@
 //!   one clock advances by a [`LEASE`], no other advances by a [`PROMISE`].
 //! - After a restart the caller sets [`InitialState::vote_not_before`] a whole promise ahead, and [`Options::seed`] to a
 //!   value that the peer has not used before.
+//! - A caller that uses [`RaftGroup::fortify`] ends the leader's reliance on a peer before it calls
+//!   [`RaftGroup::withdraw_support`] or [`RaftGroup::release`] there.
 //! - A peer that loses entries or votes that it acknowledged as durable returns under another peer id.
 //!
 //! # Caveats
@@ -61,7 +63,9 @@ pub use message::{Echo, Message, MessageBody, SnapshotMeta};
 use options::OwnOptions;
 pub use options::{Behaviour, InitialState, Options};
 pub use ready::{ReadState, Ready, RoleChange};
-pub use status::{Lease, PeerStatus, Replication, Role, SleepContract, SnapshotOutcome, Status};
+pub use status::{
+    Fortification, Lease, PeerStatus, Replication, Role, SleepContract, SnapshotOutcome, Status,
+};
 
 /// Another name of [`Echo`].
 #[deprecated = "use `Echo`"]

@@ -15,6 +15,10 @@ pub const LEASE: Duration = Duration::from_millis(400);
 const _: () =
     assert!(LEASE.as_nanos() < PROMISE.as_nanos(), "a lease ends before the promises that it rests on");
 
+/// The time after which a quiet leader asks for a missing answer, in heartbeat intervals. It exceeds a round trip between
+/// continents with an fsync.
+pub(crate) const ANSWER_WAIT_HEARTBEATS: u32 = 3;
+
 /// The most bytes of entries in a probe. They suffice for a leader's first entry and a few commands, so that an
 /// election costs no extra round trip, and little is wasted if the probe fails.
 pub(crate) const PROBE_BYTES_MAX: usize = 16 << 10;

@@ -56,7 +56,7 @@ pub enum MessageBody {
         /// The echo of the rejected append.
         echo: Echo,
     },
-    /// Leader to peer: the leader still leads.
+    /// Leader to peer: the leader still leads. A peer that fortifies it does not answer the default echo.
     Heartbeat {
         /// The leader's commit index, but at most the index up to which the peer's log is known to match.
         commit: Index,

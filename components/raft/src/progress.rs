@@ -5,8 +5,8 @@ use std::{collections::VecDeque, time::Duration};
 use types::{Index, Instant, LogPosition, PeerId, Term};
 
 use crate::{
-    Echo, PeerStatus, Replication,
-    limits::{INFLIGHT_APPENDS_MAX, PROBE_BYTES_MAX},
+    Behaviour, Echo, Fortification, PeerStatus, Replication,
+    limits::{ANSWER_WAIT_HEARTBEATS, INFLIGHT_APPENDS_MAX, PROBE_BYTES_MAX},
 };
 
 /// The way in which the leader sends entries to a peer.
@@ -60,12 +60,14 @@ pub(crate) struct Progress {
     pub(crate) wants_heartbeat: bool,
     /// True if an empty append must be sent. Its answer shows whether an append or its acknowledgement was lost.
     pub(crate) wants_nudge: bool,
-    /// The time of the last message.
+    /// The time of the last message that asks for an answer.
     sent_at: Instant,
     /// The time of the last heartbeat.
     heartbeat_at: Instant,
-    /// The time of the peer's last answer.
+    /// The start of the peer's silence: its last answer, or the first message after a rest. [`Instant::MAX`] during a rest.
     pub(crate) heard_at: Instant,
+    /// The time of the peer's last answer, or of the end of a sleep by agreement.
+    pub(crate) answered_at: Instant,
     /// The last time at which `match_index` rose.
     matched_at: Instant,
     /// Until then a probe waits for the peer to install a snapshot that its store has received.
@@ -75,6 +77,7 @@ pub(crate) struct Progress {
     forgot_at: Instant,
     /// The newest echo that the peer has returned.
     pub(crate) echo: Echo,
+    pub(crate) fortification: Fortification,
 }
 
 impl From<&Progress> for PeerStatus {
@@ -125,10 +128,12 @@ impl Progress {
             sent_at: now,
             heartbeat_at: now,
             heard_at: now,
+            answered_at: now,
             matched_at: now,
             installing_until: Instant::ZERO,
             forgot_at: Instant::ZERO,
             echo: Echo::default(),
+            fortification: Fortification::default(),
         }
     }
 
@@ -184,20 +189,60 @@ impl Progress {
     pub(crate) fn on_heartbeat_sent(&mut self, now: Instant, commit: Index) {
         self.commit_sent = self.commit_sent.max(commit);
         self.wants_heartbeat = false;
-        self.sent_at = now;
-        self.heartbeat_at = now;
+        if !self.is_resting() {
+            (self.sent_at, self.heartbeat_at) = (now, now);
+        }
     }
 
     /// Returns the time at which the next heartbeat is due. Usually this is one interval after the last message. If the
     /// peer does not answer that message, it is one interval after the last heartbeat: the peer answers an append only
     /// when it is durable, and its disk may be slow.
-    pub(crate) fn heartbeat_due(&self, interval: Duration) -> Instant {
-        (self.sent_at + interval).min(self.heard_at.max(self.heartbeat_at) + interval)
+    ///
+    /// A quiet leader needs no answers for its lease. It sends a heartbeat only to find out whether a message was lost.
+    pub(crate) fn heartbeat_due(&self, behaviour: &Behaviour, is_quiet: bool) -> Instant {
+        let interval = behaviour.heartbeat_interval;
+        match self.fortification {
+            Fortification::Unavailable if is_quiet => Instant::MAX,
+            Fortification::Given if is_quiet && self.state == ProgressState::Replicate => {
+                let wait = (interval * ANSWER_WAIT_HEARTBEATS).min(behaviour.election_timeout / 2);
+                (self.heard_at + wait).max(self.heartbeat_at + interval)
+            }
+            Fortification::Wanted | Fortification::Given | Fortification::Unavailable => {
+                (self.sent_at + interval).min(self.heard_at.max(self.heartbeat_at) + interval)
+            }
+        }
+    }
+
+    /// Returns the time at which a resting peer gets a commit index that no append has carried. It lies within one interval,
+    /// and on a grid, so that the messages of many groups travel together.
+    pub(crate) fn commit_due(&self, behaviour: &Behaviour, commit: Index) -> Instant {
+        if !self.is_resting() || self.commit_sent >= commit.min(self.match_index) {
+            return Instant::MAX;
+        }
+        let step = (Instant::ZERO + behaviour.heartbeat_interval).0.div_ceil(2).max(1);
+        Instant((self.matched_at.0 / step + 2).saturating_mul(step))
+    }
+
+    /// Returns whether the peer has the whole log, and has answered the last message.
+    pub(crate) fn owes_nothing(&self, last_index: Index) -> bool {
+        let has_log = self.state == ProgressState::Replicate && self.match_index == last_index;
+        has_log && self.echo.sent_at >= self.sent_at && !self.wants_heartbeat && !self.wants_nudge
+    }
+
+    /// Returns whether the leader expects no answer, so that the peer's silence means nothing.
+    pub(crate) fn is_resting(&self) -> bool {
+        self.heard_at == Instant::MAX
+    }
+
+    pub(crate) fn set_resting(&mut self, now: Instant, is_resting: bool) {
+        if is_resting != self.is_resting() {
+            self.heard_at = if is_resting { Instant::MAX } else { now };
+        }
     }
 
     /// Records an answer in the leader's term: the peer is alive and has recognised the leader after `echo.sent_at`.
     pub(crate) fn on_heard(&mut self, now: Instant, echo: Echo) {
-        self.heard_at = now;
+        (self.heard_at, self.answered_at) = (now, now);
         self.echo.nonce = self.echo.nonce.max(echo.nonce);
         self.echo.sent_at = self.echo.sent_at.max(echo.sent_at);
     }
@@ -319,13 +364,13 @@ impl Progress {
 
     /// Restarts the timeout of the peer, which was not expected to answer while the group slept.
     pub(crate) fn on_woken(&mut self, now: Instant) {
-        self.heard_at = now;
+        (self.heard_at, self.answered_at) = (now, now);
         self.wants_heartbeat = true;
     }
 
     /// Records that a message could not be delivered.
     pub(crate) fn on_unreachable(&mut self) {
-        if self.state == ProgressState::Replicate {
+        if self.state == ProgressState::Replicate && !self.is_resting() {
             self.become_probe(self.match_index.next());
         }
     }
@@ -360,7 +405,8 @@ impl Progress {
     #[cfg(test)]
     pub(crate) fn forget_time(&mut self) {
         let moment = crate::group::timeless::MOMENT;
-        for instant in [&mut self.sent_at, &mut self.heartbeat_at, &mut self.heard_at] {
+        for instant in [&mut self.sent_at, &mut self.heartbeat_at, &mut self.heard_at, &mut self.answered_at]
+        {
             *instant = moment;
         }
         // No peer of the model loses acknowledged entries, so no answer may seem to prove that.

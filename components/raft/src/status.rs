@@ -42,6 +42,17 @@ pub struct Lease {
     pub until: Instant,
 }
 
+/// A leader's knowledge of whether a peer fortifies it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Fortification {
+    /// The peer gets heartbeats until it does.
+    #[default]
+    Wanted,
+    Given,
+    /// The peer's store gives no support. The peer gets no heartbeats while a quorum of others fortifies the leader.
+    Unavailable,
+}
+
 /// The way in which a leader sends entries to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replication {
@@ -63,7 +74,7 @@ pub struct PeerStatus {
     pub replication: Replication,
     /// Bytes of unacknowledged entries in flight.
     pub inflight_bytes: usize,
-    /// The time of the peer's last answer, on the leader's clock.
+    /// The start of the peer's silence, on the leader's clock. [`Instant::MAX`] while it fortifies the leader and owes no answer.
     pub heard_at: Instant,
 }
 

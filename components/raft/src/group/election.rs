@@ -51,6 +51,9 @@ impl RaftGroup {
     /// this peer under the same id must not vote before.
     #[must_use]
     pub fn promised_until(&self) -> Instant {
+        if self.is_fortifying() {
+            return Instant::MAX;
+        }
         // A peer that is the only voter owes promises to no other, once the leader that made this configuration has
         // stepped down. That leader steps down when it commits the configuration.
         let is_alone = self.configurations.is_only_voter(self.options.id)
@@ -69,7 +72,7 @@ impl RaftGroup {
     /// Begins a pre-vote, at once or when the promise to a leader ends. The election timeout calls it. A leader does nothing.
     pub fn campaign(&mut self, now: Instant) {
         self.rouse(now);
-        if self.role() == Role::Leader {
+        if self.role() == Role::Leader || self.is_fortifying() {
             return;
         }
         let is_forced = self.should_force(now);
@@ -247,6 +250,8 @@ impl RaftGroup {
             disk_check_at: Instant::ZERO,
             quorum_grace_until: now,
             offered_sleep: None,
+            is_quiet: false,
+            probes_until: Instant::ZERO,
         }));
         self.sync_progress(now, next_index);
         match self.forced.take() {

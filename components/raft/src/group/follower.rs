@@ -75,7 +75,10 @@ impl RaftGroup {
         if commit <= last_index {
             self.set_commit(commit);
         }
-        self.reply(from, MessageBody::HeartbeatResponse { echo, last_index });
+        // A heartbeat without an echo only tells the commit index.
+        if !self.is_fortifying() || echo != Echo::default() {
+            self.reply(from, MessageBody::HeartbeatResponse { echo, last_index });
+        }
     }
 
     /// Handles a snapshot that has arrived at the local store. The leader sent it in this term or an earlier one.

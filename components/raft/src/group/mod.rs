@@ -16,6 +16,7 @@ mod conclude;
 mod election;
 mod follower;
 mod force;
+mod fortify;
 mod invariants;
 mod lease;
 mod membership;

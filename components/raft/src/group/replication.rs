@@ -126,6 +126,7 @@ impl RaftGroup {
     /// Makes the messages that peers need now, in order of their ids.
     pub(super) fn replicate(&mut self, now: Instant, reader: &mut dyn LogReader) {
         self.begin_read_attempt();
+        self.update_rest(now);
         let offers_sleep = self.offers_sleep();
         let RoleState::Leader(leader) = &mut self.role else { return };
         let echo = leader.echo(now);
@@ -250,8 +251,9 @@ impl Sender<'_> {
     /// Sends a heartbeat. It must not commit more than the peer is known to have.
     fn send_heartbeat(&mut self, progress: &mut Progress) {
         let commit = self.commit.min(progress.match_index);
-        let offers_sleep = self.offers_sleep;
-        self.push(progress.id, MessageBody::Heartbeat { commit, echo: self.echo, offers_sleep });
+        let (echo, offers_sleep) =
+            (if progress.is_resting() { Echo::default() } else { self.echo }, self.offers_sleep);
+        self.push(progress.id, MessageBody::Heartbeat { commit, echo, offers_sleep });
         progress.on_heartbeat_sent(self.now, commit);
     }
 

@@ -40,7 +40,7 @@ impl RaftGroup {
     /// those that already sleep. So a slow answer of one peer wakes no other.
     pub fn offer_sleep(&mut self, contract: SleepContract) {
         if let RoleState::Leader(leader) = &mut self.role {
-            leader.offered_sleep = Some(contract);
+            leader.offered_sleep = Some(Box::new(contract));
         }
     }
 
@@ -54,8 +54,8 @@ impl RaftGroup {
     /// Returns whether this peer leads and its offer to sleep is still valid.
     pub(super) fn offers_sleep(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        let is_unchanged = |offered| offered == self.contract_here();
-        leader.reads.count() == 0 && leader.offered_sleep.is_some_and(is_unchanged)
+        let is_unchanged = |offered: &SleepContract| *offered == self.contract_here();
+        leader.reads.count() == 0 && leader.offered_sleep.as_deref().is_some_and(is_unchanged)
     }
 
     /// Sleeps if this peer's state is that of the contract. A sleeping group has no deadline until an input wakes it.
@@ -128,7 +128,7 @@ impl RaftGroup {
     }
 
     /// Releases unused capacity: most groups sleep most of the time.
-    fn shrink(&mut self) {
+    pub fn shrink(&mut self) {
         self.log.shrink();
         self.configurations.shrink();
         if let RoleState::Leader(leader) = &mut self.role {
@@ -139,7 +139,7 @@ impl RaftGroup {
     }
 
     /// Checks that everything in the log is committed, durable and applied, and that no work is open.
-    fn check_idle(&self) -> Result<()> {
+    pub(super) fn check_idle(&self) -> Result<()> {
         let last_index = self.log.last().index;
         let is_settled = |index: Index| index == last_index;
         if !is_settled(self.hard_state.commit) || !is_settled(self.applied) {

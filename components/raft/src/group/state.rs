@@ -27,6 +27,7 @@ pub(super) struct Follower {
     pub(super) heard_at: Instant,
     /// True if there is evidence that the leader's store is down.
     pub(super) is_suspicious: bool,
+    pub(super) is_fortifying: bool,
     /// Read-index requests that were forwarded to the leader. Allocated only if there are any.
     pub(super) reads: Option<Box<ForwardedReads>>,
 }
@@ -78,7 +79,11 @@ pub(super) struct Leader {
     /// The time before which a missing quorum does not end the leadership. Set when this peer itself was late.
     pub(super) quorum_grace_until: Instant,
     /// The contract by which the other peers were asked to sleep.
-    pub(super) offered_sleep: Option<SleepContract>,
+    pub(super) offered_sleep: Option<Box<SleepContract>>,
+    /// True while peers that owe no answer get no heartbeats.
+    pub(super) is_quiet: bool,
+    /// The time before which the leader is not quiet.
+    pub(super) probes_until: Instant,
 }
 
 /// A transfer of the leadership that is under way.
@@ -149,6 +154,8 @@ pub(super) struct ElectionClock {
     pub(super) promise_until: Instant,
     /// The end of the promises that an earlier run may have given.
     pub(super) vote_not_before: Instant,
+    /// The last term whose leader has released this peer.
+    pub(super) released_term: Term,
     /// Failed elections since a leader was heard. The next timeout grows with them.
     pub(super) failed_rounds: u32,
     /// True if the group sleeps and so keeps no deadline (decision 0020).
@@ -483,6 +490,7 @@ impl ElectionClock {
             deadline: now,
             promise_until: Instant::ZERO,
             vote_not_before,
+            released_term: Term(0),
             failed_rounds: 0,
             is_asleep: false,
             random: Random::new(seed),

@@ -21,6 +21,7 @@ impl RaftGroup {
             self.rejected_count = self.rejected_count.saturating_add(1);
             tracing::debug!(peer = %self.options.id, %from, reason, "message refused");
         }
+        self.update_rest(now);
     }
 
     fn accept(&mut self, now: Instant, message: Message, reader: &mut dyn LogReader) -> Refused {
@@ -124,8 +125,12 @@ impl RaftGroup {
             | MessageBody::TimeoutNow
             | MessageBody::ReadIndexRequest { .. }
             | MessageBody::ReadIndexResponse { .. } => {
-                self.become_follower(now, message.term, None);
-                true
+                // A later term does not prove a later leader, so the lease of this one may last.
+                let is_free = !self.is_fortifying();
+                if is_free {
+                    self.become_follower(now, message.term, None);
+                }
+                is_free
             }
         }
     }

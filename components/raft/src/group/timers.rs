@@ -36,7 +36,11 @@ impl RaftGroup {
         let role_deadline = match &self.role {
             RoleState::Leader(leader) => self.leader_deadline(leader),
             RoleState::Follower(_) | RoleState::PreCandidate(_) | RoleState::Candidate(_) => {
-                if self.may_campaign() { self.election.deadline } else { Instant::MAX }
+                if !self.is_fortifying() && self.may_campaign() {
+                    self.election.deadline
+                } else {
+                    Instant::MAX
+                }
             }
         };
         role_deadline.min(self.reads_deadline()).min(self.retry.deadline())
@@ -44,19 +48,26 @@ impl RaftGroup {
 
     fn tick_leader(&mut self, now: Instant) {
         self.expire_transfer(now);
+        self.leave_term_without_lease(now);
+        self.update_rest(now);
         self.check_quorum(now);
         self.yield_if_disk_hangs(now);
-        let interval = self.options.behaviour.heartbeat_interval;
+        let (behaviour, commit) = (&self.options.behaviour, self.hard_state.commit);
         let RoleState::Leader(leader) = &mut self.role else { return };
         for progress in &mut leader.progress {
-            progress.wants_heartbeat |= progress.heartbeat_due(interval) <= now;
+            progress.wants_heartbeat |= progress.heartbeat_due(behaviour, leader.is_quiet) <= now;
+            if progress.commit_due(behaviour, commit) <= now {
+                leader.last_urgent = leader.last_urgent.max(commit);
+            }
         }
     }
 
     fn leader_deadline(&self, leader: &Leader) -> Instant {
-        let interval = self.options.behaviour.heartbeat_interval;
+        let (behaviour, commit) = (&self.options.behaviour, self.hard_state.commit);
         let idle = leader.progress.iter().filter(|progress| !progress.wants_heartbeat);
-        let heartbeat = idle.map(|progress| progress.heartbeat_due(interval)).min().unwrap_or(Instant::MAX);
+        let due =
+            idle.map(|it| it.heartbeat_due(behaviour, leader.is_quiet).min(it.commit_due(behaviour, commit)));
+        let heartbeat = due.min().unwrap_or(Instant::MAX);
         let transfer = leader.transfer.map_or(Instant::MAX, |transfer| transfer.deadline);
         heartbeat.min(transfer).min(self.quorum_deadline(leader)).min(self.disk_deadline(leader))
     }
@@ -91,7 +102,7 @@ impl RaftGroup {
     }
 
     /// Returns the last time at which a quorum had answered.
-    fn quorum_heard_at(&self, leader: &Leader) -> Instant {
+    pub(super) fn quorum_heard_at(&self, leader: &Leader) -> Instant {
         let own = (self.options.id, Instant::MAX);
         leader.quorum(self.configurations.in_force(), own, |progress| progress.heard_at)
     }

@@ -32,6 +32,7 @@ impl RaftGroup {
             None => leader.transfer = Some(Transfer { to, deadline, is_sent: false }),
         }
         self.continue_transfer(now);
+        self.update_rest(now);
         Ok(())
     }
 
