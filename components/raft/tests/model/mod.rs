@@ -17,6 +17,7 @@
 mod explore;
 mod peer;
 mod scenarios;
+mod support;
 mod tables;
 mod world;
 

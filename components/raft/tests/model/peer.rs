@@ -252,7 +252,7 @@ impl Peer {
     }
 
     /// Handles Readies until there is none. Committed entries are applied at once.
-    fn settle(&mut self, now: Instant) -> Vec<Message> {
+    pub(super) fn settle(&mut self, now: Instant) -> Vec<Message> {
         let mut sent = Vec::new();
         let mut rounds = 0;
         while self.group.has_ready() {

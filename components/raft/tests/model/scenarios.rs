@@ -122,7 +122,7 @@ fn settle(
 
 /// Returns a configuration of peers 1 to 6 by their roles: `v` voter, `l` learner, `i` incoming, `d` demoting, `-`
 /// none.
-fn configuration(roles: &str) -> ConfigurationChange {
+pub(super) fn configuration(roles: &str) -> ConfigurationChange {
     let role = |letter: char| match letter {
         'v' => Some(PeerRole::Voter),
         'l' => Some(PeerRole::Learner),
