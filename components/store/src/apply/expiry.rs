@@ -10,7 +10,7 @@ use crate::{
     Result,
     expiry::RemoverMail,
     limits::{EXPIRY_LOOK_INTERVAL, EXPIRY_LOOK_REGIONS_MAX},
-    size::Expiring,
+    size::{Expiring, SizeEstimate},
     txn::Tenure,
 };
 
@@ -36,7 +36,10 @@ impl ApplyWorker {
         let mut regions = self.regions.range_mut(searches.next_region..);
         for (region_id, applier) in regions.by_ref().take(EXPIRY_LOOK_REGIONS_MAX) {
             let size = &applier.state.size;
+            // The first command of an empty region sets its estimate.
+            let is_unwritten = applier.state.region_clock == WallTime(0) && *size == SizeEstimate::EMPTY;
             if *region_id != RegionId::PLACEMENT
+                && !is_unwritten
                 && size.expiring.is_due(expired_by, size.estimate().size_bytes)
                 && !searches.running.contains_key(region_id)
                 && let Some(tenure) = applier.view.read(Tenure::of)
