@@ -21,7 +21,7 @@
 //!
 //! Start reading at `round/mod.rs`, then `peer/ready.rs`, `disk/log_writer.rs`, `apply/mod.rs`, `read/mod.rs`. These know
 //! no operation on regions by name: splits, changes of peers, snapshots and the end of peers are in `operation/`.
-//! `sleep/` makes idle regions free. `txn/` has all that transactions need beside the log.
+//! `support/` makes idle regions free, and `sleep/` does below version 3. `txn/` has all that transactions need beside the log.
 
 mod admission;
 mod apply;
@@ -51,6 +51,7 @@ mod session;
 mod shared;
 mod size;
 mod sleep;
+mod support;
 mod time;
 mod txn;
 mod view;
@@ -83,9 +84,10 @@ pub use health::{
 };
 pub use load::{LoadMeter, RegionLoad};
 pub use message::{
-    MembershipMessage, PlacementMessage, RaftEnvelope, Section, SleepDigest, SleepMessage, SleepOffer,
-    Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus,
-    StoreHeartbeat, StoreMessage, SyncMark,
+    Follower, MembershipMessage, PlacementMessage, RaftEnvelope, ReleaseStep, Section, SleepDigest,
+    SleepMessage, SleepOffer, Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader,
+    SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SupportEpoch, SupportMessage,
+    SupportRequest, SyncMark,
 };
 pub use open::{OpenError, Ports};
 pub use past::scan as past_scan;

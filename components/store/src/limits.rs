@@ -174,7 +174,29 @@ pub(crate) const LEADS_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// may take a while to find one.
 pub(crate) const DIGEST_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Regions in one message about sleepers.
+/// The time between two checks of the peers that are awake.
+pub(crate) const AWAKE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time after which a follower asks for a commit index, or asks again. It exceeds a round trip, an fsync and the wait of a
+/// commit index together.
+pub(crate) const LEADER_ASK_AFTER: Duration = Duration::from_millis(500);
+
+/// The time between two repetitions of the releases without an answer.
+pub(crate) const RELEASE_REPEAT_INTERVAL: Duration = Duration::from_millis(300);
+
+/// The idle leaders of a raft worker that ask a returned store to fortify them in each [`FORTIFY_INTERVAL`]. That takes about
+/// a tenth of a core.
+pub(crate) const FORTIFY_REGIONS_MAX: usize = 100;
+pub(crate) const FORTIFY_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The time without an acknowledgement after which a leader steps down, in election timeouts. By then a store whose disk hangs
+/// has said so, and the leader stays.
+pub(crate) const STALL_TIMEOUTS: u32 = 5;
+
+/// The uncommitted bytes that add an election timeout to that. A link of 1 Mbit/s carries them in this time.
+pub(crate) const STALL_BYTES_PER_TIMEOUT: usize = 64 << 10;
+
+/// Regions in one message about sleepers or releases.
 pub(crate) const SLEEP_ITEMS_MAX: usize = 4_096;
 
 /// The shortest time for which a region stays awake once it has woken or has a new leader: the cause may not be over.

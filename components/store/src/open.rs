@@ -185,6 +185,7 @@ fn share(
     let ledger = Ledger::new(config.memory_limit_bytes);
     let health = Arc::new(OwnHealth::new(ports.clock.now(), config.has_lease_reads));
     let shared = Shared {
+        vote_not_before: ports.clock.monotonic() + raft::PROMISE,
         behaviour: Arc::new(behaviour(&config)),
         config,
         ident,
@@ -265,8 +266,7 @@ fn load_peer(shared: &Shared, region_id: RegionId, mut state: RaftState) -> Resu
         last: state.last,
         configurations: state.configurations,
         applied: applied.position.index,
-        // The run before may have promised not to vote for another leader until then.
-        vote_not_before: now + raft::PROMISE,
+        vote_not_before: shared.vote_not_before,
     };
     let group = RaftGroup::new(options(shared, me, region_id), initial, now);
     let mut peer = Peer::new(

@@ -11,7 +11,7 @@ use crate::{
     disk::{log_writer::LogTask, upkeep::UpkeepMail},
     expiry::RemoverMail,
     health::liveness::LivenessMail,
-    message::{SleepMessage, SleepOffer, Sleeper},
+    message::{SleepMessage, SleepOffer, Sleeper, SupportMessage},
     operation::snapshot::SnapshotMail,
     read::{ConfirmedRead, DiskReaders, ReadMail},
     round::RaftMail,
@@ -106,6 +106,19 @@ impl Router {
             }
             SleepMessage::Digest(digest) => self.liveness.send(LivenessMail::Digest { from, digest }),
             SleepMessage::Compare => self.liveness.send(LivenessMail::Compare { from }),
+        }
+    }
+
+    pub(crate) fn send_support(&self, from: StoreId, message: SupportMessage) {
+        match message {
+            SupportMessage::Answer { request, epoch } => {
+                self.liveness.send(LivenessMail::Support { from, request, epoch })
+            }
+            SupportMessage::Release(step, followers) => {
+                for (at, followers) in Router::by_worker(self.raft.len(), followers, |it| it.region_id) {
+                    self.raft[at].send(RaftMail::Release(from, step, followers));
+                }
+            }
         }
     }
 

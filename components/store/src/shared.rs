@@ -8,6 +8,7 @@ use std::sync::{
 use actor::Clock;
 use engine::{KvEngine, LogEngine, StoreIdent};
 use raft::Behaviour;
+use types::Instant;
 
 use crate::{
     Config, Stages,
@@ -17,6 +18,7 @@ use crate::{
     disk::{reclaim::Reclaiming, version::ActiveVersion},
     health::{damage::Damage, fence::Fence, own::OwnHealth, witness::Witnesses},
     load::Loads,
+    message::SupportEpoch,
     ports::{PlacementClient, Transport},
     router::Router,
     session::life::SessionLife,
@@ -52,6 +54,8 @@ pub(crate) struct Shared {
     pub(crate) hold: Arc<Hold>,
     pub(crate) pins: Arc<Pins>,
     pub(crate) txns: Arc<Txns>,
+    /// The end of the promises that the run before may have given. It binds peers that begin later, too.
+    pub(crate) vote_not_before: Instant,
     /// The sequence of the newest lifecycle record.
     pub(crate) last_record: AtomicU64,
 }
@@ -60,6 +64,16 @@ impl Shared {
     /// Returns the witnesses, if the store may write and send marks.
     pub(crate) fn witnesses(&self) -> Option<&Witnesses> {
         self.version.get().has(types::Feature::SyncMarks).then_some(&self.witnesses)
+    }
+
+    /// Returns a random number of this run.
+    pub(crate) fn run(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64_with_seed(&self.ident.incarnation.0.to_be_bytes(), self.config.seed)
+    }
+
+    /// Returns the epoch in which this store supports its own leaders.
+    pub(crate) fn own_support(&self) -> SupportEpoch {
+        SupportEpoch::new(self.run(), 0)
     }
 
     /// Returns the sequence of a new lifecycle record.

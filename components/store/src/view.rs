@@ -7,7 +7,12 @@ use dashmap::DashMap;
 use parking_lot::Mutex;
 use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionSize, Term};
 
-use crate::{admission::policy::Overload, merge_part::MergePart, time::TimeView};
+use crate::{
+    admission::policy::Overload,
+    merge_part::MergePart,
+    support::{ReceivedSupport, Supporters},
+    time::TimeView,
+};
 
 /// Every region's view, by id.
 #[derive(Default)]
@@ -33,8 +38,10 @@ pub(crate) struct ViewState {
     /// The leader, if this peer knows it.
     pub(crate) leader: Option<PeerIdentity>,
     pub(crate) term: Term,
-    /// The lease, if this peer leads and has one.
+    /// The lease that recent answers give this leader.
     pub(crate) lease: Option<LeaseView>,
+    /// The stores whose support gives it a lease without answers.
+    pub(crate) supporters: Option<Arc<Supporters>>,
     /// The highest index that this peer knows to be committed. It is written before any message that carries it leaves
     /// the store.
     pub(crate) commit_index: Index,
@@ -117,6 +124,7 @@ impl ViewState {
             leader: None,
             term: Term::default(),
             lease: None,
+            supporters: None,
             commit_index: Index::default(),
             last: LogPosition::default(),
             applied: LogPosition::default(),
@@ -131,6 +139,13 @@ impl ViewState {
             is_quarantined: false,
             overload: Overload::None,
         }
+    }
+
+    /// Returns the lease that ends last.
+    pub(crate) fn last_lease(&self, support: &ReceivedSupport) -> Option<LeaseView> {
+        let supported =
+            self.supporters.as_deref().and_then(|supporters| support.lease_of(supporters, self.term));
+        self.lease.into_iter().chain(supported).max_by_key(|lease| lease.until)
     }
 
     /// Returns whether a merge has frozen the region: its neighbour may have its keys by now.
@@ -177,7 +192,7 @@ impl RegionView {
     }
 
     /// Reads the state. The closure runs under the lock, so it must be short, and must not call other actors or take
-    /// locks.
+    /// any lock but that of [`ReceivedSupport`].
     pub(crate) fn read<T>(&self, read: impl FnOnce(&ViewState) -> T) -> T {
         read(&self.state.lock())
     }
@@ -199,7 +214,7 @@ impl RegionView {
         self.led_term().is_some()
     }
 
-    pub(crate) fn status(&self) -> RegionStatus {
+    pub(crate) fn status(&self, support: &ReceivedSupport) -> RegionStatus {
         self.read(|state| RegionStatus {
             id: state.region_id,
             peer: state.peer,
@@ -210,7 +225,7 @@ impl RegionView {
             last: state.last,
             applied: state.applied,
             size: state.size,
-            lease_until: state.lease.map(|lease| lease.until),
+            lease_until: state.last_lease(support).map(|lease| lease.until),
             is_asleep: state.is_asleep,
             is_quarantined: state.is_quarantined,
         })

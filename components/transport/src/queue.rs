@@ -175,7 +175,8 @@ mod tests {
             | StoreMessage::Heartbeat(_)
             | StoreMessage::Snapshot(_)
             | StoreMessage::Membership(_)
-            | StoreMessage::Sleep(_)) => {
+            | StoreMessage::Sleep(_)
+            | StoreMessage::Support(_)) => {
                 panic!("unexpected {other:?}")
             }
         };

@@ -282,6 +282,7 @@ fn is_of(message: &StoreMessage, run: Run) -> bool {
             *follower_incarnation == run.incarnation
         }
         StoreMessage::Sleep(_)
+        | StoreMessage::Support(_)
         | StoreMessage::Raft(_)
         | StoreMessage::Snapshot(_)
         | StoreMessage::Membership(_)

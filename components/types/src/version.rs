@@ -49,6 +49,8 @@ pub enum Feature {
     EncryptedBackups,
     /// Prewrites that exceed the limit of a command by the primary of their first lock.
     LargePrewrites,
+    /// Support between stores, and leaders that their followers fortify.
+    Support,
 }
 
 impl Feature {
@@ -72,7 +74,8 @@ impl Feature {
             | Feature::SyncMarks
             | Feature::RestoreOwners
             | Feature::EncryptedBackups
-            | Feature::LargePrewrites => ClusterVersion(3),
+            | Feature::LargePrewrites
+            | Feature::Support => ClusterVersion(3),
         }
     }
 }

@@ -70,6 +70,7 @@ impl Forgery {
             replicated_index: 0,
             is_quarantined: false,
             sync_mark: None,
+            support_epoch: 0,
             body: Some(body),
         };
         let heartbeat = |term| {

@@ -31,6 +31,9 @@ pub struct Counters {
     pub past_scans: u64,
     /// Frames between stores. A frame holds the messages that leave together on one lane of a connection.
     pub frames: u64,
+    /// Messages of regions with keys, and items about them in lists.
+    pub region_messages: u64,
+
     /// Requests that a store's ledger refused, counted at the end of its process.
     pub refusals: u64,
     /// Stores that stopped after a failure of their disk.

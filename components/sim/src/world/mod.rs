@@ -411,6 +411,7 @@ impl World {
         let before = host.disk.counters();
         let Some(Process { pool, .. }) = host.process_of(generation) else { return };
         self.trace.line(self.now, format_args!("host {} {}", id.0, pool.name(ticket.actor)));
+
         let (is_stalled, work) = (pool.is_stalled(ticket.actor), pool.work(ticket.actor));
         let stalls = is_stalled || self.draw_stall(id, work);
         let host = &mut self.hosts[id.0];
@@ -498,6 +499,8 @@ impl World {
             self.watch_proposals(id, message);
         }
         self.counters.frames += 1;
+        self.counters.region_messages +=
+            messages.iter().map(summary::region_item_count).sum::<usize>() as u64;
         self.counters.snapshots += messages.iter().filter(|message| is_snapshot_end(message)).count() as u64;
         let generation = self.hosts[target.0].generation;
         match self.network.send(self.now, Site::Host(id), Site::Host(target), lane) {

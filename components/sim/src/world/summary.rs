@@ -1,9 +1,10 @@
-//! Short descriptions of messages, for the trace.
+//! Short descriptions of messages, for the trace and the counters.
 
 use std::fmt;
 
 use raft::MessageBody;
-use store::{RaftEnvelope, SnapshotMessage, SnapshotStatus, StoreMessage};
+use store::{RaftEnvelope, SleepMessage, SnapshotMessage, SnapshotStatus, StoreMessage, SupportMessage};
+use types::RegionId;
 
 /// Prints a batch of messages in enough detail to follow a run, and to notice a difference between two runs.
 pub(super) struct Summary<'a>(pub(super) &'a [StoreMessage]);
@@ -21,6 +22,7 @@ impl fmt::Display for Summary<'_> {
                 }
                 StoreMessage::Snapshot(message) => snapshot(f, message)?,
                 StoreMessage::Membership(message) => write!(f, "{message:?}")?,
+                StoreMessage::Support(message) => write!(f, "support {message:?}")?,
                 StoreMessage::Sleep(message) => write!(f, "sleep {message:?}")?,
                 StoreMessage::Placement(message) => {
                     let kind = if message.is_response { "response" } else { "request" };
@@ -79,5 +81,23 @@ fn snapshot(f: &mut fmt::Formatter<'_>, message: &SnapshotMessage) -> fmt::Resul
             SnapshotStatus::Done => write!(f, "snapshot {}: done", ack.id),
             SnapshotStatus::Refused(reason) => write!(f, "snapshot {}: refused, {reason}", ack.id),
         },
+    }
+}
+
+/// Returns the number of regions that a message is about. The log of placement does not count.
+pub(super) fn region_item_count(message: &StoreMessage) -> usize {
+    match message {
+        StoreMessage::Raft(envelope) => usize::from(envelope.region_id != RegionId::PLACEMENT),
+        StoreMessage::Snapshot(_) | StoreMessage::Membership(_) => 1,
+        StoreMessage::Support(SupportMessage::Release(_, followers)) => followers.len(),
+        StoreMessage::Sleep(SleepMessage::Offer { offers, .. } | SleepMessage::Agreed { offers, .. }) => {
+            offers.len()
+        }
+        StoreMessage::Sleep(SleepMessage::Wake(sleepers) | SleepMessage::NotLed(sleepers)) => sleepers.len(),
+        StoreMessage::Sleep(SleepMessage::Sleepers(list)) => list.sleepers.len(),
+        StoreMessage::Sleep(SleepMessage::Digest(_) | SleepMessage::Compare)
+        | StoreMessage::Support(SupportMessage::Answer { .. })
+        | StoreMessage::Heartbeat(_)
+        | StoreMessage::Placement(_) => 0,
     }
 }

@@ -71,14 +71,19 @@ impl World {
     pub(crate) fn find_early_version(&self) -> Option<String> {
         let (lowest, format) = self.lowest_format()?;
         let used = self.hosts().filter_map(|host| Some((self.store(host)?.cluster_version(), host, "uses")));
-        let sent = self.highest_sent.map(|(version, host)| (version, host, "has sent an entry of"));
+        let sent = self.highest_sent.map(|(version, host)| (version, host, "has sent a message of"));
         let (version, host, verb) = used.chain(sent).find(|(version, ..)| *version > format)?;
         Some(format!("host {} {verb} version {version}, and host {} has format {format}", host.0, lowest.0))
     }
 
-    /// Notes the versions of the entries that a machine sends.
+    /// Notes the versions of the messages that a machine sends.
     pub(super) fn note_versions(&mut self, from: HostId, messages: &[StoreMessage]) {
         for message in messages {
+            let asks_for_support =
+                matches!(message, StoreMessage::Heartbeat(it) if it.support_request.is_some());
+            if asks_for_support || matches!(message, StoreMessage::Support(_)) {
+                self.highest_sent = self.highest_sent.max(Some((Feature::Support.since(), from)));
+            }
             // Decoding is slow, and shows nothing new once the highest version is in use.
             if self.highest_sent.is_none_or(|(version, _)| version < ClusterVersion::LATEST)
                 && let StoreMessage::Raft(envelope) = message

@@ -210,7 +210,8 @@ impl Store {
             return refused.increment(messages.len() as u64);
         }
         let router = &self.inner.router;
-        let (part, mut envelopes) = (self.hear_witness(now, from, &messages), Vec::new());
+        let (part, mut envelopes) =
+            (self.hear_witness(now, from, &messages), Vec::with_capacity(messages.len()));
         for message in messages {
             if message.sender().is_some_and(|sender| sender != from) {
                 metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "sender").increment(1);
@@ -235,6 +236,7 @@ impl Store {
                         OperationMail::Destroy(DestroyStage::Heard(from, message)),
                     );
                 }
+                StoreMessage::Support(message) => router.send_support(from, message),
                 StoreMessage::Sleep(message) => router.send_sleep(from, message),
                 StoreMessage::Placement(message) => self.inner.placement.receive(from, message),
             }
@@ -320,13 +322,13 @@ impl Store {
     /// Returns a region with a peer here.
     #[must_use]
     pub fn region(&self, id: RegionId) -> Option<RegionStatus> {
-        self.inner.views.find(id).map(|view| view.status())
+        self.inner.views.find(id).map(|view| view.status(&self.inner.health.support))
     }
 
     /// Returns every region with a peer here, in order of id.
     #[must_use]
     pub fn regions(&self) -> Vec<RegionStatus> {
-        self.inner.views.all().iter().map(|view| view.status()).collect()
+        self.inner.views.all().iter().map(|view| view.status(&self.inner.health.support)).collect()
     }
 
     /// Returns the number of regions with a peer here.

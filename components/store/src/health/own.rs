@@ -7,7 +7,7 @@ use actor::Now;
 use parking_lot::Mutex;
 use types::{Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
-use crate::{Error, Result, Unfitness, health::liveness::Syncs};
+use crate::{Error, Result, Unfitness, health::liveness::Syncs, support::ReceivedSupport};
 
 /// The health of a store. Its liveness worker changes all but the timestamp and the findings of the raft workers.
 #[derive(Debug)]
@@ -26,6 +26,7 @@ pub(crate) struct OwnHealth {
     leads_from: AtomicU64,
     /// True if a peer has heard of its removal from too few stores, and placement has not taken note of it.
     has_unconfirmed_removal: AtomicBool,
+    pub(crate) support: ReceivedSupport,
     pub(crate) syncs: Mutex<Syncs>,
     pub(crate) condition: Mutex<StoreCondition>,
 }
@@ -89,6 +90,7 @@ impl OwnHealth {
             leases_from: AtomicU64::new(leases_from.0),
             leads_from: AtomicU64::new(Instant::ZERO.0),
             has_unconfirmed_removal: AtomicBool::new(false),
+            support: ReceivedSupport::default(),
             syncs: Mutex::default(),
             condition: Mutex::default(),
         }

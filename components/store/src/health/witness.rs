@@ -178,7 +178,8 @@ impl Marks {
             StoreMessage::Snapshot(_)
             | StoreMessage::Placement(_)
             | StoreMessage::Membership(_)
-            | StoreMessage::Sleep(_) => None,
+            | StoreMessage::Sleep(_)
+            | StoreMessage::Support(_) => None,
         };
         if let Some(mark) = told.filter(|mark| Some(mark) > self.others.get(&from)) {
             self.others.insert(from, mark);

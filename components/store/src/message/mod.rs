@@ -4,6 +4,7 @@
 
 mod sleep;
 mod snapshot;
+mod support;
 
 use bytes::Bytes;
 use types::{Epoch, Incarnation, Index, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, WallTime};
@@ -11,6 +12,7 @@ use types::{Epoch, Incarnation, Index, KeyRange, PeerId, PeerIdentity, Region, R
 pub use self::{
     sleep::{Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList},
     snapshot::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
+    support::{Follower, ReleaseStep, SupportEpoch, SupportMessage, SupportRequest},
 };
 use crate::health::fitness::Unfitness;
 
@@ -29,6 +31,8 @@ pub enum StoreMessage {
     Membership(MembershipMessage),
     /// About regions that sleep.
     Sleep(SleepMessage),
+    /// About the promises on which leases rest.
+    Support(SupportMessage),
 }
 
 /// A Raft message with its address.
@@ -46,6 +50,8 @@ pub struct RaftEnvelope {
     pub is_quarantined: bool,
     /// The mark of the write that this message has waited for. The first message of a batch has it.
     pub sync_mark: Option<Box<SyncMark>>,
+    /// The epoch in which a leader asks to be fortified, or in which a follower fortifies it.
+    pub support_epoch: Option<SupportEpoch>,
     pub message: raft::Message,
 }
 
@@ -70,6 +76,7 @@ pub struct StoreHeartbeat {
     pub sync_mark: Option<SyncMark>,
     /// The receiver's last mark that the sender knows.
     pub heard_mark: Option<SyncMark>,
+    pub support_request: Option<SupportRequest>,
 }
 
 /// A place in the sequence of a store's durable writes.
@@ -129,6 +136,7 @@ impl StoreMessage {
             | StoreMessage::Heartbeat(_)
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)
+            | StoreMessage::Support(_)
             | StoreMessage::Placement(_) => None,
         }
     }

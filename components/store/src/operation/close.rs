@@ -75,7 +75,7 @@ impl RaftWorker {
             None => peer.fail_all(),
         }
         peer.report_lost_leadership(&mut self.leadership_changes);
-        self.sleepers.remove(&peer.sleep);
+        self.support.remove(&mut peer);
         self.lifecycle.without_data.remove(&region_id);
         self.lifecycle.endings.insert(region_id, peer.me.id);
         self.close_applier(region_id, closing.closed_by);

@@ -55,7 +55,9 @@ impl RaftWorker {
         range: KeyRange,
     ) {
         let options = options(&self.shared, me, region_id);
-        let group = RaftGroup::new(options, InitialState::default(), now);
+        let initial =
+            InitialState { vote_not_before: self.shared.vote_not_before, ..InitialState::default() };
+        let group = RaftGroup::new(options, initial, now);
         let view = RegionView::new(ViewState::new(region_id, me));
         self.shared.views.insert(region_id, Arc::clone(&view));
         tracing::info!(region = region_id.0, peer = me.id.0, "this peer begins without data");
@@ -75,7 +77,7 @@ impl RaftWorker {
     /// Adds a peer to this worker's.
     pub(crate) fn add_peer(&mut self, mut peer: Peer) {
         peer.group.set_priority(self.priority());
-        peer.avoided.clone_from(&self.sleepers.avoided);
+        peer.avoided.clone_from(&self.others.avoided);
         let region_id = peer.region_id;
         if peer.region().is_none() {
             self.lifecycle.without_data.insert(region_id);

@@ -184,7 +184,7 @@ impl RaftWorker {
         let Some(peer) = self.peers.get_mut(&region_id) else {
             return responder.reply(Err(Error::RegionNotFound(region_id)));
         };
-        peer.sleep.note_request(now.monotonic);
+        peer.probe(now.monotonic);
         // Splits and merges check the epoch themselves: a repeated one belongs to an earlier epoch, and is answered all the same.
         match (action, peer.check_leads(store_id, None)) {
             (AdminAction::DestroyPeer(region), _) => {

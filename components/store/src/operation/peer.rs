@@ -9,7 +9,7 @@ use super::{
     ReachedCommand,
     change_peers::PeersChange,
     close::Closing,
-    merge::MergeDrive,
+    merge::{MergeDrive, WaitingMerge},
     propose::ProposedCommand,
     snapshot::{InstallStage, ReceivedSnapshot},
     split::Oversized,
@@ -41,6 +41,7 @@ pub(crate) struct Operations {
     pub(super) last_command: Option<NonZeroU64>,
     /// The merge in which the region takes part.
     pub(super) merge: Option<Box<MergeDrive>>,
+    pub(super) waiting_merge: Option<Box<WaitingMerge>>,
     /// Set while this peer is to end because a neighbour absorbs its region.
     pub(super) closing: Option<Box<Closing>>,
     /// The keys at which the region should be divided, while it is too large.
@@ -61,6 +62,7 @@ impl Operations {
             reached: None,
             last_command: last_command.and_then(NonZeroU64::new),
             merge: None,
+            waiting_merge: None,
             closing: None,
             oversized: None,
             is_removed: false,
@@ -77,6 +79,7 @@ impl Operations {
         self.is_removed
             || self.change.is_some()
             || self.merge.is_some()
+            || self.waiting_merge.is_some()
             || self.closing.is_some()
             || self.proposed.is_some()
             || self.reached.is_some()
@@ -175,6 +178,9 @@ impl Peer {
     /// Leaves what only a leader drives. The next leader gets the same requests anew.
     pub(crate) fn on_operations_leadership_lost(&mut self, now: Instant) {
         self.operations.change = None;
+        if let Some(merge) = self.operations.waiting_merge.take() {
+            merge.responder.reply(Err(self.not_leader()));
+        }
         if let Some(merge) = &mut self.operations.merge {
             merge.begin_again(now);
         }

@@ -21,8 +21,9 @@ impl Peer {
             let other = others.iter().find(|other| other.id == peer.id);
             CopyFacts {
                 // A peer that has acknowledged nothing in this term has not been heard, whatever the time says.
-                is_heard: other
-                    .is_none_or(|it| it.match_index > Index(0) && now.since(it.heard_at) <= SILENT_AFTER),
+                is_heard: other.is_none_or(|it| {
+                    it.match_index > Index(0) && self.group.answered_at(it.id) >= Some(now - SILENT_AFTER)
+                }),
                 is_current: other
                     .is_none_or(|it| it.match_index >= due && it.replication != Replication::Snapshot),
                 is_whole: !self.is_in_quarantine(peer.id),

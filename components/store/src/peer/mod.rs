@@ -1,7 +1,7 @@
 //! One peer: a region's replica on this store, as its raft worker sees it.
 //!
 //! `proposals.rs` takes writes, `reads.rs` takes reads, and `ready.rs` carries out what Raft
-//! decides. Operations on the region have a room of their own (`operation/`), and so has sleep (`sleep/`).
+//! decides. Operations on the region have a room of their own (`operation/`), and so has support (`support/`).
 
 mod compaction;
 mod copies;
@@ -40,6 +40,7 @@ use crate::{
     message::RaftEnvelope,
     operation::{LastHeard, Operations},
     sleep::{AwakeTimes, Sleep},
+    support::{Rest, Standing},
     view::RegionView,
 };
 
@@ -73,6 +74,8 @@ pub(crate) struct Peer {
     pub(crate) contact: LastHeard,
     /// The last report of this leadership to placement.
     reported: Option<Box<Reported>>,
+    pub(crate) standing: Standing,
+    pub(crate) rest: Rest,
     pub(crate) sleep: Sleep,
     /// True if the peer is damaged. It keeps a log, and neither applies nor serves.
     pub(crate) is_quarantined: bool,
@@ -162,6 +165,8 @@ impl Peer {
             operations: Operations::new(start.last_command),
             contact: LastHeard::new(now),
             reported: None,
+            standing: Standing::Free,
+            rest: Rest::Unchecked,
             sleep: Sleep::new(now),
             is_quarantined: false,
             is_touched: false,
@@ -190,16 +195,24 @@ impl Peer {
             || self.requests.as_ref().is_some_and(|requests| !requests.proposals.waiting.is_empty())
     }
 
+    /// Returns whether this peer has work that Raft does not know of.
+    pub(crate) fn has_work(&self) -> bool {
+        self.operations.has_work()
+            || self.is_quarantined
+            || self.region.is_none()
+            || self.requests.as_ref().is_some_and(|requests| requests.has_any())
+    }
+
     /// Returns the time at which this peer needs a round even without mail; never while it sleeps.
-    pub(crate) fn deadline(&self, awake_times: AwakeTimes) -> Instant {
+    pub(crate) fn deadline(&self, awake_times: Option<AwakeTimes>) -> Instant {
         if self.is_quarantined {
             return self.question_due().min(self.group.deadline());
         }
-        let rest = self.sleep_deadline(awake_times);
+        let rest = awake_times.map_or(Instant::MAX, |times| self.sleep_deadline(times));
         if self.sleep.is_asleep() && self.group.is_asleep() {
             return Instant::MAX;
         }
-        let question = if self.leads_on() { Instant::MAX } else { self.question_due() };
+        let question = if self.expects_silence() { Instant::MAX } else { self.question_due() };
         let requests =
             self.requests.as_ref().map_or(Instant::MAX, |requests| requests.deadline(self.region_id));
         let soonest = self.group.deadline().min(self.operations.deadline()).min(requests);
@@ -216,28 +229,32 @@ impl Peer {
         self.tick_operations(now.monotonic);
     }
 
-    /// Takes a message from another store's peer.
-    pub(crate) fn on_message(&mut self, now: Instant, envelope: RaftEnvelope) {
+    /// Takes a message from another store's peer. Returns whether the Raft group has got it.
+    pub(crate) fn on_message(&mut self, now: Instant, envelope: RaftEnvelope) -> bool {
         if envelope.to.id != self.me.id {
             tracing::debug!(to = envelope.to.id.0, "drop a message for another peer of this store");
             // A sender that wants to have another peer here may know that this one was removed.
             self.note_sender(envelope.from);
             self.contact.hasten_question(now);
-            return;
+            return false;
         }
         if self.has_diverged_from(envelope.from.id)
             || envelope.message.from != envelope.from.id
             || envelope.message.to != self.me.id
         {
-            return;
+            return false;
         }
         match self.find_named(envelope.from.id) {
             Some(known) if known.store_id != envelope.from.store_id => {
-                return metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "sender").increment(1);
+                metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "sender").increment(1);
+                return false;
             }
             Some(_) => {}
             None if self.believes(now, envelope.from.store_id) => self.note_sender(envelope.from),
-            None => return self.refuse_stranger(now, &envelope),
+            None => {
+                self.refuse_stranger(now, &envelope);
+                return false;
+            }
         }
         if !self.has_answered(envelope.from.id) && shows_log(&envelope.message.body) {
             // The next messages to forgotten peers name the region's range once more, which does no harm.
@@ -250,12 +267,13 @@ impl Peer {
         }
         if matches!(envelope.message.body, MessageBody::Snapshot { .. }) {
             // Only this store's own snapshot worker may say that a snapshot is here.
-            return;
+            return false;
         }
         self.replicated_index = self.replicated_index.max(envelope.replicated_index);
         self.note_contact(now, &envelope.message);
         self.note_quarantine(envelope.from.id, envelope.is_quarantined);
         self.group.step(now, envelope.message);
+        true
     }
 
     /// Takes the result of an apply worker's round.
@@ -331,12 +349,14 @@ impl Peer {
         self.log_age.iter_mut().for_each(|age| age.shrink());
         // It has no work: all of them are answered.
         self.requests = None;
+        self.sleep.shrink();
         let known = self.group.configurations();
         let is_named =
             |id: PeerId| known.iter().any(|(_, change)| change.peers.iter().any(|peer| peer.id == id));
         if let Some(hints) = &mut self.hints {
             hints.range.take_if(|_| self.region.is_some());
             hints.contacts.retain(|_, known| !is_named(known.id));
+            hints.quarantined.retain(|id| is_named(*id));
             // The leader that sleeps counts on this peer.
             hints.removal_confirmations = Vec::new();
         }
@@ -345,6 +365,7 @@ impl Peer {
                 && hints.diverged_from.is_none()
                 && hints.disputed_until.is_none()
                 && hints.contacts.is_empty()
+                && hints.quarantined.is_empty()
         });
     }
 
@@ -370,7 +391,12 @@ impl Peer {
     pub(crate) fn check_invariants(&self) {
         self.group.check_invariants();
         assert_eq!(self.group.is_asleep(), self.sleep.is_asleep(), "peer and group sleep and wake together");
-        if self.sleep.is_asleep() {
+        assert_eq!(
+            self.group.is_fortifying(),
+            self.standing.is_following(),
+            "a withdrawal finds each fortifying peer"
+        );
+        if self.is_asleep() {
             assert!(!self.has_work(), "a sleeping peer has no work");
         }
         assert!(self.group.applied_index() <= self.group.commit_index(), "applied entries are committed");

@@ -8,7 +8,8 @@ use std::{collections::VecDeque, iter::Peekable, vec};
 use kv::session::ForgottenReset;
 use raft::RaftGroup;
 use types::{
-    Command, Entry, Epoch, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime, txn::Timestamp,
+    Command, Entry, Epoch, Feature, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime,
+    txn::Timestamp,
 };
 
 use super::{Peer, Requests};
@@ -233,7 +234,9 @@ impl Peer {
         if is_disk_busy {
             return;
         }
-        self.sleep.note_request(now.monotonic);
+        if !shared.version.get().has(Feature::Support) {
+            self.sleep.note_request(now.monotonic);
+        }
         let turn = queue.take_turn(now.monotonic, self.region_id);
         let (write_count, size_bytes) = (turn.len(), turn.iter().map(|write| write.size_bytes).sum());
         let mut turn = turn.into_iter().peekable();
@@ -371,7 +374,7 @@ impl Peer {
 /// Returns the error for writes that have waited for too long. A leader that hears no quorum is not busy: its clients
 /// should look for the next leader.
 fn why_late(group: &RaftGroup, region_id: RegionId, now: Instant) -> Error {
-    if group.lease(now).is_none() {
+    if !group.hears_quorum(now) {
         return Error::NotLeader { region_id, leader: None };
     }
     Error::late("the write waited for too long to be proposed")

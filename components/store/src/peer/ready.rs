@@ -1,5 +1,7 @@
 //! The results of one peer's Raft group in a round: messages, log writes and committed entries.
 
+use std::sync::Arc;
+
 use actor::Now;
 use engine::{LogBatch, LogWrite, RaftState};
 use raft::{LogReader, NotInMemory, Ready, RoleChange};
@@ -12,7 +14,7 @@ use crate::{
     limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX},
     message::RaftEnvelope,
     operation::OperationOutbox,
-    round::outbox::Outbox,
+    round::{OtherStores, outbox::Outbox},
     shared::Shared,
     view::LeaseView,
 };
@@ -90,7 +92,13 @@ impl EngineLog<'_> {
 
 impl Peer {
     /// Adds to `out` the messages, writes and committed entries of this peer.
-    pub(crate) fn collect_ready(&mut self, now: Now, shared: &Shared, out: &mut RoundOutput) {
+    pub(crate) fn collect_ready(
+        &mut self,
+        now: Now,
+        shared: &Shared,
+        others: &OtherStores,
+        out: &mut RoundOutput,
+    ) {
         for _ in 0..READIES_PER_ROUND_MAX {
             if !self.group.has_ready() {
                 break;
@@ -100,7 +108,7 @@ impl Peer {
             if let Some(failure) = log.failure {
                 shared.on_unreadable_log(self.region_id, &failure);
             }
-            self.on_ready(now.monotonic, shared, ready, out);
+            self.on_ready(now.monotonic, shared, others, ready, out);
         }
         if self.group.has_ready() {
             out.unfinished.push(self.region_id);
@@ -109,7 +117,14 @@ impl Peer {
         self.advance_operations(now.monotonic, shared, out);
     }
 
-    fn on_ready(&mut self, now: Instant, shared: &Shared, mut ready: Ready, out: &mut RoundOutput) {
+    fn on_ready(
+        &mut self,
+        now: Instant,
+        shared: &Shared,
+        others: &OtherStores,
+        mut ready: Ready,
+        out: &mut RoundOutput,
+    ) {
         if let Some(change) = ready.role_change {
             self.on_role_change(now, change);
         }
@@ -124,10 +139,10 @@ impl Peer {
             .filter(|_| shared.version.get().has(Feature::ReplicatedIndex))
             .unwrap_or_default();
         for message in ready.messages.drain(..) {
-            self.send(message, replicated_index, &mut out.messages);
+            self.send(message, replicated_index, others, &mut out.messages);
         }
         for message in ready.messages_after_persist.drain(..) {
-            self.send(message, replicated_index, &mut out.messages_after_persist);
+            self.send(message, replicated_index, others, &mut out.messages_after_persist);
         }
         for state in &ready.reads {
             if let Some((index, read)) = self.on_read_state(*state) {
@@ -236,7 +251,13 @@ impl Peer {
         self.sleep.stay_awake(now);
     }
 
-    fn send(&self, message: raft::Message, replicated_index: Index, outbox: &mut Outbox) {
+    fn send(
+        &self,
+        message: raft::Message,
+        replicated_index: Index,
+        others: &OtherStores,
+        outbox: &mut Outbox,
+    ) {
         let Some(to) = self.find_identity(message.to) else {
             tracing::debug!(to = message.to.0, "drop a message: no address known for the peer's store");
             return;
@@ -250,6 +271,7 @@ impl Peer {
             replicated_index,
             is_quarantined: self.is_quarantined,
             sync_mark: None,
+            support_epoch: self.support_epoch(&message, others.health_of(to.store_id)),
             message,
         });
     }
@@ -281,14 +303,15 @@ impl Peer {
         let changes = self.group.configurations().iter().rev().map(|(index, _)| *index);
         let blocked = changes.into_iter().find(|index| *index > applied_index && *index <= commit_index);
         let blocked = blocked.max(self.blocking_region_entry());
-        let (me, last, is_asleep) = (self.me, self.group.last(), self.group.is_asleep());
+        let (me, last, is_asleep) = (self.me, self.group.last(), self.is_asleep());
         let overload = self.judge_overload(now);
+        let supporters = self.supporters();
         self.view.update(|view| {
             view.peer = me;
             view.overload = overload;
             view.last = last;
             view.is_asleep = is_asleep;
-            if is_asleep {
+            if is_asleep && !view.was_read {
                 view.time.on_sleep();
             }
             view.has_replica_readers &= !is_asleep;
@@ -296,6 +319,9 @@ impl Peer {
             view.term = term;
             view.commit_index = commit_index;
             view.lease = lease;
+            if view.supporters.as_ref().map(Arc::as_ptr) != supporters.map(Arc::as_ptr) {
+                view.supporters = supporters.cloned();
+            }
             view.lease_blocked_to = view.lease_blocked_to.max(blocked.unwrap_or(Index(0)));
         });
     }

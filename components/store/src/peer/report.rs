@@ -2,7 +2,7 @@
 //!
 //! Mail between this store's workers and its placement client is not lost, and the client repeats each report until the
 //! placement leader acknowledges it. So a region that does not change costs nothing. No timer is needed: a leader that
-//! is awake checks for changes with its heartbeats, and a sleeping region does not change.
+//! is awake checks for changes every second, and a sleeping region does not change.
 
 use std::sync::Arc;
 
@@ -59,9 +59,8 @@ impl Peer {
         let term = self.group.term();
         // A leader that is about to sleep sends its pending report now: it gets no later chance.
         let reported = self.reported.as_deref();
-        let is_due = |epoch| {
-            self.sleep.is_asleep() || reported.is_none_or(|reported| reported.is_due(now, term, epoch))
-        };
+        let is_due =
+            |epoch| self.is_asleep() || reported.is_none_or(|reported| reported.is_due(now, term, epoch));
         let Some(region) = self.region.as_ref().filter(|region| is_due(region.epoch)) else {
             return;
         };
@@ -132,7 +131,9 @@ impl Peer {
         }
         let status = self.group.status();
         let others = || status.peers.iter().filter(|peer| peer.id != self.me.id);
-        let is_down = |peer: &&PeerStatus| now.since(peer.heard_at) > PEER_DOWN_AFTER;
+        // A leader sleeps beside a peer that lacks entries only if that peer's store is down.
+        let is_absent = |peer: &PeerStatus| self.is_asleep() && peer.match_index < status.last.index;
+        let is_down = |peer: &&PeerStatus| now.since(peer.heard_at) > PEER_DOWN_AFTER || is_absent(peer);
         let is_new = now.since(since) < REPORT_LOOK_INTERVAL;
         let was_troubled = |id| {
             self.reported

@@ -17,6 +17,11 @@ pub(crate) struct AvoidedStores {
 }
 
 impl OtherHealth {
+    /// Returns whether this store and the other one hear each other.
+    pub(crate) fn confirms(self) -> bool {
+        self.is_live && self.is_confirming
+    }
+
     /// Returns whether there is evidence that a message to the store would get no answer.
     pub(crate) fn is_unreachable(self) -> bool {
         self.is_suspected || (self.is_live && !self.is_confirming)

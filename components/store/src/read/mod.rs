@@ -274,7 +274,12 @@ impl ReadWorker {
         });
         let route = match route {
             Ok(route) => route,
-            Err(error) => return request.responder.reply(Err(error)),
+            Err(error) => {
+                if matches!(error, Error::NotLeader { leader: Some(_), .. }) {
+                    self.shared.router.send_raft(region_id, RaftMail::Misdirected(region_id));
+                }
+                return request.responder.reply(Err(error));
+            }
         };
         match route {
             Route::Now(proof) => self.make_ready(now, ConfirmedRead { request, arrived, proof }, view),
@@ -364,7 +369,7 @@ fn find_route(state: &ViewState, context: &RequestContext, now: Now, health: &Ow
 
 /// Returns the lease, if it allows a read at `now`.
 fn valid_lease(state: &ViewState, now: Now, health: &OwnHealth) -> Option<LeaseView> {
-    let lease = state.lease?;
+    let lease = state.last_lease(&health.support)?;
     // If the monotonic clock missed time (a suspended machine), the wall clock has gained on it.
     let wall_gain_ms = u64::try_from(wall_lead_ms(now) - lease.wall_lead_ms).unwrap_or(0);
     let is_valid = now.monotonic < lease.until

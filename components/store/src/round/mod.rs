@@ -1,7 +1,7 @@
 //! The raft worker: one round handles every region that has mail, and hands one batch to each of the next stages.
 
 mod hand_over;
-mod lease_clock;
+mod other_stores;
 pub(crate) mod outbox;
 pub(crate) mod stages;
 mod timestamps;
@@ -15,9 +15,9 @@ use std::{
 use actor::{Now, Worker, give_back};
 use raft::MessageBody;
 use telemetry::names;
-use types::{Instant, RegionId, StoreId, Term};
+use types::{Feature, Instant, RegionId, StoreId, Term};
 
-use self::lease_clock::LeaseClock;
+pub(crate) use self::other_stores::OtherStores;
 use crate::{
     Error, LeaderPreference,
     admission::waiting::{drop_request, is_awaited},
@@ -31,15 +31,17 @@ use crate::{
     },
     health::{
         fitness::Unfitness,
+        lease_clock::LeaseClock,
         liveness::{LivenessMail, OtherHealth, WatchedActor},
         own::StoreTime,
     },
     limits::TERM_WARNING_INTERVAL,
-    message::{RaftEnvelope, SleepMessage},
+    message::{Follower, RaftEnvelope, ReleaseStep, SleepMessage},
     operation::{Lifecycle, OperationMail},
     peer::{Peer, ProposedCounts, RoundOutput, no_peer},
     shared::Shared,
     sleep::{AwakeTimes, Sleepers},
+    support::Support,
 };
 
 /// Mail of a raft worker.
@@ -70,7 +72,11 @@ pub(crate) enum RaftMail {
     Pulse(u64),
     /// From another store, about regions that sleep.
     Sleep(StoreId, SleepMessage),
-    /// Another store asks for the regions that sleep here, led here, by its agreement.
+    /// From another store, about followers that fortify a leader.
+    Release(StoreId, ReleaseStep, Vec<Follower>),
+    /// A client has taken this region's follower for its leader.
+    Misdirected(RegionId),
+    /// Another store asks for the regions that are led here, and whose followers there have no timer.
     ListSleepers(StoreId),
     /// Messages to a store could not be delivered.
     StoreUnreachable(StoreId),
@@ -100,12 +106,14 @@ pub(crate) struct RaftWorker {
     /// Regions with a log that could be truncated, now or later.
     with_log: BTreeSet<RegionId>,
     /// Regions with something to do in this round.
-    touched: Vec<RegionId>,
+    pub(crate) touched: Vec<RegionId>,
     pub(crate) out: RoundOutput,
     lease_clock: LeaseClock,
     /// The store's time at the beginning of the round.
     time: StoreTime,
     timestamp_waits: timestamps::TimestampWaits,
+    pub(crate) others: OtherStores,
+    pub(crate) support: Support,
     pub(crate) sleepers: Sleepers,
     pub(crate) held: HeldRegions,
     space: Space,
@@ -136,6 +144,7 @@ impl Worker for RaftWorker {
             self.on_mail(now, mail);
         }
         self.fire_timers(now);
+        self.tick_support(now.monotonic);
         self.follow_hold(now.monotonic);
         // 2. Propose; Ready → messages, log batch, committed entries.
         let touched = std::mem::take(&mut self.touched);
@@ -143,6 +152,7 @@ impl Worker for RaftWorker {
         self.settle_sleep(now.monotonic);
         // 3. Views of the regions, before a message of this round can leave the store; timers.
         self.publish(now, &touched);
+        self.send_support(now.monotonic);
         // 4. Appends leave before the own fsync (thesis 10.2.1).
         self.out.messages.send(&*self.shared.transport);
         // 5. One batch for all regions; its end comes back as mail.
@@ -159,7 +169,7 @@ impl Worker for RaftWorker {
             return Some(Instant::ZERO);
         }
         let timer = self.timers.first().map(|(at, _)| *at);
-        [timer, self.next_hand_over, self.sleepers.deadline(), self.held.deadline()]
+        [timer, self.next_hand_over, self.support.deadline(), self.sleepers.deadline(), self.held.deadline()]
             .into_iter()
             .flatten()
             .min()
@@ -181,6 +191,8 @@ impl RaftWorker {
             out: RoundOutput::default(),
             lease_clock: LeaseClock::default(),
             timestamp_waits: timestamps::TimestampWaits::default(),
+            others: OtherStores::default(),
+            support: Support::default(),
             sleepers: Sleepers::default(),
             held: HeldRegions::default(),
             space: Space::Ample,
@@ -222,10 +234,17 @@ impl RaftWorker {
             RaftMail::OwnFitness(unfitness) => self.on_own_fitness(now.monotonic, unfitness),
             RaftMail::Preference(preference) => self.on_preference(preference),
             RaftMail::Pulse(number) => {
-                let (actor, is_at_rest) = (WatchedActor::Raft(self.at), self.awake_count == 0);
+                let (actor, is_at_rest) =
+                    (WatchedActor::Raft(self.at), self.awake_count == 0 && !self.support.has_awake_peers());
                 self.shared.router.liveness.send(LivenessMail::Pulse { actor, number, is_at_rest });
             }
             RaftMail::Sleep(from, message) => self.on_sleep(now.monotonic, from, message),
+            RaftMail::Release(from, step, followers) => {
+                followers.into_iter().for_each(|it| self.on_release(now.monotonic, from, step, it))
+            }
+            RaftMail::Misdirected(region_id) => {
+                self.peers.get_mut(&region_id).into_iter().for_each(|peer| self.support.ask_leader(peer))
+            }
             RaftMail::ListSleepers(to) => self.list_sleepers(to),
             RaftMail::StoreUnreachable(store) => self.on_unreachable(now.monotonic, store),
             RaftMail::Flushed => self.on_flushed(now.monotonic),
@@ -249,10 +268,11 @@ impl RaftWorker {
         let store_id = self.shared.ident.store_id;
         let check_time = |()| peer.region().map_or(Ok(()), |region| self.time.check(store_id, region));
         if let Err(error) = peer.check_context(store_id, &proposal.context).and_then(check_time) {
+            self.support.ask_leader(peer);
             return proposal.responder.reply(Err(error));
         }
-        let health_of = |store| self.sleepers.health_of(store).unfitness;
-        if (self.space != Space::Ample || self.sleepers.has_full_store())
+        let health_of = |store| self.others.health_of(store).unfitness;
+        if (self.space != Space::Ample || self.others.has_full_store)
             && let Some(full) = peer.find_full_store(&proposal.request.command, self.space, health_of)
         {
             return proposal.responder.reply(Err(Error::DiskFull(full)));
@@ -286,11 +306,11 @@ impl RaftWorker {
         if peer.is_silenced(&self.shared) && envelope.to.id == peer.me.id {
             return;
         }
-        if self.sleepers.is_premature(peer, &envelope) {
+        if self.others.is_premature(peer, &envelope) {
             return metrics::counter!(names::RAFT_MESSAGES_REFUSED, "reason" => "asleep").increment(1);
         }
         let (from, term, refused_count) = (envelope.from, envelope.message.term, peer.group.rejected_count());
-        peer.on_message(now, envelope);
+        self.support.deliver(now, peer, envelope, &self.others);
         peer.touch(&mut self.touched);
         if peer.group.rejected_count() == refused_count {
             return;
@@ -352,7 +372,7 @@ impl RaftWorker {
     fn on_unreachable(&mut self, now: Instant, store: StoreId) {
         self.for_each_peer(|peer| {
             // A peer that sleeps has sent nothing.
-            if peer.group.is_asleep() || !peer.is_leader() {
+            if !peer.is_leader() || peer.is_asleep() {
                 return false;
             }
             let lost = peer
@@ -400,14 +420,20 @@ impl RaftWorker {
         let mut proposed = ProposedCounts::default();
         for region_id in touched {
             let Some(peer) = self.peers.get_mut(region_id) else { continue };
+            if awake_times.is_none() && peer.is_leader() {
+                // The version may have risen during a sleep. Only a leader that is awake asks to be fortified.
+                peer.end_sleep(now.monotonic);
+            }
             if !self.held.keeps(now.monotonic, peer) {
                 peer.propose_waiting(now, &self.shared, &mut proposed);
             }
-            peer.collect_ready(now, &self.shared, &mut self.out);
+            peer.collect_ready(now, &self.shared, &self.others, &mut self.out);
             if peer.has_log() && !std::mem::replace(&mut peer.is_log_noted, true) {
                 self.with_log.insert(*region_id);
             }
-            self.sleepers.settle(now.monotonic, self.shared.config.heartbeat_interval, awake_times, peer);
+            let (interval, digests) = (self.shared.config.heartbeat_interval, &mut self.support.digests);
+            self.sleepers.settle(now.monotonic, interval, awake_times, peer, &self.others, digests);
+            self.support.settle(now.monotonic, peer, &self.others, &self.shared);
         }
         proposed.publish();
     }
@@ -496,9 +522,10 @@ impl RaftWorker {
 
     /// Returns the time for which regions stay awake: as configured while few peers are awake, and less the more there
     /// are. A region that is awake pays as much for every heartbeat as for falling asleep, and waking delays no
-    /// request.
-    fn awake_times(&self) -> AwakeTimes {
-        AwakeTimes::among(self.awake_count, &self.shared.config)
+    /// request. From version 3 on no leader offers sleep.
+    fn awake_times(&self) -> Option<AwakeTimes> {
+        (!self.shared.version.get().has(Feature::Support))
+            .then(|| AwakeTimes::among(self.awake_count, &self.shared.config))
     }
 
     fn check_invariants(&self, touched: &[RegionId]) {

@@ -60,6 +60,8 @@ impl Outbox {
 /// Returns the lane of a message. Elections and leases depend on small messages, which must not wait behind appends.
 fn lane_of(body: &MessageBody) -> Lane {
     match body {
+        // A commit index without an answer is in no hurry, and shares the frames of appends.
+        MessageBody::Heartbeat { echo, .. } if *echo == raft::Echo::default() => Lane::Append,
         MessageBody::Append { .. }
         | MessageBody::AppendAccepted { .. }
         | MessageBody::AppendRejected { .. }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use raft::SleepContract;
-use types::{Incarnation, Instant, PeerId, StoreId};
+use types::{Incarnation, Instant, PeerId, StoreId, Term};
 
 use crate::{
     Config,
@@ -17,6 +17,12 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Sleep {
     pub(super) state: SleepState,
+    /// Absent while the peer sleeps.
+    times: Option<Box<Times>>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Times {
     /// The time of the region's last request.
     requested_at: Instant,
     /// The last time at which the peer woke or changed its role. The cause may not be over, so the peer stays awake for
@@ -80,23 +86,31 @@ impl Sleep {
     pub(crate) fn new(now: Instant) -> Sleep {
         Sleep {
             state: SleepState::Awake,
-            requested_at: Instant::ZERO,
-            roused_at: now,
-            next_offer: Instant::ZERO,
-            failed_count: 0,
-            leader_heard_at: Instant::ZERO,
+            times: Some(Box::new(Times { roused_at: now, ..Times::default() })),
         }
+    }
+
+    pub(crate) fn shrink(&mut self) {
+        self.times = None;
+    }
+
+    fn times(&self) -> Times {
+        self.times.as_deref().copied().unwrap_or_default()
+    }
+
+    fn times_mut(&mut self) -> &mut Times {
+        self.times.get_or_insert_default()
     }
 
     /// Notes a request for the region, which keeps it awake.
     pub(crate) fn note_request(&mut self, now: Instant) {
-        self.requested_at = now;
-        self.failed_count = 0;
+        self.times_mut().requested_at = now;
+        self.times_mut().failed_count = 0;
     }
 
     /// Notes a message of a leader that is not about to sleep.
     pub(crate) fn note_leader(&mut self, now: Instant) {
-        self.leader_heard_at = now;
+        self.times_mut().leader_heard_at = now;
     }
 
     /// Returns the stores that were down when this leader fell asleep; `None` if it is awake or follows.
@@ -107,6 +121,12 @@ impl Sleep {
         }
     }
 
+    /// Returns the term in which this leader sleeps by the agreement of a store.
+    pub(crate) fn agreed_by(&self, store: StoreId) -> Option<Term> {
+        let SleepState::Leading(asleep) = &self.state else { return None };
+        asleep.agreed.contains(&store).then_some(asleep.sleeper.term)
+    }
+
     /// Notes that the peer has woken.
     pub(super) fn wake(&mut self, now: Instant) {
         self.state = SleepState::Awake;
@@ -115,7 +135,7 @@ impl Sleep {
 
     /// Notes that the peer has another role, which keeps it awake for a while.
     pub(crate) fn stay_awake(&mut self, now: Instant) {
-        self.roused_at = now;
+        self.times_mut().roused_at = now;
     }
 
     pub(crate) fn is_asleep(&self) -> bool {
@@ -125,16 +145,16 @@ impl Sleep {
     /// Ends a failed offer, and delays the next one.
     fn fail(&mut self, now: Instant) {
         metrics::counter!(telemetry::names::SLEEP_OFFERS_FAILED).increment(1);
-        let wait = OFFER_RETRY_MIN * 2_u32.saturating_pow(self.failed_count.min(8));
-        self.failed_count += 1;
+        let wait = OFFER_RETRY_MIN * 2_u32.saturating_pow(self.times().failed_count.min(8));
+        self.times_mut().failed_count += 1;
         self.state = SleepState::Awake;
-        self.next_offer = now + wait.min(OFFER_RETRY_MAX);
+        self.times_mut().next_offer = now + wait.min(OFFER_RETRY_MAX);
     }
 
     /// Returns the earliest time of an offer.
     fn due(&self, awake_times: AwakeTimes) -> Instant {
-        let unasked = self.requested_at + awake_times.without_request;
-        unasked.max(self.roused_at + awake_times.once_roused).max(self.next_offer)
+        let unasked = self.times().requested_at + awake_times.without_request;
+        unasked.max(self.times().roused_at + awake_times.once_roused).max(self.times().next_offer)
     }
 }
 
@@ -200,7 +220,7 @@ impl Peer {
             self.sleep.note_request(now);
             return false;
         }
-        self.sleep.next_offer = now + OFFER_RETRY_MIN;
+        self.sleep.times_mut().next_offer = now + OFFER_RETRY_MIN;
         true
     }
 
@@ -307,7 +327,7 @@ impl Peer {
         }
         self.shrink();
         self.sleep.state = SleepState::Leading(Box::new(LeadingSleep { sleeper, agreed, absent }));
-        self.sleep.failed_count = 0;
+
         true
     }
 
@@ -323,7 +343,7 @@ impl Peer {
         let is_for_me = offer.follower == self.me.id
             && self.group.leader() == Some(offer.leader)
             && self.find_store(offer.leader) == Some(from);
-        if !is_for_me || self.is_leader() || self.has_work() {
+        if !is_for_me || self.is_leader() || self.group.is_fortifying() || self.has_work() {
             return false;
         }
         if let SleepState::Following(asleep) = &self.sleep.state {
@@ -343,7 +363,7 @@ impl Peer {
 
     /// Returns the time of the last message of a leader that is not about to sleep.
     pub(super) fn leader_heard_at(&self) -> Instant {
-        self.sleep.leader_heard_at
+        self.sleep.times().leader_heard_at
     }
 
     /// Wakes this leader, or withdraws its offer, if it concerns a store that has returned: the peer there may lack
@@ -355,33 +375,32 @@ impl Peer {
             SleepState::Awake | SleepState::Following(_) => false,
         };
         if is_concerned {
-            self.on_follower_awake(now);
+            self.end_sleep(now);
         }
         is_concerned
     }
 
-    /// Wakes this leader, or withdraws its offer: one of its followers is awake.
-    pub(super) fn on_follower_awake(&mut self, now: Instant) {
+    /// Wakes a follower that sleeps without its leader on this store. Returns whether it has.
+    pub(crate) fn wake_if_led_on(&mut self, now: Instant, store: StoreId) -> bool {
+        let is_led_there =
+            matches!(&self.sleep.state, SleepState::Following(asleep) if asleep.leader_store == store);
+        if is_led_there {
+            tracing::info!(
+                region = self.region_id.0,
+                store = store.0,
+                "wake a follower: its leader does not sleep on the store that the follower relies on"
+            );
+            self.group.wake(now);
+        }
+        is_led_there
+    }
+
+    /// Wakes this leader, or withdraws its offer.
+    pub(crate) fn end_sleep(&mut self, now: Instant) {
         if self.group.is_asleep() {
             self.group.wake(now);
         } else if matches!(self.sleep.state, SleepState::Offered(_)) {
             self.withdraw_offer(now);
         }
-    }
-
-    /// Returns whether a quorum of the region's stores confirms that it hears this one.
-    pub(super) fn has_quorum_of(&self, health_of: impl Fn(StoreId) -> OtherHealth) -> bool {
-        raft::quorum::joint(self.group.configuration(), |id| {
-            let confirms = |store| health_of(store).is_live && health_of(store).is_confirming;
-            id == self.me.id || self.find_store(id).is_some_and(confirms)
-        })
-    }
-
-    /// Returns whether this peer has work that Raft does not know of.
-    pub(crate) fn has_work(&self) -> bool {
-        self.operations.has_work()
-            || self.is_quarantined
-            || self.region.is_none()
-            || self.requests.as_ref().is_some_and(|requests| requests.has_any())
     }
 }

@@ -5,34 +5,26 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::Duration,
 };
 
-use raft::MessageBody;
 use telemetry::names;
 use types::{Incarnation, Instant, RegionId, StoreId};
 
 use super::{AwakeTimes, Sleep, peer::SleepState};
 use crate::{
-    health::{
-        fitness::Reason,
-        liveness::{LivenessMail, OtherHealth, SleepChange},
-    },
+    health::liveness::OtherHealth,
     limits::{OFFER_TIMEOUTS, SLEEP_ITEMS_MAX},
-    message::{RaftEnvelope, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList, StoreMessage},
-    peer::{AvoidedStores, Peer},
+    message::{SleepDigest, SleepMessage, SleepOffer, Sleeper, StoreMessage},
+    peer::Peer,
     ports::Lane,
-    round::RaftWorker,
+    round::{OtherStores, RaftWorker},
+    support::DigestChanges,
 };
 
 /// A raft worker's state for all its sleeping peers together.
 #[derive(Default)]
 pub(crate) struct Sleepers {
-    health_by_store: BTreeMap<StoreId, OtherHealth>,
-    /// True if the disk of another store is full.
-    has_full_store: bool,
-    pub(crate) avoided: Arc<AvoidedStores>,
     /// Idle leaders that will offer sleep together.
     candidates: BTreeSet<RegionId>,
     /// The time of their offers.
@@ -43,8 +35,6 @@ pub(crate) struct Sleepers {
     wakes: BTreeMap<RegionId, WakeRequest>,
     /// The time at which the wake requests are repeated.
     wakes_at: Option<Instant>,
-    /// Changes of the digests, for liveness, sent at the end of the round.
-    changes: BTreeMap<StoreId, SleepChange>,
     /// Offers to other stores, sent at the end of the round.
     offers: BTreeMap<StoreId, Vec<SleepOffer>>,
     /// Offers of other stores in this round. They are answered after the round's peers have sent everything else.
@@ -65,57 +55,34 @@ impl Sleepers {
         [self.offer_at, self.wakes_at].into_iter().flatten().min()
     }
 
-    pub(crate) fn health_of(&self, store: StoreId) -> OtherHealth {
-        self.health_by_store.get(&store).copied().unwrap_or_default()
-    }
-
-    /// Returns whether the disk of another store is full.
-    pub(crate) fn has_full_store(&self) -> bool {
-        self.has_full_store
-    }
-
-    /// Counts a peer that has fallen asleep.
-    fn add(&mut self, state: &SleepState) {
-        metrics::counter!(names::SLEEPS).increment(1);
-        metrics::gauge!(names::SLEEPING_PEERS).increment(1.0);
-        self.count(state, SleepDigest::add);
-    }
-
-    /// Uncounts a peer that has woken or ended.
-    pub(crate) fn remove(&mut self, sleep: &Sleep) {
-        if sleep.is_asleep() {
-            metrics::counter!(names::WAKES).increment(1);
-            metrics::gauge!(names::SLEEPING_PEERS).decrement(1.0);
-            self.count(&sleep.state, SleepDigest::remove);
-        }
-    }
-
     /// Settles the sleep of a peer after its round: it may have fallen asleep, have woken, or be idle.
     pub(crate) fn settle(
         &mut self,
         now: Instant,
         heartbeat_interval: Duration,
-        awake_times: AwakeTimes,
+        awake_times: Option<AwakeTimes>,
         peer: &mut Peer,
+        others: &OtherStores,
+        digests: &mut DigestChanges,
     ) {
         if peer.sleep.is_asleep() && peer.group.is_asleep() && peer.has_work() {
             peer.group.wake(now);
         }
         match &peer.sleep.state {
             SleepState::Awake => {
-                if peer.may_offer_sleep(now, awake_times) {
+                if awake_times.is_some_and(|times| peer.may_offer_sleep(now, times)) {
                     self.candidates.insert(peer.region_id);
                     self.offer_at.get_or_insert(now + heartbeat_interval);
                 }
             }
             SleepState::Offered(_) => {
-                if peer.settle_offer(now, |store| self.health_of(store)) {
-                    self.add(&peer.sleep.state);
+                if peer.settle_offer(now, |store| others.health_of(store)) {
+                    digests.add(&peer.sleep.state);
                 }
             }
             SleepState::Leading(_) | SleepState::Following(_) => {
                 if !peer.group.is_asleep() {
-                    self.remove(&peer.sleep);
+                    digests.remove(&peer.sleep);
                     if matches!(peer.sleep.state, SleepState::Following(_)) {
                         self.request_wake(now, heartbeat_interval, peer);
                     }
@@ -133,29 +100,6 @@ impl Sleepers {
         let at = self.wakes_at.get_or_insert(due);
         *at = due.min(*at);
     }
-
-    /// Returns whether a message asks a sleeping peer for an election that the region does not need: the sender was cut
-    /// off, and its store is not yet trusted to be back. Once it is, the leader wakes for it. Until then a flapping
-    /// link would wake every region again and again.
-    pub(crate) fn is_premature(&self, peer: &Peer, envelope: &RaftEnvelope) -> bool {
-        let is_pre_vote = matches!(envelope.message.body, MessageBody::VoteRequest { is_pre_vote: true, .. });
-        is_pre_vote && peer.sleep.is_asleep() && !self.health_of(envelope.from.store_id).is_live
-    }
-
-    fn count(&mut self, state: &SleepState, count: impl Fn(&mut SleepDigest, Sleeper)) {
-        match state {
-            SleepState::Leading(asleep) => {
-                for store in &asleep.agreed {
-                    count(&mut self.changes.entry(*store).or_default().leading, asleep.sleeper);
-                }
-            }
-            SleepState::Following(asleep) => {
-                let change = self.changes.entry(asleep.leader_store).or_default();
-                count(&mut change.following, asleep.sleeper);
-            }
-            SleepState::Awake | SleepState::Offered(_) => {}
-        }
-    }
 }
 
 impl RaftWorker {
@@ -164,7 +108,7 @@ impl RaftWorker {
         let Some(peer) = self.peers.get_mut(&region_id) else { return };
         self.sleepers.offer_count += 1;
         let number = self.sleepers.offer_count;
-        for (store, offer) in peer.offer_sleep(number, until, |store| self.sleepers.health_of(store)) {
+        for (store, offer) in peer.offer_sleep(number, until, |store| self.others.health_of(store)) {
             self.sleepers.offers.entry(store).or_default().push(offer);
         }
         self.touch(region_id);
@@ -186,10 +130,6 @@ impl RaftWorker {
             self.repeat_wake_requests(now);
         }
         self.send_offers();
-        let changes = std::mem::take(&mut self.sleepers.changes);
-        if !changes.is_empty() {
-            self.shared.router.liveness.send(LivenessMail::Slept(changes.into_iter().collect()));
-        }
     }
 
     fn send_offers(&mut self) {
@@ -206,14 +146,18 @@ impl RaftWorker {
     fn repeat_wake_requests(&mut self, now: Instant) {
         let mut requests: BTreeMap<StoreId, Vec<Sleeper>> = BTreeMap::new();
         let (peers, sleepers) = (&self.peers, &mut self.sleepers);
-        let health_by_store = &sleepers.health_by_store;
+
         sleepers.wakes.retain(|region_id, request| {
             let Some(peer) = peers.get(region_id) else { return false };
             let Some(leader) = peer.leader_identity().filter(|leader| leader.id != peer.me.id) else {
                 return false;
             };
-            let is_live = health_by_store.get(&leader.store_id).is_some_and(|store| store.is_live);
-            if peer.group.is_asleep() || peer.leader_heard_at() > request.since || !is_live {
+            let is_live = self.others.health_of(leader.store_id).is_live;
+            if peer.group.is_asleep()
+                || peer.group.is_fortifying()
+                || peer.leader_heard_at() > request.since
+                || !is_live
+            {
                 return false;
             }
             if request.due <= now {
@@ -243,7 +187,7 @@ impl RaftWorker {
             }
             SleepMessage::Agreed { leader_incarnation, follower_incarnation, offers } => {
                 let is_of_these_runs = leader_incarnation == self.shared.ident.incarnation
-                    && follower_incarnation == self.sleepers.health_of(from).incarnation;
+                    && follower_incarnation == self.others.health_of(from).incarnation;
                 if is_of_these_runs {
                     offers.iter().for_each(|offer| self.on_agreed(from, offer));
                 }
@@ -260,7 +204,7 @@ impl RaftWorker {
     /// Answers the offers of a store whose peers lead.
     fn on_offers(&mut self, from: StoreId, incarnation: Incarnation, offers: &[SleepOffer]) {
         // A follower relies on the store of its leader, so that store must be live, and the offer from its present run.
-        let health = self.sleepers.health_of(from);
+        let health = self.others.health_of(from);
         if !health.is_live || health.incarnation != incarnation {
             return;
         }
@@ -271,7 +215,7 @@ impl RaftWorker {
             if peer.accept_sleep(from, incarnation, offer) {
                 agreed.push(*offer);
                 if !was_asleep {
-                    self.sleepers.add(&peer.sleep.state);
+                    self.support.digests.add(&peer.sleep.state);
                     self.touch(offer.region_id);
                 }
             }
@@ -300,7 +244,7 @@ impl RaftWorker {
         for request in requests {
             match self.peers.get_mut(&request.region_id) {
                 Some(peer) if peer.is_leader() && peer.group.term() == request.term => {
-                    peer.on_follower_awake(now);
+                    peer.end_sleep(now);
                     self.touch(request.region_id);
                 }
                 Some(_) | None => not_led.push(request),
@@ -321,106 +265,58 @@ impl RaftWorker {
         }
     }
 
-    /// Compares another store's list of sleeping leaders with the followers here. A follower that sleeps without its
-    /// leader wakes.
-    fn on_list(&mut self, now: Instant, from: StoreId, list: &SleeperList) {
-        self.for_each_peer(|peer| {
-            let SleepState::Following(asleep) = &peer.sleep.state else { return false };
-            let is_missing = asleep.leader_store == from
-                && list.section.contains(asleep.sleeper.region_id)
-                && !list.contains(asleep.sleeper);
-            if is_missing {
-                tracing::info!(
-                    region = peer.region_id.0,
-                    store = from.0,
-                    "wake a follower: its leader does not sleep on the store that the follower relies on"
-                );
-                peer.group.wake(now);
-            }
-            is_missing
-        });
-    }
-
-    /// Sends the list of regions that sleep here, led here, by the agreement of a store.
-    pub(crate) fn list_sleepers(&mut self, to: StoreId) {
-        let is_agreed = |peer: &Peer| match &peer.sleep.state {
-            SleepState::Leading(asleep) if asleep.agreed.contains(&to) => Some(asleep.sleeper),
-            SleepState::Leading(_)
-            | SleepState::Following(_)
-            | SleepState::Offered(_)
-            | SleepState::Awake => None,
-        };
-        let sleepers: Vec<_> = self.peers.values().filter_map(|peer| is_agreed(peer)).collect();
-        let count = self.shared.router.raft.len() as u64;
-        for list in SleeperList::of(self.at as u64, count, &sleepers) {
-            self.tell(to, SleepMessage::Sleepers(list));
-        }
-    }
-
-    /// Takes the new health of another store.
-    pub(crate) fn on_store_health(&mut self, now: Instant, store: StoreId, health: OtherHealth) {
-        let before = self.sleepers.health_by_store.insert(store, health).unwrap_or_default();
-        let mut health_by_store = self.sleepers.health_by_store.values();
-        self.sleepers.has_full_store = health_by_store.any(|other| other.unfitness.has(Reason::DiskFull));
-        if before.is_unreachable() != health.is_unreachable()
-            || before.unfitness.is_fit() != health.unfitness.is_fit()
-        {
-            self.share_avoided();
-        }
-        let is_restarted = before.incarnation.0 > 0 && before.incarnation != health.incarnation;
-        if is_restarted || (health.is_suspected && !before.is_suspected) {
-            self.suspect_leaders(now, store);
-        }
+    /// Wakes the leaders that a returned store concerns, and makes those step down that no quorum of stores confirms any more.
+    pub(crate) fn on_sleepers_store(
+        &mut self,
+        now: Instant,
+        store: StoreId,
+        before: OtherHealth,
+        is_restarted: bool,
+    ) {
+        let health = self.others.health_of(store);
         if health.is_live && (is_restarted || !before.is_live) {
-            self.wake_leaders(now, store, is_restarted);
+            self.for_each_peer(|peer| peer.on_store_back(now, store, is_restarted));
         }
-        let confirms = |health: OtherHealth| health.is_live && health.is_confirming;
-        if confirms(before) && !confirms(health) {
-            self.end_unconfirmed(now);
+        if before.confirms() && !health.confirms() {
+            for peer in self.peers.values_mut() {
+                if matches!(peer.sleep.state, SleepState::Leading(_)) && !peer.has_quorum_of(&self.others) {
+                    peer.group.quorum_lost(now);
+                    peer.touch(&mut self.touched);
+                }
+            }
+        }
+    }
+}
+
+impl DigestChanges {
+    /// Counts a peer that has fallen asleep.
+    fn add(&mut self, state: &SleepState) {
+        metrics::counter!(names::SLEEPS).increment(1);
+        metrics::gauge!(names::SLEEPING_PEERS).increment(1.0);
+        self.count(state, SleepDigest::add);
+    }
+
+    /// Uncounts a peer that has woken or ended.
+    pub(crate) fn remove(&mut self, sleep: &Sleep) {
+        if sleep.is_asleep() {
+            metrics::counter!(names::WAKES).increment(1);
+            metrics::gauge!(names::SLEEPING_PEERS).decrement(1.0);
+            self.count(&sleep.state, SleepDigest::remove);
         }
     }
 
-    /// Tells every peer which stores get no leadership now.
-    fn share_avoided(&mut self) {
-        let stores = |is_meant: fn(OtherHealth) -> bool| {
-            self.sleepers.health_by_store.iter().filter(|(_, it)| is_meant(**it)).map(|(id, _)| *id).collect()
-        };
-        let avoided = Arc::new(AvoidedStores {
-            unreachable: stores(OtherHealth::is_unreachable),
-            unfit: stores(|it| !it.unfitness.is_fit()),
-        });
-        self.peers.values_mut().for_each(|peer| peer.avoided = Arc::clone(&avoided));
-        self.sleepers.avoided = avoided;
-    }
-
-    /// Lets the regions elect other leaders whose leaders were on a store that is down or has restarted.
-    fn suspect_leaders(&mut self, now: Instant, store: StoreId) {
-        self.for_each_peer(|peer| {
-            let is_led_there =
-                !peer.is_leader() && peer.leader_identity().is_some_and(|leader| leader.store_id == store);
-            if is_led_there {
-                peer.group.suspect_leader(now);
+    fn count(&mut self, state: &SleepState, count: impl Fn(&mut SleepDigest, Sleeper)) {
+        match state {
+            SleepState::Leading(asleep) => {
+                for store in &asleep.agreed {
+                    count(&mut self.of(*store).leading, asleep.sleeper);
+                }
             }
-            is_led_there
-        });
-    }
-
-    /// Wakes the leaders that a returned store concerns.
-    fn wake_leaders(&mut self, now: Instant, store: StoreId, is_restarted: bool) {
-        self.for_each_peer(|peer| peer.on_store_back(now, store, is_restarted));
-    }
-
-    /// Makes sleeping leaders step down that no quorum of stores confirms any more.
-    fn end_unconfirmed(&mut self, now: Instant) {
-        let health_by_store = std::mem::take(&mut self.sleepers.health_by_store);
-        let health_of = |store: StoreId| health_by_store.get(&store).copied().unwrap_or_default();
-        self.for_each_peer(|peer| {
-            let ends = matches!(peer.sleep.state, SleepState::Leading(_)) && !peer.has_quorum_of(health_of);
-            if ends {
-                peer.group.quorum_lost(now);
+            SleepState::Following(asleep) => {
+                let change = self.of(asleep.leader_store);
+                count(&mut change.following, asleep.sleeper);
             }
-            ends
-        });
-        self.sleepers.health_by_store = health_by_store;
+            SleepState::Awake | SleepState::Offered(_) => {}
+        }
     }
 }

@@ -30,6 +30,7 @@ fn heartbeat(region_id: RegionId, to: PeerIdentity, term: u64) -> StoreMessage {
         replicated_index: types::Index(0),
         is_quarantined: false,
         sync_mark: None,
+        support_epoch: None,
         message,
     })
 }

@@ -401,6 +401,7 @@ fn a_removed_peer_ends_and_the_region_can_come_back_under_another_id() {
         replicated_index: types::Index(0),
         is_quarantined: false,
         sync_mark: None,
+        support_epoch: None,
         region_id: RegionId::FIRST,
         from: leader,
         to: old,

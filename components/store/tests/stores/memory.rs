@@ -6,11 +6,12 @@ use std::{
     time::Duration,
 };
 
-use types::{Outcome, RegionId};
+use types::{ClusterVersion, Outcome, RegionId};
 
 use crate::{
     FIRST,
     cluster::{Cluster, STORES},
+    transactions::upgraded,
 };
 
 /// An allocator that counts the bytes of each thread. A test runs in one thread with its stores.
@@ -67,7 +68,7 @@ enum Past {
 
 /// Returns the bytes that each of three stores holds after region 2 is split into `count` more and all regions sleep.
 fn held_by_stores(past: Past, count: u64) -> [usize; 3] {
-    let mut cluster = Cluster::with_stores(3);
+    let mut cluster = upgraded(Cluster::with_stores(3));
     cluster.is_forgetful = true;
     cluster.grow_to_three_voters();
     cluster.sent.clear();
@@ -114,8 +115,13 @@ fn a_peer_that_sleeps_takes_little() {
 /// Sleeping regions need no timer, no round of a raft worker and no allocation.
 #[test]
 fn regions_that_sleep_make_no_work() {
+    [ClusterVersion::FIRST, ClusterVersion::LATEST].into_iter().for_each(check_no_work);
+}
+
+fn check_no_work(version: ClusterVersion) {
     let taken = [100, 1_000].map(|count| {
         let mut cluster = Cluster::with_stores(3);
+        crate::clocks::activate(&mut cluster, version);
         cluster.is_forgetful = true;
         cluster.grow_to_three_voters();
         cluster.sent.clear();

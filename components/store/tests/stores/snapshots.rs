@@ -287,6 +287,7 @@ fn chunks_and_answers(cluster: &Cluster) -> (BTreeMap<u64, usize>, BTreeMap<u64,
             | StoreMessage::Heartbeat(_)
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)
+            | StoreMessage::Support(_)
             | StoreMessage::Placement(_) => {}
         }
     }

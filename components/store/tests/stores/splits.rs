@@ -314,6 +314,7 @@ fn a_peer_that_is_born_keeps_what_it_has_promised_before() {
             replicated_index: types::Index(0),
             is_quarantined: false,
             sync_mark: None,
+            support_epoch: None,
             message,
         })
     };

@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod properties;
 mod sleep;
+mod support;
 
 use proto::{
     convert::{Error, PeerMessage, Result},
@@ -10,8 +11,9 @@ use proto::{
 };
 use raft::MessageBody;
 use store::{
-    Lane, MembershipMessage, PlacementMessage, RaftEnvelope, SleepMessage, SnapshotAck, SnapshotChunk,
-    SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SyncMark, Unfitness,
+    Lane, MembershipMessage, PlacementMessage, RaftEnvelope, ReleaseStep, SleepMessage, SnapshotAck,
+    SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SyncMark,
+    Unfitness,
 };
 use types::{Entry, Incarnation, PeerId, PeerIdentity, Region, RegionId, SplitTrace, Term, WallTime};
 use wire::store_message::Message as Body;
@@ -63,6 +65,7 @@ pub(crate) fn size_of(message: &StoreMessage) -> usize {
         }
         StoreMessage::Membership(MembershipMessage::Removed { region, .. }) => size_of_region(region),
         StoreMessage::Sleep(message) => sleep::size_of(message),
+        StoreMessage::Support(message) => support::size_of(message),
     };
     payload + MESSAGE_OVERHEAD_BYTES
 }
@@ -88,6 +91,7 @@ pub(crate) fn own_size_of(message: &StoreMessage) -> usize {
         | StoreMessage::Snapshot(_)
         | StoreMessage::Placement(_)
         | StoreMessage::Sleep(_)
+        | StoreMessage::Support(_)
         | StoreMessage::Membership(_) => 0,
     };
     size_of(message) - held
@@ -140,6 +144,7 @@ pub(crate) fn encode(message: StoreMessage) -> Result<wire::StoreMessage> {
             })
         }
         StoreMessage::Sleep(message) => sleep::encode(message),
+        StoreMessage::Support(message) => support::encode(message),
     };
     Ok(wire::StoreMessage { message: Some(body) })
 }
@@ -190,6 +195,13 @@ pub(crate) fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {
         Body::SleepDigest(digest) => StoreMessage::Sleep(sleep::decode_digest(digest)),
         Body::SleepCompare(wire::SleepCompare {}) => StoreMessage::Sleep(SleepMessage::Compare),
         Body::SleeperList(list) => StoreMessage::Sleep(sleep::decode_list(list)?),
+        Body::RaftBatch(_) => {
+            return Err(Error::Inconsistent { message: "RaftBatch", reason: "it is not one message" });
+        }
+        Body::SupportAnswer(answer) => support::decode_answer(answer)?,
+        Body::SupportQuestion(list) => support::decode_release(ReleaseStep::Asked, list)?,
+        Body::SupportRelease(list) => support::decode_release(ReleaseStep::Granted, list)?,
+        Body::SupportReleased(list) => support::decode_release(ReleaseStep::Acknowledged, list)?,
     })
 }
 
@@ -216,22 +228,43 @@ pub(crate) fn decode_lane(number: i32) -> Result<Lane> {
 }
 
 fn encode_raft(envelope: RaftEnvelope) -> Result<wire::RaftMessage> {
-    let RaftEnvelope { region_id, from, to, range, replicated_index, is_quarantined, sync_mark, message } =
-        envelope;
+    let RaftEnvelope {
+        region_id,
+        from,
+        to,
+        range,
+        replicated_index,
+        is_quarantined,
+        sync_mark,
+        support_epoch,
+        message,
+    } = envelope;
     let message = PeerMessage { region_id, from, to, epoch: None, range, replicated_index, message };
     Ok(wire::RaftMessage {
         is_quarantined,
         sync_mark: sync_mark.map(|it| encode_mark(*it)),
+        support_epoch: support::encode_epoch(support_epoch),
         ..message.try_into()?
     })
 }
 
 fn decode_raft(message: wire::RaftMessage) -> Result<RaftEnvelope> {
+    let support_epoch = support::decode_epoch(message.support_epoch);
     let (is_quarantined, sync_mark) =
         (message.is_quarantined, message.sync_mark.map(decode_mark).map(Box::new));
     let PeerMessage { region_id, from, to, epoch: _, range, replicated_index, message } =
         message.try_into()?;
-    Ok(RaftEnvelope { region_id, from, to, range, replicated_index, is_quarantined, sync_mark, message })
+    Ok(RaftEnvelope {
+        region_id,
+        from,
+        to,
+        range,
+        replicated_index,
+        is_quarantined,
+        sync_mark,
+        support_epoch,
+        message,
+    })
 }
 
 fn encode_heartbeat(heartbeat: StoreHeartbeat) -> wire::Beat {
@@ -244,6 +277,7 @@ fn encode_heartbeat(heartbeat: StoreHeartbeat) -> wire::Beat {
         unfitness: heartbeat.unfitness.bits(),
         sync_mark: heartbeat.sync_mark.map(encode_mark),
         heard_mark: heartbeat.heard_mark.map(encode_mark),
+        support_request: heartbeat.support_request.map(support::encode_request),
         sync_micros: heartbeat.sync_micros,
     }
 }
@@ -258,6 +292,7 @@ fn decode_heartbeat(heartbeat: wire::Beat) -> StoreHeartbeat {
         unfitness: Unfitness::from_bits(heartbeat.unfitness),
         sync_mark: heartbeat.sync_mark.map(decode_mark),
         heard_mark: heartbeat.heard_mark.map(decode_mark),
+        support_request: heartbeat.support_request.map(support::decode_request),
         sync_micros: heartbeat.sync_micros,
     }
 }
@@ -382,6 +417,7 @@ mod tests {
             echo: Echo { nonce: 4, sent_at: Instant(99) },
         };
         StoreMessage::Raft(RaftEnvelope {
+            support_epoch: support::decode_epoch(7),
             region_id: RegionId(2),
             from: peer(1),
             to: peer(2),
@@ -430,6 +466,7 @@ mod tests {
             StoreMessage::Heartbeat(StoreHeartbeat {
                 sync_mark: Some(SyncMark { incarnation: Incarnation(1), count: 2, nonce: 3 }),
                 heard_mark: Some(SyncMark::default()),
+                support_request: Some(store::SupportRequest { run: 8, sent_at: types::Instant(9) }),
                 incarnation: Incarnation(2),
                 number: 9,
                 heard_number: 8,

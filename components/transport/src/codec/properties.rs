@@ -67,6 +67,7 @@ fn message() -> impl Strategy<Value = StoreMessage> {
                 replicated_index: Index(id % 7),
                 is_quarantined: id % 3 == 0,
                 sync_mark: None,
+                support_epoch: None,
                 message,
             })
         },

@@ -1,13 +1,13 @@
-//! Liveness: every pair of stores exchanges heartbeats, so that their regions need none while they
-//! sleep (decision 0020).
+//! Liveness: every pair of stores exchanges heartbeats, so that their regions need none (decision 0020).
 //!
-//! A store that is silent is suspected. A suspicion starts elections, and never releases a promise. So neither safety
-//! nor leases depend on it (decision 0023).
+//! A store that is silent is suspected. A suspicion starts elections, and never shortens a promise. So safety does not
+//! depend on it (decision 0023).
 
 mod clock;
 mod pair;
 mod pulse;
 mod speed;
+mod support;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -24,12 +24,13 @@ use crate::{
     disk::log_writer::LogTask,
     health::{
         fitness::{Reason, Unfitness},
+        lease_clock::LeaseClock,
         own,
     },
     limits::{
         DIGEST_INTERVAL, LEADS_AGAIN_AFTER, STORE_HEARTBEAT_INTERVAL_MAX, STUCK_TIMEOUTS, WEDGED_AFTER,
     },
-    message::{SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage},
+    message::{SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage, SupportEpoch, SupportRequest},
     ports::Lane,
     round::{RaftMail, outbox::Outbox},
     shared::Shared,
@@ -48,6 +49,8 @@ pub enum Unreachable {
 pub(crate) enum LivenessMail {
     /// From another store.
     Heartbeat { from: StoreId, heartbeat: StoreHeartbeat },
+    /// Another store's answer to a request for support.
+    Support { from: StoreId, request: SupportRequest, epoch: Option<SupportEpoch> },
     /// The transport could not deliver.
     Unreachable { store: StoreId, how: Unreachable },
     /// The stores of the cluster.
@@ -86,6 +89,9 @@ pub(crate) struct Liveness {
     next_heartbeat: Instant,
     pulses: Vec<(WatchedActor, Pulse)>,
     clock: WallClock,
+    lease_clock: LeaseClock,
+    /// The number of epochs in which this run has supported another store.
+    epoch_count: u64,
     speed: Speed,
     hands_over_when_slow: bool,
     is_disk_full: bool,
@@ -106,6 +112,8 @@ impl Liveness {
             next_heartbeat: Instant::ZERO,
             pulses: watched.map(|actor| (actor, Pulse::new(now.monotonic))).collect(),
             clock: WallClock::new(now.monotonic, own::wall_lead_ms(now)),
+            lease_clock: LeaseClock::default(),
+            epoch_count: 0,
             speed: Speed::default(),
             hands_over_when_slow: true,
             is_disk_full: false,
@@ -125,6 +133,7 @@ impl Liveness {
             }
             // The transport reconnects first. Only a refusal shows that no process is there.
             LivenessMail::Unreachable { how: Unreachable::Broken, .. } => {}
+            LivenessMail::Support { from, request, epoch } => self.on_support(now, from, request, epoch),
             LivenessMail::Stores(stores) => self.on_stores(now, &stores),
             LivenessMail::Pulse { actor, number, is_at_rest } => {
                 let pulse = self.pulses.iter_mut().find(|(known, _)| *known == actor);
@@ -158,19 +167,20 @@ impl Liveness {
             // No peer may sleep by an agreement with a store whose heartbeats are ignored.
             if let Some(store) = self.stores.get_mut(&id) {
                 store.suspect(now);
+                store.is_member = false;
             }
             self.tell(now, id);
-            self.stores.remove(&id);
         }
         for id in stores.iter().filter(|id| **id != self.shared.ident.store_id) {
-            self.stores.entry(*id).or_insert_with(|| OtherStore::new(now, now + DIGEST_INTERVAL));
+            self.stores.entry(*id).or_insert_with(|| OtherStore::new(now, now + DIGEST_INTERVAL)).is_member =
+                true;
         }
     }
 
     fn on_heartbeat(&mut self, now: Instant, from: StoreId, heartbeat: StoreHeartbeat) {
-        let Some(store) = self.stores.get_mut(&from) else { return };
+        let Some(store) = self.stores.get_mut(&from).filter(|store| store.is_member) else { return };
         metrics::counter!(names::STORE_HEARTBEATS_RECEIVED).increment(1);
-        let was_suspected = store.is_suspected();
+        let (was_suspected, is_news) = (store.is_suspected(), store.is_news(&heartbeat));
         if store.on_heartbeat(now, self.shared.ident.incarnation, heartbeat) {
             // Both clocks of this machine may have stood still, as in a hypervisor's pause: leases may have ended
             // meanwhile.
@@ -182,6 +192,9 @@ impl Liveness {
         }
         if was_suspected && store.is_live() {
             tracing::info!(name: telemetry::EVENT, store = from.0, "store {from} is back");
+        }
+        if is_news {
+            self.give_support(now, from, heartbeat.support_request);
         }
         self.tell(now, from);
     }
@@ -222,12 +235,12 @@ impl Liveness {
         let own = self.shared.ident.incarnation;
         let mut outbox = Outbox::default();
         let is_wedged = self.is_wedged(now);
-        let witnesses = self.shared.witnesses();
+        let (witnesses, support_request) = (self.shared.witnesses(), self.request_support(now));
         if let Some(local_rows) = witnesses.map(|it| it.take_unsaved(now)).filter(|rows| !rows.is_empty()) {
             let batch = LogBatch { local_rows, ..LogBatch::default() };
             self.shared.router.log_writer.send(LogTask { batch, ..LogTask::default() });
         }
-        for (id, store) in self.stores.iter_mut().filter(|_| !is_wedged) {
+        for (id, store) in self.stores.iter_mut().filter(|(_, store)| !is_wedged && store.is_member) {
             outbox.push(
                 *id,
                 Lane::Liveness,
@@ -235,6 +248,8 @@ impl Liveness {
                     sync_micros: self.speed.sync_micros,
                     sync_mark: witnesses.and_then(|it| it.own_mark(*id)),
                     heard_mark: witnesses.and_then(|it| it.mark_of(*id)),
+                    // The followers there must be free of leaders that cannot hear them.
+                    support_request: support_request.filter(|_| !store.is_silent(now)),
                     ..store.next_heartbeat(own, wall, self.unfitness)
                 }),
             );
@@ -417,6 +432,7 @@ impl Worker for Liveness {
     type Mail = LivenessMail;
 
     fn round(&mut self, now: Now, mail: &mut Vec<LivenessMail>) {
+        self.lease_clock.note_wall_lead(now);
         // Mail first: heartbeats that came while this store was stalled count.
         for mail in mail.drain(..) {
             self.on_mail(now.monotonic, mail);
@@ -427,10 +443,15 @@ impl Worker for Liveness {
             // Clients wait for this judgement, so it does not wait for the next tick.
             self.judge_clock(now);
         }
+        self.withdraw_support(now.monotonic);
         self.judge_self(now.monotonic);
     }
 
     fn deadline(&self) -> Option<Instant> {
-        Some(self.next_heartbeat)
+        self.stores
+            .values()
+            .filter_map(|store| store.given_support.deadline())
+            .chain([self.next_heartbeat])
+            .min()
     }
 }

@@ -9,7 +9,8 @@ use super::{SleepDigest, clock::HeardClock};
 use crate::{
     health::{fitness::Unfitness, own},
     limits::{STORE_HEARTBEATS_TO_TRUST_MAX, STORE_HEARTBEATS_TO_TRUST_MIN, SUSPECT_AFTER, TRUSTED_AFTER},
-    message::StoreHeartbeat,
+    message::{StoreHeartbeat, SupportEpoch},
+    support::GivenSupport,
 };
 
 /// The health of another store: everything that regions need to know about it.
@@ -25,6 +26,10 @@ pub(crate) struct OtherHealth {
     pub(crate) is_confirming: bool,
     /// The reasons for which it should lead nothing, as it reports them.
     pub(crate) unfitness: Unfitness,
+    /// The epoch in which this store supports it.
+    pub(crate) given_support: Option<SupportEpoch>,
+    /// The epoch in which it supports this store, while the two hear each other.
+    pub(crate) received_support: Option<SupportEpoch>,
 }
 
 /// The other side of a pair of stores.
@@ -53,6 +58,11 @@ pub(super) struct OtherStore {
     pub(super) clock: HeardClock,
     pub(super) unfitness: Unfitness,
     pub(super) sync_micros: u32,
+    pub(super) given_support: GivenSupport,
+    /// The time of the newest request for support that it has answered, and the answer.
+    pub(super) received_support: (Instant, Option<SupportEpoch>),
+    /// False once it has left the cluster. It stays here until its support is withdrawn.
+    pub(super) is_member: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,6 +96,9 @@ impl OtherStore {
             next_digest,
             clock: HeardClock::default(),
             sync_micros: 0,
+            given_support: GivenSupport::default(),
+            received_support: (Instant::ZERO, None),
+            is_member: true,
             unfitness: Unfitness::default(),
         }
     }
@@ -112,7 +125,7 @@ impl OtherStore {
     /// Takes a heartbeat from it, unless a newer one came before. Returns whether the clocks of this store may have missed
     /// time: the other store's wall clock has gained on them.
     pub(super) fn on_heartbeat(&mut self, now: Instant, own: Incarnation, heartbeat: StoreHeartbeat) -> bool {
-        if (heartbeat.incarnation, heartbeat.number) <= (self.heard_incarnation, self.heard_number) {
+        if !self.is_news(&heartbeat) {
             return false;
         }
         (self.unfitness, self.sync_micros) = (heartbeat.unfitness, heartbeat.sync_micros);
@@ -144,6 +157,10 @@ impl OtherStore {
         has_gained
     }
 
+    pub(super) fn is_news(&self, heartbeat: &StoreHeartbeat) -> bool {
+        (heartbeat.incarnation, heartbeat.number) > (self.heard_incarnation, self.heard_number)
+    }
+
     /// Takes evidence that it is down.
     pub(super) fn suspect(&mut self, now: Instant) {
         if let Trust::Live { since } = self.state {
@@ -154,6 +171,8 @@ impl OtherStore {
             };
         }
         self.state = Trust::Suspected { heartbeats: 0 };
+        self.given_support.stop();
+        self.received_support.1 = None;
     }
 
     pub(super) fn is_live(&self) -> bool {
@@ -176,13 +195,17 @@ impl OtherStore {
 
     /// Returns its health, if it has changed since the last call.
     pub(super) fn judge(&mut self, now: Instant) -> Option<OtherHealth> {
+        self.given_support.withdraw_if_due(now);
+        let is_confirming =
+            self.confirmed_number > 0 && now.since(self.confirmed_at) <= SUSPECT_AFTER + self.forgiven;
         let health = OtherHealth {
             incarnation: self.heard_incarnation,
             is_live: self.is_live(),
             is_suspected: self.is_suspected(),
-            is_confirming: self.confirmed_number > 0
-                && now.since(self.confirmed_at) <= SUSPECT_AFTER + self.forgiven,
+            is_confirming,
             unfitness: self.unfitness,
+            given_support: self.given_support.epoch(),
+            received_support: self.received_support.1.filter(|_| self.is_live() && is_confirming),
         };
         (self.reported.replace(health) != Some(health)).then_some(health)
     }

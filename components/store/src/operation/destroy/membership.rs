@@ -172,7 +172,7 @@ impl Peer {
         }
         self.view.update(|view| {
             view.leader = None;
-            view.lease = None;
+            (view.lease, view.supporters) = (None, None);
         });
     }
 
@@ -183,7 +183,9 @@ impl Peer {
         if is_of_leader && !self.is_quarantined && message.term >= self.group.term() {
             self.contact.renew(now);
             // A leader that waits for agreements may fall asleep the next moment: it has not shown itself awake.
-            if !matches!(message.body, MessageBody::Heartbeat { offers_sleep: true, .. }) {
+            if !self.group.is_fortifying()
+                && !matches!(message.body, MessageBody::Heartbeat { offers_sleep: true, .. })
+            {
                 self.sleep.note_leader(now);
             }
         }
@@ -197,12 +199,13 @@ impl Peer {
             && !self.operations.merge_part().is_some_and(MergePart::is_sealed)
     }
 
+    /// Returns whether no leader has to send this peer anything.
+    pub(crate) fn expects_silence(&self) -> bool {
+        self.leads_on() || self.sleep.is_asleep() || (self.standing.is_following() && !self.is_quarantined)
+    }
+
     pub(crate) fn time_without_leader(&self, now: Instant) -> Duration {
-        if self.leads_on() || self.sleep.is_asleep() {
-            Duration::ZERO
-        } else {
-            now.since(self.contact.led_at)
-        }
+        if self.expects_silence() { Duration::ZERO } else { now.since(self.contact.led_at) }
     }
 
     /// Returns the time at which this peer asks whether the region still has it. A peer that knows of its removal has
@@ -218,7 +221,7 @@ impl Peer {
         fence: &Fence,
         out: &mut RoundOutput,
     ) {
-        if self.leads_on() || self.sleep.is_asleep() {
+        if self.expects_silence() {
             // No leader was expected to send anything until now.
             self.contact.renew(now);
         }

@@ -89,7 +89,7 @@ impl RaftWorker {
         }
         peer.fail_all();
         peer.report_lost_leadership(&mut self.leadership_changes);
-        self.sleepers.remove(&peer.sleep);
+        self.support.remove(&mut peer);
         self.lifecycle.without_data.remove(&region_id);
         let peer_id = peer.me.id;
         if peer.is_empty_peer() {

@@ -10,7 +10,7 @@ use crate::{
     Error,
     apply::AppliedNotice,
     handle::request::Responder,
-    limits::{MERGE_FROZEN_MAX, MERGE_INTERVAL, MERGE_WAIT_MAX},
+    limits::{MERGE_FROZEN_MAX, MERGE_INTERVAL, MERGE_WAIT_MAX, SILENT_AFTER},
     merge_part::MergePart,
     operation::OperationMail,
     peer::{Peer, RoundOutput},
@@ -26,6 +26,13 @@ pub(crate) struct MergeDrive {
     look_at: Instant,
     /// Callers that wait for the end of the merge.
     pub(in crate::operation) responders: Vec<Responder<()>>,
+}
+
+/// The first step of a merge, while the target's leader waits for the answers to its heartbeats.
+pub(crate) struct WaitingMerge {
+    command: MergeCommand,
+    pub(in crate::operation) responder: Responder<()>,
+    until: Instant,
 }
 
 /// The request of a target that its source is frozen.
@@ -87,15 +94,26 @@ impl Peer {
         if self.group.is_asleep() {
             self.group.wake(now);
         }
-        // A peer whose first data comes after the source's peer there has ended could not absorb it.
-        if !self.are_peers_near(now) {
-            let text =
-                format!("a peer of region {} is damaged, does not answer or is far behind", self.region_id);
-            return responder.reply(Err(Error::Refused(text)));
-        }
         let step = MergeStep::Hold { epoch: merge.epoch, source: (*source).clone() };
         let command = MergeCommand { change_id: merge.change_id, step };
-        self.propose_command(now, RegionCommand::Merge(command), responder);
+        // A fortified leader may have begun to probe its peers only now.
+        let may_wait = self.group.is_fortified() && self.operations.waiting_merge.is_none();
+        let until = if may_wait { now + SILENT_AFTER } else { now };
+        self.hold_if_near(now, Box::new(WaitingMerge { command, responder, until }));
+    }
+
+    /// Proposes the first step of a merge, refuses it, or lets it wait.
+    fn hold_if_near(&mut self, now: Instant, merge: Box<WaitingMerge>) {
+        // A peer whose first data comes after the source's peer there has ended could not absorb it.
+        if self.are_peers_near(now) {
+            self.propose_command(now, RegionCommand::Merge(merge.command), merge.responder);
+        } else if now < merge.until {
+            self.operations.waiting_merge = Some(merge);
+        } else {
+            let text =
+                format!("a peer of region {} is damaged, does not answer or is far behind", self.region_id);
+            merge.responder.reply(Err(Error::Refused(text)));
+        }
     }
 
     /// Goes on with a merge that an earlier run of the store has begun.
@@ -148,6 +166,10 @@ impl Peer {
 
     /// Takes the next step of the merge that concerns this region, if there is one.
     pub(in crate::operation) fn drive_merge(&mut self, now: Instant, shared: &Shared, out: &mut RoundOutput) {
+        if let Some(merge) = self.operations.waiting_merge.take() {
+            self.hold_if_near(now, merge);
+            out.unfinished.extend(self.group.has_ready().then_some(self.region_id));
+        }
         let Some(drive) = &mut self.operations.merge else { return };
         let (part, since) = (Arc::clone(&drive.part), drive.since);
         let is_due = drive.look_at <= now;
@@ -235,7 +257,7 @@ impl Peer {
             // The next request finds out which peers answer.
             return self.group.wake(now);
         }
-        self.sleep.note_request(now);
+        self.probe(now);
         if request.is_late {
             self.propose_step(now, request.change_id, MergeStep::Thaw { epoch: request.epoch });
         } else if self.are_peers_near(now) {

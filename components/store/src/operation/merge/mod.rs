@@ -57,7 +57,7 @@ use types::{Epoch, Instant, RegionId};
 use self::drive::FreezeRequest;
 pub(super) use self::{
     absorb::{AbsorbDraft, merged, write_effect},
-    drive::MergeDrive,
+    drive::{MergeDrive, WaitingMerge},
     step::{changing, check},
 };
 use crate::{handle::request::Responder, round::RaftWorker};

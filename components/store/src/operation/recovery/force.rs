@@ -24,7 +24,7 @@ impl RaftWorker {
         }
         let is_lost = |peer: &&types::PeerIdentity| fence.is_lost(peer.store_id) || absent.contains(&peer.id);
         let lost: Vec<_> = last.peers.iter().filter(is_lost).map(|peer| peer.id).collect();
-        peer.sleep.note_request(now.monotonic);
+        peer.probe(now.monotonic);
         match peer.group.force_leader(now.monotonic, &lost, ConfigurationChange::FORCED) {
             Ok(()) => {
                 tracing::warn!(region = region_id.0, ?lost, "this peer campaigns without the lost ones")

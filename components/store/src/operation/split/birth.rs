@@ -107,7 +107,7 @@ impl RaftWorker {
             last: first,
             configurations,
             applied: first.index,
-            vote_not_before: vote_not_before.max(now.monotonic),
+            vote_not_before: vote_not_before.max(now.monotonic).max(self.shared.vote_not_before),
         };
         let mut group = RaftGroup::new(options(&self.shared, me, region_id), initial, now.monotonic);
         if leads && hard_state.term == Term::FIRST && hard_state.vote == Some(me.id) {

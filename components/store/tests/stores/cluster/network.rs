@@ -154,6 +154,7 @@ impl Cluster {
             replicated_index: types::Index(0),
             is_quarantined: false,
             sync_mark: None,
+            support_epoch: None,
             message,
         })
     }

@@ -10,15 +10,15 @@ use types::Instant;
 
 use crate::health::own::wall_lead_ms;
 
-/// The leads of a raft worker's recent rounds.
+/// The leads of a worker's recent rounds.
 #[derive(Default)]
-pub(super) struct LeaseClock {
+pub(crate) struct LeaseClock {
     /// Each lead in milliseconds behind the time from which it held, the oldest first.
     wall_leads: VecDeque<(Instant, i64)>,
 }
 
 impl LeaseClock {
-    pub(super) fn note_wall_lead(&mut self, now: Now) {
+    pub(crate) fn note_wall_lead(&mut self, now: Now) {
         let lead = wall_lead_ms(now);
         if self.wall_leads.back().is_none_or(|(_, last)| *last != lead) {
             self.wall_leads.push_back((now.monotonic, lead));
@@ -31,7 +31,7 @@ impl LeaseClock {
     }
 
     /// Returns the lead in the round that sent the message on which a lease rests.
-    pub(super) fn lead_at(&self, sent_at: Instant) -> i64 {
+    pub(crate) fn lead_at(&self, sent_at: Instant) -> i64 {
         let at = self.wall_leads.partition_point(|(at, _)| *at <= sent_at);
         self.wall_leads.get(at.saturating_sub(1)).map_or(0, |(_, lead)| *lead)
     }
