@@ -34,6 +34,7 @@ mod snapshots;
 mod splits;
 mod steps;
 mod strangers;
+mod support;
 mod suspects;
 mod tokens;
 mod transactions;

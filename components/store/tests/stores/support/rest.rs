@@ -1,0 +1,86 @@
+//! The messages and timers of regions whose leaders are fortified.
+
+use super::*;
+use crate::{get, value};
+
+#[test]
+fn a_region_without_work_has_no_timer_and_serves_reads_without_a_message() {
+    let mut cluster = fortified();
+    for _ in 0..3_000 {
+        cluster.advance(millis(7));
+        assert_eq!(cluster.read(FIRST, get("a")), value("1"));
+        assert_eq!(STORES.map(|store| cluster.deadline(store, "raft-0")), [None; 3]);
+    }
+    assert_eq!(raft_count(&cluster), 0);
+    assert_eq!(sent_count(&cluster, |it| *it == StoreMessage::Sleep(store::SleepMessage::Compare)), 0);
+}
+
+#[test]
+fn a_lone_put_costs_six_messages_and_is_applied_everywhere_within_a_heartbeat_interval() {
+    let mut cluster = fortified();
+    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+    cluster.advance(millis(100));
+    assert!(STORES.iter().all(|store| cluster.stored(*store, "a").as_deref() == Some(b"2")));
+    cluster.pass(millis(20_000));
+    assert_eq!(raft_count(&cluster), 6);
+}
+
+#[test]
+fn each_lost_message_of_a_put_is_made_up_for() {
+    for lost in 1..=6 {
+        let (mut cluster, mut count) = (fortified(), 0);
+        cluster.lose(move |_, _, message| {
+            count += usize::from(envelope_of(message).is_some());
+            count == lost && envelope_of(message).is_some()
+        });
+        assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+        cluster.advance(millis(2_100));
+        assert!(
+            STORES.iter().all(|store| cluster.stored(*store, "a").as_deref() == Some(b"2")),
+            "message {lost}"
+        );
+        cluster.pass(millis(5_000));
+        assert!(STORES.iter().all(|store| status(&cluster, *store).is_asleep), "message {lost}");
+    }
+}
+
+#[test]
+fn a_short_stall_of_a_follower_costs_no_epoch() {
+    let mut cluster = fortified();
+    cluster.stall(THIRD, millis(390));
+    cluster.pass(millis(3_000));
+    assert_eq!(raft_count(&cluster), 0);
+}
+
+#[test]
+fn a_store_that_returns_fortifies_its_leaders_in_turns_while_their_leases_last() {
+    let mut cluster = fortified();
+    let regions = cluster.split_into(FIRST, 1_000);
+    cluster.pass(millis(6_000));
+    let disk = cluster.kill(THIRD);
+    cluster.sent.clear();
+    cluster.pass(millis(3_000));
+    assert_eq!(raft_count(&cluster), 0, "a store that is down gets no heartbeats");
+    cluster.revive(THIRD, disk);
+    let is_known =
+        |cluster: &Cluster, id: &RegionId| cluster.status(THIRD, *id).is_some_and(|it| it.leader.is_some());
+    let known_count = |cluster: &Cluster| regions.iter().filter(|id| is_known(cluster, id)).count();
+    for _ in 0..200 {
+        let before = known_count(&cluster);
+        cluster.advance(millis(5));
+        assert!(known_count(&cluster) <= before + 100);
+        assert!(regions.iter().all(|id| has_lease(&cluster, FIRST, *id)));
+        if before == 0 && known_count(&cluster) > 0 {
+            cluster.put_to_each(&regions[999..]);
+            assert!(
+                is_known(&cluster, &regions[999]) && !is_known(&cluster, &regions[998]),
+                "a request goes first"
+            );
+        }
+    }
+    cluster.kill(SECOND);
+    cluster.sent.clear();
+    cluster.pass(millis(3_000));
+    assert!(regions.iter().all(|id| has_lease(&cluster, FIRST, *id)));
+    assert_eq!(raft_count(&cluster), 0);
+}
