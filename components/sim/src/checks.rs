@@ -51,6 +51,9 @@ pub enum Violation {
     /// Two leases are valid at the same true time.
     #[error("region {region_id}: peers {one} and {other} both hold a lease")]
     TwoLeases { region_id: RegionId, one: PeerId, other: PeerId },
+    /// A lease has outlived the election of a later leader.
+    #[error("region {region_id}: peer {peer} holds a lease, and the later term {term} has had a leader")]
+    LateLease { region_id: RegionId, peer: PeerId, term: Term },
     /// Two peers have applied different logs.
     #[error("region {region_id}: index {index} was applied as {one:?} and as {other:?}")]
     Diverged { region_id: RegionId, index: Index, one: LogPosition, other: LogPosition },
@@ -203,7 +206,10 @@ impl Checks {
             }
             self.check_position(&peer)?;
             self.check_leader(&peer, world.generation(host))?;
-            check_lease(world, host, &peer)?;
+            if status::is_leader(&peer) || peer.lease_until.is_some() {
+                check_lease(world, host, &peer)?;
+                self.check_last_lease(world, peer.id)?;
+            }
             self.note_sleep(host, &peer);
             let known = self.homes.insert((host, peer.id), peer.peer.id);
             self.return_count += u64::from(known.is_some_and(|known| known != peer.peer.id));
@@ -231,6 +237,21 @@ impl Checks {
         let known = *self.applied.entry((region_id, index)).or_insert(peer.applied);
         if known != peer.applied {
             return Err(Violation::Diverged { region_id, index, one: known, other: peer.applied });
+        }
+        Ok(())
+    }
+
+    /// Checks that only the last leader that a region has had holds a lease.
+    fn check_last_lease(&self, world: &World, region_id: RegionId) -> Result<(), Violation> {
+        let last = self.leaders.range((region_id, Term(0))..=(region_id, Term(u64::MAX))).next_back();
+        let term = last.map_or(Term(0), |((_, term), _)| *term);
+        for host in world.hosts() {
+            if let Some(peer) = world.store(host).and_then(|store| store.region(region_id))
+                && peer.term < term
+                && status::lease_until(world, host, &peer) > Some(world.now())
+            {
+                return Err(Violation::LateLease { region_id, peer: peer.peer.id, term });
+            }
         }
         Ok(())
     }

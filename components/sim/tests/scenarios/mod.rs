@@ -13,6 +13,7 @@ mod repair;
 mod session_reads;
 mod sessions;
 mod slow_disks;
+mod support;
 mod suspects;
 mod transactions;
 mod upgrades;

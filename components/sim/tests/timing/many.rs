@@ -24,10 +24,10 @@ const LED_AGAIN_P99: Duration = Duration::from_millis(1_200);
 /// The time in which all of ten thousand regions have a leader again.
 const LED_AGAIN_MAX: Duration = Duration::from_secs(2);
 
-/// Three machines with this many regions in addition to the first ones. All are asleep, and led from the first machine.
-struct Many {
-    cluster: Cluster,
-    regions: BTreeSet<RegionId>,
+/// Machines with this many regions in addition to the first ones. All are asleep, and led from the first machine.
+pub(super) struct Many {
+    pub(super) cluster: Cluster,
+    pub(super) regions: BTreeSet<RegionId>,
     /// The length of the keys at which regions begin.
     key_bytes: usize,
 }
@@ -44,11 +44,15 @@ struct Outage {
 
 impl Many {
     fn new(seed: u64, count: usize) -> Many {
-        Many::with_keys_of(6, seed, count)
+        Many::with_keys_of(6, 3, seed, count)
     }
 
-    fn with_keys_of(key_bytes: usize, seed: u64, count: usize) -> Many {
-        let cluster = Cluster::new(seed, store::Config { region_split_bytes: 0, ..store::Config::default() });
+    pub(super) fn with_keys_of(key_bytes: usize, host_count: usize, seed: u64, count: usize) -> Many {
+        let cluster = Cluster::new(
+            seed,
+            host_count,
+            store::Config { region_split_bytes: 0, ..store::Config::default() },
+        );
         let mut many = Many { cluster, regions: BTreeSet::new(), key_bytes };
         many.found();
         many.divide(count);
@@ -57,6 +61,14 @@ impl Many {
     }
 
     fn found(&mut self) {
+        let host_count = self.cluster.world.hosts().count();
+        if host_count > 3 {
+            self.cluster.advance(Duration::from_secs(20), |world| world.stores().len() == host_count);
+            self.cluster.pass(Duration::from_secs(5));
+            let call =
+                ChangeSettings { voter_count: host_count.try_into().ok(), ..ChangeSettings::default() };
+            self.cluster.ask(HostId(0), CallBody::Placement(call.into()));
+        }
         self.cluster.advance(Duration::from_secs(20), is_founded);
         let call = ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() };
         self.cluster.ask(HostId(0), CallBody::Placement(call.into()));
@@ -119,6 +131,7 @@ impl Many {
     /// Waits until every peer of every region with keys sleeps.
     fn fall_asleep(&mut self) {
         let count = self.regions.len() - 1;
+        self.cluster.pass(Duration::from_secs(4));
         self.cluster.advance(Duration::from_secs(60), |world| {
             let asleep = |host| {
                 let statuses = world.store(host).map(|store| store.regions()).unwrap_or_default();
@@ -234,7 +247,7 @@ fn ten_thousand_regions_are_led_again_soon_by_few_frames_and_syncs() {
 /// out ids again.
 #[test]
 fn a_new_placement_leader_reads_many_pages_of_rows() {
-    let mut many = Many::with_keys_of(8_000, 11, 800);
+    let mut many = Many::with_keys_of(8_000, 3, 11, 800);
     many.cluster.world.crash(HostId(0), Duration::from_secs(3_600));
     let end = many.cluster.world.now() + Duration::from_secs(10);
     let allocate = || CallBody::Placement(AllocateIds { count: 1 }.into());

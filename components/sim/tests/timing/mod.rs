@@ -1,5 +1,6 @@
 //! The virtual time that splits and elections take on a good network.
 
+mod counts;
 mod many;
 mod splits;
 
@@ -19,7 +20,7 @@ const ASKER: Site = Site::Client(0);
 /// The interval of the checks for leaders, and so the greatest error of the measured times.
 const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Three machines without clients. Unlike a `Scene`, the cluster checks no invariants.
+/// Machines without clients. Unlike a `Scene`, the cluster checks no invariants.
 struct Cluster {
     world: World,
     operator: Operator,
@@ -27,8 +28,9 @@ struct Cluster {
 
 impl Cluster {
     /// Returns machines that have begun to found a cluster.
-    fn new(seed: u64, config: store::Config) -> Cluster {
-        let mut world = World::new(seed, 3, store::Config { reserve_bytes: 1, ..config }, Trace::new(false));
+    fn new(seed: u64, host_count: usize, config: store::Config) -> Cluster {
+        let mut world =
+            World::new(seed, host_count, store::Config { reserve_bytes: 1, ..config }, Trace::new(false));
         world.network().set_rates(Rates::GOOD);
         let mut operator = Operator::new(seed, 1, 1);
         operator.begin(&mut world);
@@ -78,12 +80,12 @@ impl Cluster {
     }
 }
 
-/// Returns whether the placement group and the first region have three voters each.
+/// Returns whether the placement group and the first region have a voter on each machine.
 fn is_founded(world: &World) -> bool {
     [RegionId::PLACEMENT, RegionId::FIRST].into_iter().all(|region_id| {
         let region = world.leader_of(region_id).and_then(|(_, status)| status.region);
         region.is_some_and(|region| {
-            region.configuration().voters.len() == 3 && !region.configuration().is_joint()
+            region.configuration().voters.len() == world.hosts().count() && !region.configuration().is_joint()
         })
     })
 }

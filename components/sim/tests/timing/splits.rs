@@ -23,7 +23,7 @@ struct Asker {
 
 impl Asker {
     fn new(seed: u64) -> Asker {
-        let mut cluster = Cluster::new(seed, store::Config::default());
+        let mut cluster = Cluster::new(seed, 3, store::Config::default());
         let end = cluster.world.now() + Duration::from_secs(20);
         while cluster.world.stores().len() < 3 || !is_founded(&cluster.world) {
             cluster.step(end).expect("the cluster is founded in time");
