@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use crate::{
     codec::{self, own_size_of, size_of},
     lane_metrics::{DropReason, LaneMetrics},
-    limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, WINDOW_BYTES_MAX},
+    limits::{BATCH_ITEM_BYTES_MAX, FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, WINDOW_BYTES_MAX},
     queue::LaneQueue,
 };
 
@@ -117,11 +117,11 @@ impl FrameMaker {
 
     /// Takes messages for one frame. Messages that cannot be sent at all are dropped.
     fn collect(&mut self) -> Vec<wire::StoreMessage> {
-        let mut messages = Vec::with_capacity(self.pending.len());
+        let (mut messages, mut batch, mut count) = (Vec::new(), codec::Batch::default(), 0);
         let (mut bytes, mut dropped_bytes, mut own_bytes) = (0, 0, 0);
         while let Some(message) = self.pending.front() {
             let size = size_of(message);
-            if !messages.is_empty() && bytes + size > FRAME_BYTES_MAX {
+            if count > 0 && bytes + size > FRAME_BYTES_MAX {
                 break;
             }
             let message = self.pending.pop_front().expect("the front was just looked at");
@@ -136,8 +136,10 @@ impl FrameMaker {
                 continue;
             }
             bytes += size;
+            count += 1;
             match codec::encode(message) {
-                Ok(message) => messages.push(message),
+                Ok(message) if size <= BATCH_ITEM_BYTES_MAX && batch.add(&message) => {}
+                Ok(message) => messages.extend(batch.take().into_iter().chain([message])),
                 Err(error) => {
                     debug_assert!(false, "the store made a message that cannot be sent: {error}");
                     tracing::error!(%error, "a message to another store is dropped, because it cannot be encoded");
@@ -145,6 +147,8 @@ impl FrameMaker {
             }
         }
         self.queue.release(self.generation, bytes + dropped_bytes, own_bytes);
+        self.metrics.messages_sent.increment(count);
+        messages.extend(batch.take());
         messages
     }
 
@@ -154,7 +158,7 @@ impl FrameMaker {
         let bytes = frame.encoded_len();
         self.window.on_sent(self.sequence, bytes);
         self.metrics.frames_sent.increment(1);
-        self.metrics.messages_sent.increment(frame.messages.len() as u64);
+
         self.metrics.bytes_sent.increment(bytes as u64);
         frame
     }

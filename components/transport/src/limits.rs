@@ -8,6 +8,9 @@ use store::Lane;
 /// that the receiver works on the first frame while the second one travels.
 pub(crate) const FRAME_BYTES_MAX: usize = 4 << 20;
 
+/// The largest message in a batch, in bytes. The copy of a larger payload costs more than the compact form saves.
+pub(crate) const BATCH_ITEM_BYTES_MAX: usize = 4 << 10;
+
 /// The largest message that the receiver accepts, in bytes: the largest log entry with some room around it.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 48 << 20;
 

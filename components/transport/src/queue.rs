@@ -54,6 +54,7 @@ impl LaneQueue {
                 self.metrics.on_dropped(DropReason::Unreachable, messages.len());
                 return;
             }
+            state.messages.reserve(messages.len());
             for message in messages {
                 let bytes = size_of(&message);
                 // The first message of an empty queue always fits, so that no bound can stop a large entry for ever.

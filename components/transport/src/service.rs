@@ -21,7 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 use types::{ClusterVersion, Incarnation, StoreId};
 
 use crate::{
-    codec::{decode, decode_lane},
+    codec::{decode_into, decode_lane},
     lane_metrics::{LaneMetrics, name_of, place_of},
     limits::{ACK_EVERY_BYTES, CONNECT_TIMEOUT, REQUEST_BYTES_MAX},
     membership::{RemovalCheck, removed},
@@ -212,16 +212,18 @@ impl Receiver {
         let bytes = frame.encoded_len();
         self.unacknowledged_bytes += bytes;
         self.metrics.frames_received.increment(1);
-        self.metrics.messages_received.increment(frame.messages.len() as u64);
+
         self.metrics.bytes_received.increment(bytes as u64);
         let mut malformed = None;
         let mut messages = Vec::with_capacity(frame.messages.len());
         for message in frame.messages {
-            match decode(message) {
-                Ok(message) if is_of(&message, self.run) => messages.push(message),
-                Ok(_) => malformed = Some("a message names another incarnation than its lane".to_owned()),
-                Err(error) => malformed = Some(error.to_string()),
+            if let Err(error) = decode_into(message, &mut messages) {
+                malformed = Some(error.to_string());
             }
+        }
+        self.metrics.messages_received.increment(messages.len() as u64);
+        if messages.extract_if(.., |message| !is_of(message, self.run)).count() > 0 {
+            malformed = Some("a message names another incarnation than its lane".to_owned());
         }
         self.deliver(messages);
         match malformed {

@@ -1,5 +1,6 @@
 //! Conversions of the messages between stores. `proto` converts Raft messages; this module converts the others.
 
+mod batch;
 #[cfg(test)]
 mod properties;
 mod sleep;
@@ -17,6 +18,8 @@ use store::{
 };
 use types::{Entry, Incarnation, PeerId, PeerIdentity, Region, RegionId, SplitTrace, Term, WallTime};
 use wire::store_message::Message as Body;
+
+pub(crate) use self::batch::Batch;
 
 /// The bytes that a message counts beside its payload, for ids, positions and echoes.
 const MESSAGE_OVERHEAD_BYTES: usize = 128;
@@ -149,7 +152,18 @@ pub(crate) fn encode(message: StoreMessage) -> Result<wire::StoreMessage> {
     Ok(wire::StoreMessage { message: Some(body) })
 }
 
-/// Converts a message from the wire.
+/// Converts a message from the wire, or those of a batch up to the first malformed one.
+pub(crate) fn decode_into(message: wire::StoreMessage, decoded: &mut Vec<StoreMessage>) -> Result<()> {
+    let Some(Body::RaftBatch(batch)) = message.message else {
+        return decode(message).map(|it| decoded.push(it));
+    };
+    let mut items = batch::Items::of(batch);
+    while let Some(item) = items.read()? {
+        decoded.push(StoreMessage::Raft(decode_raft(item)?));
+    }
+    Ok(())
+}
+
 pub(crate) fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {
     let body = required(message.message, "StoreMessage", "a known message")?;
     Ok(match body {

@@ -9,7 +9,7 @@ use store::{RaftEnvelope, StoreMessage};
 use types::{Chain, Entry, EntryKind, Index, Instant, KeyRange, LogPosition, RegionId, Term};
 
 use super::{
-    decode, encode,
+    Batch, decode, decode_into, encode,
     tests::{every_kind, peer},
 };
 
@@ -19,6 +19,26 @@ fn write(message: &StoreMessage) -> Vec<u8> {
 
 fn read(bytes: Vec<u8>) -> Option<StoreMessage> {
     decode(wire::StoreMessage::decode(Bytes::from(bytes)).ok()?).ok()
+}
+
+fn on_store(store: u64, id: u64) -> types::PeerIdentity {
+    types::PeerIdentity { store_id: types::StoreId(store), ..peer(id) }
+}
+
+/// Returns the messages that fit into one batch, and that batch.
+fn batch() -> impl Strategy<Value = (Vec<StoreMessage>, Vec<u8>)> {
+    vec(message(), 100).prop_filter_map("none fits", |mut messages| {
+        let mut batch = Batch::default();
+        // Repeated messages have the same echo.
+        messages = messages.into_iter().flat_map(|it| [it.clone(), it]).collect();
+        messages.retain(|message| batch.add(&encode(message.clone()).expect("it can be encoded")));
+        Some((messages, batch.take()?.encode_to_vec()))
+    })
+}
+
+fn read_batch(bytes: Vec<u8>) -> Option<Vec<StoreMessage>> {
+    let mut messages = Vec::new();
+    decode_into(wire::StoreMessage::decode(Bytes::from(bytes)).ok()?, &mut messages).ok().map(|()| messages)
 }
 
 fn body(term: Term) -> impl Strategy<Value = MessageBody> {
@@ -57,7 +77,8 @@ fn message() -> impl Strategy<Value = StoreMessage> {
     let term_and_body = (1_u64..).prop_map(Term).prop_flat_map(|term| (Just(term), body(term)));
     let raft = (1_u64.., 1..u64::MAX / 2, option::of(vec(any::<u8>(), 0..9)), term_and_body).prop_map(
         |(region, id, start_key, (term, body))| {
-            let (from, to, range) = (peer(id), peer(id + 1), start_key.map(|key| KeyRange::new(key, "")));
+            let (from, to, range) =
+                (on_store(1, id), on_store(2, id + 1), start_key.map(|key| KeyRange::new(key, "")));
             let message = Message { from: from.id, to: to.id, term, body };
             StoreMessage::Raft(RaftEnvelope {
                 region_id: RegionId(region),
@@ -67,7 +88,7 @@ fn message() -> impl Strategy<Value = StoreMessage> {
                 replicated_index: Index(id % 7),
                 is_quarantined: id % 3 == 0,
                 sync_mark: None,
-                support_epoch: None,
+                support_epoch: super::support::decode_epoch((id % 5).min(2)),
                 message,
             })
         },
@@ -77,6 +98,18 @@ fn message() -> impl Strategy<Value = StoreMessage> {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
+
+    #[test]
+    fn a_batch_comes_back((messages, bytes) in batch()) {
+        prop_assert_eq!(read_batch(bytes), Some(messages));
+    }
+
+    #[test]
+    fn a_damaged_batch_is_refused_or_has_messages(bytes in damaged(batch().prop_map(|(_, bytes)| bytes))) {
+        for message in read_batch(bytes).unwrap_or_default() {
+            prop_assert_eq!(read(write(&message)), Some(message));
+        }
+    }
 
     #[test]
     fn a_message_comes_back(message in message()) {
