@@ -20,6 +20,8 @@ pub struct Round {
     overlay: Overlay,
     /// The bytes that the commits of the present entry have moved.
     pub(crate) moved_bytes: usize,
+    /// Room to encode a row, for all regions.
+    row: Vec<u8>,
 }
 
 /// An index of the first `indexed_count` writes of the batch.
@@ -106,6 +108,12 @@ impl Round {
     /// Returns the writes so far, to append to.
     pub fn batch_mut(&mut self) -> &mut KvBatch {
         &mut self.batch
+    }
+
+    /// Adds a put whose value `encode` writes over an earlier one.
+    pub(crate) fn put_encoded(&mut self, key: &[u8], encode: impl FnOnce(&mut Vec<u8>)) {
+        encode(&mut self.row);
+        self.batch.put(&[key], &[&self.row]);
     }
 
     /// Empties the round. The batch keeps the memory that [`KvBatch::clear`] allows.

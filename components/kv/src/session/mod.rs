@@ -58,14 +58,14 @@ const FORGOTTEN: SessionRow = SessionRow { client_id: 0, sequence: 0 };
 #[derive(Debug, PartialEq, Eq)]
 pub struct Sessions {
     region_id: RegionId,
-    by_client: BTreeMap<u64, Session>,
+    /// In boxes, because a node of the tree has room for eleven, and most regions have one.
+    by_client: BTreeMap<u64, Box<Session>>,
     /// The highest client id among forgotten sessions. A session with a higher one was never forgotten.
     forgotten_id: u64,
     /// No session has been idle since before this time, so a horizon up to it needs no search.
     swept_until: WallTime,
     /// The clients whose rows the present entry changes.
     changed: Vec<u64>,
-    buffer: Vec<u8>,
 }
 
 /// The correction of a region's highest forgotten client id, if placement has never given out that id.
@@ -109,7 +109,6 @@ impl Sessions {
             forgotten_id: 0,
             swept_until: WallTime(0),
             changed: Vec::new(),
-            buffer: Vec::new(),
         };
         let range = keys::session_range(region_id);
         let mut failure = None;
@@ -132,7 +131,7 @@ impl Sessions {
         if row == FORGOTTEN {
             self.forgotten_id = row::decode_forgotten(value)?;
         } else if row.sequence == 0 {
-            self.by_client.insert(row.client_id, row::decode_session(value)?);
+            self.by_client.insert(row.client_id, row::decode_session(value)?.into());
         } else {
             // The row of the session comes before those of its answers.
             let session = self.by_client.get_mut(&row.client_id);
@@ -249,9 +248,9 @@ impl Sessions {
         for client_id in self.changed.drain(..) {
             let Some(session) = self.by_client.get_mut(&client_id) else { continue };
             session.is_changed = false;
-            row::encode_session(session, &mut self.buffer);
+
             let key = keys::session_key(self.region_id, SessionRow { client_id, sequence: 0 });
-            round.batch_mut().put(&[&key], &[&self.buffer]);
+            round.put_encoded(&key, |buffer| row::encode_session(session, buffer));
         }
     }
 
@@ -293,12 +292,13 @@ pub fn join(
     target.by_client.retain(|id, _| source.is_complete_for(*id));
     source.by_client.retain(|id, _| target.is_complete_for(*id));
     for (client_id, session) in source.by_client {
-        target.by_client.entry(client_id).or_default().join(session);
+        target.by_client.entry(client_id).or_default().join(*session);
     }
+    let mut buffer = Vec::new();
     let mut put = |row, value: &[u8]| batch.put(&[&keys::session_key(target_id, row)], &[value]);
     for (client_id, session) in target.by_client {
-        row::encode_session(&session, &mut target.buffer);
-        put(SessionRow { client_id, sequence: 0 }, &target.buffer);
+        row::encode_session(&session, &mut buffer);
+        put(SessionRow { client_id, sequence: 0 }, &buffer);
         for (sequence, answer) in session.kept {
             put(SessionRow { client_id, sequence }, &row::encode_answer(&answer));
         }
