@@ -13,9 +13,6 @@ use rocksdb::WriteBatch;
 /// The bytes that a write takes beside its key and value.
 const WRITE_OVERHEAD_BYTES: usize = 64;
 
-/// The most new keys that a scan inserts into the order one by one. For more, sorting is faster.
-const INSERTED_KEYS_MAX: usize = 32;
-
 /// The effect of a write on its key: a value, or `None` for a deletion.
 pub(super) type Written = Option<Bytes>;
 
@@ -34,6 +31,11 @@ pub(super) struct Buffer {
 }
 
 impl Buffer {
+    /// Returns an empty buffer with room for as many keys as this one has. A table that grows hashes each key again.
+    pub(super) fn successor(&self) -> Buffer {
+        Buffer { last: HashTable::with_capacity(self.last.len()), ..Buffer::default() }
+    }
+
     pub(super) fn len(&self) -> usize {
         self.writes.len()
     }
@@ -102,13 +104,17 @@ impl Buffer {
 
     pub(super) fn sort(&mut self) {
         let key_at = |place: &usize| pair_at(&self.writes, *place).0;
-        if self.unsorted.len() > INSERTED_KEYS_MAX {
-            self.sorted.append(&mut self.unsorted);
-            self.sorted.sort_by_key(key_at);
-        }
-        for place in self.unsorted.drain(..) {
-            let at = self.sorted.partition_point(|other| key_at(other) < key_at(&place));
-            self.sorted.insert(at, place);
+        self.unsorted.sort_unstable_by_key(key_at);
+        // A merge from the end by binary search: a pass over all sorted keys would miss the processor's caches with each.
+        let mut old_len = self.sorted.len();
+        self.sorted.extend(&self.unsorted);
+        while let Some(place) = self.unsorted.pop() {
+            let (at, shift) = (
+                self.sorted[..old_len].partition_point(|other| key_at(other) < key_at(&place)),
+                self.unsorted.len(),
+            );
+            self.sorted.copy_within(at..old_len, at + shift + 1);
+            (self.sorted[at + shift], old_len) = (place, at);
         }
     }
 

@@ -123,7 +123,8 @@ impl Intake {
         open.write().append(batch);
         if open.read().size_bytes() >= self.buffer_bytes {
             self.health.keep(DiskAction::Write, writer.inserter.wait())?;
-            *self.buffers.lock() = Buffers { open: Arc::default(), sealed: Arc::clone(&open) };
+            let next = Arc::new(RwLock::new(open.read().successor()));
+            *self.buffers.lock() = Buffers { open: next, sealed: Arc::clone(&open) };
             writer.closed.push(Arc::downgrade(&open));
             writer.inserter.begin(open);
         }
