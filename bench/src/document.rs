@@ -104,6 +104,13 @@ impl Labelled {
         Ok(Labelled { document: parsed.map_err(failure)?, label })
     }
 
+    pub(crate) fn sweep(&self) -> Option<(&str, &Sweep)> {
+        match &self.document {
+            Document::Sweep(sweep) => Some((&self.label, sweep)),
+            Document::Run(_) => None,
+        }
+    }
+
     /// Returns each run, with a label that tells it from the others.
     pub(crate) fn runs(&self) -> Vec<(String, &Report)> {
         let Document::Sweep(sweep) = &self.document else {

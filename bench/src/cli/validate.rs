@@ -184,6 +184,7 @@ impl Options {
     pub(super) fn course(&self, sweeping: Option<&Sweeping>) -> Result<Course> {
         let run_count = self.runs;
         let Some(Sweeping { over, values, p99, .. }) = sweeping else {
+            refuse([(self.exports.svg.is_some(), "--svg draws a sweep: use --html for one run")])?;
             return Ok(Course { axis: None, values: vec![0], is_search: false, p99_max: None, run_count });
         };
         let is_search = *over == Axis::Rate && values.is_none();

@@ -136,9 +136,12 @@ impl<'a> Meter<'a> {
         let stores = if observed.is_empty() { &scraped } else { &observed }.iter().map(resources).collect();
         let absent = scraped.iter().filter(|(_, track)| track.was_absent);
         let absent_stores = absent.map(|(address, _)| address.clone()).collect();
+        let messages = servers.total.get("messages_sent").filter(|_| request_count > 0);
+        let messages_per_op = messages.map(|count| count / float(request_count));
         (
             servers,
             Costs {
+                messages_per_op,
                 thread_micros_per_op,
                 pending_compactions,
                 absent_stores,

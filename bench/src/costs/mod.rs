@@ -39,6 +39,8 @@ pub(crate) struct Costs {
     /// The processor time of the busiest thread of each name, in stores that this process started.
     #[serde(default)]
     pub(crate) thread_micros_per_op: BTreeMap<String, f64>,
+    /// The messages between stores of Sheaf, their heartbeats included.
+    pub(crate) messages_per_op: Option<f64>,
     pub(crate) written_bytes_per_op: Option<f64>,
     pub(crate) read_bytes_per_op: Option<f64>,
     /// Bytes written to disks for each byte of the keys and values that the load has written.

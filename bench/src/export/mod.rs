@@ -1,8 +1,9 @@
-//! The files that are made of reports: a page for people, and CSV and logs of histograms for other tools.
+//! The files that are made of reports: a page and a picture for people, and CSV and logs of histograms for other tools.
 
 mod csv;
 mod histograms;
 mod page;
+mod picture;
 mod plots;
 
 use std::{
@@ -21,6 +22,9 @@ pub(crate) struct Exports {
     /// Write a page with charts, which needs no other file and no network.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
+    /// Write a picture of a sweep: throughput, and processor time and messages per request.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) svg: Option<PathBuf>,
     /// Write CSV with a row for each second.
     #[arg(long, value_name = "FILE")]
     csv: Option<PathBuf>,
@@ -39,8 +43,9 @@ type Content = fn(&[Labelled]) -> Result<Vec<u8>>;
 
 impl Exports {
     pub(crate) fn files(&self) -> Vec<Export<'_>> {
-        let all: [(_, Content); 4] = [
+        let all: [(_, Content); 5] = [
             (&self.html, page::page),
+            (&self.svg, picture::picture),
             (&self.csv, csv::seconds),
             (&self.csv_runs, csv::runs),
             (&self.hdr, histograms::log),

@@ -6,7 +6,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 
 use super::plots::{self, Run};
 use crate::{
-    document::{Document, Labelled},
+    document::Labelled,
     figures::{Table, or_dash, rounded, short, size},
     report::{Setting, Status},
     sweep::Sweep,
@@ -16,11 +16,7 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src dat
 
 pub(super) fn page(documents: &[Labelled]) -> Result<Vec<u8>> {
     let runs: Vec<_> = documents.iter().flat_map(Labelled::runs).collect();
-    let sweeps = documents.iter().filter_map(|Labelled { label, document }| match document {
-        Document::Sweep(sweep) => Some((label.as_str(), sweep)),
-        Document::Run(_) => None,
-    });
-    let sweeps: Vec<_> = sweeps.collect();
+    let sweeps: Vec<_> = documents.iter().filter_map(Labelled::sweep).collect();
     let status = documents.iter().map(|it| it.document.status()).max().unwrap_or(Status::Ok);
     let headline = headline(&runs, &sweeps);
     let page = html! {

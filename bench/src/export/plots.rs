@@ -21,6 +21,8 @@ const TIME: Scale = Scale {
 const RATE: Scale = Scale { name: "requests per second", is_logarithmic: false, format: rounded };
 const LATENCY: Scale = Scale { name: "response time", is_logarithmic: true, format: short };
 const GAP: Scale = Scale { name: "time without a success", ..LATENCY };
+const CPU: Scale = Scale { name: "CPU per request", ..LATENCY };
+const MESSAGES: Scale = Scale { name: "messages per request", ..TIME };
 const BYTES: Scale = Scale { name: "bytes to rewrite", is_logarithmic: false, format: size };
 /// A percentile as the number of requests of which one is slower.
 const PERCENTILE: Scale = Scale {
@@ -143,42 +145,71 @@ fn marks(runs: &[Run<'_>]) -> Vec<Mark> {
 
 /// Returns the curves of all sweeps. Their colours follow those of the runs.
 pub(super) fn of_sweeps(sweeps: &[(&str, &Sweep)], run_count: usize) -> Result<Markup> {
-    let median = |spread: Option<Spread>| spread.map(|spread| spread.median);
-    let chart = |x, y, over: Option<Axis>, figures: &[Curve<'_>]| {
-        let mut lines = Vec::new();
-        for (at, (label, sweep)) in sweeps
-            .iter()
-            .enumerate()
-            .filter(|(_, (_, it))| it.over.is_some() && over.is_none_or(|axis| it.over == Some(axis)))
-        {
-            lines.extend(figures.iter().map(|(name, is_faint, point)| Line {
-                label: format!("{label}, {name}"),
-                colour: run_count + at,
-                is_faint: *is_faint,
-                points: sweep.points.iter().filter_map(point).collect(),
-                worst: f64::max,
-            }));
-        }
-        Chart { size: SIZE, x, x_range: None, y, lines, marks: Vec::new(), shaded_until: None }
-    };
     let p50 = |point: &Point| Some((median(point.per_second)?, median(point.p50_seconds)));
     let p99 = |point: &Point| Some((median(point.per_second)?, median(point.p99_seconds)));
+    let curve =
+        sweep_chart(sweeps, run_count, (RATE, LATENCY), None, &[("p50", true, &p50), ("p99", false, &p99)]);
+    Ok(html! {
+        (section("curve", "Latency against throughput", "p99; thin lines are p50.", &curve)?)
+        @for (id, title, chart) in by_setting(sweeps, run_count) { (section(&id, &title, "", &chart)?) }
+    })
+}
+
+/// Returns the throughput and the costs of a request by each setting, with ids and titles.
+pub(super) fn by_setting(sweeps: &[(&str, &Sweep)], first_colour: usize) -> Vec<(String, String, Chart)> {
     let rate = |point: &Point| Some((float(point.value?), median(point.per_second)));
+    let cpu = |point: &Point| {
+        Some((float(point.value?), median(point.cpu_micros_per_op).map(|micros| micros / 1e6)))
+    };
+    let messages = |point: &Point| Some((float(point.value?), median(point.messages_per_op)));
+    let figures: [(_, _, _, Curve<'_>); 3] = [
+        ("", "Throughput", RATE, ("successes", false, &rate)),
+        ("-cpu", "Processor time", CPU, ("CPU", false, &cpu)),
+        ("-messages", "Messages", MESSAGES, ("messages", false, &messages)),
+    ];
     let axes = [
         (Axis::Rate, "offered rate"),
         (Axis::Concurrency, "concurrency"),
         (Axis::ValueSize, "bytes of a value"),
         (Axis::Regions, "regions"),
     ];
-    let curve = chart(RATE, LATENCY, None, &[("p50", true, &p50), ("p99", false, &p99)]);
-    Ok(html! {
-        (section("curve", "Latency against throughput", "p99; thin lines are p50.", &curve)?)
-        @for (axis, name) in axes {
-            @let x = Scale { name, is_logarithmic: axis != Axis::Rate, format: rounded };
-            @let throughput = chart(x, RATE, Some(axis), &[("successes", false, &rate)]);
-            (section(&axis.word(), &format!("Throughput by {name}"), "", &throughput)?)
-        }
-    })
+    let mut charts = Vec::new();
+    for (axis, name) in axes {
+        let x = Scale { name, is_logarithmic: axis != Axis::Rate, format: rounded };
+        charts.extend(figures.map(|(suffix, title, y, curve)| {
+            (
+                axis.word() + suffix,
+                format!("{title} by {name}"),
+                sweep_chart(sweeps, first_colour, (x, y), Some(axis), &[curve]),
+            )
+        }));
+    }
+    charts
+}
+
+fn sweep_chart(
+    sweeps: &[(&str, &Sweep)],
+    first_colour: usize,
+    (x, y): (Scale, Scale),
+    over: Option<Axis>,
+    curves: &[Curve<'_>],
+) -> Chart {
+    let is_shown = |sweep: &Sweep| sweep.over.is_some() && over.is_none_or(|axis| sweep.over == Some(axis));
+    let mut lines = Vec::new();
+    for (colour, (label, sweep)) in (first_colour..).zip(sweeps).filter(|(_, (_, sweep))| is_shown(sweep)) {
+        lines.extend(curves.iter().map(|(name, is_faint, point)| Line {
+            label: format!("{label}, {name}"),
+            colour,
+            is_faint: *is_faint,
+            points: sweep.points.iter().filter_map(point).collect(),
+            worst: f64::max,
+        }));
+    }
+    Chart { size: SIZE, x, x_range: None, y, lines, marks: Vec::new(), shaded_until: None }
+}
+
+fn median(spread: Option<Spread>) -> Option<f64> {
+    spread.map(|spread| spread.median)
 }
 
 fn section(id: &str, title: &str, remark: &str, chart: &Chart) -> Result<Markup> {

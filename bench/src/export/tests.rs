@@ -6,6 +6,7 @@ use super::*;
 use crate::{
     document::Document,
     report::{Event, Report},
+    sweep::{Axis, Point, Sweep},
 };
 
 const HOSTILE: &str = "=1+1;@x \"<script>\u{1b}[2J\u{202e}";
@@ -92,4 +93,27 @@ fn paths_are_checked_and_left_as_they_are() {
     assert!(checked(&[&new, &same], &[]).unwrap_err().contains("named twice"));
     assert!(checked(&[&kept], std::slice::from_ref(&kept)).unwrap_err().contains("named twice"));
     assert!(fs::read_to_string(&kept).unwrap() == "earlier" && !new.exists());
+}
+
+#[test]
+fn the_picture_of_a_sweep_shows_the_costs_of_a_request() {
+    let point = |(regions, messages)| {
+        let mut report = Report::of_seconds(&[(100, 2)]);
+        (report.costs.cpu_micros_per_op, report.costs.messages_per_op) = (Some(40.0), Some(messages));
+        Point::new(Some(regions), vec![report], None)
+    };
+    let points = [(1, 0.5), (1_000, 6.0)].map(point).into();
+    let sweep = Sweep {
+        schema: String::new(),
+        over: Some(Axis::Regions),
+        p99_max_seconds: None,
+        best_value: None,
+        stopped: None,
+        points,
+    };
+    let documents = [Labelled { label: HOSTILE.to_owned(), document: Document::Sweep(sweep) }];
+    let picture = String::from_utf8(picture::picture(&documents).unwrap()).unwrap();
+    assert!(picture.contains("messages: 6 at 1,000") && picture.contains("CPU per request"), "{picture}");
+    assert!(!picture.contains("<script") && !picture.contains('\u{1b}'));
+    assert!(picture::picture(&[labelled("a", &[(100, 2)])]).is_err());
 }

@@ -60,6 +60,7 @@ pub(crate) struct Point {
     pub(crate) p50_seconds: Option<Spread>,
     pub(crate) p99_seconds: Option<Spread>,
     pub(crate) cpu_micros_per_op: Option<Spread>,
+    pub(crate) messages_per_op: Option<Spread>,
     /// The worst status of the runs.
     pub(crate) status: Status,
     /// True if the median p99 is within the limit, and every run is a result that has reached its rate and can sustain it.
@@ -181,6 +182,7 @@ impl Point {
             p50_seconds: spread(|run| run.quantile(0.5)),
             p99_seconds,
             cpu_micros_per_op: spread(|run| run.costs.cpu_micros_per_op),
+            messages_per_op: spread(|run| run.costs.messages_per_op),
             status,
             is_kept: p99_max_seconds.map(|max| is_sound && p99_seconds.is_some_and(|p99| p99.median <= max)),
             runs,

@@ -64,13 +64,14 @@ impl Sweep {
                 cell(point.p50_seconds, short),
                 cell(point.p99_seconds, short),
                 cell(point.cpu_micros_per_op, |micros| short(micros / 1e6)),
+                cell(point.messages_per_op, |count| format!("{count:.2}")),
                 format!("{}{remark}", point.status),
             ]
         };
         let first = self.over.map_or_else(|| "runs".to_owned(), Axis::word);
         Table::new(
-            [&first, "ops/s", "p50", "p99", "CPU per request", "verdict"],
-            &[5],
+            [&first, "ops/s", "p50", "p99", "CPU per request", "messages", "verdict"],
+            &[6],
             self.points.iter().map(row),
         )
     }
