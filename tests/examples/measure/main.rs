@@ -14,6 +14,7 @@ mod background;
 mod backup;
 mod change;
 mod costs;
+mod curve;
 mod figures;
 mod idle;
 mod kill;
@@ -36,6 +37,8 @@ use clap::Parser;
 enum Verb {
     /// Puts and gets of Sheaf and, if they are installed, of TiKV and etcd: throughput, latency, and their cost.
     Table(table::Options),
+    /// Puts and gets over 1 to 100,000 regions: throughput, processor time and messages.
+    Curve(curve::Options),
     /// The same systems with gigabytes of data, large values and a steady load.
     Large(large::Options),
     /// Loads with and without sessions or TLS, in many short turns: ratio of their throughputs.
@@ -70,6 +73,7 @@ enum Verb {
 async fn main() -> Result<()> {
     match Verb::parse() {
         Verb::Table(options) => table::measure(&options).await,
+        Verb::Curve(options) => curve::measure(&options).await,
         Verb::Large(options) => large::measure(&options).await,
         Verb::Costs(options) => costs::measure(&options).await,
         Verb::Pair(options) => pair::measure(&options).await,

@@ -70,6 +70,13 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     fs::write(&options.report, format!("{:#}\n", json!({ "schema": "sheaf.bench.table/v1", "rows": rows })))?;
     let table = table(options, &results);
     print!("{table}");
+    let page = fs::read_to_string(&options.page)?;
+    if let Some(lost) =
+        SYSTEMS.iter().find(|system| page.contains(&format!("| {system} |")) && !table.contains(**system))
+    {
+        println!("The page keeps its table, which has {lost}.");
+        return Ok(());
+    }
     write_page(&options.page, COMMAND, Some(&table))
 }
 
