@@ -1,6 +1,7 @@
 //! `sheaf bench` against real stores: its verdicts, faults, checks, workloads and sweeps.
 
 mod faults;
+mod leases;
 mod proxy;
 mod sweeps;
 mod transactions;
@@ -51,6 +52,21 @@ impl Bench {
     /// Runs to the end, and returns the report. Fails unless the exit code is `code`.
     pub(crate) async fn run(line: &str, code: i32) -> Result<Value> {
         Bench::start(line)?.report(code).await.with_context(|| line.to_owned())
+    }
+
+    /// Starts a load over several regions that goes on until [`Bench::end_verified`].
+    pub(crate) async fn begin_verified(cluster: &tests::Cluster) -> Result<Bench> {
+        let load =
+            "mixed --keys 200 --regions 8 --rate 200 --verify --duration 1h --errors-max 1 --yes --insecure";
+        let mut bench = Bench::start(&format!("{load} --addr {}", cluster.addresses().join(",")))?;
+        bench.prints_second(true).await?;
+        Ok(bench)
+    }
+
+    /// Ends that load, and fails unless its history is linearizable.
+    pub(crate) async fn end_verified(self) -> Result<()> {
+        self.signal(Signal::INT)?;
+        check_verified(&self.report(0).await?)
     }
 
     /// Waits for a line on standard error whose words fit.

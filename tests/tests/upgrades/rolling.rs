@@ -7,6 +7,7 @@ use serde_json::Value;
 use tests::{Cluster, Load, Options, binary, eventually};
 
 use super::{LATEST, REFUSED, TIMEOUT, finalize_with_kills, format_of, hold_format, status_says};
+use crate::bench::Bench;
 
 const KEYS: u64 = 24;
 
@@ -38,7 +39,7 @@ async fn replace(cluster: &mut Cluster, load: &Load, at: usize, binary: PathBuf)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_is_upgraded_rolled_back_upgraded_and_finalized_under_load() -> Result<()> {
     let (mut cluster, load) = old_cluster().await?;
-    let old_version = old_version()?;
+    let (old_version, bench) = (old_version()?, Bench::begin_verified(&cluster).await?);
     status_says(
         &cluster,
         &[&format!("0 of 3 stores support version {LATEST}. You can roll back."), "Restart store 1"],
@@ -57,6 +58,7 @@ async fn a_cluster_is_upgraded_rolled_back_upgraded_and_finalized_under_load() -
     }
     finalize_with_kills(&mut cluster).await?;
     load.run_for(1_000).await?;
+    bench.end_verified().await?;
 
     cluster.stop(0).await?;
     cluster.install(0, &old()?);
