@@ -223,6 +223,12 @@ impl Progress {
         Instant((self.matched_at.0 / step + 2).saturating_mul(step))
     }
 
+    /// Returns whether a peer without support has neither answered nor got a heartbeat for an election timeout.
+    pub(crate) fn is_long_silent(&self, now: Instant, behaviour: &Behaviour) -> bool {
+        self.fortification == Fortification::Unavailable
+            && now >= self.heard_at.max(self.heartbeat_at) + behaviour.election_timeout
+    }
+
     /// Returns whether the peer has the whole log, and has answered the last message.
     pub(crate) fn owes_nothing(&self, last_index: Index) -> bool {
         let has_log = self.state == ProgressState::Replicate && self.match_index == last_index;

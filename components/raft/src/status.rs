@@ -49,7 +49,7 @@ pub enum Fortification {
     #[default]
     Wanted,
     Given,
-    /// The peer's store gives no support. The peer gets no heartbeats while a quorum of others fortifies the leader.
+    /// The peer's store gives no support. While a quorum of others fortifies the leader, only a new entry brings it a heartbeat.
     Unavailable,
 }
 

@@ -212,6 +212,9 @@ impl Sender<'_> {
     /// Sends everything that a peer needs now. An error means that a part of it waits for the log reader.
     fn send_to(&mut self, progress: &mut Progress) -> Result<(), NotInMemory> {
         let appended = self.send_appends(progress);
+        // A store that stalls now and then gives no support, and only an answer lets a lost probe be repeated.
+        progress.wants_heartbeat |=
+            self.log.has_unoffered() && progress.is_long_silent(self.now, &self.options.behaviour);
         if progress.wants_heartbeat || wants_commit(progress, self.commit.min(self.last_urgent)) {
             self.send_heartbeat(progress);
         }

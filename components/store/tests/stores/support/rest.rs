@@ -84,3 +84,17 @@ fn a_store_that_returns_fortifies_its_leaders_in_turns_while_their_leases_last()
     assert!(regions.iter().all(|id| has_lease(&cluster, FIRST, *id)));
     assert_eq!(raft_count(&cluster), 0);
 }
+
+#[test]
+fn a_follower_whose_store_is_not_trusted_catches_up_with_the_next_write() {
+    let mut cluster = fortified();
+    cluster.cut(THIRD);
+    cluster.advance(millis(1_000));
+    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+    cluster.store(FIRST).on_unreachable(THIRD, store::Unreachable::Broken);
+    cluster.advance(millis(1_000));
+    cluster.lose(|from, _, message| from == THIRD && matches!(message, StoreMessage::Heartbeat(_)));
+    cluster.heal(THIRD);
+    assert_eq!(cluster.put(FIRST, "a", "3"), Ok(Outcome::Done));
+    assert_eq!(status(&cluster, THIRD).last, status(&cluster, FIRST).last);
+}
