@@ -193,8 +193,11 @@ pub(crate) const FORTIFY_INTERVAL: Duration = Duration::from_millis(10);
 /// has said so, and the leader stays.
 pub(crate) const STALL_TIMEOUTS: u32 = 5;
 
-/// The uncommitted bytes that add an election timeout to that. A link of 1 Mbit/s carries them in this time.
-pub(crate) const STALL_BYTES_PER_TIMEOUT: usize = 64 << 10;
+/// The bytes of a store's waiting entries that add an election timeout to that. A link of 1 Mbit/s carries them in this time.
+pub(crate) const STALL_BYTES_PER_TIMEOUT: u64 = 64 << 10;
+
+/// The most bytes that count for it: a full frame to each of two followers.
+pub(crate) const STALL_BYTES_MAX: u64 = 8 << 20;
 
 /// Regions in one message about sleepers or releases.
 pub(crate) const SLEEP_ITEMS_MAX: usize = 4_096;

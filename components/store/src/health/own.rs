@@ -1,7 +1,10 @@
 //! The liveness worker's health of its own store, which the other actors read: the time, the leases that are trusted,
 //! and the store's fitness to lead.
 
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
+};
 
 use actor::Now;
 use parking_lot::Mutex;
@@ -9,7 +12,7 @@ use types::{Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
 use crate::{Error, Result, Unfitness, health::liveness::Syncs, support::ReceivedSupport};
 
-/// The health of a store. Its liveness worker changes all but the timestamp and the findings of the raft workers.
+/// The health of a store. Its liveness worker changes all but the timestamp, the acknowledgements and the findings of the raft workers.
 #[derive(Debug)]
 pub(crate) struct OwnHealth {
     /// The lead of wall time over the monotonic clock, in milliseconds.
@@ -27,6 +30,8 @@ pub(crate) struct OwnHealth {
     /// True if a peer has heard of its removal from too few stores, and placement has not taken note of it.
     has_unconfirmed_removal: AtomicBool,
     pub(crate) support: ReceivedSupport,
+    /// The last time at which each store has acknowledged an append of any region.
+    pub(crate) acknowledged_at: Mutex<BTreeMap<StoreId, Instant>>,
     pub(crate) syncs: Mutex<Syncs>,
     pub(crate) condition: Mutex<StoreCondition>,
 }
@@ -91,6 +96,7 @@ impl OwnHealth {
             leads_from: AtomicU64::new(Instant::ZERO.0),
             has_unconfirmed_removal: AtomicBool::new(false),
             support: ReceivedSupport::default(),
+            acknowledged_at: Mutex::default(),
             syncs: Mutex::default(),
             condition: Mutex::default(),
         }

@@ -8,10 +8,13 @@ use telemetry::names;
 use types::{Instant, RegionId};
 
 use crate::{
-    Config,
-    limits::{AWAKE_CHECK_INTERVAL, LEADER_ASK_AFTER, STALL_BYTES_PER_TIMEOUT, STALL_TIMEOUTS},
+    Account,
+    limits::{
+        AWAKE_CHECK_INTERVAL, LEADER_ASK_AFTER, STALL_BYTES_MAX, STALL_BYTES_PER_TIMEOUT, STALL_TIMEOUTS,
+    },
     peer::Peer,
     round::RaftWorker,
+    shared::Shared,
 };
 
 #[derive(Clone, Copy, Default)]
@@ -98,7 +101,11 @@ impl RaftWorker {
             if stalled_for >= LEADER_ASK_AFTER || peer.is_quarantined {
                 self.support.ask_leader(peer);
             }
-            if peer.is_leader() && stalled_for >= peer.stall_timeout(config) {
+            if peer.is_leader()
+                && !stalled_for.is_zero()
+                && stalled_for.min(peer.time_of_blocked_lanes(now, &self.shared))
+                    >= stall_timeout(&self.shared)
+            {
                 tracing::info!(region = region_id.0, "this leader steps down: its entries reach no majority");
                 peer.group.quorum_lost(now);
                 peer.touch(&mut self.touched);
@@ -157,10 +164,22 @@ impl Peer {
         now.since(since)
     }
 
-    /// Returns the stall after which this leader steps down. Its heartbeats may pass where its appends do not.
-    fn stall_timeout(&self, config: &Config) -> Duration {
-        let for_size =
-            u32::try_from(self.group.uncommitted_bytes() / STALL_BYTES_PER_TIMEOUT).unwrap_or(u32::MAX);
-        config.election_timeout.saturating_mul(STALL_TIMEOUTS.saturating_add(for_size))
+    /// Returns the time since the stores of a quorum have acknowledged any append. This region's may wait behind those of others.
+    fn time_of_blocked_lanes(&self, now: Instant, shared: &Shared) -> Duration {
+        let acknowledged_at = shared.health.acknowledged_at.lock();
+        let of_other = |id| acknowledged_at.get(&self.find_store(id)?).copied();
+        now.since(raft::quorum::joint(self.group.configuration(), |id| {
+            if id == self.me.id { now } else { of_other(id).unwrap_or_default() }
+        }))
     }
+}
+
+/// Returns the stall after which a leader steps down: its heartbeats may pass where its appends do not. A frame arrives only as a
+/// whole, and may hold the entries of all regions.
+fn stall_timeout(shared: &Shared) -> Duration {
+    let waiting_bytes =
+        shared.ledger.account_bytes(Account::Entries) + shared.ledger.account_bytes(Account::Reread);
+    let for_size = u32::try_from(waiting_bytes.min(STALL_BYTES_MAX) / STALL_BYTES_PER_TIMEOUT)
+        .expect("the bytes are bounded");
+    shared.config.election_timeout * (STALL_TIMEOUTS + for_size)
 }

@@ -227,3 +227,21 @@ fn a_recovery_forces_a_follower_of_a_lost_store_to_lead() {
     cluster.advance(millis(1_000));
     assert!(has_new_leader(&cluster));
 }
+
+#[test]
+fn a_leader_stays_while_its_appends_wait_behind_those_of_other_regions() {
+    let mut cluster = fortified();
+    assert_eq!(cluster.admin(FIRST, cluster.split_at(FIRST, "m", 7)), Ok(()));
+    cluster.advance(millis(1_000));
+    cluster.lose(|_, _, message| {
+        envelope_of(message)
+            .is_some_and(|it| it.region_id != CHILD && matches!(it.message.body, MessageBody::Append { .. }))
+    });
+    let write = cluster.start_put(FIRST, "a", "2");
+    for _ in 0..8 {
+        assert_eq!(cluster.put_to(CHILD, "z", "1"), Ok(Outcome::Done));
+        cluster.advance(millis(1_000));
+    }
+    cluster.lose_nothing();
+    assert_eq!(cluster.finish(write), Ok(Outcome::Done));
+}
