@@ -139,8 +139,17 @@ async fn right_neighbour(context: &Context, view: &RegionView) -> Result<RegionV
             .hint("name its left one with --with")
     };
     let key = range.map(|range| range.end_key).filter(|key| !key.is_empty()).ok_or_else(none)?;
-    let range = KeyRange { end_key: [&key[..], &[0]].concat().into(), start_key: key };
-    Ok(context.regions(range, None).await?.pop().ok_or_else(none)?.view)
+    let range = KeyRange { end_key: [&key[..], &[0]].concat().into(), start_key: key.clone() };
+    beginning_at(&key, context.regions(range, None).await?.pop().ok_or_else(none)?.view)
+}
+
+/// Refuses a region that only covers the key. That is an outdated descriptor, whose id may belong to the left neighbour by now.
+fn beginning_at(key: &[u8], view: RegionView) -> Result<RegionView> {
+    if region_of(&view).range.is_some_and(|range| range.start_key == key) {
+        return Ok(view);
+    }
+    Err(Failure::new(Code::Unavailable, "the store does not know the region's right neighbour yet")
+        .hint("try again, or name it with --with"))
 }
 
 pub(super) async fn relocate(args: &Move) -> Result<Code> {
@@ -292,4 +301,19 @@ fn described(view: &RegionView) -> String {
     let [size, keys] =
         [units::size(view.size_bytes), units::counted(view.key_count, "key")].map(|it| units::estimated(&it));
     format!("region {} ({size}, {keys})", region_of(view).id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_region_from_before_a_split_is_no_right_neighbour() {
+        let from = |start_key: &'static str| {
+            let region = Region { range: Some(KeyRange::new(start_key, "").into()), ..Region::default() };
+            RegionView { region: Some(region), ..RegionView::default() }
+        };
+        assert!(beginning_at(b"m", from("m")).is_ok());
+        assert!(beginning_at(b"m", from("")).is_err_and(|failure| failure.may_pass()));
+    }
 }
