@@ -33,6 +33,7 @@ mod error;
 mod expiry;
 mod handle;
 mod health;
+mod lease;
 mod limits;
 mod load;
 mod merge_part;

@@ -9,8 +9,8 @@ use types::{Index, Instant, LogPosition, PeerIdentity, Region, RegionId, RegionS
 
 use crate::{
     admission::policy::Overload,
+    lease::{LeaseView, ReceivedSupport, Supporters},
     merge_part::MergePart,
-    support::{ReceivedSupport, Supporters},
     time::TimeView,
 };
 
@@ -66,18 +66,6 @@ pub(crate) struct ViewState {
     pub(crate) is_asleep: bool,
     pub(crate) is_quarantined: bool,
     pub(crate) overload: Overload,
-}
-
-/// A lease as a read worker checks it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LeaseView {
-    /// The term in which it was won.
-    pub(crate) term: Term,
-    /// The end of the lease, on this store's monotonic clock.
-    pub(crate) until: Instant,
-    /// Wall minus monotonic time when the acknowledged messages were made, in milliseconds. If it has grown since, the
-    /// monotonic clock missed time.
-    pub(crate) wall_lead_ms: i64,
 }
 
 /// An index that includes every write that was acknowledged before some time.

@@ -15,7 +15,7 @@ const WITHOUT_CIRCLES: &[&str] = &["bench/src", "components/ctl/src"];
 /// The files at the bottom of `store`, each with the modules that it imports besides `limits`. The view and the codec reach no
 /// operation as long as every item that they take from these modules is in a file of this table.
 const BELOW_OPERATIONS: &[(&str, &[&str])] = &[
-    ("view.rs", &["admission", "merge_part", "time"]),
+    ("view.rs", &["admission", "lease", "merge_part", "time"]),
     ("disk/codec.rs", &["merge_part", "size"]),
     ("admission/policy.rs", &[]),
     ("merge_part.rs", &[]),

@@ -10,7 +10,7 @@ use actor::Now;
 use parking_lot::Mutex;
 use types::{Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
-use crate::{Error, Result, Unfitness, health::liveness::Syncs, support::ReceivedSupport};
+use crate::{Error, Result, Unfitness, health::liveness::Syncs, lease::ReceivedSupport};
 
 /// The health of a store. Its liveness worker changes all but the timestamp, the acknowledgements and the findings of the raft workers.
 #[derive(Debug)]

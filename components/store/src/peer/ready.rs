@@ -11,12 +11,12 @@ use super::Peer;
 use crate::{
     admission::ledger::Account,
     apply::{ApplyMail, CommittedEntries},
+    lease::LeaseView,
     limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX},
     message::RaftEnvelope,
     operation::OperationOutbox,
     round::{OtherStores, outbox::Outbox},
     shared::Shared,
-    view::LeaseView,
 };
 
 /// The output of one round of a raft worker: one batch for each next stage, however many regions it touched.

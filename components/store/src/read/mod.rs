@@ -51,6 +51,7 @@ use crate::{
     apply::ApplyMail,
     handle::request::{PendingRead, ReadRequest, RequestContext},
     health::own::{OwnHealth, wall_lead_ms},
+    lease::LeaseView,
     limits::{
         LEASE_WALL_GAIN_MAX_MS, LONG_READ_TIME_MAX, READ_SLICE_BYTES, READS_PER_ROUND_MAX, SHORT_READ_BYTES,
     },
@@ -58,7 +59,7 @@ use crate::{
     peer::{check_peer, check_term_and_epoch, no_peer},
     round::RaftMail,
     shared::Shared,
-    view::{LeaseView, RegionView, ViewState},
+    view::{RegionView, ViewState},
 };
 
 /// Mail of a read worker.

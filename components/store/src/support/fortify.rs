@@ -6,9 +6,10 @@ use std::{collections::BTreeSet, sync::Arc};
 use raft::{Fortification, Message, MessageBody};
 use types::{Index, Instant, PeerId, StoreId, Term};
 
-use super::{Support, Supporters};
+use super::Support;
 use crate::{
     health::liveness::OtherHealth,
+    lease::Supporters,
     limits::AWAKE_MIN,
     message::{Follower, RaftEnvelope, SleepDigest, Sleeper, SupportEpoch},
     peer::Peer,

@@ -3,7 +3,7 @@
 //! | file | actor | job |
 //! | --- | --- | --- |
 //! | `pair.rs` | liveness | gives and withdraws support |
-//! | `lease.rs` | liveness writes, read workers read | the support that this store has, and the leases that follow |
+//! | `../lease.rs` | liveness writes, read workers read | the support that this store has, and the leases that follow |
 //! | `fortify.rs` | raft worker | lets followers fortify their leaders in an epoch |
 //! | `release.rs` | raft worker | frees the followers of a leader that has stepped down or ended |
 //! | `comparison.rs` | raft worker | finds followers that no release has reached |
@@ -16,7 +16,6 @@
 
 mod comparison;
 mod fortify;
-mod lease;
 mod pair;
 mod release;
 mod rest;
@@ -25,15 +24,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use types::{Feature, Instant, RegionId};
 
-pub(crate) use self::{
-    comparison::DigestChanges,
-    fortify::Standing,
-    lease::{ReceivedSupport, Supporters},
-    pair::GivenSupport,
-    rest::Rest,
-};
+pub(crate) use self::{comparison::DigestChanges, fortify::Standing, pair::GivenSupport, rest::Rest};
 use self::{release::Releases, rest::AwakePeers};
 use crate::{
+    lease::Supporters,
     limits::{FORTIFY_INTERVAL, FORTIFY_REGIONS_MAX},
     peer::Peer,
     round::{OtherStores, RaftWorker},

@@ -1,4 +1,4 @@
-//! Leases that rest on support. A region's view names stores and epochs, and one table of the store says how long each epoch
+//! Leases as read workers see them. A region's view names stores and epochs, and one table of the store says how long each epoch
 //! lasts. So a renewal touches no region.
 
 use std::cmp::Reverse;
@@ -6,14 +6,26 @@ use std::cmp::Reverse;
 use parking_lot::RwLock;
 use types::{Instant, StoreId, Term};
 
-use crate::{message::SupportEpoch, view::LeaseView};
+use crate::message::SupportEpoch;
+
+/// A lease as a read worker checks it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LeaseView {
+    /// The term in which it was won.
+    pub(crate) term: Term,
+    /// The end of the lease, on this store's monotonic clock.
+    pub(crate) until: Instant,
+    /// Wall minus monotonic time when the acknowledged messages were made, in milliseconds. If it has grown since, the
+    /// monotonic clock missed time.
+    pub(crate) wall_lead_ms: i64,
+}
 
 /// The stores of the voters that fortify a leader, with its own. Many regions have the same ones.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Supporters {
     /// The size of a quorum.
-    pub(super) needed_count: usize,
-    pub(super) epochs: Box<[(StoreId, SupportEpoch)]>,
+    pub(crate) needed_count: usize,
+    pub(crate) epochs: Box<[(StoreId, SupportEpoch)]>,
 }
 
 /// The last answer of each store to this one's requests for support, the newest first.
