@@ -23,7 +23,7 @@ pub(crate) struct Options {
     #[arg(long, default_value = "1,100,1k,10k,100k")]
     regions: String,
     /// The length of each run.
-    #[arg(long, default_value_t = 8)]
+    #[arg(long, default_value_t = 10)]
     seconds: u64,
     /// The page whose table is replaced. The picture `regions.svg` lies beside it.
     #[arg(long, default_value = "docs/reference/benchmarks.md")]
