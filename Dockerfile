@@ -15,6 +15,6 @@ USER 999
 VOLUME /var/lib/sheaf
 EXPOSE 20160
 # A store also needs --advertise-addr, --certs (or --insecure), and --join (or --single).
-ENV SHEAF_DATA_DIR=/var/lib/sheaf SHEAF_LISTEN_ADDR=0.0.0.0:20160
+ENV SHEAF_DEFAULT_DATA_DIR=/var/lib/sheaf SHEAF_DEFAULT_LISTEN_ADDR=[::]:20160
 ENTRYPOINT ["sheaf"]
 CMD ["--help"]

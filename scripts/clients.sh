@@ -35,4 +35,5 @@ provide() {
     fi
 }
 provide promtool promtool prometheus
+provide prometheus prometheus
 provide etcd etcd-server

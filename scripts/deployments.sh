@@ -4,7 +4,7 @@ set -euo pipefail
 folder=$1
 PATH=$PATH:$folder/bin
 
-for program in kube-apiserver kubectl etcd docker-compose grpcurl; do
+for program in kube-apiserver kube-controller-manager kubectl etcd docker-compose grpcurl; do
     command -v "$program" >/dev/null && continue
     micromamba create -q -y -p "$folder" -c conda-forge kubernetes-server kubernetes-client etcd docker-compose grpcurl >&2
 done

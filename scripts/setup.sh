@@ -31,7 +31,7 @@ needs_of() {
     processes)
         need openssl tar cc:gcc
         if [ "$(uname)" = Linux ]; then
-            need ip:iproute2 nsenter:util-linux unshare:util-linux script:bsdutils
+            need ip:iproute2 tc:iproute2 nsenter:util-linux unshare:util-linux script:bsdutils
             ! has unshare || unshare -rnm true 2>/dev/null || others+=("user namespaces: \`unshare -rnm true\` fails")
         fi
         ;;
@@ -42,11 +42,11 @@ needs_of() {
     clients)
         needs_of examples
         need chromium javac:default-jdk-headless mvn:maven
-        has apt-get || need promtool:prometheus etcd:etcd-server
+        has apt-get || need promtool:prometheus prometheus etcd:etcd-server
         ;;
     console) need npm chromium ;;
     s3) need_conda rclone ;;
-    deployments) need_conda kube-apiserver kubectl etcd docker-compose grpcurl ;;
+    deployments) need_conda kube-apiserver kube-controller-manager kubectl etcd docker-compose grpcurl ;;
     ext4) need_root "$1" && need mkfs.ext4:e2fsprogs ;;
     power-loss) need_root "$1" && need mkfs.ext4:e2fsprogs mkfs.xfs:xfsprogs ;;
     upgrade) [ "$(git rev-parse --is-shallow-repository 2>&1)" = false ] || others+=("a clone with the whole history") ;;

@@ -7,11 +7,15 @@ use bytes::Bytes;
 use client::{Client, Credentials, KeyRange, Options, PeerIdentity, Region, core::RetryPolicy};
 use ctl::{Code, Failure, Moment};
 use net::address_of;
-use proto::pdpb::{GetAllStoresRequest, GetMembersRequest, RequestHeader, pd_client::PdClient};
+use proto::pdpb::{
+    GetAllStoresRequest, GetMembersRequest, RequestHeader, ScatterRegionRequest, pd_client::PdClient,
+};
 use tokio::time::timeout;
 
 use crate::{
-    limits::{CLUSTER_WAIT_MAX, LOOKUP_WAIT_MAX, SCRAPE_TIMEOUT, SILENCE_REPORTED_AFTER},
+    limits::{
+        CLUSTER_WAIT_MAX, LOOKUP_WAIT_MAX, SCATTER_REGIONS_MAX, SCRAPE_TIMEOUT, SILENCE_REPORTED_AFTER,
+    },
     scrape,
     spawn::{Spawn, Spawned, voter_count},
     system::System,
@@ -32,7 +36,7 @@ pub(crate) struct Description {
 #[derive(Clone, Debug)]
 pub(crate) enum Stores {
     /// Stores that run already. Their client learns of the others from those at `seeds`.
-    Given { seeds: Vec<String>, certs: Option<PathBuf>, is_insecure: bool },
+    Given { seeds: Vec<String>, certs: Option<PathBuf>, is_insecure: bool, cluster_id: Option<u64> },
     /// Child processes, which end with the [`Cluster`].
     Spawned(Spawn),
 }
@@ -69,8 +73,13 @@ impl Cluster {
     /// Connects to a given cluster, or starts one and waits until it is fully replicated.
     pub(crate) async fn open(description: &Description) -> Result<Cluster> {
         match &description.stores {
-            Stores::Given { seeds, certs, is_insecure } => {
-                connect(description, seeds, &Credentials::load(certs.as_deref(), *is_insecure)?).await
+            Stores::Given { seeds, certs, is_insecure, cluster_id } => {
+                let cluster =
+                    connect(description, seeds, &Credentials::load(certs.as_deref(), *is_insecure)?).await?;
+                if let Some((meant, client)) = cluster_id.zip(cluster.driver.client()) {
+                    ctl::check_cluster(client.cluster_id().0, meant)?;
+                }
+                Ok(cluster)
             }
             Stores::Spawned(spawn) => {
                 let spawned = Spawned::start(description.system, spawn).await?;
@@ -106,6 +115,28 @@ impl Cluster {
         match &self.driver {
             Driver::Regions(_) => Ok(self.region_of(key).await?.1.store_id.0),
             Driver::Etcd(etcd) => Ok(etcd.find_leader().await?.id),
+        }
+    }
+
+    /// Asks placement to spread these regions among one another. Only their leaders show whether it has.
+    pub(crate) async fn scatter(&self, region_ids: &[u64]) {
+        let Some(client) = self.driver.client() else { return };
+        let header = Some(RequestHeader { cluster_id: client.cluster_id().0, sender_id: 0 });
+        let group = format!("bench-{}", std::process::id());
+        for ids in region_ids.chunks(SCATTER_REGIONS_MAX) {
+            let request = ScatterRegionRequest {
+                header,
+                regions_id: ids.to_vec(),
+                group: group.clone(),
+                ..Default::default()
+            };
+            for channel in
+                client.endpoints().iter().filter_map(|address| self.credentials.channel(address).ok())
+            {
+                if PdClient::new(channel).scatter_region(request.clone()).await.is_ok() {
+                    break;
+                }
+            }
         }
     }
 

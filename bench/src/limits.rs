@@ -68,3 +68,21 @@ pub(crate) const REPORT_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 /// The pause between two audits of a bank.
 pub(crate) const AUDIT_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The least growth of a backlog that counts: the requests of this time, and this share of all. A short stall at the end of a run
+/// causes less.
+pub(crate) const BACKLOG_TIME_MIN: Duration = Duration::from_millis(100);
+pub(crate) const BACKLOG_SHARE_MIN: f64 = 0.01;
+
+/// The time in which an open loop without a warm-up reaches its usual number of requests in flight.
+pub(crate) const RAMP_UP: Duration = Duration::from_secs(1);
+
+/// The wait for scattered regions, which is longer for each of them. Zones or pins may keep them together for good.
+pub(crate) const SCATTER_WAIT_MIN: Duration = Duration::from_secs(10);
+pub(crate) const SCATTER_WAIT_PER_REGION: Duration = Duration::from_millis(20);
+
+/// The pause after a request to scatter, in which regions move and balancing answers that.
+pub(crate) const SCATTER_PAUSE: Duration = Duration::from_secs(1);
+
+/// The most regions in one such request.
+pub(crate) const SCATTER_REGIONS_MAX: usize = 1_024;

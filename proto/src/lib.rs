@@ -47,3 +47,9 @@ pub const NOT_BEGUN: &str = "sheaf-not-begun";
 
 /// The metadata key with which a store tells a client the form of the cluster's keys.
 pub const KEY_MODE: &str = "sheaf-keys";
+
+/// The metadata key with which a store says that it is opening its data, and will serve after that.
+pub const OPENING: &str = "sheaf-opening";
+
+/// The metadata key with a cluster's id. A store refuses a call that names another cluster, and names its own in every answer.
+pub const CLUSTER_ID: &str = "sheaf-cluster-id";

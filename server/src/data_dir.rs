@@ -39,6 +39,11 @@ impl DataDir {
         if !path.exists() || is_unused(path).unwrap_or(false) { Ok(()) } else { read_marker(path).map(drop) }
     }
 
+    /// Returns whether a store has made `path` its data directory.
+    pub(crate) fn exists(path: &Path) -> bool {
+        path.join(MARKER).exists() || has_engines(path)
+    }
+
     /// Locks the directory `path`. If it is missing or empty, it becomes a new data directory.
     pub(crate) fn open(path: &Path) -> Result<DataDir> {
         let failed = |error: &io::Error| {

@@ -49,6 +49,10 @@ impl OwnStore for Process {
         self.running().store.now().wall
     }
 
+    fn are_timestamps_ahead(&self) -> bool {
+        self.running().store.newest_timestamp().time() > self.wall()
+    }
+
     fn has_transactions(&self) -> bool {
         self.running().store.cluster_version().has(Feature::Transactions)
     }
@@ -65,6 +69,10 @@ impl OwnStore for Process {
 
     async fn move_safe_points(&self, txn: Timestamp, gc: Timestamp) -> Result<SafePoints, Failure> {
         Ok(self.running().ask(MoveSafePoints { txn, gc, ..MoveSafePoints::default() }).await?)
+    }
+
+    fn on_oldest_lock(&self, oldest: Option<(Timestamp, Duration)>) {
+        *self.0.oldest_lock.lock() = oldest;
     }
 
     fn on_locks_ended(&self, count: usize) {

@@ -20,7 +20,9 @@ use tokio::{
 };
 use tonic::{Status, transport::Channel};
 use transport::{Credentials, GrpcTransport, HelloError};
-use types::{ClusterId, ClusterVersion, Incarnation, KeyMode, StoreId, StoreRecord, WallTime};
+use types::{
+    ClusterId, ClusterVersion, Incarnation, KeyMode, StoreId, StoreRecord, WallTime, txn::Timestamp,
+};
 
 use crate::{
     access::Access,
@@ -70,6 +72,9 @@ impl Phase {
     pub(crate) fn refusal(self) -> Status {
         let mut status = Status::unavailable(format!("the store {}", self.text()));
         status.metadata_mut().insert(proto::NOT_BEGUN, 1.into());
+        if matches!(self, Phase::Opening | Phase::Starting) {
+            status.metadata_mut().insert(proto::OPENING, 1.into());
+        }
         status
     }
 }
@@ -93,6 +98,8 @@ pub(crate) struct State {
     pub(crate) operations: Mutex<LocalOperations>,
     /// The reason why this store, which leads placement, cannot read its rows.
     pub(crate) unreadable_rows: Mutex<Option<String>>,
+    /// The oldest transaction with a lock at the janitor's last look, and its age then.
+    pub(crate) oldest_lock: Mutex<Option<(Timestamp, Duration)>>,
     phase: watch::Sender<Phase>,
     ident: OnceLock<StoreIdent>,
     /// The nonce under which this process asks for an id.
@@ -157,6 +164,7 @@ impl State {
             history: Mutex::default(),
             operations: Mutex::default(),
             unreadable_rows: Mutex::default(),
+            oldest_lock: Mutex::default(),
             phase: watch::Sender::new(Phase::Opening),
             ident: OnceLock::new(),
             registration_nonce: OnceLock::new(),

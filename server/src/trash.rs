@@ -91,12 +91,11 @@ fn name_locks(snapshot: &dyn KvSnapshot) -> anyhow::Result<()> {
 fn read_versions(snapshot: &dyn KvSnapshot, start_key: &[u8]) -> anyhow::Result<Vec<Pair>> {
     let rows = TxnRow::Newest.range(&KeyRange::new(encode_key(start_key), ""));
     read_rows(snapshot, &rows.start_key, &rows.end_key, |key, stored| {
-        let key = decode_key(TxnRow::Newest.split(key).0).context("a row has no key of a client")?;
-        Ok(Version::decode(Bytes::copy_from_slice(stored))?.value.map(|value| Pair {
-            key,
-            value,
-            ttl_seconds: 0,
-        }))
+        let (stored_key, _) = TxnRow::Newest.split(key);
+        let key = decode_key(stored_key).context("a row has no key of a client")?;
+        let Some(value) = Version::decode(Bytes::copy_from_slice(stored))?.value else { return Ok(None) };
+        let value = value.read(stored_key, snapshot)?.context("the row of a large value is missing")?;
+        Ok(Some(Pair { key, value, ttl_seconds: 0 }))
     })
 }
 
@@ -121,8 +120,9 @@ fn read_rows(
 ) -> anyhow::Result<Vec<Pair>> {
     let (mut rows, mut size_bytes) = (Vec::new(), 0);
     snapshot.scan(start_key, end_key, false, &mut |key, stored| {
-        rows.extend(pair_of(key, stored).transpose());
-        size_bytes += key.len() + stored.len();
+        let row = pair_of(key, stored).transpose();
+        size_bytes += row.iter().flatten().map(|pair| pair.key.len() + pair.value.len()).sum::<usize>();
+        rows.extend(row);
         let is_full = rows.len() == PAGE_PAIRS_MAX || (size_bytes >= PAGE_BYTES_MAX && !rows.is_empty());
         if is_full { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     })?;

@@ -38,10 +38,10 @@ tests:
       - { series: 'sheaf_store_capacity_bytes{job="sheaf",instance="well"}', values: 100+0x30 }
       - { series: 'sheaf_store_capacity_bytes{job="sheaf",instance="ill"}', values: 100+0x30 }
       - { series: 'sheaf_log_fsync_seconds_sum{job="sheaf",instance="well"}', values: 0+1x30 }
-      - { series: 'sheaf_log_fsync_seconds_sum{job="sheaf",instance="ill"}', values: 0+30x30 }
+      - { series: 'sheaf_log_fsync_seconds_sum{job="sheaf",instance="ill"}', values: 0+45x30 }
       - { series: 'sheaf_log_fsync_seconds_count{job="sheaf",instance="well"}', values: 0+1000x30 }
       - { series: 'sheaf_log_fsync_seconds_count{job="sheaf",instance="ill"}', values: 0+1000x30 }
-      - { series: 'sheaf_process_cpu_wait_seconds_total{job="sheaf",instance="well"}', values: 0+1x30 }
+      - { series: 'sheaf_process_cpu_wait_seconds_total{job="sheaf",instance="well"}', values: 0+36x30 }
       - { series: 'sheaf_process_cpu_wait_seconds_total{job="sheaf",instance="ill"}', values: 0+60x30 }
       - { series: 'sheaf_tls_expiry_timestamp_seconds{job="sheaf",instance="well"}', values: 9000000+0x30 }
       - { series: 'sheaf_tls_expiry_timestamp_seconds{job="sheaf",instance="ill"}', values: 90000+0x30 }
@@ -57,7 +57,30 @@ tests:
       - { series: 'sheaf_server_overload_refusals_total{job="sheaf",instance="ill"}', values: 0+600x30 }
       - { series: 'sheaf_server_requests_total{job="sheaf",instance="well",method="raw_put"}', values: 0+60000x30 }
       - { series: 'sheaf_server_requests_total{job="sheaf",instance="ill",method="raw_put"}', values: 0+6000x30 }
+      - { series: 'process_start_time_seconds{job="sheaf",instance="well"}', values: 0+0x10 600+0x19 }
+      - { series: 'process_start_time_seconds{job="sheaf",instance="ill"}', values: 0+60x30 }
+      - { series: 'process_cpu_seconds_total{job="sheaf",instance="well"}', values: 0+960x30 }
+      # The other clusters: one is down, one has left the service discovery, and one has a store that is cut off.
+      - { series: 'up{job="sheaf",cluster="gone",instance="a"}', values: 1+0x5 stale }
+      - { series: 'sheaf_store_serving{job="sheaf",cluster="down",instance="a"}', values: 1+0x14 0+0x15 }
+      - { series: 'sheaf_store_leaderless_regions{job="sheaf",cluster="cut",instance="a"}', values: 3+0x30 }
+      - { series: 'sheaf_placement_leader{job="sheaf",cluster="cut",instance="b"}', values: 1+0x30 }
     alert_rule_test:
+      - alertname: SheafClusterDown
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, cluster: down, severity: critical, code: no-majority }
+            exp_annotations: { summary: "No store of the cluster serves: sheaf explain no-majority" }
+      - alertname: SheafTargetsMissing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, cluster: gone, severity: warning, code: down }
+            exp_annotations: { summary: "Prometheus knows no store of the cluster: sheaf explain down" }
+      - alertname: SheafStoreRestarts
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: down }
+            exp_annotations: { summary: "ill starts again and again: sheaf explain down" }
       - alertname: SheafStoreDown
         eval_time: 20m
         exp_alerts:
@@ -66,12 +89,12 @@ tests:
       - alertname: SheafRegionsUnavailable
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: critical, code: no-majority }
-            exp_annotations: { summary: "ill has regions without a leader: sheaf explain no-majority" }
+          - exp_labels: { job: sheaf, severity: critical, code: no-majority }
+            exp_annotations: { summary: "Regions have no leader: sheaf explain no-majority" }
       - alertname: SheafLogsDiverged
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: critical, code: diverged }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: diverged }
             exp_annotations: { summary: "ill has a log that differs from that of its leader: sheaf explain diverged" }
       - alertname: SheafStoreUnfit
         eval_time: 20m
@@ -116,7 +139,7 @@ tests:
       - alertname: SheafDataDamaged
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, instance: ill, severity: critical, code: damaged }
+          - exp_labels: { job: sheaf, instance: ill, severity: warning, code: damaged }
             exp_annotations: { summary: "ill has damaged data: sheaf explain damaged" }
       - alertname: SheafStoreOverloaded
         eval_time: 20m
@@ -146,7 +169,7 @@ tests:
       - alertname: SheafCopiesDiffer
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { job: sheaf, severity: critical, code: damaged }
+          - exp_labels: { job: sheaf, severity: warning, code: damaged }
             exp_annotations: { summary: "The copies of a region differ: sheaf explain damaged" }
       - alertname: SheafScrubOverdue
         eval_time: 20m

@@ -178,6 +178,12 @@ impl Cluster {
         self.stores.iter().map(|store| store.address.clone()).collect()
     }
 
+    /// Returns the addresses behind the wires, which no cut closes.
+    #[must_use]
+    pub fn own_addresses(&self) -> Vec<String> {
+        self.stores.iter().map(|store| store.own_address.as_ref().unwrap_or(&store.address).clone()).collect()
+    }
+
     pub async fn channel(&self, at: usize) -> Result<Channel> {
         let address = &self.stores[at].address;
         if self.options.has_tls {
@@ -203,7 +209,8 @@ impl Cluster {
 
     /// Returns the credentials of a name; plaintext if it has no certificate.
     pub fn credentials(&self, name: &str) -> Result<Credentials> {
-        Ok(Credentials::load(Some(self.certs(name)).filter(|certs| certs.exists()).as_deref(), false)?)
+        let is_insecure = self.options.configuration.contains("insecure = true");
+        Ok(Credentials::load(Some(self.certs(name)).filter(|certs| certs.exists()).as_deref(), is_insecure)?)
     }
 
     /// Returns the process id of a store.
@@ -380,6 +387,12 @@ impl Cluster {
     pub fn readdress(&mut self, at: usize) -> Result<()> {
         self.stores[at].address = free_address()?;
         Ok(())
+    }
+
+    /// Gives two stores that do not run each other's address. The cluster must have been started without wires.
+    pub fn swap_addresses(&mut self, one: usize, other: usize) {
+        let address = self.stores[one].address.clone();
+        self.stores[one].address = std::mem::replace(&mut self.stores[other].address, address);
     }
 
     /// Kills a store, and empties its data directory.

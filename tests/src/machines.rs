@@ -88,6 +88,31 @@ impl Machines {
         ip(at, "link set wire down")
     }
 
+    /// Lets a machine's port drop packets above 1,400 bytes without a word. The test's own packets become small enough.
+    pub fn drop_large_packets(&self, at: usize) -> Result<()> {
+        // Otherwise the system passes whole runs of packets as one, whatever their size.
+        (0..self.count).try_for_each(|at| ip(at, "link set wire gso_max_segs 1"))?;
+        shell(&format!("ip link set store-{} mtu 1400", at + 1))
+    }
+
+    /// Limits the bytes that a machine receives.
+    pub fn narrow(&self, at: usize, megabits: u32) -> Result<()> {
+        shell(&format!(
+            "tc qdisc replace dev store-{} root tbf rate {megabits}mbit burst 32k latency 50ms",
+            at + 1
+        ))
+    }
+
+    /// Lets the test and its processes ask only a name server on its own loopback interface.
+    pub fn use_own_name_server(&self) -> Result<()> {
+        shell(
+            "echo 'nameserver 127.0.0.1' >/run/resolv.conf && echo 'hosts: files dns' >/run/nsswitch.conf",
+        )?;
+        shell(
+            "mount --bind /run/resolv.conf /etc/resolv.conf && mount --bind /run/nsswitch.conf /etc/nsswitch.conf",
+        )
+    }
+
     /// Drops the packets that one machine sends to the store on another one, or lets them pass again. Connections that the
     /// other store opens go on working, as behind a firewall.
     pub fn set_blocked(&self, from: usize, to: usize, is_blocked: bool) -> Result<()> {

@@ -149,7 +149,7 @@ impl Cluster {
     /// Transfers the leadership of a region, and waits until the other store leads.
     pub async fn transfer_leader(&self, region_id: u64, to: usize) -> Result<()> {
         let to_store_id = self.store_id(to).await?;
-        let request = TransferLeaderRequest { region_id, to_store_id };
+        let request = TransferLeaderRequest { region_id, to_store_id, pin: None };
         eventually("the leader to move", TIMEOUT, async || {
             let asked = self.operate(async |mut admin| admin.transfer_leader(request).await);
             let answer = asked.await;

@@ -18,6 +18,7 @@ mod demo;
 mod deployments;
 mod disks;
 mod kills;
+mod networks;
 mod overload;
 mod power;
 mod protocol;

@@ -100,7 +100,17 @@ async fn an_opening_store_says_so_and_commands_ask_the_next_one() -> Result<()> 
         "{alone:?}"
     );
     eventually("an answer of another store", TIMEOUT, async || cluster.sheaf("status", 0).await.map(drop))
-        .await
+        .await?;
+
+    // The store needs one more second for its data, and a command that knows no other store waits for it.
+    let open = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        Ok(fs::File::open(&lock)?)
+    };
+    let put = ["key", "put", "k", "v", "--yes", "--addr", &cluster.addresses()[0]];
+    let (put, _reader) = futures::try_join!(Verb::run(&put), open)?;
+    ensure!(put.code == Some(0), "{put:?}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -150,13 +150,16 @@ pub(super) struct Options {
     /// Connect with TLS and the certificates in this directory.
     #[arg(long, value_name = "DIR", env = ctl::CERTS_VARIABLE)]
     pub(super) certs: Option<PathBuf>,
+    /// Refuse unless the cluster at `--addr` has this id.
+    #[arg(long, value_name = "ID", env = ctl::CLUSTER_ID_VARIABLE)]
+    pub(super) expect_cluster: Option<u64>,
     /// Length of the measurement.
     #[arg(long, default_value = "60s", value_parser = units::duration, conflicts_with = "ops")]
     pub(super) duration: Duration,
     /// Measure this number of requests instead of a length of time.
     #[arg(long, value_name = "N", value_parser = units::count)]
     pub(super) ops: Option<u64>,
-    /// Length of the warm-up before the measurement. Its requests are in none of the results.
+    /// Length of the warm-up before the measurement. What ends in it is in no result.
     #[arg(long, default_value = "5s", value_parser = units::duration)]
     pub(super) warmup: Duration,
     /// Repeat the run N times, and report medians with their spread.

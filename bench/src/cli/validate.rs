@@ -168,9 +168,12 @@ impl Options {
                     has_transactions: self.txn,
                 })
             }
-            None => {
-                Stores::Given { seeds: self.seeds()?, certs: self.certs.clone(), is_insecure: self.insecure }
-            }
+            None => Stores::Given {
+                seeds: self.seeds()?,
+                certs: self.certs.clone(),
+                is_insecure: self.insecure,
+                cluster_id: self.expect_cluster,
+            },
         };
         let retry = RetryPolicy {
             has_sessions: !self.no_sessions,

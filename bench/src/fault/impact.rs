@@ -14,6 +14,9 @@ const NORMAL_SECONDS_MIN: usize = 2;
 /// The multiple of the median p99 that is still normal.
 const NORMAL_P99_FACTOR: f64 = 3.0;
 
+/// The longest time without a success that is normal at any latency.
+const NORMAL_GAP_SECONDS: f64 = OUTAGE_MIN.as_secs_f64() / 4.0;
+
 /// A fault with its effect.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Impact {
@@ -61,7 +64,7 @@ fn normal_p99_max(before: &[Second], all: &[Second]) -> f64 {
 fn impact(injection: Injection, seconds: &[Second], later: &[Second], p99_max: f64) -> Impact {
     let at_seconds = injection.at.as_secs_f64();
     let done_seconds = injection.done_at.as_secs_f64();
-    let gap_max = p99_max.max(OUTAGE_MIN.as_secs_f64() / 4.0);
+    let gap_max = p99_max.max(NORMAL_GAP_SECONDS);
     let is_normal = |second: &Second| {
         let is_fast =
             second.latency(second.p99_seconds).map_or_else(|| !second.is_whole(), |p99| p99 <= p99_max);
@@ -76,21 +79,23 @@ fn impact(injection: Injection, seconds: &[Second], later: &[Second], p99_max: f
         later.iter().filter_map(|second| second.longest_gap).filter(|gap| gap.at_seconds < until_seconds);
     let slow_until =
         seconds.iter().rfind(|second| !is_normal(second)).map_or(at_seconds, |last| last.at_seconds);
+    let outage_seconds =
+        gaps.map(|gap| gap.end_seconds() - gap.at_seconds.max(at_seconds)).fold(0.0, f64::max);
+    // Under overload an outage may hide in the usual latency.
+    let recovery_min = if outage_seconds > NORMAL_GAP_SECONDS { outage_seconds } else { 0.0 };
     Impact {
         at_seconds,
         action_seconds: done_seconds - at_seconds,
         text: injection.text,
         error: injection.error,
-        outage_seconds: gaps
-            .map(|gap| gap.end_seconds() - gap.at_seconds.max(at_seconds))
-            .fold(0.0, f64::max),
+        outage_seconds,
         failed_count: seconds.iter().map(|second| second.failed_count).sum(),
         undetermined_count: seconds.iter().map(|second| second.undetermined_count).sum(),
         p99_max_seconds: seconds
             .iter()
             .filter_map(|second| second.latency(second.p99_seconds))
             .reduce(f64::max),
-        recovery_seconds: (slow_until < until_seconds).then_some(slow_until - at_seconds),
+        recovery_seconds: (slow_until < until_seconds).then_some(recovery_min.max(slow_until - at_seconds)),
         until_seconds,
     }
 }
@@ -114,6 +119,15 @@ mod tests {
             ..Second::default()
         };
         (1..).zip(letters.chars()).map(second).collect()
+    }
+
+    #[test]
+    fn nothing_is_normal_before_the_end_of_its_outage() {
+        let (mut series, at) = (series("ssssssss"), Duration::from_secs(4));
+        series[4].longest_gap = Some(Gap { at_seconds: 4.0, seconds: 0.5 });
+        let impact =
+            impacts(vec![Injection { at, done_at: at, text: String::new(), error: None }], &series).remove(0);
+        assert_eq!((impact.outage_seconds, impact.recovery_seconds), (0.5, Some(0.5)));
     }
 
     /// Returns outage, errors and recovery of faults at these times.

@@ -124,7 +124,8 @@ impl<'a> Injector<'a> {
                         format!("lead {id} --on {to}"),
                     )
                 };
-                let line = format!("region {line} --yes --timeout {}s", CLUSTER_WAIT_MAX.as_secs());
+                let line =
+                    format!("region {line} --pin-for 0s --yes --timeout {}s", CLUSTER_WAIT_MAX.as_secs());
                 self.note(text, self.spawned()?.operate(&line)).await;
             }
         }

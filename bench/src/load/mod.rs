@@ -1,6 +1,7 @@
 //! The two kinds of load. In a closed loop, each of N workers sends a request when its last one has ended. In an
 //! open loop, requests are due at a fixed rate, whether or not earlier ones have ended.
 
+mod backlog;
 mod request;
 
 use std::{
@@ -21,6 +22,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior, interval_at, sleep_until},
 };
 
+use self::backlog::Backlog;
 use crate::{
     limits::{DRAIN_MAX, PACER_TICK_MAX, PACER_TICK_MIN},
     record::{Ended, Recorder, Second},
@@ -59,6 +61,8 @@ pub(crate) struct Outcome {
     pub(crate) measured: Duration,
     /// Requests that were due but not sent before [`DRAIN_MAX`] had passed.
     pub(crate) unsent_count: u64,
+    /// The requests by which an open loop has fallen behind its rate.
+    pub(crate) backlog_growth: u64,
     pub(crate) was_interrupted: bool,
 }
 
@@ -70,8 +74,7 @@ struct Run<T> {
     recorder: RefCell<Recorder>,
     /// Requests that a closed loop has sent since the warm-up.
     given_count: Cell<u64>,
-    /// The time at which the last request was sent.
-    last_sent: Cell<Duration>,
+    backlog: Option<Backlog>,
     is_stopped: Cell<bool>,
     /// Wakes the dispatcher of an open loop.
     wake: Arc<Notify>,
@@ -87,14 +90,22 @@ pub(crate) async fn run<T: Target>(
     mut on_second: impl FnMut(&Second),
     interrupt: impl Future<Output = ()>,
 ) -> Outcome {
+    let end = match load.extent {
+        Extent::Duration(length) => Some(load.warmup + length),
+        Extent::Requests(_) => None,
+    };
+    let backlog = match load.pace {
+        Pace::Open { per_second, .. } => Some(Backlog::new(&Schedule::new(per_second, &load), load.warmup)),
+        Pace::Closed { .. } => None,
+    };
     let run = Rc::new(Run {
         target,
         started: Instant::now(),
         generator: RefCell::new(generator),
-        recorder: RefCell::new(Recorder::new(load.warmup)),
+        recorder: RefCell::new(Recorder::new(load.warmup, end)),
         load,
         given_count: Cell::new(0),
-        last_sent: Cell::new(Duration::ZERO),
+        backlog,
         is_stopped: Cell::new(false),
         wake: Arc::new(Notify::new()),
         next_due: Cell::new(Duration::MAX),
@@ -104,18 +115,12 @@ pub(crate) async fn run<T: Target>(
     on_second(run.recorder.borrow_mut().on_second(ended));
     let was_interrupted = run.is_stopped.get();
     let run = Rc::into_inner(run).expect("the tasks that shared it are gone");
-    let measured_end = match run.load.extent {
-        // Requests still in flight at the end are counted, but the time that they take is not part of the run. The time in
-        // which an open loop sends its backlog is.
-        Extent::Duration(length) if !was_interrupted => {
-            ended.min(run.last_sent.get().max(run.load.warmup + length))
-        }
-        Extent::Duration(_) | Extent::Requests(_) => ended,
-    };
+    let recorder = run.recorder.into_inner();
     Outcome {
-        recorder: run.recorder.into_inner(),
-        measured: measured_end.saturating_sub(run.load.warmup),
+        measured: recorder.measured_until(if was_interrupted { ended } else { end.unwrap_or(ended) }),
+        recorder,
         unsent_count,
+        backlog_growth: run.backlog.filter(|_| !was_interrupted).map_or(0, |backlog| backlog.growth()),
         was_interrupted,
     }
 }
@@ -197,7 +202,6 @@ impl<T: Target> Run<T> {
     fn begin(&self, now: Duration) -> Request {
         let request = self.generator.borrow_mut().next();
         self.recorder.borrow_mut().on_sent(request.part, now);
-        self.last_sent.set(now);
         request
     }
 
@@ -208,11 +212,12 @@ impl<T: Target> Run<T> {
         let ended = self.now();
         let mut recorder = self.recorder.borrow_mut();
         let fate = result.unwrap_or_else(|error| {
-            if due >= self.load.warmup {
+            if recorder.is_measured(due, ended) {
                 recorder.first_error.get_or_insert_with(|| error.to_string());
             }
             request::fate_of(kind, &error)
         });
+        self.backlog.iter().for_each(|backlog| backlog.on_ended(ended));
         recorder.on_ended(Ended { kind, size_bytes, part, due, sent, ended, fate });
         ended
     }

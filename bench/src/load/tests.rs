@@ -43,13 +43,65 @@ fn open(per_second: f64, in_flight_max: usize) -> Pace {
     Pace::Open { per_second, in_flight_max, has_pacer: false }
 }
 
-async fn drive(target: Fake, pace: Pace, warmup: Duration, extent: Extent) -> Outcome {
+async fn drive(target: impl Target, pace: Pace, warmup: Duration, extent: Extent) -> Outcome {
     let load = Load { pace, warmup, extent };
     run(target, generator(), load, |_| {}, std::future::pending()).await
 }
 
 fn puts(outcome: &Outcome) -> &Tally {
     &outcome.recorder.tallies()[&Kind::Put]
+}
+
+fn throughput(outcome: &Outcome) -> f64 {
+    crate::report::requests(outcome.recorder.tallies(), outcome.measured)["put"].per_second
+}
+
+/// A target that serves a hundred requests a second, one after the other, behind another one that delays them.
+struct Limited {
+    delay: Fake,
+    free_at: Cell<Instant>,
+}
+
+impl Target for Limited {
+    async fn execute(&self, work: Work) -> client::Result<Reply> {
+        let reply = self.delay.execute(work).await;
+        self.free_at.update(|at| at.max(Instant::now()) + 10 * MILLI);
+        sleep_until(self.free_at.get()).await;
+        reply
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn throughput_is_what_a_target_of_known_capacity_has_served() {
+    let (timed, closed) = (Extent::Duration(10 * SECOND), Pace::Closed { concurrency: 1_000 });
+    // The load, the latency in milliseconds and the stall in seconds; then the throughput and the growth of the backlog.
+    for (pace, extent, latency, stall, wanted, backlog) in [
+        (open(80.0, 10_000), timed, 1, 0..0, 80.0, 0),
+        (open(80.0, 10_000), timed, 900, 0..0, 80.0, 0),
+        (open(50.0, 10_000), timed, 1, 4..6, 50.0, 0),
+        (open(50.0, 10_000), timed, 1, 10..20, 40.0, 100),
+        (open(105.0, 10_000), timed, 1, 0..0, 100.0, 50),
+        (open(125.0, 10_000), timed, 1, 0..0, 100.0, 250),
+        (open(3_000.0, 20), timed, 1, 0..0, 100.0, 29_000),
+        (open(200.0, 10_000), Extent::Requests(1_000), 1, 0..0, 100.0, 500),
+        (closed, timed, 1, 0..0, 100.0, 0),
+        (closed, Extent::Requests(1_000), 1, 0..0, 100.0, 0),
+        (Pace::Closed { concurrency: 4 }, timed, 90, 7..20, 20.0, 0),
+    ] {
+        let case = format!("{pace:?}, {extent:?}, {latency} ms, {stall:?}");
+        let delay = Fake::new(latency * MILLI, stall.start * SECOND..stall.end * SECOND);
+        let outcome =
+            drive(Limited { delay, free_at: Cell::new(Instant::now()) }, pace, 2 * SECOND, extent).await;
+        for found in [throughput(&outcome), outcome.recorder.series.last().unwrap().cumulative_per_second] {
+            assert!((found - wanted).abs() < 0.5, "{case}: {found}");
+        }
+        assert!(
+            outcome.backlog_growth.abs_diff(backlog) <= backlog.min(2),
+            "{case}: {}",
+            outcome.backlog_growth
+        );
+        assert!(puts(&outcome).response.quantile_of_few(0.5) >= (latency + 10) * MILLI, "{case}");
+    }
 }
 
 /// A thousand requests are due in the second of the stall. If only a few may be in flight, the others wait to be
@@ -90,7 +142,7 @@ async fn a_stall_is_seen_by_every_request_that_was_due_in_it() {
 async fn an_open_loop_keeps_its_rate_and_leaves_the_warm_up_out() {
     let fake = Fake::new(10 * MILLI, Duration::ZERO..Duration::ZERO);
     let outcome = drive(fake, open(500.0, 1_000), 2 * SECOND, Extent::Duration(4 * SECOND)).await;
-    assert_eq!(puts(&outcome).done_count, 2_000);
+    assert_eq!((puts(&outcome).timely_count, puts(&outcome).done_count), (2_000, 2_004));
     assert_eq!(outcome.measured, 4 * SECOND);
     assert_eq!(outcome.recorder.series.iter().map(|second| second.done_count).sum::<u64>(), 3_000);
     assert!(outcome.recorder.series[0].is_warmup);
@@ -111,7 +163,7 @@ async fn a_rate_that_cannot_be_kept_leaves_a_backlog() {
     // A hundred per second for sixty seconds, and for the ten that are allowed for the backlog. The timer's resolution
     // may add a little to each.
     assert!((6_000..=7_000).contains(&done_count), "{done_count}");
-    assert!(outcome.measured > 69 * SECOND, "the time of the backlog counts, or the rate would be too high");
+    assert!((90.0..=100.0).contains(&throughput(&outcome)));
     assert!(puts(&outcome).response.max() > 30 * SECOND);
     assert!(puts(&outcome).service.max() < 20 * MILLI);
 }

@@ -34,6 +34,9 @@ pub(crate) enum Fate {
 /// The results of the requests of one kind.
 #[derive(Clone, Debug)]
 pub(crate) struct Tally {
+    /// The successes that came within the measured time, whenever they were due. They make the throughput.
+    pub(crate) timely_count: u64,
+    /// The successes of the measured requests, whenever they came. So the latencies have the slowest ones too.
     pub(crate) done_count: u64,
     pub(crate) missing_count: u64,
     pub(crate) conflict_count: u64,
@@ -50,6 +53,7 @@ impl Tally {
     fn new() -> Tally {
         Tally {
             done_count: 0,
+            timely_count: 0,
             missing_count: 0,
             conflict_count: 0,
             bytes: 0,
@@ -126,10 +130,12 @@ pub(crate) struct Ended {
     pub(crate) fate: Fate,
 }
 
-/// Counts all requests of a run. Those that were due in the warm-up are in the series only.
+/// The counts of all requests of a run.
 #[derive(Debug)]
 pub(crate) struct Recorder {
     warmup: Duration,
+    /// The end of the measured time. `None`: the run ends with a number of requests.
+    end: Option<Duration>,
     tallies: BTreeMap<Kind, Tally>,
     pub(crate) lag: Latencies,
     pub(crate) in_flight: usize,
@@ -137,7 +143,8 @@ pub(crate) struct Recorder {
     /// The text of the first error after the warm-up.
     pub(crate) first_error: Option<String>,
     second: CurrentSecond,
-    measured_done_count: u64,
+    /// The successes since the warm-up, and the bytes that they have written.
+    pub(crate) done_and_written: (u64, u64),
     gaps: Gaps,
 }
 
@@ -153,9 +160,10 @@ struct CurrentSecond {
 }
 
 impl Recorder {
-    pub(crate) fn new(warmup: Duration) -> Recorder {
+    pub(crate) fn new(warmup: Duration, end: Option<Duration>) -> Recorder {
         Recorder {
             warmup,
+            end,
             tallies: BTreeMap::new(),
             lag: Latencies::new(),
             in_flight: 0,
@@ -170,7 +178,7 @@ impl Recorder {
                 response: Latencies::new(),
                 lag_max: Duration::ZERO,
             },
-            measured_done_count: 0,
+            done_and_written: (0, 0),
             gaps: Gaps::new(warmup),
         }
     }
@@ -180,10 +188,14 @@ impl Recorder {
         self.gaps.longest()
     }
 
-    /// Returns the number of requests that have succeeded after the warm-up, and the bytes that they have written.
-    pub(crate) fn done_and_written(&self) -> (u64, u64) {
-        let writes = self.tallies.iter().filter(|(kind, _)| !matches!(kind, Kind::Get | Kind::Scan));
-        (self.measured_done_count, writes.map(|(_, tally)| tally.bytes).sum())
+    /// Returns the part of the measured time that has passed.
+    pub(crate) fn measured_until(&self, now: Duration) -> Duration {
+        self.end.map_or(now, |end| end.min(now)).saturating_sub(self.warmup)
+    }
+
+    /// Returns whether an event of a request counts. A given time also has the backlog of the warm-up, which may fill all of it.
+    pub(crate) fn is_measured(&self, due: Duration, now: Duration) -> bool {
+        due >= self.warmup || (self.end.is_some() && now > self.warmup)
     }
 
     /// Returns the measurements by kind of request. Kinds that did not occur are missing.
@@ -200,14 +212,14 @@ impl Recorder {
     pub(crate) fn on_due(&mut self, due: Duration, sent: Duration) {
         let lag = sent.saturating_sub(due);
         self.second.lag_max = self.second.lag_max.max(lag);
-        if due >= self.warmup {
+        if self.is_measured(due, sent) {
             self.lag.record(lag);
         }
     }
 
     pub(crate) fn on_ended(&mut self, end: Ended) {
         self.in_flight -= 1;
-        let is_measured = end.due >= self.warmup;
+        let is_measured = self.is_measured(end.due, end.ended);
         let response = end.ended.saturating_sub(end.due);
         let service = end.ended.saturating_sub(end.sent);
         let tally = is_measured.then(|| self.tallies.entry(end.kind).or_insert_with(Tally::new));
@@ -221,13 +233,20 @@ impl Recorder {
                 second.bytes += bytes;
                 second.response.record(response);
                 if let Some(tally) = tally {
-                    self.measured_done_count += 1;
                     tally.done_count += 1;
                     tally.missing_count += u64::from(end.fate == Fate::Missing);
                     tally.conflict_count += u64::from(end.fate == Fate::Conflict);
                     tally.bytes += bytes;
                     tally.response.record(response);
                     tally.service.record(service);
+                }
+                if end.ended > self.warmup {
+                    self.done_and_written.0 += 1;
+                    self.done_and_written.1 +=
+                        if matches!(end.kind, Kind::Get | Kind::Scan) { 0 } else { bytes };
+                    let is_timely = self.end.is_none_or(|last| end.ended <= last);
+                    self.tallies.entry(end.kind).or_insert_with(Tally::new).timely_count +=
+                        u64::from(is_timely);
                 }
             }
             Fate::Failed(name) => {
@@ -249,11 +268,11 @@ impl Recorder {
 
     /// Ends the current second and begins the next.
     pub(crate) fn on_second(&mut self, now: Duration) -> &Second {
+        let measured_seconds = self.measured_until(now).as_secs_f64();
+        let timely_count = self.tallies.values().map(|tally| tally.timely_count).sum();
         let current = &mut self.second;
-        let measured_seconds = now.saturating_sub(self.warmup).as_secs_f64();
         let quantile = |fraction| current.response.quantile_of_few(fraction).as_secs_f64();
-        let cumulative =
-            if measured_seconds > 0.0 { float(self.measured_done_count) / measured_seconds } else { 0.0 };
+        let cumulative = if measured_seconds > 0.0 { float(timely_count) / measured_seconds } else { 0.0 };
         self.series.push(Second {
             at_seconds: now.as_secs_f64(),
             length_seconds: now.saturating_sub(current.began).as_secs_f64(),
@@ -304,7 +323,7 @@ mod tests {
 
     #[test]
     fn errors_and_the_warm_up_are_in_no_latency() {
-        let mut recorder = Recorder::new(100 * MILLI);
+        let mut recorder = Recorder::new(100 * MILLI, None);
         for end in [
             end(99, 99, 500, Fate::Done { read_bytes: 0 }),
             end(100, 120, 150, Fate::Done { read_bytes: 5 }),
@@ -325,7 +344,7 @@ mod tests {
         assert!((30 * MILLI..31 * MILLI).contains(&tally.service.max()));
         let second = recorder.on_second(1_100 * MILLI).clone();
         assert_eq!((second.done_count, second.failed_count, second.undetermined_count), (3, 1, 1));
-        assert!((second.cumulative_per_second - 2.0).abs() < 1e-9);
+        assert!((second.cumulative_per_second - 3.0).abs() < 1e-9);
         assert!((second.lag_seconds - 0.02).abs() < 1e-9);
         let next = recorder.on_second(2_100 * MILLI).clone();
         assert_eq!((next.done_count, next.max_seconds.to_bits()), (0, 0.0_f64.to_bits()));

@@ -18,6 +18,7 @@ use crate::{
     fault::Impact,
     figures::float,
     host::{FsyncProbe, Host},
+    limits::SWEEP_RATIO,
     record::{Percentiles, Second, Tally},
     system::System,
     verify::Verification,
@@ -114,6 +115,7 @@ pub(crate) struct Phase {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Requests {
     pub(crate) count: u64,
+    /// The successes within the measured time, divided by that time. `count` also has those that came later.
     pub(crate) per_second: f64,
     /// Reads that found nothing. They are part of `count`.
     pub(crate) missing: u64,
@@ -157,7 +159,7 @@ pub(crate) fn requests(tallies: &BTreeMap<Kind, Tally>, measured: Duration) -> B
     };
     let requests = |tally: &Tally| Requests {
         count: tally.done_count,
-        per_second: float(tally.done_count) / measured.as_secs_f64().max(1e-9),
+        per_second: float(tally.timely_count) / measured.as_secs_f64().max(1e-9),
         missing: tally.missing_count,
         conflicts: tally.conflict_count,
         bytes: tally.bytes,
@@ -211,9 +213,17 @@ impl Report {
         self.distribution().into_iter().find(|(_, no_slower)| *no_slower >= share).map(|(seconds, _)| seconds)
     }
 
-    /// Returns the whole seconds after the warm-up.
+    /// Returns the whole seconds of the measured time.
     pub(crate) fn measured_seconds(&self) -> impl Iterator<Item = &Second> {
-        self.series.iter().filter(|second| second.is_whole() && !second.is_warmup)
+        let is_within = |second: &Second| {
+            self.phase_seconds("run").is_none_or(|length| self.since_warmup(second.began_seconds()) < length)
+        };
+        self.series.iter().filter(move |second| second.is_whole() && !second.is_warmup && is_within(second))
+    }
+
+    /// Returns false if an open loop has stayed below its rate by more than noise.
+    pub(crate) fn has_reached_rate(&self) -> bool {
+        self.meta.rate.is_none_or(|rate| self.per_second() * SWEEP_RATIO >= rate)
     }
 
     pub(crate) fn phase_seconds(&self, name: &str) -> Option<f64> {
@@ -231,7 +241,7 @@ impl Report {
     /// Returns the report of puts in a closed loop. Each second has a number of successes, all with one latency in milliseconds.
     pub(crate) fn of_seconds(seconds: &[(u32, u64)]) -> Report {
         use crate::record::{Ended, Fate, Recorder};
-        let mut recorder = Recorder::new(Duration::ZERO);
+        let mut recorder = Recorder::new(Duration::ZERO, None);
         for (at, (count, millis)) in (1..).zip(seconds) {
             let ended = Duration::from_secs(at) + Duration::from_millis(*millis);
             for _ in 0..*count {

@@ -23,6 +23,9 @@ pub(crate) struct Verdict {
     pub(crate) was_interrupted: bool,
     /// Requests that were due and not sent.
     pub(crate) unsent: u64,
+    /// The growth of the requests that were due and had not ended.
+    #[serde(default)]
+    pub(crate) backlog: u64,
     /// The share of failed and undetermined requests among all that ended.
     pub(crate) error_ratio: f64,
     pub(crate) error_ratio_max: f64,
@@ -61,6 +64,9 @@ pub(crate) struct Finding {
 #[derive(Default)]
 pub(crate) struct Facts {
     pub(crate) unsent_count: u64,
+    pub(crate) backlog_growth: u64,
+    /// The way in which the leaders of `--regions` were not spread.
+    pub(crate) imbalance: Option<String>,
     pub(crate) was_interrupted: bool,
     pub(crate) lag_p99: Duration,
     pub(crate) first_error: Option<String>,
@@ -77,10 +83,14 @@ pub(crate) fn judge(report: &Report, facts: &Facts) -> Verdict {
     let is_history_full = report.verification.as_ref().is_some_and(|it| it.is_history_full);
     let mut verdict = Verdict {
         is_client_limited: report.client.cores >= CLIENT_CORES_MAX,
-        is_rate_kept: facts.unsent_count == 0 && facts.lag_p99 <= LAG_MAX,
+        is_rate_kept: facts.unsent_count == 0
+            && facts.lag_p99 <= LAG_MAX
+            && facts.backlog_growth == 0
+            && report.has_reached_rate(),
         is_sustainable: report.costs.debt_growth().map(|bytes| bytes == 0.0),
         was_interrupted: facts.was_interrupted && !is_history_full,
         unsent: facts.unsent_count,
+        backlog: facts.backlog_growth,
         error_ratio,
         error_ratio_max: facts.error_ratio_max,
         is_within_errors: done_count > 0.0 && error_ratio <= facts.error_ratio_max,
@@ -280,6 +290,22 @@ impl Verdict {
             );
             self.find(Status::Warning, "unsent", text);
         }
+        if self.backlog > 0 {
+            self.find(
+                Status::Warning,
+                "backlog",
+                format!("the rate was not kept: the backlog grew by {}", counted(self.backlog, "request")),
+            );
+        } else if !report.has_reached_rate() {
+            self.find(
+                Status::Warning,
+                "rate_missed",
+                format!("the rate was not kept: {:.0} requests a second succeeded", report.per_second()),
+            );
+        }
+        if let Some(text) = &facts.imbalance {
+            self.find(Status::Warning, "not_spread", text.clone());
+        }
         if self.was_interrupted {
             self.find(Status::Warning, "interrupted", "interrupted".to_owned());
         }
@@ -328,7 +354,9 @@ mod tests {
     #[test]
     fn the_worst_finding_gives_the_status() {
         type Change = fn(&mut Report, &mut Facts);
-        let cases: [(Change, Status, &[&str]); 7] = [
+        let cases: [(Change, Status, &[&str]); 9] = [
+            (|_, facts| facts.backlog_growth = 30, Status::Warning, &["backlog"]),
+            (|report, _| report.meta.rate = Some(125.0), Status::Warning, &["rate_missed"]),
             (|_, _| {}, Status::Ok, &[]),
             (
                 |report, _| report.series[3].longest_gap = Some(Gap { at_seconds: 1.0, seconds: 3.0 }),

@@ -54,6 +54,11 @@ pub(crate) async fn measure(
     let Prepared { cluster, target, auditor, .. } = &prepared;
     let processes = || cluster.spawned.iter().flat_map(|spawned| spawned.processes());
     let exits = processes().filter_map(Process::find_exit).collect();
+    // The leaders are judged after the load, because balancing may have moved them. Faults move them on purpose.
+    let imbalance = match cluster.driver.client().filter(|_| plan.has_split && plan.faults.is_empty()) {
+        Some(client) => regions::find_imbalance(client, cluster, &plan.workload).await,
+        None => None,
+    };
     if plan.is_verified {
         let started = Instant::now();
         let verify = async {
@@ -69,6 +74,8 @@ pub(crate) async fn measure(
     }
     let facts = Facts {
         unsent_count: outcome.unsent_count,
+        backlog_growth: outcome.backlog_growth,
+        imbalance,
         was_interrupted: outcome.was_interrupted,
         lag_p99: outcome.recorder.lag.quantile_of_few(0.99),
         first_error: outcome.recorder.first_error,
@@ -147,7 +154,7 @@ async fn drive(plan: &Plan, prepared: &Prepared, interrupts: &mut Interrupts) ->
         tokio::join!(loading, injector.run(&plan.steps, load.warmup));
 
     let recorder = &outcome.recorder;
-    let (request_count, user_bytes) = recorder.done_and_written();
+    let (request_count, user_bytes) = recorder.done_and_written;
     let (servers, costs) = meter.finish(request_count, user_bytes);
     let event =
         |(at, text): (Moment, String)| Event { at_seconds: float(at.0.saturating_sub(date.0)) / 1e3, text };

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use client::{Client, KeyRange};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 use types::{PeerIdentity, Region, StoreId};
 
 use crate::{
     cluster::Cluster,
-    limits::{CLUSTER_WAIT_MAX, SPREAD_WAIT_MAX},
+    limits::{CLUSTER_WAIT_MAX, SCATTER_PAUSE, SCATTER_WAIT_MIN, SCATTER_WAIT_PER_REGION, SPREAD_WAIT_MAX},
     report::Phase,
     system::System,
     wait::poll_for,
@@ -23,9 +23,11 @@ const SHARE_PERCENT_MIN: usize = 80;
 /// The number of leaders by which a store of TiKV may stay short of its share. PD does not balance more finely unless it is told to.
 const TIKV_SLACK: usize = 7;
 
+/// A region, with its leader if placement knows it.
+type Led = (Region, Option<PeerIdentity>);
+
 /// Splits the keyspace as the workload wants it, and waits until every store leads its share.
 pub(super) async fn divide(client: &Client, cluster: &Cluster, workload: &Workload) -> Result<[Phase; 2]> {
-    let slack = if cluster.system == System::Tikv && cluster.spawned.is_none() { TIKV_SLACK } else { 0 };
     let started = Instant::now();
     // PD counts a key at which a region begins already as unfinished.
     let (mut keys, present) = (workload.boundaries(), boundaries(client, workload).await?);
@@ -39,15 +41,55 @@ pub(super) async fn divide(client: &Client, cluster: &Cluster, workload: &Worklo
         );
     }
     let divided = started.elapsed();
-    let wanted = usize::try_from(workload.region_count).unwrap_or(usize::MAX);
-    let is_spread = async || {
-        check_spread(&all_regions(client, KeyRange::ALL).await?, wanted, cluster.stores.len(), slack)
-            .map_err(|reason| anyhow!(reason))
+    let check = |regions: &[Led], wanted: u64| {
+        let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
+        check_spread(regions, wanted, cluster.stores.len(), slack(cluster)).map_err(|reason| anyhow!(reason))
     };
-    poll_for(SPREAD_WAIT_MAX, is_spread)
-        .await
-        .context("wait until every store leads its share of the regions")?;
+    if cluster.spawned.is_some() {
+        let is_spread = async || check(&all_regions(client, KeyRange::ALL).await?, workload.region_count);
+        poll_for(SPREAD_WAIT_MAX, is_spread)
+            .await
+            .context("wait until every store leads its share of the regions")?;
+    }
+    // Balancing spreads all regions of the cluster, and not a part of them. If this fails too, the verdict says so.
+    let time =
+        SCATTER_WAIT_MIN + SCATTER_WAIT_PER_REGION * u32::try_from(workload.region_count).unwrap_or(u32::MAX);
+    let scatter = async {
+        loop {
+            let regions = active_regions(client, workload).await.unwrap_or_default();
+            if check(&regions, workload.active_count).is_ok() {
+                break;
+            }
+            cluster.scatter(&Vec::from_iter(regions.iter().map(|(region, _)| region.id.0))).await;
+            sleep(SCATTER_PAUSE).await;
+        }
+    };
+    drop(timeout(time.min(SPREAD_WAIT_MAX), Box::pin(scatter)).await);
     Ok([Phase::new("split", divided), Phase::new("spread", started.elapsed() - divided)])
+}
+
+/// Returns the way in which the leaders of the workload's regions are not spread, if placement answers.
+pub(super) async fn find_imbalance(
+    client: &Client,
+    cluster: &Cluster,
+    workload: &Workload,
+) -> Option<String> {
+    let mut regions = active_regions(client, workload).await.ok()?;
+    // A region that is splitting or moving has no leader for a moment.
+    regions.retain(|(_, leader)| leader.is_some());
+    check_spread(&regions, 0, cluster.stores.len(), slack(cluster)).err()
+}
+
+/// Returns the regions that get requests.
+async fn active_regions(client: &Client, workload: &Workload) -> client::Result<Vec<Led>> {
+    let mut regions = all_regions(client, workload.range()).await?;
+    let keys = workload.active_keys();
+    regions.retain(|(Region { range, .. }, _)| {
+        keys.get(keys.partition_point(|key| *key < range.start_key))
+            .is_some_and(|key| range.contains_key(key))
+            || workload.active_count == workload.region_count
+    });
+    Ok(regions)
 }
 
 /// Returns the keys at which the regions of the workload begin, without the first region's.
@@ -57,11 +99,8 @@ pub(super) async fn boundaries(client: &Client, workload: &Workload) -> Result<V
     Ok(regions.into_iter().skip(1).map(|(region, _)| region.range.start_key).collect())
 }
 
-async fn all_regions(
-    client: &Client,
-    mut range: KeyRange,
-) -> client::Result<Vec<(Region, Option<PeerIdentity>)>> {
-    let mut regions: Vec<(Region, Option<PeerIdentity>)> = Vec::new();
+async fn all_regions(client: &Client, mut range: KeyRange) -> client::Result<Vec<Led>> {
+    let mut regions: Vec<Led> = Vec::new();
     loop {
         let page = client.regions(range.clone()).await?;
         let end_key = page.last().map(|(region, _)| region.range.end_key.clone()).unwrap_or_default();
@@ -73,10 +112,14 @@ async fn all_regions(
     }
 }
 
+fn slack(cluster: &Cluster) -> usize {
+    if cluster.system == System::Tikv && cluster.spawned.is_none() { TIKV_SLACK } else { 0 }
+}
+
 /// Returns an error that names what is missing, unless all wanted regions exist, each has a leader, and each store
 /// leads its share but for `slack` regions.
 fn check_spread(
-    regions: &[(Region, Option<PeerIdentity>)],
+    regions: &[Led],
     wanted: usize,
     store_count: usize,
     slack: usize,
@@ -109,7 +152,7 @@ mod tests {
 
     use super::*;
 
-    fn led_by(stores: &[u64]) -> Vec<(Region, Option<PeerIdentity>)> {
+    fn led_by(stores: &[u64]) -> Vec<Led> {
         let region = |(id, store): (u64, &u64)| {
             let peer = PeerIdentity { id: PeerId(id), store_id: StoreId(*store), role: PeerRole::Voter };
             let region =

@@ -101,7 +101,10 @@ impl Spawned {
         let running: Vec<_> =
             self.stores.iter().filter(|store| store.is_running()).map(Process::address).collect();
         let mut command = command(line)?;
-        command.args(["--addr", &running.join(",")]).env_remove(ctl::CERTS_VARIABLE);
+        command
+            .args(["--addr", &running.join(",")])
+            .env_remove(ctl::CERTS_VARIABLE)
+            .env_remove(ctl::CLUSTER_ID_VARIABLE);
         run(command.envs(self.certs.iter().map(|certs| (ctl::CERTS_VARIABLE, certs)))).await
     }
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     figures::median,
-    limits::{SWEEP_POINTS_MAX, SWEEP_RATIO},
+    limits::SWEEP_POINTS_MAX,
     report::{Report, Status},
 };
 
@@ -172,8 +172,10 @@ impl Point {
         let status = runs.iter().map(|run| run.verdict.status()).max().unwrap_or(Status::Failed);
         let p99_seconds = spread(|run| run.quantile(0.99));
         let keeps_up = |run: &Report| {
-            let is_reached = run.meta.rate.is_none_or(|rate| run.per_second() * SWEEP_RATIO >= rate);
-            is_reached && run.verdict.unsent == 0 && run.verdict.is_sustainable != Some(false)
+            run.has_reached_rate()
+                && run.verdict.backlog == 0
+                && run.verdict.unsent == 0
+                && run.verdict.is_sustainable != Some(false)
         };
         let is_sound = status < Status::Failed && runs.iter().all(keeps_up);
         Point {

@@ -126,6 +126,17 @@ impl Workload {
         (1..self.region_count).map(|part| self.spell(self.place_of_part(part))).collect()
     }
 
+    /// Returns the first key of each part that gets requests.
+    pub(crate) fn active_keys(&self) -> Vec<Bytes> {
+        (0..self.active_count)
+            .map(|turn| self.spell(self.place_of_part(self.active_part(turn.into()))))
+            .collect()
+    }
+
+    fn active_part(&self, turn: u128) -> u64 {
+        u64::try_from(turn * u128::from(self.region_count) / u128::from(self.active_count)).unwrap_or(0)
+    }
+
     /// Returns the number of places for keys, from the first key to the last.
     fn places(&self) -> u64 {
         match self.key_order {
@@ -153,7 +164,7 @@ impl Workload {
         let (place, active) = (u128::from(place), u128::from(self.active_count));
         let turn = place * active / places;
         let into_turn = place - (turn * places).div_ceil(active);
-        let part = u64::try_from(turn * u128::from(self.region_count) / active).unwrap_or(0);
+        let part = self.active_part(turn);
         let squeezed = into_turn * active / u128::from(self.region_count);
         let first = self.place_of_part(part);
         // Rounding must not lead out of the part.

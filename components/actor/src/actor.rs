@@ -85,7 +85,9 @@ impl<W: Worker> Runnable for Actor<W> {
 
     fn run(&mut self, now: Now) {
         let mail_count = self.batch.len();
+        self.mailbox.begin_round();
         self.worker.round(now, &mut self.batch);
+        self.mailbox.end_round();
         debug_assert!(self.batch.is_empty(), "a round handles all of its mail");
         self.batch.clear();
         // At the next round the mailbox takes this buffer in exchange for its own, so this line sees both of them.

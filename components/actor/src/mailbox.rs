@@ -1,6 +1,9 @@
 //! Mailboxes with many senders and one receiving worker.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering},
+};
 
 use parking_lot::Mutex;
 
@@ -30,13 +33,16 @@ pub struct Mailbox<M> {
     actor: ActorId,
     scheduler: Arc<dyn Scheduler>,
     mail: Mutex<Vec<M>>,
+    is_in_round: AtomicBool,
+    round_count: AtomicU64,
 }
 
 impl<M> Mailbox<M> {
     /// Returns an empty mailbox of `actor`.
     #[must_use]
     pub fn new(actor: ActorId, scheduler: Arc<dyn Scheduler>) -> Arc<Mailbox<M>> {
-        Arc::new(Mailbox { actor, scheduler, mail: Mutex::new(Vec::new()) })
+        let (is_in_round, round_count) = Default::default();
+        Arc::new(Mailbox { actor, scheduler, mail: Mutex::new(Vec::new()), is_in_round, round_count })
     }
 
     pub fn send(&self, mail: M) {
@@ -81,6 +87,22 @@ impl<M> Mailbox<M> {
         !self.mail.lock().is_empty()
     }
 
+    /// Returns the number of the actor's rounds so far, or `None` if it has no work. It stays the same while the actor hangs.
+    #[must_use]
+    pub fn progress(&self) -> Option<u64> {
+        let has_work = self.is_in_round.load(Ordering::Relaxed) || self.has_mail();
+        has_work.then(|| self.round_count.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn begin_round(&self) {
+        self.is_in_round.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn end_round(&self) {
+        self.round_count.fetch_add(1, Ordering::Relaxed);
+        self.is_in_round.store(false, Ordering::Relaxed);
+    }
+
     /// Moves at most `count_max` pieces of mail into `batch`, oldest first. `batch` must be empty.
     pub fn take(&self, batch: &mut Vec<M>, count_max: usize) {
         debug_assert!(batch.is_empty());
@@ -90,6 +112,7 @@ impl<M> Mailbox<M> {
             // released.
             return;
         }
+        self.begin_round();
         if queue.len() <= count_max {
             std::mem::swap(&mut *queue, batch);
         } else {

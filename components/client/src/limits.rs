@@ -24,12 +24,12 @@ pub const BACKOFFS_MAX: u32 = 10;
 pub const BACKOFF_MIN: Duration = Duration::from_millis(2);
 /// The longest delay. The ten delays take 1.5 s in all.
 pub const BACKOFF_MAX: Duration = Duration::from_millis(500);
-/// The longest wait for the answer to a call.
+/// The longest wait for the answer to a call, from the last answer to a call before it.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The factor by which the wait for a checksum is longer. The store reads a whole region for it, behind the other regions of
 /// the same request, and a retry would begin that work again.
 pub const CHECKSUM_TIMEOUT_FACTOR: u32 = 10;
-/// The time after which a request is not retried any more.
+/// The time after which a request ends, wherever it waits.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The released name of [`REQUEST_TIMEOUT`].
 pub const OPERATION_TIMEOUT: Duration = REQUEST_TIMEOUT;
@@ -42,6 +42,28 @@ pub const REPLICA_TIMEOUT: Duration = Duration::from_millis(500);
 pub const REPLICA_PENALTY: Duration = Duration::from_secs(1);
 /// One of this many reads from the nearest peer goes to each peer in turn, to measure its store anew.
 pub const REPLICA_TRIAL_INTERVAL: usize = 64;
+
+/// The bytes that a call counts in a window beside its keys and values. They stand for its answer, whose size is not known.
+pub(crate) const CALL_OVERHEAD_BYTES: u64 = 4 << 10;
+
+/// The bytes of an incomplete answer that show progress: more than the pings and window updates of a store that answers nothing.
+pub(crate) const ANSWER_PROGRESS_BYTES: u64 = 16 << 10;
+
+/// The most times that a read of many pairs counts those bytes.
+pub(crate) const ANSWERS_COUNTED_MAX: u64 = 16;
+
+/// The wait in a queue from which on transactions expect more of it. A new connection takes less.
+pub(crate) const BACKLOG_AFTER: Duration = Duration::from_millis(250);
+
+/// The window of a new connection. It fills no link of 1 Mbit/s beyond the deadline.
+pub(crate) const WINDOW_FIRST_BYTES: u64 = 1 << 20;
+
+/// The least number of messages that fill a window. A store answers only whole ones, so a large one on a thin link looks like
+/// silence.
+pub(crate) const WINDOW_MESSAGES_MIN: u64 = 8;
+
+/// The factor by which a window may exceed what a connection has been seen to carry.
+pub(crate) const WINDOW_GROWTH: u64 = 4;
 
 /// The most calls in one message of a store's stream.
 pub const MESSAGE_CALLS_MAX: usize = 512;
@@ -89,3 +111,6 @@ pub const RESOLVED_TXNS_MAX: usize = 16;
 
 /// The transactions that one request of many keys has under way.
 pub const PLAIN_TXNS_MAX: usize = 8;
+
+/// The most keys that name another one as their primary, on the way to the one that decides. Only a faulty client has any.
+pub(crate) const PRIMARY_HOPS_MAX: usize = 8;

@@ -37,6 +37,11 @@ impl Loader {
         Ok(Loader(Client { driver: Arc::new(driver), session: None }))
     }
 
+    #[must_use]
+    pub fn cluster_id(&self) -> types::ClusterId {
+        self.0.cluster_id()
+    }
+
     /// Returns the write that sets these raw pairs. If a key repeats, its last pair wins.
     #[must_use]
     pub fn put(&self, pairs: Vec<Pair>) -> Write {
@@ -59,6 +64,11 @@ impl Loader {
     /// Removes the versions and locks of a range, whatever transactions are under way.
     pub async fn destroy(&self, range: KeyRange) -> Result<()> {
         Ok(txn::destroy(&self.0, range).await?)
+    }
+
+    /// Ends the locks of a transaction in a range, and returns their number. Unless it is committed, it is rolled back.
+    pub async fn end_transaction(&self, range: KeyRange, start_ts: Timestamp) -> Result<usize> {
+        Ok(txn::end_transaction(&self.0, range, start_ts).await?)
     }
 
     /// Returns a new timestamp.

@@ -61,6 +61,7 @@ impl Client {
 
     async fn commit_batch(&self, batch: Vec<Change>, options: TxnOptions) -> TxnResult<()> {
         let body = async move |txn: &mut Transaction| {
+            txn.is_one_call = true;
             batch.iter().cloned().for_each(|(key, value)| txn.set(key, value));
             Ok(())
         };

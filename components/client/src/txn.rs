@@ -96,6 +96,10 @@ impl Cluster for Client {
         self.driver.key_mode() == KeyMode::Keyspaces
     }
 
+    fn queue_time_max(&self) -> Duration {
+        if self.driver.has_backlog() { self.driver.retry_policy().queue_time_max() } else { Duration::ZERO }
+    }
+
     fn now(&self) -> Instant {
         self.driver.now()
     }

@@ -318,3 +318,20 @@ async fn the_last_value_of_a_repeated_key_wins() {
     client.batch_put(pairs).await.expect("the fake cluster answers");
     assert_eq!(cluster.state().pairs[&b"k"[..]].len(), "last".len());
 }
+
+#[tokio::test]
+async fn requests_that_wait_for_placement_end_at_their_deadline() {
+    let cluster = Cluster::start(3, &[""]).await;
+    let client = connect(&cluster, RetryPolicy::default()).await;
+    cluster.state().is_placement_silent = true;
+    tokio::time::pause();
+    let started = tokio::time::Instant::now();
+    let requests =
+        (0..64).map(
+            async |at| if at % 2 == 0 { client.put("k", "1").await } else { client.get("k").await.map(drop) },
+        );
+    for result in futures::future::join_all(requests).await {
+        assert!(matches!(result, Err(Error::TimedOutBeforeSending(Cause::Placement(_)))), "{result:?}");
+    }
+    assert_eq!(started.elapsed().as_secs(), 20);
+}

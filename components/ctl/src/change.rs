@@ -40,7 +40,9 @@ impl Changing {
             print_dry_run(consequences);
             return Ok(false);
         }
-        ask_consent(consequences, self.yes).map(|()| true)
+        let cluster =
+            self.endpoints.cluster.id().map(|id| format!("\nThe cluster is {id}.")).unwrap_or_default();
+        ask_consent(&format!("{consequences}{cluster}"), self.yes).map(|()| true)
     }
 
     /// Returns false if the command will only show its consequences.

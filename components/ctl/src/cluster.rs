@@ -162,24 +162,40 @@ impl Context {
         range: KeyRange,
         store_id: Option<u64>,
     ) -> Result<Vec<Found>> {
+        let filter = ListRegionsRequest {
+            store_id: store_id.unwrap_or_default(),
+            has_problems: true,
+            has_load: true,
+            has_only_own: status.has_only_own_regions,
+            ..ListRegionsRequest::default()
+        };
+        self.filtered_regions(range, filter).await
+    }
+
+    /// Returns all pages of the answer to a request for the regions of a range.
+    pub(crate) async fn filtered_regions(
+        &self,
+        range: KeyRange,
+        filter: ListRegionsRequest,
+    ) -> Result<Vec<Found>> {
         let mut regions = Vec::new();
         let mut next_key = Some(range.start_key);
         while let Some(start_key) = next_key {
             let range = proto::vocabulary::KeyRange { start_key, end_key: range.end_key.clone() };
-            let request = ListRegionsRequest {
-                range: Some(range),
-                store_id: store_id.unwrap_or_default(),
-                has_problems: true,
-                has_load: true,
-                has_only_own: status.has_only_own_regions,
-                ..ListRegionsRequest::default()
-            };
+            let request = ListRegionsRequest { range: Some(range), ..filter.clone() };
             let question = async |mut admin: Admin| admin.list_regions(request.clone()).await;
             let page = self.ask("ask for the regions", question).await?;
             next_key = page.next_key.clone();
             regions.extend(found_in(page));
         }
         Ok(regions)
+    }
+
+    /// Returns the region that holds a key.
+    pub(crate) async fn region_at(&self, key: &[u8]) -> Result<Found> {
+        // The first key behind this one has a zero byte more.
+        let found = self.regions(KeyRange::new(key.to_vec(), [key, &[0]].concat()), None).await?.pop();
+        found.ok_or_else(|| Failure::new(Code::NotFound, "no region holds the key"))
     }
 
     /// Returns one region, the placement group too.

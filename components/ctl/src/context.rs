@@ -1,16 +1,19 @@
 //! The way of a question to a store.
 
-use std::{error::Error, path::PathBuf, time::Duration};
+use std::{error::Error, path::PathBuf, sync::Arc, time::Duration};
 
 use client::{Client, Credentials, KeyMode, Loader, Options};
 use proto::{
     admin::{admin_client::AdminClient, inspect_client::InspectClient},
     pdpb::{GetMembersRequest, pd_client::PdClient},
 };
-use tokio::time::timeout;
-use tonic::{Response, Status, transport::Channel};
+use tokio::{
+    sync::OnceCell,
+    time::{Instant, sleep, timeout},
+};
+use tonic::{Response, Status, service::interceptor::InterceptedService, transport};
 
-use crate::{Code, Failure, Result, request::patiently};
+use crate::{Code, Failure, Result, identity::MeantCluster, request::patiently};
 
 /// The environment variable that names the stores to ask.
 pub const ENDPOINTS_VARIABLE: &str = "SHEAF_CLUSTER";
@@ -18,8 +21,15 @@ pub const ENDPOINTS_VARIABLE: &str = "SHEAF_CLUSTER";
 /// The environment variable that names the certificates with which a command connects.
 pub const CERTS_VARIABLE: &str = "SHEAF_CERTS";
 
+/// The environment variable that names the id of the cluster that a command means.
+pub const CLUSTER_ID_VARIABLE: &str = "SHEAF_CLUSTER_ID";
+
 /// The time for which one store may take to answer: `init` may be passed on, and wait for a store that is being opened.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The time from its start in which a command waits for a store that is opening its data, and the pause between its questions.
+const OPENING_WAIT: Duration = Duration::from_secs(10);
+const OPENING_PAUSE: Duration = Duration::from_millis(100);
 
 /// The exit codes of refusals; the code of any other one is [`Code::Failed`].
 const CODES: [(tonic::Code, Code); 7] = [
@@ -31,6 +41,9 @@ const CODES: [(tonic::Code, Code); 7] = [
     (tonic::Code::NotFound, Code::NotFound),
     (tonic::Code::Unavailable, Code::Unavailable),
 ];
+
+/// A connection whose questions name their cluster.
+pub(crate) type Channel = InterceptedService<transport::Channel, MeantCluster>;
 
 /// The operators' service of a store.
 pub(crate) type Admin = AdminClient<Channel>;
@@ -57,23 +70,48 @@ pub struct Endpoints {
     /// Allow plaintext beyond the loopback interface.
     #[arg(long, help_heading = "Cluster")]
     insecure: bool,
+    /// Refuse unless the cluster has this id.
+    #[arg(long, value_name = "ID", env = CLUSTER_ID_VARIABLE, help_heading = "Cluster")]
+    pub(crate) expect_cluster: Option<u64>,
+    /// Shared by all contexts of the command.
+    #[arg(skip)]
+    pub(crate) cluster: MeantCluster,
 }
 
 /// Connections to the stores that a command may ask.
 #[derive(Clone)]
 pub struct Context {
-    stores: Vec<(String, Channel)>,
+    stores: Vec<(String, transport::Channel)>,
     credentials: Credentials,
+    cluster: MeantCluster,
+    /// Empty until the stores that the operator has named are compared. Other lists come from the cluster itself.
+    comparison: Option<Arc<OnceCell<()>>>,
+    /// The end of the wait for a store that is opening its data.
+    waits_until: Instant,
 }
 
 impl Endpoints {
     /// Prepares connections; each is opened with its first question. It must be called on a runtime.
     pub fn context(&self) -> Result<Context> {
         let credentials = Credentials::load(self.certs.as_deref(), self.insecure);
-        Context::new(
+        let context = Context::new(
             &parse_addresses(&self.addr.join(","))?,
             &credentials.map_err(|flaw| Failure::new(Code::Usage, "read the certificates").because(&flaw))?,
-        )
+        )?;
+        self.expect_cluster.map_or(Ok(()), |id| self.cluster.check(id))?;
+        let comparison = (context.stores.len() > 1 || self.expect_cluster.is_some()).then(Arc::default);
+        Ok(Context {
+            waits_until: Instant::now() + OPENING_WAIT,
+            cluster: self.cluster.clone(),
+            comparison,
+            ..context
+        })
+    }
+
+    /// Returns the way to one store of any cluster, unless the operator has named one.
+    pub(crate) fn context_at(&self, address: &str) -> Result<Context> {
+        let (addr, certs, cluster) = (vec![address.to_owned()], self.certs.clone(), MeantCluster::default());
+        Endpoints { addr, certs, cluster, ..*self }.context()
     }
 }
 
@@ -90,6 +128,9 @@ impl Context {
         Ok(Context {
             stores: addresses.iter().map(connect).collect::<Result<_>>()?,
             credentials: credentials.clone(),
+            cluster: MeantCluster::default(),
+            comparison: None,
+            waits_until: Instant::now(),
         })
     }
 
@@ -99,7 +140,10 @@ impl Context {
 
     /// Returns the way to one store, for a request that stores do not forward.
     pub(crate) fn at(&self, address: &str) -> Result<Context> {
-        Context::new(&[address.to_owned()], &self.credentials)
+        Ok(Context {
+            cluster: self.cluster.clone(),
+            ..Context::new(&[address.to_owned()], &self.credentials)?
+        })
     }
 
     /// Adds the stores of `other` behind these.
@@ -114,7 +158,10 @@ impl Context {
         // The client's error would not tell a refusal from a store that is down.
         let question = async |channel| PdClient::new(channel).get_members(GetMembersRequest::default()).await;
         self.call(ANSWER_TIMEOUT, "use the keys", question).await?;
-        Client::connect_with(&self.addresses(), self.client_options()).await.map_err(unreachable)
+        let client =
+            Client::connect_with(&self.addresses(), self.client_options()).await.map_err(unreachable)?;
+        self.cluster.check(client.cluster_id().0)?;
+        Ok(client)
     }
 
     /// Returns a writer of keys in their stored form.
@@ -122,7 +169,9 @@ impl Context {
         // A client waits a second for its first answer, which a new connection over a slow link may exceed.
         let connect =
             async || Loader::connect_as(&self.addresses(), self.client_options(), key_mode, owner).await;
-        Box::pin(patiently("connect to the stores", connect)).await
+        let loader = Box::pin(patiently("connect to the stores", connect)).await?;
+        self.cluster.check(loader.cluster_id().0)?;
+        Ok(loader)
     }
 
     fn client_options(&self) -> Options {
@@ -171,22 +220,37 @@ impl Context {
         action: &str,
         question: impl AsyncFn(Channel) -> std::result::Result<Response<T>, Status>,
     ) -> Result<T> {
-        let mut last = Failure::new(Code::Usage, "no store is named").hint("name one with --addr");
-        for (address, channel) in &self.stores {
-            let failure = match timeout(answer_timeout, question(channel.clone())).await {
-                Ok(Ok(answer)) => return Ok(answer.into_inner()),
-                Ok(Err(status)) => failure_of(action, address, &status),
-                Err(_) => Failure::new(
-                    Code::Unreachable,
-                    format!("the store at {address} took the question and did not answer"),
-                ),
-            };
-            if !failure.may_pass() {
-                return Err(failure);
-            }
-            last = failure;
+        if let Some(comparison) = &self.comparison {
+            Box::pin(comparison.get_or_try_init(|| self.cluster.compare(&self.stores))).await?;
         }
-        Err(last)
+        let mut last = Failure::new(Code::Usage, "no store is named").hint("name one with --addr");
+        loop {
+            let mut is_opening = false;
+            for (address, channel) in &self.stores {
+                let channel = InterceptedService::new(channel.clone(), self.cluster.clone());
+                let failure = match timeout(answer_timeout, question(channel)).await {
+                    Ok(Ok(answer)) => {
+                        return self.cluster.note(answer.metadata()).map(|()| answer.into_inner());
+                    }
+                    Ok(Err(status)) => {
+                        is_opening |= status.metadata().contains_key(proto::OPENING);
+                        failure_of(action, address, &status)
+                    }
+                    Err(_) => Failure::new(
+                        Code::Unreachable,
+                        format!("the store at {address} took the question and did not answer"),
+                    ),
+                };
+                if !failure.may_pass() {
+                    return Err(failure);
+                }
+                last = failure;
+            }
+            if !is_opening || Instant::now() >= self.waits_until {
+                return Err(last);
+            }
+            sleep(OPENING_PAUSE).await;
+        }
     }
 }
 

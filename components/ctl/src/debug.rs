@@ -45,7 +45,7 @@ pub(crate) async fn run(Verb::Bundle { out, since, changing }: Verb) -> Result<C
     let mut regions =
         show::lines(&context.known_regions(&status, KeyRange::ALL, None).await?, &status, KeyFormat::Hex);
     // The bounds of regions are keys of clients.
-    regions.iter_mut().for_each(|region| (region.start_key, region.end_key) = Default::default());
+    regions.iter_mut().for_each(show::Line::remove_keys);
     let mut stores = overview::vitals(&status);
     for (store, vitals) in stores.iter_mut().zip(&status.vitals) {
         (store["configuration"], store["metrics"]) = (json!(vitals.configuration), json!(vitals.metrics));

@@ -114,7 +114,8 @@ fn request(since: Duration) -> ListEventsRequest {
 
 /// Returns each event once, although several stores have seen it.
 pub(crate) fn story(events: Vec<Event>) -> Vec<Line> {
-    let mut reported: BTreeMap<String, (u64, u64)> = BTreeMap::new();
+    // The last time at which each text was told, and the stores that have seen it since.
+    let mut reported: BTreeMap<String, (u64, BTreeSet<u64>)> = BTreeMap::new();
     let (mut lines, mut versions) = (Vec::new(), BTreeSet::new());
     for mut line in events.into_iter().map(Line::new) {
         if line.is_warning {
@@ -127,11 +128,11 @@ pub(crate) fn story(events: Vec<Event>) -> Vec<Line> {
             // A store that was down applies a split long after the others.
             Some(version) => versions.insert((line.text.clone(), version.clone())),
             None => reported
-                .get(&line.text)
-                .is_none_or(|(at, by)| *by == line.recorded_by || line.at.0 > at + ECHO_MILLIS),
+                .get_mut(&line.text)
+                .is_none_or(|(at, by)| !by.insert(line.recorded_by) || line.at.0 > *at + ECHO_MILLIS),
         };
         if is_new {
-            reported.insert(line.text.clone(), (line.at.0, line.recorded_by));
+            reported.insert(line.text.clone(), (line.at.0, [line.recorded_by].into()));
             lines.push(line);
         }
     }
@@ -139,10 +140,12 @@ pub(crate) fn story(events: Vec<Event>) -> Vec<Line> {
 }
 
 /// Returns one line for each run of events that differ only in their region. Balancing and failovers make hundreds of them.
+/// The events of one region keep their order, so its last line is its state.
 pub(crate) fn folded(lines: &[Line]) -> Vec<Line> {
     let mut runs: Vec<(&Line, BTreeSet<&str>)> = Vec::new();
     // The place of the last run of each kind, and the time of its last event.
     let mut last = BTreeMap::<String, (usize, u64)>::new();
+    let mut last_places = BTreeMap::<&str, usize>::new();
     for line in lines {
         let region = line.field("region");
         // The figures of a reason change with every move.
@@ -150,11 +153,13 @@ pub(crate) fn folded(lines: &[Line]) -> Vec<Line> {
         let kind = what.replacen(&format!("region {region}"), "region", 1)
             + &line.field("why").replace(char::is_numeric, "");
         let run = last.get(&kind).filter(|(_, at)| !region.is_empty() && line.at.0 <= at + RUN_GAP_MILLIS);
+        let run = run.filter(|(place, _)| last_places.get(region).is_none_or(|own| own < place));
         let place = run.map_or(runs.len(), |(place, _)| *place);
         if place == runs.len() {
             runs.push((line, BTreeSet::new()));
         }
         runs[place].1.insert(region);
+        last_places.insert(region, place);
         last.insert(kind, (place, line.at.0));
     }
     let fold = |(first, regions): (&Line, BTreeSet<&str>)| match regions.len() as u64 - 1 {
@@ -287,6 +292,23 @@ mod tests {
             texts,
             [first, "store 2 leads region 6", "store 1 leads region 8", "store 2 is back", "store 2 is back"]
         );
+    }
+
+    #[test]
+    fn a_region_that_goes_back_and_forth_shows_each_step() {
+        let leads = |(seen_by, store, region): (u64, u64, u64)| Event {
+            store_id: seen_by,
+            ..event(0, &format!("store {store} leads region {region}"), &[("region", &region.to_string())])
+        };
+        let told = |events: &[_]| {
+            Vec::from_iter(
+                folded(&story(events.iter().copied().map(leads).collect())).into_iter().map(|line| line.text),
+            )
+        };
+        let steps = ["store 1 leads region 5", "store 2 leads region 5", "store 1 leads region 5"];
+        assert_eq!(told(&[(1, 1, 5), (1, 2, 5), (1, 1, 5)]), steps);
+        assert_eq!(told(&[(1, 1, 5), (2, 1, 5), (1, 2, 5), (2, 1, 5), (1, 1, 5)]), steps);
+        assert_eq!(told(&[(1, 1, 6), (1, 2, 5), (1, 1, 5)])[1..], steps[1..]);
     }
 
     #[test]

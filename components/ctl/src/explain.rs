@@ -34,8 +34,8 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "broken-link",
-        meaning: "A store runs, but another store has had no message from it for seconds. Regions serve wherever a majority of their stores reach each other.",
-        remedy: "Check routes, firewalls and name servers from the sender to the receiver's address. For refused certificates: sheaf events --store ID",
+        meaning: "A store runs, but another store has had no message from it for seconds, or only heartbeats. Regions serve wherever a majority of their stores reach each other.",
+        remedy: "Check routes, the MTU, firewalls and name servers from the sender to the receiver's address. For refused certificates: sheaf events --store ID",
     },
     Entry {
         word: "clock-ahead",
@@ -111,6 +111,11 @@ const ENTRIES: &[Entry] = &[
         word: "large",
         meaning: "A region has more than twice the size at which regions are split. It is slow to move.",
         remedy: "Split it: sheaf region split ID. A region with one key cannot be split.",
+    },
+    Entry {
+        word: "lock",
+        meaning: "A transaction is over a minute old, and has locks. Its client hangs, or has died with locks that live long. Writers and backups may wait for them.",
+        remedy: "To see the keys: sheaf lock list --older-than 1min. To end them: sheaf lock end TRANSACTION",
     },
     Entry {
         word: "no-leader",
@@ -194,6 +199,11 @@ const ENTRIES: &[Entry] = &[
         remedy: "Add memory or stores, or use faster disks. If the disk takes more reads at once, raise disk_readers.",
     },
     Entry {
+        word: "slow-link",
+        meaning: "Entries wait for over a second on their way from one store to another. Writes wait as long if they need that store.",
+        remedy: "Compare the link's bandwidth with the bytes that the store sends: sheaf_transport_sent_bytes_total",
+    },
+    Entry {
         word: "slow-store",
         meaning: "One store waits for its disk or its processor, and the others do not. The regions that it leads are slow.",
         remedy: "A store with a very slow disk hands over by itself. Else let others lead while you look at the machine: sheaf store drain ID --leaders-only",
@@ -210,7 +220,7 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "unfit",
-        meaning: "The store should lead nothing now: its disk is full, slow, stuck or damaged, its clock is off, it is stopping, or its leaders are drained.",
+        meaning: "The store should lead nothing now: its disk is full, slow, stuck or damaged, its links are stuck or slow, it fails repeatedly, its clock is off, it is stopping, or its leaders are drained.",
         remedy: "Look for \"this store hands over the regions that it leads\" in its log, which names the reason.",
     },
     Entry {

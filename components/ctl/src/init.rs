@@ -7,7 +7,7 @@ use proto::{
 };
 
 use crate::{
-    Code, Context, Endpoints, Result, print_dry_run, print_line, units,
+    Code, Context, Endpoints, Failure, Result, print_dry_run, print_line, units,
     verdict::{Judgement, Verdict, copies_wanted, stores_that_may_fail},
     wait::{Progress, WaitFlags, Waited},
 };
@@ -50,6 +50,12 @@ impl Keys {
 
 pub(crate) async fn run(args: Args) -> Result<Code> {
     let context = args.endpoints.context()?;
+    if let Some(id) = args.endpoints.expect_cluster
+        && !ask(&context, args.keys, true).await?.was_initialized
+    {
+        let failure = Failure::new(Code::Refused, format!("these stores belong to no cluster, not to {id}"));
+        return Err(failure.hint("correct --addr, or leave out --expect-cluster to found a new one"));
+    }
     if args.dry_run {
         print_dry_run(&consequences(&ask(&context, args.keys, true).await?, args.keys));
         return Ok(Code::Done);

@@ -28,9 +28,11 @@ mod explain;
 mod failure;
 mod generate;
 mod history;
+mod identity;
 mod init;
 mod key;
 mod key_format;
+mod keyspace;
 mod lines;
 mod links;
 mod lock;
@@ -62,9 +64,10 @@ pub use self::{
     change::{Changing, ask_consent, print_dry_run},
     check::finding_kinds,
     console::{Question, View},
-    context::{CERTS_VARIABLE, Context, ENDPOINTS_VARIABLE, Endpoints, parse_addresses},
+    context::{CERTS_VARIABLE, CLUSTER_ID_VARIABLE, Context, ENDPOINTS_VARIABLE, Endpoints, parse_addresses},
     failure::{Code, Failure, Result},
     generate::{Verb as Generate, generate},
+    identity::check_cluster,
     init::{Keys, init},
     key::{delete_prefix, restore_keys},
     moment::Moment,
@@ -103,7 +106,10 @@ pub enum Verb {
     /// Read, write, count, export and import the data of clients.
     #[command(subcommand)]
     Key(key::Verb),
-    /// List the locks of transactions, and the waits for them.
+    /// Create and list keyspaces, which keep applications apart.
+    #[command(subcommand)]
+    Keyspace(keyspace::Verb),
+    /// List and end the locks of transactions.
     #[command(subcommand)]
     Lock(lock::Verb),
     /// Take, verify, prune and restore backups.
@@ -144,6 +150,7 @@ impl Verb {
                 Verb::Op(verb) => op::run(verb).await,
                 Verb::Setting(verb) => setting::run(verb).await,
                 Verb::Key(verb) => key::run(verb).await,
+                Verb::Keyspace(verb) => keyspace::run(verb).await,
                 Verb::Lock(verb) => lock::run(verb).await,
                 Verb::Backup(verb) => backup::run(verb).await,
                 Verb::Cert(verb) => cert::run(verb).await,

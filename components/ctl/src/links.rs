@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 use client::KeyRange;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use proto::{
-    admin::{ClusterStatusResponse, ListRegionsRequest, RegionProblem, Vitals, VitalsRequest},
+    admin::{ClusterStatusResponse, LaneDelay, ListRegionsRequest, RegionProblem, Vitals, VitalsRequest},
     placement::RegionView,
     vocabulary::PeerRole,
 };
@@ -46,6 +46,26 @@ pub(crate) fn broken_links(status: &ClusterStatusResponse) -> Vec<BrokenLinks> {
         BrokenLinks { from: sender.store_id, to: receivers.map(|it| it.store_id).collect() }
     };
     status.vitals.iter().map(of).filter(|links| !links.to.is_empty()).collect()
+}
+
+/// A lane that is stuck, or has a backlog, with its sender.
+#[derive(Clone, Copy)]
+pub(crate) struct DelayedLane<'a>(pub(crate) u64, pub(crate) &'a LaneDelay);
+
+impl fmt::Display for DelayedLane<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let DelayedLane(from, LaneDelay { to_store_id, lane, backlog_millis, is_stuck }) = self;
+        write!(f, "the link from store {from} to store {to_store_id} ")?;
+        let lane = input::escaped(lane);
+        match is_stuck {
+            true => write!(f, "carries heartbeats, and its {lane} lane is stuck"),
+            false => write!(f, "has a backlog of {} s in its {lane} lane", backlog_millis / 1_000),
+        }
+    }
+}
+
+pub(crate) fn delayed_lanes(status: &ClusterStatusResponse) -> impl Iterator<Item = DelayedLane<'_>> {
+    status.vitals.iter().flat_map(|it| it.lane_delays.iter().map(|delay| DelayedLane(it.store_id, delay)))
 }
 
 impl Context {

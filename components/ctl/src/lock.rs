@@ -5,11 +5,15 @@ use std::time::Duration;
 use proto::admin::{ListLocksRequest, ListLocksResponse};
 use serde::Serialize;
 use serde_json::json;
+use types::txn::Timestamp;
 
 use crate::{
-    Code, Context, Result,
+    Changing, Code, Context, Failure, Result,
+    backup::stores::Cluster,
     key_format::KeyFormat,
     output::{Answer, Reading},
+    print_line,
+    request::failure,
     table::{
         Cell,
         Column::{Left, Right},
@@ -24,6 +28,14 @@ pub enum Verb {
     /// List the locks of old transactions, and the requests that wait for locks.
     #[command(after_help = "Example: sheaf lock list --older-than 10s")]
     List(Args),
+    /// End the locks of a transaction. Unless it is committed, it is rolled back.
+    #[command(after_help = "Example: sheaf lock end 461373440000000000 --yes")]
+    End {
+        /// Its number in `lock list`.
+        transaction: u64,
+        #[command(flatten)]
+        changing: Changing,
+    },
 }
 
 /// The flags of `lock list`.
@@ -54,8 +66,24 @@ struct Line {
     waits_for: Option<String>,
 }
 
-pub(crate) async fn run(Verb::List(args): Verb) -> Result<Code> {
-    args.reading.show(async |context| list(context, &args).await).await
+pub(crate) async fn run(verb: Verb) -> Result<Code> {
+    match verb {
+        Verb::List(args) => args.reading.show(async |context| list(context, &args).await).await,
+        Verb::End { transaction, changing } => end(&changing, Timestamp(transaction)).await,
+    }
+}
+
+async fn end(changing: &Changing, start_ts: Timestamp) -> Result<Code> {
+    let key_mode = Cluster::connect(&changing.endpoints).await?.settings.key_mode;
+    let range = key_mode
+        .txn_range()
+        .ok_or_else(|| Failure::new(Code::Refused, "this cluster has raw keys, and so no locks"))?;
+    if changing.is_agreed(&format!("transaction {start_ts} loses its locks. Unless it is committed, it is rolled back, even if its client lives"))? {
+        let loader = changing.endpoints.context()?.loader(key_mode, 0).await?;
+        let count = Box::pin(loader.end_transaction(range, start_ts)).await.map_err(|error| failure("end the locks", &error))?;
+        print_line(&if count == 0 { format!("transaction {start_ts} has no lock: sheaf lock list") } else { format!("the locks of transaction {start_ts} are gone") });
+    }
+    Ok(Code::Done)
 }
 
 async fn list(context: &Context, args: &Args) -> Result<Answer> {
@@ -95,7 +123,9 @@ async fn list(context: &Context, args: &Args) -> Result<Answer> {
     Ok(Answer::new("sheaf.lock.list/v1", data, head)
         .table("locks", Table::new(columns, lines.iter().map(row)))
         .foot(is_cut.then_some("These are the oldest. For more, raise --limit."))
-        .foot((found.lock_count > 0).then_some("Stores end the locks of dead clients by themselves."))
+        .foot((found.lock_count > 0).then_some(
+            "Stores end the locks of dead clients by themselves. To end others: sheaf lock end TRANSACTION",
+        ))
         .lacking(is_partial.then(|| {
             format!("Those of {} are missing: sheaf status", units::stores(&found.silent_store_ids))
         }))

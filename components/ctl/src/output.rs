@@ -22,7 +22,7 @@ use crate::{
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Format {
+pub(crate) enum Format {
     /// A sentence, a table, and the next command.
     Table,
     /// The same with all columns.
@@ -74,6 +74,13 @@ impl Reading {
     pub(crate) async fn show(&self, ask: impl AsyncFn(&Context) -> Result<Answer>) -> Result<Code> {
         let context = self.endpoints.context()?;
         self.output.show(async || ask(&context).await).await
+    }
+}
+
+impl Format {
+    /// Prints the answer of a change.
+    pub(crate) async fn show(self, answer: impl Fn() -> Answer) -> Result<Code> {
+        Output { output: self, watch: false, shape: Shape::default() }.show(async || Ok(answer())).await
     }
 }
 

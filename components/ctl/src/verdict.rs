@@ -8,12 +8,15 @@ use proto::{
 };
 use serde::Serialize;
 
-use crate::{links::broken_links, units, zones};
+use crate::{
+    links::{broken_links, delayed_lanes},
+    units, zones,
+};
 
 /// The least share of refused requests, and their least rate, on a store that is overloaded. The hand-over of a leadership
 /// refuses a few, too.
-const OVERLOAD_SHARE_MIN: f64 = 0.05;
-const OVERLOAD_PER_SECOND_MIN: f64 = 2.0;
+pub(crate) const OVERLOAD_SHARE_MIN: f64 = 0.05;
+pub(crate) const OVERLOAD_PER_SECOND_MIN: f64 = 2.0;
 
 /// The state of a cluster in one word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -134,6 +137,8 @@ fn degradation(status: &ClusterStatusResponse) -> Option<Judgement> {
         (None, "not every store is sound".to_owned(), "sheaf check")
     } else if let Some(links) = broken_links(status).first() {
         (None, links.to_string(), "sheaf check")
+    } else if let Some(lane) = delayed_lanes(status).find(|lane| lane.1.is_stuck) {
+        (None, lane.to_string(), "sheaf check")
     } else if !overloaded.is_empty() {
         (None, format!("requests are refused as busy on {}", units::stores(&overloaded)), "sheaf check")
     } else {
@@ -171,6 +176,8 @@ fn faults(status: &ClusterStatusResponse) -> String {
             "disk_full" => "The disk is full",
             "log_stuck" => "The disk does not finish a write",
             "apply_stuck" => "The data engine does not finish a write",
+            "read_stuck" => "The disk does not finish a read",
+            "links_stuck" => "The links carry no entries",
             "damaged" => "Data is damaged",
             "stopping" => "The process is stopping",
             other => &format!("The fault {other} is"),

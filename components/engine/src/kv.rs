@@ -241,6 +241,12 @@ impl KvBatch {
         self.ops.get(place).map(|op| self.view(op))
     }
 
+    /// Returns the value of the put at a place, to change it.
+    pub fn value_mut(&mut self, place: usize) -> Option<&mut [u8]> {
+        let op = self.ops.get(place).filter(|op| matches!(op.kind, RawKind::Put))?;
+        Some(&mut self.buffer[op.start + op.key_len..][..op.value_len])
+    }
+
     /// Returns the number of writes.
     #[must_use]
     pub fn len(&self) -> usize {

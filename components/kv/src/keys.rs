@@ -10,19 +10,22 @@
 //! | lifecycle mark | `6c` `6d` sequence:8 | the store's: the record with this sequence has taken effect (decision 0018) |
 //! | tombstone | `6c` `74` region:8 peer:8 | the store's: this peer was destroyed on this store and never returns |
 //! | apply state | `72` region:8 `61` | the store's: the position up to which the region's log is applied |
+//! | archive point | `72` region:8 `64` | the timestamp up to which deletions may be archived; every peer has the same row |
 //! | fence | `72` region:8 `66` | the least owner whose restore may write; every peer has the same row |
 //! | safe point | `72` region:8 `67` | the timestamp up to which old versions may be gone; every peer has the same row |
 //! | merge row | `72` region:8 `6d` | the region's part in a merge under way; every peer has the same row |
 //! | region state | `72` region:8 `73` | the store's: the region's descriptor and the state of its peer on this store |
 //! | placement row | `73` row key | placement's: the bytes of a row of `docs/internals/placement.md` |
+//! | archived deletion | `74` user key | as a newest version |
 //! | user pair | `75` user key | flags, expiry, user value: see [`crate::value`] |
-//! | newest version | `76` user key | see [`crate::txn`], as for the next three |
+//! | newest version | `76` user key | see [`crate::txn`], as for the next four |
 //! | older version | `77` user key ~commit:8 | `~` is the complement of a timestamp, so the newest comes first |
 //! | lock | `78` user key | |
 //! | mark | `79` user key ~start:8 | |
+//! | large value | `7a` user key ~start:8 | |
 //!
 //! The kind bytes are the letters `c` (clients' sessions), `l` (store-local), `r` (region-local), `s` (system), `u`
-//! (user) and `v` to `y` (transactions); the row bytes are the letters `m`, `t`, `a`, `f`, `g` and `s`. Kinds and rows that are not listed do
+//! (user) and `t`, `v` to `z` (transactions); the row bytes are the letters `m`, `t`, `a`, `d`, `f`, `g` and `s`. Kinds and rows that are not listed do
 //! not occur. User keys are stored as they come; those of transactions come in memcomparable form. [`crate::rows`] describes the rows that regions replicate.
 
 use types::{KeyRange, PeerId, RegionId, txn::Timestamp};
@@ -46,6 +49,7 @@ const ROW_ABSORBED: u8 = b'a';
 const ROW_LIFECYCLE_MARK: u8 = b'm';
 const ROW_TOMBSTONE: u8 = b't';
 const ROW_APPLY_STATE: u8 = b'a';
+const ROW_ARCHIVE_POINT: u8 = b'd';
 const ROW_FENCE: u8 = b'f';
 const ROW_MERGE: u8 = b'm';
 const ROW_REGION_STATE: u8 = b's';
@@ -72,6 +76,7 @@ pub enum Key<'a> {
     Merge(RegionId),
     RegionState(RegionId),
     SafePoint(RegionId),
+    ArchivePoint(RegionId),
     Fence(RegionId),
     /// A row of transactions, by its user key.
     Txn(TxnRow, &'a [u8]),
@@ -85,14 +90,17 @@ pub enum Key<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum TxnRow {
+    Archived = b't',
     Newest = b'v',
     Older = b'w',
     Lock = b'x',
     Mark = b'y',
+    Value = b'z',
 }
 
 impl TxnRow {
-    pub const ALL: [TxnRow; 4] = [TxnRow::Newest, TxnRow::Older, TxnRow::Lock, TxnRow::Mark];
+    pub const ALL: [TxnRow; 6] =
+        [TxnRow::Archived, TxnRow::Newest, TxnRow::Older, TxnRow::Lock, TxnRow::Mark, TxnRow::Value];
 
     /// Returns the engine key of a row that a user key has once.
     #[must_use]
@@ -118,8 +126,10 @@ impl TxnRow {
     pub fn split(self, key: &[u8]) -> (&[u8], Timestamp) {
         let body = key.get(1..).unwrap_or_default();
         match (self, body.split_last_chunk()) {
-            (TxnRow::Older | TxnRow::Mark, Some((key, ts))) => (key, Timestamp(!u64::from_be_bytes(*ts))),
-            (TxnRow::Newest | TxnRow::Lock, _) | (_, None) => (body, Timestamp::ZERO),
+            (TxnRow::Older | TxnRow::Mark | TxnRow::Value, Some((key, ts))) => {
+                (key, Timestamp(!u64::from_be_bytes(*ts)))
+            }
+            (TxnRow::Archived | TxnRow::Newest | TxnRow::Lock, _) | (_, None) => (body, Timestamp::ZERO),
         }
     }
 }
@@ -173,6 +183,12 @@ pub fn merge_key(region_id: RegionId) -> [u8; FIXED_LEN] {
 #[must_use]
 pub fn safe_point_key(region_id: RegionId) -> [u8; FIXED_LEN] {
     region_row(region_id, ROW_SAFE_POINT)
+}
+
+/// Returns the key of the row with the timestamp up to which a region's deletions may be archived.
+#[must_use]
+pub fn archive_point_key(region_id: RegionId) -> [u8; FIXED_LEN] {
+    region_row(region_id, ROW_ARCHIVE_POINT)
 }
 
 /// Returns the key of the row with the least owner whose restore may write to a region.
@@ -304,6 +320,7 @@ pub fn parse(key: &[u8]) -> Option<Key<'_>> {
             match *row {
                 ROW_APPLY_STATE => Some(Key::ApplyState(region_id)),
                 ROW_SAFE_POINT => Some(Key::SafePoint(region_id)),
+                ROW_ARCHIVE_POINT => Some(Key::ArchivePoint(region_id)),
                 ROW_FENCE => Some(Key::Fence(region_id)),
                 ROW_MERGE => Some(Key::Merge(region_id)),
                 ROW_REGION_STATE => Some(Key::RegionState(region_id)),
@@ -407,7 +424,7 @@ mod tests {
     fn what_is_not_made_is_not_parsed() {
         for key in [
             &b""[..],
-            b"z",
+            b"{",
             b"l",
             b"lm",
             b"lx\0\0\0\0\0\0\0\0",

@@ -48,8 +48,18 @@ pub const EXPIRED_PART: u64 = 4;
 /// A region in which less than this part of the bytes will ever expire is not searched again for these alone.
 pub const EXPIRING_PART_MIN: u64 = 32;
 
-/// The bytes of values that the commits of one entry move from row to row. A commit names only keys, so its own size is no bound.
+/// The bytes after which an entry leaves the rest of its commits and locks to the next. Its own size is no bound: a commit names
+/// only keys, and each lock repeats the primary.
 pub const MOVED_BYTES_MAX: usize = 8 << 20;
+
+/// The longest value that stands in its lock or version. A longer one has a row of its own, which costs a read one more seek.
+pub const INLINE_VALUE_BYTES_MAX: usize = 1 << 10;
+
+/// The bytes of the locks that confirm secondaries. A batch of Sheaf's client fits, with the longest primary.
+pub const SECONDARIES_BYTES_MAX: usize = 16 << 20;
+
+/// The number of deleted keys from which a scan asks for them to be archived. Fewer cost less than a request does.
+pub const PASSED_DELETIONS_MIN: usize = 64;
 
 /// The bytes of locks or values in the outcome of one command of a transaction.
 pub const OUTCOME_BYTES_MAX: usize = 8 << 20;
@@ -58,5 +68,5 @@ pub const OUTCOME_BYTES_MAX: usize = 8 << 20;
 pub const COLLECT_MARKS_MAX: usize = 1_024;
 pub const COLLECT_BYTES_MAX: usize = 256 << 10;
 
-/// The work for the locks among one slice of a scan's versions, in the bytes of a [`crate::read::Budget`].
+/// The work for the locks, or the archived deletions, among one slice of a scan's versions, in the bytes of a [`crate::read::Budget`].
 pub const LOCK_SLICE_BYTES: usize = 256 << 10;

@@ -18,7 +18,7 @@ use engine::{KvBatch, KvEngine, KvOp};
 pub struct Round {
     batch: KvBatch,
     overlay: Overlay,
-    /// The bytes that the commits of the present entry have moved.
+    /// The bytes that the steps of transactions in the present entry have written.
     pub(crate) moved_bytes: usize,
     /// Room to encode a row, for all regions.
     row: Vec<u8>,
@@ -97,6 +97,13 @@ impl Round {
             }
         }
         Ok(found)
+    }
+
+    /// Replaces the first bytes of a row in the batch. Returns false if the batch does not have the row.
+    pub(crate) fn replace_head(&mut self, key: &[u8], head: &[u8]) -> bool {
+        self.overlay.catch_up(&self.batch);
+        let KeyState::Write(place) = self.overlay.find(key) else { return false };
+        self.batch.value_mut(place).map(|row| row[..head.len()].copy_from_slice(head)).is_some()
     }
 
     /// Returns the writes so far.

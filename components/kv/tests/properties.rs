@@ -21,6 +21,7 @@ fn encode(key: Key<'_>) -> Vec<u8> {
         Key::ApplyState(region_id) => keys::apply_state_key(region_id).into(),
         Key::Merge(region_id) => keys::merge_key(region_id).into(),
         Key::RegionState(region_id) => keys::region_state_key(region_id).into(),
+        Key::ArchivePoint(region_id) => keys::archive_point_key(region_id).into(),
         Key::Fence(region_id) => keys::fence_key(region_id).into(),
         Key::SafePoint(region_id) => keys::safe_point_key(region_id).into(),
         Key::Txn(row, key) => row.key(key),
@@ -43,7 +44,7 @@ proptest! {
             Key::ApplyState(region_id),
             Key::Merge(region_id),
             Key::RegionState(region_id),
-            Key::SafePoint(region_id), Key::Fence(region_id),
+            Key::SafePoint(region_id), Key::ArchivePoint(region_id), Key::Fence(region_id),
             Key::Txn(TxnRow::Newest, &body),
             Key::Txn(TxnRow::Lock, &body),
             Key::System(&body),
@@ -57,7 +58,7 @@ proptest! {
     #[test]
     fn any_bytes_are_refused_or_a_key(bytes in bytes()) {
         for bytes in (0..=bytes.len()).map(|length| &bytes[..length]) {
-            if let Some(key) = keys::parse(bytes).filter(|key| !matches!(key, Key::Txn(TxnRow::Older | TxnRow::Mark, _))) {
+            if let Some(key) = keys::parse(bytes).filter(|key| !matches!(key, Key::Txn(TxnRow::Older | TxnRow::Mark | TxnRow::Value, _))) {
                 prop_assert_eq!(encode(key), bytes);
             }
         }

@@ -6,8 +6,10 @@
 
 mod certificate;
 mod flaw;
+mod meter;
 mod pem;
 mod race;
+mod resolver;
 mod tls;
 
 use std::{
@@ -25,10 +27,13 @@ use tokio::{
 };
 use tonic::transport::{Channel, Endpoint};
 
+use self::meter::Metered;
 pub use self::{
     certificate::Certificate,
     flaw::Flaw,
+    meter::Meter,
     pem::{read_key, read_pem},
+    resolver::resolve,
     tls::{Accepted, CA_FILE, CERTIFICATE_FILE, Chain, KEY_FILE, Tls},
 };
 
@@ -52,7 +57,7 @@ pub enum Credentials {
 /// The times and sizes of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The time for opening it.
+    /// The time for each round trip that opens it. The lookup of a name has no limit.
     pub connect_timeout: Duration,
     /// Bytes on the way, of one stream and of all of them, before the receiver has taken them.
     pub window_bytes: u32,
@@ -151,8 +156,7 @@ impl Credentials {
     /// Connects to the first address of `host:port` that answers, without delay for small writes.
     /// With TLS it also returns the certificate of the other side.
     pub async fn connect(&self, address: &str) -> io::Result<(Box<dyn Stream>, Option<Certificate>)> {
-        let resolved = tokio::net::lookup_host(address).await?.collect();
-        race::connect(self, address, resolved).await
+        race::connect(self, address, resolve(address).await?).await
     }
 
     /// Opens one HTTP/2 connection to `host:port`. The channel ends with it.
@@ -161,13 +165,24 @@ impl Credentials {
         address: &str,
         limits: &Limits,
     ) -> Result<(Channel, Option<Certificate>), DialError> {
+        self.dial_metered(address, limits, Meter::default()).await
+    }
+
+    /// Opens a connection like [`Credentials::dial`], and counts its bytes.
+    pub async fn dial_metered(
+        &self,
+        address: &str,
+        limits: &Limits,
+        meter: Meter,
+    ) -> Result<(Channel, Option<Certificate>), DialError> {
         let address = address_of(address);
         let timed_out = || DialError::TimedOut { address: address.to_owned(), after: limits.connect_timeout };
-        let (stream, certificate) = timeout(limits.connect_timeout, self.connect(address))
+        let (stream, certificate) = self
+            .connect_within(address, limits)
             .await
-            .map_err(|_| timed_out())?
-            .map_err(|source| DialError::Io { address: address.to_owned(), source })?;
-        let mut stream = Some(TokioIo::new(stream));
+            .map_err(|source| DialError::Io { address: address.to_owned(), source })?
+            .ok_or_else(timed_out)?;
+        let mut stream = Some(TokioIo::new(Metered { stream, meter }));
         let connector = tower::service_fn(move |_: http::Uri| {
             let stream = stream.take();
             async move { stream.ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected)) }
@@ -200,14 +215,27 @@ impl Credentials {
         let target = (self.clone(), address.to_owned());
         let connector = tower::service_fn(move |_: http::Uri| {
             let (credentials, address) = target.clone();
-            async move { credentials.connect(&address).await.map(|(stream, _)| TokioIo::new(stream)) }
+            async move {
+                let connected = Box::pin(credentials.connect_within(&address, &limits)).await?;
+                connected
+                    .map(|(stream, _)| TokioIo::new(stream))
+                    .ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))
+            }
         });
         Ok(endpoint.connect_with_connector_lazy(connector))
     }
 
+    /// Connects like [`Credentials::connect`]. Returns `None` if no address answers in time.
+    async fn connect_within(&self, address: &str, limits: &Limits) -> io::Result<Option<race::Connection>> {
+        let (resolved, round_trips) = (resolve(address).await?, 1 + u32::from(self.tls().is_some()));
+        timeout(limits.connect_timeout * round_trips, race::connect(self, address, resolved))
+            .await
+            .ok()
+            .transpose()
+    }
+
     fn endpoint(&self, address: &str, limits: &Limits) -> Result<Endpoint, tonic::transport::Error> {
         Ok(Endpoint::from_shared(self.url(address))?
-            .connect_timeout(limits.connect_timeout)
             .initial_stream_window_size(limits.window_bytes)
             .initial_connection_window_size(limits.window_bytes)
             .http2_keep_alive_interval(limits.ping_interval)

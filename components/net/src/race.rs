@@ -23,7 +23,7 @@ const STARTS_WITHIN: Duration = Duration::from_millis(250);
 /// The most addresses of a name that are tried. Each attempt takes a file descriptor.
 const ADDRESSES_MAX: usize = 32;
 
-type Connection = (Box<dyn Stream>, Option<Certificate>);
+pub(crate) type Connection = (Box<dyn Stream>, Option<Certificate>);
 
 /// The kind of a failed attempt. The caller gets the error of the last kind, so a name counts as refused only if none of its
 /// addresses could still have a process behind it.
@@ -90,6 +90,9 @@ async fn attempt(
     credentials.check(address).map_err(forbidden)?;
     let stream = TcpStream::connect(address).await.map_err(|error| (failure_of(&error), error))?;
     stream.set_nodelay(true).map_err(|error| (Failure::Handshake, error))?;
+    // Without this option, as in some sandboxes, the connection only shows less of its progress.
+    #[cfg(target_os = "linux")]
+    drop(socket2::SockRef::from(&stream).set_tcp_notsent_lowat(crate::meter::UNSENT_BYTES_MAX));
     match credentials.tls() {
         Some(tls) => Box::pin(tls.connect(name, stream)).await.map_err(|error| (Failure::Handshake, error)),
         None => Ok((Box::new(stream), None)),

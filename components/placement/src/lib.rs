@@ -43,9 +43,9 @@ pub use crate::core::{
     ask::{
         AllocateIds, AllocateTimestamps, Answer, Ask, Call, CancelOperation, ChangeSettings, FinalizeUpgrade,
         FindRegion, GetAllStores, GetCluster, GetRestores, GetStore, LeaderAnswer, LeaderCall,
-        ListOperations, LocalAnswer, LocalCall, MoveSafePoints, RegisterStore, Registered, Rehearse,
-        RelayedChange, ReportWait, RetireLostStore, ScanRegions, Scattered, SetStoreState, SplitRegions,
-        Verdict, Verification, VerifyRegion,
+        ListOperations, LocalAnswer, LocalCall, MoveSafePoints, PinRegions, RegisterStore, Registered,
+        Rehearse, RelayedChange, ReportWait, RetireLostStore, ScanRegions, Scattered, SetStoreState,
+        SplitRegions, Verdict, Verification, VerifyRegion,
     },
     division::Division,
     founding::Founding,

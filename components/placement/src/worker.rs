@@ -486,6 +486,8 @@ fn load_of(store: &Store, events: &dyn PlacementEvents) -> StoreLoad {
         is_unfit: !store.may_lead(),
         diverged_region_count: store.diverged_region_count(),
         region_split_bytes: store.region_split_bytes(),
+        region_split_keys: store.region_split_keys(),
+        snapshot_bytes: store.received_snapshot_bytes(),
     }
 }
 

@@ -60,6 +60,8 @@ pub(crate) struct Progress {
     pub(crate) wants_heartbeat: bool,
     /// True if an empty append must be sent. Its answer shows whether an append or its acknowledgement was lost.
     pub(crate) wants_nudge: bool,
+    /// True if a probe at `next_index` has had entries. Its repetitions have none, because it may still be on a narrow link.
+    pub(crate) has_probed: bool,
     /// The time of the last message that asks for an answer.
     sent_at: Instant,
     /// The time of the last heartbeat.
@@ -125,6 +127,7 @@ impl Progress {
             commit_sent: Index(0),
             wants_heartbeat: false,
             wants_nudge: false,
+            has_probed: false,
             sent_at: now,
             heartbeat_at: now,
             heard_at: now,
@@ -170,7 +173,9 @@ impl Progress {
     /// Records that an append up to `last` was sent.
     pub(crate) fn on_append_sent(&mut self, now: Instant, last: Index, bytes: usize, commit: Index) {
         match &mut self.state {
-            ProgressState::Probe { is_paused } => *is_paused = true,
+            ProgressState::Probe { is_paused } => {
+                (*is_paused, self.has_probed) = (true, self.has_probed || bytes > 0)
+            }
             ProgressState::Replicate => {
                 if last >= self.next_index {
                     self.inflight.push_back(Inflight { last, bytes, sent_at: now });
@@ -352,6 +357,8 @@ impl Progress {
                 if is_installed || now >= self.installing_until {
                     // Either the probe in flight is lost, or the peer will answer two, which does no harm.
                     *is_paused = false;
+                    // A greeting answers nothing: the peer did not exist when the probe came.
+                    self.has_probed &= echo != Echo::default();
                 }
             }
             ProgressState::Replicate => {
@@ -443,5 +450,6 @@ impl Progress {
         self.inflight = VecDeque::new();
         self.inflight_bytes = 0;
         self.wants_nudge = false;
+        self.has_probed = false;
     }
 }

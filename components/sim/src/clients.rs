@@ -10,24 +10,22 @@ use bytes::Bytes;
 use check::history::{self, History};
 use client::{
     Cause,
-    core::{
-        Action, Body, CallError, Event, PartId, Position, RegionCache, RegionError, Reply, Request,
-        RetryPolicy, Work,
-    },
+    core::{Action, Body, CallError, Event, RegionCache, RegionError, Reply, Request, RetryPolicy, Work},
 };
-use placement::{AllocateTimestamps, FindRegion, LeaderAnswer, LocalAnswer};
+use placement::{LeaderAnswer, LocalAnswer};
 use store::RequestContext;
 use types::{Answer, CompareAndSwap, Instant, KeyRange, Outcome, Pair, Scan};
 
-use crate::world::{
-    Alarm, AnswerBody, Answered, CallBody, CallId, HostId, Moment, Rng, World, network::Site,
+use crate::{
+    driver::Driver,
+    world::{Alarm, AnswerBody, Answered, CallBody, Moment, Rng, World},
 };
 
-/// The time after which a client no longer waits for an answer of placement.
-const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of the alarm for a client's next request. Its driver has the others.
+const NEXT: u64 = 0;
 
 /// The number of sessions for which a client asks at once.
-const SESSION_COUNT: u32 = 4;
+pub(crate) const SESSION_COUNT: u32 = 4;
 
 /// The load that the clients make.
 #[derive(Clone, Copy, Debug)]
@@ -65,13 +63,9 @@ pub struct Counter {
 }
 
 struct SimClient {
-    number: usize,
     name: u64,
-    cache: RegionCache,
+    driver: Driver,
     running: Option<PendingRequest>,
-    open_calls: BTreeMap<CallId, OpenCall>,
-    reminders: BTreeMap<u64, Reminder>,
-    last_reminder: u64,
     served_count: u64,
     /// The last value that the client has seen of each key. Its next compare-and-swap expects this value.
     seen: BTreeMap<Bytes, Option<Bytes>>,
@@ -82,26 +76,6 @@ struct PendingRequest {
     work: Work,
     /// The records of the request in the history. A request on several keys has one for each of them.
     recorded: Vec<(Bytes, history::Call)>,
-}
-
-enum OpenCall {
-    /// A call to the presumed leader of the region.
-    Request(PartId),
-    /// A lookup in placement, through any store.
-    LookUp(PartId),
-    /// A lookup of the region that holds the keys before this one.
-    LookUpBefore(PartId, Bytes),
-    /// A call for the ids of new sessions.
-    BeginSession(PartId),
-}
-
-enum Reminder {
-    /// Time for the next request.
-    Next,
-    /// The end of a part's wait.
-    Wake(PartId),
-    /// The end of the time for a call.
-    Timeout(CallId),
 }
 
 impl Workload {
@@ -121,13 +95,9 @@ impl Clients {
     #[must_use]
     pub fn new(seed: u64, workload: Workload) -> Clients {
         let client = |number| SimClient {
-            number,
             name: number as u64,
-            cache: RegionCache::new(),
+            driver: Driver::new(number),
             running: None,
-            open_calls: BTreeMap::new(),
-            reminders: BTreeMap::new(),
-            last_reminder: 0,
             served_count: 0,
             seen: BTreeMap::new(),
         };
@@ -213,57 +183,23 @@ impl Clients {
 
     /// Handles a reminder.
     pub fn on_alarm(&mut self, world: &mut World, at: usize, number: u64) {
-        let Some(reminder) = self.clients[at].reminders.remove(&number) else { return };
-        match reminder {
-            Reminder::Next if self.is_stopping => {}
-            Reminder::Next => self.begin_request(world, at),
-            Reminder::Wake(part) => self.feed(world, at, Event::Wake { part }),
-            Reminder::Timeout(call) => match self.clients[at].open_calls.remove(&call) {
-                Some(OpenCall::Request(part)) => {
-                    let result = Err(CallError::Unanswered("its time has passed".to_owned()));
-                    self.feed(world, at, Event::Answer { part, result });
-                }
-                Some(
-                    OpenCall::LookUp(part) | OpenCall::LookUpBefore(part, _) | OpenCall::BeginSession(part),
-                ) => {
-                    let result = Err("its time has passed".to_owned());
-                    self.feed(world, at, Event::LookedUp { part, result });
-                }
-                None => {}
-            },
+        if number != NEXT {
+            self.clients[at].driver.on_alarm(world, number);
+        } else if !self.is_stopping {
+            self.begin_request(world, at);
         }
+        self.advance(world, at);
     }
 
     /// Handles the answer to a call.
     pub fn on_answer(&mut self, world: &mut World, at: usize, answered: Answered) {
-        let client = &mut self.clients[at];
-        match client.open_calls.remove(&answered.id) {
-            Some(OpenCall::Request(part)) => {
-                let result = reply_of(answered.body);
-                // A scan of many regions takes long, so each of its pages counts as service for the client.
-                let is_scan =
-                    client.running.as_ref().is_some_and(|running| matches!(running.work, Work::Scan(_)));
-                client.served_count += u64::from(is_scan && result.is_ok());
-                self.feed(world, at, Event::Answer { part, result });
-            }
-            Some(OpenCall::LookUpBefore(part, end)) if begins_at(&answered.body, &end) => {
-                self.look_up(world, at, FindRegion::BeforeKey(end), OpenCall::LookUp(part));
-            }
-            Some(OpenCall::BeginSession(part)) => {
-                let result = renew_sessions(&mut client.cache, instant(world.now()), answered.body);
-                self.feed(world, at, Event::LookedUp { part, result });
-            }
-            Some(OpenCall::LookUp(part) | OpenCall::LookUpBefore(part, _)) => {
-                let result = learn(&mut client.cache, answered.body);
-                self.feed(world, at, Event::LookedUp { part, result });
-            }
-            None => {}
-        }
+        self.clients[at].driver.on_answer(world, &mut self.rng, answered);
+        self.advance(world, at);
     }
 
     fn begin_later(&mut self, world: &mut World, at: usize) {
         let pause = self.rng.duration(Duration::from_micros(100), self.workload.think_time_max);
-        self.clients[at].remind(world, world.now() + pause, Reminder::Next);
+        world.alarm(world.now() + pause, Alarm::Client(at, NEXT));
     }
 
     fn begin_request(&mut self, world: &mut World, at: usize) {
@@ -279,7 +215,7 @@ impl Clients {
         let request = Request::new(work.clone(), self.policy);
         world.note(format_args!("client {at} begins {work:?}"));
         client.running = Some(PendingRequest { request, work, recorded });
-        self.feed(world, at, Event::Start);
+        client.driver.begin(world);
     }
 
     fn draw_work(&mut self, at: usize) -> Work {
@@ -368,75 +304,37 @@ impl Clients {
         Bytes::from(format!("{at}-{}-{filling}", self.last_value))
     }
 
-    fn feed(&mut self, world: &mut World, at: usize, event: Event) {
-        let client = &mut self.clients[at];
-        let Some(running) = &mut client.running else { return };
-        let mut actions = Vec::new();
-        running.request.step(instant(world.now()), &mut client.cache, event, &mut actions);
-        for action in actions {
-            // An earlier action may have ended the request, and with it the other parts.
-            if self.clients[at].running.is_some() {
-                self.carry_out(world, at, action);
+    /// Gives a client's request all events that its driver has.
+    fn advance(&mut self, world: &mut World, at: usize) {
+        while let SimClient { driver, running: Some(running), served_count, .. } = &mut self.clients[at]
+            && let Some(event) = driver.next_event(world, &mut self.rng)
+        {
+            // A scan of many regions takes long, so each of its pages counts as service for the client.
+            *served_count += u64::from(matches!(
+                (&running.work, &event),
+                (Work::Scan(_), Event::Answer { result: Ok(_), .. })
+            ));
+            let mut actions = Vec::new();
+            running.request.step(instant(world.now()), &mut driver.cache, event, &mut actions);
+            if let Some(Action::Finish(result)) = actions.pop_if(|_| running.request.is_finished()) {
+                self.finish(world, at, result);
+            } else {
+                actions.into_iter().for_each(|action| driver.perform(world, &running.request, action));
             }
         }
-    }
-
-    fn carry_out(&mut self, world: &mut World, at: usize, action: Action) {
-        let client = &mut self.clients[at];
-        match action {
-            Action::Send { part, call } => {
-                let (store_id, body) = (call.peer.store_id, body_of(call));
-                let Some(host) = world.host_of(store_id) else {
-                    let result = Err(CallError::NotSent("there is no such store".to_owned()));
-                    return self.feed(world, at, Event::Answer { part, result });
-                };
-                client.send(world, host, body, OpenCall::Request(part), self.policy.call_timeout);
-            }
-            Action::LookUp { part, position, newer_than } => {
-                if client.cache.is_newer(&position, newer_than) {
-                    return self.feed(world, at, Event::LookedUp { part, result: Ok(()) });
-                }
-                let (question, open) = match position {
-                    Position::At(key) => (FindRegion::ByKey(key), OpenCall::LookUp(part)),
-                    // No client uses a key as high as this one, so it lies in the last region.
-                    Position::Before(end) if end.is_empty() => {
-                        (FindRegion::ByKey(Bytes::from_static(&[0xff])), OpenCall::LookUp(part))
-                    }
-                    Position::Before(end) => {
-                        let question = FindRegion::ByKey(end.clone());
-                        (question, OpenCall::LookUpBefore(part, end))
-                    }
-                };
-                self.look_up(world, at, question, open);
-            }
-            Action::BeginSession { part } => {
-                let body = CallBody::Placement(AllocateTimestamps { count: SESSION_COUNT }.into());
-                let host = HostId(self.rng.place(world.hosts().count()));
-                client.send(world, host, body, OpenCall::BeginSession(part), LOOK_UP_TIMEOUT);
-            }
-            Action::Wait { part, until } => client.remind(world, Moment(until.0), Reminder::Wake(part)),
-            Action::Finish(result) => self.finish(world, at, result),
-        }
-    }
-
-    fn look_up(&mut self, world: &mut World, at: usize, question: FindRegion, open: OpenCall) {
-        let host = HostId(self.rng.place(world.hosts().count()));
-        self.clients[at].send(world, host, CallBody::Placement(question.into()), open, LOOK_UP_TIMEOUT);
     }
 
     fn finish(&mut self, world: &mut World, at: usize, result: client::Result<Reply>) {
         let client = &mut self.clients[at];
         let Some(mut running) = client.running.take() else { return };
-        // The next request must not get the answers and reminders of this one's parts.
-        client.open_calls.clear();
-        client.reminders.clear();
+        client.driver.end();
         world.note(format_args!("client {at} ends {:?}: {result:?}", running.work));
         if self.policy.has_sessions && result.as_ref().is_err_and(can_learn_more) {
             running.request.run_again();
             client.running = Some(running);
-            return self.feed(world, at, Event::Start);
+            return client.driver.begin(world);
         }
-        running.request.end(&mut client.cache);
+        running.request.end(&mut client.driver.cache);
         self.finished_count += 1;
         let outcome = match &result {
             Ok(reply) => {
@@ -465,18 +363,6 @@ impl Clients {
 }
 
 impl SimClient {
-    fn send(&mut self, world: &mut World, host: HostId, body: CallBody, kind: OpenCall, timeout: Duration) {
-        let call = world.call(Site::Client(self.number), host, body);
-        self.open_calls.insert(call, kind);
-        self.remind(world, world.now() + timeout, Reminder::Timeout(call));
-    }
-
-    fn remind(&mut self, world: &mut World, at: Moment, reminder: Reminder) {
-        self.last_reminder += 1;
-        self.reminders.insert(self.last_reminder, reminder);
-        world.alarm(at, Alarm::Client(self.number, self.last_reminder));
-    }
-
     fn see(&mut self, work: &Work, reply: &Reply) {
         match (work, reply) {
             (Work::Get { key }, Reply::Read(Answer::Value(value))) => {
@@ -604,7 +490,7 @@ fn can_learn_more(error: &client::Error) -> bool {
 }
 
 /// Begins new sessions with placement's timestamps.
-fn renew_sessions(cache: &mut RegionCache, now: Instant, body: AnswerBody) -> Result<(), String> {
+pub(crate) fn renew_sessions(cache: &mut RegionCache, now: Instant, body: AnswerBody) -> Result<(), String> {
     let AnswerBody::Placement(Ok(placement::Answer::Leader(LeaderAnswer::AllocateTimestamps(last)))) = body
     else {
         return Err("placement gave no timestamps".to_owned());

@@ -29,6 +29,7 @@ pub mod backups;
 pub mod care;
 pub mod checks;
 pub mod clients;
+mod driver;
 pub mod operator;
 pub mod plan;
 mod port;

@@ -80,13 +80,13 @@ pub use handle::{
 pub use health::{
     fitness::{LeaderPreference, Reason, Unfitness},
     liveness::Unreachable,
-    own::StoreCondition,
+    own::{LaneDelay, StoreCondition},
     witness::accept_lost_writes,
 };
 pub use load::{LoadMeter, RegionLoad};
 pub use message::{
-    Follower, MembershipMessage, PlacementMessage, RaftEnvelope, ReleaseStep, Section, SleepDigest,
-    SleepMessage, SleepOffer, Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader,
+    Follower, LinkReport, MembershipMessage, PlacementMessage, Probe, RaftEnvelope, ReleaseStep, Section,
+    SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader,
     SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SupportEpoch, SupportMessage,
     SupportRequest, SyncMark,
 };

@@ -162,9 +162,51 @@ pub(crate) const PULSE_INTERVAL: Duration = Duration::from_millis(500);
 /// would rely on a leader that does nothing. Longer than any healthy round.
 pub(crate) const WEDGED_AFTER: Duration = Duration::from_secs(1);
 
-/// An apply worker, or the log writer, that has not answered for this many election timeouts is stuck, and the store
+/// An apply worker, or the log writer, that has ended no round for this many election timeouts is stuck, and the store
 /// leads nothing: longer than a slow disk takes, shorter than clients wait.
 pub(crate) const STUCK_TIMEOUTS: u32 = 2;
+
+/// The same time for one read of a disk reader ...
+pub(crate) const READ_STUCK_AFTER: Duration = Duration::from_secs(4);
+
+/// ... and for a job that reads in the background. No client waits for it.
+pub(crate) const JOB_STUCK_AFTER: Duration = Duration::from_secs(60);
+
+/// The time without progress after which a lane is stuck: longer than three repetitions of a lost packet take.
+pub(crate) const LANE_STUCK_AFTER: Duration = Duration::from_secs(2);
+
+/// The time for which a lane stays stuck. A new connection works until its first large message.
+pub(crate) const LANE_STUCK_FOR: Duration = Duration::from_secs(5);
+
+/// The wait of a probe from which its lane has a backlog. It includes the wait for the acknowledging store heartbeat.
+pub(crate) const BACKLOG_MIN: Duration = Duration::from_secs(1);
+
+/// The time between two probes of a lane ...
+pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// ... and that time while all regions sleep and every probe is acknowledged.
+pub(crate) const PROBE_INTERVAL_AT_REST: Duration = Duration::from_secs(5);
+
+/// The time in which the shortest round trip stands for a link. Waits for the processor make only some of them longer.
+pub(crate) const ROUND_TRIP_WINDOW: Duration = Duration::from_secs(3);
+
+/// A store whose round trips are shorter is never slow. A loaded machine may add tens of milliseconds.
+pub(crate) const SLOW_ROUND_TRIP_MICROS_MIN: u32 = 100_000;
+
+/// The time for which placement gives a store no timestamps until it hands over: longer than an election takes.
+pub(crate) const TIMESTAMPS_LACK_AFTER: Duration = Duration::from_secs(2);
+
+/// The time for which one such failure counts. The next question takes up to three seconds.
+pub(crate) const TIMESTAMP_FAILURE_KEPT: Duration = Duration::from_secs(10);
+
+/// The time for which a store leads nothing after its second failure. Each further one doubles it ...
+pub(crate) const PAUSE_MIN: Duration = Duration::from_secs(10);
+
+/// ... up to this.
+pub(crate) const PAUSE_MAX: Duration = Duration::from_secs(320);
+
+/// The time without a failure after which earlier ones do not count.
+pub(crate) const FAILURES_KEPT: Duration = Duration::from_secs(600);
 
 /// The time for which placement gives no leaderships to a store that was unfit. A store that is unfit again and again
 /// should not get and lose them each time.
@@ -280,7 +322,7 @@ pub(crate) const LOG_MARK_AGE: Duration = Duration::from_secs(10);
 /// A log is truncated if that frees at least this many bytes, however few entries they are: twenty times what it writes.
 pub(crate) const LOG_TRUNCATE_BYTES_MIN: u64 = 4 << 10;
 
-/// Bytes that an apply round collects before it writes them. This bounds the memory of a round that catches up.
+/// Bytes of writes and of answers that an apply round collects before it ends. This bounds the memory of a round that catches up.
 pub(crate) const APPLY_BATCH_BYTES_MAX: usize = 16 << 20;
 
 /// Readies that one region may have in one round. The rest waits for the next round, so that a region that catches up
@@ -463,9 +505,15 @@ pub(crate) const RESOLVED_KEYS_MAX: u32 = 256;
 /// The interval at which the collector looks for regions that it has not searched since the safe point moved.
 pub(crate) const COLLECT_LOOK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The most by which a transaction's timestamp may be ahead of the store's time without a question to placement. A client that
-/// makes one up can hide later commits from other readers for this long.
-pub(crate) const TIMESTAMP_AHEAD_MAX_MS: u64 = 250;
+/// The time for which a transaction keeps its place in the queue of a key while it asks again: two long round trips.
+pub(crate) const PLACE_KEPT_FOR: Duration = Duration::from_millis(500);
+
+/// The number of transactions whose conflicts an apply worker remembers, to know those that ask again.
+pub(crate) const CONFLICTS_KEPT_MAX: usize = 4_096;
+
+/// The time from a scan that has passed deletions until they are archived. Transactions that began before them then pay for the
+/// whole archive in each scan, and few last so long.
+pub(crate) const ARCHIVE_AFTER: Duration = Duration::from_secs(3);
 
 /// The time over which a store averages the fsyncs of its log.
 pub(crate) const SYNC_WINDOW: Duration = Duration::from_secs(1);
@@ -473,8 +521,11 @@ pub(crate) const SYNC_WINDOW: Duration = Duration::from_secs(1);
 /// A disk whose fsyncs take less is never slow: clients hardly notice them.
 pub(crate) const SLOW_SYNC_MICROS_MIN: u32 = 30_000;
 
-/// A slow disk takes at least this many times as long as the median of the other stores' disks.
-pub(crate) const SLOW_SYNC_FACTOR: u32 = 5;
+/// A read that takes less says nothing about the disk: its thread may have waited for a processor.
+pub(crate) const SLOW_READ_MIN: Duration = Duration::from_millis(500);
+
+/// A slow disk or link takes at least this many times as long as the median of the other stores.
+pub(crate) const SLOW_FACTOR: u32 = 5;
 
 /// The windows in a row after which a disk counts as slow, and as well again. One flush of the data must not move leaders.
 pub(crate) const SLOW_AFTER_WINDOWS: u32 = 3;

@@ -108,6 +108,7 @@ impl Store {
         let store = Store {
             inner: Arc::new(Inner {
                 region_split_bytes: shared.config.region_split_bytes,
+                region_split_keys: shared.config.region_split_keys,
                 reserve_bytes: shared.config.reserve_bytes,
                 ident,
                 router: Arc::clone(&shared.router),
@@ -349,7 +350,7 @@ fn make_actors(
     let scrubber = Scrubber::new(Arc::clone(shared));
     actors.push(Box::new(Actor::new("scrubber", Arc::clone(&router.scrubber), scrubber)));
     for (at, mailbox) in router.disk_readers.mailboxes.iter().enumerate() {
-        let reader = DiskReader::new(Arc::clone(shared));
+        let reader = DiskReader::new(Arc::clone(shared), at);
         actors.push(Box::new(Actor::new(format!("disk-read-{at}"), Arc::clone(mailbox), reader)));
     }
     actors

@@ -18,6 +18,16 @@ pub enum Lane {
 impl Lane {
     /// Every lane.
     pub const ALL: [Lane; 3] = [Lane::Liveness, Lane::Append, Lane::Snapshot];
+
+    /// Returns the lane's word in metrics and messages.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Lane::Liveness => "liveness",
+            Lane::Append => "append",
+            Lane::Snapshot => "snapshot",
+        }
+    }
 }
 
 /// Carries messages to other stores. It may lose, delay and reorder them, and never blocks; per pair of stores and lane
@@ -26,6 +36,11 @@ pub trait Transport: Send + Sync {
     /// Sends a batch; all of it goes out in as few frames as possible. Messages to an unknown or unreachable store, or
     /// beyond the lane's byte bound, are dropped: Raft repeats what matters.
     fn send(&self, to: StoreId, lane: Lane, messages: Vec<StoreMessage>);
+
+    /// Returns a number that changes while a lane carries a large message. Without one, only whole messages are progress.
+    fn progress(&self, _to: StoreId, _lane: Lane) -> u64 {
+        0
+    }
 }
 
 /// The placement module on this store, as the store sees it. Calls only enqueue.

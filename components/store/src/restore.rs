@@ -25,9 +25,9 @@ impl Store {
         let has_owner = proposal.request.owner > 0 || matches!(command, Command::Fence { .. });
         let error = if has_owner && !version.has(Feature::RestoreOwners) {
             Error::busy("the store has not heard of cluster version 3")
-        } else if !version.has(Feature::LargePrewrites) && command.size_bytes() > COMMAND_BYTES_MAX {
+        } else if !version.has(Feature::LargePrewrites) && command.expanded_bytes() > COMMAND_BYTES_MAX {
             from_invalid(
-                &kv::Invalid::TooLarge { size_bytes: command.size_bytes() },
+                &kv::Invalid::TooLarge { size_bytes: command.expanded_bytes() },
                 proposal.context.region_id,
             )
         } else {

@@ -112,7 +112,8 @@ metrics! {
     STORE_REGIONS = "sheaf_store_regions", Gauge, [], "Regions with a peer on this store.";
     STORE_LEADERS = "sheaf_store_leaders", Gauge, [], "Regions that this store leads.";
     STORE_SUSPECTED = "sheaf_store_suspected_stores", Gauge, [], "Stores that this store suspects to be down.";
-    STORE_UNFIT = "sheaf_store_unfit", Gauge, ["reason"], "Set to 1 while this store should lead no region, for this reason: stopping, clock_off, disk_full, apply_stuck, log_stuck, damaged, resigned.";
+    STORE_UNFIT = "sheaf_store_unfit", Gauge, ["reason"], "Set to 1 while this store should lead no region, for this reason: stopping, clock_off, disk_full, apply_stuck, log_stuck, read_stuck, links_stuck, slow, slow_links, flapping, no_timestamps, damaged, resigned.";
+    STORE_OLDEST_WORK_SECONDS = "sheaf_store_oldest_work_seconds", Gauge, ["place"], "Time since the last progress of the oldest work in a kind of thread that waits for the disk, or in a kind of lane.";
     STORE_CLOCK_OFFSET_SECONDS = "sheaf_store_clock_offset_seconds", Gauge, [], "Seconds by which this store's wall clock is ahead of the clocks of a majority of stores; 0 if no majority disagrees with it.";
     STORE_HEARTBEATS_SENT = "sheaf_store_beats_sent_total", Counter, [], "Store heartbeats sent to other stores.";
     STORE_HEARTBEATS_RECEIVED = "sheaf_store_beats_received_total", Counter, [], "Store heartbeats received from other stores.";
@@ -161,6 +162,7 @@ metrics! {
     PLACEMENT_SCRUBS = "sheaf_placement_scrubs_total", Counter, ["verdict"], "Comparisons of a region's copies that placement has ended.";
     PLACEMENT_DISPUTED = "sheaf_placement_disputed_regions", Gauge, [], "Regions whose copies differed at their last comparison.";
     PLACEMENT_OVERDUE = "sheaf_placement_unverified_regions", Gauge, [], "Regions that were not verified for twice the setting scrub_every.";
+    PLACEMENT_LEADER = "sheaf_placement_leader", Gauge, [], "Set to 1 on the store that leads the placement group.";
     PLACEMENT_HOT_SPOTS = "sheaf_placement_hot_spots", Gauge, [], "Stores that are overloaded by requests that no split can divide.";
     PLACEMENT_OPERATIONS_RUNNING = "sheaf_placement_running_operations", Gauge, [], "Operations that are running.";
 

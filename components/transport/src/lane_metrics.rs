@@ -39,7 +39,7 @@ pub(crate) enum DropReason {
 
 impl LaneMetrics {
     pub(crate) fn new(lane: Lane) -> LaneMetrics {
-        let lane = name_of(lane);
+        let lane = lane.name();
         let dropped =
             |reason: &'static str| counter!(names::TRANSPORT_DROPPED, "lane" => lane, "reason" => reason);
         LaneMetrics {
@@ -82,14 +82,5 @@ pub(crate) const fn place_of(lane: Lane) -> usize {
         Lane::Liveness => 0,
         Lane::Append => 1,
         Lane::Snapshot => 2,
-    }
-}
-
-/// Returns the name of a lane for metrics and log lines.
-pub(crate) const fn name_of(lane: Lane) -> &'static str {
-    match lane {
-        Lane::Liveness => "liveness",
-        Lane::Append => "append",
-        Lane::Snapshot => "snapshot",
     }
 }

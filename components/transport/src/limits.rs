@@ -25,7 +25,7 @@ pub(crate) const WINDOW_BYTES_MAX: usize = 16 << 20;
 /// far fewer acknowledgements than frames.
 pub(crate) const ACK_EVERY_BYTES: usize = 1 << 20;
 
-/// The longest time for opening a connection, and then for opening a lane on it. It is far shorter than the silence
+/// The longest time for each round trip that opens a connection, and then a lane on it. It is shorter than the silence
 /// after which a store is suspected to be down.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 

@@ -19,7 +19,7 @@ use types::StoreId;
 use crate::{
     codec::encode_lane,
     frames::{FrameMaker, Window},
-    lane_metrics::{LaneMetrics, name_of},
+    lane_metrics::LaneMetrics,
     limits::{BACKOFF_MAX, BACKOFF_MIN, CONNECT_TIMEOUT, PING_INTERVAL, PING_TIMEOUT, http2_window_bytes},
     membership::says_removed,
     queue::LaneQueue,
@@ -32,13 +32,16 @@ pub async fn dial(
     address: &str,
     window_bytes: u32,
 ) -> Result<(Channel, Option<Certificate>), DialError> {
-    let limits = net::Limits {
+    credentials.dial(address, &limits(window_bytes)).await
+}
+
+fn limits(window_bytes: u32) -> net::Limits {
+    net::Limits {
         connect_timeout: CONNECT_TIMEOUT,
         window_bytes,
         ping_interval: PING_INTERVAL,
         ping_timeout: PING_TIMEOUT,
-    };
-    credentials.dial(address, &limits).await
+    }
 }
 
 /// The task behind one lane to one store.
@@ -88,11 +91,12 @@ impl Link {
 
     async fn connect_and_send(&mut self, address: &str) -> End {
         let generation = self.queue.on_connecting();
-        let (channel, certificate) =
-            match dial(&self.shared.credentials, address, http2_window_bytes(self.lane)).await {
-                Ok(dialed) => dialed,
-                Err(error) => return End::NotOpened(error),
-            };
+        let (limits, meter) = (limits(http2_window_bytes(self.lane)), self.queue.meter.clone());
+        let (channel, certificate) = match self.shared.credentials.dial_metered(address, &limits, meter).await
+        {
+            Ok(dialed) => dialed,
+            Err(error) => return End::NotOpened(error),
+        };
         let check_receiver = || self.shared.membership.check_receiver(certificate.as_ref(), self.to);
         if let Err(status) = check_receiver() {
             return End::Broken { status: Box::new(status), was_open: false };
@@ -117,7 +121,7 @@ impl Link {
         };
         self.queue.on_open();
         self.metrics.connects.increment(1);
-        tracing::debug!(store = self.to.0, lane = name_of(self.lane), address, "lane is open");
+        tracing::debug!(store = self.to.0, lane = self.lane.name(), address, "lane is open");
         loop {
             let ack = tokio::select! {
                 ack = acks.message() => ack,
@@ -160,7 +164,7 @@ impl Link {
             Unreachable::Refused => "refused",
             Unreachable::Broken => "broken",
         });
-        let lane = name_of(self.lane);
+        let lane = self.lane.name();
         // The other store's message is more useful than the network's error, because it names the mistake in the
         // configuration.
         match &end {

@@ -18,6 +18,8 @@ pub(crate) struct LaneQueue {
     metrics: Arc<LaneMetrics>,
     state: Mutex<Backlog>,
     filled: Notify,
+    /// Counts the bytes that have left.
+    pub(crate) meter: net::Meter,
 }
 
 struct Backlog {
@@ -41,6 +43,7 @@ impl LaneQueue {
             metrics,
             state: Mutex::new(state),
             filled: Notify::new(),
+            meter: net::Meter::default(),
         }
     }
 
@@ -177,6 +180,7 @@ mod tests {
             | StoreMessage::Snapshot(_)
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)
+            | StoreMessage::Probe(_)
             | StoreMessage::Support(_)) => {
                 panic!("unexpected {other:?}")
             }

@@ -22,7 +22,7 @@ use types::{ClusterVersion, Incarnation, StoreId};
 
 use crate::{
     codec::{decode_into, decode_lane},
-    lane_metrics::{LaneMetrics, name_of, place_of},
+    lane_metrics::{LaneMetrics, place_of},
     limits::{ACK_EVERY_BYTES, CONNECT_TIMEOUT, REQUEST_BYTES_MAX},
     membership::{RemovalCheck, removed},
     runs::Run,
@@ -126,7 +126,7 @@ impl Receiver {
         tracing::debug!(
             store = from.0,
             incarnation = run.incarnation.0,
-            lane = name_of(lane),
+            lane = lane.name(),
             "lane of another store"
         );
         shared.on_sign_of_life(from);
@@ -279,6 +279,7 @@ fn run_of(open: &LaneOpen) -> Run {
 fn is_of(message: &StoreMessage, run: Run) -> bool {
     match message {
         StoreMessage::Heartbeat(heartbeat) => heartbeat.incarnation == run.incarnation,
+        StoreMessage::Probe(probe) => probe.incarnation == run.incarnation,
         StoreMessage::Sleep(SleepMessage::Offer { incarnation, .. }) => *incarnation == run.incarnation,
         StoreMessage::Sleep(SleepMessage::Agreed { follower_incarnation, .. }) => {
             *follower_incarnation == run.incarnation

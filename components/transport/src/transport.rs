@@ -154,6 +154,10 @@ impl Transport for GrpcTransport {
             None => self.shared.metrics[place_of(lane)].on_dropped(DropReason::Unknown, messages.len()),
         }
     }
+
+    fn progress(&self, to: StoreId, lane: Lane) -> u64 {
+        self.shared.links.read().get(&to).map_or(0, |link| link.queues[place_of(lane)].meter.progress())
+    }
 }
 
 impl Shared {

@@ -20,6 +20,16 @@ pub enum Reason {
     Damaged = 1 << 6,
     /// Its fsyncs take much longer than those of the other stores.
     Slow = 1 << 7,
+    /// A thread has not ended a read for long: the disk hangs.
+    ReadStuck = 1 << 8,
+    /// Appends do not pass between it and most other stores, although heartbeats do.
+    LinksStuck = 1 << 9,
+    /// Its round trips take much longer than those of the other stores.
+    SlowLinks = 1 << 10,
+    /// It has failed repeatedly, and its pause has not ended.
+    Flapping = 1 << 11,
+    /// It does not reach placement, without whose timestamps it serves no transactions.
+    NoTimestamps = 1 << 12,
 }
 
 /// The reasons for which a store should lead nothing now. Without any, it is fit to lead.
@@ -28,7 +38,7 @@ pub struct Unfitness(u32);
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Reason; 8] = [
+    pub const ALL: [Reason; 13] = [
         Reason::Stopping,
         Reason::ClockOff,
         Reason::DiskFull,
@@ -37,6 +47,11 @@ impl Reason {
         Reason::Resigned,
         Reason::Damaged,
         Reason::Slow,
+        Reason::ReadStuck,
+        Reason::LinksStuck,
+        Reason::SlowLinks,
+        Reason::Flapping,
+        Reason::NoTimestamps,
     ];
 
     /// Returns the label of its metric.
@@ -51,6 +66,11 @@ impl Reason {
             Reason::Resigned => "resigned",
             Reason::Damaged => "damaged",
             Reason::Slow => "slow",
+            Reason::ReadStuck => "read_stuck",
+            Reason::LinksStuck => "links_stuck",
+            Reason::SlowLinks => "slow_links",
+            Reason::Flapping => "flapping",
+            Reason::NoTimestamps => "no_timestamps",
         }
     }
 
@@ -58,10 +78,19 @@ impl Reason {
     #[must_use]
     pub fn is_harmless(self) -> bool {
         match self {
-            Reason::ClockOff | Reason::Resigned | Reason::Slow => true,
-            Reason::Stopping | Reason::DiskFull | Reason::ApplyStuck | Reason::LogStuck | Reason::Damaged => {
-                false
-            }
+            Reason::ClockOff
+            | Reason::Resigned
+            | Reason::Slow
+            | Reason::SlowLinks
+            | Reason::Flapping
+            | Reason::NoTimestamps => true,
+            Reason::Stopping
+            | Reason::DiskFull
+            | Reason::ApplyStuck
+            | Reason::LogStuck
+            | Reason::ReadStuck
+            | Reason::LinksStuck
+            | Reason::Damaged => false,
         }
     }
 
@@ -87,6 +116,13 @@ impl Reason {
             Reason::Resigned => "an operator has drained its leaders",
             Reason::Damaged => "its data is damaged: check the device",
             Reason::Slow => "its disk is slow: check the device",
+            Reason::ReadStuck => "its disk does not finish a read: check the device",
+            Reason::LinksStuck => "its links carry heartbeats and no entries: check its network, and the MTU",
+            Reason::SlowLinks => {
+                "its links are slow: check its network, or set leader_zones if it is far away"
+            }
+            Reason::Flapping => "it has failed repeatedly: check its network, and its log for crashes",
+            Reason::NoTimestamps => "it gets no timestamps: check its link to the placement leader",
         }
     }
 }

@@ -92,11 +92,22 @@ impl RegionSize {
     /// Bytes below which a change of the size is not reported.
     const STEP_BYTES: u64 = 1 << 20;
 
+    /// Keys below which a change of their number is not reported.
+    const STEP_KEYS: u64 = 1 << 10;
+
     /// Returns whether the size differs enough from the last reported one to report it again: by an eighth, and by a
-    /// mebibyte.
+    /// mebibyte. Only merges go by the keys, and have room for twice their number.
     #[must_use]
     pub fn has_moved_from(&self, known: RegionSize) -> bool {
         self.size_bytes.abs_diff(known.size_bytes) > (known.size_bytes / 8).max(RegionSize::STEP_BYTES)
+            || self.key_count.abs_diff(known.key_count)
+                > self.key_count.min(known.key_count).max(RegionSize::STEP_KEYS)
+    }
+
+    /// Returns whether neither the bytes nor the keys exceed a limit.
+    #[must_use]
+    pub fn is_within(&self, limit: RegionSize) -> bool {
+        self.size_bytes <= limit.size_bytes && self.key_count <= limit.key_count
     }
 }
 

@@ -1,6 +1,8 @@
 //! The route to a region.
 
-use crate::{Copies, CopyFacts, Epoch, PeerId, PeerIdentity, Ranged, Region, RegionSize, Soundness, StoreId};
+use crate::{
+    Copies, CopyFacts, Epoch, PeerId, PeerIdentity, Pin, Ranged, Region, RegionSize, Soundness, StoreId,
+};
 
 /// A region with what a client needs to reach it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +20,7 @@ pub struct RegionRoute {
     /// The leader's estimate; zero if unknown.
     pub size: RegionSize,
     pub soundness: Soundness,
+    pub pins: Vec<Pin>,
 }
 
 impl Ranged for RegionRoute {

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use crate::{
-    Command, CompareAndSwap, Condition, KeyRange, Pair, PlacementTxn,
-    txn::{LockKeys, Mutation, Prewrite, TxnCommand},
+    Command, CompareAndSwap, Condition, KeyRange, Outcome, Pair, PlacementTxn, SizeEffect,
+    txn::{LockKeys, Mutation, MutationKind, Prewrite, TxnCommand},
 };
 
 /// The longest key, in bytes. The tests of stock clients use keys of up to this length, and an index block still holds
@@ -17,6 +17,13 @@ pub const COMMAND_BYTES_MAX: usize = 6 << 20;
 
 /// The bytes that a pair counts beside its key and value, in a command or an answer: lengths, expiry, framing.
 pub const PAIR_OVERHEAD_BYTES: usize = 16;
+
+/// The most bytes of the copies of a primary in the locks of one command. A batch of Java's client has up to 32,768 keys, and each
+/// lock may have the longest primary, which is an eighth longer in its stored form.
+const PRIMARIES_BYTES_MAX: usize = 320 << 20;
+
+/// The most bytes that these copies count in budgets. Only apply makes them, and bounds them itself.
+const PRIMARIES_COUNTED_BYTES_MAX: usize = 1 << 20;
 
 /// Returns the longest value that stores take for a key in its stored form, raw or in a transaction.
 #[must_use]
@@ -47,19 +54,49 @@ impl Command {
                 of_key(key) + expected.iter().chain(replacement).map(Bytes::len).sum::<usize>()
             }
             Command::Placement(txn) => of_placement(txn),
-            Command::Txn(command) => of_step(command),
+            Command::Txn(command) => {
+                of_step(command) + of_primaries(command).min(PRIMARIES_COUNTED_BYTES_MAX)
+            }
         }
     }
 
     /// Returns whether stores refuse the command for its size.
     ///
-    /// The primary of the first lock is free. So the limit of one pair does not depend on its transaction, and a restore can
+    /// The primary has a limit of its own. So the limit of one pair does not depend on its transaction, and a restore can
     /// write every pair that a cluster has taken.
     #[must_use]
     pub fn is_too_large(&self) -> bool {
-        let free_bytes =
-            self.txn().and_then(TxnCommand::locks).map_or(0, |(_, primary)| of_first_primary(primary));
-        self.size_bytes() > COMMAND_BYTES_MAX + free_bytes
+        let Some(command) = self.txn() else { return self.size_bytes() > COMMAND_BYTES_MAX };
+        let free_bytes = command.locks().map_or(0, |(_, primary)| of_key(primary));
+        of_step(command) > COMMAND_BYTES_MAX + free_bytes || of_primaries(command) > PRIMARIES_BYTES_MAX
+    }
+
+    /// Returns the bytes of the command with the primary in each of its locks.
+    #[must_use]
+    pub fn expanded_bytes(&self) -> usize {
+        self.txn().map_or_else(|| self.size_bytes(), |command| of_step(command) + of_primaries(command))
+    }
+
+    /// Returns whether the command stores new data. The steps of a transaction that only deletes do not.
+    #[must_use]
+    pub fn adds_data(&self) -> bool {
+        let is_put = |it: &Mutation| matches!(it.kind, MutationKind::Put | MutationKind::Insert);
+        self.txn().map_or_else(
+            || self.size_effect() == SizeEffect::Writes,
+            |command| matches!(command, TxnCommand::Prewrite(ask) if ask.mutations.iter().any(is_put)),
+        )
+    }
+}
+
+impl Outcome {
+    /// Returns the bytes of stored keys and values that it shows. The command of such an outcome is safe to repeat.
+    #[must_use]
+    pub fn shown_bytes(&self) -> usize {
+        match self {
+            Outcome::Txn(outcome) => outcome.size_bytes(),
+            Outcome::Swapped { is_swapped: false, previous: Some(value) } => value.len(),
+            Outcome::Done | Outcome::Swapped { .. } | Outcome::Placement { .. } => 0,
+        }
     }
 }
 
@@ -94,7 +131,7 @@ fn of_step(command: &TxnCommand) -> usize {
         + match command {
             TxnCommand::Prewrite(Prewrite { mutations, .. })
             | TxnCommand::LockKeys(LockKeys { mutations, .. }) => {
-                mutations.iter().map(|mutation| mutation.value.len() + command.lock_overhead_bytes()).sum()
+                mutations.iter().map(|mutation| mutation.value.len()).sum()
             }
             TxnCommand::Resolve(resolve) => resolve.fates.len() * PAIR_OVERHEAD_BYTES,
             TxnCommand::DeleteRange(range) => of_range(range),
@@ -104,8 +141,13 @@ fn of_step(command: &TxnCommand) -> usize {
             | TxnCommand::Heartbeat(_)
             | TxnCommand::CheckStatus(_)
             | TxnCommand::CheckSecondaries(_)
+            | TxnCommand::Archive(_)
             | TxnCommand::Collect(_) => 0,
         }
+}
+
+fn of_primaries(command: &TxnCommand) -> usize {
+    command.locks().map_or(0, |(mutations, primary)| mutations.len() * primary.len())
 }
 
 fn of_placement(txn: &PlacementTxn) -> usize {

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 
 use crate::{
-    Balance, Balancing, ClusterId, ClusterVersion, Feature, Incarnation, KeyRange, LastBackup, OpenRestore,
-    Region, Restores, Rights, StoreId, WallTime, memcomparable,
+    Balance, Balancing, ClusterId, ClusterVersion, Feature, Incarnation, KeyRange, Keyspace, LastBackup,
+    OpenRestore, Region, Restores, Rights, StoreId, WallTime, memcomparable,
     txn::{SafePoints, Timestamp},
 };
 
@@ -123,6 +123,8 @@ pub struct ClusterSettings {
     pub restore: Option<Box<OpenRestore>>,
     /// See [`Restores::revision`].
     pub restore_revision: u64,
+    /// Those that were created, in order of their numbers.
+    pub keyspaces: Vec<Keyspace>,
     /// `None`: the default. See [`ClusterSettings::version_life`].
     pub version_life: Option<Duration>,
     pub safe_points: Box<SafePoints>,
@@ -247,8 +249,14 @@ impl ClusterSettings {
     /// transactions look for locks, so a step is a sixteenth of the life.
     #[must_use]
     pub fn due_safe_point(&self, now: WallTime) -> Option<Timestamp> {
+        self.due_safe_point_at(now, now)
+    }
+
+    /// Returns the same while timestamps show `time`, which may be ahead of the clock by which services expire.
+    #[must_use]
+    pub fn due_safe_point_at(&self, time: WallTime, now: WallTime) -> Option<Timestamp> {
         let life_ms = u64::try_from(self.version_life().as_millis()).unwrap_or(u64::MAX);
-        let by_life = Timestamp::at(WallTime(now.0.saturating_sub(life_ms)));
+        let by_life = Timestamp::at(WallTime(time.0.saturating_sub(life_ms)));
         let allowed =
             self.safe_points.oldest_service(now).map_or(by_life, |(_, service)| service.ts.min(by_life));
         (allowed.time().0 >= self.safe_points.txn.time().max(self.created).0 + life_ms / 16)
@@ -330,6 +338,10 @@ pub struct StoreLoad {
     pub diverged_region_count: u64,
     /// The size above which the store splits a region. Zero: it splits none.
     pub region_split_bytes: u64,
+    /// The same for the number of keys.
+    pub region_split_keys: u64,
+    /// The bytes of snapshots that it has received since its start.
+    pub snapshot_bytes: u64,
 }
 
 /// A store with its present condition, as placement knows it.

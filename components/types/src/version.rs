@@ -47,10 +47,20 @@ pub enum Feature {
     RestoreOwners,
     /// Encrypted objects in a repository of backups.
     EncryptedBackups,
-    /// Prewrites that exceed the limit of a command by the primary of their first lock.
+    /// Requests for locks that exceed the limit of a command by the primary in each lock.
     LargePrewrites,
     /// Support between stores, and leaders that their followers fortify.
     Support,
+    /// Large values of transactions in rows of their own, and locks that are committed or lie above the reads before them.
+    LockHeads,
+    /// The command and the rows that take deleted keys out of the way of scans.
+    Archive,
+    /// The names of keyspaces.
+    Keyspaces,
+    /// The rows of pins, and their times in the rows of operations.
+    Pins,
+    /// The probes of lanes, and the reasons to lead nothing that concern reads, links and repeated failures.
+    Probes,
 }
 
 impl Feature {
@@ -75,7 +85,12 @@ impl Feature {
             | Feature::RestoreOwners
             | Feature::EncryptedBackups
             | Feature::LargePrewrites
-            | Feature::Support => ClusterVersion(3),
+            | Feature::Support
+            | Feature::LockHeads
+            | Feature::Archive
+            | Feature::Keyspaces
+            | Feature::Pins
+            | Feature::Probes => ClusterVersion(3),
         }
     }
 }

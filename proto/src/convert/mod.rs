@@ -30,6 +30,7 @@ mod error;
 mod goal;
 mod kvrpcpb;
 mod metapb;
+mod pin;
 mod raft;
 mod recovery;
 mod region_command;

@@ -2,7 +2,7 @@
 
 use types::{LeaderReport, PeerId, Region, RegionRoute, RegionSize, Soundness, Term, WallTime};
 
-use super::{Error, Result, required};
+use super::{Error, Result, all, required};
 use crate::placement as wire;
 
 message_fields! { RegionRoute => wire::RegionView, LeaderReport => wire::LeaderReport }
@@ -19,6 +19,7 @@ impl From<RegionRoute> for wire::RegionView {
             key_count: route.size.key_count,
             verified_at_millis: route.soundness.verified.0,
             is_disputed: route.soundness.is_disputed,
+            pins: route.pins.into_iter().map(Into::into).collect(),
             damaged_peers: route.soundness.damaged_peers.into_iter().map(|id| id.0).collect(),
             ..Default::default()
         }
@@ -37,6 +38,7 @@ impl TryFrom<wire::RegionView> for RegionRoute {
             down_peers: view.down_peers.into_iter().map(Into::into).collect(),
             pending_peers: view.pending_peers.into_iter().map(PeerId).collect(),
             size: RegionSize { size_bytes: view.size_bytes, key_count: view.key_count },
+            pins: all(view.pins)?,
             soundness: Soundness {
                 verified: WallTime(view.verified_at_millis),
                 is_disputed: view.is_disputed,

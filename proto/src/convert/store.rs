@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use types::{
-    AccessRole, Balance, Balancing, ClusterId, ClusterSettings, ClusterVersion, Drain, KeyMode, Rights,
-    StoreId, StoreLoad, StoreRecord, StoreState, StoreStatus, WallTime,
+    AccessRole, Balance, Balancing, ClusterId, ClusterSettings, ClusterVersion, Drain, KeyMode, Keyspace,
+    Rights, StoreId, StoreLoad, StoreRecord, StoreState, StoreStatus, WallTime,
     txn::{SafePoints, ServicePoint, Timestamp},
 };
 
@@ -28,6 +28,8 @@ messages! {
         hot_spot,
     }
 }
+
+messages! { Keyspace => wire::Keyspace { id, name } }
 
 message_fields! { ClusterSettings => wire::SettingsRow, StoreLoad => wire::StoreStats, (String, Rights) => wire::Grant }
 
@@ -138,6 +140,7 @@ impl From<ClusterSettings> for wire::SettingsRow {
             backup_max_age_millis: settings.backup_max_age.into_wire(),
             last_backup: settings.last_backup.map(Into::into),
             restore_revision: settings.restore_revision,
+            keyspaces: settings.keyspaces.into_iter().map(Into::into).collect(),
             restore: settings.restore.map(|open| (*open).into()),
             version_life_millis: settings.version_life.into_wire(),
             safe_points: Some(*settings.safe_points).filter(is_set).map(Into::into),
@@ -203,6 +206,7 @@ impl TryFrom<wire::SettingsRow> for ClusterSettings {
             backup_max_age: Duration::from_millis(row.backup_max_age_millis),
             last_backup: row.last_backup.map(TryInto::try_into).transpose()?,
             restore_revision: row.restore_revision,
+            keyspaces: super::all(row.keyspaces)?,
             restore: row.restore.map(TryInto::try_into).transpose()?.map(Box::new),
             version_life: Field::from_wire(row.version_life_millis, "SettingsRow", "version_life_millis")?,
             safe_points: Box::new(row.safe_points.unwrap_or_default().into()),
@@ -229,6 +233,8 @@ impl From<StoreLoad> for wire::StoreStats {
             is_unfit: load.is_unfit,
             diverged_region_count: load.diverged_region_count,
             region_split_bytes: load.region_split_bytes,
+            region_split_keys: load.region_split_keys,
+            snapshot_bytes: load.snapshot_bytes,
             ..Default::default()
         }
     }
@@ -245,6 +251,8 @@ impl From<wire::StoreStats> for StoreLoad {
             is_unfit: stats.is_unfit,
             diverged_region_count: stats.diverged_region_count,
             region_split_bytes: stats.region_split_bytes,
+            region_split_keys: stats.region_split_keys,
+            snapshot_bytes: stats.snapshot_bytes,
         }
     }
 }
@@ -310,6 +318,7 @@ mod tests {
                 backup_max_age: Duration::from_secs(80),
                 last_backup: Some(types::LastBackup { id: "a".to_owned(), taken_at: WallTime(5) }),
                 restore_revision: 3,
+                keyspaces: vec![Keyspace { id: 7, name: "shop".to_owned() }],
                 restore: Some(Box::new(open_restore())),
                 version_life: Some(Duration::from_secs(50)),
                 safe_points: Box::new(types::txn::SafePoints {

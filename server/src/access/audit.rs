@@ -66,13 +66,17 @@ pub(crate) struct Change {
 
 /// Names the target of a change for the audit trail. Returns the message and its sender.
 pub(crate) fn audited<T>(request: Request<T>, target: impl FnOnce(&T) -> String) -> (T, Arc<Caller>) {
-    let change: &Arc<Change> = request.extensions().get().expect("the rule of the method is `Change`");
+    let change = Change::of(&request);
     change.target.get_or_init(|| target(request.get_ref()));
     let caller = Arc::clone(&change.caller);
     (request.into_inner(), caller)
 }
 
 impl Change {
+    pub(crate) fn of<T>(request: &Request<T>) -> Arc<Change> {
+        Arc::clone(request.extensions().get().expect("the rule of the method is `Change`"))
+    }
+
     pub(crate) fn begin(caller: Arc<Caller>, method: &str) -> Arc<Change> {
         Arc::new(Change {
             caller,

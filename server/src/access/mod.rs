@@ -32,7 +32,7 @@ pub(crate) use self::{
     audit::{Change, audited},
     caller::{Caller, Proof},
     certificates::{load_credentials, watch_files},
-    relayed::settings_target,
+    relayed::{pins_target, settings_target},
     rules::Rule,
 };
 use crate::book::AddressBook;

@@ -43,6 +43,10 @@ fn describe(call: Call) -> (&'static str, String, String) {
         Call::Leader(LeaderCall::ChangeRegion(ask)) => {
             ("ChangeRegion", format!("region {}: {:?}", ask.region_id, ask.change), ask.author)
         }
+        Call::Leader(LeaderCall::PinRegions(ask)) => {
+            let ask = wire::PinRegions::from(ask);
+            ("PinRegions", pins_target(&ask), ask.author)
+        }
         Call::Leader(LeaderCall::RegisterStore(ask)) => {
             let target = format!("the store at {} as {:?}", ask.record.address, ask.record.certificate_name);
             unsigned("RegisterStore", target)
@@ -80,6 +84,14 @@ fn describe(call: Call) -> (&'static str, String, String) {
     }
 }
 
+/// Describes a change of pins for the audit trail.
+pub(crate) fn pins_target(ask: &wire::PinRegions) -> String {
+    let ids: Vec<_> =
+        ask.region_ids.iter().take(placement::limits::SPLIT_KEYS_MAX).map(u64::to_string).collect();
+    let is_release = ask.time.is_some_and(|time| time.millis == Some(0));
+    format!("regions {}{}", ids.join(", "), if is_release { " (release)" } else { "" })
+}
+
 /// Describes a change of the settings for the audit trail.
 pub(crate) fn settings_target(change: &wire::ChangeSettings) -> String {
     let time = |name: &str, millis: Option<u64>| millis.map(|millis| format!("{name} = {millis}ms"));
@@ -102,6 +114,7 @@ pub(crate) fn settings_target(change: &wire::ChangeSettings) -> String {
         change.ended_restore.as_ref().map(|open| format!("the restore of backup {} ends", open.backup_id)),
         change.begun_restore.as_ref().map(|open| format!("the restore of backup {} begins", open.backup_id)),
         change.leader_zones.as_ref().map(|zones| format!("leader_zones = {}", zones.names.join(","))),
+        change.new_keyspace.as_ref().map(|new| format!("keyspace {} = {}", new.name, new.id)),
         grant,
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")

@@ -31,7 +31,8 @@ const RECOVERY: &str = "/sheaf.admin.v1.Recovery/";
 /// Services with methods. `*` stands for any end of a name.
 const RULES: &[(&str, &[&str], Rule)] = &[
     (TIKV, &["BatchCommands"], CLEAN),
-    (TIKV, &["Raw*", "Kv*", "KVPessimisticRollback", "UnsafeDestroyRange", "GetStoreSafeTS"], USE),
+    (TIKV, &["Raw*", "Kv*", "KVPessimisticRollback", "GetStoreSafeTS"], USE),
+    (TIKV, &["UnsafeDestroyRange"], Rule::Change(&[Client, Operator])),
     (TIKV, &["SplitRegion"], OPERATE),
     (PD, &["GetMembers", "GetStore", "Tso", "ScanRegions"], CLEAN),
     (PD, &["Get*", "BatchScanRegions", "QueryRegion"], USE),
@@ -48,7 +49,7 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     ("/sheaf.raft.v1.StoreTransport/", &["Hello", "Lane"], Rule::For(&[Store])),
     (ADMIN, &["ClusterStatus", "ListStores", "ListRegions", "ListOperations"], LOOK),
     (ADMIN, &["TransferLeader", "AddPeer", "PromoteLearner", "RemovePeer", "MovePeers"], OPERATE),
-    (ADMIN, &["SplitRegion", "MergeRegions", "CompactRegion", "CancelOperation"], OPERATE),
+    (ADMIN, &["SplitRegion", "MergeRegions", "PinRegions", "CompactRegion", "CancelOperation"], OPERATE),
     (ADMIN, &["Drain", "Resign", "ForgetStore", "SetBalancing", "ChangeSettings", "Rehearse"], OPERATE),
     (ADMIN, &["Introduce", "FinalizeUpgrade", "Reclaim"], OPERATE),
     (ADMIN, &["AllocateIds", "VerifyRegion"], Rule::For(&[Operator])),

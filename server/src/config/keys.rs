@@ -60,7 +60,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "addr",
         default: "127.0.0.1:20160",
         range: "host:port",
-        doc: "Address on which the store listens; port 0 takes a free port.",
+        doc: "Address on which the store listens; `[::]` means all of IPv4 and IPv6, and port 0 takes a free port.",
         set: |settings, text| settings.addresses(text).and_then(one).map(|addr| settings.addr = addr),
     },
     Key {

@@ -5,6 +5,7 @@
 mod capacity;
 mod file;
 mod keys;
+mod sources;
 mod value;
 
 use std::{
@@ -47,6 +48,8 @@ pub(crate) struct Settings {
     given: Given,
     /// The values of the keys that follow the machine, as their texts.
     fitted: BTreeMap<&'static str, String>,
+    /// A sentence for each value of the file that is not in force.
+    pub(crate) overruled: Vec<String>,
 }
 
 /// The options of the two RocksDB engines.
@@ -94,27 +97,14 @@ impl Settings {
             needs_tls: false,
             given: Given::new(),
             fitted: BTreeMap::new(),
+            overruled: Vec::new(),
         }
     }
 
     /// Reads the configuration from `flags` of the command line, the environment and the file.
     pub(crate) fn load(flags: Vec<(String, String)>, file: Option<&Path>) -> Result<Settings> {
-        let mut given = Given::new();
-        if let Some(path) = file {
-            for (name, value) in file::read(path)? {
-                let key = find_key(&name).map_err(|failure| at_file(failure, path))?;
-                given.insert(key, (value, Origin::File(path.to_owned())));
-            }
-        }
-        for key in KEYS {
-            if let Ok(value) = env::var(key.environment()) {
-                given.insert(key.name, (value, Origin::Environment));
-            }
-        }
-        for (name, value) in flags {
-            given.insert(find_key(&name)?, (value, Origin::Flag));
-        }
-        Settings::from_given(given, Capacity::find())
+        let (given, overruled) = sources::merge(flags, file, |name| env::var(name).ok())?;
+        Ok(Settings { overruled, ..Settings::from_given(given, Capacity::find())? })
     }
 
     fn from_given(mut given: Given, capacity: Capacity) -> Result<Settings> {
@@ -222,9 +212,11 @@ pub(crate) fn misspelt_variables() -> Vec<(String, String)> {
 /// Returns the variables that only look like settings, each with the most similar setting.
 fn unknown_variables(names: impl Iterator<Item = String>) -> Vec<(String, String)> {
     let known: Vec<String> = KEYS.iter().map(keys::Key::environment).collect();
+    let others = [ENDPOINTS_VARIABLE, CERTS_VARIABLE, ctl::KEY_FILE_VARIABLE, ctl::CLUSTER_ID_VARIABLE];
     let is_unknown = |name: &String| {
         name.starts_with("SHEAF_")
-            && ![ENDPOINTS_VARIABLE, CERTS_VARIABLE, ctl::KEY_FILE_VARIABLE].contains(&name.as_str())
+            && !others.contains(&name.as_str())
+            && !sources::DEFAULTS.iter().any(|(_, variable)| variable == name)
             && !known.contains(name)
     };
     let nearest = |name: &str| known.iter().min_by_key(|known| value::distance(name, known)).cloned();

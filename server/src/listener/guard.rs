@@ -32,7 +32,10 @@ use super::{
     requests::{ArrivingBody, Messages},
     rewrite::{Form, RewrittenBody, UNPACKER_BYTES},
 };
-use crate::access::{Caller, Change, Rule};
+use crate::{
+    access::{Caller, Change, Rule},
+    state::State,
+};
 
 /// The calls whose requests are streams of messages.
 const STREAMS: [&str; 5] = [
@@ -62,6 +65,7 @@ const LANE: &str = "/sheaf.raft.v1.StoreTransport/Lane";
 #[derive(Clone)]
 pub(super) struct Guard {
     router: Router,
+    state: Arc<State>,
     caller: Arc<Caller>,
     connection: Arc<Connection>,
     memory: Arc<ConnectionMemory>,
@@ -73,13 +77,13 @@ type Refusal = (StatusCode, &'static str);
 
 impl Guard {
     pub(super) fn new(
-        router: Router,
+        (router, state): (Router, Arc<State>),
         caller: Arc<Caller>,
         connection: Arc<Connection>,
         memory: Arc<ConnectionMemory>,
         unread: Arc<Unread>,
     ) -> Guard {
-        Guard { router, caller, connection, memory, unread }
+        Guard { router, state, caller, connection, memory, unread }
     }
 
     /// Returns the answer to a request that no service may see.
@@ -100,11 +104,23 @@ impl Guard {
                 (code, format!("{}\n", status.message())).into_response()
             });
         }
+        if let Some((meant, own)) = request.headers().get(proto::CLUSTER_ID).zip(self.cluster_id())
+            && *meant != own
+        {
+            let [meant, own] = [meant, &own].map(|id| id.to_str().unwrap_or("?"));
+            let text = format!("this is cluster {own}, not {meant}");
+            return Some(Status::failed_precondition(text).into_http());
+        }
         if self.connection.admits(asker_of(request.method(), request.uri().path())) {
             return None;
         }
         let text = "the store has as many connections of clients as its limit of open files allows";
         Some(Status::unavailable(text).into_http())
+    }
+
+    /// Returns the id of this store's cluster, if it has one and the caller is no stranger.
+    fn cluster_id(&self) -> Option<HeaderValue> {
+        self.state.ident().filter(|_| self.caller.is_welcome()).map(|ident| ident.cluster_id.0.into())
     }
 
     /// Tells the service who calls. Returns the line for the audit trail, if the call is a change.
@@ -184,12 +200,15 @@ where
             return std::future::ready(Ok(busy.into_http())).boxed();
         };
         let change = self.introduce(&mut request, rule);
-        let answering = self.router.call(request);
+        let (answering, cluster_id) = (self.router.call(request), self.cluster_id());
         let (memory, unread) = (Arc::clone(&self.memory), Arc::clone(&self.unread));
         answering
             .map(move |answer| {
                 answer.map(|mut response: Response| {
                     correct_status(response.headers_mut());
+                    if let Some(id) = cluster_id {
+                        response.headers_mut().insert(proto::CLUSTER_ID, id);
+                    }
                     // The services list these when they refuse a compression, and know nothing of gzip.
                     if let Some(accepted) = response.headers_mut().get_mut(ACCEPT_ENCODING) {
                         *accepted = HeaderValue::from_static("gzip,identity");

@@ -9,7 +9,13 @@ mod memory;
 mod requests;
 mod rewrite;
 
-use std::{io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr},
+    pin::pin,
+    sync::Arc,
+    time::Duration,
+};
 
 use axum::Router;
 use hyper_util::{
@@ -72,17 +78,22 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The time after GOAWAY in which calls may end. The streams of timestamps and lanes never end by themselves.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 
-/// Listens at the first address of `host:port` that this machine has.
+/// Listens at the first address of `host:port` that this machine has. `[::]` means all addresses, also without IPv6.
 pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
     let listen = |address: SocketAddr| {
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         // A store that restarts must not wait until the kernel has forgotten its old connections.
         socket.set_reuseaddr(true)?;
+        if address.ip() == Ipv6Addr::UNSPECIFIED {
+            socket2::SockRef::from(&socket).set_only_v6(false)?;
+        }
         socket.bind(address)?;
         socket.listen(BACKLOG_MAX)
     };
     let mut bound = Err(io::Error::new(io::ErrorKind::NotFound, format!("{address} has no address")));
     for resolved in lookup_host(address).await? {
+        let lacks_family = resolved.ip() == Ipv6Addr::UNSPECIFIED && TcpSocket::new_v6().is_err();
+        let resolved = if lacks_family { (Ipv4Addr::UNSPECIFIED, resolved.port()).into() } else { resolved };
         bound = bound.or_else(|_| listen(resolved));
     }
     bound
@@ -135,6 +146,8 @@ async fn serve_connection(
     state: Arc<State>,
     handshakes: Handle,
 ) {
+    // A listener for both families sees an address of IPv4 as one of IPv6.
+    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
     let mut not_admitted = pin!(connection.not_admitted());
     let greeted = tokio::select! {
         greeted = handshake::greet(&state, &handshakes, stream, address) => greeted,
@@ -166,7 +179,13 @@ async fn serve_connection(
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
     let stream = FirstBytes::new(stream, Arc::clone(&connection));
     let unread = Arc::new(Unread::default());
-    let guard = Guard::new(router, Arc::clone(&caller), Arc::clone(&connection), memory, Arc::clone(&unread));
+    let guard = Guard::new(
+        (router, Arc::clone(&state)),
+        Arc::clone(&caller),
+        Arc::clone(&connection),
+        memory,
+        Arc::clone(&unread),
+    );
     let mut served = pin!(builder.serve_connection(TokioIo::new(stream), TowerToHyperService::new(guard)));
     let serving = async {
         tokio::select! {

@@ -1,7 +1,7 @@
 //! The memory of arriving requests.
 //!
 //! A gRPC message begins with its length. So the store reserves memory for a large message, or refuses it, before its bytes arrive. A
-//! message must be complete soon: a client that stopped in the middle would hold its memory for ever.
+//! message must keep moving: a client that stopped in the middle would hold its memory for ever.
 
 use std::{
     pin::Pin,
@@ -17,8 +17,9 @@ use transport::REQUEST_BYTES_MAX;
 
 use super::memory::HeldBytes;
 
-/// The longest time from the first byte of a request, or of a stream's message, to the last.
+/// The longest time in which a request, or a stream's message, must be complete or bring this many further bytes.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
+const ARRIVAL_BYTES_MIN: usize = 256 << 10;
 
 /// The interval at which a stream without room for its next message checks again.
 const ROOM_PAUSE: Duration = Duration::from_millis(10);
@@ -45,6 +46,8 @@ pub(super) struct ArrivingBody<B> {
     taken_bytes: usize,
     kept: Option<Kept>,
     deadline: Option<Pin<Box<Sleep>>>,
+    /// The bytes that have come since the deadline was set.
+    arrived_bytes: usize,
 }
 
 /// Bytes that have arrived and wait.
@@ -82,14 +85,18 @@ where
             taken_bytes: 0,
             kept: None,
             deadline: None,
+            arrived_bytes: 0,
         }
     }
 
     /// Passes `bytes` on, unless they must wait.
     fn on_data(&mut self, bytes: Bytes) -> Result<Option<Bytes>, Status> {
         let is_complete = self.cursor.advance(&bytes);
+        self.arrived_bytes += bytes.len();
+        if is_complete || self.arrived_bytes >= ARRIVAL_BYTES_MIN {
+            (self.deadline, self.arrived_bytes) = (None, 0);
+        }
         if is_complete {
-            self.deadline = None;
             self.taken_bytes += std::mem::take(&mut self.current_bytes);
         }
         if self.messages == Messages::One && is_complete {
@@ -161,7 +168,7 @@ where
         Poll::Ready(Ok(()))
     }
 
-    /// Returns an error if no byte has arrived for too long.
+    /// Returns an error if too few bytes have arrived for too long.
     fn poll_deadline(&mut self, context: &mut Context<'_>) -> Poll<Status> {
         if self.messages == Messages::Many && !self.cursor.is_inside() {
             return Poll::Pending;

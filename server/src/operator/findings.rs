@@ -25,15 +25,18 @@ pub(crate) fn want() {
     IS_WANTED.store(true, Ordering::Relaxed);
 }
 
+pub(super) fn leads_placement(state: &State) -> bool {
+    let group = state.running().and_then(|running| running.store.region(RegionId::PLACEMENT));
+    group.is_some_and(|here| here.leader.is_some_and(|leader| leader.id == here.peer.id))
+}
+
 /// Checks the cluster while this store leads placement and is scraped. One store is enough, and no cluster pays for a metric
 /// that nobody reads.
 pub(crate) async fn watch(state: Arc<State>) {
     let mut counts = BTreeMap::<_, u32>::new();
     loop {
         sleep(CHECK_INTERVAL).await;
-        let group = state.running().and_then(|running| running.store.region(RegionId::PLACEMENT));
-        let leads = group.is_some_and(|here| here.leader.is_some_and(|leader| leader.id == here.peer.id));
-        let found = match (leads, IS_WANTED.swap(false, Ordering::Relaxed)) {
+        let found = match (leads_placement(&state), IS_WANTED.swap(false, Ordering::Relaxed)) {
             (false, _) => Vec::new(),
             (true, false) => continue,
             (true, true) => {

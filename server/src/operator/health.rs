@@ -1,67 +1,9 @@
-//! The problems of regions: the faults of stores, and the copies that count (docs/reference/health.md). `status`, the lists of
-//! regions and the gauges all ask here, so they agree.
+//! The sums over the problems of regions (docs/reference/health.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use placement::{has_live_majority, live_copy_count};
-use store::{Reason, Unfitness};
-use types::{Copies, CopyFacts, PeerId, PeerIdentity, RegionId, RegionRoute, StoreId};
-
-/// A reason for an operator to look at a region, the worst one first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Problem {
-    /// No majority of its voters is on live stores: it can be neither read nor written.
-    NoMajority,
-    /// Its leader, or each majority of its voters, has a copy that takes no writes.
-    NoWrites,
-    /// No peer on a live store is known to lead it.
-    NoLeader,
-    /// The store of its leader has damaged data, so reads may fail.
-    NoReads,
-    /// A copy is damaged, or its copies differ.
-    Damaged,
-    /// Fewer of its copies count than are wanted.
-    FewCopies,
-    /// A peer lags too far behind to count on.
-    Behind,
-}
-
-/// The problems of one region.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RegionHealth {
-    pub(crate) problems: Vec<Problem>,
-    /// Voters that are up to date, on live stores without a fault.
-    pub(crate) copy_count: usize,
-}
-
-/// The state of a store whose copies do not count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fault {
-    /// It serves, but not for long.
-    Leaving,
-    /// It takes the writes of the placement group only.
-    Full,
-    /// It finishes no write.
-    Stuck,
-    /// It takes writes, and cannot read all of its data.
-    Damaged,
-}
-
-/// A live store, as the asked store sees it.
-#[derive(Clone, Debug, Default)]
-pub(super) struct LiveStore {
-    pub(super) unfitness: Unfitness,
-    /// True if its heartbeats are missing although it answers, as while it opens its data, or if it has a diverged log.
-    pub(super) is_doubted: bool,
-    /// Empty if it has no such label.
-    pub(super) zone: String,
-}
-
-/// The facts by which regions are judged.
-pub(super) struct Conditions {
-    pub(super) live: BTreeMap<StoreId, LiveStore>,
-    pub(super) copies_wanted: usize,
-}
+pub(crate) use placement::core::problems::{Conditions, Fault, LiveStore, Problem, RegionHealth};
+use types::{RegionId, RegionRoute, StoreId};
 
 /// The sums over the regions of a cluster.
 #[derive(Debug, Default)]
@@ -85,81 +27,6 @@ pub(crate) struct Share {
     pub(crate) region_count: u64,
     pub(crate) leader_count: u64,
     pub(crate) size_bytes: u64,
-}
-
-impl Fault {
-    /// Returns the faults behind the reasons for which a store leads nothing.
-    pub(super) fn all(unfitness: Unfitness) -> impl Iterator<Item = Fault> {
-        Reason::ALL.into_iter().filter(move |reason| unfitness.has(*reason)).filter_map(Fault::of)
-    }
-
-    fn of(reason: Reason) -> Option<Fault> {
-        match reason {
-            // The store follows as well as any other, and leads if no other one can.
-            Reason::ClockOff | Reason::Resigned | Reason::Slow => None,
-            Reason::Stopping => Some(Fault::Leaving),
-            Reason::DiskFull => Some(Fault::Full),
-            Reason::ApplyStuck | Reason::LogStuck => Some(Fault::Stuck),
-            Reason::Damaged => Some(Fault::Damaged),
-        }
-    }
-
-    fn stops_writes(self, region_id: RegionId) -> bool {
-        match self {
-            Fault::Leaving | Fault::Damaged => false,
-            Fault::Full => region_id != RegionId::PLACEMENT,
-            Fault::Stuck => true,
-        }
-    }
-}
-
-impl Conditions {
-    /// Returns the problems of a region.
-    pub(super) fn judge(&self, route: &RegionRoute) -> RegionHealth {
-        let region = &route.region;
-        let takes_writes =
-            |id| self.live.contains_key(&id) && !self.faults(id).any(|fault| fault.stops_writes(region.id));
-        let has_majority = has_live_majority(region, |id| self.live.contains_key(&id));
-        let leader =
-            route.leader.map(|peer| peer.store_id).filter(|id| has_majority && self.live.contains_key(id));
-        // The leader may reach stores that this one does not, so its complaints are judged by themselves.
-        let commits = |leader| takes_writes(leader) && has_live_majority(region, |id| follows(route, id));
-        let is_writable = has_live_majority(region, takes_writes) && leader.is_none_or(commits);
-        let copy_count = self.copies(route).count();
-        // Each voter raises the majority, so a region with more of them than wanted needs those too.
-        let needed_count = self.copies_wanted.max(live_copy_count(region, |_| true));
-        let problems = [
-            (Problem::NoMajority, !has_majority),
-            (Problem::NoWrites, has_majority && !is_writable),
-            (Problem::NoLeader, leader.is_none()),
-            (Problem::NoReads, leader.is_some_and(|id| self.faults(id).any(|fault| fault == Fault::Damaged))),
-            (Problem::Damaged, route.soundness.is_disputed || !route.soundness.damaged_peers.is_empty()),
-            (Problem::FewCopies, copy_count < needed_count),
-            (Problem::Behind, !route.pending_peers.is_empty()),
-        ];
-        let problems = problems.into_iter().filter_map(|(problem, is_there)| is_there.then_some(problem));
-        RegionHealth { problems: problems.collect(), copy_count }
-    }
-
-    pub(super) fn copies<'a>(
-        &'a self,
-        route: &'a RegionRoute,
-    ) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
-        let is_harmless =
-            |store: &LiveStore| Reason::ALL.iter().all(|it| it.is_harmless() || !store.unfitness.has(*it));
-        route
-            .copies(move |id| self.live.get(&id).is_some_and(|store| !store.is_doubted && is_harmless(store)))
-    }
-
-    fn faults(&self, id: StoreId) -> impl Iterator<Item = Fault> {
-        Fault::all(self.live.get(&id).map(|store| store.unfitness).unwrap_or_default())
-    }
-}
-
-/// Returns whether the region's leader has no complaint about the peer on a store.
-fn follows(route: &RegionRoute, id: StoreId) -> bool {
-    let is_there = |peer: &PeerId| route.region.find_peer(*peer).is_some_and(|peer| peer.store_id == id);
-    !route.down_peers.iter().chain(&route.pending_peers).any(is_there)
 }
 
 impl Health {
@@ -201,7 +68,7 @@ impl Health {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use types::{Epoch, KeyRange, PeerIdentity, PeerRole, Region};
+    use types::{Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, Reason, Region, Unfitness};
 
     use super::{Problem::*, *};
     use crate::operator::route_of;

@@ -4,10 +4,14 @@
 //! # Caveats
 //! A split has no progress and cannot be cancelled: its leader finds the keys in one read, and proposes them at once.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use placement::{Error, OperationState, SplitAt, SplitRegions, SplitRequest};
-use types::PeerRole;
+use placement::{
+    Error, FindRegion, OperationState, PinRegions, SplitAt, SplitRegions, SplitRequest,
+    limits::{CALL_DEADLINE, DIVISION_PAUSE},
+};
+use tokio::time::{Instant, sleep};
+use types::{Feature, PeerRole, PinKind, PinTime, RegionId};
 
 use super::{OperationSummary, Subject};
 use crate::{
@@ -17,6 +21,9 @@ use crate::{
 
 /// The most splits of operators that a store remembers: as many as it carries out at one time.
 const SPLITS_KEPT_MAX: usize = placement::limits::SPLITS_RUNNING_MAX;
+
+/// The time for which a store tries to pin a split.
+const PIN_LATER_MAX: Duration = Duration::from_hours(1);
 
 /// The last local operations of this store.
 #[derive(Default)]
@@ -82,12 +89,12 @@ impl LocalOperations {
         Some(drain)
     }
 
-    /// Notes the state of a split that has an id. No repeated request undoes one that is done.
+    /// Notes the state of a split. No repeated request undoes one that is done.
     fn note_split(&mut self, split: OperationSummary) {
         match self.splits.iter_mut().find(|known| known.id == split.id) {
             Some(known) if known.state != Some(OperationState::Done) => *known = split,
-            None if split.id != 0 => self.splits.push_back(split),
-            Some(_) | None => {}
+            None => self.splits.push_back(split),
+            Some(_) => {}
         }
         if self.splits.len() > SPLITS_KEPT_MAX {
             self.splits.pop_front();
@@ -100,6 +107,7 @@ pub(crate) async fn split(
     state: Arc<State>,
     author: &str,
     request: SplitRequest,
+    pin: PinTime,
 ) -> Option<placement::Result<SplitRegions>> {
     let stage = match request.at {
         SplitAt::Keys(_) => "its leader waits for a majority",
@@ -111,7 +119,8 @@ pub(crate) async fn split(
     let task = tokio::spawn(async move {
         let running = state.running()?;
         state.operations.lock().note_split(split.clone());
-        let result = running.ask(request).await;
+        let parent_id = request.region_id;
+        let mut result = running.ask(request).await;
         match &result {
             Ok(_) => split.end(Some(OperationState::Done), ""),
             // The region may have been split.
@@ -124,8 +133,63 @@ pub(crate) async fn split(
             }
             Err(error) => split.end(Some(OperationState::Failed), &error.to_string()),
         }
-        state.operations.lock().note_split(split);
+        state.operations.lock().note_split(split.clone());
+        if let Ok(parts) = &result
+            && let Err(error) = pin_split(running, parent_id, parts, pin, &split.author).await
+        {
+            tracing::warn!(region = %parent_id, %error, "a split is done, but not pinned yet");
+            tokio::spawn(pin_later(Arc::clone(&state), parent_id, parts.clone(), pin, split.author));
+            // A split needs no placement leader, so only a caller who has asked for the pin gets an error.
+            if pin.is_demanded() {
+                let reason =
+                    "the region is split, but not pinned yet: this store pins it when placement is back";
+                result = Err(Error::Unavailable { reason: reason.to_owned() });
+            }
+        }
         Some(result)
     });
     task.await.ok()?
+}
+
+/// Repeats [`pin_split`] while placement is down. Placement merges nothing meanwhile, nor for `merge_after` after its return.
+async fn pin_later(
+    state: Arc<State>,
+    parent_id: RegionId,
+    parts: SplitRegions,
+    time: PinTime,
+    author: String,
+) {
+    let deadline = Instant::now() + PIN_LATER_MAX;
+    while let Some(running) = state.running().filter(|_| Instant::now() < deadline) {
+        sleep(CALL_DEADLINE).await;
+        if !matches!(
+            pin_split(running, parent_id, &parts, time, &author).await,
+            Err(Error::Unavailable { .. } | Error::NotLeader { .. } | Error::Busy { .. })
+        ) {
+            return;
+        }
+    }
+}
+
+/// Pins the boundaries that a split has made, as soon as the directory has them.
+async fn pin_split(
+    running: &Running,
+    parent_id: RegionId,
+    parts: &SplitRegions,
+    time: PinTime,
+    author: &str,
+) -> placement::Result<()> {
+    let region_ids: Vec<_> =
+        parts.regions.iter().map(|region| region.id).filter(|id| *id != parent_id).collect();
+    let is_wanted = time != PinTime::NONE && running.store.cluster_version().has(Feature::Pins);
+    let Some(&region_id) = region_ids.last().filter(|_| is_wanted) else { return Ok(()) };
+    let ask = PinRegions { region_ids, kinds: vec![PinKind::Split], time, author: author.to_owned() };
+    let deadline = Instant::now() + CALL_DEADLINE;
+    running.ask(FindRegion::Awaited { region_id, epoch: None }).await?;
+    loop {
+        match running.ask(ask.clone()).await {
+            Err(Error::RegionNotFound(_)) if Instant::now() < deadline => sleep(DIVISION_PAUSE).await,
+            result => return result,
+        }
+    }
 }

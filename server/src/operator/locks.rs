@@ -25,6 +25,8 @@ pub(crate) fn own(
     });
     let mut answer = ListLocksResponse { waits: waits.collect(), ..ListLocksResponse::default() };
     answer.wait_count = answer.waits.len() as u64;
+    // Timestamps may be ahead of the clock. The caller has asked for one.
+    let time = now.wall.max(store.newest_timestamp().time());
     let mut rest = Some(KeyRange::ALL);
     while let Some(range) = rest {
         let found;
@@ -34,7 +36,7 @@ pub(crate) fn own(
             primary: plain(&lock.primary),
             start_ts: lock.start_ts.0,
             is_pessimistic: lock.kind == LockKind::Pessimistic,
-            age_millis: now.wall.0.saturating_sub(lock.start_ts.time().0),
+            age_millis: time.0.saturating_sub(lock.start_ts.time().0),
             store_id,
         });
         let locks: Vec<_> = locks.filter(|lock| lock.age_millis >= request.age_min_millis).collect();

@@ -10,7 +10,7 @@ use super::{health::Fault, regions::visit_regions};
 use crate::state::{Phase, Running, State};
 
 /// The name of each check, and true if the store passes it.
-type Checks = [(&'static str, bool); 9];
+type Checks = [(&'static str, bool); 10];
 
 /// Returns the checks of this store.
 pub(crate) async fn readiness(state: &State) -> Checks {
@@ -51,11 +51,13 @@ async fn is_placement_leader_known(running: &Running, condition: &StoreCondition
 
 fn checks(phase: Phase, condition: &StoreCondition, is_leader_known: bool, has_caught_up: bool) -> Checks {
     let (mut is_leaving, mut is_stuck, mut is_damaged) = (phase >= Phase::Draining, false, false);
+    let mut is_cut_off = false;
     for fault in Fault::all(condition.unfitness) {
         match fault {
             Fault::Leaving => is_leaving = true,
-            Fault::Stuck => is_stuck = true,
+            Fault::Stuck | Fault::ReadsStuck => is_stuck = true,
             Fault::Damaged => is_damaged = true,
+            Fault::CutOff => is_cut_off = true,
             // The reads and deletions that make room must reach the store.
             Fault::Full => {}
         }
@@ -70,6 +72,7 @@ fn checks(phase: Phase, condition: &StoreCondition, is_leader_known: bool, has_c
         ("disk-responds", !is_stuck),
         ("data-undamaged", !is_damaged),
         ("caught-up", has_caught_up),
+        ("links-work", !is_cut_off),
     ]
 }
 

@@ -16,6 +16,7 @@ pub(crate) struct RegionFilter {
     pub(crate) store_id: Option<StoreId>,
     /// True if this store answers from its own regions, without placement.
     pub(crate) has_only_own: bool,
+    pub(crate) has_only_pinned: bool,
 }
 
 /// Returns the first regions of a range, and the key at which the next page begins. `first_page` drops the regions for which
@@ -25,7 +26,7 @@ pub(crate) async fn page_of_regions(
     filter: RegionFilter,
     first_page: fn(Vec<RegionRoute>) -> Vec<RegionRoute>,
 ) -> placement::Result<(Vec<RegionRoute>, Option<Bytes>)> {
-    let RegionFilter { range, limit, store_id, has_only_own } = filter;
+    let RegionFilter { range, limit, store_id, has_only_own, has_only_pinned } = filter;
     let routes = if has_only_own {
         own_routes(running, &range)
     } else {
@@ -36,6 +37,7 @@ pub(crate) async fn page_of_regions(
     let last = routes.last().map(|route| &route.region.range);
     let next_key = last.filter(|last| last.end() < range.end()).map(|last| last.end_key.clone());
     routes.retain(|route| store_id.is_none_or(|id| route.region.find_peer_on(id).is_some()));
+    routes.retain(|route| !has_only_pinned || !route.pins.is_empty());
     Ok((routes, next_key))
 }
 
@@ -88,5 +90,6 @@ pub(crate) fn route_of(region: Region, leader: Option<PeerIdentity>) -> RegionRo
         pending_peers: Vec::new(),
         size: RegionSize::default(),
         soundness: Soundness::default(),
+        pins: Vec::new(),
     }
 }

@@ -104,7 +104,7 @@ pub(crate) fn sample(state: &State, running: &Running) {
 
 /// Returns the stats of this store.
 pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -> Vitals {
-    let unfitness = running.store.condition().unfitness;
+    let store::StoreCondition { unfitness, delays, .. } = running.store.condition();
     let reasons = Reason::ALL.into_iter().filter(|reason| unfitness.has(*reason));
     let certificate = state.credentials.tls().map(|tls| {
         let own = tls.certificate();
@@ -116,6 +116,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
     });
     let metrics = if request.has_metrics { metrics_text(state) } else { String::new() };
     let sizes = if request.has_sizes { estimates(running) } else { Vec::new() };
+    let (oldest_lock_ts, oldest_lock_age) = state.oldest_lock.lock().unwrap_or_default();
     let clock_leads = leads_of(running.store.clock_leads());
     let sampler = state.sampler.lock();
     Vitals {
@@ -124,6 +125,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         history: if request.has_history { sampler.history.clone().into() } else { Vec::new() },
         regions: sampler.busiest(if request.has_all_regions { usize::MAX } else { BUSIEST_COUNT }),
         unfit_reasons: reasons.map(|reason| reason.name().to_owned()).collect(),
+        lane_delays: delays.into_iter().map(delay_of).collect(),
         reserve_bytes: state.settings.store.reserve_bytes,
         region_split_bytes: state.settings.store.region_split_bytes,
         configuration: state
@@ -139,6 +141,8 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         store: Some(state.record(running.ident.store_id, running.ident.incarnation, 0).into()),
         cluster_version: running.store.cluster_version().0,
         clock_leads: Some(clock_leads),
+        oldest_lock_ts: oldest_lock_ts.0,
+        oldest_lock_millis: u64::try_from(oldest_lock_age.as_millis()).unwrap_or(u64::MAX),
         disk_use: Some(disk_use_of(running.store.disk_use())),
         unreadable_rows: state.unreadable_rows.lock().clone().unwrap_or_default(),
         sizes,
@@ -149,6 +153,15 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         },
         callers: if request.has_callers { state.access.seen_names() } else { Vec::new() },
         ..Vitals::default()
+    }
+}
+
+fn delay_of(delay: store::LaneDelay) -> proto::admin::LaneDelay {
+    proto::admin::LaneDelay {
+        to_store_id: delay.to.0,
+        lane: delay.lane.name().to_owned(),
+        backlog_millis: u64::try_from(delay.backlog.as_millis()).unwrap_or(u64::MAX),
+        is_stuck: delay.is_stuck,
     }
 }
 

@@ -48,6 +48,7 @@ pub(crate) fn start(settings: Settings, commit: &'static str, ends_with_parent: 
     for (variable, nearest) in misspelt_variables() {
         tracing::warn!(variable, nearest, "ignoring an environment variable that is not a setting");
     }
+    settings.overruled.iter().for_each(|text| tracing::warn!("{text}"));
     let (capacity, values) = settings.sizing();
     tracing::info!(configuration = values.join(", "), "{capacity}");
     let exporter = Exporter::install().map_err(|error| Failure::new(Code::Failed, error.to_string()))?;
@@ -74,6 +75,7 @@ pub(crate) fn check(settings: &Settings) -> Result<()> {
             "warning: {variable} is not a setting, and is ignored: did you mean {nearest}?"
         ));
     }
+    settings.overruled.iter().for_each(|text| ctl::print_error(&format!("warning: {text}")));
     DataDir::check(data_path(settings)?)?;
     open_files::check(&settings.engines)?;
     let credentials = access::load_credentials(settings)?;

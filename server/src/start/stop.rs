@@ -52,6 +52,14 @@ impl Signals {
                 }
             });
         }
+        // systemd takes a death by this signal for a clean end, and would leave the store down.
+        let mut hangups = signal(SignalKind::hangup())
+            .map_err(|error| Failure::new(Code::Failed, "listen for SIGHUP").because(&error))?;
+        tokio::spawn(async move {
+            while hangups.recv().await.is_some() {
+                tracing::info!("SIGHUP is ignored: a store reads new certificates by itself");
+            }
+        });
         if ends_with_parent {
             std::thread::Builder::new()
                 .name("parent".to_owned())

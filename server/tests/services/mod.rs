@@ -301,7 +301,8 @@ async fn health_http_and_operators() {
         client.list_regions(admin::ListRegionsRequest::default()).await.expect("answered").into_inner();
     assert_eq!((regions.regions.len(), regions.next_key), (1, None));
     let own = status.stores[0].store.as_ref().map_or(0, |store| store.id);
-    let transfer = |to_store_id| admin::TransferLeaderRequest { region_id: FIRST_REGION, to_store_id };
+    let transfer =
+        |to_store_id| admin::TransferLeaderRequest { region_id: FIRST_REGION, to_store_id, pin: None };
     client.transfer_leader(transfer(own)).await.expect("it leads already");
     assert_eq!(
         client.transfer_leader(transfer(77)).await.expect_err("no peer").code(),
@@ -380,7 +381,7 @@ async fn three_stores_found_one_cluster_and_hand_leaders_about() {
         let began = Instant::now();
         // Every store takes the request.
         loop {
-            let transfer = admin::TransferLeaderRequest { region_id: FIRST_REGION, to_store_id };
+            let transfer = admin::TransferLeaderRequest { region_id: FIRST_REGION, to_store_id, pin: None };
             let result = client.transfer_leader(transfer).await;
             if leader_of(&hosts[0]).await == Some(to_store_id) {
                 println!("store {to_store_id} leads after {:?}", began.elapsed());

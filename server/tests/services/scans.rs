@@ -1,7 +1,7 @@
 //! Scans by PyPI's client, which does not know of a split yet.
 
 use proto::{
-    admin::{SplitRegionRequest, admin_client::AdminClient},
+    admin::{SetBalancingRequest, SplitRegionRequest, admin_client::AdminClient},
     kvrpcpb as kv, metapb, pdpb,
     placement::KeysMode,
     tikvpb::tikv_client::TikvClient,
@@ -81,7 +81,11 @@ async fn a_scan_is_whole_for_the_region_as_the_client_knows_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_store_with_the_keys_answers_a_scan() {
     let hosts = Host::cluster(3).await;
+    // Balancing would move the leader after the split.
+    let stop = SetBalancingRequest { is_balancing: false };
+    AdminClient::new(hosts[0].channel.clone()).set_balancing(stop).await.expect("answered");
     write_all(&hosts[0]).await;
+
     let context = hosts[0].context().await.expect("a context");
     let request = pdpb::GetAllStoresRequest { header: hosts[0].header(), exclude_tombstone_stores: true };
     let stores = hosts[0].pd().get_all_stores(request).await.expect("answered").into_inner().stores;

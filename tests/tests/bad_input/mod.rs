@@ -6,7 +6,7 @@ mod forged;
 mod limits;
 mod messages;
 mod moves;
-mod requests;
+pub(crate) mod requests;
 mod splits;
 mod start;
 mod twins;

@@ -5,6 +5,7 @@ mod examples;
 mod juicefs;
 mod prometheus;
 mod report;
+mod scraping;
 pub(crate) mod systems;
 mod transactions;
 
@@ -91,7 +92,7 @@ async fn transfer_leader(cluster: &Cluster) -> Result<()> {
     let region = region.region.context("a region")?;
     let to = region.peers.iter().find(|peer| peer.store_id != old).context("another peer")?;
     let mut admin = AdminClient::new(cluster.channel(leader_at).await?);
-    let request = TransferLeaderRequest { region_id: region.id, to_store_id: to.store_id };
+    let request = TransferLeaderRequest { region_id: region.id, to_store_id: to.store_id, pin: None };
     admin.transfer_leader(request).await?;
     eventually("the leader to move", TIMEOUT, async || {
         let leader = cluster.first_region().await?.leader.context("a leader")?;

@@ -10,6 +10,12 @@ use super::installed;
 
 const FIRING: &str = r#"count by (alertname) (ALERTS{alertstate="firing"})"#;
 
+/// Returns a panel's query as Grafana would send it.
+pub(super) fn query_of(panel: &Value, cluster: &str) -> String {
+    let query = panel["targets"][0]["expr"].as_str().unwrap_or_default();
+    query.replace("$cluster", cluster).replace("$__rate_interval", "1m")
+}
+
 /// Runs `promtool` in a directory with these files.
 fn promtool(arguments: &str, files: &[(&str, &str)]) -> Result<()> {
     let folder = tempfile::tempdir()?;
@@ -42,7 +48,7 @@ async fn every_alert_fires_when_it_should_and_every_query_is_valid() -> Result<(
     promtool("test rules cases.yml", &[("alerts.yml", &alerts), ("cases.yml", cases)])?;
 
     let dashboard: Value = serde_json::from_str(&Verb::run(&["generate", "dashboard"]).await?.output)?;
-    let rule = |panel: &Value| json!({ "record": format!("panel_{}", panel["id"]), "expr": panel["targets"][0]["expr"] });
+    let rule = |panel: &Value| json!({ "record": format!("panel_{}", panel["id"]), "expr": query_of(panel, "prod") });
     let rules: Vec<_> = dashboard["panels"].as_array().context("panels")?.iter().map(rule).collect();
     let rules = json!({ "groups": [{ "name": "panels", "rules": rules }] }).to_string();
     promtool("check rules panels.yml", &[("panels.yml", &rules)])?;
@@ -68,7 +74,7 @@ fn series_of(word: &str) -> (String, &'static str) {
             ("sheaf_store_serving", "0+0x30")
         }
         "serving" => ("sheaf_store_serving", "1+0x30"),
-        "closing" => ("up{job=\"sheaf\"}", "0+0x30"),
+        "closing" => ("up{job=\"sheaf\",instance=\"ill\"}", "0+0x30"),
         "server_is_busy error" => ("sheaf_server_overload_refusals_total", "0+600x30"),
         "disk_full error" => ("sheaf_store_regions_without_writes", "1+0x30"),
         "not_leader error" => ("sheaf_store_regions_without_majority", "1+0x30"),
@@ -95,7 +101,11 @@ async fn every_trouble_of_a_store_fires_the_documented_alert_and_no_other() -> R
             cases.push(json!({
                 "name": word,
                 "interval": "1m",
-                "input_series": [{ "series": series, "values": values }],
+                "input_series": [
+                    { "series": series, "values": values },
+                    { "series": "up{job=\"sheaf\",instance=\"well\"}", "values": "1+0x30" },
+                    { "series": "sheaf_store_serving{instance=\"well\"}", "values": "1+0x30" },
+                ],
                 "promql_expr_test": [{ "expr": FIRING, "eval_time": "20m", "exp_samples": Vec::from_iter(fired) }],
             }));
         }

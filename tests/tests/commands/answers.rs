@@ -150,6 +150,6 @@ async fn counts_and_dry_runs_agree_with_the_regions() -> Result<()> {
     })
     .await?;
     cluster.sheaf("region split 2 --at z --dry-run", 5).await?;
-    assert!(cluster.sheaf("region lead 2 --on 1 --dry-run", 0).await?.output.contains("Balancing may"));
+    assert!(cluster.sheaf("region lead 2 --on 1 --dry-run", 0).await?.output.contains("This holds for 1h"));
     Ok(())
 }

@@ -27,10 +27,11 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Reads, "", &["status", "check", "top", "history", "events", "explain", "version"]),
     (Class::Reads, "store", &["list", "show", "ok-to-stop"]),
     (Class::Reads, "upgrade", &["status"]),
-    (Class::Reads, "region", &["list", "top", "map", "heat", "show", "find", "verify"]),
+    (Class::Reads, "region", &["list", "top", "map", "heat", "show", "find", "verify", "pins"]),
     (Class::Reads, "op", &["list", "show"]),
     (Class::Reads, "setting", &["list", "get"]),
     (Class::Reads, "key", &["get", "scan", "count"]),
+    (Class::Reads, "keyspace", &["list"]),
     (Class::Reads, "lock", &["list"]),
     (Class::Reads, "backup", &["list", "show", "verify"]),
     (Class::Reads, "cert", &["list", "check"]),
@@ -39,10 +40,13 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Reads, "bench", &["compare", "report"]),
     (Class::Changes, "store", &["drain", "reclaim", "forget", "introduce"]),
     (Class::Changes, "region", &["split", "merge", "move", "add-peer", "remove-peer", "compact", "lead"]),
+    (Class::Changes, "region", &["pin", "unpin"]),
     (Class::Changes, "upgrade", &["finalize"]),
     (Class::Changes, "op", &["cancel"]),
     (Class::Changes, "setting", &["set", "unset"]),
     (Class::Changes, "key", &["put", "delete", "import"]),
+    (Class::Changes, "keyspace", &["create"]),
+    (Class::Changes, "lock", &["end"]),
     (Class::Changes, "backup", &["prune", "restore", "abandon"]),
     (Class::Changes, "role", &["grant", "revoke"]),
     (Class::Changes, "recover", &["apply"]),
@@ -56,7 +60,7 @@ const TABLE: &[(Class, &str, &[&str])] = &[
     (Class::Waits, "op", &["wait"]),
     (Class::Serves, "", &["start", "demo"]),
     (Class::Generates, "generate", &["completion", "man", "systemd", "alerts", "dashboard"]),
-    (Class::Generates, "generate", &["backup-service", "backup-timer", "kubernetes", "compose"]),
+    (Class::Generates, "generate", &["backup-service", "backup-timer", "kubernetes", "rollout", "compose"]),
     (Class::Generates, "key", &["export"]),
 ];
 
@@ -85,7 +89,12 @@ pub(crate) fn classify(commands: &[Leaf]) -> Result<Vec<(&Leaf, Class)>> {
         let row = TABLE.iter().find(|(_, own, verbs)| *own == noun && verbs.contains(&verb));
         let (class, _, _) = row.with_context(|| format!("`{name}` has no class"))?;
         let flags: Vec<_> = FLAGS.into_iter().filter(|flag| command.has_flag(flag)).collect();
-        ensure!(flags == class.flags(), "`{name}` is of the class {class:?}, and has {flags:?}");
+        // A split answers with new ids.
+        let own: &[&str] = if name == "region split" { &["--output"] } else { &[] };
+        ensure!(
+            flags == [own, class.flags()].concat(),
+            "`{name}` is of the class {class:?}, and has {flags:?}"
+        );
         classed.push((command, *class));
     }
     ensure!(classed.len() == listed, "the table has {listed} commands, and the help {}", classed.len());

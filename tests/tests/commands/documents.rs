@@ -34,7 +34,7 @@ const OTHERS: &[&str] = &[
 ];
 
 /// The documents whose examples the tests in `deployments` run.
-const DEPLOYMENTS: [&str; 1] = ["docs/manual/containers.md"];
+const DEPLOYMENTS: [&str; 2] = ["docs/manual/containers.md", "docs/manual/tour.md"];
 
 /// The flags that make a measurement long or large, and the ones that replace them.
 const LONG_FLAGS: [&str; 9] =

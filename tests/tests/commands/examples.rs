@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Context, Result, ensure};
+use client::KeyMode;
 use script::by_tier;
 use serde_json::Value;
 use tests::{Cluster, Options, eventually};
@@ -51,8 +52,12 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
     // The store at the first address may have any id, also the one that an example retires.
     let first = cluster.addresses().swap_remove(cluster.find_store(1).await?);
     let mut addresses = BTreeMap::from([("127.0.0.1:20160".to_owned(), first)]);
+    let shared =
+        Cluster::start(Options { stores: 1, keys: KeyMode::Keyspaces, ..Options::default() }).await?;
     let commands = commands().await?;
     for (command, class) in classes::classify(&commands)? {
+        let cluster =
+            if ["keyspace", "lock"].contains(&command.path[0].as_str()) { &shared } else { &cluster };
         let examples = command.examples();
         ensure!(!examples.is_empty(), "{:?} has no example: {}", command.path, command.help);
         for example in examples {
@@ -64,7 +69,7 @@ async fn every_command_has_help_with_examples_that_run() -> Result<()> {
             let is_whole = class != Class::Measures || by_tier(line.contains("--report"), true);
             let line = if is_whole { line } else { documents::shortened(&line) };
             println!("{line}");
-            check(&cluster, folder.path(), class, &line).await.with_context(|| line.clone())?;
+            check(cluster, folder.path(), class, &line).await.with_context(|| line.clone())?;
         }
     }
     documents::run_all(&cluster, &documents::GUIDES).await

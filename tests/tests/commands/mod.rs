@@ -2,7 +2,7 @@
 
 mod answers;
 mod classes;
-mod documents;
+pub(crate) mod documents;
 mod dry_runs;
 mod examples;
 mod health;

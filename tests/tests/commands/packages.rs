@@ -58,13 +58,12 @@ async fn an_installation_and_an_archive_have_the_program_and_its_files() -> Resu
 }
 
 #[tokio::test]
-async fn the_unit_stops_restarting_a_store_that_fails_a_minute_after_each_start() -> Result<()> {
+async fn only_causes_that_need_an_operator_end_the_restarts_of_the_unit() -> Result<()> {
     let unit = tests::Verb::run(&["generate", "systemd"]).await?.output;
-    let number = |key: &str| -> Result<u64> {
-        Ok(unit.lines().find_map(|line| line.strip_prefix(key)).with_context(|| key.to_owned())?.parse()?)
-    };
-    let (starts, pause_seconds) = (number("StartLimitBurst=")?, number("RestartSec=")?);
-    ensure!(starts * (60 + pause_seconds) < number("StartLimitIntervalSec=")?, "{unit}");
+    for line in ["StartLimitIntervalSec=0", "Restart=on-failure", "RestartPreventExitStatus=2 5"] {
+        ensure!(unit.lines().any(|it| it == line), "{unit}");
+    }
+    ensure!(!unit.contains("--data-dir"), "a flag would overrule the file");
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use anyhow::{Context, Result, ensure};
-use tests::{Cluster, Options, Verb, eventually};
+use tests::{Cluster, Options, Verb, eventually, items};
 
 use super::{
     DONE, END_TIMEOUT,
@@ -92,7 +92,12 @@ async fn the_manual_shows_the_status_and_explains_each_column() -> Result<()> {
     let cluster = Cluster::start(Options { labels, ..Options::default() }).await?;
     eventually("the status of the manual", END_TIMEOUT, async || {
         let status = cluster.sheaf("status", 0).await?.output;
-        ensure!(shape(&status) == shape(block(&page, "text")?), "{status}");
+        // The other tests may keep this machine short of processors and fsyncs, which adds a hint.
+        let problems = cluster.json("status", 0).await?["problems"].take();
+        let is_shortage = |code| ["processor", "slow-disk", "slow-store"].contains(&code);
+        ensure!(items(&problems).iter().all(|it| it["code"].as_str().is_some_and(is_shortage)), "{problems}");
+        let status = status.trim_end_matches("  sheaf check\n");
+        ensure!(shape(status) == shape(block(&page, "text")?), "{status}");
         Ok(())
     })
     .await?;

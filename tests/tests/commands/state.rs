@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use client::KeyRange;
+use client::{KeyMode, KeyRange};
 use proto::{
     admin::{ClusterStatusRequest, admin_client::AdminClient},
     placement::{SettingsRow, StoreState},
@@ -29,7 +29,7 @@ struct Lasting {
     settings: Option<SettingsRow>,
     stores: BTreeMap<u64, StoreState>,
     /// The number of keys, and their bytes with those of their values.
-    keys: (u64, u64),
+    keys: Option<(u64, u64)>,
     /// The files of the folder in which commands run, with their last change.
     files: BTreeMap<PathBuf, SystemTime>,
 }
@@ -48,11 +48,17 @@ impl State {
             .await?
             .into_inner();
         let stores = status.stores.iter().filter_map(|view| view.store.as_ref());
-        let sum = cluster.client().await?.checksum(KeyRange::ALL).await?;
+        let client = cluster.client().await?;
+        // `sheaf key` does not work with keyspaces.
+        let sum = if client.key_mode() == KeyMode::Keyspaces {
+            None
+        } else {
+            Some(client.checksum(KeyRange::ALL).await?)
+        };
         let lasting = Lasting {
             stores: stores.map(|row| (row.id, row.state())).collect(),
             settings: status.settings,
-            keys: (sum.total_pairs, sum.total_bytes),
+            keys: sum.map(|sum| (sum.total_pairs, sum.total_bytes)),
             files: files_below(folder)?,
         };
         Ok(State { operations: operations.collect(), lasting })

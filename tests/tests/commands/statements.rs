@@ -98,7 +98,9 @@ async fn the_verbs_of_keys_say_what_is_missing_and_what_they_did() -> Result<()>
     }
 
     let absent = cluster.sheaf("key delete nope --yes", 0).await?;
-    assert_eq!(absent.error, "key \"nope\" does not exist, so there is nothing to delete\n");
+    let id = cluster.client().await?.cluster_id();
+    let said = format!("key \"nope\" does not exist, so there is nothing to delete\nThe cluster is {id}.\n");
+    assert_eq!(absent.error, said);
     assert_eq!(absent.output, "key \"nope\" does not exist\n");
     assert_eq!(cluster.sheaf("key delete k100 --yes", 0).await?.output, "key \"k100\" is deleted\n");
 

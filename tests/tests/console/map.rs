@@ -83,7 +83,7 @@ async fn fifty_regions_show_a_hot_spot_a_split_a_move_and_kills() -> Result<()> 
     browser.shows("#map p:not(:has(a), .detail)", "51 regions").await?;
 
     cluster.kill(3)?;
-    browser.shows("#map-cells:has(.is-down):has(.is-few-copies):has(.is-sound)", "").await?;
+    browser.shows("#map-cells:has(.is-down):has(.is-few-copies):has(.is-sound):has(.is-leading)", "").await?;
     browser.shows("header.degraded", "fewer copies").await?;
     browser.shows("#stores .unavailable", &cluster.addresses()[3]).await?;
     browser.shows("#heat .gap", &format!("store {other} are missing")).await?;
@@ -153,7 +153,7 @@ async fn ten_thousand_regions_fit_on_the_map_and_the_keyboard_reaches_one() -> R
     // The browser holds back the next maps, as the elections in a larger cluster would.
     browser.call("Fetch.enable", json!({ "patterns": [{ "urlPattern": "*view=cluster*" }] })).await?;
     cluster.kill(2)?;
-    browser.shows("#map-cells:has(.is-down):not(:has(.is-sound))", "").await?;
+    browser.shows("#map-cells:has(.is-down):not(:has(.is-sound, .is-leading))", "").await?;
     browser.call("Fetch.disable", json!({})).await?;
     browser.shows("#map-cells:has(.is-down):has(.is-few-copies)", "").await?;
     cluster.kill(1)?;

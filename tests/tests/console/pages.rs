@@ -54,6 +54,7 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
         ("key", "#/key?key=-it's".to_owned(), "#region", "voter"),
         ("operation", format!("#/op/{operation}"), "#operation", &transfer),
         ("operations", "#/operations".to_owned(), "#operations", &transfer),
+        ("pins", "#/pins".to_owned(), "#pins", "leader"),
         ("backups", "#/maintenance".to_owned(), "#backups", &backup),
         ("upgrade", "#/maintenance".to_owned(), "#upgrade", "Cluster version 3"),
     ];
@@ -85,8 +86,8 @@ async fn each_page_has_an_address_names_its_commands_and_needs_no_majority() -> 
         (&pages[2].1, "#region", "no-majority"),
         (&pages[3].1, "#region", "no-majority"),
         (&pages[4].1, "#operation", "is not known now"),
-        (&pages[6].1, "#backups", &backup),
-        (&pages[7].1, "#upgrade", "silent"),
+        (&pages[7].1, "#backups", &backup),
+        (&pages[8].1, "#upgrade", "silent"),
         (&pages[0].1, "#map-cells .is-unavailable", ""),
     ] {
         browser.go_to(hash).await?;

@@ -137,6 +137,14 @@ impl Engine {
         run(self.command(&container.spec, container.machine, command)?).await.with_context(|| container.log())
     }
 
+    /// Returns a script that runs its arguments in a container.
+    pub(super) fn exec_script(&self, container: &Container) -> Result<String> {
+        let command = self.command(&container.spec, container.machine, &[])?;
+        let words = [command.get_program()].into_iter().chain(command.get_args());
+        let quoted = words.map(|word| format!("'{}' ", word.to_string_lossy().replace('\'', r"'\''")));
+        Ok(format!("exec {}\"$@\"", String::from_iter(quoted)))
+    }
+
     /// Asks a container to end, and fails unless it does so with success.
     pub(super) async fn stop(&self, mut container: Container) -> Result<()> {
         kill_process(Pid::from_child(&container.child), Signal::TERM)?;

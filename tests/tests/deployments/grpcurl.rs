@@ -1,35 +1,57 @@
-//! The manual's calls with grpcurl, in a folder without the source tree.
+//! The manual's tour, and its calls with grpcurl, in a folder without the source tree.
+
+use std::{collections::BTreeMap, fs};
 
 use anyhow::{Result, ensure};
 use tests::{Cluster, Options, eventually};
 
 use super::{TIMEOUT, block, shell};
+use crate::commands::documents::{Started, lines_of, localized, root, shortened};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn grpcurl_lists_the_methods_and_splits_and_moves_a_region() -> Result<()> {
-    let cluster = Cluster::start(Options { stores: 4, ..Options::default() }).await?;
-    cluster.settle(3).await?;
-    cluster.ended(cluster.move_peers(2, &[1, 2, 3]).await?).await?;
-    let lines =
-        block("operate.md", "Without the command line")?.replace("127.0.0.1:20161", &cluster.addresses()[0]);
-    let printed = shell(tempfile::tempdir()?.path(), &lines)?;
-    ensure!(
-        printed.contains("sheaf.admin.v1.Admin.MergeRegions") && printed.contains("operationId"),
-        "{printed}"
-    );
-    eventually("the split and the move", TIMEOUT, async || {
-        let rows = cluster.sheaf("region list --no-header --columns from,stores", 0).await?.output;
-        ensure!(rows.split_whitespace().eq([r#""""#, "1,2,4", r#""m""#, "1,2,3"]), "{rows}");
+async fn the_tour_runs_measures_splits_and_moves() -> Result<()> {
+    let (page, folder) = (fs::read_to_string(root().join("docs/manual/tour.md"))?, tempfile::tempdir()?);
+    let (mut started, mut addresses, mut join, mut exports) =
+        (Started::default(), BTreeMap::new(), String::new(), String::new());
+    for line in lines_of(&page) {
+        let line = localized(&shortened(line), &mut addresses)?
+            .replace("/tmp/", "")
+            .replace("$JOIN", &join)
+            .replace("bench put", "bench put --allow-debug");
+        if let Some(value) = line.strip_prefix("JOIN=") {
+            value.clone_into(&mut join);
+        } else if line.starts_with("export ") {
+            exports = line;
+        } else if let Some(arguments) = line.strip_prefix("sheaf start ") {
+            started.start(folder.path(), arguments)?;
+        } else {
+            // A reader is slower than a store's start, or a transfer that follows a split.
+            eventually(&line, TIMEOUT, async || {
+                shell(folder.path(), &format!("{exports}\n{line}")).map(drop)
+            })
+            .await?;
+        }
+    }
+    eventually("the last move", TIMEOUT, async || {
+        let rows = shell(
+            folder.path(),
+            &format!("{exports}\nsheaf region pins --no-header --columns from,pin,stores"),
+        )?;
+        let wanted = r#""" copies 1,2,4 "" leader 4 "a" split "a" copies 2,3,4 "a" leader 4 "b" split"#;
+        ensure!(rows.split_whitespace().filter(|word| *word != "-").eq(wanted.split(' ')), "{rows}");
         Ok(())
     })
-    .await
+    .await?;
+    let ended = shell(folder.path(), &format!("{exports}\nsheaf op list --ended"))?;
+    ensure!(ended.matches("region 2 is to be split").count() >= 2, "{ended}");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn grpcurl_works_with_the_certificate_of_an_operator() -> Result<()> {
     let cluster = Cluster::start(Options { stores: 1, has_tls: true, ..Options::default() }).await?;
     let lines =
-        block("operate.md", "Without the command line")?.replace("127.0.0.1:20161", &cluster.addresses()[0]);
+        block("tour.md", "Split and move by RPC")?.replace("127.0.0.1:20161", &cluster.addresses()[0]);
     let lines = lines.replace("-plaintext", "-cacert ca.crt -cert tls.crt -key tls.key");
     let list_and_split: Vec<_> = lines.lines().take(2).collect();
     shell(&cluster.certs("operator"), &list_and_split.join("\n"))?;

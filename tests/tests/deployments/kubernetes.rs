@@ -1,24 +1,24 @@
-//! The manifests, applied to Kubernetes' own API server as the manual says. The test then acts as its controllers and its kubelet.
+//! The manifests, applied to Kubernetes' own API server and controller manager as the manual says. Its pods are real stores.
 
-use std::{collections::BTreeMap, fs, os::unix::fs::PermissionsExt, path::Path, process::Stdio};
+use std::{fs, path::Path, process::Stdio};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use client::{Client, Credentials};
 use serde_json::Value;
 use tests::{Load, Machines, eventually};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-    process::{Child, Command},
-};
+use tokio::process::{Child, Command};
 
 use super::{
     TIMEOUT, block,
-    engine::{Container, Engine, MACHINE_COUNT, Spec},
-    items, shell, text,
+    engine::{Engine, MACHINE_COUNT, Spec},
+    kubelet::{Kubelet, get},
+    shell,
 };
 
 const PAGE: &str = "containers.md";
+
+const CONTROLLERS: &str = "kube-controller-manager --kubeconfig .kube/config --controllers statefulset,serviceaccount \
+                           --leader-elect=false --secure-port 0";
 
 /// The API server and its etcd. They listen on the loopback interface of the test's own network namespace.
 const SERVERS: [&str; 2] = [
@@ -38,11 +38,8 @@ kubectl config set-context test --cluster test --user test
 kubectl config use-context test";
 
 struct Kubernetes {
-    engine: Engine,
-    /// The pods of the StatefulSet, by their ordinals.
-    pods: BTreeMap<u64, Container>,
-    set: Value,
-    _servers: Vec<Child>,
+    kubelet: Kubelet,
+    servers: Vec<Child>,
 }
 
 #[test]
@@ -50,40 +47,45 @@ fn a_cluster_starts_finds_a_pod_again_scales_rolls_and_is_backed_up() -> Result<
     Machines::run(MACHINE_COUNT, async |machines| {
         let mut cluster = Kubernetes::start(Engine::new(machines)?).await?;
         cluster.validate()?;
-        cluster.apply("").await?;
-        assert_eq!(
-            cluster.probe(0, "readinessProbe").await?,
-            503,
-            "no store is ready before the job has run"
-        );
-        cluster.engine.complete(&cluster.job("job sheaf-init", "/spec")?).await?;
+        cluster.until("the pods to run", |it| Ok(it.kubelet.running_count() == 3)).await?;
+        eventually("a live store", TIMEOUT, async || {
+            ensure!(cluster.kubelet.probe("sheaf-0", "livenessProbe").await? == 200);
+            Ok(())
+        })
+        .await?;
+        let code = cluster.kubelet.probe("sheaf-0", "readinessProbe").await?;
+        assert_eq!(code, 503, "no store is ready before the job has run");
+        cluster.kubelet.engine.complete(&cluster.job("job sheaf-init", "/spec")?).await?;
         cluster.is_healthy(3).await?;
         let credentials = Credentials::load(Some(&cluster.folder().join("certs/ada")), false)?;
         let options = client::Options { credentials, ..client::Options::default() };
         let load = Load::start(Client::connect_with(&["sheaf.db.svc:20160"], options).await?, 2, 20);
         load.run_for(100).await?;
 
-        cluster.engine.lose(cluster.pods.remove(&0).context("a pod")?)?;
-        cluster.engine.set_name(&cluster.name(0), None)?;
+        cluster.kubelet.lose_node("sheaf-0")?;
         load.run_for(100).await?;
-        cluster.apply("").await?;
+        cluster.kubelet.mend_nodes();
         cluster.is_healthy(3).await?;
 
-        cluster.apply("--stores 4").await?;
+        cluster.apply("--stores 4")?;
         cluster.is_healthy(4).await?;
         cluster.operate("sheaf store drain 4 --yes")?;
-        cluster.apply("--stores 3").await?;
+        cluster.apply("--stores 3")?;
+        cluster.until("the fourth pod to end", |it| Ok(it.kubelet.running_count() == 3)).await?;
         cluster.operate("sheaf store forget 4 --yes")?;
         cluster.is_healthy(3).await?;
 
+        cluster.kubelet.lose_node("sheaf-0")?;
+        cluster.until("the load to go on", |it| Ok(it.operate("sheaf status")?.contains("down"))).await?;
+        load.run_for(100).await?;
         let undetermined_count = load.undetermined();
-        cluster.apply("--image registry.example.com/sheaf:2").await?;
+        cluster.roll_beside_a_lost_node().await?;
         cluster.operate("sheaf upgrade finalize --yes")?;
         cluster.is_healthy(3).await?;
         assert_eq!(load.finish().await?.undetermined, undetermined_count, "the update has cut off a write");
 
         let backup = cluster.job("cronjob sheaf-backup", "/spec/jobTemplate/spec")?;
-        cluster.engine.complete(&backup).await?;
+        cluster.kubelet.engine.complete(&backup).await?;
         let (tmp, ..) = backup.volumes.iter().find(|(_, target, _)| target == "/tmp").context("a volume")?;
         shell(tmp, "sheaf backup verify vault").map(drop)
     })
@@ -94,22 +96,22 @@ impl Kubernetes {
     async fn start(engine: Engine) -> Result<Kubernetes> {
         let folder = engine.folder();
         shell(folder, CONFIGURE)?;
-        let start = |line: &str| {
-            let mut command = Command::new("sh");
-            command.args(["-c", &format!("exec {line} >>servers.log 2>&1")]).current_dir(folder);
-            command.stdin(Stdio::null()).kill_on_drop(true).spawn()
-        };
-        let _servers = SERVERS.into_iter().map(start).collect::<Result<_, _>>()?;
+        let servers = SERVERS.iter().map(|line| spawn(folder, &format!("exec {line}"), "servers.log"));
+        let servers = servers.collect::<Result<_>>()?;
         let ready = "kubectl get --raw /readyz || { sleep 1; tail -n 30 servers.log; false; }";
         eventually("the API server", TIMEOUT, async || shell(folder, ready).map(drop)).await?;
         shell(folder, &block(PAGE, "Kubernetes")?.replace("s3://vault/prod", "/tmp/vault"))?;
         // The manual's lines for a further store.
         shell(folder, &block(PAGE, "Scale")?)?;
-        Ok(Kubernetes { engine, pods: BTreeMap::new(), set: Value::Null, _servers })
+        ensure!(get(folder, "statefulset sheaf")?["spec"]["replicas"] == 4);
+        let mut cluster = Kubernetes { kubelet: Kubelet::new(engine)?, servers };
+        cluster.apply("--stores 3")?;
+        cluster.servers.push(spawn(cluster.folder(), &format!("exec {CONTROLLERS}"), "servers.log")?);
+        Ok(cluster)
     }
 
     fn folder(&self) -> &Path {
-        self.engine.folder()
+        self.kubelet.engine.folder()
     }
 
     /// Lets the API server judge the pods by its strictest standard, and shows that it finds faults.
@@ -126,173 +128,95 @@ impl Kubernetes {
         ensure!(judged.matches("created").count() == 6 && !judged.contains("PodSecurity"), "{judged}");
         ensure!(judge("/runAsNonRoot/d")?.matches("PodSecurity").count() == 3);
         ensure!(judge("s/minReadySeconds/minReady/").is_err());
+        // A StatefulSet with the default strategy takes the manifests, too.
+        let manifests = "sheaf generate kubernetes --namespace strict --name old";
+        shell(self.folder(), &format!("{manifests} | sed /updateStrategy/d | kubectl apply -f -"))?;
+        shell(self.folder(), &format!("{manifests} | kubectl apply -f -"))?;
         Ok(())
     }
 
-    fn get(&self, object: &str) -> Result<Value> {
-        Ok(serde_json::from_str(&shell(self.folder(), &format!("kubectl -n db get {object} -o json"))?)?)
-    }
-
-    /// Applies the manifests, and brings the pods to what they say.
-    async fn apply(&mut self, flags: &str) -> Result<()> {
-        let image = if flags.contains("--image") { "" } else { "--image registry.example.com/sheaf:1" };
-        // The job is gone a minute after its end.
-        let apply = format!(
-            "kubectl -n db delete job --all --cascade=background; sheaf generate kubernetes --namespace db {image} {flags} | kubectl apply -f -"
-        );
-        shell(self.folder(), &apply)?;
-        let set = self.get("statefulset sheaf")?["spec"].take();
-        let is_changed = !self.pods.is_empty() && set["template"] != self.set["template"];
-        ensure!(is_changed == image.is_empty(), "only another image may restart the pods");
-        let replicas = set["replicas"].as_u64().context("replicas")?;
-        self.set = set;
-        for (ordinal, pod) in self.pods.split_off(&replicas) {
-            self.delete(ordinal, pod).await?;
-        }
-        for ordinal in 0..replicas {
-            if !self.pods.contains_key(&ordinal) {
-                self.create(ordinal).await?;
-            }
-            if self.set["podManagementPolicy"] != "Parallel" {
-                self.wait_for(ordinal, "readinessProbe").await?;
-            }
-        }
-        for ordinal in (0..replicas).rev().filter(|_| is_changed) {
-            let pod = self.pods.remove(&ordinal).context("a pod")?;
-            self.delete(ordinal, pod).await?;
-            self.create(ordinal).await?;
-            self.wait_for(ordinal, "readinessProbe").await?;
-        }
+    /// Applies the manifests with their recorded flags, and these.
+    fn apply(&self, flags: &str) -> Result<()> {
+        let lines = block(PAGE, "Scale")?.replace("--stores 4", flags);
+        let (_, lines) = lines.split_once("flags=").context("the recorded flags")?;
+        let template =
+            || get(self.folder(), "statefulset sheaf").map(|mut set| set["spec"]["template"].take());
+        let before: Value = template()?;
+        shell(self.folder(), &format!("flags={lines}"))?;
+        ensure!(template()? == before, "the pods are outdated");
         Ok(())
     }
 
-    fn name(&self, ordinal: u64) -> String {
-        format!("sheaf-{ordinal}.{}.db.svc", text(&self.set["serviceName"]))
-    }
-
-    fn container(&self) -> &Value {
-        &self.set["template"]["spec"]["containers"][0]
-    }
-
-    async fn create(&mut self, ordinal: u64) -> Result<()> {
-        let pod = self.engine.start(self.spec(&self.set["template"]["spec"], ordinal)?)?;
-        let service = self.get(&format!("service {}", text(&self.set["serviceName"])))?["spec"].take();
-        let is_named = service["publishNotReadyAddresses"] == true
-            && service["selector"] == self.set["selector"]["matchLabels"];
-        self.engine.set_name(&self.name(ordinal), Some(&pod).filter(|_| is_named))?;
-        self.engine.set_name("sheaf.db.svc", Some(&pod))?;
-        self.pods.insert(ordinal, pod);
-        self.wait_for(ordinal, "livenessProbe").await
-    }
-
-    async fn delete(&mut self, ordinal: u64, pod: Container) -> Result<()> {
-        let hook: Vec<_> =
-            items(&self.container()["lifecycle"]["preStop"]["exec"]["command"]).iter().map(text).collect();
-        ensure!(self.engine.exec(&pod, &hook).await?.starts_with("Yes"));
-        self.engine.stop(pod).await?;
-        self.engine.set_name(&self.name(ordinal), None)
-    }
-
-    /// Returns the status code that a probe gets from a pod.
-    async fn probe(&self, ordinal: u64, kind: &str) -> Result<u16> {
-        let (request, port) = (&self.container()[kind]["httpGet"], &self.container()["ports"][0]);
-        ensure!(request["port"] == port["name"] && request["scheme"] == "HTTP");
-        let mut stream = TcpStream::connect(format!(
-            "{}:{}",
-            self.engine.host(&self.pods[&ordinal]),
-            port["containerPort"]
-        ))
+    /// Lets the kubelet work until a condition holds.
+    async fn until(&mut self, what: &str, mut holds: impl FnMut(&Self) -> Result<bool>) -> Result<()> {
+        eventually(what, TIMEOUT, async || {
+            self.kubelet.sync().await?;
+            ensure!(holds(self)?, "{}", self.kubelet.logs());
+            Ok(())
+        })
         .await?;
-        stream
-            .write_all(
-                format!("GET {} HTTP/1.1\r\nHost: pod\r\nConnection: close\r\n\r\n", text(&request["path"]))
-                    .as_bytes(),
-            )
-            .await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        Ok(answer.split(' ').nth(1).context("a status")?.parse()?)
+        self.kubelet.check_deletions()
     }
 
-    async fn wait_for(&self, ordinal: u64, kind: &str) -> Result<()> {
-        let passes = async || {
-            Some(self.probe(ordinal, kind).await?).filter(|code| *code == 200).map(drop).context("it fails")
-        };
-        eventually(kind, TIMEOUT, passes).await.with_context(|| self.pods[&ordinal].log())
+    /// Follows the manual's steps for another image, while the node of the first pod is down.
+    async fn roll_beside_a_lost_node(&mut self) -> Result<()> {
+        // The job is gone a minute after its end.
+        shell(self.folder(), "kubectl -n db delete job --all --cascade=background")?;
+        let lines = block(PAGE, "Upgrade")?;
+        let (prepare, roll) = lines.trim_end().rsplit_once('\n').context("two steps")?;
+        shell(self.folder(), prepare)?;
+        let roll = format!("PATH=$PWD/bin:$PATH; exec {roll}");
+        let said = |it: &Self| fs::read_to_string(it.folder().join("rollout.log")).unwrap_or_default();
+        let deleted_count = self.kubelet.deleted.len();
+
+        let mut rollout = spawn(self.folder(), &roll, "rollout.log")?;
+        self.until("the dead pod to go", |it| Ok(said(it).contains("waiting until the new sheaf-0"))).await?;
+        rollout.kill().await?;
+        // A second run finds only outdated pods that the cluster needs.
+        let mut rollout = spawn(self.folder(), &roll, "rollout.log")?;
+        self.until("two refusals", |it| Ok(said(it).matches("No, store").count() >= 2)).await?;
+        assert_eq!(self.kubelet.deleted[deleted_count..], ["sheaf-0"], "{}", said(self));
+
+        self.kubelet.mend_nodes();
+        self.until("the end of the rollout", |_| Ok(rollout.try_wait()?.is_some()))
+            .await
+            .with_context(|| said(self))?;
+        ensure!(rollout.wait().await?.success(), "{}", said(self));
+        assert_eq!(self.kubelet.deleted[deleted_count..], ["sheaf-0", "sheaf-1", "sheaf-2"]);
+        ensure!(get(self.folder(), "statefulset sheaf")?["status"]["updatedReplicas"] == 3);
+        Ok(())
     }
 
     fn operate(&self, line: &str) -> Result<String> {
-        shell(self.folder(), &format!("{line} --addr {}:20160 --certs certs/ada", self.name(1)))
+        shell(self.folder(), &format!("{line} --addr sheaf-1.sheaf-stores.db.svc:20160 --certs certs/ada"))
     }
 
-    async fn is_healthy(&self, store_count: usize) -> Result<()> {
-        for ordinal in self.pods.keys() {
-            self.wait_for(*ordinal, "readinessProbe").await?;
-        }
-        eventually("a healthy cluster", TIMEOUT, async || {
-            let status = self.operate("sheaf status")?;
+    async fn is_healthy(&mut self, store_count: usize) -> Result<()> {
+        self.until("a healthy cluster", |it| {
+            ensure!(it.kubelet.ready_count() == store_count, "{}", it.kubelet.logs());
+            let status = it.operate("sheaf status")?;
             ensure!(
                 status.contains("Any one zone may fail") && status.matches("  up  ").count() == store_count,
                 "{status}"
             );
-            self.operate("sheaf check --only regions,stores,config,security").map(drop)
+            it.operate("sheaf check --only regions,stores,config,security").map(|_| true)
         })
         .await
     }
 
     fn job(&self, object: &str, pointer: &str) -> Result<Spec> {
-        self.spec(&self.get(object)?.pointer(pointer).context("a job")?["template"]["spec"], 0)
+        let job = get(self.folder(), object)?;
+        self.kubelet.spec(&job.pointer(pointer).context("a job")?["template"]["spec"], "job-0")
     }
+}
 
-    /// Returns the values of a Secret.
-    fn secret(&self, name: &Value) -> Result<Vec<(String, String)>> {
-        let secret = self.get(&format!("secret {}", text(name)))?;
-        let decode = |(key, value): (&String, &Value)| {
-            Ok((key.clone(), shell(self.folder(), &format!("base64 -d <<<{value}"))?))
-        };
-        secret["data"].as_object().context("data")?.iter().map(decode).collect()
-    }
-
-    /// Returns the container of a pod, as a kubelet would set it up.
-    fn spec(&self, pod: &Value, ordinal: u64) -> Result<Spec> {
-        let container = &pod["containers"][0];
-        let mut spec = Spec { user: text(&pod["securityContext"]["runAsUser"]), ..Spec::default() };
-        for source in items(&container["envFrom"]) {
-            spec.environment.extend(self.secret(&source["secretRef"]["name"])?);
-        }
-        let expanded = |value: &Value, known: &[(String, String)]| {
-            known.iter().fold(text(value), |text, (name, value)| text.replace(&format!("$({name})"), value))
-        };
-        for variable in items(&container["env"]) {
-            let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
-                None => expanded(&variable["value"], &spec.environment),
-                Some("metadata.name") => format!("sheaf-{ordinal}"),
-                Some("spec.nodeName") => format!("node-{ordinal}"),
-                Some("metadata.labels['topology.kubernetes.io/zone']") => format!("zone-{}", ordinal % 3),
-                Some(other) => bail!("no kubelet knows {other}"),
-            };
-            spec.environment.push((text(&variable["name"]), value));
-        }
-        spec.command =
-            items(&container["command"]).iter().map(|word| expanded(word, &spec.environment)).collect();
-        for mount in items(&container["volumeMounts"]) {
-            let volume = items(&pod["volumes"]).iter().find(|volume| volume["name"] == mount["name"]);
-            let source = match volume {
-                Some(_) => self.engine.empty_volume()?,
-                None if self.set["volumeClaimTemplates"][0]["metadata"]["name"] == mount["name"] => {
-                    self.engine.volume(&format!("data-{ordinal}"))?
-                }
-                None => bail!("{mount} has no volume"),
-            };
-            if let Some(secret) = volume.and_then(|volume| volume.get("secret")) {
-                let mode = secret["defaultMode"].as_u64().context("a mode")?.try_into()?;
-                for (name, content) in self.secret(&secret["secretName"])? {
-                    fs::write(source.join(&name), content)?;
-                    fs::set_permissions(source.join(name), fs::Permissions::from_mode(mode))?;
-                }
-            }
-            spec.volumes.push((source, text(&mount["mountPath"]), mount["readOnly"] == true));
-        }
-        Ok(spec)
-    }
+fn spawn(folder: &Path, line: &str, log: &str) -> Result<Child> {
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!("{line} >>{log} 2>&1")]).current_dir(folder);
+    Ok(command
+        .env("HOME", folder)
+        .env_remove("KUBECONFIG")
+        .stdin(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()?)
 }

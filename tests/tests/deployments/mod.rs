@@ -3,6 +3,7 @@
 mod compose;
 mod engine;
 mod grpcurl;
+mod kubelet;
 mod kubernetes;
 
 use std::{env, fs, path::Path, process::Command, time::Duration};

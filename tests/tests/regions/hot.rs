@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// Reads keys in turns until it is dropped. A large value counts as many requests, so a busy machine makes enough of them.
 async fn read(client: Client, key_count: usize) -> Result<JoinSet<()>> {
     let keys: Vec<_> = (0..key_count).map(|number| format!("key-{number:02}")).collect();
-    client.batch_put(keys.iter().map(|key| (key.clone(), vec![b'v'; 32 << 10]))).await?;
+    client.batch_put(keys.iter().map(|key| (key.clone(), vec![b'v'; 64 << 10]))).await?;
     let mut readers = JoinSet::new();
     for _ in 0..4 {
         let (client, keys) = (client.clone(), keys.clone());

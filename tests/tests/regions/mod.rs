@@ -9,6 +9,7 @@ mod late_disks;
 mod links;
 mod merges;
 mod moves;
+mod pins;
 mod recovery;
 mod repair;
 mod scans;

@@ -1,10 +1,11 @@
 //! The command line in a cluster with transactions.
 
-use std::fs;
+use std::{fs, process::Stdio};
 
 use anyhow::{Result, ensure};
 use client::{KeyRange, core::txn::Cluster as _};
 use tests::Verb;
+use tokio::io::AsyncReadExt;
 use types::txn::{Prewrite, TxnCommand};
 
 use super::{divided, prewrite, start, step};
@@ -43,7 +44,8 @@ async fn keys_and_regions_are_named_as_clients_name_them() -> Result<()> {
 async fn the_trash_gives_back_the_newest_values_and_names_the_locks() -> Result<()> {
     let ((mut cluster, client), copy) = tokio::try_join!(divided(3), start(1))?;
     client.batch_put([("a", "old"), ("b", "2"), ("c", "3")]).await?;
-    client.put("a", "1").await?;
+    let large = "1".repeat(5_000);
+    client.put("a", large.clone()).await?;
     client.delete("c").await?;
     let lock = Prewrite { ttl_ms: 600_000, ..prewrite(client.timestamp().await?, "d", "d") };
     step(&client, TxnCommand::Prewrite(lock)).await?;
@@ -60,7 +62,7 @@ async fn the_trash_gives_back_the_newest_values_and_names_the_locks() -> Result<
     ensure!(restored.output.contains("to \"d\", which had not ended"), "{restored:?}");
     assert_eq!(
         copy.client().await?.scan(KeyRange::ALL, 10).await?,
-        [("a".into(), "1".into()), ("b".into(), "2".into())]
+        [("a".into(), large.into()), ("b".into(), "2".into())]
     );
     Ok(())
 }
@@ -68,12 +70,32 @@ async fn the_trash_gives_back_the_newest_values_and_names_the_locks() -> Result<
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_writes_in_transactions() -> Result<()> {
     let mut command = tokio::process::Command::new(tests::binary()?);
-    command
-        .args("demo --keys txn --stores 1 --load-seconds 600".split(' '))
-        .stdout(std::process::Stdio::piped());
+    command.args("demo --keys txn --stores 1 --load-seconds 600".split(' ')).stdout(Stdio::piped());
     let folder = tempfile::tempdir()?;
     let mut demo = command.env("TMPDIR", folder.path()).kill_on_drop(true).spawn()?;
     ensure!(crate::demo::read_to(&mut demo, "clients write").await?.contains("for transactions"));
     assert_eq!(Verb::run(&["demo", "--keys", "keyspaces"]).await?.code, Some(2));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_keeps_its_snapshot_through_a_restart() -> Result<()> {
+    let mut cluster = start(1).await?;
+    let client = cluster.client().await?;
+    client.batch_put((0..20).map(|at| (format!("m{at}"), vec![b'x'; 512 << 10]))).await?;
+    client.put("z", "old").await?;
+    let mut command = tokio::process::Command::new(tests::binary()?);
+    let mut export = command
+        .args(["key", "export", "--addr", &cluster.addresses()[0]])
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    // The full pipe then holds the export up.
+    export.stdout.as_mut().expect("it is piped").read_u8().await?;
+    cluster.kill(0)?;
+    cluster.spawn(0)?;
+    tests::eventually("a write", super::TIMEOUT, async || Ok(client.put("z", "new").await?)).await?;
+    let output = export.wait_with_output().await?;
+    ensure!(output.status.success() && String::from_utf8(output.stdout)?.contains("\"old\""));
     Ok(())
 }

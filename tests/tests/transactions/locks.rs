@@ -5,8 +5,9 @@ use client::{KeyError, TxnError, TxnOptions, core::txn::Cluster as _};
 use serde_json::json;
 use tests::eventually;
 use types::{
+    WallTime,
     memcomparable::encode_key,
-    txn::{Commit, Prewrite, TxnCommand},
+    txn::{Commit, Heartbeat, Prewrite, Timestamp, TxnCommand, TxnOutcome},
 };
 
 use super::{TIMEOUT, divided, prewrite, step};
@@ -91,4 +92,51 @@ async fn the_janitor_finishes_what_dead_clients_have_decided_and_rolls_back_the_
     .await?;
     assert_eq!(client.scan_keys(client::KeyRange::ALL, 10).await?, ["a2", "a3", "t2", "t3"]);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_locks_of_a_faulty_client_end_by_themselves_or_by_an_operator() -> Result<()> {
+    let (cluster, client) = divided(1).await?;
+    let send = async |prewrite| step(&client, TxnCommand::Prewrite(prewrite)).await;
+    // Two keys name each other as the primary.
+    let start_ts = client.timestamp().await?;
+    send(prewrite(start_ts, "a1", "t1")).await?;
+    send(prewrite(start_ts, "t1", "a1")).await?;
+    // The primary is committed too early for a secondary, which a third key takes for the primary.
+    let start_ts = client.timestamp().await?;
+    send(prewrite(start_ts, "a2", "a2")).await?;
+    let commit = Commit { keys: vec![encode_key(b"a2")], start_ts, commit_ts: client.timestamp().await? };
+    step(&client, TxnCommand::Commit(commit)).await?;
+    send(Prewrite { min_commit_ts: client.timestamp().await?, ..prewrite(start_ts, "h2", "a2") }).await?;
+    send(prewrite(start_ts, "t2", "h2")).await?;
+    // It has begun two minutes ago, and wants to live for ever.
+    let old_ts = Timestamp::at(WallTime(start_ts.time().0 - 120_000));
+    send(Prewrite { ttl_ms: u64::MAX, ..prewrite(old_ts, "a3", "a3") }).await?;
+    let beat = Heartbeat { primary: encode_key(b"a3"), start_ts: old_ts, ttl_ms: u64::MAX };
+    ensure!(matches!(
+        step(&client, TxnCommand::Heartbeat(beat)).await?,
+        TxnOutcome::Ttl(3_720_000..4_000_000)
+    ));
+
+    eventually("one lock to stay", TIMEOUT, async || {
+        ensure!(cluster.json("lock list --older-than 0s", 0).await?["lock_count"] == 1);
+        ensure!(
+            cluster
+                .sheaf("check --only transactions", 11)
+                .await?
+                .output
+                .contains(&format!("sheaf lock end {old_ts}"))
+        );
+        Ok(())
+    })
+    .await?;
+    let mut alive = client.begin_transaction(patient()).await?;
+    alive.get_for_update("a4").await?;
+    for start_ts in [old_ts, alive.start_ts()] {
+        cluster.sheaf(&format!("lock end {start_ts} --yes"), 0).await?;
+    }
+    ensure!(matches!(alive.commit().await, Err(TxnError::Conflict(_))));
+    assert_eq!(client.scan_keys(client::KeyRange::ALL, 10).await?, ["a2", "h2", "t2"]);
+    eventually("no finding", TIMEOUT, async || cluster.sheaf("check --only transactions", 0).await.map(drop))
+        .await
 }

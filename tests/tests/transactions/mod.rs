@@ -2,10 +2,12 @@
 
 mod commands;
 mod faults;
+mod keyspaces;
 mod locks;
 mod own_client;
 mod refusals;
 mod stock_client;
+mod unknown_fate;
 mod versions;
 
 use std::time::Duration;

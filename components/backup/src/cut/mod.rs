@@ -211,7 +211,9 @@ impl Cut {
             let mut order = piece.stores.clone();
             order.sort_by_key(|store| self.failed.borrow().contains(store));
             for store_id in order.into_iter().map(StoreId) {
-                match within(stores, store_id, READ_TIMEOUT, stores.read(store_id, read.clone())).await {
+                match within(stores, store_id, READ_TIMEOUT * (pass + 1), stores.read(store_id, read.clone()))
+                    .await
+                {
                     Ok(page) => return Ok(page),
                     Err(error) => cause = error,
                 }

@@ -10,7 +10,8 @@ use super::{Cut, Guarantee};
 use crate::{Error, Result, Stores, limits::CUTS_LOST_MAX};
 
 /// A reader of one range. Each page has every write that was acknowledged before the first read, or before the first one after
-/// [`Reader::close`]. It holds no write, and takes another cut if a store loses its pin.
+/// [`Reader::close`]. It holds no write, and takes another cut if a store loses its pin. The keys of transactions keep the
+/// timestamp of the first cut, so all pages show one snapshot.
 pub struct Reader<'a, S> {
     stores: &'a S,
     range: KeyRange,
@@ -19,6 +20,8 @@ pub struct Reader<'a, S> {
     cut: Mutex<Option<Rc<Cut>>>,
     /// The stores' time at the last cut, with the instant here. The clock of this machine may be wrong.
     clock: Cell<Option<(WallTime, Instant)>>,
+    /// The timestamp of the first whole cut, and the revision of restores before it.
+    snapshot: Cell<Option<(u64, u64)>>,
 }
 
 impl<'a, S: Stores> Reader<'a, S> {
@@ -29,7 +32,14 @@ impl<'a, S: Stores> Reader<'a, S> {
     /// If the range is empty.
     pub fn new(stores: &'a S, range: KeyRange) -> Reader<'a, S> {
         assert!(!range.is_empty(), "a cut covers at least one key");
-        Reader { stores, range, is_whole: true, cut: Mutex::default(), clock: Cell::default() }
+        Reader {
+            stores,
+            range,
+            is_whole: true,
+            cut: Mutex::default(),
+            clock: Cell::default(),
+            snapshot: Cell::default(),
+        }
     }
 
     pub(crate) fn of_restore(stores: &'a S, range: KeyRange) -> Reader<'a, S> {
@@ -83,10 +93,31 @@ impl<'a, S: Stores> Reader<'a, S> {
 
     /// Drops the pins.
     pub async fn close(&self) {
+        self.snapshot.take();
         let cut = self.cut.lock().await.take();
         if let Some(cut) = cut {
             cut.unpin(self.stores).await;
         }
+    }
+
+    async fn take_whole(&self) -> Result<Cut> {
+        let before = self.stores.restores().await?.revision;
+        let mut cut = Cut::take_whole(self.stores, &self.range, Guarantee::PerRegion).await?;
+        if cut.ts == 0 {
+            return Ok(cut);
+        }
+        // A restore removes the versions of the snapshot.
+        let same = self.stores.restores().await.and_then(|now| {
+            let first = self.snapshot.get().unwrap_or((cut.ts, before));
+            if first.1 == now.revision { Ok(first) } else { Err(Error::RestoreChanged) }
+        });
+        if same.is_err() {
+            cut.unpin(self.stores).await;
+        }
+        let (ts, revision) = same?;
+        self.snapshot.set(Some((ts, revision)));
+        cut.ts = ts;
+        Ok(cut)
     }
 
     async fn cut(&self) -> Result<Rc<Cut>> {
@@ -96,7 +127,7 @@ impl<'a, S: Stores> Reader<'a, S> {
             return Ok(Rc::clone(cut));
         }
         let cut = if self.is_whole {
-            Box::pin(Cut::take_whole(self.stores, &self.range, Guarantee::PerRegion)).await?
+            Box::pin(self.take_whole()).await?
         } else {
             Box::pin(Cut::take(self.stores, &self.range, Guarantee::PerRegion)).await?
         };

@@ -32,6 +32,7 @@ pub struct RegionCache {
     pub sessions: Sessions,
     routes: RangeMap<Route>,
     last_generation: u64,
+    last_call_id: u64,
 }
 
 impl RegionCache {
@@ -120,6 +121,12 @@ impl RegionCache {
         if self.routes.find_by_id(id).is_some_and(|route| route.generation() == generation) {
             self.routes.remove(id);
         }
+    }
+
+    /// Returns a number that it has not returned before.
+    pub(super) fn next_call_id(&mut self) -> u64 {
+        self.last_call_id += 1;
+        self.last_call_id
     }
 
     fn next_generation(&mut self) -> u64 {

@@ -40,6 +40,12 @@ pub enum CallError {
     Unanswered(String),
 }
 
+impl CallError {
+    /// The reason of a call that has waited too long behind others, although its store answers.
+    pub(super) const OVERLOAD: &str =
+        "more requests wait for the store than it, or the link to it, can take in time";
+}
+
 /// A store's reason for not carrying out a request. All of them mean "not applied", except for
 /// [`RegionError::Undetermined`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

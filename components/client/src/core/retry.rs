@@ -18,9 +18,11 @@ pub struct RetryPolicy {
     pub backoff_min: Duration,
     /// The longest delay.
     pub backoff_max: Duration,
-    /// The longest wait for the answer to a call. A checksum gets ten times as long.
+    /// The longest wait for the answer to a call, from the last answer to a call before it.
+    /// A checksum gets ten times as long.
     pub call_timeout: Duration,
-    /// The time after which a request is not retried any more.
+    /// The time after which a request ends, wherever it waits. A request of many calls has it anew after each one that succeeds.
+    /// Zero allows one attempt.
     pub operation_timeout: Duration,
     /// True if writes have numbers, so that a region applies each of them once. A write that may have been applied is then
     /// retried until `operation_timeout`.
@@ -65,6 +67,18 @@ pub(super) struct Budget {
 }
 
 impl RetryPolicy {
+    /// Returns the time from the start of a request to its deadline.
+    pub(crate) fn request_time(&self) -> Duration {
+        if self.operation_timeout.is_zero() { self.call_timeout } else { self.operation_timeout }
+    }
+
+    /// Returns the longest time that a backlog adds to a call: in its queue, and in the window. A long timeout gives the locks of
+    /// a dead client no longer life.
+    #[must_use]
+    pub fn queue_time_max(&self) -> Duration {
+        (self.request_time() / 2).saturating_add(self.call_timeout).min(REQUEST_TIMEOUT)
+    }
+
     /// Returns whether the delays together take longer than this time.
     fn outlasts(&self, time: Duration) -> bool {
         let mut left = time;

@@ -148,8 +148,7 @@ impl Work {
             Work::BatchPut { pairs } => {
                 let sizes = pairs.iter().map(|pair| (&pair.key, pair.key.len() + pair.value.len()));
                 let count = batch_prefix(sizes, range, BATCH_KEYS_MAX);
-                let rest = pairs.split_off(count);
-                (!rest.is_empty()).then_some(Work::BatchPut { pairs: rest })
+                cut_off(pairs, count).map(|pairs| Work::BatchPut { pairs })
             }
             Work::Txn(work) => work.cut(range).map(Work::Txn),
             Work::Checksum { range: own } => cut_range(own, range).map(|range| Work::Checksum { range }),
@@ -228,8 +227,15 @@ pub(super) fn cut_range(own: &mut KeyRange, region: &KeyRange) -> Option<KeyRang
 
 pub(super) fn cut_keys(keys: &mut Vec<Bytes>, range: &KeyRange, keys_max: usize) -> Option<Vec<Bytes>> {
     let count = batch_prefix(keys.iter().map(|key| (key, key.len())), range, keys_max);
-    let rest = keys.split_off(count);
-    (!rest.is_empty()).then_some(rest)
+    cut_off(keys, count)
+}
+
+/// Returns the items behind the first `count`, if there are any. The first ones keep no room for them: all parts of a long list
+/// would take the square of its memory.
+pub(super) fn cut_off<T>(items: &mut Vec<T>, count: usize) -> Option<Vec<T>> {
+    let rest = Some(items.split_off(count)).filter(|rest| !rest.is_empty())?;
+    items.shrink_to_fit();
+    Some(rest)
 }
 
 /// Returns the number of sorted keys that one call to the region takes, which is at least one.
@@ -264,5 +270,20 @@ impl From<Work> for Body {
             Work::Txn(TxnWork::Write(command)) => Body::Write(Command::Txn(command)),
             Work::Txn(TxnWork::Read(query)) => Body::Read(Query::Txn(query)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_parts_of_a_long_list_take_no_more_memory_than_the_list() {
+        let (mut rest, mut capacity) = (Some(vec![Bytes::from_static(b"k"); 10_000]), 0);
+        while let Some(mut keys) = rest {
+            rest = cut_keys(&mut keys, &KeyRange::ALL, 100);
+            capacity += keys.capacity();
+        }
+        assert_eq!(capacity, 10_000);
     }
 }

@@ -1,11 +1,12 @@
 //! The connection to one store. It has one stream, whose messages carry all calls that have arrived in the meantime.
 
 use std::{
-    collections::VecDeque,
     pin::{Pin, pin},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll, Waker},
-    time::{Duration, Instant},
 };
 
 use futures::Stream;
@@ -17,53 +18,51 @@ use proto::tikvpb::{
 use tokio::{
     sync::oneshot,
     task::AbortHandle,
-    time::{MissedTickBehavior, interval},
+    time::{MissedTickBehavior, interval, timeout},
 };
 use tonic::{Status, transport::Channel};
-use types::StoreId;
+use types::{Instant, StoreId};
 
 use super::{
-    message::{self, Outcomes},
-    pending::{Pending, Waiter},
+    Clock,
+    message::{self, Outgoing, Unary},
     placement::Placement,
+    unary,
 };
-use crate::{core::CallError, limits};
+use crate::{
+    core::{CallError, CallQueue, CallResult, CallTerms},
+    limits,
+};
+
+type Waiter = oneshot::Sender<CallResult>;
 
 /// A client's connection to one store. It connects with the first call, and after a break with the next one.
 pub(super) struct Link {
     store_id: StoreId,
     placement: Arc<Placement>,
+    clock: Clock,
+    meter: net::Meter,
     inner: Mutex<Inner>,
+    /// The finding of the last sweep. Every transaction asks for it, so it needs no lock.
+    pub(super) has_backlog: AtomicBool,
 }
 
-#[derive(Default)]
 struct Inner {
     state: LinkState,
-    /// Calls that have not left.
-    queue: VecDeque<Queued>,
-    /// Calls that wait for an answer.
-    pending: Pending,
-    /// Wakes the task that drains the queue.
+    batched: CallQueue<Cmd, Waiter>,
+    /// The calls beside the stream. Its end says nothing about their fate.
+    alone: CallQueue<Unary, Waiter>,
+    /// Wakes the task that drains `batched`.
     drain: Option<Waker>,
-    /// Tasks that wait for the connection itself.
-    channel_waiters: Vec<oneshot::Sender<Result<Channel, String>>>,
     /// Counts connections. The request stream of an earlier one ends.
     generation: u64,
     task: Option<AbortHandle>,
 }
 
-#[derive(Default)]
 enum LinkState {
-    #[default]
     Down,
     Connecting,
     Up(Channel),
-}
-
-struct Queued {
-    cmd: Cmd,
-    size_bytes: usize,
-    waiter: Waiter,
 }
 
 /// The end of a connection.
@@ -80,44 +79,62 @@ impl From<Status> for End {
 }
 
 impl Link {
-    pub(super) fn new(store_id: StoreId, placement: Arc<Placement>) -> Arc<Link> {
-        Arc::new(Link { store_id, placement, inner: Mutex::default() })
+    pub(super) fn new(store_id: StoreId, placement: Arc<Placement>, clock: Clock) -> Arc<Link> {
+        let (batched, alone) = (CallQueue::new(store_id), CallQueue::new(store_id));
+        let inner = Inner { state: LinkState::Down, batched, alone, drain: None, generation: 0, task: None };
+        Arc::new(Link {
+            store_id,
+            placement,
+            clock,
+            meter: net::Meter::default(),
+            inner: Mutex::new(inner),
+            has_backlog: AtomicBool::new(false),
+        })
     }
 
-    /// Queues a call. The answer comes within `timeout`, or shortly after.
+    /// Queues a call. The answer comes within its terms, or shortly after.
     pub(super) fn call(
         self: &Arc<Link>,
-        cmd: Cmd,
-        size_bytes: usize,
-        timeout: Duration,
-    ) -> oneshot::Receiver<Outcomes> {
-        let (reply, answer) = oneshot::channel();
-        let waiter = Waiter { reply, deadline: Instant::now() + timeout };
-        let waker = {
-            let mut inner = self.inner.lock();
-            inner.queue.push_back(Queued { cmd, size_bytes, waiter });
-            self.connect_if_down(&mut inner);
-            inner.drain.take()
-        };
-        if let Some(waker) = waker {
-            waker.wake();
-        }
+        message: Outgoing,
+        terms: CallTerms,
+    ) -> oneshot::Receiver<CallResult> {
+        let (waiter, answer) = oneshot::channel();
+        self.change(|inner, now| {
+            match message {
+                Outgoing::Batched(cmd) => inner.batched.push(now, terms, cmd, waiter),
+                Outgoing::Alone(unary) => inner.alone.push(now, terms, unary, waiter),
+            }
+            self.connect_if_down(inner);
+        });
         answer
     }
 
-    /// Returns the connection, for calls that do not use the stream.
-    pub(super) async fn channel(self: &Arc<Link>) -> Result<Channel, String> {
-        let answer = {
-            let mut inner = self.inner.lock();
-            if let LinkState::Up(channel) = &inner.state {
-                return Ok(channel.clone());
-            }
-            let (reply, answer) = oneshot::channel();
-            inner.channel_waiters.push(reply);
-            self.connect_if_down(&mut inner);
-            answer
-        };
-        answer.await.unwrap_or_else(|_| Err("the client is closed".to_owned()))
+    /// Changes the state, lets calls leave, and answers those that have ended.
+    fn change<T>(self: &Arc<Link>, change: impl FnOnce(&mut Inner, Instant) -> T) -> T {
+        let mut guard = self.inner.lock();
+        let (inner, now) = (&mut *guard, self.clock.now());
+        let result = change(inner, now);
+        while let LinkState::Up(channel) = &inner.state
+            && let Some(call) = inner.alone.pop(now, Waiter::is_closed)
+        {
+            tokio::spawn(Arc::clone(self).send_alone(channel.clone(), call));
+        }
+        let drain = inner
+            .drain
+            .take_if(|_| inner.batched.unsent_count() > 0 || matches!(inner.state, LinkState::Down));
+        let ended = [inner.batched.take_ended(), inner.alone.take_ended()];
+        drop(guard);
+        drain.into_iter().for_each(Waker::wake);
+        // A failed send means that the task no longer waits.
+        ended.into_iter().flatten().for_each(|(waiter, result)| drop(waiter.send(result)));
+        result
+    }
+
+    async fn send_alone(self: Arc<Link>, channel: Channel, (number, terms, call): (u64, CallTerms, Unary)) {
+        let answer = timeout(terms.deadline.since(self.clock.now()), unary::send(channel, call)).await;
+        let result = answer
+            .unwrap_or_else(|_| Err(CallError::Unanswered(format!("store {} is silent", self.store_id))));
+        self.change(|inner, now| inner.alone.on_answer(now, number, result));
     }
 
     /// Ends the connection. Calls in flight get no answer from the store.
@@ -144,7 +161,7 @@ impl Link {
             tokio::select! {
                 biased;
                 end = &mut connection => break end,
-                _ = sweep.tick() => self.expire(),
+                _ = sweep.tick() => self.sweep(),
             }
         };
         self.go_down(&end);
@@ -152,7 +169,7 @@ impl Link {
 
     /// Hands out answers until the connection ends. Returns the reason.
     async fn connect_and_receive(self: &Arc<Link>) -> End {
-        let channel = match self.placement.connect(self.store_id).await {
+        let channel = match self.placement.connect(self.store_id, self.meter.clone()).await {
             Ok(channel) => channel,
             Err(reason) => return End { reason, is_any_begun: true },
         };
@@ -176,76 +193,45 @@ impl Link {
 
     /// Records a new connection, and returns the stream of its requests.
     fn go_up(self: &Arc<Link>, channel: &Channel) -> Requests {
-        let (generation, waiters) = {
-            let mut inner = self.inner.lock();
+        let generation = self.change(|inner, _| {
             inner.state = LinkState::Up(channel.clone());
-            (inner.generation, std::mem::take(&mut inner.channel_waiters))
-        };
-        for waiter in waiters {
-            // A failed send means that the task no longer waits.
-            drop(waiter.send(Ok(channel.clone())));
-        }
+            inner.generation
+        });
         Requests { link: self.clone(), generation }
     }
 
-    fn on_message(&self, message: BatchCommandsResponse) {
-        let waiters: Vec<_> = {
-            let mut inner = self.inner.lock();
-            message.request_ids.iter().map(|id| inner.pending.take(*id)).collect()
-        };
-        for (waiter, response) in waiters.into_iter().zip(message.responses) {
-            if let Some(waiter) = waiter {
-                // A failed send means that the task no longer waits.
-                drop(waiter.reply.send(message::decode(response.cmd)));
+    fn on_message(self: &Arc<Link>, message: BatchCommandsResponse) {
+        let results: Vec<_> =
+            message.responses.into_iter().map(|response| message::decode(response.cmd)).collect();
+        self.change(|inner, now| {
+            for (number, result) in message.request_ids.into_iter().zip(results) {
+                inner.batched.on_answer(now, number, result);
             }
-        }
+        });
     }
 
-    /// Ends the calls that have timed out.
-    fn expire(&self) {
-        let now = Instant::now();
-        let (unsent, unanswered) = {
-            let mut inner = self.inner.lock();
-            let mut unsent = Vec::new();
-            // The queue is in the order of deadlines, since all calls have the same timeout.
-            while inner.queue.front().is_some_and(|queued| queued.waiter.deadline <= now) {
-                unsent.extend(inner.queue.pop_front().map(|queued| queued.waiter));
-            }
-            (unsent, inner.pending.take_expired(now))
-        };
-        let store = self.store_id;
-        answer_all(unsent, || CallError::NotSent(format!("store {store} takes no requests")));
-        answer_all(unanswered, || CallError::Unanswered(format!("store {store} is silent")));
+    fn sweep(self: &Arc<Link>) {
+        self.change(|inner, now| {
+            inner.batched.on_received(now, self.meter.received_bytes());
+            inner.batched.sweep(now);
+            inner.alone.sweep(now);
+            self.has_backlog.store(inner.batched.has_backlog(now), Ordering::Relaxed);
+        });
     }
 
-    /// Ends all calls. Those that have left may have been applied, unless the store denies it; the others were not.
-    fn go_down(&self, End { reason, is_any_begun }: &End) {
-        let (unsent, unanswered, channel_waiters, drain) = {
-            let mut inner = self.inner.lock();
+    /// Ends the calls. Those that have left may have been applied, unless the store denies it; the others were not.
+    fn go_down(self: &Arc<Link>, End { reason, is_any_begun }: &End) {
+        tracing::debug!(store = %self.store_id, reason, "connection lost");
+        let reason = format!("store {}: {reason}", self.store_id);
+        let fate = if *is_any_begun { CallError::Unanswered } else { CallError::NotSent };
+        self.change(|inner, _| {
             inner.state = LinkState::Down;
             inner.generation += 1;
-            let unsent: Vec<_> = inner.queue.drain(..).map(|queued| queued.waiter).collect();
-            let channel_waiters = std::mem::take(&mut inner.channel_waiters);
-            (unsent, inner.pending.take_all(), channel_waiters, inner.drain.take())
-        };
-        if let Some(drain) = drain {
-            drain.wake();
-        }
-        let store = self.store_id;
-        tracing::debug!(%store, reason, "connection lost");
-        for waiter in channel_waiters {
-            drop(waiter.send(Err(format!("store {store}: {reason}"))));
-        }
-        answer_all(unsent, || CallError::NotSent(format!("store {store}: {reason}")));
-        let fate = if *is_any_begun { CallError::Unanswered } else { CallError::NotSent };
-        answer_all(unanswered, || fate(format!("store {store}: {reason}")));
-    }
-}
-
-fn answer_all(waiters: Vec<Waiter>, error: impl Fn() -> CallError) {
-    for waiter in waiters {
-        // A failed send means that the task no longer waits.
-        drop(waiter.reply.send(Err(error())));
+            inner.batched.end_sent(&fate(reason.clone()));
+            inner.batched.end_unsent(&reason);
+            inner.alone.end_unsent(&reason);
+            self.has_backlog.store(false, Ordering::Relaxed);
+        });
     }
 }
 
@@ -263,22 +249,23 @@ impl Stream for Requests {
         if inner.generation != self.generation {
             return Poll::Ready(None);
         }
-        if inner.queue.is_empty() {
-            inner.drain = Some(cx.waker().clone());
-            return Poll::Pending;
-        }
-        let count = inner.queue.len().min(limits::MESSAGE_CALLS_MAX);
+        let now = self.link.clock.now();
+        let count = inner.batched.unsent_count().min(limits::MESSAGE_CALLS_MAX);
         let mut message = BatchCommandsRequest {
             requests: Vec::with_capacity(count),
             request_ids: Vec::with_capacity(count),
             client_send_time_ns: 0,
         };
         let mut size_bytes = 0;
-        while message.requests.len() < count && size_bytes < limits::MESSAGE_BYTES_MAX {
-            let Some(queued) = inner.queue.pop_front() else { break };
-            size_bytes += queued.size_bytes;
-            message.requests.push(Request { cmd: Some(queued.cmd) });
-            message.request_ids.push(inner.pending.insert(queued.waiter));
+        while message.requests.len() < count && size_bytes < inner.batched.message_bytes_max() {
+            let Some((number, terms, cmd)) = inner.batched.pop(now, Waiter::is_closed) else { break };
+            size_bytes += terms.size_bytes;
+            message.requests.push(Request { cmd: Some(cmd) });
+            message.request_ids.push(number);
+        }
+        if message.requests.is_empty() {
+            inner.drain = Some(cx.waker().clone());
+            return Poll::Pending;
         }
         Poll::Ready(Some(message))
     }

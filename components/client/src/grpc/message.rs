@@ -15,13 +15,9 @@ use proto::{
 use types::{
     Answer, ClusterId, CompareAndSwap, KeyRange, Outcome, Pair, PeerIdentity, Region, Scan, SessionRefusal,
     Token, memcomparable,
-    txn::{TxnCommand, TxnQuery},
 };
 
-use crate::core::{Attempt, Call, CallError, RegionError, Reply, Work, txn::TxnWork};
-
-/// A reply, with the state that it shows if the store names one.
-pub(super) type Outcomes = Result<(Reply, Option<Token>), CallError>;
+use crate::core::{Attempt, Call, CallError, CallResult, RegionError, Reply, Work, txn::TxnWork};
 
 /// The state that a response names.
 type WireToken = Option<Box<wire::SheafToken>>;
@@ -39,35 +35,6 @@ pub(super) enum Unary {
     CompareAndSwap(wire::RawCasRequest),
     KeyTtl(wire::RawGetKeyTtlRequest),
     Checksum(wire::RawChecksumRequest),
-}
-
-/// Returns the bytes of keys and values, which bound the size of a message.
-pub(super) fn size_bytes(work: &Work) -> usize {
-    match work {
-        Work::Put(pair) => pair.key.len() + pair.value.len(),
-        Work::BatchPut { pairs } => pairs.iter().map(|pair| pair.key.len() + pair.value.len()).sum(),
-        Work::BatchGet { keys } | Work::BatchDelete { keys } => keys.iter().map(Bytes::len).sum(),
-        Work::Get { key } | Work::KeyTtl { key } | Work::Delete { key } => key.len(),
-        Work::Scan(Scan { range, .. }) | Work::Checksum { range } | Work::DeleteRange { range } => {
-            range.start_key.len() + range.end_key.len()
-        }
-        Work::Txn(TxnWork::Write(command)) => {
-            let mutations =
-                if let TxnCommand::Prewrite(prewrite) = &**command { &prewrite.mutations[..] } else { &[] };
-            command.keys().chain(mutations.iter().map(|mutation| &mutation.value)).map(Bytes::len).sum()
-        }
-        Work::Txn(TxnWork::Read(query)) => {
-            if let TxnQuery::Get { keys, .. } = &**query {
-                keys.iter().map(Bytes::len).sum()
-            } else {
-                0
-            }
-        }
-        Work::CompareAndSwap(swap) => {
-            let value_len = |value: &Option<Bytes>| value.as_ref().map_or(0, Bytes::len);
-            swap.key.len() + value_len(&swap.expected) + value_len(&swap.replacement)
-        }
-    }
 }
 
 /// Converts a call to a request of the protocol. After `timeout` the client no longer waits for the answer.
@@ -147,7 +114,7 @@ fn txn_request(work: TxnWork, context: Option<wire::Context>) -> Result<RequestC
 }
 
 /// Converts the response to a step of a transaction, with its keys as they are stored.
-fn txn_reply(response: ResponseCmd) -> Outcomes {
+fn txn_reply(response: ResponseCmd) -> CallResult {
     let on_key = |key: &mut Bytes| *key = memcomparable::encode_key(key);
     let reply = match convert::decode_txn_response(response)
         .map_err(|error| CallError::Unanswered(error.to_string()))?
@@ -242,7 +209,7 @@ fn cas_request(context: Option<wire::Context>, swap: CompareAndSwap) -> wire::Ra
 }
 
 /// Converts a response of the batch stream.
-pub(super) fn decode(response: Option<ResponseCmd>) -> Outcomes {
+pub(super) fn decode(response: Option<ResponseCmd>) -> CallResult {
     let Some(response) = response else {
         return Err(CallError::Refused("the store does not know the command".to_owned()));
     };
@@ -296,7 +263,7 @@ pub(super) fn decode(response: Option<ResponseCmd>) -> Outcomes {
 }
 
 /// Converts the response to a compare-and-swap.
-pub(super) fn decode_swap(response: wire::RawCasResponse) -> Outcomes {
+pub(super) fn decode_swap(response: wire::RawCasResponse) -> CallResult {
     check(response.region_error, response.error)?;
     let previous = (!response.previous_not_exist).then_some(response.previous_value);
     let outcome = Outcome::Swapped { is_swapped: response.succeed, previous };
@@ -304,14 +271,14 @@ pub(super) fn decode_swap(response: wire::RawCasResponse) -> Outcomes {
 }
 
 /// Converts the response to a query for a TTL.
-pub(super) fn decode_ttl(response: wire::RawGetKeyTtlResponse) -> Outcomes {
+pub(super) fn decode_ttl(response: wire::RawGetKeyTtlResponse) -> CallResult {
     check(response.region_error, response.error)?;
     let ttl = (!response.not_found).then_some(response.ttl);
     Ok((Reply::Read(Answer::Ttl(ttl)), token_of(response.sheaf_token)))
 }
 
 /// Converts the response to a query for a checksum.
-pub(super) fn decode_checksum(response: wire::RawChecksumResponse) -> Outcomes {
+pub(super) fn decode_checksum(response: wire::RawChecksumResponse) -> CallResult {
     check(response.region_error, response.error)?;
     let answer = Answer::Checksum {
         checksum: response.checksum,
@@ -321,12 +288,12 @@ pub(super) fn decode_checksum(response: wire::RawChecksumResponse) -> Outcomes {
     Ok((Reply::Read(answer), token_of(response.sheaf_token)))
 }
 
-fn written(region_error: Option<Box<errorpb::Error>>, error: String, token: WireToken) -> Outcomes {
+fn written(region_error: Option<Box<errorpb::Error>>, error: String, token: WireToken) -> CallResult {
     check(region_error, error)?;
     Ok((Reply::Written(Outcome::Done), token_of(token)))
 }
 
-fn pairs(region_error: Option<Box<errorpb::Error>>, pairs: Vec<KvPair>, token: WireToken) -> Outcomes {
+fn pairs(region_error: Option<Box<errorpb::Error>>, pairs: Vec<KvPair>, token: WireToken) -> CallResult {
     check(region_error, String::new())?;
     let pairs = pairs.into_iter().map(|pair| (pair.key, pair.value)).collect();
     Ok((Reply::Read(Answer::Pairs(pairs)), token_of(token)))

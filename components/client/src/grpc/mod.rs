@@ -7,10 +7,11 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "I/O shell")]
 
 mod link;
+mod lookups;
 mod message;
-mod pending;
 mod placement;
 mod timestamps;
+mod unary;
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +20,6 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
-    time::Instant,
 };
 
 use bytes::Bytes;
@@ -27,22 +27,15 @@ use futures::{StreamExt, stream::FuturesUnordered};
 pub use net::Credentials;
 use parking_lot::{Mutex, RwLock};
 pub use placement::Split;
-use proto::tikvpb::tikv_client::TikvClient;
-use tokio::time::{sleep, timeout};
-use tonic::{Code, Status};
+use tokio::time::{Instant, sleep, timeout};
 use types::{ClusterId, KeyMode, KeyRange, PeerIdentity, Region, StoreId, txn::Timestamp};
 
-use self::{
-    link::Link,
-    message::{Outcomes, Outgoing, Unary},
-    placement::Placement,
-    timestamps::Timestamps,
-};
+use self::{link::Link, lookups::Routing, placement::Placement, timestamps::Timestamps};
 use crate::{
     Cause, Error, Result,
     core::{
-        Action, Attempt, Call, CallError, Event, Position, RegionCache, Reply, Request, RetryPolicy,
-        SessionCalls, Work,
+        Action, Attempt, Call, CallError, CallResult, CallTerms, Event, PartId, Position, Question, Reply,
+        Request, RetryPolicy, SessionCalls, Work,
     },
     limits,
 };
@@ -66,10 +59,10 @@ impl Default for Options {
 /// The driver that carries out requests.
 pub(crate) struct Driver {
     options: Options,
-    started: Instant,
+    clock: Clock,
     placement: Arc<Placement>,
     timestamps: Timestamps,
-    cache: Arc<Mutex<RegionCache>>,
+    routing: Arc<Routing>,
     stores: RwLock<BTreeMap<StoreId, Vec<Arc<Link>>>>,
     /// Distributes calls over the streams of a store.
     turn: AtomicUsize,
@@ -77,6 +70,40 @@ pub(crate) struct Driver {
     pub(crate) has_keyspaces: bool,
     /// The owner of the restore for which a [`crate::Loader`] writes, or zero.
     pub(crate) owner: u64,
+}
+
+/// The time of a client, from its start.
+#[derive(Clone, Copy)]
+struct Clock(Instant);
+
+impl Clock {
+    fn now(self) -> types::Instant {
+        types::Instant::ZERO + self.0.elapsed()
+    }
+}
+
+/// An action with its bounds, which no longer needs its request.
+enum Task {
+    Send(Call, CallTerms),
+    Ask(Question, types::Instant),
+    Wait(types::Instant),
+}
+
+impl Task {
+    fn of(request: &Request, action: Action) -> (PartId, Task) {
+        match action {
+            Action::Send { part, call } => {
+                let terms = request.terms(part, &call);
+                (part, Task::Send(call, terms))
+            }
+            Action::LookUp { part, position, newer_than } => {
+                (part, Task::Ask(Question::Region { position, newer_than }, request.deadline()))
+            }
+            Action::BeginSession { part } => (part, Task::Ask(Question::Sessions, request.deadline())),
+            Action::Wait { part, until } => (part, Task::Wait(until)),
+            Action::Finish(_) => unreachable!("it is taken out before"),
+        }
+    }
 }
 
 /// A request in progress. When it is dropped, its numbers are given back.
@@ -95,12 +122,13 @@ impl Driver {
         let joined = Placement::join(addresses, options.credentials.clone()).await;
         let placement = joined.map_err(|reason| Error::TimedOutBeforeSending(Cause::Placement(reason)))?;
         options.retry.has_sessions &= placement.allows_sessions;
+        let (clock, placement) = (Clock(Instant::now()), Arc::new(placement));
         Ok(Driver {
             options,
-            started: Instant::now(),
-            placement: Arc::new(placement),
+            clock,
+            routing: Routing::new(Arc::clone(&placement), clock),
+            placement,
             timestamps: Timestamps::default(),
-            cache: Arc::default(),
             stores: RwLock::default(),
             turn: AtomicUsize::new(0),
             has_keyspaces: false,
@@ -119,13 +147,30 @@ impl Driver {
 
     /// Returns a new timestamp. It waits for an election of placement's leader.
     pub(crate) async fn timestamp(&self) -> Result<Timestamp> {
-        let (began, retry) = (Instant::now(), &self.options.retry);
+        let (began, retry) = (self.now(), &self.options.retry);
         loop {
-            match self.timestamps.next(&self.placement).await {
-                Err(_) if began.elapsed() < retry.operation_timeout => sleep(limits::LOCK_PAUSE_MAX).await,
+            match self.ask_until(began + retry.request_time(), self.timestamps.next(&self.placement)).await {
+                Err(_) if self.now().since(began) + limits::LOCK_PAUSE_MAX < retry.operation_timeout => {
+                    sleep(limits::LOCK_PAUSE_MAX).await
+                }
                 result => return result.map_err(|reason| Error::Failed(Cause::Placement(reason))),
             }
         }
+    }
+
+    /// Waits for an answer of placement, but not beyond a deadline.
+    async fn ask_until<T>(
+        &self,
+        deadline: types::Instant,
+        answer: impl Future<Output = std::result::Result<T, String>>,
+    ) -> std::result::Result<T, String> {
+        timeout(deadline.since(self.now()), answer)
+            .await
+            .unwrap_or_else(|_| Err("placement is silent".to_owned()))
+    }
+
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.stores.read().values().flatten().any(|link| link.has_backlog.load(Ordering::Relaxed))
     }
 
     pub(crate) fn retry_policy(&self) -> RetryPolicy {
@@ -139,13 +184,15 @@ impl Driver {
 
     /// Returns the region that holds a key, as placement knows it.
     pub(crate) async fn find_region(&self, key: Bytes) -> Result<Region> {
-        let found = self.placement.region(&Position::At(key)).await;
+        let found = self.ask_until(self.deadline(), self.placement.region(&Position::At(key))).await;
         Ok(found.map_err(|reason| Error::Failed(Cause::Placement(reason)))?.0)
     }
 
     /// Returns the regions of a range, as placement knows them.
     pub(crate) async fn regions(&self, range: KeyRange) -> Result<Vec<(Region, Option<PeerIdentity>)>> {
-        self.placement.regions(range).await.map_err(|reason| Error::Failed(Cause::Placement(reason)))
+        self.ask_until(self.deadline(), self.placement.regions(range))
+            .await
+            .map_err(|reason| Error::Failed(Cause::Placement(reason)))
     }
 
     /// Splits regions at these keys.
@@ -186,7 +233,7 @@ impl Driver {
                     | Action::LookUp { .. }
                     | Action::BeginSession { .. }
                     | Action::Wait { .. } => {
-                        under_way.push(self.perform(action, session));
+                        under_way.push(self.perform(Task::of(request, action), session));
                     }
                 }
             }
@@ -197,49 +244,48 @@ impl Driver {
 
     fn step(&self, request: &mut Request, event: Event, actions: &mut Vec<Action>) {
         let now = self.now();
-        let mut cache = self.cache.lock();
-        request.step(now, &mut cache, event, actions);
+        let cache = &mut self.routing.state.lock().cache;
+        request.step(now, cache, event, actions);
         if cache.sessions.is_old(now) {
             cache.sessions.renew_later(now);
-            tokio::spawn(renew_sessions(self.placement.clone(), self.cache.clone(), self.started));
+            tokio::spawn(Arc::clone(&self.routing).ask(Question::Sessions));
         }
     }
 
     pub(crate) fn now(&self) -> types::Instant {
-        types::Instant::ZERO + self.started.elapsed()
+        self.clock.now()
+    }
+
+    fn deadline(&self) -> types::Instant {
+        self.now() + self.options.retry.request_time()
     }
 
     /// Carries out an action, and returns the event that answers it.
-    async fn perform(&self, action: Action, session: Option<&Mutex<SessionCalls>>) -> Event {
-        match action {
-            Action::Send { part, call } => {
+    async fn perform(&self, (part, task): (PartId, Task), session: Option<&Mutex<SessionCalls>>) -> Event {
+        match task {
+            Task::Send(call, terms) => {
                 let result = match session {
-                    Some(session) => Box::pin(self.send_in(session, call)).await,
-                    None => self.send(call, None).await,
+                    Some(session) => Box::pin(self.send_in(session, call, terms)).await,
+                    None => self.send(call, terms, None).await,
                 };
                 Event::Answer { part, result: result.map(|(reply, _)| reply) }
             }
-            Action::LookUp { part, position, newer_than } => {
-                let result = Box::pin(self.look_up(&position, newer_than)).await;
-                Event::LookedUp { part, result }
-            }
-            Action::BeginSession { part } => {
-                let result = Box::pin(self.begin_session()).await;
-                Event::LookedUp { part, result }
-            }
-            Action::Wait { part, until } => {
+            Task::Ask(question, deadline) => Event::LookedUp {
+                part,
+                result: Box::pin(self.ask_until(deadline, self.routing.learn(question))).await,
+            },
+            Task::Wait(until) => {
                 sleep(until.since(self.now())).await;
                 Event::Wake { part }
             }
-            Action::Finish(_) => unreachable!("it is taken out before"),
         }
     }
 
     /// Sends a call of a session.
-    async fn send_in(&self, session: &Mutex<SessionCalls>, call: Call) -> Outcomes {
+    async fn send_in(&self, session: &Mutex<SessionCalls>, call: Call, terms: CallTerms) -> CallResult {
         let mut attempt = session.lock().begin(self.now(), &call);
         loop {
-            let result = self.send(call.clone(), Some(&attempt)).await;
+            let result = self.send(call.clone(), terms, Some(&attempt)).await;
             let token = result.as_ref().map(|(_, token)| *token).map_err(|_| ());
             let next = session.lock().on_answer(self.now(), &call, &attempt, token);
             match next {
@@ -249,62 +295,17 @@ impl Driver {
         }
     }
 
-    async fn send(&self, call: Call, attempt: Option<&Attempt>) -> Outcomes {
+    async fn send(&self, call: Call, terms: CallTerms, attempt: Option<&Attempt>) -> CallResult {
         let link = self.link(attempt.map_or(call.peer, |attempt| attempt.peer).store_id);
         let is_replica_read = attempt.is_some_and(|attempt| attempt.replica_read.is_some());
-        let call_timeout = self.options.retry.call_timeout;
-        let call_timeout = if is_replica_read {
-            call_timeout.min(limits::REPLICA_TIMEOUT)
-        } else if matches!(call.work, Work::Checksum { .. }) {
-            call_timeout.saturating_mul(limits::CHECKSUM_TIMEOUT_FACTOR)
-        } else {
-            call_timeout
-        };
-        let size_bytes = message::size_bytes(&call.work);
+        let terms = if is_replica_read { terms.for_replica() } else { terms };
         let has_keyspaces = self.has_keyspaces
             || (matches!(call.work, Work::Txn(_)) && self.key_mode() == KeyMode::Keyspaces);
-        match message::encode(
-            call,
-            attempt,
-            self.placement.cluster_id(),
-            call_timeout,
-            has_keyspaces,
-            self.owner,
-        )? {
-            Outgoing::Batched(cmd) => {
-                let answer = link.call(cmd, size_bytes, call_timeout);
-                answer.await.unwrap_or_else(|_| Err(CallError::Unanswered("the client is closed".to_owned())))
-            }
-            Outgoing::Alone(unary) => {
-                let answer = Box::pin(timeout(call_timeout, send_alone(&link, unary)));
-                let silent = || Err(CallError::Unanswered("the store is silent".to_owned()));
-                answer.await.unwrap_or_else(|_| silent())
-            }
-        }
-    }
-
-    /// Looks up a region in placement, unless another request has just done so.
-    async fn look_up(&self, position: &Position, newer_than: u64) -> std::result::Result<(), String> {
-        let _permit = self.placement.lookups.acquire().await.map_err(|error| error.to_string())?;
-        if self.cache.lock().is_newer(position, newer_than) {
-            return Ok(());
-        }
-        let (found, others) = self.placement.region_and_others(position).await?;
-        let mut cache = self.cache.lock();
-        cache.insert(found.0, found.1);
-        for (region, leader) in others {
-            cache.fill(region, leader);
-        }
-        Ok(())
-    }
-
-    /// Gets ids for sessions, unless another request has just done so.
-    async fn begin_session(&self) -> std::result::Result<(), String> {
-        let _permit = self.placement.lookups.acquire().await.map_err(|error| error.to_string())?;
-        if self.cache.lock().sessions.has_room() {
-            return Ok(());
-        }
-        renew_sessions(self.placement.clone(), self.cache.clone(), self.started).await
+        let message =
+            message::encode(call, attempt, self.cluster_id(), terms.timeout, has_keyspaces, self.owner)?;
+        link.call(message, terms)
+            .await
+            .unwrap_or_else(|_| Err(CallError::Unanswered("the client is closed".to_owned())))
     }
 
     fn link(&self, store_id: StoreId) -> Arc<Link> {
@@ -313,7 +314,7 @@ impl Driver {
             return links[turn % links.len()].clone();
         }
         let mut stores = self.stores.write();
-        let new_link = || Link::new(store_id, self.placement.clone());
+        let new_link = || Link::new(store_id, self.placement.clone(), self.clock);
         let count = self.options.streams_per_store.max(1);
         let links =
             stores.entry(store_id).or_insert_with(|| std::iter::repeat_with(new_link).take(count).collect());
@@ -342,7 +343,9 @@ impl<D: Deref<Target = Driver>> Execution<D> {
             driver.step(request, event, &mut actions);
             match actions.pop() {
                 Some(Action::Finish(result)) => return result,
-                Some(action) if actions.is_empty() => event = driver.perform(action, session).await,
+                Some(action) if actions.is_empty() => {
+                    event = driver.perform(Task::of(request, action), session).await
+                }
                 Some(action) => {
                     actions.push(action);
                     return Box::pin(driver.run_parts(request, actions, session)).await;
@@ -361,7 +364,7 @@ impl<D: Deref<Target = Driver>> Execution<D> {
 impl<D: Deref<Target = Driver>> Drop for Execution<D> {
     fn drop(&mut self) {
         if self.request.has_numbers() {
-            self.request.end(&mut self.driver.cache.lock());
+            self.request.end(&mut self.driver.routing.state.lock().cache);
         }
     }
 }
@@ -372,55 +375,4 @@ impl Drop for Driver {
             link.close();
         }
     }
-}
-
-/// Asks placement for the ids of new sessions.
-async fn renew_sessions(
-    placement: Arc<Placement>,
-    cache: Arc<Mutex<RegionCache>>,
-    started: Instant,
-) -> std::result::Result<(), String> {
-    let ids = placement.timestamps(limits::SESSIONS_PER_REQUEST).await?;
-    cache.lock().sessions.renew(types::Instant::ZERO + started.elapsed(), ids);
-    Ok(())
-}
-
-async fn send_alone(link: &Arc<Link>, unary: Unary) -> Outcomes {
-    let channel = link.channel().await.map_err(CallError::NotSent)?;
-    let mut client = TikvClient::new(channel).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
-    match unary {
-        Unary::CompareAndSwap(request) => {
-            let response =
-                client.raw_compare_and_swap(request).await.map_err(|status| call_error(&status))?;
-            message::decode_swap(response.into_inner())
-        }
-        Unary::KeyTtl(request) => {
-            let response = client.raw_get_key_ttl(request).await.map_err(|status| call_error(&status))?;
-            message::decode_ttl(response.into_inner())
-        }
-        Unary::Checksum(request) => {
-            let response = client.raw_checksum(request).await.map_err(|status| call_error(&status))?;
-            message::decode_checksum(response.into_inner())
-        }
-    }
-}
-
-/// Returns the error for a gRPC status, depending on whether the request may have been applied.
-fn call_error(status: &Status) -> CallError {
-    if status.metadata().contains_key(proto::NOT_BEGUN) {
-        return CallError::NotSent(status.message().to_owned());
-    }
-    let mut source = std::error::Error::source(status);
-    while let Some(error) = source {
-        if error.is::<tonic::ConnectError>() {
-            return CallError::NotSent(status.message().to_owned());
-        }
-        source = error.source();
-    }
-    let refusals =
-        [Code::InvalidArgument, Code::Unimplemented, Code::PermissionDenied, Code::Unauthenticated];
-    if refusals.contains(&status.code()) {
-        return CallError::Refused(status.message().to_owned());
-    }
-    CallError::Unanswered(status.to_string())
 }

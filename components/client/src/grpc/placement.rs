@@ -3,22 +3,36 @@
 use std::{
     collections::BTreeMap,
     ops::Range,
+    pin::pin,
     sync::atomic::{AtomicUsize, Ordering},
     time::Duration,
 };
 
 use bytes::Bytes;
+use futures::{
+    FutureExt, StreamExt,
+    future::{Either, Fuse, select},
+    stream::FuturesUnordered,
+};
 use net::{Credentials, address_of};
 use parking_lot::Mutex;
 use proto::{
     metapb,
     pdpb::{self, pd_client::PdClient},
 };
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::time::{sleep, timeout};
 use tonic::{Status, transport::Channel};
 use types::{ClusterId, KeyMode, KeyRange, PeerIdentity, Region, RegionId, SessionStamp, StoreId};
 
 use crate::{core::Position, limits};
+
+/// The longest wait for a first answer, which also opens the connection.
+const GREETING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The wait for the other given addresses after the first answer. A later one of another cluster refuses each request.
+const SEEDS_WAIT: Duration = Duration::from_millis(100);
+
+type Members = tonic::Response<pdpb::GetMembersResponse>;
 
 /// A region, with its leader if placement knows it.
 type Route = (Region, Option<PeerIdentity>);
@@ -46,12 +60,10 @@ pub(super) struct Placement {
     channels: Mutex<BTreeMap<String, Channel>>,
     /// The last known addresses of the stores, for times when placement does not answer.
     addresses: Mutex<BTreeMap<StoreId, String>>,
-    /// Bounds the concurrent lookups of regions.
-    pub(super) lookups: Semaphore,
 }
 
 impl Placement {
-    /// Asks the given addresses for their cluster and its members, until one answers.
+    /// Asks the given addresses for their cluster and its members. It refuses addresses of two clusters.
     pub(super) async fn join(seeds: &[String], credentials: Credentials) -> Result<Placement, String> {
         let mut placement = Placement {
             credentials,
@@ -62,15 +74,10 @@ impl Placement {
             current: AtomicUsize::new(0),
             channels: Mutex::default(),
             addresses: Mutex::default(),
-            lookups: Semaphore::new(limits::LOOKUPS_MAX),
         };
-        let (members, metadata) = placement
-            .ask(limits::PLACEMENT_TIMEOUT, |mut client| async move {
-                let answer = client.get_members(pdpb::GetMembersRequest { header: None }).await?;
-                let metadata = answer.metadata().clone();
-                Ok(answer.map(|members| (members, metadata)))
-            })
-            .await?;
+        let (at, answer) = Box::pin(placement.greet_seeds()).await?;
+        let (metadata, members, _) = answer.into_parts();
+        placement.current = AtomicUsize::new(at);
         placement.allows_sessions = !metadata.contains_key(proto::NO_SESSIONS);
         placement.key_mode = metadata
             .get(proto::KEY_MODE)
@@ -84,6 +91,44 @@ impl Placement {
             }
         }
         Ok(placement)
+    }
+
+    /// Asks all endpoints at once. Returns the first one in their order that answers, with its answer.
+    async fn greet_seeds(&self) -> Result<(usize, Members), String> {
+        let mut asking: FuturesUnordered<_> = (0..self.endpoints.len()).map(|at| self.greet(at)).collect();
+        let (mut answers, mut reason) = (BTreeMap::new(), "no address was given".to_owned());
+        let mut others_wait = pin!(Fuse::terminated());
+        while let Either::Left((Some(answer), _)) = select(asking.next(), &mut others_wait).await {
+            match answer {
+                Ok((at, members)) => {
+                    if answers.is_empty() {
+                        others_wait.set(sleep(SEEDS_WAIT).fuse());
+                    }
+                    answers.insert(at, members);
+                }
+                Err(error) => reason = error,
+            }
+        }
+        let cluster_of = |members: &Members| members.get_ref().header.as_ref().map_or(0, |it| it.cluster_id);
+        let (first, members) = answers.pop_first().ok_or(reason)?;
+        match answers.iter().find(|(_, other)| cluster_of(other) != cluster_of(&members)) {
+            Some((at, _)) => Err(format!(
+                "{} and {} belong to different clusters",
+                self.endpoints[first], self.endpoints[*at]
+            )),
+            None => Ok((first, members)),
+        }
+    }
+
+    async fn greet(&self, at: usize) -> Result<(usize, Members), String> {
+        let address = &self.endpoints[at];
+        self.channel(address)?;
+        // The lookup takes the resolver's own time. The connection reports its failure.
+        drop(net::resolve(address_of(address)).await);
+        let question = |mut client: PdClient<Channel>| async move {
+            client.get_members(pdpb::GetMembersRequest { header: None }).await
+        };
+        Ok((at, self.ask_at(address, GREETING_TIMEOUT, question).await?))
     }
 
     pub(super) fn cluster_id(&self) -> ClusterId {
@@ -193,7 +238,7 @@ impl Placement {
     }
 
     /// Returns a new connection to a store.
-    pub(super) async fn connect(&self, store_id: StoreId) -> Result<Channel, String> {
+    pub(super) async fn connect(&self, store_id: StoreId, meter: net::Meter) -> Result<Channel, String> {
         let address = match self.store(store_id).await {
             Ok(store) => {
                 self.addresses.lock().insert(store_id, store.address.clone());
@@ -201,8 +246,11 @@ impl Placement {
             }
             Err(reason) => self.addresses.lock().get(&store_id).cloned().ok_or(reason)?,
         };
-        let connected =
-            self.credentials.dial(&address, &net::Limits::default()).await.map(|(channel, _)| channel);
+        let connected = self
+            .credentials
+            .dial_metered(&address, &net::Limits::default(), meter)
+            .await
+            .map(|(channel, _)| channel);
         connected.map_err(|error| format!("connect to {address}: {}", innermost(&error)))
     }
 
@@ -257,28 +305,36 @@ impl Placement {
         let mut reason = "no address was given".to_owned();
         for step in 0..self.endpoints.len() {
             let at = (first + step) % self.endpoints.len();
-            let address = &self.endpoints[at];
-            let channel = match self.channel(address) {
-                Ok(channel) => channel,
-                Err(error) => {
-                    reason = error;
-                    continue;
-                }
-            };
-            let client = PdClient::new(channel).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
-            match timeout(time_max, question(client)).await {
-                Ok(Ok(response)) => {
+            match self.ask_at(&self.endpoints[at], time_max, &question).await {
+                Ok(response) => {
                     self.current.store(at, Ordering::Relaxed);
                     return Ok(response.into_inner());
                 }
-                Ok(Err(status)) if std::error::Error::source(&status).is_none() => {
-                    reason = format!("{address}: {}", status.message())
-                }
-                Ok(Err(status)) => reason = format!("{address}: {}", innermost(&status)),
-                Err(_) => reason = format!("{address} is silent"),
+                Err(error) => reason = error,
             }
         }
         Err(reason)
+    }
+
+    async fn ask_at<T, F>(
+        &self,
+        address: &str,
+        time_max: Duration,
+        question: impl Fn(PdClient<Channel>) -> F,
+    ) -> Result<tonic::Response<T>, String>
+    where
+        F: Future<Output = Result<tonic::Response<T>, Status>>,
+    {
+        let client =
+            PdClient::new(self.channel(address)?).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
+        match timeout(time_max, question(client)).await {
+            Ok(Ok(response)) => Ok(response),
+            Ok(Err(status)) if std::error::Error::source(&status).is_none() => {
+                Err(format!("{address}: {}", status.message()))
+            }
+            Ok(Err(status)) => Err(format!("{address}: {}", innermost(&status))),
+            Err(_) => Err(format!("{address} is silent")),
+        }
     }
 
     /// Returns the connection to an endpoint. It is established when it is used, also after a break.

@@ -73,6 +73,7 @@ pub struct State {
     pub message_sizes: Vec<usize>,
     /// The number of regions that placement was asked for.
     pub lookup_count: usize,
+    pub is_placement_silent: bool,
     pub last_timestamp: i64,
     /// The answers to numbered writes, by client and number.
     pub answers: BTreeMap<(u64, u64), Outcome>,

@@ -13,6 +13,14 @@ pub struct Placement {
     pub cluster: Cluster,
 }
 
+impl Placement {
+    async fn hang_if_silent(&self) {
+        if self.cluster.state().is_placement_silent {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
 type Responses<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 fn header() -> Option<wire::ResponseHeader> {
@@ -66,6 +74,7 @@ macro_rules! unused {
                 &self,
                 request: Request<wire::ScanRegionsRequest>,
             ) -> Result<Response<wire::ScanRegionsResponse>, Status> {
+                self.hang_if_silent().await;
                 let request = request.into_inner();
                 let mut state = self.cluster.state();
                 state.lookup_count += 1;
@@ -111,6 +120,7 @@ macro_rules! unused {
                 &self,
                 request: Request<Streaming<wire::TsoRequest>>,
             ) -> Result<Response<Self::TsoStream>, Status> {
+                self.hang_if_silent().await;
                 let count = request.into_inner().message().await?.expect("it asks for something").count;
                 let mut state = self.cluster.state();
                 state.last_timestamp += i64::from(count);

@@ -42,10 +42,7 @@ pub struct Args {
     /// Delete the keys that the cluster has in the range. Without this, the range must be empty.
     #[arg(long)]
     replace: bool,
-    /// Refuse unless the cluster has this id. The backup must be its own, too, unless `--expect-origin` says otherwise.
-    #[arg(long, value_name = "ID")]
-    expect_cluster: Option<u64>,
-    /// Refuse unless the backup belongs to the cluster with this id.
+    /// Refuse unless the backup belongs to the cluster with this id. Default: that of `--expect-cluster`.
     #[arg(long, value_name = "ID")]
     expect_origin: Option<u64>,
     #[command(flatten)]
@@ -151,15 +148,11 @@ async fn carry_out(args: &Args, cluster: &Cluster, restore: &Restore<'_>) -> Res
 
 /// Refuses a cluster that cannot take the backup, and clusters that the operator does not expect.
 fn check_cluster(args: &Args, cluster: &Cluster, manifest: &Manifest) -> Result<()> {
-    let (own, origin) = (cluster.settings.cluster_id.0, &manifest.origin.cluster_id);
-    if let Some(expected) = args.expect_cluster.filter(|expected| *expected != own) {
-        return refused(
-            &format!("this is cluster {own}, not {expected}"),
-            "correct --addr, or --expect-cluster",
-        );
-    }
+    let (endpoints, origin) = (&args.changing.endpoints, &manifest.origin.cluster_id);
+    // Stores of older binaries name their cluster only in its settings.
+    endpoints.cluster.check(cluster.settings.cluster_id.0)?;
     if let Some(expected) =
-        args.expect_origin.or(args.expect_cluster).filter(|expected| expected.to_string() != *origin)
+        args.expect_origin.or(endpoints.expect_cluster).filter(|expected| expected.to_string() != *origin)
     {
         let text = format!("backup {} belongs to cluster {origin}, not {expected}", manifest.id);
         return refused(&text, "name another repository, or that cluster with --expect-origin");

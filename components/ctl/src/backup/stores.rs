@@ -19,14 +19,16 @@ use tokio::{
     sync::OnceCell,
     time::{sleep, timeout},
 };
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 use types::{
     ClusterSettings, ClusterVersion, CutReport, CutStep, Feature, KeyMode, OpenRestore, Page, PinRead,
     Restores, StoreId, StoredPair, size::needs_version_3, txn::Timestamp,
 };
 
 use super::records::{Records, key_text};
-use crate::{Code, Context, Endpoints, Failure, Result, cluster::store_lines, request::patiently};
+use crate::{
+    Code, Context, Endpoints, Failure, Result, cluster::store_lines, context::Channel, request::patiently,
+};
 
 /// The longest wait for a store. It is longer than a split with its scatter; the procedures wait less for all else.
 const CALL_TIMEOUT: Duration = Duration::from_secs(90);

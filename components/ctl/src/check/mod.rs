@@ -1,6 +1,7 @@
 //! `sheaf check`: everything that needs attention, each with its next step. `speed.rs` finds the limit of a slow cluster.
 
 mod clocks;
+pub(crate) mod kinds;
 mod links;
 mod speed;
 mod transactions;
@@ -10,6 +11,7 @@ use proto::admin::{ClusterStatusResponse, Period, Vitals, VitalsRequest};
 use serde::Serialize;
 use serde_json::json;
 
+use self::kinds::Kind;
 use crate::{
     Code, Context, Result,
     backup::records::Records,
@@ -65,9 +67,6 @@ enum Severity {
     Soon,
     Slow,
 }
-
-/// The word that `sheaf explain` knows, with topic and severity.
-type Kind = (&'static str, Topic, Severity);
 
 #[derive(Debug, Serialize)]
 pub(crate) struct Finding {
@@ -207,47 +206,38 @@ fn of_scrub(status: &ClusterStatusResponse) -> Option<Finding> {
         status.region_count,
         units::have(count)
     );
-    Some(Finding::new(
-        ("scrub-overdue", Topic::Regions, Severity::Wrong),
-        what,
-        "sheaf region list --sort verified",
-    ))
+    Some(Finding::new(kinds::SCRUB_OVERDUE, what, "sheaf region list --sort verified"))
 }
 
 fn of_backups(records: &Records) -> impl Iterator<Item = Finding> {
-    let wrong = |code, what, next| Finding::new((code, Topic::Backup, Severity::Wrong), what, next);
-    let overdue = records
-        .overdue()
-        .map(|(what, since)| wrong("backup-overdue", what, "sheaf backup create REPOSITORY").since(since));
+    let overdue = records.overdue().map(|(what, since)| {
+        Finding::new(kinds::BACKUP_OVERDUE, what, "sheaf backup create REPOSITORY").since(since)
+    });
     let open = records
         .open_restore()
-        .map(|what| wrong("restore-open", what, "wait for its end, or repeat its command"));
+        .map(|what| Finding::new(kinds::RESTORE_OPEN, what, "wait for its end, or repeat its command"));
     overdue.into_iter().chain(open)
 }
 
 fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {
     let (id, mut found) = (store.id, Vec::new());
-    let wrong = |code, topic, what: &str, next: &str| {
-        Finding::new((code, topic, Severity::Wrong), format!("store {id} {what}"), next)
-    };
+    let wrong = |kind, what: &str, next: &str| Finding::new(kind, format!("store {id} {what}"), next);
     if store.state == "down" || stats_of(status, id).is_none() {
         found.push(
-            wrong("down", Topic::Stores, "does not answer", "start it with its data directory")
+            wrong(kinds::DOWN, "does not answer", "start it with its data directory")
                 .since(silent_since(store)),
         );
     }
     if let Some(obstacle) = &store.obstacle {
         found.push(wrong(
-            "draining",
-            Topic::Stores,
+            kinds::DRAINING,
             &format!("cannot be emptied: {obstacle}"),
             &format!("sheaf store drain {id} --undo"),
         ));
     }
     if store.diverged_regions > 0 {
         found.push(wrong(
-            "diverged",
-            Topic::Disk,
+            kinds::DIVERGED,
             "has logs that differ from their leaders'",
             &format!("sheaf events --store {id}"),
         ));
@@ -255,8 +245,7 @@ fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {
     let differing = differing_settings(status, id).join(", ");
     if !differing.is_empty() {
         found.push(wrong(
-            "config",
-            Topic::Config,
+            kinds::CONFIG,
             &format!("has {differing}, unlike most stores"),
             &format!("sheaf store show {id}"),
         ));
@@ -264,46 +253,55 @@ fn of_store(status: &ClusterStatusResponse, store: &StoreLine) -> Vec<Finding> {
     found
 }
 
-fn of_stats(vitals: &Vitals) -> Vec<Finding> {
-    let (id, recent, mut found) = (vitals.store_id, vitals.recent.unwrap_or_default(), Vec::new());
+/// Returns the finding for a reason for which a store leads nothing.
+fn of_unfit(vitals: &Vitals, reason: &str) -> Finding {
+    let (id, recent) = (vitals.store_id, vitals.recent.unwrap_or_default());
     let drain = format!("sheaf store drain {id}");
-    for reason in &vitals.unfit_reasons {
-        let unfit = |topic, cause: &str, next: &str| {
-            Finding::new(
-                ("unfit", topic, Severity::Wrong),
-                format!("store {id} leads nothing: {cause}"),
-                next,
-            )
-        };
-        found.push(match reason.as_str() {
-            "clock_off" => {
-                let cause =
-                    format!("its clock is off by {:+.1} s", recent.clock_offset_millis as f64 / 1_000.0);
-                unfit(Topic::Clock, &cause, "check its time service").since(since(vitals, |period| {
-                    period.clock_offset_millis.abs() > recent.clock_offset_millis.abs() / 2
-                }))
-            }
-            "disk_full" => unfit(Topic::Disk, "its disk is full", &drain),
-            "apply_stuck" | "log_stuck" => unfit(Topic::Disk, "its disk does not finish a write", &drain),
-            "slow" => unfit(Topic::Disk, "its disk is much slower than the others", "check its device"),
-            "damaged" => {
-                let what = format!("store {id} has damaged data, and hands over the regions that it leads");
-                Finding::new(
-                    ("damaged", Topic::Disk, Severity::Wrong),
-                    what,
-                    &format!("sheaf events --store {id}"),
-                )
-            }
-            "stopping" => unfit(Topic::Stores, "it is stopping", "start it again after its exit"),
-            "resigned" => {
-                unfit(Topic::Stores, "an operator has drained its leaders", &format!("{drain} --undo"))
-            }
-            other => unfit(Topic::Stores, other, "sheaf status"),
-        });
+    let unfit = |topic, cause: &str, next: &str| {
+        Finding::new(
+            (kinds::UNFIT.0, topic, kinds::UNFIT.2),
+            format!("store {id} leads nothing: {cause}"),
+            next,
+        )
+    };
+    match reason {
+        "clock_off" => {
+            let cause = format!("its clock is off by {:+.1} s", recent.clock_offset_millis as f64 / 1_000.0);
+            unfit(Topic::Clock, &cause, "check its time service").since(since(vitals, |period| {
+                period.clock_offset_millis.abs() > recent.clock_offset_millis.abs() / 2
+            }))
+        }
+        "disk_full" => unfit(Topic::Disk, "its disk is full", &drain),
+        "apply_stuck" | "log_stuck" => unfit(Topic::Disk, "its disk does not finish a write", &drain),
+        "read_stuck" => unfit(Topic::Disk, "its disk does not finish a read", &drain),
+        "links_stuck" => unfit(Topic::Stores, "its links carry no entries", "check its network, and the MTU"),
+        "slow_links" => unfit(
+            Topic::Stores,
+            "its links are much slower than the others",
+            "check its network, or set leader_zones",
+        ),
+        "no_timestamps" => {
+            unfit(Topic::Stores, "it gets no timestamps", "check its link to the placement leader")
+        }
+        "flapping" => unfit(Topic::Stores, "it has failed repeatedly", &format!("sheaf events --store {id}")),
+        "slow" => unfit(Topic::Disk, "its disk is much slower than the others", "check its device"),
+        "damaged" => {
+            let what = format!("store {id} has damaged data, and hands over the regions that it leads");
+            Finding::new(kinds::DAMAGED, what, &format!("sheaf events --store {id}"))
+        }
+        "stopping" => unfit(Topic::Stores, "it is stopping", "start it again after its exit"),
+        "resigned" => unfit(Topic::Stores, "an operator has drained its leaders", &format!("{drain} --undo")),
+        other => unfit(Topic::Stores, other, "sheaf status"),
     }
+}
+
+fn of_stats(vitals: &Vitals) -> Vec<Finding> {
+    let (id, recent) = (vitals.store_id, vitals.recent.unwrap_or_default());
+    let drain = format!("sheaf store drain {id}");
+    let mut found: Vec<_> = vitals.unfit_reasons.iter().map(|reason| of_unfit(vitals, reason)).collect();
     if let Some(percent) = refused_percent(&recent) {
         let what = format!("store {id} refuses {percent:.0} % of its requests as busy");
-        let finding = Finding::new(("overloaded", Topic::Stores, Severity::Wrong), what, "sheaf top");
+        let finding = Finding::new(kinds::OVERLOADED, what, "sheaf top");
         found.push(finding.since(since(vitals, |period| refused_percent(period).is_some())));
     }
     if let Some(began) = since(vitals, |period| period.free_bytes < RESERVES_AMPLE * vitals.reserve_bytes) {
@@ -312,21 +310,17 @@ fn of_stats(vitals: &Vitals) -> Vec<Finding> {
             units::size(recent.free_bytes),
             units::size(vitals.reserve_bytes)
         );
-        found.push(Finding::new(("disk_full", Topic::Disk, Severity::Soon), what, &drain).since(Some(began)));
+        found.push(Finding::new(kinds::DISK_FULL, what, &drain).since(Some(began)));
     }
     if let Some(own) =
         vitals.certificate.as_ref().filter(|own| Moment(own.expires_at_millis).left() < EXPIRY_WARNING)
     {
         let what =
             format!("the certificate of store {id}, or its CA, expires: {}", Moment(own.expires_at_millis));
-        found.push(Finding::new(("expires", Topic::Security, Severity::Soon), what, "sheaf cert check"));
+        found.push(Finding::new(kinds::EXPIRES, what, "sheaf cert check"));
     }
     if vitals.configuration.get("insecure").is_some_and(|value| value == "true") {
-        found.push(Finding::new(
-            ("insecure", Topic::Security, Severity::Wrong),
-            format!("store {id} lets anybody in"),
-            "sheaf cert --help",
-        ));
+        found.push(Finding::new(kinds::INSECURE, format!("store {id} lets anybody in"), "sheaf cert --help"));
     }
     found
 }

@@ -2,15 +2,13 @@
 
 use proto::admin::{ClusterStatusResponse, Period, Vitals};
 
-use super::{Finding, Severity, Topic, since};
+use super::{
+    Finding, Severity, Topic,
+    kinds::{self, FSYNC_BUSY_SHARE, FSYNC_SLOW_SECONDS, WAITING_SHARE_HIGH, WAITING_THREADS_MANY},
+    since,
+};
 use crate::{cluster::Pace, units};
 
-/// The mean fsync of a slow disk. An SSD takes a tenth of it.
-const FSYNC_SLOW_SECONDS: f64 = 0.010;
-/// The share of the time that a store spends in fsync if the disk limits it.
-const FSYNC_BUSY_SHARE: f64 = 0.5;
-/// The mean number of waiting threads from which the processor limits a store.
-const WAITING_THREADS_MANY: f64 = 0.25;
 /// The share of the time for which writes are held back if compactions limit a store.
 const STALL_SHARE_HIGH: f64 = 0.25;
 /// The share of the reads that miss the cache if it limits a store, and their mean time then: the page cache answers sooner.
@@ -20,13 +18,13 @@ const READ_SLOW_SECONDS: f64 = 0.005;
 const HOT_RATE_MIN: u64 = 100;
 
 pub(super) fn limits(all: &[Vitals], region_count: u64) -> impl Iterator<Item = Finding> {
-    let disk = shortage(all, waits_for_disk, ("slow-disk", "use faster disks"), |pace| {
+    let disk = shortage(all, waits_for_disk, (kinds::SLOW_DISK.0, "use faster disks"), |pace| {
         format!("an fsync takes {}", units::latency(pace.fsync_seconds))
     });
     let processor = shortage(
         all,
         waits_for_processor,
-        ("processor", "add cores or stores, or stop other programs"),
+        (kinds::PROCESSOR.0, "add cores or stores, or stop other programs"),
         |pace| format!("threads wait for a processor {} % of their time", pace.cpu_wait_percent),
     );
     let compactions = shortage(
@@ -52,7 +50,8 @@ fn waits_for_disk(period: &Period) -> bool {
     let fsyncs = period.fsyncs.unwrap_or_default();
     // The wait for a processor makes an fsync look long, too.
     fsyncs.mean_seconds >= FSYNC_SLOW_SECONDS
-        && fsyncs.mean_seconds * fsyncs.per_second >= FSYNC_BUSY_SHARE.max(period.waiting_threads / 2.0)
+        && fsyncs.mean_seconds * fsyncs.per_second
+            >= FSYNC_BUSY_SHARE.max(period.waiting_threads * WAITING_SHARE_HIGH)
 }
 
 fn waits_for_reads(period: &Period) -> bool {
@@ -64,7 +63,7 @@ fn waits_for_reads(period: &Period) -> bool {
 }
 
 fn waits_for_processor(period: &Period) -> bool {
-    period.waiting_threads >= WAITING_THREADS_MANY.max(period.running_threads / 2.0)
+    period.waiting_threads >= WAITING_THREADS_MANY.max(period.running_threads * WAITING_SHARE_HIGH)
 }
 
 /// Reports the stores that lack something. If it is one of three or more, that store is the limit.
@@ -96,11 +95,7 @@ fn shortage(
 pub(super) fn hot_spots(status: &ClusterStatusResponse) -> impl Iterator<Item = Finding> {
     status.stores.iter().filter(|view| !view.hot_spot.is_empty()).map(|view| Finding {
         stores: view.store.iter().map(|row| row.id).collect(),
-        ..Finding::new(
-            ("hot-spot", Topic::Speed, Severity::Slow),
-            view.hot_spot.clone(),
-            "spread the keys in the application",
-        )
+        ..Finding::new(kinds::HOT_SPOT, view.hot_spot.clone(), "spread the keys in the application")
     })
 }
 

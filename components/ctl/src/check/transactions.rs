@@ -1,24 +1,40 @@
-//! The findings about transactions: contention, and a safe point that does not move.
+//! The findings about transactions: contention, a lock that stays, and a safe point that does not move.
 
 use std::time::Duration;
 
 use proto::admin::{ClusterStatusResponse, Period, Vitals};
 use types::{ClusterSettings, WallTime};
 
-use super::{Finding, Severity, Topic, since};
+use super::{
+    Finding, Severity, Topic,
+    kinds::{self, CONFLICT_SHARE_MIN, CONFLICTS_PER_SECOND_MIN, LAG_MAX},
+    since,
+};
 use crate::{Moment, units};
 
-/// Contention counts from this share of the requests for locks on, and from this number a second.
-const CONFLICT_SHARE_MIN: f64 = 0.2;
-const CONFLICTS_PER_SECOND_MIN: f64 = 10.0;
-
-/// The lag from which the safe point counts as stuck, unless `version_life` is shorter.
-const LAG_MAX: Duration = Duration::from_mins(10);
+/// The age of a transaction from which its lock counts as one that stays.
+const LOCK_AGE_MAX: Duration = Duration::from_mins(1);
 
 pub(super) fn findings(status: &ClusterStatusResponse) -> impl Iterator<Item = Finding> {
     let settings = status.settings.clone().and_then(|row| row.try_into().ok());
     let stuck = settings.and_then(|settings| stuck_safe_point(&settings, WallTime(Moment::now().0)));
-    stuck.into_iter().chain(status.vitals.iter().filter_map(contention))
+    stuck.into_iter().chain(old_lock(&status.vitals)).chain(status.vitals.iter().filter_map(contention))
+}
+
+fn old_lock(all: &[Vitals]) -> Option<Finding> {
+    let vitals = all.iter().max_by_key(|vitals| vitals.oldest_lock_millis)?;
+    let age = Some(Duration::from_millis(vitals.oldest_lock_millis)).filter(|age| *age >= LOCK_AGE_MAX)?;
+    let what = format!(
+        "transaction {} began {} ago, and its locks keep others waiting",
+        vitals.oldest_lock_ts,
+        units::about(age)
+    );
+    let finding = Finding::new(
+        ("lock", Topic::Transactions, Severity::Soon),
+        what,
+        &format!("sheaf lock end {}", vitals.oldest_lock_ts),
+    );
+    Some(Finding { stores: vec![vitals.store_id], ..finding })
 }
 
 fn contention(vitals: &Vitals) -> Option<Finding> {
@@ -31,11 +47,7 @@ fn contention(vitals: &Vitals) -> Option<Finding> {
         vitals.store_id,
         100.0 * share(vitals.recent.as_ref()?)
     );
-    let finding = Finding::new(
-        ("contention", Topic::Transactions, Severity::Slow),
-        what,
-        "sheaf lock list --older-than 0s",
-    );
+    let finding = Finding::new(kinds::CONTENTION, what, "sheaf lock list --older-than 0s");
     Some(Finding { stores: vec![vitals.store_id], ..finding.since(Some(began)) })
 }
 
@@ -51,5 +63,5 @@ fn stuck_safe_point(settings: &ClusterSettings, now: WallTime) -> Option<Finding
         None => ("a region does not serve, or its locks cannot be ended".to_owned(), "sheaf lock list"),
     };
     let what = format!("old versions stay, because the safe point is {} late: {cause}", units::about(lag));
-    Some(Finding::new(("safe-point", Topic::Transactions, Severity::Soon), what, next))
+    Some(Finding::new(kinds::SAFE_POINT, what, next))
 }

@@ -18,7 +18,7 @@ use crate::{
     region::{
         heat,
         map::{self, Axis},
-        show,
+        pins, show,
     },
     status, store, units, upgrade,
 };
@@ -43,6 +43,7 @@ pub enum View {
     Find,
     Operations,
     Operation,
+    Pins,
     Upgrade,
 }
 
@@ -115,6 +116,7 @@ impl Question {
             View::Operation => {
                 (op::show(context, self.operation).await?, format!("op show {}", self.operation))
             }
+            View::Pins => (pins::list(context, KeyFormat::Text).await?, "region pins".to_owned()),
             View::Upgrade => (upgrade::status(context).await?, "upgrade status".to_owned()),
         };
         Ok(page(answer, &command))

@@ -23,7 +23,7 @@ x-store: &store
 
 x-store-environment: &store-environment
   SHEAF_DATA_DIR: /var/lib/sheaf
-  SHEAF_LISTEN_ADDR: 0.0.0.0:20160
+  SHEAF_LISTEN_ADDR: "[::]:20160"
   SHEAF_JOIN: <founders>
   SHEAF_STORE_CERTS: /etc/sheaf/certs
   SHEAF_CLUSTER: 127.0.0.1:20160

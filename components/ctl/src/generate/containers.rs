@@ -43,7 +43,8 @@ pub struct Kubernetes {
 pub(super) fn kubernetes(flags: &Kubernetes) -> String {
     let Kubernetes { cluster: cluster @ Cluster { name, .. }, namespace, disk, memory } = flags;
     let founders = (0..FOUNDER_COUNT).map(|at| format!("{name}-{at}.{name}-stores.{namespace}.svc:{PORT}"));
-    fill(include_str!("kubernetes.yml"), cluster, founders)
+    let flags = "--name <name> --namespace <namespace> --image <image> --stores <stores> --keys <keys> --disk <disk>B --memory <memory>B";
+    fill(&include_str!("kubernetes.yml").replace("<flags>", flags), cluster, founders)
         .replace("<namespace>", namespace)
         .replace("<disk>", &format!("{disk}Mi"))
         .replace("<memory>", &format!("{memory}Mi"))

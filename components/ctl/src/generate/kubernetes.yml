@@ -1,4 +1,5 @@
-# A Sheaf cluster, from `sheaf generate kubernetes`. It needs three Secrets:
+# A Sheaf cluster, from `sheaf generate kubernetes <flags>`.
+# It needs three Secrets:
 #   <name>-stores    ca.crt, and POD.crt and POD.key for each pod
 #   <name>-operator  ca.crt, tls.crt and tls.key of an operator
 #   <name>-backup    REPOSITORY, and the AWS_ variables of its bucket
@@ -31,12 +32,18 @@ spec:
 ---
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: { name: "<name>", namespace: "<namespace>" }
+metadata:
+  name: "<name>"
+  namespace: "<namespace>"
+  annotations: { sheaf/flags: "<flags>" }
 spec:
   serviceName: "<name>-stores"
   replicas: <stores>
-  # No store is ready without the others, so none may wait for the one before it. Updates still go one by one.
+  # No store is ready without the others, so none may wait for the one before it.
   podManagementPolicy: Parallel
+  # The controller would delete a pod while another one is down. The script of `sheaf generate rollout` asks the cluster first.
+  # The null removes the defaults of a StatefulSet that has had the other strategy.
+  updateStrategy: { type: OnDelete, rollingUpdate: null }
   minReadySeconds: 10
   selector:
     matchLabels: { app.kubernetes.io/instance: "<name>", app.kubernetes.io/name: sheaf }
@@ -85,7 +92,7 @@ spec:
             - { name: NODE, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             - { name: ZONE, valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } } }
             - { name: SHEAF_DATA_DIR, value: /var/lib/sheaf }
-            - { name: SHEAF_LISTEN_ADDR, value: "0.0.0.0:20160" }
+            - { name: SHEAF_LISTEN_ADDR, value: "[::]:20160" }
             - { name: SHEAF_ADVERTISE_ADDR, value: "$(POD).<name>-stores.<namespace>.svc:20160" }
             - { name: SHEAF_JOIN, value: "<founders>" }
             - { name: SHEAF_STORE_CERTS, value: /tmp/certs }
@@ -95,7 +102,7 @@ spec:
           ports: [{ name: sheaf, containerPort: 20160 }]
           readinessProbe: { httpGet: { path: /readyz, port: sheaf }, periodSeconds: 5, timeoutSeconds: 5 }
           livenessProbe: { httpGet: { path: /livez, port: sheaf }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
-          # A store is ready before all its copies have caught up, so the next one waits for that.
+          # An eviction waits while a region needs this store. That is only a delay: no hook can refuse.
           lifecycle:
             preStop:
               exec:

@@ -1,5 +1,6 @@
 //! `sheaf generate`: files for the shell, the manual, service managers, containers and monitoring.
 
+mod alerts;
 mod containers;
 mod dashboard;
 
@@ -11,22 +12,22 @@ use clap_complete::Shell;
 use crate::{Code, Failure, Result};
 
 /// A unit that starts a store with the machine, and only after its disk is mounted. Exit codes 2 and 5 need an operator, so
-/// the store is not started again after them. Damage ends each start with code 1, so the starts are limited: systemd's own
-/// limit counts only those within ten seconds.
+/// the store is not started again after them. Any other cause may pass, such as a port in use or an address that is not up yet, so
+/// the starts have no limit. The data directory is only a default, so the file decides.
 const SYSTEMD_UNIT: &str = "\
 [Unit]
 Description=Sheaf store
 Wants=network-online.target
 After=network-online.target
 RequiresMountsFor=/var/lib/sheaf
-StartLimitIntervalSec=1800
-StartLimitBurst=20
+StartLimitIntervalSec=0
 
 [Service]
 User=sheaf
-ExecStart=/usr/local/bin/sheaf start --config /etc/sheaf.toml --data-dir /var/lib/sheaf
+Environment=SHEAF_DEFAULT_DATA_DIR=/var/lib/sheaf
+ExecStart=/usr/local/bin/sheaf start --config /etc/sheaf.toml
 Restart=on-failure
-RestartSec=2
+RestartSec=5
 RestartPreventExitStatus=2 5
 LimitNOFILE=65536
 TimeoutStopSec=90
@@ -102,9 +103,13 @@ pub enum Verb {
     BackupTimer,
     /// Print the manifests of a cluster on Kubernetes.
     #[command(
-        after_help = "Example: sheaf generate kubernetes --image registry.example.com/sheaf:1 --stores 6"
+        after_help = "Example: sheaf generate kubernetes --image registry.example.com/sheaf:1 --stores 6",
+        args_override_self = true
     )]
     Kubernetes(containers::Kubernetes),
+    /// Print a script that replaces the outdated pods of such a cluster, each when `store ok-to-stop` agrees.
+    #[command(after_help = "Example: sheaf generate rollout")]
+    Rollout,
     /// Print a file for Docker Compose, with a cluster on one machine.
     #[command(after_help = "Example: sheaf generate compose")]
     Compose(containers::Cluster),
@@ -130,7 +135,8 @@ pub fn generate(verb: &Verb, mut command: Command) -> Result<Code> {
         Verb::BackupTimer => file.extend_from_slice(BACKUP_TIMER.as_bytes()),
         Verb::Kubernetes(flags) => file = containers::kubernetes(flags).into_bytes(),
         Verb::Compose(flags) => file = containers::compose(flags).into_bytes(),
-        Verb::Alerts => file.extend_from_slice(include_bytes!("alerts.yml")),
+        Verb::Rollout => file.extend_from_slice(include_bytes!("rollout.sh")),
+        Verb::Alerts => file = alerts::alerts().into_bytes(),
         Verb::Dashboard => file = format!("{:#}\n", dashboard::dashboard()).into_bytes(),
     }
     // The reader may have gone away (`| head`), which is no failure.

@@ -146,7 +146,7 @@ async fn delete_below(changing: &Changing, prefix: &[u8]) -> Result<Code> {
         format!("{} below \"{}\"", units::counted(sum.total_pairs, "key"), KeyFormat::Text.show(prefix));
     if changing.is_agreed(&format!("This deletes {keys} ({})", units::size(sum.total_bytes)))? {
         client.delete_range(range).await.map_err(|error| failure("delete the keys", &error))?;
-        print_line(&format!("Deleted {keys}\nTo merge empty regions: sheaf setting set merge_after 10min"));
+        print_line(&format!("Deleted {keys}"));
     }
     Ok(Code::Done)
 }

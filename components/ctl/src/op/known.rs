@@ -102,7 +102,7 @@ impl Known {
 
     fn and(mut self, local: Known) -> Known {
         self.rows.extend(local.rows);
-        self.rows.sort_by_key(|row| row.id);
+        self.rows.sort_by_key(|row| (row.created_at_millis, row.id));
         Known { silent_store_ids: local.silent_store_ids, ..self }
     }
 }

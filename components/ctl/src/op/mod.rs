@@ -261,6 +261,7 @@ fn table(lines: &[Line]) -> Table {
         Right("LEFT"),
         Left("WAITS FOR"),
         Wide("WHY"),
+        Left("CAUSE"),
     ];
     let row = |line: &Line| {
         [
@@ -271,8 +272,9 @@ fn table(lines: &[Line]) -> Table {
             Cell::seconds(line.age_seconds),
             Cell::percent(line.done_percent.into()),
             line.left_seconds.map(Cell::seconds).into(),
-            if line.state == "done" { "" } else { &line.reason }.into(),
+            if line.state == "running" { &line.reason } else { "" }.into(),
             line.why.clone().map(Cell::from).into(),
+            if ["running", "done"].contains(&line.state) { "" } else { &line.reason }.into(),
         ]
     };
     Table::new(columns, lines.iter().map(row))

@@ -10,12 +10,12 @@ use std::{
 use proto::admin::{PlanRequest, VerifyRequest, recovery_client::RecoveryClient};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
-use tonic::transport::Channel;
 
 use self::plan::{Keys, Plan, SCHEMA};
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
+    context::Channel,
     output::{Answer, Reading},
     print_error, print_line,
     settle::{SETTLE_INTERVAL, SETTLE_MAX},

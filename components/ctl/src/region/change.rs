@@ -1,112 +1,23 @@
 //! The verbs that change regions.
 
-use std::time::Duration;
-
-use client::KeyRange;
 use proto::{
     admin::{
         AddPeerRequest, CompactRegionRequest, MergeRegionsRequest, MovePeersRequest, RemovePeerRequest,
-        SplitRegionRequest, TransferLeaderRequest,
+        TransferLeaderRequest,
     },
-    placement::{ChangeKind, RegionView, StartOperation, rehearse::Change},
+    placement::{ChangeKind, PinTime, RegionView, StartOperation, rehearse::Change},
     vocabulary::Region,
 };
-use tokio::time::timeout;
 
-use super::{Merge, Move, Peer, Split, show::quoted};
+use super::{Lead, Merge, Move, Peer, pins::losses};
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
     cluster::{is_voter, leader_store, region_of, store_lines},
     context::Admin,
-    key_format::KeyFormat,
-    op, print_error, print_line,
-    table::{Cell, Column::Left, Table},
-    units,
+    op, print_error, print_line, units,
     verdict::copies_wanted,
-    wait::{Meter, Progress, WaitFlags, Waited},
 };
-
-/// The time for which a store may look for the keys at which it splits a region, with some reserve.
-const SPLIT_TIMEOUT: Duration = Duration::from_secs(70);
-
-/// The time for which a split waits for its answer, and then for its progress, in turns.
-const SPLIT_LOOK_INTERVAL: Duration = Duration::from_millis(500);
-
-pub(super) async fn split(args: &Split) -> Result<Code> {
-    let (region_id, changing) = (args.region.region_id, &args.changing);
-    let keys = args.at.iter().map(|key| args.key_format.parse(key));
-    let mut keys: Vec<Vec<u8>> =
-        keys.collect::<std::result::Result<_, _>>().map_err(|reason| Failure::new(Code::Usage, reason))?;
-    keys.sort_unstable();
-    let context = changing.endpoints.context()?;
-    let view = context.region(region_id).await?.view;
-    let range = KeyRange::from(region_of(&view).range.unwrap_or_default());
-    if let Some(key) = keys.iter().find(|key| !range.contains_key(key)).map(|key| args.key_format.show(key)) {
-        changing.foresee(
-            format!("region {region_id} does not hold \"{key}\""),
-            "`sheaf region find KEY` names the region that does".to_owned(),
-        )?;
-    }
-    let place = match (args.parts, args.at.as_slice()) {
-        (Some(parts), _) => format!("into {parts} parts of about equal size"),
-        (None, []) => "at the middle of its bytes".to_owned(),
-        (None, keys) => format!("at \"{}\"", input::escaped(&keys.join("\", \""))),
-    };
-    if !changing.is_agreed(&format!("{} is split {place}", described(&view)))? {
-        return Ok(Code::Done);
-    }
-    let request = SplitRegionRequest {
-        region_id,
-        is_at_middle: args.parts.is_none() && keys.is_empty(),
-        split_keys: keys.into_iter().map(Into::into).collect(),
-        part_count: args.parts,
-        // Under one id the region is split once, however often it is asked for.
-        change_id: context.change_id().await?,
-        epoch: None,
-    };
-    await_split(&context, args, &request).await
-}
-
-/// Asks for a split, and shows its operation while the answer, which has the new regions, is pending.
-async fn await_split(context: &Context, args: &Split, request: &SplitRegionRequest) -> Result<Code> {
-    let (region_id, id) = (request.region_id, request.change_id);
-    let action = format!("split region {region_id}");
-    let question = async |mut admin: Admin| admin.split_region(request.clone()).await;
-    let ask = || Box::pin(context.ask_within(SPLIT_TIMEOUT, &action, &question));
-    let (mut pending, mut meter) = (ask(), Meter::new());
-    let look = async || loop {
-        if let Ok(answer) = timeout(SPLIT_LOOK_INTERVAL, &mut pending).await {
-            // The wait looks again after a failure that may pass.
-            pending = ask();
-            return Ok(Progress::Ended(answer?.regions));
-        }
-        if let Ok(Ok(known)) = timeout(SPLIT_LOOK_INTERVAL, context.local_operations()).await
-            && let Ok(row) = known.find(id)
-        {
-            return Ok(Progress::Running(op::progress_text(&mut meter, &row)));
-        }
-    };
-    match args.waiting.watch(look).await? {
-        Waited::Ended(regions, _) => {
-            let count = units::counted(regions.len() as u64, "region");
-            print_line(&format!("region {region_id} is split. There are {count} now:\n"));
-            print_line(born(&regions, args.key_format).to_string().trim_end());
-            Ok(Code::Done)
-        }
-        Waited::Left(code) => {
-            print_line(&format!("operation {id} goes on: sheaf op wait {id}"));
-            Ok(code)
-        }
-    }
-}
-
-fn born(regions: &[Region], format: KeyFormat) -> Table {
-    let row = |region: &Region| {
-        [Cell::id(region.id), quoted(&format.show(&region.range.clone().unwrap_or_default().start_key))]
-    };
-    Table::new([Left("REGION"), Left("FROM")], regions.iter().map(row))
-}
 
 pub(super) async fn merge(args: &Merge) -> Result<Code> {
     let region_id = args.region.region_id;
@@ -117,7 +28,7 @@ pub(super) async fn merge(args: &Merge) -> Result<Code> {
         None => right_neighbour(&context, &view).await?,
     };
     let (action, neighbour_id) = (format!("merge region {region_id}"), region_of(&other).id);
-    let change = StartOperation { neighbour_id, ..operation(region_id, ChangeKind::Merge, &[]) };
+    let change = StartOperation { neighbour_id, ..operation(region_id, ChangeKind::Merge, &[], None) };
     args.changing.rehearse(&context, &action, Change::StartOperation(change)).await?;
     if !args.changing.is_agreed(&format!(
         "{} and {} become one region",
@@ -126,7 +37,7 @@ pub(super) async fn merge(args: &Merge) -> Result<Code> {
     ))? {
         return Ok(Code::Done);
     }
-    let request = MergeRegionsRequest { region_id, neighbour_id, terms: Some(terms(&context).await?) };
+    let request = MergeRegionsRequest { region_id, neighbour_id, terms: Some(terms(&context, None).await?) };
     let question = async |mut admin: Admin| admin.merge_regions(request).await;
     let operation_id = context.ask(&action, question).await?.operation_id;
     op::wait(&context, &args.waiting, operation_id).await
@@ -139,8 +50,7 @@ async fn right_neighbour(context: &Context, view: &RegionView) -> Result<RegionV
             .hint("name its left one with --with")
     };
     let key = range.map(|range| range.end_key).filter(|key| !key.is_empty()).ok_or_else(none)?;
-    let range = KeyRange { end_key: [&key[..], &[0]].concat().into(), start_key: key.clone() };
-    beginning_at(&key, context.regions(range, None).await?.pop().ok_or_else(none)?.view)
+    beginning_at(&key, context.region_at(&key).await?.view)
 }
 
 /// Refuses a region that only covers the key. That is an outdated descriptor, whose id may belong to the left neighbour by now.
@@ -153,7 +63,7 @@ fn beginning_at(key: &[u8], view: RegionView) -> Result<RegionView> {
 }
 
 pub(super) async fn relocate(args: &Move) -> Result<Code> {
-    let Move { region, from, to, waiting, changing } = args;
+    let Move { region, from, to, pinning, waiting, changing } = args;
     let region_id = region.region_id;
     let context = changing.endpoints.context()?;
     let view = context.region(region_id).await?.view;
@@ -174,13 +84,18 @@ pub(super) async fn relocate(args: &Move) -> Result<Code> {
     }
     stores[place] = *to;
     let action = format!("move region {region_id}");
-    let change = operation(region_id, ChangeKind::SetStores, &stores);
+    let change = operation(region_id, ChangeKind::SetStores, &stores, pinning.wire());
     changing.rehearse(&context, &action, Change::StartOperation(change)).await?;
-    let consequences = format!("{}: its copy on store {from} moves to store {to}", described(&view));
-    if !changing.is_agreed(&(consequences + balance_remark(&context).await?))? {
+    let consequences =
+        format!("{}: its copy on store {from} moves to store {to}", described(&view)) + &losses(&view, *from);
+    if !changing.is_agreed(&(consequences + &pinning.remark(&context).await?))? {
         return Ok(Code::Done);
     }
-    let request = MovePeersRequest { region_id, store_ids: stores, terms: Some(terms(&context).await?) };
+    let request = MovePeersRequest {
+        region_id,
+        store_ids: stores,
+        terms: Some(terms(&context, pinning.wire()).await?),
+    };
     let question = async |mut admin: Admin| admin.move_peers(request.clone()).await;
     let operation_id = context.ask(&action, question).await?.operation_id;
 
@@ -195,17 +110,26 @@ pub(super) async fn change_peer(args: &Peer, is_added: bool) -> Result<Code> {
         if is_added { (ChangeKind::AddPeer, "gets") } else { (ChangeKind::RemovePeer, "loses") };
     let action = format!("change the copies of region {region_id}");
     changing
-        .rehearse(&context, &action, Change::StartOperation(operation(region_id, kind, &[store_id])))
+        .rehearse(
+            &context,
+            &action,
+            Change::StartOperation(operation(region_id, kind, &[store_id], args.pinning.wire())),
+        )
         .await?;
+    let held = args.pinning.remark(&context).await?;
     let left_count = voters(&view).iter().filter(|id| **id != store_id).count();
     let remark = match is_added || left_count >= copies_wanted(&context.status().await?) as usize {
-        true => "",
-        false => "\nPlacement makes a new one, because the setting copies asks for more.",
+        true => held,
+        false => "\nPlacement makes a new one, because the setting copies asks for more.".to_owned(),
     };
-    if !changing.is_agreed(&format!("{} {verb} a copy on store {store_id}{remark}", described(&view)))? {
+    if !changing.is_agreed(&format!(
+        "{} {verb} a copy on store {store_id}{}{remark}",
+        described(&view),
+        losses(&view, store_id)
+    ))? {
         return Ok(Code::Done);
     }
-    let terms = Some(terms(&context).await?);
+    let terms = Some(terms(&context, args.pinning.wire()).await?);
     let question = async |mut admin: Admin| match is_added {
         true => admin.add_peer(AddPeerRequest { region_id, store_id, is_learner: false, terms }).await,
         false => admin.remove_peer(RemovePeerRequest { region_id, store_id, terms }).await,
@@ -213,7 +137,9 @@ pub(super) async fn change_peer(args: &Peer, is_added: bool) -> Result<Code> {
     op::wait(&context, &args.waiting, context.ask(&action, question).await?.operation_id).await
 }
 
-pub(super) async fn lead(changing: &Changing, waiting: &WaitFlags, region_id: u64, on: u64) -> Result<Code> {
+pub(super) async fn lead(args: &Lead) -> Result<Code> {
+    let Lead { pinning, waiting, changing, .. } = args;
+    let (region_id, on) = (args.region.region_id, args.on);
     let context = changing.endpoints.context()?;
     let view = context.region(region_id).await?.view;
     let stores = voters(&view);
@@ -221,17 +147,17 @@ pub(super) async fn lead(changing: &Changing, waiting: &WaitFlags, region_id: u6
         return Err(no_copy(region_id, on, &stores));
     }
     let action = format!("let store {on} lead region {region_id}");
-    let change = operation(region_id, ChangeKind::TransferLeader, &[on]);
+    let change = operation(region_id, ChangeKind::TransferLeader, &[on], pinning.wire());
     changing.rehearse(&context, &action, Change::StartOperation(change)).await?;
     let consequences = match leader_store(&view) {
         Some(store) if store == on => format!("store {on} leads region {region_id} already"),
         Some(store) => format!("store {on} leads region {region_id} instead of store {store}"),
         None => format!("store {on} leads region {region_id}, which has no leader now"),
     };
-    if !changing.is_agreed(&(consequences + balance_remark(&context).await?))? {
+    if !changing.is_agreed(&(consequences + &pinning.remark(&context).await?))? {
         return Ok(Code::Done);
     }
-    let request = TransferLeaderRequest { region_id, to_store_id: on };
+    let request = TransferLeaderRequest { region_id, to_store_id: on, pin: pinning.wire() };
     let question = async |mut admin: Admin| admin.transfer_leader(request).await;
     let operation_id = context.ask(&action, question).await?.operation_id;
     op::wait(&context, waiting, operation_id).await
@@ -266,26 +192,19 @@ pub(super) async fn compact(changing: &Changing, region_id: u64) -> Result<Code>
     Ok(code)
 }
 
-/// Returns a further line if placement may undo a move, which it can do within a second.
-async fn balance_remark(context: &Context) -> Result<&'static str> {
-    Ok(match context.settings().await?.0.is_balance_stopped {
-        true => "",
-        false => "\nBalancing may move it again. To prevent that: sheaf setting set balancing off",
-    })
-}
-
-fn operation(region_id: u64, kind: ChangeKind, store_ids: &[u64]) -> StartOperation {
+fn operation(region_id: u64, kind: ChangeKind, store_ids: &[u64], pin: Option<PinTime>) -> StartOperation {
     StartOperation {
         region_id,
         kind: kind.into(),
         store_ids: store_ids.to_vec(),
+        pin,
         ..StartOperation::default()
     }
 }
 
 /// Names a change, so that it happens once, however often it is asked for.
-async fn terms(context: &Context) -> Result<proto::admin::ChangeTerms> {
-    Ok(proto::admin::ChangeTerms { change_id: context.change_id().await?, ..Default::default() })
+async fn terms(context: &Context, pin: Option<PinTime>) -> Result<proto::admin::ChangeTerms> {
+    Ok(proto::admin::ChangeTerms { change_id: context.change_id().await?, pin, ..Default::default() })
 }
 
 fn voters(view: &RegionView) -> Vec<u64> {
@@ -297,7 +216,7 @@ fn no_copy(region_id: u64, store_id: u64, stores: &[u64]) -> Failure {
     Failure::new(Code::Refused, text).hint(format!("its copies are on stores {}", units::listed(stores)))
 }
 
-fn described(view: &RegionView) -> String {
+pub(super) fn described(view: &RegionView) -> String {
     let [size, keys] =
         [units::size(view.size_bytes), units::counted(view.key_count, "key")].map(|it| units::estimated(&it));
     format!("region {} ({size}, {keys})", region_of(view).id)
@@ -305,6 +224,8 @@ fn described(view: &RegionView) -> String {
 
 #[cfg(test)]
 mod tests {
+    use client::KeyRange;
+
     use super::*;
 
     #[test]

@@ -3,17 +3,20 @@
 mod change;
 pub(crate) mod heat;
 pub(crate) mod map;
+pub(crate) mod pins;
 pub(crate) mod show;
+mod split;
 pub(crate) mod top;
 mod verify;
 
 use clap::ValueEnum;
 
+use self::pins::Pinning;
 use crate::{
     Code, Result,
     change::Changing,
     key_format::{KeyFormat, RangeArgs},
-    output::Reading,
+    output::{Format, Reading},
     wait::WaitFlags,
 };
 
@@ -70,7 +73,7 @@ pub enum Verb {
     },
     /// Split a region at a key, into parts, or else at the middle of its bytes.
     #[command(
-        after_help = "Example: sheaf region split 2 --at user/5 --yes\nExample: sheaf region split 2 --parts 4 --yes"
+        after_help = "Example: sheaf region split --at user/5 --yes\nExample: sheaf region split 2 --parts 4 --yes"
     )]
     Split(Split),
     /// Make one region of two neighbours. The left one remains, on the stores of the larger one.
@@ -103,17 +106,22 @@ pub enum Verb {
     },
     /// Let the copy on another store lead a region.
     #[command(after_help = "Example: sheaf region lead 2 --on 3 --yes")]
-    Lead {
+    Lead(Lead),
+    /// Keep a region as it is, until it is released.
+    #[command(after_help = "Example: sheaf region pin 2 --only leader --yes")]
+    Pin(pins::Choice),
+    /// List the orders that placement does not undo.
+    #[command(after_help = "Example: sheaf region pins")]
+    Pins {
+        /// The form of keys.
+        #[arg(long, value_enum, default_value_t)]
+        key_format: KeyFormat,
         #[command(flatten)]
-        region: Id,
-        /// The store that is to lead it.
-        #[arg(long, value_name = "STORE")]
-        on: u64,
-        #[command(flatten)]
-        waiting: WaitFlags,
-        #[command(flatten)]
-        changing: Changing,
+        reading: Reading,
     },
+    /// Let placement move and merge a region again.
+    #[command(after_help = "Example: sheaf region unpin 2 --yes")]
+    Unpin(pins::Choice),
 }
 
 /// The flags of `region list`.
@@ -137,14 +145,20 @@ pub struct List {
 /// The flags of `region split`.
 #[derive(clap::Args)]
 pub struct Split {
-    #[command(flatten)]
-    region: Id,
+    /// The region's id, as `sheaf region list` shows it. Default: the region that holds the keys of --at.
+    #[arg(value_name = "ID", required_unless_present = "at")]
+    region_id: Option<u64>,
     /// The first key of the new region. Several keys make several regions.
     #[arg(long, value_name = "KEY", conflicts_with = "parts")]
     at: Vec<String>,
     /// The number of parts of about equal size, from 2 to 256.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(2..=256))]
     parts: Option<u32>,
+    #[command(flatten)]
+    pinning: Pinning,
+    /// The form of the answer.
+    #[arg(short, long, value_enum, default_value_t = Format::Table)]
+    output: Format,
     /// The form of keys.
     #[arg(long, value_enum, default_value_t)]
     key_format: KeyFormat,
@@ -179,6 +193,8 @@ pub struct Move {
     /// The store that gets it.
     #[arg(long, value_name = "STORE")]
     to: u64,
+    #[command(flatten)]
+    pinning: Pinning,
 
     #[command(flatten)]
     waiting: WaitFlags,
@@ -194,6 +210,25 @@ pub struct Peer {
     /// The store of the copy.
     #[arg(long, value_name = "STORE")]
     on: u64,
+    #[command(flatten)]
+    pinning: Pinning,
+
+    #[command(flatten)]
+    waiting: WaitFlags,
+    #[command(flatten)]
+    changing: Changing,
+}
+
+/// The flags of `region lead`.
+#[derive(clap::Args)]
+pub struct Lead {
+    #[command(flatten)]
+    region: Id,
+    /// The store that is to lead it.
+    #[arg(long, value_name = "STORE")]
+    on: u64,
+    #[command(flatten)]
+    pinning: Pinning,
     #[command(flatten)]
     waiting: WaitFlags,
     #[command(flatten)]
@@ -248,7 +283,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Find { key, key_format, reading } => {
             reading.show(async |context| show::find(context, &key, key_format).await).await
         }
-        Verb::Split(args) => change::split(&args).await,
+        Verb::Split(args) => split::split(&args).await,
         Verb::Merge(args) => change::merge(&args).await,
         Verb::Compact { region, changing } => change::compact(&changing, region.region_id).await,
         Verb::Move(args) => change::relocate(&args).await,
@@ -257,8 +292,11 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Verify { region, reading } => {
             reading.show(async |context| verify::answer(context, region.region_id).await).await
         }
-        Verb::Lead { region, on, waiting, changing } => {
-            change::lead(&changing, &waiting, region.region_id, on).await
+        Verb::Lead(args) => change::lead(&args).await,
+        Verb::Pin(args) => pins::change(&args, true).await,
+        Verb::Unpin(args) => pins::change(&args, false).await,
+        Verb::Pins { key_format, reading } => {
+            reading.show(async |context| pins::list(context, key_format).await).await
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use client::KeyRange;
 use proto::{
     admin::{ClusterStatusResponse, RegionProblem, VitalsRequest},
     vocabulary::{Peer, PeerRole, Region},
@@ -10,7 +9,7 @@ use proto::{
 use serde::Serialize;
 use serde_json::json;
 
-use super::{List, Problem};
+use super::{List, Problem, pins};
 use crate::{
     Code, Context, Failure, Result,
     cluster::{Found, StoreLine, is_voter, region_of, stats_of, store_lines},
@@ -52,6 +51,7 @@ pub(crate) struct Line {
     explanation: String,
     /// The last time at which all copies were equal. Absent: they were never compared.
     verified: Option<Moment>,
+    pins: Vec<pins::Line>,
 }
 
 /// A region's copy on a store.
@@ -87,13 +87,8 @@ pub(super) async fn list(context: &Context, args: &List) -> Result<Answer> {
 }
 
 pub(crate) async fn find(context: &Context, key: &str, format: KeyFormat) -> Result<Answer> {
-    let start_key = format.parse(key).map_err(|reason| Failure::new(Code::Usage, reason))?;
-    // The first key behind this one has a zero byte more.
-    let end_key = [start_key.as_slice(), &[0]].concat();
-    let found = context.regions(KeyRange::new(start_key, end_key), None).await?;
-    let found =
-        found.first().ok_or_else(|| Failure::new(Code::NotFound, format!("no region holds {key:?}")))?;
-    show(context, found, format).await
+    let key = format.parse(key).map_err(|reason| Failure::new(Code::Usage, reason))?;
+    show(context, &context.region_at(&key).await?, format).await
 }
 
 pub(crate) async fn show(context: &Context, found: &Found, format: KeyFormat) -> Result<Answer> {
@@ -125,6 +120,7 @@ pub(crate) async fn show(context: &Context, found: &Found, format: KeyFormat) ->
     Ok(Answer::new("sheaf.region/v1", &line, head)
         .table("copies", table)
         .dated(&status)
+        .foot(line.pins.iter().map(|pin| format!("Pinned: {}.", pin.text())))
         .foot(verified)
         .foot(problem))
 }
@@ -181,6 +177,11 @@ fn word_of(problem: Problem) -> String {
 }
 
 impl Line {
+    pub(crate) fn remove_keys(&mut self) {
+        (self.start_key, self.end_key) = Default::default();
+        self.pins.iter_mut().for_each(|pin| pin.start_key.clear());
+    }
+
     fn new(found: &Found, status: &ClusterStatusResponse, stores: &[StoreLine], format: KeyFormat) -> Line {
         let (view, settings) = (&found.view, status.settings.as_ref());
         let Region { id, range, mut peers, .. } = region_of(view);
@@ -229,6 +230,7 @@ impl Line {
             copies_wanted: copies_wanted(status),
             problems,
             explanation: words.join("; "),
+            pins: pins::lines(view, format),
             verified: Some(Moment(view.verified_at_millis)).filter(|at| at.0 > 0),
         }
     }

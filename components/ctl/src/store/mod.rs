@@ -281,8 +281,7 @@ async fn forget(changing: &Changing, store_id: u64) -> Result<Code> {
 
 /// Introduces the named stores to one another, and then to the other stores in their books.
 async fn introduce(changing: &Changing) -> Result<Code> {
-    let context = changing.endpoints.context()?;
-    let request = IntroduceRequest { addresses: context.addresses() };
+    let request = IntroduceRequest { addresses: changing.endpoints.context()?.addresses() };
     let named = request.addresses.join(", ");
     if !changing.is_agreed(&format!(
         "Every store asks which store listens at {named}, and corrects its address book"
@@ -291,7 +290,7 @@ async fn introduce(changing: &Changing) -> Result<Code> {
     }
     let ask = async |address: &str| {
         let question = async |mut admin: Admin| admin.introduce(request.clone()).await;
-        context.at(address)?.ask("repair the address book", question).await
+        changing.endpoints.context_at(address)?.ask("repair the address book", question).await
     };
     let mut answers = Vec::new();
     for address in &request.addresses {

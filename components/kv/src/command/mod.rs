@@ -92,7 +92,7 @@ pub fn apply(
 /// Checks a command before it is proposed. The error tells the sender what to do.
 pub fn check(command: &Command) -> std::result::Result<(), Invalid> {
     if command.is_too_large() {
-        return Err(Invalid::TooLarge { size_bytes: command.size_bytes() });
+        return Err(Invalid::TooLarge { size_bytes: command.expanded_bytes() });
     }
     with_handler(command, |handler| handler.check())
 }

@@ -1,5 +1,10 @@
 //! The amount of work of one slice of a query or of a walk.
 
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
 /// The cost of a search for a key, found or not, in bytes that could be read in the same time.
 const SEEK_BYTES: usize = 1 << 10;
 
@@ -14,12 +19,20 @@ pub struct Budget {
     left_bytes: usize,
     /// The cost of a pair beside its key and value.
     next_bytes: usize,
+    /// A count of the reads, in which another thread sees that a slice moves.
+    step_count: Option<Arc<AtomicU64>>,
 }
 
 impl Budget {
     #[must_use]
     pub fn new(bytes: usize) -> Budget {
-        Budget { bytes, left_bytes: bytes, next_bytes: NEXT_BYTES }
+        Budget { bytes, left_bytes: bytes, next_bytes: NEXT_BYTES, step_count: None }
+    }
+
+    /// Returns a budget that counts each of its reads.
+    #[must_use]
+    pub fn counted(bytes: usize, step_count: Arc<AtomicU64>) -> Budget {
+        Budget { step_count: Some(step_count), ..Budget::new(bytes) }
     }
 
     /// Returns a budget in which a pair costs only its key and value, so that small pairs fill a slice too.
@@ -46,7 +59,10 @@ impl Budget {
         self.spend(self.next_bytes + key.len() + value.len());
     }
 
-    fn spend(&mut self, bytes: usize) {
+    pub(crate) fn spend(&mut self, bytes: usize) {
         self.left_bytes = self.left_bytes.saturating_sub(bytes);
+        if let Some(step_count) = &self.step_count {
+            step_count.fetch_add(1, Ordering::Relaxed);
+        }
     }
 }

@@ -93,6 +93,12 @@ impl Reading {
         }
     }
 
+    /// Returns the range of the deleted keys that a transaction's scan has passed, if they were many.
+    #[must_use]
+    pub fn passed_deletions(&self) -> Option<KeyRange> {
+        if let Work::Txn(work) = &self.0 { work.passed_deletions() } else { None }
+    }
+
     /// Works until the answer is complete or the budget is spent. `None` means that there is more work, for which the
     /// caller must pass the same scope and the same snapshot. The snapshot must hold every write that the answer must
     /// show.

@@ -22,6 +22,7 @@ macro_rules! txn_kind {
 
 pub(super) const ALL: &[RowKind] = &[
     SESSION,
+    ARCHIVE_POINT,
     FENCE,
     SAFE_POINT,
     MERGE,
@@ -31,6 +32,8 @@ pub(super) const ALL: &[RowKind] = &[
     txn_kind!(Older),
     txn_kind!(Lock),
     txn_kind!(Mark),
+    txn_kind!(Value),
+    txn_kind!(Archived),
 ];
 
 /// The sessions of a region's clients. Apply removes the old rows.
@@ -53,6 +56,14 @@ const FENCE: RowKind = RowKind {
 const SAFE_POINT: RowKind = RowKind {
     range: |region_id, _| {
         (region_id != RegionId::PLACEMENT).then(|| keys::single_range(keys::safe_point_key(region_id)))
+    },
+    ..MERGE
+};
+
+/// The timestamp up to which a region's deletions may be archived.
+const ARCHIVE_POINT: RowKind = RowKind {
+    range: |region_id, _| {
+        (region_id != RegionId::PLACEMENT).then(|| keys::single_range(keys::archive_point_key(region_id)))
     },
     ..MERGE
 };

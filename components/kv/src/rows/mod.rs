@@ -120,10 +120,11 @@ impl RegionRows {
     }
 }
 
-/// Returns the keys of a region's numbers that never fall: its fence and its safe point.
+/// Returns the keys of a region's numbers that never fall: its fence, its safe point and its archive point.
 #[must_use]
-pub fn inherited_keys(region_id: RegionId) -> [Vec<u8>; 2] {
-    [keys::fence_key(region_id), keys::safe_point_key(region_id)].map(Vec::from)
+pub fn inherited_keys(region_id: RegionId) -> [Vec<u8>; 3] {
+    [keys::fence_key(region_id), keys::safe_point_key(region_id), keys::archive_point_key(region_id)]
+        .map(Vec::from)
 }
 
 /// Gives a region those numbers of one whose keys it takes over, unless its own are higher.

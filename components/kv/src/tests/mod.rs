@@ -3,3 +3,4 @@
 mod model;
 mod script;
 mod txn;
+mod txn_costs;

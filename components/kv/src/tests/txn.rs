@@ -11,9 +11,9 @@ use types::{
     KeyRange, RegionId, WallTime,
     memcomparable::{decode_key, encode_key, encode_range},
     txn::{
-        Assertion, CheckSecondaries, CheckStatus, Commit, Fate, Found, Guard, Heartbeat, KeyError, Lock,
-        LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite, ReadAt, Resolve, Rollback, Status,
-        Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnScan, Unlock,
+        Archive, Assertion, CheckSecondaries, CheckStatus, Commit, Fate, Found, Guard, Heartbeat, KeyError,
+        Lock, LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite, ReadAt, Resolve, Rollback,
+        Status, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnScan, Unlock,
     },
 };
 
@@ -68,10 +68,11 @@ pub(super) fn parse_command(words: &Words<'_>) -> Option<TxnCommand> {
             rolls_back_absent: words.has("roll-back"),
             is_not_async: words.has("not-async"),
             has_met_pessimistic: words.has("pessimistic"),
-            verifies_primary: true,
+            verifies_primary: !words.has("unverified"),
             primary,
             start_ts,
         }),
+        "archive" => TxnCommand::Archive(Archive { keys, up_to: start_ts }),
         "commit" => TxnCommand::Commit(Commit { keys, start_ts, commit_ts }),
         "rollback" => TxnCommand::Rollback(Rollback { keys, start_ts }),
         "unlock" => TxnCommand::Unlock(Unlock { targets: Targets::Keys(keys), start_ts, for_update_ts }),

@@ -2,23 +2,44 @@
 //!
 //! | row | bytes |
 //! | --- | --- |
-//! | newest version | has value:1, commit:8, start:8, written:8, value |
+//! | newest version, archived deletion | form:1, commit:8, start:8, written:8, value |
 //! | older version | replaced:8, then the same |
-//! | lock | kind:1, is async:1, start:8, TTL:8, size:8, for update:8, least commit:8, keys:4, (length:4, key)…, value |
-//! | mark | commit:8, due:8 |
-//! | safe point | timestamp:8 |
+//! | lock | kind:1, flags:1, start:8, TTL:8, size:8, for update:8, least commit:8, (floor:8), keys:4, (length:4, key)…, value |
+//! | mark | commit:8, due:8, (start of the value:8) |
+//! | safe point, archive point | timestamp:8 |
 //!
 //! A lock's kind is 0 for a put, 1 for a deletion, 2 if it keeps the value, and 3 if it is pessimistic. Its first key is the primary.
+//! A version's form is 0 without a value, 1 with it, and 2 if the value has a row of its own. In place of such a value stand
+//! start:8 and length:4.
 
 use bytes::{Buf, BufMut, Bytes};
+use engine::KvSnapshot;
 use types::txn::{Lock, LockKind, Timestamp};
 
-use crate::value::Malformed;
+use crate::{keys::TxnRow, value::Malformed};
 
 const CUT_SHORT: Malformed = Malformed { reason: "the row of a transaction is cut short" };
+pub(super) const NO_VALUE: Malformed = Malformed { reason: "the row of a large value is missing" };
 const UNKNOWN_BYTE: Malformed = Malformed { reason: "the row of a transaction has an unknown flag" };
 
 const LOCK_KINDS: [LockKind; 4] = [LockKind::Put, LockKind::Delete, LockKind::Keep, LockKind::Pessimistic];
+
+/// The flags of a lock. Format 2 has only the first.
+const IS_ASYNC: u8 = 1;
+const HAS_FLOOR: u8 = 2;
+const IS_APART: u8 = 4;
+const IS_COMMITTED: u8 = 8;
+
+/// The value in a lock or a version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Value {
+    Inline(Bytes),
+    /// It has a row of its own, which the transaction with this start timestamp has written. That row never moves.
+    Apart {
+        start_ts: Timestamp,
+        size_bytes: u32,
+    },
+}
 
 /// The state of a key from one commit to the next. A commit that keeps the value makes a version too.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,14 +48,21 @@ pub struct Version {
     pub start_ts: Timestamp,
     /// The commit that wrote the value.
     pub written_ts: Timestamp,
-    pub value: Option<Bytes>,
+    pub value: Option<Value>,
 }
 
 /// A lock with the value that its commit writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockRow {
+    /// Without its secondaries. They may take megabytes, and only the question for a transaction's status needs them.
     pub lock: Lock,
-    pub value: Bytes,
+    /// Their number, and their bytes as the row has them.
+    pub(super) secondaries: (u32, Bytes),
+    pub value: Value,
+    /// The commit must lie above it. Else it would change a read from before the lock, or come below a version.
+    pub floor_ts: Timestamp,
+    /// True if the transaction has committed in one phase, at `min_commit_ts`, and only the version is still to be written.
+    pub is_committed: bool,
 }
 
 /// The fate of a transaction on one key. Every fate has a mark, except that of a newest version with a value. So the marks are
@@ -45,19 +73,72 @@ pub struct MarkRow {
     pub commit_ts: Timestamp,
     /// The safe point from which the mark and its version may go.
     pub due_ts: Timestamp,
+    /// Names the row of a value that goes with them.
+    pub value_ts: Option<Timestamp>,
+}
+
+impl Value {
+    pub(super) const EMPTY: Value = Value::Inline(Bytes::new());
+
+    /// Returns the bytes of the value of `key`; `None` if its row is missing or has another length.
+    pub fn read(self, key: &[u8], snapshot: &dyn KvSnapshot) -> engine::Result<Option<Bytes>> {
+        match self {
+            Value::Inline(bytes) => Ok(Some(bytes)),
+            Value::Apart { start_ts, size_bytes } => Ok(snapshot
+                .get(&TxnRow::Value.key_at(key, start_ts))?
+                .filter(|row| row.len() == size_bytes as usize)),
+        }
+    }
+
+    /// Returns the timestamp in the key of its own row.
+    #[must_use]
+    pub fn row_ts(&self) -> Option<Timestamp> {
+        if let Value::Apart { start_ts, .. } = self { Some(*start_ts) } else { None }
+    }
+
+    pub(super) fn inline_bytes(&self) -> usize {
+        if let Value::Inline(bytes) = self { bytes.len() } else { 0 }
+    }
+
+    pub(super) fn encode(self) -> Bytes {
+        match self {
+            Value::Inline(bytes) => bytes,
+            Value::Apart { start_ts, size_bytes } => {
+                [&start_ts.0.to_be_bytes()[..], &size_bytes.to_be_bytes()].concat().into()
+            }
+        }
+    }
+
+    fn decode(is_apart: bool, mut bytes: Bytes) -> Result<Value, Malformed> {
+        if !is_apart {
+            return Ok(Value::Inline(bytes));
+        }
+        let [start_ts] = take_timestamps(&mut bytes)?;
+        Ok(Value::Apart { start_ts, size_bytes: bytes.try_get_u32().or(Err(CUT_SHORT))? })
+    }
 }
 
 impl Version {
+    /// Returns the commit timestamp in the row of a newest version that is a deletion, without a copy of the row.
+    pub(super) fn deleted_at(row: &[u8]) -> Option<Timestamp> {
+        take_timestamps(&mut row.strip_prefix(&[0])?).ok().map(|[commit_ts, _, _]| commit_ts)
+    }
+
     /// Appends the bytes before the value.
     pub(super) fn put_head(&self, head: &mut Vec<u8>) {
-        head.put_u8(self.value.is_some().into());
+        head.put_u8(match self.value {
+            None => 0,
+            Some(Value::Inline(_)) => 1,
+            Some(Value::Apart { .. }) => 2,
+        });
         [self.commit_ts, self.start_ts, self.written_ts].into_iter().for_each(|ts| head.put_u64(ts.0));
     }
 
     pub fn decode(mut bytes: Bytes) -> Result<Version, Malformed> {
-        let has_value = take_flag(&mut bytes)?;
+        let form = take_byte(&mut bytes, 2)?;
         let [commit_ts, start_ts, written_ts] = take_timestamps(&mut bytes)?;
-        Ok(Version { commit_ts, start_ts, written_ts, value: has_value.then_some(bytes) })
+        let value = (form > 0).then(|| Value::decode(form == 2, bytes)).transpose()?;
+        Ok(Version { commit_ts, start_ts, written_ts, value })
     }
 
     /// Returns an older version behind the timestamp at which it was replaced.
@@ -68,35 +149,74 @@ impl Version {
 }
 
 impl LockRow {
+    pub(super) fn new(mut lock: Lock, value: Value) -> LockRow {
+        let (keys, mut bytes) = (std::mem::take(&mut lock.secondaries), Vec::new());
+        keys.iter().for_each(|key| put_key(&mut bytes, key));
+        let secondaries = (length(keys.len()), bytes.into());
+        LockRow { lock, secondaries, value, floor_ts: Timestamp::ZERO, is_committed: false }
+    }
+
+    /// Returns the lock with its secondaries.
+    pub(super) fn whole_lock(&self) -> Lock {
+        let (count, bytes) = &self.secondaries;
+        // A copy, so that an answer keeps no value in memory.
+        let mut bytes = Bytes::copy_from_slice(bytes);
+        let secondaries = (0..*count).map(|_| take_key(&mut bytes).expect("the row was parsed")).collect();
+        Lock { secondaries, ..self.lock.clone() }
+    }
+
+    /// Returns the start timestamp in a row, without a look at its keys.
+    pub(super) fn start_of(row: &[u8]) -> Result<Timestamp, Malformed> {
+        take_timestamps(&mut row.get(2..).unwrap_or_default()).map(|[ts]| ts)
+    }
+
+    /// Returns the commit timestamp, if the lock itself knows it.
+    pub(super) fn commit_ts(&self) -> Option<Timestamp> {
+        self.is_committed.then_some(self.lock.min_commit_ts)
+    }
+
     /// Returns the bytes before the value.
     pub(super) fn head(&self) -> Vec<u8> {
-        let Lock { primary, kind, secondaries, .. } = &self.lock;
-        let length = |count: usize| u32::try_from(count).expect("a command is smaller than 4 GiB");
-        let mut head = Vec::with_capacity(64 + self.lock.size_bytes());
+        let (Lock { primary, kind, .. }, (count, secondaries)) = (&self.lock, &self.secondaries);
+        let mut head = Vec::with_capacity(64 + self.lock.size_bytes() + secondaries.len());
         head.put_u8((0..).zip(LOCK_KINDS).find(|(_, known)| known == kind).expect("every kind is listed").0);
-        head.put_u8(self.lock.is_async.into());
+        let has_floor = !self.floor_ts.is_zero();
+        let flags = [
+            (IS_ASYNC, self.lock.is_async),
+            (HAS_FLOOR, has_floor),
+            (IS_APART, self.value.row_ts().is_some()),
+            (IS_COMMITTED, self.is_committed),
+        ];
+        head.put_u8(flags.into_iter().filter_map(|(flag, is_set)| is_set.then_some(flag)).sum());
         let Lock { start_ts, ttl_ms, txn_size, for_update_ts, min_commit_ts, .. } = self.lock;
         [start_ts.0, ttl_ms, txn_size, for_update_ts.0, min_commit_ts.0]
             .into_iter()
+            .chain(has_floor.then_some(self.floor_ts.0))
             .for_each(|it| head.put_u64(it));
-        head.put_u32(length(1 + secondaries.len()));
-        for key in [primary].into_iter().chain(secondaries) {
-            head.put_u32(length(key.len()));
-            head.put_slice(key);
-        }
+        head.put_u32(1 + count);
+        put_key(&mut head, primary);
+        head.put_slice(secondaries);
         head
     }
 
-    /// Parses the lock of `key`. Only the value shares memory with `bytes`, so that an answer with the lock keeps no value.
+    /// Parses the lock of `key`. Its field `lock` shares no memory with `bytes`, so that an answer with it keeps no value.
     pub fn decode(key: &[u8], mut bytes: Bytes) -> Result<LockRow, Malformed> {
         let kind = bytes.try_get_u8().or(Err(CUT_SHORT))?;
         let kind = *LOCK_KINDS.get(usize::from(kind)).ok_or(UNKNOWN_BYTE)?;
-        let is_async = take_flag(&mut bytes)?;
+        let flags = take_byte(&mut bytes, IS_ASYNC | HAS_FLOOR | IS_APART | IS_COMMITTED)?;
+        let [is_async, has_floor, is_apart, is_committed] =
+            [IS_ASYNC, HAS_FLOOR, IS_APART, IS_COMMITTED].map(|flag| flags & flag != 0);
         let [start_ts, Timestamp(ttl_ms), Timestamp(txn_size), for_update_ts, min_commit_ts] =
             take_timestamps(&mut bytes)?;
+        let [floor_ts] = if has_floor { take_timestamps(&mut bytes)? } else { [Timestamp::ZERO] };
         let key_count = bytes.try_get_u32().or(Err(CUT_SHORT))?;
-        let primary = take_key(&mut bytes)?;
-        let secondaries = (1..key_count).map(|_| take_key(&mut bytes)).collect::<Result<_, _>>()?;
+        let primary = Bytes::copy_from_slice(&take_key(&mut bytes)?);
+        let mut rest = &bytes[..];
+        for _ in 1..key_count {
+            let length = rest.try_get_u32().or(Err(CUT_SHORT))? as usize;
+            rest = rest.get(length..).ok_or(CUT_SHORT)?;
+        }
+        let secondaries = (key_count.saturating_sub(1), bytes.split_to(bytes.len() - rest.len()));
         let key = Bytes::copy_from_slice(key);
         let lock = Lock {
             key,
@@ -108,33 +228,34 @@ impl LockRow {
             for_update_ts,
             min_commit_ts,
             is_async,
-            secondaries,
+            secondaries: Vec::new(),
         };
-        Ok(LockRow { lock, value: bytes })
+        Ok(LockRow { lock, secondaries, value: Value::decode(is_apart, bytes)?, floor_ts, is_committed })
     }
 }
 
 impl MarkRow {
     pub(super) fn encode(self) -> Vec<u8> {
-        [self.commit_ts.0.to_be_bytes(), self.due_ts.0.to_be_bytes()].concat()
+        [self.commit_ts, self.due_ts]
+            .into_iter()
+            .chain(self.value_ts)
+            .flat_map(|ts| ts.0.to_be_bytes())
+            .collect()
     }
 
     pub fn decode(mut bytes: impl Buf) -> Result<MarkRow, Malformed> {
-        take_timestamps(&mut bytes).map(|[commit_ts, due_ts]| MarkRow { commit_ts, due_ts })
+        let [commit_ts, due_ts] = take_timestamps(&mut bytes)?;
+        Ok(MarkRow { commit_ts, due_ts, value_ts: bytes.try_get_u64().ok().map(Timestamp) })
     }
 }
 
-/// Parses a region's safe point. A region without the row has collected nothing.
+/// Parses a region's safe point or archive point. Without the row it is zero.
 pub fn decode_safe_point(row: Option<Bytes>) -> Result<Timestamp, Malformed> {
     row.map_or(Ok(Timestamp::ZERO), |mut bytes| take_timestamps(&mut bytes).map(|[ts]| ts))
 }
 
-fn take_flag(bytes: &mut Bytes) -> Result<bool, Malformed> {
-    match bytes.try_get_u8() {
-        Ok(flag @ (0 | 1)) => Ok(flag == 1),
-        Ok(2..) => Err(UNKNOWN_BYTE),
-        Err(_) => Err(CUT_SHORT),
-    }
+fn take_byte(bytes: &mut Bytes, max: u8) -> Result<u8, Malformed> {
+    Some(bytes.try_get_u8().or(Err(CUT_SHORT))?).filter(|byte| *byte <= max).ok_or(UNKNOWN_BYTE)
 }
 
 fn take_timestamps<const N: usize>(bytes: &mut impl Buf) -> Result<[Timestamp; N], Malformed> {
@@ -146,9 +267,16 @@ fn take_timestamps<const N: usize>(bytes: &mut impl Buf) -> Result<[Timestamp; N
 
 fn take_key(bytes: &mut Bytes) -> Result<Bytes, Malformed> {
     let length = bytes.try_get_u32().or(Err(CUT_SHORT))? as usize;
-    let key = Bytes::copy_from_slice(bytes.get(..length).ok_or(CUT_SHORT)?);
-    bytes.advance(length);
-    Ok(key)
+    (length <= bytes.len()).then(|| bytes.split_to(length)).ok_or(CUT_SHORT)
+}
+
+fn put_key(bytes: &mut Vec<u8>, key: &[u8]) {
+    bytes.put_u32(length(key.len()));
+    bytes.put_slice(key);
+}
+
+fn length(count: usize) -> u32 {
+    u32::try_from(count).expect("a command is smaller than 4 GiB")
 }
 
 #[cfg(test)]
@@ -162,7 +290,12 @@ mod tests {
     #[test]
     fn the_format_does_not_change() {
         let [one, two, three, four, five] = [1, 2, 3, 4, 5].map(Timestamp);
-        let version = Version { commit_ts: three, start_ts: one, written_ts: two, value: Some("v".into()) };
+        let version = Version {
+            commit_ts: three,
+            start_ts: one,
+            written_ts: two,
+            value: Some(Value::Inline("v".into())),
+        };
         let mut head = Vec::new();
         version.put_head(&mut head);
         assert_eq!(head, [&[1], &numbers(&[3, 1, 2])[..]].concat());
@@ -183,7 +316,8 @@ mod tests {
             is_async: true,
             secondaries: vec!["s".into()],
         };
-        let row = LockRow { lock, value: "v".into() };
+        let row = LockRow::new(lock.clone(), Value::Inline("v".into()));
+        assert_eq!((row.whole_lock(), row.lock.secondaries.len()), (lock, 0));
         let head = row.head();
         assert_eq!(
             head,
@@ -194,8 +328,25 @@ mod tests {
             assert_eq!(LockRow::decode(b"k", Bytes::copy_from_slice(&head[..length])), Err(CUT_SHORT));
         }
 
-        let mark = MarkRow { commit_ts: one, due_ts: two };
+        let mark = MarkRow { commit_ts: one, due_ts: two, value_ts: None };
         assert_eq!(mark.encode(), numbers(&[1, 2]));
         assert_eq!(MarkRow::decode(&mark.encode()[..]), Ok(mark));
+    }
+
+    #[test]
+    fn the_fields_of_format_3_do_not_change() {
+        let value = Value::Apart { start_ts: Timestamp(7), size_bytes: 9 };
+        let name = [&numbers(&[7])[..], &[0, 0, 0, 9]].concat();
+        assert_eq!(value.clone().encode(), name);
+        let version = Version::decode([&[2], &numbers(&[3, 1, 2])[..], &name].concat().into());
+        assert_eq!(version.unwrap().value.as_ref(), Some(&value));
+
+        let row =
+            LockRow { floor_ts: Timestamp(6), is_committed: true, ..LockRow::new(Lock::default(), value) };
+        assert_eq!(row.head(), [&[0, 14], &numbers(&[0, 0, 0, 0, 0, 6])[..], b"\0\0\0\x01\0\0\0\0"].concat());
+        assert_eq!(LockRow::decode(b"", [row.head(), name].concat().into()), Ok(row));
+
+        let mark = MarkRow::decode(&numbers(&[1, 2, 7])[..]).unwrap();
+        assert_eq!((mark.value_ts, mark.encode()), (Some(Timestamp(7)), numbers(&[1, 2, 7])));
     }
 }

@@ -12,7 +12,7 @@ use types::{
 use super::{codec::MarkRow, rows::Rows};
 use crate::{
     Error, Result,
-    keys::{EngineRange, TxnRow},
+    keys::{EngineRange, TxnRow, safe_point_key},
     limits::{COLLECT_BYTES_MAX, COLLECT_MARKS_MAX},
     read::Budget,
 };
@@ -69,21 +69,25 @@ impl Search {
 }
 
 pub(super) fn apply(ask: &Collect, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    if ask.safe_point > rows.safe_point()? {
-        rows.set_safe_point(ask.safe_point);
-    }
+    rows.raise_point(safe_point_key, ask.safe_point)?;
     for Mark { key, start_ts } in &ask.marks {
         // A deletion may have been replaced since the search, which postpones its mark.
         let Some(mark) = rows.mark(key, *start_ts)?.filter(|mark| mark.due_ts <= ask.safe_point) else {
             continue;
         };
         rows.delete(TxnRow::Mark.key_at(key, *start_ts));
+        rows.delete_value(key, mark.value_ts);
         let is_newest = |rows: &mut Rows<'_>| {
             Ok::<_, Error>(rows.newest(key)?.is_some_and(|it| it.start_ts == *start_ts))
         };
+        // Two commits of one timestamp have one row, and the second may still be read.
+        let is_taken_over = rows.has_heads
+            && mark.commit_ts == mark.due_ts
+            && rows.older(key, mark.commit_ts)?.is_some_and(|it| it.start_ts != *start_ts);
         if mark.commit_ts == mark.due_ts && is_newest(rows)? {
             rows.delete(TxnRow::Newest.key(key));
-        } else if !mark.commit_ts.is_zero() {
+            rows.delete(TxnRow::Archived.key(key));
+        } else if !mark.commit_ts.is_zero() && !is_taken_over {
             rows.delete(TxnRow::Older.key_at(key, mark.commit_ts));
         }
     }

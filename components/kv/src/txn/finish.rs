@@ -41,11 +41,15 @@ pub(super) fn commit(ask: &Commit, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
 pub(super) fn rollback(ask: &Rollback, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     let start_ts = ask.start_ts;
     for key in &ask.keys {
-        if rows.own_lock(key, start_ts)?.is_some() {
-            roll_back_lock(key, start_ts, rows);
-            continue;
-        }
-        match rows.ending(key, start_ts)? {
+        let ending = match rows.own_lock(key, start_ts)? {
+            Some(row) if !row.is_committed => {
+                rows.roll_back(&row);
+                continue;
+            }
+            Some(row) => row.commit_ts().map(Ending::Committed),
+            None => rows.ending(key, start_ts)?,
+        };
+        match ending {
             Some(Ending::Committed(commit_ts)) => {
                 let text = format!(
                     "Committed: transaction {start_ts} has committed at {commit_ts}, and cannot be rolled back"
@@ -71,7 +75,7 @@ pub(super) fn resolve(ask: &Resolve, rows: &mut Rows<'_>) -> Result<TxnOutcome> 
         }
         let Some(row) = rows.lock(key)? else { continue };
         match ask.fates.iter().find(|fate| fate.start_ts == row.lock.start_ts) {
-            Some(&Fate { start_ts, commit_ts: Timestamp::ZERO }) => roll_back_lock(key, start_ts, rows),
+            Some(Fate { commit_ts: Timestamp::ZERO, .. }) if !row.is_committed => rows.roll_back(&row),
             Some(fate) => {
                 if let Some(error) = commit_lock(row, fate.commit_ts, rows)? {
                     return Ok(error.into());
@@ -83,14 +87,12 @@ pub(super) fn resolve(ask: &Resolve, rows: &mut Rows<'_>) -> Result<TxnOutcome> 
     Ok(TxnOutcome::Done)
 }
 
-pub(super) fn roll_back_lock(key: &[u8], start_ts: Timestamp, rows: &mut Rows<'_>) {
-    rows.unlock(key);
-    rows.mark_rolled_back(key, start_ts);
-}
-
 /// Commits a lock, or returns the reason against it.
 fn commit_lock(row: LockRow, commit_ts: Timestamp, rows: &mut Rows<'_>) -> Result<Option<KeyError>> {
-    let (key, start_ts, min_commit_ts) = (row.lock.key.clone(), row.lock.start_ts, row.lock.min_commit_ts);
+    let (key, start_ts) = (row.lock.key.clone(), row.lock.start_ts);
+    // After a split, a client repeats its commit of one phase in two, with another timestamp.
+    let commit_ts = row.commit_ts().unwrap_or(commit_ts);
+    let min_commit_ts = row.lock.min_commit_ts.max(row.floor_ts.next());
     if commit_ts < min_commit_ts && row.lock.kind != LockKind::Pessimistic {
         return Ok(Some(KeyError::CommitTsExpired { key, start_ts, commit_ts, min_commit_ts }));
     }

@@ -1,35 +1,55 @@
 //! Pessimistic locks. The leader's apply worker lets a request wait if it meets a lock.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use types::txn::{
     Assertion, Conflict, ConflictReason, KeyError, Lock, LockKeys, LockKind, Locking, Mutation, Timestamp,
-    TxnOutcome, Unlock,
+    TxnCommand, TxnOutcome, Unlock,
 };
 
 use super::{
-    codec::LockRow,
+    codec::{LockRow, Value},
     rows::{Ending, Rows},
 };
-use crate::{Result, limits::OUTCOME_BYTES_MAX};
+use crate::{
+    Result,
+    limits::{MOVED_BYTES_MAX, OUTCOME_BYTES_MAX},
+};
 
 /// The findings about one key.
 struct Planned {
-    /// `None`: the key stays as it is.
+    /// `None`: the key stays unlocked.
     lock: Option<Lock>,
-    value: Option<Bytes>,
+    is_changed: bool,
+    value: Option<Value>,
 }
 
 pub(super) fn lock(ask: &LockKeys, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    let (mut locks, mut values, mut value_bytes) = (Vec::new(), Vec::new(), 0);
+    let (mut locks, mut values, mut value_bytes) = (BTreeMap::new(), Vec::new(), 0);
+    let (mut passed_ts, mut lock_bytes) = (Timestamp::ZERO, 0);
     let outcome =
         |result, conflict_ts| TxnOutcome::Locking(Locking { result, is_forced: ask.is_forced, conflict_ts });
     for mutation in &ask.mutations {
-        let Planned { lock, value } = match plan(ask, mutation, rows)? {
+        let Planned { lock, is_changed, value } = match plan(ask, mutation, rows)? {
             Ok(planned) => planned,
             Err(error) => return Ok(outcome(Err(error), Timestamp::ZERO)),
         };
-        locks.extend(lock);
+        if let Some(lock) = lock {
+            if ask.is_forced && lock.for_update_ts > ask.for_update_ts {
+                passed_ts = lock.for_update_ts;
+            }
+            // The entry is full long before the locks beyond this bound.
+            if is_changed
+                && !locks.contains_key(&mutation.key)
+                && !(rows.has_heads && lock_bytes > 2 * MOVED_BYTES_MAX)
+            {
+                lock_bytes += lock.size_bytes();
+                locks.insert(&mutation.key, lock);
+            }
+        }
         if ask.wants_values || ask.is_forced {
+            let value = value.map(|value| rows.value(&mutation.key, value)).transpose()?;
             value_bytes += value.as_ref().map_or(0, Bytes::len);
             values.push(value);
         } else if ask.wants_existence {
@@ -41,10 +61,16 @@ pub(super) fn lock(ask: &LockKeys, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
             return Ok(outcome(Err(KeyError::Abort(text)), Timestamp::ZERO));
         }
     }
-    let passed =
-        locks.iter().map(|lock| lock.for_update_ts).find(|ts| ask.is_forced && *ts > ask.for_update_ts);
-    locks.into_iter().for_each(|lock| rows.put_lock(LockRow { lock, value: Bytes::new() }));
-    Ok(outcome(Ok(values), passed.unwrap_or_default()))
+    for lock in locks.into_values() {
+        if rows.has_heads && rows.is_full() {
+            return Ok(TxnOutcome::Unfinished(TxnCommand::LockKeys(LockKeys {
+                is_first: false,
+                ..ask.clone()
+            })));
+        }
+        rows.put_lock(LockRow::new(lock, Value::EMPTY));
+    }
+    Ok(outcome(Ok(values), passed_ts))
 }
 
 pub(super) fn unlock(ask: &Unlock, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
@@ -102,11 +128,12 @@ fn plan(
     if value.is_some() && mutation.assertion == Assertion::Absent {
         return Ok(Err(KeyError::Exists { key: key.clone() }));
     } else if value.is_none() && ask.skips_absent {
-        return Ok(Ok(Planned { lock: None, value }));
+        return Ok(Ok(Planned { lock: None, is_changed: false, value }));
     }
     let before = own.unwrap_or_default();
     // A late duplicate must not bring back a primary that the transaction has replaced.
-    let primary = if before.for_update_ts > for_update_ts { before.primary } else { ask.primary.clone() };
+    let primary =
+        if before.for_update_ts > for_update_ts { before.primary.clone() } else { ask.primary.clone() };
     let lock = Lock {
         key: key.clone(),
         primary,
@@ -117,5 +144,5 @@ fn plan(
         min_commit_ts: ask.min_commit_ts.max(before.min_commit_ts),
         ..Lock::default()
     };
-    Ok(Ok(Planned { lock: Some(lock), value }))
+    Ok(Ok(Planned { is_changed: lock != before, lock: Some(lock), value }))
 }

@@ -4,6 +4,7 @@
 //!
 //! Start with [`codec`] for the rows, then read `rows.rs`, `prewrite.rs` and `finish.rs`.
 
+mod archive;
 pub mod codec;
 mod collect;
 mod finish;
@@ -22,9 +23,10 @@ use types::{
 pub(crate) use self::read::TxnReading;
 use self::rows::Rows;
 pub use self::{
+    archive::Deletions,
     collect::Search,
     read::{find_locks, page},
-    rows::is_locked,
+    rows::{find_holder, is_locked},
 };
 /// The released name of [`crate::rows::inherit`].
 pub use crate::rows::inherit as inherit_safe_point;
@@ -63,6 +65,7 @@ impl<'a> Handler<'a> for Step<'a> {
             | TxnCommand::CheckStatus(_)
             | TxnCommand::CheckSecondaries(_)
             | TxnCommand::DeleteRange(_)
+            | TxnCommand::Archive(_)
             | TxnCommand::Collect(_) => Ok(()),
         }
     }
@@ -76,7 +79,7 @@ impl<'a> Handler<'a> for Step<'a> {
     }
 
     fn apply(&self, scope: &Scope<'_>, engine: &dyn KvEngine, round: &mut Round) -> Result<Outcome> {
-        let mut rows = Rows::new(scope.region_id, engine, round);
+        let mut rows = Rows::new(scope, engine, round);
         if let Some(start_ts) = self.0.locking_ts() {
             rows.check_above_safe_point(start_ts)?;
         }
@@ -90,6 +93,7 @@ impl<'a> Handler<'a> for Step<'a> {
             TxnCommand::Heartbeat(ask) => status::heartbeat(ask, &mut rows)?,
             TxnCommand::CheckStatus(ask) => status::check(ask, &mut rows)?,
             TxnCommand::CheckSecondaries(ask) => status::check_secondaries(ask, &mut rows)?,
+            TxnCommand::Archive(ask) => archive::apply(ask, &mut rows)?,
             TxnCommand::Collect(ask) => collect::apply(ask, &mut rows)?,
             TxnCommand::DeleteRange(range) => {
                 for range in TxnRow::ALL.map(|row| row.range(range)) {

@@ -1,13 +1,12 @@
 //! The first phase of a commit, which may be its only one.
 
-use bytes::Bytes;
 use types::txn::{
-    Assertion, Conflict, ConflictReason, Guard, KeyError, Lock, LockKind, Mutation, MutationKind, Prewrite,
-    Timestamp, TxnCommand, TxnOutcome,
+    Assertion, Commit, Conflict, ConflictReason, Guard, KeyError, Lock, LockKind, Mutation, MutationKind,
+    Prewrite, Timestamp, TxnCommand, TxnOutcome,
 };
 
 use super::{
-    codec::{LockRow, Version},
+    codec::{LockRow, Value, Version},
     rows::{Ending, Rows},
 };
 use crate::{
@@ -44,15 +43,23 @@ enum Way {
     TwoPhases,
     Async(Timestamp),
     OnePhase(Timestamp),
+    /// In one phase too, but the old values are too many for one entry. The keys get locks that are committed.
+    OnePhaseByLocks(Timestamp),
 }
 
 /// Applies a prewrite. `least_ts` is the least commit timestamp that its entry allows, or zero.
 pub(super) fn apply(ask: &Prewrite, least_ts: Timestamp, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     let mut plan = Plan::default();
     for mutation in &ask.mutations {
-        let (lock, newest) = (rows.lock(&mutation.key)?.map(|row| row.lock), rows.newest(&mutation.key)?);
+        let (row, newest) = (rows.lock(&mutation.key)?, rows.newest(&mutation.key)?);
+        let committed = row
+            .as_ref()
+            .filter(|row| row.lock.start_ts == ask.start_ts)
+            .and_then(LockRow::commit_ts)
+            .map(Ending::Committed);
+        let lock = row.map(|row| row.lock);
         // The own end comes before every error: a retry must not report a conflict of a committed transaction.
-        match rows.ending_with(&mutation.key, ask.start_ts, newest.as_ref())? {
+        match rows.ending_with(&mutation.key, ask.start_ts, newest.as_ref())?.or(committed) {
             Some(Ending::Committed(commit_ts)) if ask.is_one_phase => {
                 return Ok(Way::OnePhase(commit_ts).into());
             }
@@ -73,20 +80,35 @@ pub(super) fn apply(ask: &Prewrite, least_ts: Timestamp, rows: &mut Rows<'_>) ->
     } else if let Some(error) = plan.failed_assertion.take() {
         return Ok(error.into());
     }
-    let way = plan.choose_way(ask, least_ts);
+    let way = plan.choose_way(ask, least_ts, rows.has_heads);
+    let again = || TxnOutcome::Unfinished(TxnCommand::Prewrite(ask.clone()));
     match way {
         // Such a client would take the answer for a commit.
         Way::TwoPhases if (ask.is_async || ask.is_one_phase) && ask.max_commit_ts.is_zero() => {
-            let text = "the region cannot choose a commit timestamp for this transaction: repeat it, or commit in two phases";
+            let text = if plan.moved_bytes > MOVED_BYTES_MAX && ask.is_one_phase && !rows.has_heads {
+                "the values that this transaction replaces are too large for one phase: commit in two, or run `sheaf upgrade finalize`"
+            } else {
+                "the region cannot choose a commit timestamp for this transaction: repeat it, or commit in two phases"
+            };
             return Ok(KeyError::Abort(text.to_owned()).into());
         }
-        Way::OnePhase(_) if rows.is_full() => {
-            return Ok(TxnOutcome::Unfinished(TxnCommand::Prewrite(ask.clone())));
-        }
-        Way::TwoPhases | Way::Async(_) | Way::OnePhase(_) => {}
+        Way::OnePhase(_) | Way::OnePhaseByLocks(_) if rows.is_full() => return Ok(again()),
+        Way::TwoPhases | Way::Async(_) | Way::OnePhase(_) | Way::OnePhaseByLocks(_) => {}
     }
-    plan.new.into_iter().for_each(|new| new.write(ask, way, rows));
-    Ok(way.into())
+    let outcome = if let Way::OnePhaseByLocks(commit_ts) = way {
+        let keys = plan.new.iter().map(|new| new.mutation.key.clone()).collect();
+        TxnOutcome::Unfinished(TxnCommand::Commit(Commit { keys, start_ts: ask.start_ts, commit_ts }))
+    } else {
+        way.into()
+    };
+    for new in plan.new {
+        // The next entry takes the locks so far for those of an earlier attempt.
+        if matches!(way, Way::TwoPhases | Way::Async(_)) && rows.has_heads && rows.is_full() {
+            return Ok(again());
+        }
+        new.write(ask, way, least_ts, rows);
+    }
+    Ok(outcome)
 }
 
 impl<'a> Plan<'a> {
@@ -118,7 +140,8 @@ impl<'a> Plan<'a> {
             Some(lock) if ![Timestamp::ZERO, lock.for_update_ts].contains(&mutation.locked_at) => {
                 return self.fail(lock_lost());
             }
-            own => own,
+            // Thousands of long primaries would fill the memory.
+            own => own.map(|lock| Lock { primary: ask.primary.clone(), ..lock }),
         };
         if let Err(error) = check_versions(ask, mutation, pessimistic.is_some(), newest.as_ref()) {
             return self.fail(error);
@@ -138,10 +161,10 @@ impl<'a> Plan<'a> {
         if mutation.kind == MutationKind::CheckAbsent {
             return;
         }
-        if let Some(value) = newest.as_mut().and_then(|newest| newest.value.as_mut()) {
+        if let Some(Value::Inline(value)) = newest.as_mut().and_then(|newest| newest.value.as_mut()) {
             self.moved_bytes += value.len();
             if !ask.is_one_phase || self.moved_bytes > MOVED_BYTES_MAX {
-                *value = Bytes::new();
+                drop(std::mem::take(value));
             }
         }
         self.new.push(NewLock { mutation, pessimistic, newest });
@@ -159,7 +182,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Chooses one way for all keys. Locks of an earlier attempt keep their timestamps: their client may have them already.
-    fn choose_way(&self, ask: &Prewrite, least_ts: Timestamp) -> Way {
+    fn choose_way(&self, ask: &Prewrite, least_ts: Timestamp, has_heads: bool) -> Way {
         let repeated_ts = self.repeated.iter().map(|(_, ts)| *ts).max();
         if !(ask.is_async || ask.is_one_phase) || self.repeated.iter().any(|(is_async, _)| !is_async) {
             return Way::TwoPhases;
@@ -172,13 +195,27 @@ impl<'a> Plan<'a> {
             .flat_map(|new| &new.pessimistic)
             .map(|lock| lock.min_commit_ts.max(lock.for_update_ts.next()));
         let named = [ask.start_ts.next(), ask.for_update_ts.next(), ask.min_commit_ts];
+        if self.new.is_empty() && !ask.is_one_phase {
+            // No lock keeps this answer, so it must not raise the timestamp at which the client commits.
+            return Way::Async(named.into_iter().fold(Timestamp::ZERO, Timestamp::max));
+        }
         let ts = own.chain(named).chain(repeated_ts).fold(least_ts, Timestamp::max);
         let is_too_late = !ask.max_commit_ts.is_zero() && ts > ask.max_commit_ts;
         let is_too_early = self.new.iter().flat_map(|new| &new.newest).any(|newest| newest.commit_ts >= ts);
-        if least_ts.is_zero() || is_too_late || is_too_early {
+        // A forced lock has the timestamp of a commit, which may be the one after placement's last.
+        let known_ts = named.into_iter().fold(least_ts, Timestamp::max);
+        let is_ahead = has_heads
+            && self.new.iter().flat_map(|new| &new.pessimistic).any(|lock| lock.for_update_ts >= known_ts);
+        if least_ts.is_zero() || is_too_late || is_too_early || is_ahead {
             Way::TwoPhases
         } else if ask.is_one_phase && repeated_ts.is_none() {
-            if self.moved_bytes <= MOVED_BYTES_MAX { Way::OnePhase(ts) } else { Way::TwoPhases }
+            if self.moved_bytes <= MOVED_BYTES_MAX {
+                Way::OnePhase(ts)
+            } else if has_heads {
+                Way::OnePhaseByLocks(ts)
+            } else {
+                Way::TwoPhases
+            }
         } else if ask.is_async {
             Way::Async(ts)
         } else {
@@ -188,12 +225,14 @@ impl<'a> Plan<'a> {
 }
 
 impl NewLock<'_> {
-    fn write(self, ask: &Prewrite, way: Way, rows: &mut Rows<'_>) {
+    fn write(self, ask: &Prewrite, way: Way, least_ts: Timestamp, rows: &mut Rows<'_>) {
         let NewLock { mutation, pessimistic, newest } = self;
         let (kind, value) = match mutation.kind {
-            MutationKind::Put | MutationKind::Insert => (LockKind::Put, mutation.value.clone()),
-            MutationKind::Delete => (LockKind::Delete, Bytes::new()),
-            MutationKind::Keep | MutationKind::CheckAbsent => (LockKind::Keep, Bytes::new()),
+            MutationKind::Put | MutationKind::Insert => {
+                (LockKind::Put, rows.put_value(&mutation.key, ask.start_ts, mutation.value.clone()))
+            }
+            MutationKind::Delete => (LockKind::Delete, Value::EMPTY),
+            MutationKind::Keep | MutationKind::CheckAbsent => (LockKind::Keep, Value::EMPTY),
         };
         let was_locked = pessimistic.is_some();
         let before = pessimistic.unwrap_or_default();
@@ -210,19 +249,28 @@ impl NewLock<'_> {
             secondaries: Vec::new(),
         };
         match way {
-            Way::TwoPhases => rows.put_lock(LockRow { lock, value }),
+            Way::TwoPhases if rows.has_heads => {
+                // The newest commit may have the timestamp that placement gives out next, so this one may equal it.
+                let floor_ts = newest.map_or(least_ts, |newest| newest.commit_ts.max(least_ts)).previous();
+                rows.put_lock(LockRow { floor_ts, ..LockRow::new(lock, value) });
+            }
+            Way::TwoPhases => rows.put_lock(LockRow::new(lock, value)),
+            Way::OnePhaseByLocks(commit_ts) => {
+                (lock.primary, lock.min_commit_ts, lock.ttl_ms) = (lock.key.clone(), commit_ts, 0);
+                rows.put_lock(LockRow { is_committed: true, ..LockRow::new(lock, value) });
+            }
             Way::Async(ts) => {
                 (lock.is_async, lock.min_commit_ts) = (true, ts);
                 if lock.key == lock.primary {
                     lock.secondaries.clone_from(&ask.secondaries);
                 }
-                rows.put_lock(LockRow { lock, value });
+                rows.put_lock(LockRow::new(lock, value));
             }
             Way::OnePhase(commit_ts) => {
                 if was_locked {
                     rows.unlock(&mutation.key);
                 }
-                rows.put_version(LockRow { lock, value }, commit_ts, newest);
+                rows.put_version(LockRow::new(lock, value), commit_ts, newest);
             }
         }
     }
@@ -233,7 +281,7 @@ impl From<Way> for TxnOutcome {
         let (min_commit_ts, commit_ts) = match way {
             Way::TwoPhases => (Timestamp::ZERO, Timestamp::ZERO),
             Way::Async(ts) => (ts, Timestamp::ZERO),
-            Way::OnePhase(ts) => (Timestamp::ZERO, ts),
+            Way::OnePhase(ts) | Way::OnePhaseByLocks(ts) => (Timestamp::ZERO, ts),
         };
         TxnOutcome::Prewritten { min_commit_ts, commit_ts }
     }
@@ -260,7 +308,12 @@ fn check_versions(
         Guard::Locked if !is_locked && newest.commit_ts >= ask.start_ts => return Err(lock_lost()),
         Guard::Optimistic | Guard::Locked | Guard::Blind => {}
     }
-    if newest.value.is_some() && matches!(mutation.kind, MutationKind::Insert | MutationKind::CheckAbsent) {
+    // The second is a check that takes a lock: see `Prewrite::normalized`.
+    let wants_none = matches!(
+        (mutation.kind, mutation.assertion),
+        (MutationKind::Insert | MutationKind::CheckAbsent, _) | (MutationKind::Keep, Assertion::Absent)
+    );
+    if newest.value.is_some() && wants_none {
         return Err(KeyError::Exists { key: mutation.key.clone() });
     }
     Ok(())

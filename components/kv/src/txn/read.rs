@@ -12,7 +12,10 @@ use types::{
     txn::{Found, Lock, LockKind, LockScan, ReadAt, Timestamp, TxnAnswer, TxnQuery, TxnScan},
 };
 
-use super::codec::{self, LockRow, Version};
+use super::{
+    archive::Passed,
+    codec::{self, LockRow, Value, Version},
+};
 use crate::{
     Error, Result,
     keys::{self, TxnRow},
@@ -32,6 +35,7 @@ pub(crate) struct TxnReading {
     allowance: Allowance,
     pairs: Vec<(Bytes, Found)>,
     locks: Vec<Lock>,
+    passed: Passed,
 }
 
 /// The rows of a region in one snapshot.
@@ -41,14 +45,15 @@ struct Reader<'a> {
     budget: &'a mut Budget,
 }
 
-/// Consecutive rows of one kind behind their user keys, and the part of the range that follows them.
-type Slice<T = Bytes> = (Vec<(Bytes, T)>, Option<KeyRange>);
+/// The results of consecutive rows behind their user keys, and the part of the range that follows them.
+type Slice<T> = (Vec<(Bytes, T)>, Option<KeyRange>);
 
 /// The effect of a lock on a read.
 enum Effect {
     Passed,
-    /// The key is deleted, or has this state.
-    Decides(Option<Found>),
+    /// The key has the value in the lock, or is deleted.
+    Shows(Option<Value>),
+    Blocks(Box<Lock>),
 }
 
 impl TxnReading {
@@ -76,6 +81,7 @@ impl TxnReading {
             allowance,
             pairs: Vec::new(),
             locks: Vec::new(),
+            passed: Passed::default(),
         })
     }
 
@@ -85,6 +91,10 @@ impl TxnReading {
 
     pub(crate) fn gathered_bytes(&self) -> usize {
         self.allowance.taken_bytes()
+    }
+
+    pub(crate) fn passed_deletions(&self) -> Option<KeyRange> {
+        self.passed.if_many()
     }
 
     pub(crate) fn advance(
@@ -133,10 +143,13 @@ impl TxnReading {
                 }
                 (Vec::from_iter(reader.get(at, &key)?.map(|found| (key, found))), None)
             }
-            TxnQuery::Scan(scan) => reader.scan(scan, &range, scan.limit as usize - self.pairs.len())?,
+            TxnQuery::Scan(scan) => {
+                reader.scan(scan, &range, scan.limit as usize - self.pairs.len(), &mut self.passed)?
+            }
             TxnQuery::Locks(scan) => {
-                let (locks, rest) = reader.locks(&range, scan.limit as usize - self.locks.len())?;
-                for lock in locks.into_iter().filter(|lock| lock.start_ts <= scan.max_ts) {
+                let (locks, rest) =
+                    reader.locks(&range, scan.max_ts, scan.limit as usize - self.locks.len())?;
+                for lock in locks {
                     self.allowance.take_bytes(size_of::<Lock>() + lock.size_bytes())?;
                     self.locks.push(lock);
                 }
@@ -158,7 +171,7 @@ pub fn find_locks(
     snapshot: &dyn KvSnapshot,
     budget: &mut Budget,
 ) -> Result<(Vec<Lock>, Option<KeyRange>)> {
-    Reader { region_id: RegionId(0), snapshot, budget }.locks(range, usize::MAX)
+    Reader { region_id: RegionId(0), snapshot, budget }.locks(range, Timestamp::MAX, usize::MAX)
 }
 
 /// Returns the first pairs of a range at a timestamp. The caller knows that no transaction which committed by then has a lock.
@@ -172,7 +185,8 @@ pub fn page(
     let mut reader = Reader { region_id: scope.region_id, snapshot, budget };
     reader.check_safe_point(ts)?;
     let scan = TxnScan { at: ReadAt { ts, ignores_locks: true, ..ReadAt::default() }, ..TxnScan::default() };
-    let (found, rest) = reader.scan(&scan, &range.intersection(scope.range), usize::MAX)?;
+    let (found, rest) =
+        reader.scan(&scan, &range.intersection(scope.range), usize::MAX, &mut Passed::default())?;
     let pairs = found.into_iter().filter_map(|(key, found)| match found {
         Found::Value { value, .. } => Some(StoredPair { key, value, expires: None }),
         Found::Locked(_) => None,
@@ -197,68 +211,104 @@ impl Reader<'_> {
     fn get(&mut self, at: &ReadAt, key: &Bytes) -> Result<Option<Found>> {
         if !at.ignores_locks
             && let Some(row) = self.row(TxnRow::Lock, key)?
-            && let Effect::Decides(found) = effect_of(self.decoded(key, LockRow::decode(key, row))?, at)
+            && let Some(found) = self.decide_by_lock(at, false, key, row)?
         {
             return Ok(found);
         }
-        self.row(TxnRow::Newest, key)?.map_or(Ok(None), |row| self.value_at(at, key, row))
+        for kind in [TxnRow::Newest, TxnRow::Archived] {
+            if let Some(row) = self.row(kind, key)? {
+                return self.value_at(at, false, key, row);
+            }
+        }
+        Ok(None)
     }
 
     /// Returns the first pairs of a range, at most `count_max`, and its rest.
-    fn scan(&mut self, scan: &TxnScan, range: &KeyRange, count_max: usize) -> Result<Slice<Found>> {
-        let TxnScan { at, is_key_only, is_reverse, .. } = scan;
+    fn scan(
+        &mut self,
+        scan: &TxnScan,
+        range: &KeyRange,
+        count_max: usize,
+        passed: &mut Passed,
+    ) -> Result<Slice<Found>> {
+        let &TxnScan { ref at, is_key_only, is_reverse, .. } = scan;
+
         // The versions come first. They end the slice early, and the search for locks then passes fewer deleted ones.
-        let (versions, mut rest) = self.slice(TxnRow::Newest, range, *is_reverse, count_max)?;
-        let mut locks = Vec::new();
+        let (versions, mut rest) =
+            self.slice(TxnRow::Newest, range, is_reverse, count_max, |reader, key, row| {
+                if Version::deleted_at(row).is_some_and(|ts| ts <= at.ts) {
+                    passed.add(key);
+                    return Ok(None);
+                }
+                reader.value_at(at, is_key_only, key, Bytes::copy_from_slice(row))
+            })?;
+        let mut found: BTreeMap<_, _> = versions.into_iter().map(|(key, found)| (key, Some(found))).collect();
+        let row = self.snapshot.get(&keys::archive_point_key(self.region_id))?;
+        if at.ts < self.decoded(&[], codec::decode_safe_point(row))? {
+            found.extend(self.slice_before(
+                TxnRow::Archived,
+                range,
+                &mut rest,
+                is_reverse,
+                |reader, key, row| {
+                    Ok(reader.value_at(at, is_key_only, key, Bytes::copy_from_slice(row))?.map(Some))
+                },
+            )?);
+        }
         if !at.ignores_locks {
-            let covered = match (&rest, is_reverse) {
-                (None, _) => range.clone(),
-                (Some(rest), false) => KeyRange { end_key: rest.start_key.clone(), ..range.clone() },
-                (Some(rest), true) => KeyRange { start_key: rest.end_key.clone(), ..range.clone() },
-            };
-            let mut own_budget = Budget::new(LOCK_SLICE_BYTES);
-            let mut reader = Reader { budget: &mut own_budget, ..*self };
-            let (rows, behind_locks) = reader.slice(TxnRow::Lock, &covered, *is_reverse, usize::MAX)?;
-            if let Some((last, _)) = rows.last().filter(|_| behind_locks.is_some()) {
-                rest = behind(last, range, *is_reverse);
-            }
-            rows.iter().for_each(|(key, row)| self.budget.spend_pair(key, row));
-            locks = rows;
+            found.extend(self.slice_before(
+                TxnRow::Lock,
+                range,
+                &mut rest,
+                is_reverse,
+                |reader, key, row| reader.decide_by_lock(at, is_key_only, key, Bytes::copy_from_slice(row)),
+            )?);
         }
-        let mut found = BTreeMap::new();
-        for (key, row) in locks {
-            if let Effect::Decides(state) = effect_of(self.decoded(&key, LockRow::decode(&key, row))?, at) {
-                found.insert(key, state);
-            }
-        }
-        for (key, row) in versions {
-            if !found.contains_key(&key) && rest.as_ref().is_none_or(|rest| !rest.contains_key(&key)) {
-                let state = self.value_at(at, &key, row)?;
-                found.insert(key, state);
-            }
-        }
+        found.retain(|key, _| rest.as_ref().is_none_or(|rest| !rest.contains_key(key)));
         let mut pairs: Vec<_> = found.into_iter().filter_map(|(key, state)| Some((key, state?))).collect();
-        if *is_reverse {
+        if is_reverse {
             pairs.reverse();
         }
         pairs.truncate(count_max);
-        for (_, found) in pairs.iter_mut().filter(|_| *is_key_only) {
-            if let Found::Value { value, .. } = found {
-                *value = Bytes::new();
-            }
-        }
         Ok((pairs, rest))
     }
 
-    fn locks(&mut self, range: &KeyRange, count_max: usize) -> Result<(Vec<Lock>, Option<KeyRange>)> {
-        let (rows, rest) = self.slice(TxnRow::Lock, range, false, count_max)?;
-        let locks =
-            rows.into_iter().map(|(key, row)| Ok(self.decoded(&key, LockRow::decode(&key, row))?.lock));
-        Ok((locks.collect::<Result<_>>()?, rest))
+    fn locks(
+        &mut self,
+        range: &KeyRange,
+        max_ts: Timestamp,
+        count_max: usize,
+    ) -> Result<(Vec<Lock>, Option<KeyRange>)> {
+        let (locks, rest) = self.slice(TxnRow::Lock, range, false, count_max, |reader, key, row| {
+            let row = reader.decoded(key, LockRow::decode(key, Bytes::copy_from_slice(row)))?;
+            Ok(Some(row.lock).filter(|lock| lock.start_ts <= max_ts))
+        })?;
+        Ok((locks.into_iter().map(|(_, lock)| lock).collect(), rest))
+    }
+
+    /// Returns the state of a key with this row of its lock; `None` if its versions decide.
+    fn decide_by_lock(
+        &mut self,
+        at: &ReadAt,
+        is_key_only: bool,
+        key: &[u8],
+        row: Bytes,
+    ) -> Result<Option<Option<Found>>> {
+        Ok(match effect_of(self.decoded(key, LockRow::decode(key, row))?, at) {
+            Effect::Passed => None,
+            Effect::Shows(value) => Some(self.found(key, value, is_key_only, Timestamp::ZERO)?),
+            Effect::Blocks(lock) => Some(Some(Found::Locked(lock))),
+        })
     }
 
     /// Returns the value of a key with this row of its newest version.
-    fn value_at(&mut self, at: &ReadAt, key: &[u8], newest: Bytes) -> Result<Option<Found>> {
+    fn value_at(
+        &mut self,
+        at: &ReadAt,
+        is_key_only: bool,
+        key: &[u8],
+        newest: Bytes,
+    ) -> Result<Option<Found>> {
         let mut version = self.decoded(key, Version::decode(newest))?;
         if version.commit_ts > at.ts {
             let (start_key, end_key) =
@@ -281,7 +331,28 @@ impl Reader<'_> {
             version = older;
         }
         let commit_ts = if at.wants_commit_ts { version.written_ts } else { Timestamp::ZERO };
-        Ok(version.value.map(|value| Found::Value { value, commit_ts }))
+        self.found(key, version.value, is_key_only, commit_ts)
+    }
+
+    fn found(
+        &mut self,
+        key: &[u8],
+        value: Option<Value>,
+        is_key_only: bool,
+        commit_ts: Timestamp,
+    ) -> Result<Option<Found>> {
+        let value = match value {
+            None => return Ok(None),
+            Some(_) if is_key_only => Bytes::new(),
+            Some(Value::Inline(value)) => value,
+            Some(apart @ Value::Apart { .. }) => {
+                let value = self.decoded(key, apart.read(key, self.snapshot)?.ok_or(codec::NO_VALUE))?;
+                self.budget.spend_seek();
+                self.budget.spend_pair(key, &value);
+                value
+            }
+        };
+        Ok(Some(Found::Value { value, commit_ts }))
     }
 
     fn row(&mut self, kind: TxnRow, key: &[u8]) -> Result<Option<Bytes>> {
@@ -289,25 +360,69 @@ impl Reader<'_> {
         Ok(self.snapshot.get(&kind.key(key))?.inspect(|row| self.budget.spend_pair(key, row)))
     }
 
-    /// Reads rows up to the one that spends the budget, or reaches the count.
-    fn slice(&mut self, kind: TxnRow, range: &KeyRange, is_reverse: bool, count_max: usize) -> Result<Slice> {
+    /// Reads rows up to the one that spends the budget, or gives the last of `count_max` results.
+    fn slice<T>(
+        &mut self,
+        kind: TxnRow,
+        range: &KeyRange,
+        is_reverse: bool,
+        count_max: usize,
+        mut result_of: impl FnMut(&mut Reader<'_>, &[u8], &[u8]) -> Result<Option<T>>,
+    ) -> Result<Slice<T>> {
         self.budget.spend_seek();
-        let (mut rows, mut rest) = (Vec::new(), None);
+        let (mut results, mut rest) = (Vec::new(), Ok(None));
         if range.is_empty() {
-            return Ok((rows, rest));
+            return Ok((results, None));
         }
         let keys = kind.range(range);
         self.snapshot.scan(&keys.start_key, &keys.end_key, is_reverse, &mut |engine_key, row| {
             let (key, _) = kind.split(engine_key);
-            rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
             self.budget.spend_pair(key, row);
-            if self.budget.is_spent() || rows.len() >= count_max {
-                rest = behind(key, range, is_reverse);
+            match result_of(self, key, row) {
+                Ok(result) => results.extend(result.map(|result| (Bytes::copy_from_slice(key), result))),
+                Err(error) => {
+                    rest = Err(error);
+                    return ControlFlow::Break(());
+                }
+            }
+            if self.budget.is_spent() || results.len() >= count_max {
+                rest = Ok(behind(key, range, is_reverse));
                 return ControlFlow::Break(());
             }
             ControlFlow::Continue(())
         })?;
-        Ok((rows, rest))
+        Ok((results, rest?))
+    }
+
+    /// Reads the rows of another kind in the part of a range before `rest`. If they are too many, `rest` grows.
+    fn slice_before<T>(
+        &mut self,
+        kind: TxnRow,
+        range: &KeyRange,
+        rest: &mut Option<KeyRange>,
+        is_reverse: bool,
+        result_of: impl FnMut(&mut Reader<'_>, &[u8], &[u8]) -> Result<Option<T>>,
+    ) -> Result<Vec<(Bytes, T)>> {
+        let covered = match (&*rest, is_reverse) {
+            (None, _) => range.clone(),
+            (Some(rest), false) => KeyRange { end_key: rest.start_key.clone(), ..range.clone() },
+            (Some(rest), true) => KeyRange { start_key: rest.end_key.clone(), ..range.clone() },
+        };
+        let mut budget = Budget::new(LOCK_SLICE_BYTES);
+        let (results, left) = Reader { budget: &mut budget, ..*self }.slice(
+            kind,
+            &covered,
+            is_reverse,
+            usize::MAX,
+            result_of,
+        )?;
+        self.budget.spend(budget.spent_bytes());
+        match (left, is_reverse) {
+            (None, _) => {}
+            (Some(left), false) => *rest = Some(KeyRange { start_key: left.start_key, ..range.clone() }),
+            (Some(left), true) => *rest = Some(KeyRange { end_key: left.end_key, ..range.clone() }),
+        }
+        Ok(results)
     }
 
     fn decoded<T>(&self, key: &[u8], result: std::result::Result<T, Malformed>) -> Result<T> {
@@ -315,18 +430,18 @@ impl Reader<'_> {
     }
 }
 
-fn effect_of(LockRow { lock, value }: LockRow, at: &ReadAt) -> Effect {
+fn effect_of(LockRow { lock, value, floor_ts, is_committed, .. }: LockRow, at: &ReadAt) -> Effect {
     // A commit in two phases has not happened while its primary is locked, and a read of the newest version needs no more.
     let is_uncommitted = at.ts == Timestamp::MAX && lock.key == lock.primary && !lock.is_async;
     let is_later = lock.start_ts > at.ts || lock.min_commit_ts > at.ts || at.passed.contains(&lock.start_ts);
+    let is_known = is_committed || at.committed.contains(&lock.start_ts);
     match lock.kind {
         LockKind::Keep | LockKind::Pessimistic => Effect::Passed,
-        LockKind::Put | LockKind::Delete if is_later || is_uncommitted => Effect::Passed,
-        LockKind::Put | LockKind::Delete if at.committed.contains(&lock.start_ts) && !at.wants_commit_ts => {
-            Effect::Decides(
-                (lock.kind == LockKind::Put).then_some(Found::Value { value, commit_ts: Timestamp::ZERO }),
-            )
+        LockKind::Put | LockKind::Delete if is_later || (is_uncommitted && !is_committed) => Effect::Passed,
+        LockKind::Put | LockKind::Delete if is_known && floor_ts >= at.ts => Effect::Passed,
+        LockKind::Put | LockKind::Delete if is_known && !at.wants_commit_ts => {
+            Effect::Shows((lock.kind == LockKind::Put).then_some(value))
         }
-        LockKind::Put | LockKind::Delete => Effect::Decides(Some(Found::Locked(Box::new(lock)))),
+        LockKind::Put | LockKind::Delete => Effect::Blocks(Box::new(lock)),
     }
 }

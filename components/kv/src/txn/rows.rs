@@ -1,17 +1,20 @@
 //! The rows of transactions as one command sees and changes them.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use engine::KvEngine;
+use engine::{KvBatch, KvEngine};
 use types::{
-    RegionId,
+    Feature, RegionId,
     txn::{LockKind, Timestamp},
 };
 
-use super::codec::{self, LockRow, MarkRow, Version};
+use super::codec::{self, LockRow, MarkRow, Value, Version};
 use crate::{
     Error, Result, Round,
+    command::Scope,
     keys::{self, TxnRow},
-    limits::MOVED_BYTES_MAX,
+    limits::{INLINE_VALUE_BYTES_MAX, MOVED_BYTES_MAX},
     value::Malformed,
 };
 
@@ -21,12 +24,13 @@ pub(super) struct Rows<'a> {
     region_id: RegionId,
     engine: &'a dyn KvEngine,
     round: &'a mut Round,
-    changes: Vec<Change>,
+    /// True if the entry has [`Feature::LockHeads`].
+    pub(super) has_heads: bool,
+    /// The new value of each engine key, in two parts. A key that the command repeats takes its memory once.
+    changes: BTreeMap<Vec<u8>, Option<(Vec<u8>, Bytes)>>,
+    /// Version 2 counts only the values that commits move.
     moved_bytes: usize,
 }
-
-/// An engine key, and its new value in two parts.
-type Change = (Vec<u8>, Option<(Vec<u8>, Bytes)>);
 
 /// The end of a transaction on one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,9 +43,15 @@ pub fn is_locked(engine: &dyn KvEngine, key: &[u8]) -> engine::Result<bool> {
     Ok(engine.get(&TxnRow::Lock.key(key))?.is_some())
 }
 
+/// Returns the start timestamp of the transaction that has the lock of a key. An unreadable lock counts as none.
+pub fn find_holder(engine: &dyn KvEngine, key: &[u8]) -> Option<Timestamp> {
+    LockRow::start_of(&engine.get(&TxnRow::Lock.key(key)).ok()??).ok()
+}
+
 impl<'a> Rows<'a> {
-    pub(super) fn new(region_id: RegionId, engine: &'a dyn KvEngine, round: &'a mut Round) -> Rows<'a> {
-        Rows { region_id, engine, round, changes: Vec::new(), moved_bytes: 0 }
+    pub(super) fn new(scope: &Scope<'_>, engine: &'a dyn KvEngine, round: &'a mut Round) -> Rows<'a> {
+        let (region_id, has_heads) = (scope.region_id, scope.version.has(Feature::LockHeads));
+        Rows { region_id, engine, round, has_heads, changes: BTreeMap::new(), moved_bytes: 0 }
     }
 
     pub(super) fn lock(&mut self, key: &[u8]) -> Result<Option<LockRow>> {
@@ -50,15 +60,29 @@ impl<'a> Rows<'a> {
 
     /// Returns the lock of a key, if this transaction has it.
     pub(super) fn own_lock(&mut self, key: &[u8], start_ts: Timestamp) -> Result<Option<LockRow>> {
-        Ok(self.lock(key)?.filter(|row| row.lock.start_ts == start_ts))
+        let decode = |row: Bytes| {
+            (LockRow::start_of(&row)? == start_ts).then(|| LockRow::decode(key, row)).transpose()
+        };
+        Ok(self.get(key, &TxnRow::Lock.key(key), decode)?.flatten())
     }
 
     pub(super) fn newest(&mut self, key: &[u8]) -> Result<Option<Version>> {
-        self.get(key, &TxnRow::Newest.key(key), Version::decode)
+        let newest = self.get(key, &TxnRow::Newest.key(key), Version::decode)?;
+        if newest.is_some() { Ok(newest) } else { self.get(key, &TxnRow::Archived.key(key), Version::decode) }
+    }
+
+    pub(super) fn older(&mut self, key: &[u8], commit_ts: Timestamp) -> Result<Option<Version>> {
+        self.get(key, &TxnRow::Older.key_at(key, commit_ts), |row| Ok(Version::decode_older(row)?.1))
     }
 
     pub(super) fn mark(&mut self, key: &[u8], start_ts: Timestamp) -> Result<Option<MarkRow>> {
         self.get(key, &TxnRow::Mark.key_at(key, start_ts), MarkRow::decode)
+    }
+
+    pub(super) fn value(&mut self, key: &[u8], value: Value) -> Result<Bytes> {
+        let Some(start_ts) = value.row_ts() else { return Ok(value.encode()) };
+        let row = self.get(key, &TxnRow::Value.key_at(key, start_ts), Ok)?;
+        row.ok_or_else(|| Error::corruption(self.region_id, key, codec::NO_VALUE))
     }
 
     /// Returns the end of a transaction on a key with this newest version.
@@ -81,8 +105,7 @@ impl<'a> Rows<'a> {
     }
 
     pub(super) fn safe_point(&mut self) -> Result<Timestamp> {
-        let row = self.round.get(self.engine, &keys::safe_point_key(self.region_id))?;
-        codec::decode_safe_point(row).map_err(|malformed| Error::corruption(self.region_id, &[], malformed))
+        self.point(&keys::safe_point_key(self.region_id))
     }
 
     /// Fails if the region may have forgotten the transaction's end, or a commit that conflicts with it.
@@ -92,20 +115,80 @@ impl<'a> Rows<'a> {
     }
 
     pub(super) fn put_lock(&mut self, row: LockRow) {
-        self.changes.push((TxnRow::Lock.key(&row.lock.key), Some((row.head(), row.value))));
+        self.put(TxnRow::Lock.key(&row.lock.key), row.head(), row.value.encode());
+    }
+
+    /// Writes a lock whose TTL or least commit timestamp has risen from those of `old`. It must be the command's only change.
+    ///
+    /// One entry may ask for this thousands of times, and a lock may have megabytes: its secondaries, or in format 2 its value. So
+    /// a row enters the batch once. Beside a full batch it goes to the engine at once, ahead of the region's applied index. That is
+    /// safe at a crash: the lock has outlived the entries that are applied again, and with higher numbers it outlives them too.
+    /// Only the timestamp of an asynchronous or pessimistic lock can reach other rows, through a prewrite.
+    pub(super) fn raise_lock(&mut self, row: LockRow, old: (u64, Timestamp)) -> Result<()> {
+        let (lock, (ttl_ms, min_commit_ts)) = (&row.lock, old);
+        assert!(lock.ttl_ms >= ttl_ms, "T7: the TTL of a lock never falls");
+        assert!(lock.min_commit_ts >= min_commit_ts, "T7: the least commit timestamp of a lock never falls");
+        let may_be_early =
+            !(lock.is_async || lock.kind == LockKind::Pessimistic) || lock.min_commit_ts == min_commit_ts;
+        let (key, head) = (TxnRow::Lock.key(&lock.key), row.head());
+        if self.round.replace_head(&key, &head) {
+            return Ok(());
+        }
+        let put = |batch: &mut KvBatch| batch.put(&[&key], &[&head, &row.value.encode()]);
+        if may_be_early && self.round.batch().size_bytes() >= MOVED_BYTES_MAX {
+            let mut batch = KvBatch::new();
+            put(&mut batch);
+            self.engine.write(&batch)?;
+        } else {
+            put(self.round.batch_mut());
+        }
+        Ok(())
+    }
+
+    /// Returns a new value as its lock or version has it. A large one gets its own row.
+    pub(super) fn put_value(&mut self, key: &[u8], start_ts: Timestamp, value: Bytes) -> Value {
+        if !self.has_heads || value.len() <= INLINE_VALUE_BYTES_MAX {
+            return Value::Inline(value);
+        }
+        let size_bytes = u32::try_from(value.len()).expect("a command is smaller than 4 GiB");
+        self.put(TxnRow::Value.key_at(key, start_ts), Vec::new(), value);
+        Value::Apart { start_ts, size_bytes }
+    }
+
+    pub(super) fn roll_back(&mut self, row: &LockRow) {
+        assert!(!row.is_committed, "T2: a transaction has one fate");
+        self.unlock(&row.lock.key);
+        self.delete_value(&row.lock.key, row.value.row_ts());
+        self.mark_rolled_back(&row.lock.key, row.lock.start_ts);
+    }
+
+    pub(super) fn delete_value(&mut self, key: &[u8], row_ts: Option<Timestamp>) {
+        row_ts.into_iter().for_each(|ts| self.delete(TxnRow::Value.key_at(key, ts)));
     }
 
     pub(super) fn unlock(&mut self, key: &[u8]) {
         self.delete(TxnRow::Lock.key(key));
     }
 
+    /// Keeps a transaction from locking a key. Below the safe point it cannot, and a mark might deny a commit that is forgotten.
+    pub(super) fn shut_out(&mut self, key: &[u8], start_ts: Timestamp) -> Result<()> {
+        if !self.has_heads || start_ts > self.safe_point()? {
+            self.mark_rolled_back(key, start_ts);
+        }
+        Ok(())
+    }
+
     pub(super) fn mark_rolled_back(&mut self, key: &[u8], start_ts: Timestamp) {
-        self.put_mark(key, start_ts, MarkRow { commit_ts: Timestamp::ZERO, due_ts: start_ts });
+        self.put_mark(
+            key,
+            start_ts,
+            MarkRow { commit_ts: Timestamp::ZERO, due_ts: start_ts, value_ts: None },
+        );
     }
 
     /// Writes the version that a lock stands for. The caller removes the lock, if it is stored.
     pub(super) fn put_version(&mut self, row: LockRow, commit_ts: Timestamp, newest: Option<Version>) {
-        let LockRow { lock, value } = row;
+        let LockRow { lock, value, floor_ts, .. } = row;
         let (key, start_ts) = (&lock.key, lock.start_ts);
         let (value, written_ts) = match lock.kind {
             LockKind::Put => (Some(value), commit_ts),
@@ -115,28 +198,42 @@ impl<'a> Rows<'a> {
             }
             LockKind::Pessimistic => return,
         };
+        assert!(commit_ts > start_ts, "T4: a commit lies above its start");
+        assert!(commit_ts >= lock.min_commit_ts, "T6: a commit respects the least timestamp of its lock");
+        assert!(commit_ts > floor_ts, "T15: no version appears below a read");
         let version = Version { commit_ts, start_ts, written_ts, value };
-        self.moved_bytes += [Some(&version), newest.as_ref()]
-            .into_iter()
-            .flatten()
-            .flat_map(|it| &it.value)
-            .map(Bytes::len)
-            .sum::<usize>();
+        if !self.has_heads {
+            let values = newest.iter().chain([&version]).flat_map(|it| &it.value);
+            self.moved_bytes += values.map(Value::inline_bytes).sum::<usize>();
+        }
+        let own_mark = MarkRow { commit_ts, due_ts: commit_ts, value_ts: None };
         match newest {
-            // Only a blind write can be this late. Its primary may be committed, so it cannot be refused.
+            // Only a blind write of format 2 can be this late. Its primary may be committed, so it cannot be refused.
             Some(newest) if commit_ts < newest.commit_ts && lock.kind == LockKind::Keep => {
-                return self.put_mark(key, start_ts, MarkRow { commit_ts, due_ts: commit_ts });
+                return self.put_mark(key, start_ts, own_mark);
             }
             Some(newest) if commit_ts < newest.commit_ts => {
-                return self.put_older(key, version, newest.commit_ts);
+                return self.put_older(key, version, &newest);
             }
-            Some(newest) => self.put_older(key, newest, commit_ts),
+            Some(newest) => {
+                if newest.value.is_none() {
+                    self.delete(TxnRow::Archived.key(key));
+                }
+                self.put_older(key, newest, &version);
+            }
             None => {}
         }
         if version.value.is_none() {
-            self.put_mark(key, start_ts, MarkRow { commit_ts, due_ts: commit_ts });
+            self.put_mark(key, start_ts, own_mark);
         }
         self.put_version_row(TxnRow::Newest.key(key), Vec::new(), version);
+    }
+
+    /// Moves the newest version of a key, a deletion, out of the way of later scans.
+    pub(super) fn archive(&mut self, key: &[u8], deletion: Version) {
+        assert!(deletion.value.is_none(), "scans pass the archive by");
+        self.delete(TxnRow::Newest.key(key));
+        self.put_version_row(TxnRow::Archived.key(key), Vec::new(), deletion);
     }
 
     /// Returns whether the entry has moved as many bytes as it may.
@@ -144,16 +241,21 @@ impl<'a> Rows<'a> {
         self.round.moved_bytes + self.moved_bytes >= MOVED_BYTES_MAX
     }
 
-    pub(super) fn put(&mut self, engine_key: Vec<u8>, value: Vec<u8>) {
-        self.changes.push((engine_key, Some((value, Bytes::new()))));
-    }
-
     pub(super) fn delete(&mut self, engine_key: Vec<u8>) {
-        self.changes.push((engine_key, None));
+        self.changes.insert(engine_key, None);
     }
 
-    pub(super) fn set_safe_point(&mut self, safe_point: Timestamp) {
-        self.put(keys::safe_point_key(self.region_id).to_vec(), safe_point.0.to_be_bytes().to_vec());
+    /// Raises the safe point or the archive point, which never fall (T24).
+    pub(super) fn raise_point<K: AsRef<[u8]>>(
+        &mut self,
+        key_of: fn(RegionId) -> K,
+        ts: Timestamp,
+    ) -> Result<()> {
+        let key = key_of(self.region_id);
+        if ts > self.point(key.as_ref())? {
+            self.put(key.as_ref().to_vec(), ts.0.to_be_bytes().to_vec(), Bytes::new());
+        }
+        Ok(())
     }
 
     /// Adds the changes to the round.
@@ -168,19 +270,39 @@ impl<'a> Rows<'a> {
         }
     }
 
-    fn put_older(&mut self, key: &[u8], version: Version, replaced_ts: Timestamp) {
-        self.put_mark(key, version.start_ts, MarkRow { commit_ts: version.commit_ts, due_ts: replaced_ts });
+    fn point(&mut self, engine_key: &[u8]) -> Result<Timestamp> {
+        Ok(self.get(&[], engine_key, |row| codec::decode_safe_point(Some(row)))?.unwrap_or_default())
+    }
+
+    fn put(&mut self, engine_key: Vec<u8>, head: Vec<u8>, value: Bytes) {
+        if self.has_heads {
+            self.moved_bytes += engine_key.len() + head.len() + value.len();
+        }
+        self.changes.insert(engine_key, Some((head, value)));
+    }
+
+    fn put_older(&mut self, key: &[u8], version: Version, newer: &Version) {
+        let replaced_ts = newer.commit_ts;
+        assert!(version.commit_ts <= replaced_ts, "T5: versions form a chain");
+        // Commits that keep a value share its row, which goes with the last of them.
+        let value_ts =
+            version.value.as_ref().and_then(Value::row_ts).filter(|_| version.value != newer.value);
+        self.put_mark(
+            key,
+            version.start_ts,
+            MarkRow { commit_ts: version.commit_ts, due_ts: replaced_ts, value_ts },
+        );
         let head = replaced_ts.0.to_be_bytes().to_vec();
         self.put_version_row(TxnRow::Older.key_at(key, version.commit_ts), head, version);
     }
 
     fn put_version_row(&mut self, engine_key: Vec<u8>, mut head: Vec<u8>, version: Version) {
         version.put_head(&mut head);
-        self.changes.push((engine_key, Some((head, version.value.unwrap_or_default()))));
+        self.put(engine_key, head, version.value.map(Value::encode).unwrap_or_default());
     }
 
     fn put_mark(&mut self, key: &[u8], start_ts: Timestamp, mark: MarkRow) {
-        self.put(TxnRow::Mark.key_at(key, start_ts), mark.encode());
+        self.put(TxnRow::Mark.key_at(key, start_ts), mark.encode(), Bytes::new());
     }
 
     fn get<T>(

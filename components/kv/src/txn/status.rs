@@ -6,27 +6,30 @@ use types::txn::{
 
 use super::{
     codec::LockRow,
-    finish::roll_back_lock,
     rows::{Ending, Rows},
 };
-use crate::Result;
+use crate::{Result, limits::SECONDARIES_BYTES_MAX};
 
 pub(super) fn heartbeat(ask: &Heartbeat, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     let Some(mut row) = rows.own_lock(&ask.primary, ask.start_ts)? else {
         return Ok(KeyError::TxnNotFound { primary: ask.primary.clone(), start_ts: ask.start_ts }.into());
     };
-    let ttl_ms = row.lock.ttl_ms.max(ask.ttl_ms);
+    let (old, ttl_ms) = ((row.lock.ttl_ms, row.lock.min_commit_ts), row.lock.ttl_ms.max(ask.ttl_ms));
     if std::mem::replace(&mut row.lock.ttl_ms, ttl_ms) < ttl_ms {
-        rows.put_lock(row);
+        rows.raise_lock(row, old)?;
     }
     Ok(TxnOutcome::Ttl(ttl_ms))
 }
 
 pub(super) fn check(ask: &CheckStatus, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
     let (primary, start_ts) = (&ask.primary, ask.start_ts);
+    // A prewritten secondary must not be rolled back alone: its primary may be committed.
+    let has_heads = rows.has_heads;
+    let is_trusted =
+        |lock: &Lock| !ask.verifies_primary && (!has_heads || lock.kind == LockKind::Pessimistic);
     match rows.own_lock(primary, start_ts)? {
-        Some(row) if !ask.verifies_primary || row.lock.primary == primary => {
-            return Ok(TxnOutcome::Status(check_lock(ask, row, rows)));
+        Some(row) if is_trusted(&row.lock) || row.lock.primary == primary => {
+            return check_lock(ask, row, rows).map(TxnOutcome::Status);
         }
         // The transaction has prewritten other keys with this primary, so the pessimistic lock is a late duplicate.
         Some(row) if row.lock.kind == LockKind::Pessimistic && !ask.has_met_pessimistic => {
@@ -41,59 +44,77 @@ pub(super) fn check(ask: &CheckStatus, rows: &mut Rows<'_>) -> Result<TxnOutcome
         None if !ask.rolls_back_absent => {
             return Ok(KeyError::TxnNotFound { primary: primary.clone(), start_ts }.into());
         }
-        None if ask.has_met_pessimistic => Status::NotLocked,
+        None if may_go_on(ask, rows) => Status::NotLocked,
         None => {
-            rows.mark_rolled_back(primary, start_ts);
+            rows.shut_out(primary, start_ts)?;
             Status::Abandoned
         }
     }))
 }
 
 pub(super) fn check_secondaries(ask: &CheckSecondaries, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
-    let mut locks: Vec<Lock> = Vec::new();
+    let (mut locks, mut lock_bytes) = (Vec::new(), 0);
     let ended = |commit_ts| Ok(TxnOutcome::Secondaries { locks: Vec::new(), commit_ts });
     for key in &ask.keys {
-        match rows.own_lock(key, ask.start_ts)?.map(|row| row.lock) {
-            Some(lock) if lock.kind != LockKind::Pessimistic => {
-                locks.push(lock);
+        match rows.own_lock(key, ask.start_ts)? {
+            Some(row) if row.is_committed => return ended(row.lock.min_commit_ts),
+            Some(row) if row.lock.kind != LockKind::Pessimistic => {
+                let lock = row.lock;
+                lock_bytes += size_of::<Lock>() + lock.size_bytes();
+                locks.extend((lock_bytes <= SECONDARIES_BYTES_MAX).then_some(lock));
                 continue;
             }
-            Some(_) => roll_back_lock(key, ask.start_ts, rows),
+            Some(row) => rows.roll_back(&row),
             None => match rows.ending(key, ask.start_ts)? {
                 Some(Ending::Committed(commit_ts)) => return ended(commit_ts),
                 Some(Ending::RolledBack) => {}
-                None => rows.mark_rolled_back(key, ask.start_ts),
+                None => rows.shut_out(key, ask.start_ts)?,
             },
         }
         return ended(Timestamp::ZERO);
     }
+    if lock_bytes > SECONDARIES_BYTES_MAX {
+        let text = format!(
+            "the locks of these keys exceed {SECONDARIES_BYTES_MAX} bytes: ask for fewer keys at once"
+        );
+        return Ok(KeyError::Abort(text).into());
+    }
     Ok(TxnOutcome::Secondaries { locks, commit_ts: Timestamp::ZERO })
 }
 
-fn check_lock(ask: &CheckStatus, mut row: LockRow, rows: &mut Rows<'_>) -> Status {
+/// Returns whether the transaction may lock its primary again. A garbage collection takes any end of that lock for a rollback.
+fn may_go_on(ask: &CheckStatus, rows: &Rows<'_>) -> bool {
+    ask.has_met_pessimistic && !(rows.has_heads && ask.current_ts == Timestamp::MAX)
+}
+
+fn check_lock(ask: &CheckStatus, mut row: LockRow, rows: &mut Rows<'_>) -> Result<Status> {
+    if let Some(commit_ts) = row.commit_ts() {
+        return Ok(Status::Committed(commit_ts));
+    }
+    let old = (row.lock.ttl_ms, row.lock.min_commit_ts);
     let lock = &mut row.lock;
     // Its client may have been told that it is committed, so only its secondaries can decide.
     if lock.is_async && !ask.is_not_async {
-        return Status::Locked { lock: row.lock, is_passable: false };
-    } else if lock.expiry() < ask.current_ts.time() || ask.current_ts == Timestamp::MAX {
-        if lock.kind == LockKind::Pessimistic && ask.has_met_pessimistic {
+        return Ok(Status::Locked { lock: row.whole_lock(), is_passable: false });
+    } else if lock.has_expired(ask.current_ts) {
+        if lock.kind == LockKind::Pessimistic && may_go_on(ask, rows) {
             rows.unlock(&ask.primary);
-            return Status::Unlocked;
+            return Ok(Status::Unlocked);
         }
-        roll_back_lock(&ask.primary, ask.start_ts, rows);
-        return Status::Expired;
+        rows.roll_back(&row);
+        return Ok(Status::Expired);
     }
-    // A client that names no least commit timestamp does not expect one.
-    let is_pushed =
-        !lock.min_commit_ts.is_zero() && (lock.min_commit_ts..Timestamp::MAX).contains(&ask.reader_ts);
+    // A client that names no least commit timestamp does not expect one. That of an asynchronous commit may have its answer.
+    let is_fixed = lock.min_commit_ts.is_zero() || (lock.is_async && rows.has_heads);
+    let is_pushed = !is_fixed && (lock.min_commit_ts..Timestamp::MAX).contains(&ask.reader_ts);
     if is_pushed {
         lock.min_commit_ts = ask.reader_ts.next().max(ask.current_ts);
     }
     let is_passable =
         ask.reader_ts == Timestamp::MAX || (Timestamp(1)..lock.min_commit_ts).contains(&ask.reader_ts);
-    let lock = lock.clone();
+    let lock = row.whole_lock();
     if is_pushed {
-        rows.put_lock(row);
+        rows.raise_lock(row, old)?;
     }
-    Status::Locked { lock, is_passable }
+    Ok(Status::Locked { lock, is_passable })
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    ClusterSettings, Epoch, Goal, KeyMode, PeerIdentity, PeerRole, RegionId, StoreId, StoreRecord, WallTime,
-    memcomparable,
+    ClusterSettings, Epoch, Goal, KeyMode, PeerIdentity, PeerRole, PinTime, RegionId, StoreId, StoreRecord,
+    WallTime, memcomparable,
 };
 
 use super::operation::Operation;
@@ -24,6 +24,8 @@ pub struct ChangeRequest {
     pub deadline: Option<Duration>,
     /// The operator who asks.
     pub author: String,
+    /// The time for which the result holds. A merge leaves no pin.
+    pub pin: PinTime,
 }
 
 /// A change of a region's peers, leader or range.
@@ -49,7 +51,15 @@ impl ChangeRequest {
     /// Returns a change of a region at any epoch, under a new id, with the default deadline.
     #[must_use]
     pub fn new(region_id: RegionId, change: RegionChange) -> ChangeRequest {
-        ChangeRequest { region_id, change, epoch: None, change_id: 0, deadline: None, author: String::new() }
+        ChangeRequest {
+            region_id,
+            change,
+            epoch: None,
+            change_id: 0,
+            deadline: None,
+            author: String::new(),
+            pin: PinTime::Default,
+        }
     }
 }
 

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use types::{
-    Balancing, ClusterSettings, ClusterVersion, Epoch, KeyRange, LastBackup, OpenRestore, Region, RegionId,
-    RegionRoute, Restores, Rights, StoreId, StoreRecord, StoreState, StoreStatus, WallTime,
+    Balancing, ClusterSettings, ClusterVersion, Epoch, KeyRange, Keyspace, LastBackup, OpenRestore, PinKind,
+    PinTime, Region, RegionId, RegionRoute, Restores, Rights, StoreId, StoreRecord, StoreState, StoreStatus,
+    WallTime,
     txn::{self, SafePoints},
 };
 
@@ -127,6 +128,7 @@ calls! {
         GetAllStores(GetAllStores) => Vec<StoreStatus>,
         RegisterStore(RegisterStore) => Registered,
         ChangeRegion(ChangeRequest) => u64,
+        PinRegions(PinRegions) => (),
         ScatterRegions(ScatterRequest) => Scattered,
         SetStoreState(SetStoreState) => (),
         RetireLostStore(RetireLostStore) => (),
@@ -158,6 +160,7 @@ impl LeaderCall {
             LeaderCall::AllocateIds(_)
             | LeaderCall::RegisterStore(_)
             | LeaderCall::ChangeRegion(_)
+            | LeaderCall::PinRegions(_)
             | LeaderCall::ScatterRegions(_)
             | LeaderCall::SetStoreState(_)
             | LeaderCall::RetireLostStore(_)
@@ -299,6 +302,17 @@ pub struct Scattered {
     pub missing: Vec<RegionId>,
 }
 
+/// Pins regions as they are, or releases them with [`PinTime::NONE`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PinRegions {
+    /// From 1 to [`super::limits::SPLIT_KEYS_MAX`].
+    pub region_ids: Vec<RegionId>,
+    /// Empty: all.
+    pub kinds: Vec<PinKind>,
+    pub time: PinTime,
+    pub author: String,
+}
+
 /// Drains a store, takes it back into use, or retires its id for good. Placement refuses to retire a store that a region
 /// still needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -338,6 +352,7 @@ pub struct ChangeSettings {
     pub ended_restore: Option<Box<OpenRestore>>,
     /// With this, `begun_restore` replaces the open restore by [`Restores::compare_and_set`].
     pub seen_restore_revision: Option<u64>,
+    pub new_keyspace: Option<Keyspace>,
     /// The time for which transactions can read a version after it was replaced.
     pub version_life: Option<Duration>,
     /// The number of voters of a region.
@@ -432,6 +447,7 @@ impl FinalizeUpgrade {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rehearse {
     ChangeRegion(ChangeRequest),
+    PinRegions(PinRegions),
     SetStoreState(SetStoreState),
     ChangeSettings(ChangeSettings),
 }

@@ -9,6 +9,9 @@ pub const TSO_BATCH_MAX: u32 = 1 << 18;
 /// new leader may have to skip them (decision 0021).
 pub const TSO_WINDOW_MS: u64 = 3_000;
 
+/// The part of that window which lies beyond a timestamp that is ahead of the clock. It covers a commit over a long link.
+pub(crate) const TSO_SHORT_WINDOW_PART: u64 = 6;
+
 /// The most milliseconds by which timestamps may run ahead of the clock when those of the present millisecond are used up. It
 /// allows a burst of 26 million.
 pub const TSO_AHEAD_MS: u64 = 100;
@@ -278,6 +281,9 @@ pub const SCATTER_GROUP_BYTES_MAX: usize = 256;
 /// The default deadline of an operation. Hundreds of regions of the default size can move one after the other within it.
 pub const OPERATION_DEADLINE: Duration = Duration::from_secs(600);
 
+/// The lowest rate of a copy for which that deadline grows with the region: one megabit a second.
+pub const COPY_BYTES_PER_SECOND_MIN: u64 = 125_000;
+
 /// The default deadline of a transfer of leadership or a merge. Both copy no data: they take some round trips, or fail.
 pub const TRANSFER_DEADLINE: Duration = Duration::from_secs(10);
 
@@ -317,7 +323,7 @@ pub const MERGE_AFTER_MAX: Duration = REPLACE_AFTER_MAX;
 /// Bytes of the largest region that placement makes by a merge. One of the two may have to move first.
 pub const MERGE_BYTES_MAX: u64 = 24 << 20;
 
-/// A merged region also has at most this part of the size at which stores split, so that it is not split again soon.
+/// A merged region also has at most this part of the bytes and keys at which stores split, so that it is not split again soon.
 pub const MERGE_SPLIT_PART: u64 = 4;
 
 /// Regions that one step of a recovery begins over lost keys. Their ids fit into one call.
@@ -366,6 +372,12 @@ pub const DISK_TIGHT_BELOW_PERCENT: u64 = 30;
 
 /// A store loses peers while its disk has less free than this, in per cent, and than half of the usual.
 pub const DISK_SHORT_BELOW_PERCENT: u64 = 25;
+
+/// The time until a store's reports show the bytes of a peer that has arrived.
+pub const SPACE_TAKEN_AFTER: Duration = Duration::from_secs(5);
+
+/// The time until the space of a peer that has left is usually back: it needs a compaction.
+pub const SPACE_BACK_AFTER: Duration = Duration::from_secs(120);
 
 /// The interval at which a store measures its requests.
 pub const TRAFFIC_INTERVAL: Duration = Duration::from_secs(2);
@@ -436,3 +448,6 @@ pub const VERDICT_LIFE: Duration = Duration::from_secs(30);
 
 /// Regions for whose verdicts operators wait at one time.
 pub const VERDICTS_MAX: usize = 1_024;
+
+/// The time after which a leadership returns to its pinned store. A store that has handed over reports its reason by then.
+pub const PINNED_LEADER_WAIT: Duration = Duration::from_secs(2);

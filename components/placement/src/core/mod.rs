@@ -7,6 +7,7 @@
 //! - `contact`: the stores to which a store says hello after its start, and the consequences of their answers.
 //! - `division`, `scattering`: the calls of clients that split at many keys, and spread many regions.
 //! - `recovery`: the plan and the steps by which regions go on without their majorities.
+//! - `problems`: the state of a region, as operators are told it.
 //! - `agent`: what happens on every store.
 //! - `protocol`, `codec`: the messages between stores, and the bytes of messages and rows.
 
@@ -26,6 +27,7 @@ mod learners;
 pub mod limits;
 pub mod need;
 pub mod operation;
+pub mod problems;
 pub(crate) mod protocol;
 pub mod recovery;
 mod registry;

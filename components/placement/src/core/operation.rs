@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use types::{Epoch, Goal, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, WallTime};
+use types::{Epoch, Goal, PeerId, PeerIdentity, PeerRole, PinTime, Region, RegionId, StoreId, WallTime};
 
 use super::{
     api::{OperationState, OperationStatus},
@@ -32,6 +32,8 @@ pub struct Operation {
     pub why: String,
     /// The neighbour with which the region is merged once it has reached the goal.
     pub then_merges: Option<RegionId>,
+    /// The time for which its result is pinned. `None`: it leaves the pins alone.
+    pub pin: Option<PinTime>,
 }
 
 /// The state of a region that its leader has reported beside the descriptor.

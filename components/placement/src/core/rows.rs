@@ -7,6 +7,7 @@
 //! | `l` region id:8 | the stores on which operators want a learner, 8 bytes each | end of an operation; a split |
 //! | `m` | `SettingsRow` | the first leader ever, once |
 //! | `o` id:8 | `OperationRow` | beginning of an operation; removed at its end |
+//! | `p` region id:8 | `PinsRow` | end of an operation; an operator; a split; a merge; expiry |
 //! | `r` id:8 | `RegionRow` | replacements of the directory |
 //! | `s` id:8 | `StoreRow` | registration, change of address, removal |
 //! | `t` | bound in milliseconds:8 | the timestamp window |
@@ -20,7 +21,7 @@ use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use types::{
-    ClusterSettings, Condition, PlacementTxn, Region, RegionId, StoreId, StoreRecord, Term, WallTime,
+    ClusterSettings, Condition, Pin, PlacementTxn, Region, RegionId, StoreId, StoreRecord, Term, WallTime,
 };
 
 use super::api::OperationStatus;
@@ -30,6 +31,7 @@ const NEXT_ID: u8 = b'i';
 const LEARNERS: u8 = b'l';
 const SETTINGS: u8 = b'm';
 const OPERATION: u8 = b'o';
+const PINS: u8 = b'p';
 const REGION: u8 = b'r';
 const STORE: u8 = b's';
 const BOUND: u8 = b't';
@@ -47,6 +49,7 @@ pub(crate) enum RowKey {
     Settings,
     /// An operation that runs, or has ended of late.
     Operation(u64),
+    Pins(RegionId),
     /// A region. Its start key would not do: behind the byte for the kind of row, the longest key is too long.
     Region(RegionId),
     Store(StoreId),
@@ -64,6 +67,7 @@ impl RowKey {
             RowKey::Learners(id) => join(LEARNERS, &id.0.to_be_bytes()),
             RowKey::Settings => join(SETTINGS, &[]),
             RowKey::Operation(id) => join(OPERATION, &id.to_be_bytes()),
+            RowKey::Pins(id) => join(PINS, &id.0.to_be_bytes()),
             RowKey::Region(id) => join(REGION, &id.0.to_be_bytes()),
             RowKey::Store(id) => join(STORE, &id.0.to_be_bytes()),
             RowKey::Bound => join(BOUND, &[]),
@@ -80,6 +84,7 @@ impl RowKey {
             LEARNERS => Some(RowKey::Learners(RegionId(decode_number(body)?))),
             SETTINGS if body.is_empty() => Some(RowKey::Settings),
             OPERATION => Some(RowKey::Operation(decode_number(body)?)),
+            PINS => Some(RowKey::Pins(RegionId(decode_number(body)?))),
             REGION => Some(RowKey::Region(RegionId(decode_number(body)?))),
             STORE => Some(RowKey::Store(StoreId(decode_number(body)?))),
             BOUND if body.is_empty() => Some(RowKey::Bound),
@@ -96,6 +101,7 @@ impl RowKey {
             Some(RowKey::Learners(id)) => format!("the learners of region {id}"),
             Some(RowKey::Settings) => "the settings".to_owned(),
             Some(RowKey::Operation(id)) => format!("operation {id}"),
+            Some(RowKey::Pins(id)) => format!("the pins of region {id}"),
             Some(RowKey::Region(id)) => format!("region {id}"),
             Some(RowKey::Store(id)) => format!("store {id}"),
             Some(RowKey::Bound) => "the timestamp bound".to_owned(),
@@ -113,6 +119,7 @@ pub(crate) enum Row {
     Learners(RegionId, Vec<StoreId>),
     Settings(ClusterSettings),
     Operation(u64, Option<OperationStatus>),
+    Pins(RegionId, Vec<Pin>),
     Region(RegionId, Option<Region>),
     Store(StoreRecord),
     Bound(u64),
@@ -206,6 +213,7 @@ mod tests {
             RowKey::Learners(RegionId(2)),
             RowKey::Settings,
             RowKey::Operation(7),
+            RowKey::Pins(RegionId(2)),
             RowKey::Region(RegionId(2)),
             RowKey::Region(RegionId(u64::MAX)),
             RowKey::Store(StoreId(1_000)),

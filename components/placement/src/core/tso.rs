@@ -4,13 +4,18 @@
 //! it finds: so all of its timestamps are above all earlier ones. The wall clock pulls the physical part forward. While the
 //! clock runs back or stands still, logical ticks are consumed instead. When a millisecond has none left, the next one begins
 //! early, but no faster than time passes, save for a short burst.
+//!
+//! Locks expire by the physical part, so it must not stand still for long. While it is ahead of the clock by more than a new leader
+//! may have skipped, it goes on at nine tenths of the speed of time, until the clock has caught up.
 
 use actor::Now;
 use types::{Instant, WallTime};
 
 use super::{
     api::Timestamp,
-    limits::{TSO_AHEAD_MS, TSO_BATCH_MAX, TSO_SMALL_COUNT, TSO_WINDOW_LOW_MS, TSO_WINDOW_MS},
+    limits::{
+        TSO_AHEAD_MS, TSO_BATCH_MAX, TSO_SHORT_WINDOW_PART, TSO_SMALL_COUNT, TSO_WINDOW_LOW_MS, TSO_WINDOW_MS,
+    },
 };
 
 /// The largest physical part that fits into a 64-bit version.
@@ -29,6 +34,8 @@ pub(crate) struct Tso {
     early_ms: u64,
     /// ... at this time. Each millisecond that has passed since makes up for one.
     counted_at: Instant,
+    /// The instant and the physical part from which the pace counts.
+    origin: (Instant, u64),
 }
 
 /// The reason why no timestamps are given.
@@ -40,18 +47,18 @@ pub(crate) enum NotNow {
 }
 
 impl Tso {
-    /// Returns the time below which all timestamps so far lie.
-    pub(crate) fn bound(&self) -> WallTime {
-        WallTime(self.bound_ms)
+    /// Returns the last timestamp that counts as given.
+    pub(crate) fn last(&self) -> Timestamp {
+        self.last
     }
 
     /// Begins a leadership that found this bound committed; zero: none yet. Everything below it counts as given.
-    pub(crate) fn new(bound_ms: u64) -> Tso {
+    pub(crate) fn new(bound_ms: u64, now: Instant) -> Tso {
         let last = match bound_ms.checked_sub(1) {
             Some(physical_ms) => Timestamp { physical_ms, logical: LOGICAL_MAX },
             None => Timestamp::default(),
         };
-        Tso { bound_ms, last, early_ms: 0, counted_at: Instant::ZERO }
+        Tso { bound_ms, last, early_ms: 0, counted_at: Instant::ZERO, origin: (now, last.physical_ms) }
     }
 
     /// Takes `count` timestamps, from 1 to [`TSO_BATCH_MAX`], and returns the last. The others precede it with the same
@@ -59,17 +66,21 @@ impl Tso {
     pub(crate) fn take(&mut self, now: Now, count: u32) -> Result<Timestamp, NotNow> {
         assert!(count >= 1, "an empty batch has no last timestamp");
         assert!(count <= TSO_BATCH_MAX, "a batch lies within one millisecond");
-        let next = self.next(now.wall, count);
+        let time = self.time(now);
+        let next = self.next(time, count);
         if next.physical_ms >= self.bound_ms {
             return Err(NotNow::Bound);
         }
         if next.physical_ms > self.last.physical_ms {
-            let is_early = next.physical_ms > wall_ms(now.wall);
+            let is_early = next.physical_ms > wall_ms(time);
             self.early_ms = if is_early { self.count_early(now.monotonic, count)? } else { 0 };
             self.counted_at = now.monotonic;
         }
         assert!(next > self.last, "timestamps ascend");
         self.last = next;
+        if time == now.wall {
+            self.origin = (now.monotonic, next.physical_ms);
+        }
         Ok(next)
     }
 
@@ -83,10 +94,14 @@ impl Tso {
     }
 
     /// Returns the bound to commit now, if the present one is nearly used up.
-    pub(crate) fn wanted_bound(&self, wall: WallTime) -> Option<u64> {
-        let base_ms = self.next(wall, TSO_BATCH_MAX).physical_ms;
-        (self.bound_ms < base_ms.saturating_add(TSO_WINDOW_LOW_MS))
-            .then(|| base_ms.max(wall_ms(wall)).saturating_add(TSO_WINDOW_MS).min(PHYSICAL_MAX))
+    pub(crate) fn wanted_bound(&self, now: Now) -> Option<u64> {
+        let base_ms = self.next(self.time(now), TSO_BATCH_MAX).physical_ms;
+        // Each new leader skips the window. Timestamps that are ahead get a short one, or restarts would add up.
+        let ahead_by = |window_ms: u64| {
+            (wall_ms(now.wall) + window_ms).max(base_ms.saturating_add(window_ms / TSO_SHORT_WINDOW_PART))
+        };
+        (self.bound_ms < ahead_by(TSO_WINDOW_LOW_MS))
+            .then(|| ahead_by(TSO_WINDOW_MS).min(PHYSICAL_MAX))
             .filter(|bound_ms| *bound_ms > self.bound_ms)
     }
 
@@ -94,6 +109,14 @@ impl Tso {
     pub(crate) fn set_bound(&mut self, bound_ms: u64) {
         assert!(bound_ms >= self.bound_ms, "apply refuses a lower bound");
         self.bound_ms = bound_ms;
+    }
+
+    /// Returns the time that pulls the physical part forward.
+    fn time(&self, now: Now) -> WallTime {
+        let passed_ms =
+            u64::try_from((now.monotonic.since(self.origin.0) * 9 / 10).as_millis()).unwrap_or(u64::MAX);
+        let paced_ms = self.origin.1.saturating_add(passed_ms);
+        if paced_ms > now.wall.0.saturating_add(TSO_WINDOW_MS) { WallTime(paced_ms) } else { now.wall }
     }
 
     fn next(&self, wall: WallTime, count: u32) -> Timestamp {
@@ -125,8 +148,8 @@ mod tests {
 
     /// Begins at `bound_ms` and raises the bound once, as a leader does before it gives anything.
     fn led(bound_ms: u64, wall: u64) -> Tso {
-        let mut tso = Tso::new(bound_ms);
-        let bound_ms = tso.wanted_bound(WallTime(wall)).expect("a new leader has nothing to give");
+        let mut tso = Tso::new(bound_ms, at(wall).monotonic);
+        let bound_ms = tso.wanted_bound(at(wall)).expect("a new leader has nothing to give");
         tso.set_bound(bound_ms);
         tso
     }
@@ -170,7 +193,7 @@ mod tests {
             given += 1;
         }
         assert_eq!(given, 0, "the last millisecond below the bound has been begun");
-        let bound_ms = tso.wanted_bound(WallTime(0)).expect("the bound is used up");
+        let bound_ms = tso.wanted_bound(at(0)).expect("the bound is used up");
         tso.set_bound(bound_ms);
         assert!(tso.take(at(0), 1).is_ok());
     }
@@ -182,12 +205,33 @@ mod tests {
             // The wall clock runs back every seven seconds.
             let wall = WallTime(5_000 + step % 7_000);
             let now = Now { monotonic: Instant::from_millis(step), wall };
-            if let Some(bound_ms) = tso.wanted_bound(wall) {
-                assert!(bound_ms <= wall.0.max(tso.last.physical_ms + 1) + TSO_WINDOW_MS);
+            if let Some(bound_ms) = tso.wanted_bound(now) {
+                assert!(bound_ms <= tso.time(now).0.max(tso.last.physical_ms + 1) + TSO_WINDOW_MS);
                 tso.set_bound(bound_ms);
             }
             let count = if step % 5 == 0 { TSO_BATCH_MAX } else { 3 };
             assert!(tso.take(now, count).is_ok());
+        }
+    }
+
+    #[test]
+    fn timestamps_that_are_ahead_go_on_until_the_clock_has_caught_up() {
+        let mut tso = led(65_000, 5_000);
+        let mut physical_at = |millis| {
+            tso.wanted_bound(at(millis)).into_iter().for_each(|bound_ms| tso.set_bound(bound_ms));
+            tso.take(at(millis), 1).unwrap().physical_ms
+        };
+        assert_eq!((5_000..=15_000).map(&mut physical_at).max(), Some(73_999));
+        assert_eq!(physical_at(115_000), 163_999);
+        assert_eq!((115_000..=600_000).step_by(100).map(physical_at).max(), Some(600_000));
+    }
+
+    #[test]
+    fn restarts_do_not_add_up() {
+        let mut bound_ms = 0;
+        for wall in (5_000..50_000).step_by(1_000) {
+            bound_ms = led(bound_ms, wall).bound_ms;
+            assert!(bound_ms <= wall + TSO_WINDOW_MS);
         }
     }
 
@@ -218,7 +262,7 @@ mod tests {
                 assert!(last.physical_ms <= millis + TSO_AHEAD_MS, "{last:?} at {millis}");
             }
             assert!(tso.take(at(millis), 10).is_ok(), "the others are served");
-            if let Some(bound_ms) = tso.wanted_bound(WallTime(millis)) {
+            if let Some(bound_ms) = tso.wanted_bound(at(millis)) {
                 tso.set_bound(bound_ms);
             }
         }

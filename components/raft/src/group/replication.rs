@@ -236,7 +236,7 @@ impl Sender<'_> {
                 self.options.behaviour.inflight_bytes_max,
             );
             let entries = match bytes_max {
-                Some(bytes_max) if progress.next_index <= self.log.last().index => {
+                Some(bytes_max) if progress.next_index <= self.log.last().index && !progress.has_probed => {
                     let (first, last) = (progress.next_index, self.log.last().index);
                     self.log.read_entries(first, last, bytes_max, self.reader)?
                 }

@@ -14,7 +14,7 @@ use placement::{
     limits::{MERGE_AFTER_MIN, SCRUB_EVERY_MIN},
 };
 use store::AdminAction;
-use types::{Goal, PeerIdentity, PeerRole, RegionId, WallTime};
+use types::{Goal, PeerIdentity, PeerRole, PinTime, RegionId, WallTime};
 
 pub(crate) use self::splits::REGIONS_MAX;
 use self::{
@@ -314,7 +314,8 @@ impl Operator {
         if world.has_had_wrong_value && matches!(change, RegionChange::RemovePeer(_)) {
             return;
         }
-        let request = ChangeRequest::new(region_id, change.clone());
+        let pin = self.rng.pick(&[PinTime::Default, PinTime::NONE, PinTime::For(Duration::from_secs(5))]);
+        let request = ChangeRequest { pin, ..ChangeRequest::new(region_id, change.clone()) };
         let body = CallBody::Placement(request.into());
         let call = world.call(Site::Operator, self.any_host(world), body);
         self.moves.insert(call, change);

@@ -10,14 +10,17 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use engine::mem::Fault as DiskFault;
-use store::RequestContext;
+use store::{Lane, RequestContext};
 use types::{ClusterVersion, Command, CompareAndSwap, RegionId, Request};
 
 use self::lasting::Lasting;
 use crate::{
     clients,
     operator::Operator,
-    world::{Alarm, CallBody, Clocks, HostId, Rng, World, network::Site},
+    world::{
+        Alarm, CallBody, Clocks, HostId, Rng, World,
+        network::{Flaw, Site},
+    },
 };
 
 /// The number of the alarm for the next fault. Higher numbers end a fault.
@@ -81,6 +84,10 @@ enum Kind {
     Reclaim,
     /// A store's cache lacks half of the keys, so that their reads go to disk readers.
     ColdCache,
+    /// The links of a machine become narrow, drop large batches, or lose one lane.
+    ImpairLinks,
+    /// The reads that miss a store's cache hang.
+    HangReads,
 }
 
 /// A way in which the network is cut.
@@ -101,7 +108,7 @@ enum Cut {
 }
 
 /// The usual weight of each kind.
-const KINDS: [(Kind, u64); 32] = [
+const KINDS: [(Kind, u64); 34] = [
     (Kind::Crash, 10),
     (Kind::CrashLeader, 14),
     (Kind::PowerLoss, 10),
@@ -134,6 +141,8 @@ const KINDS: [(Kind, u64); 32] = [
     (Kind::Reclaim, 8),
     (Kind::ColdCache, 8),
     (Kind::Verify, 12),
+    (Kind::ImpairLinks, 8),
+    (Kind::HangReads, 3),
 ];
 
 /// The action that ends a fault.
@@ -249,6 +258,22 @@ impl Plan {
         self.plan_next(world);
     }
 
+    fn impair_links(&mut self, world: &mut World) {
+        let flaws = [
+            Flaw::Narrow(64 << 10),
+            Flaw::DropsLarge(256),
+            Flaw::Stuck(Lane::Append),
+            Flaw::Stuck(Lane::Snapshot),
+        ];
+        let (host, flaw) = (self.any(world), self.rng.pick(&flaws));
+        world.note(format_args!("the links of host {}: {flaw:?}", host.0));
+        let others = world.hosts().filter(|other| *other != host).map(Site::Host);
+        let links: Vec<_> =
+            others.flat_map(|other| [(Site::Host(host), other), (other, Site::Host(host))]).collect();
+        links.iter().for_each(|(from, to)| world.network().impair(*from, *to, flaw));
+        self.mend_later(world, Mend::Links(links), Duration::from_secs(10));
+    }
+
     fn plan_next(&mut self, world: &mut World) {
         let wait = match std::mem::take(&mut self.is_hurried) {
             true => self.rng.skewed(Duration::from_millis(2), Duration::from_millis(200)),
@@ -310,6 +335,8 @@ impl Plan {
                 self.mend_later(world, Mend::Disk(host), Duration::from_secs(5));
             }
             Kind::HangDisk => world.hang_disk(self.any(world)),
+            Kind::HangReads => world.hang_reads(self.leader(world), 2 * self.downtime()),
+            Kind::ImpairLinks => self.impair_links(world),
             Kind::FullDisk => {
                 let host = self.any(world);
                 let is_sudden = self.rng.happens(300);

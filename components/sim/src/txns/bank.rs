@@ -7,7 +7,7 @@ use check::txn::Record;
 use client::core::txn::{Cluster, CommitMode, Patience, Transaction, TxnOptions, TxnResult, sweep};
 use types::{KeyRange, txn::Timestamp};
 
-use super::{Shared, client::SimClient};
+use super::{Shared, client::SimClient, stock};
 use crate::clients::key;
 
 /// The beginning of keys that only one transaction writes.
@@ -23,12 +23,15 @@ struct Recorded<'a> {
 /// Runs one transaction of a random kind.
 pub(super) async fn transact(client: &SimClient, shared: &Shared) -> TxnResult<()> {
     if shared.happens(750) {
-        return Recorded::begin(client, shared, None).await?.transfer().await;
+        return Recorded::begin(client, shared, None).await?.transfer(client).await;
     }
     if shared.happens(300) {
         return read_newest(client, shared).await;
+    } else if client.is_like_rust() && shared.happens(500) {
+        stock::collect_like_the_crate(client, shared).await;
+        return Ok(());
     } else if shared.happens(200) {
-        // As a stock client's garbage collection does.
+        // As client-go's garbage collection does.
         return sweep(client, KeyRange::ALL, client.timestamp().await?, Patience::Waits(Duration::ZERO))
             .await;
     }
@@ -105,7 +108,7 @@ impl<'a> Recorded<'a> {
     }
 
     /// Moves money between two or three accounts, and looks at another one.
-    async fn transfer(mut self) -> TxnResult<()> {
+    async fn transfer(mut self, client: &SimClient) -> TxnResult<()> {
         let (shared, start_ts) = (self.shared, self.txn.start_ts());
         let mut keys: Vec<_> = (0..shared.key_count).map(key).collect();
         shared.rng.borrow_mut().shuffle(&mut keys);
@@ -115,7 +118,7 @@ impl<'a> Recorded<'a> {
         for (key, amount) in keys.iter().zip(amounts) {
             let balance =
                 balance_of(self.read(key, shared.happens(locking_permille)).await?.as_ref()) + amount;
-            let value = (balance != 0).then(|| format!("{balance} by {start_ts}"));
+            let value = (balance != 0).then(|| sized(shared, format!("{balance} by {start_ts}")));
             self.record().writes.insert(key.to_vec(), value.clone().map(Into::into));
             self.txn.set(key.clone(), value.map(Into::into));
         }
@@ -126,6 +129,10 @@ impl<'a> Recorded<'a> {
         // Meanwhile others read these keys at later timestamps, leaders change, and regions fall asleep.
         if shared.happens(300) {
             shared.port.pass(shared.skewed(shared.pause_max.max(Duration::from_millis(500)))).await;
+        }
+        if locking_permille == 0 && shared.happens(400) {
+            stock::commit(client, shared, self.place).await;
+            return Ok(());
         }
         let result = self.txn.commit().await;
         let book = &mut shared.book.borrow_mut();
@@ -152,6 +159,11 @@ impl<'a> Recorded<'a> {
         }
         Ok(value)
     }
+}
+
+/// Makes some values so long that they get rows of their own.
+pub(super) fn sized(shared: &Shared, value: String) -> String {
+    if shared.happens(100) { value + &" ".repeat(kv::limits::INLINE_VALUE_BYTES_MAX) } else { value }
 }
 
 fn balance_of(value: Option<&Bytes>) -> i64 {

@@ -1,6 +1,6 @@
 //! The record of all transactions, and of what is known about their fates.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use check::txn::Record;
@@ -17,18 +17,27 @@ pub(super) struct Book {
     pub(super) known_ts: Timestamp,
     /// The same for each key.
     pub(super) known_of_keys: BTreeMap<Vec<u8>, Timestamp>,
+    /// The transactions of the faulty client, which may have any number of fates.
+    pub(super) faulty: BTreeSet<Timestamp>,
+    /// The keys that prewrites have named, by transaction.
+    pub(super) locked: BTreeSet<(Timestamp, Bytes)>,
     pub(super) violation: Option<String>,
 }
 
 impl Book {
     pub(super) fn on_prewrite(&mut self, prewrite: &Prewrite) {
-        if !self.fates.contains_key(&prewrite.start_ts) {
+        self.locked
+            .extend(prewrite.mutations.iter().map(|mutation| (prewrite.start_ts, mutation.key.clone())));
+        if !self.fates.contains_key(&prewrite.start_ts) && !self.faulty.contains(&prewrite.start_ts) {
             self.primaries.insert(prewrite.start_ts, prewrite.primary.clone());
         }
     }
 
     /// Takes what a client was told, or a key has shown. All must agree.
     pub(super) fn on_fate(&mut self, start_ts: Timestamp, commit_ts: Timestamp) {
+        if self.faulty.contains(&start_ts) {
+            return;
+        }
         let before = *self.fates.entry(start_ts).or_insert(commit_ts);
         if before != commit_ts {
             self.fail(format!(

@@ -10,7 +10,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use client::{
     Cause, Error,
     core::{
@@ -27,13 +26,14 @@ use futures::{
 };
 use placement::{AllocateTimestamps, Ask, FindRegion};
 use types::{
-    Instant, Outcome, ReplicaRead, StoreId,
-    txn::{Guard, Heartbeat, Prewrite, Targets, Timestamp, TxnCommand, TxnQuery},
+    Answer, Instant, Outcome, ReplicaRead, StoreId,
+    txn::{Guard, Heartbeat, Prewrite, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
 };
 
 use super::{Shared, bank::RECEIPT};
 use crate::{
     clients::{begins_at, body_of, learn, reply_of},
+    driver::keys_of,
     world::{AnswerBody, CallBody},
 };
 
@@ -78,6 +78,25 @@ impl SimClient {
             return None;
         };
         C::unwrap(answer).ok()
+    }
+
+    pub(super) fn is_like_rust(&self) -> bool {
+        self.0.is_like_rust
+    }
+
+    /// Returns the outcome of a step in each of its regions.
+    pub(super) async fn send(&self, command: TxnCommand) -> Option<Vec<TxnOutcome>> {
+        let Reply::Parts(parts) = self.carry_out(command.into()).await.ok()? else { return None };
+        let outcome = |(_, reply)| {
+            if let Reply::Written(Outcome::Txn(outcome)) = reply { Some(*outcome) } else { None }
+        };
+        parts.into_iter().map(outcome).collect()
+    }
+
+    /// Returns the answer of the first region to a query.
+    pub(super) async fn query(&self, query: TxnQuery) -> Option<TxnAnswer> {
+        let Reply::Parts(mut parts) = self.carry_out(query.into()).await.ok()? else { return None };
+        if let (_, Reply::Read(Answer::Txn(answer))) = parts.pop()? { Some(answer) } else { None }
     }
 
     async fn ask_placement(&self, call: placement::Call) -> AnswerBody {
@@ -187,11 +206,7 @@ impl SimClient {
     }
 
     async fn look_up(&self, position: Position) -> Result<(), String> {
-        let (key, end) = match position {
-            Position::At(key) => (key, None),
-            Position::Before(end) if end.is_empty() => (Bytes::from_static(&[0xff]), None),
-            Position::Before(end) => (end.clone(), Some(end)),
-        };
+        let (key, end) = keys_of(position);
         let mut answer = self.ask_placement(FindRegion::ByKey(key).into()).await;
         if let Some(end) = end.filter(|end| begins_at(&answer, end)) {
             answer = self.ask_placement(FindRegion::BeforeKey(end).into()).await;

@@ -1,16 +1,19 @@
 //! The invariants of `docs/internals/transactions.md` that rows and answers show. Their numbers begin the violations' texts.
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 
 use bytes::Bytes;
 use engine::KvSnapshot;
 use kv::{
     keys::{TxnRow, safe_point_key},
-    txn::codec::{LockRow, MarkRow, Version, decode_safe_point},
+    txn::codec::{LockRow, MarkRow, Value, Version, decode_safe_point},
 };
 use types::{
     Instant, KeyRange, RegionId, Term,
-    txn::{Lock, LockKind, Prewrite, Timestamp, TxnOutcome},
+    txn::{Lock, LockKind, MutationKind, Prewrite, Timestamp, TxnOutcome},
 };
 
 use super::book::Book;
@@ -36,6 +39,9 @@ struct KeyRows {
     versions: Vec<(Option<Timestamp>, Version)>,
     marks: Vec<(Timestamp, MarkRow)>,
     lock: Option<Lock>,
+    /// The rows of large values, and the one that the lock names.
+    values: BTreeSet<Timestamp>,
+    locked_value: Option<Timestamp>,
 }
 
 impl Watch {
@@ -49,7 +55,7 @@ impl Watch {
                 continue;
             };
             for (key, rows) in read_rows(&*kv.snapshot(), &region.range).unwrap_or_default() {
-                let mut broken = self.check_rows(&rows, safe_point, book);
+                let mut broken = self.check_rows(&key, &rows, safe_point, book);
                 if let Some(lock) = rows.lock.as_ref().filter(|lock| lock.kind != LockKind::Pessimistic) {
                     let place = (region_id, status.term, key.clone(), lock.start_ts);
                     let has_fallen = |earlier: &Lock| {
@@ -71,7 +77,13 @@ impl Watch {
     }
 
     /// Returns the name of an invariant that the rows break.
-    fn check_rows(&mut self, rows: &KeyRows, safe_point: Timestamp, book: &mut Book) -> Option<&'static str> {
+    fn check_rows(
+        &mut self,
+        key: &Bytes,
+        rows: &KeyRows,
+        safe_point: Timestamp,
+        book: &mut Book,
+    ) -> Option<&'static str> {
         let commits = rows.versions.iter().map(|(_, version)| (version.start_ts, version.commit_ts));
         // Below the safe point, a question for the status finds nothing, and leaves the mark of a rollback.
         let marks = rows
@@ -80,7 +92,10 @@ impl Watch {
             .filter(|(start_ts, _)| *start_ts > safe_point)
             .map(|(start_ts, mark)| (*start_ts, mark.commit_ts));
         for (start_ts, commit_ts) in commits.chain(marks) {
-            book.on_fate(start_ts, commit_ts);
+            // A question leaves such a mark also on a key that the transaction does not lock.
+            if !commit_ts.is_zero() || book.locked.contains(&(start_ts, key.clone())) {
+                book.on_fate(start_ts, commit_ts);
+            }
             if rows.lock.as_ref().is_some_and(|lock| lock.start_ts == start_ts) {
                 return Some("T3");
             } else if (Timestamp(1)..=start_ts).contains(&commit_ts) {
@@ -101,7 +116,17 @@ impl Watch {
             }
             newer_ts = Some(version.commit_ts);
         }
-        let lock = rows.lock.as_ref().filter(|lock| lock.kind != LockKind::Pessimistic)?;
+        let readable =
+            rows.versions.iter().filter(|(replaced_ts, _)| replaced_ts.is_none_or(|ts| ts > safe_point));
+        let needed = readable.filter_map(|(_, version)| version.value.as_ref().and_then(Value::row_ts));
+        let doomed = rows.marks.iter().filter_map(|(_, mark)| mark.value_ts);
+        if rows.values != needed.chain(rows.locked_value).chain(doomed).collect() {
+            return Some("T27");
+        }
+        let lock = rows
+            .lock
+            .as_ref()
+            .filter(|lock| lock.kind != LockKind::Pessimistic && !book.faulty.contains(&lock.start_ts))?;
         if lock.key == lock.primary {
             self.least_commits.insert(lock.start_ts, lock.min_commit_ts);
         }
@@ -148,7 +173,8 @@ impl Answers {
 
     /// Takes a prewrite that is about to be sent.
     pub(super) fn expect(&mut self, ask: &Prewrite) -> Expected {
-        let keys = || ask.mutations.iter().map(|mutation| &mutation.key);
+        let keys =
+            || ask.mutations.iter().filter(|it| it.kind != MutationKind::CheckAbsent).map(|it| &it.key);
         let earlier: Vec<_> =
             keys().filter_map(|key| self.prewrites.get(&(ask.start_ts, key.clone())).copied()).collect();
         for key in keys() {
@@ -165,6 +191,9 @@ impl Answers {
     pub(super) fn check(&mut self, expected: &Expected, outcome: &TxnOutcome, book: &mut Book) {
         let TxnOutcome::Prewritten { min_commit_ts, commit_ts } = *outcome else { return };
         let Expected { ask, read_ts, was_declined } = expected;
+        if book.faulty.contains(&ask.start_ts) {
+            return;
+        }
         let chosen_ts = min_commit_ts.max(commit_ts);
         let is_declined = (ask.is_async || ask.is_one_phase) && chosen_ts.is_zero();
         if !chosen_ts.is_zero() && chosen_ts <= ask.start_ts.max(ask.for_update_ts).max(*read_ts) {
@@ -196,11 +225,15 @@ fn read_rows(snapshot: &dyn KvSnapshot, range: &KeyRange) -> Option<BTreeMap<Byt
             let (key, ts) = kind.split(&engine_key);
             let rows = keys.entry(Bytes::copy_from_slice(key)).or_default();
             match kind {
-                TxnRow::Newest => rows.versions.push((None, Version::decode(value).ok()?)),
+                TxnRow::Archived | TxnRow::Newest => rows.versions.push((None, Version::decode(value).ok()?)),
                 TxnRow::Older => {
                     rows.versions.push(Version::decode_older(value).ok().map(|(ts, it)| (Some(ts), it))?)
                 }
-                TxnRow::Lock => rows.lock = Some(LockRow::decode(key, value).ok()?.lock),
+                TxnRow::Lock => {
+                    let row = LockRow::decode(key, value).ok()?;
+                    (rows.lock, rows.locked_value) = (Some(row.lock), row.value.row_ts());
+                }
+                TxnRow::Value => _ = rows.values.insert(ts),
                 TxnRow::Mark => rows.marks.push((ts, MarkRow::decode(value).ok()?)),
             }
         }

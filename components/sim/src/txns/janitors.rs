@@ -11,18 +11,15 @@ use std::{
     time::Duration,
 };
 
-use client::core::{
-    Reply,
-    txn::{
-        Cluster,
-        janitor::{self, Failure, OwnStore},
-    },
+use client::core::txn::{
+    Cluster,
+    janitor::{self, Failure, OwnStore},
 };
 use futures::task::AtomicWaker;
 use placement::MoveSafePoints;
 use store::Store;
 use types::{
-    ClusterSettings, Feature, KeyRange, Outcome, RegionId, WallTime,
+    ClusterSettings, Feature, KeyRange, RegionId, WallTime,
     txn::{CheckStatus, Lock, SafePoints, Status, Timestamp, TxnCommand, TxnOutcome},
 };
 
@@ -100,13 +97,10 @@ impl Process {
                 rolls_back_absent: true,
                 ..CheckStatus::default()
             };
-            let Reply::Parts(mut parts) =
-                self.client.carry_out(TxnCommand::CheckStatus(ask).into()).await.ok()?
+            let TxnOutcome::Status(status) = self.client.send(TxnCommand::CheckStatus(ask)).await?.pop()?
             else {
                 return None;
             };
-            let (_, Reply::Written(Outcome::Txn(outcome))) = parts.pop()? else { return None };
-            let TxnOutcome::Status(status) = *outcome else { return None };
             let commit_ts = match status {
                 Status::Committed(commit_ts) => commit_ts,
                 Status::RolledBack | Status::Expired | Status::Abandoned => Timestamp::ZERO,
@@ -130,6 +124,10 @@ impl OwnStore for Process {
 
     fn wall(&self) -> WallTime {
         self.store.now().wall
+    }
+
+    fn are_timestamps_ahead(&self) -> bool {
+        self.store.newest_timestamp().time() > self.wall()
     }
 
     fn has_transactions(&self) -> bool {

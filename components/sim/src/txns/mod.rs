@@ -1,13 +1,16 @@
 //! Transactions, with the production code of `client::core::txn` over the simulated network, beside the raw clients.
 //!
-//! Clients of every commit mode move money, lock keys, die and freeze. The stores' janitors end expired locks, and raise the
+//! Clients of every commit mode move money, lock keys, die and freeze. Some commit as stock clients do, and one is faulty.
+//! The stores' janitors end expired locks, and raise the
 //! safe points to a few seconds ago.
 
 mod bank;
 mod book;
 mod client;
+mod faulty;
 mod invariants;
 mod janitors;
+mod stock;
 
 use std::{
     cell::{Cell, RefCell},
@@ -72,6 +75,8 @@ struct Shared {
     spawned: RefCell<Vec<LocalBoxFuture<'static, ()>>>,
     working_count: Cell<usize>,
     is_stopping: Cell<bool>,
+    /// True once a store has had transactions without the rules that keep a faulty client in bounds.
+    was_version_2: Cell<bool>,
     /// True when every fate is known, and every old version may go.
     is_swept: Cell<bool>,
     /// True if a backup has an answer that it has not seen.
@@ -92,12 +97,14 @@ impl Txns {
             answers: RefCell::default(),
             unanswered_read_count: Cell::new(0),
             spawned: RefCell::default(),
-            working_count: Cell::new(client_count),
+            working_count: Cell::new(client_count + 1),
             is_stopping: Cell::new(false),
+            was_version_2: Cell::new(false),
             is_swept: Cell::new(false),
             has_settled: Cell::new(false),
         });
         (0..client_count).for_each(|_| shared.spawn(work(Rc::clone(&shared))));
+        shared.spawn(faulty::work(Rc::clone(&shared)));
         shared.spawn(await_sweep(Rc::clone(&shared)));
         world.alarm(world.now() + LOOK_INTERVAL, Alarm::Txn(LOOK));
         Txns {
@@ -167,7 +174,9 @@ impl Txns {
             let (host, status) = world.leader_of(region_id)?;
             let (snapshot, range) = (world.engines(host)?.1.snapshot(), &status.region?.range);
             let mut found = None;
-            for rows in [TxnRow::Older, TxnRow::Lock, TxnRow::Mark].map(|kind| kind.range(range)) {
+            for rows in
+                [TxnRow::Archived, TxnRow::Older, TxnRow::Lock, TxnRow::Mark].map(|kind| kind.range(range))
+            {
                 let mut visit = |key: &[u8], _: &[u8]| {
                     found = Some(format!("T26: region {region_id} still has the row {}", key.escape_ascii()));
                     ControlFlow::Break(())
@@ -205,6 +214,10 @@ impl Txns {
     /// Runs the tasks until all wait for the world, and carries out their orders.
     fn advance(&mut self, world: &mut World) -> Result<(), Violation> {
         self.janitors.follow(world, &self.shared);
+        let mut versions = world.hosts().filter_map(|host| Some(world.store(host)?.cluster_version()));
+        self.shared.was_version_2.update(|was| {
+            was || versions.any(|it| it.has(Feature::Transactions) && !it.has(Feature::LockHeads))
+        });
         let Shared { port, spawned, book, .. } = &*self.shared;
         while port.poll(world, &mut self.tasks).is_some() || !spawned.borrow().is_empty() {
             self.tasks.extend(spawned.take());

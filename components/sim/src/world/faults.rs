@@ -27,6 +27,8 @@ pub struct Counters {
     pub suspensions: u64,
     /// Completely received snapshots.
     pub snapshots: u64,
+    /// The bytes of the snapshots' chunks, with all repetitions.
+    pub chunk_bytes: u64,
     /// Scans that a store answered for a region as it was.
     pub past_scans: u64,
     /// Frames between stores. A frame holds the messages that leave together on one lane of a connection.
@@ -180,6 +182,22 @@ impl World {
     pub fn hang_disk(&mut self, id: HostId) {
         self.note(format_args!("host {}: the next sync hangs", id.0));
         self.hosts[id.0].disk_health = DiskHealth::Hangs;
+    }
+
+    /// Lets the reads that miss a machine's cache hang for this long, and makes them frequent.
+    pub fn hang_reads(&mut self, id: HostId, length: Duration) {
+        self.note(format_args!("host {}: reads of the disk hang for {length:?}", id.0));
+        self.hosts[id.0].reads_hang_until = self.now + length;
+        self.set_cold(id, true);
+    }
+
+    /// Restarts two stores, each at the other's address.
+    pub fn swap_addresses(&mut self, one: HostId, other: HostId, down: Duration) {
+        self.note(format_args!("hosts {} and {} swap their addresses", one.0, other.0));
+        let [first, second] = [one, other].map(|id| self.hosts[id.0].address_of.or(Some(id)));
+        (self.hosts[one.0].address_of, self.hosts[other.0].address_of) = (second, first);
+        self.crash(one, down);
+        self.crash(other, down);
     }
 
     /// Makes the next round of a machine's applier take `length`.

@@ -6,7 +6,7 @@ use engine::mem::{MemCounters, MemDisk};
 use types::{ClusterVersion, StoreId, StoreRecord};
 
 use super::{
-    CallId, Moment, Rng,
+    CallId, HostId, Moment, Rng,
     agenda::HostEvent,
     clock::MachineClock,
     images::Image,
@@ -47,6 +47,9 @@ pub(crate) struct Host {
     /// The address book, which survives restarts.
     pub(crate) known_stores: Vec<StoreRecord>,
     pub(crate) disk_health: DiskHealth,
+    pub(crate) reads_hang_until: Moment,
+    /// The machine whose address it has taken.
+    pub(crate) address_of: Option<HostId>,
     /// True if the disk was told to fail, so that a store may stop by itself.
     pub(crate) is_disk_failing: bool,
     /// True if the disk has no space at all. Then a store does not start, and one that writes stops.
@@ -110,6 +113,8 @@ impl Host {
             open_calls: BTreeMap::new(),
             known_stores: Vec::new(),
             disk_health: DiskHealth::Good,
+            reads_hang_until: Moment::ZERO,
+            address_of: None,
             is_disk_failing: false,
             is_disk_full: false,
             has_had_damage: false,

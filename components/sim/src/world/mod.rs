@@ -10,6 +10,7 @@ mod agenda;
 mod call;
 pub mod clock;
 mod faults;
+mod flaws;
 mod host;
 mod images;
 pub mod network;
@@ -392,8 +393,10 @@ impl World {
         match process.pool.look(ticket, mail_max, &*clock) {
             Some(Next::Works(ticket)) => {
                 let work = process.pool.work(ticket.actor);
+                let is_reader = process.pool.name(ticket.actor).starts_with("disk-read");
+                let begins = if is_reader { self.now.max(host.reads_hang_until) } else { self.now };
                 let took = host.draw_service_time(&mut self.rng, work);
-                self.agenda.add(self.now + took, Event::Host(id, HostEvent::Round { generation, ticket }));
+                self.agenda.add(begins + took, Event::Host(id, HostEvent::Round { generation, ticket }));
             }
             Some(Next::Sleeps(ticket, Some(deadline))) => {
                 let at = clock.moment_of(deadline).max(Moment(self.now.0 + 1));
@@ -403,7 +406,21 @@ impl World {
         }
     }
 
+    /// Shows a process that its narrow lanes move.
+    fn report_progress(&self, id: HostId) {
+        for (to, lane) in self.network.flaws.moving(self.now, Site::Host(id)) {
+            if let (Site::Host(to), Some(process)) = (to, &self.hosts[id.0].process) {
+                process
+                    .wire
+                    .progress
+                    .lock()
+                    .extend(self.hosts[to.0].store_id.map(|to| ((to, lane), self.now.0)));
+            }
+        }
+    }
+
     fn round(&mut self, id: HostId, generation: u64, ticket: Ticket) {
+        self.report_progress(id);
         let host = &mut self.hosts[id.0];
         if self.rng.happens(OWN_FLUSH_PERMILLE) {
             host.disk.background_flush(&mut |bound| self.rng.below(bound));
@@ -503,7 +520,12 @@ impl World {
             messages.iter().map(summary::region_item_count).sum::<usize>() as u64;
         self.counters.snapshots += messages.iter().filter(|message| is_snapshot_end(message)).count() as u64;
         let generation = self.hosts[target.0].generation;
-        match self.network.send(self.now, Site::Host(id), Site::Host(target), lane) {
+        let bytes = messages.iter().map(summary::size_bytes).sum::<usize>() as u64;
+        let is_chunk =
+            |message: &&StoreMessage| matches!(message, StoreMessage::Snapshot(SnapshotMessage::Chunk(_)));
+        self.counters.chunk_bytes +=
+            messages.iter().filter(is_chunk).map(summary::size_bytes).sum::<usize>() as u64;
+        match self.network.send_bytes(self.now, (Site::Host(id), Site::Host(target), lane), bytes) {
             Fate::Arrives(arrivals) => {
                 for at in arrivals {
                     let event = HostEvent::Frame {
@@ -561,7 +583,7 @@ impl World {
             kv,
             origin,
             known_stores: host.known_stores.clone(),
-            address: address(id),
+            address: address(host.address_of.unwrap_or(id)),
             zone,
         };
         let opened = (self.open_log)(id, log).map_err(|error| error.to_string());

@@ -12,7 +12,8 @@ use std::{
 
 use store::Lane;
 
-use super::{HostId, Moment, Rng};
+pub use super::flaws::Flaw;
+use super::{HostId, Moment, Rng, flaws::Flaws};
 
 /// A sender or receiver of messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -67,6 +68,7 @@ pub struct Network {
     cuts: BTreeSet<(Site, Site)>,
     /// The delay that a link adds to every batch.
     slow: BTreeMap<(Site, Site), Duration>,
+    pub(super) flaws: Flaws,
     last_arrivals: BTreeMap<(Site, Site, Lane), Moment>,
 }
 
@@ -103,6 +105,7 @@ impl Network {
             is_calm: false,
             cuts: BTreeSet::new(),
             slow: BTreeMap::new(),
+            flaws: Flaws::default(),
             last_arrivals: BTreeMap::new(),
         }
     }
@@ -116,6 +119,7 @@ impl Network {
         self.is_calm = true;
         self.cuts.clear();
         self.slow.clear();
+        self.flaws = Flaws::default();
     }
 
     /// Cuts one direction of a link.
@@ -128,9 +132,15 @@ impl Network {
         self.slow.insert((from, to), delay);
     }
 
+    /// Lets one direction of a link half work.
+    pub fn impair(&mut self, from: Site, to: Site, flaw: Flaw) {
+        self.flaws.set(from, to, Some(flaw));
+    }
+
     /// Restores one direction of a link.
     pub fn mend(&mut self, from: Site, to: Site) {
         self.cuts.remove(&(from, to));
+        self.flaws.set(from, to, None);
     }
 
     /// Returns whether no message gets from one site to another.
@@ -139,11 +149,21 @@ impl Network {
         self.cuts.contains(&(from, to))
     }
 
-    /// Decides the fate of a batch that is sent now.
+    /// Decides the fate of a small batch that is sent now.
     pub fn send(&mut self, now: Moment, from: Site, to: Site, lane: Lane) -> Fate {
+        self.send_bytes(now, (from, to, lane), 0)
+    }
+
+    pub(super) fn send_bytes(
+        &mut self,
+        now: Moment,
+        (from, to, lane): (Site, Site, Lane),
+        bytes: u64,
+    ) -> Fate {
         if self.is_cut(from, to) {
             return Fate::Cut;
         }
+        let Some(now) = self.flaws.departure(now, (from, to, lane), bytes) else { return Fate::Lost };
         if !self.is_calm && self.rng.happens(self.rates.loss_permille) {
             return Fate::Lost;
         }

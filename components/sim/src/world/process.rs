@@ -66,6 +66,7 @@ pub(super) struct Process {
 #[derive(Default)]
 pub(super) struct Wire {
     sent: Mutex<Vec<(StoreId, Lane, Vec<StoreMessage>)>>,
+    pub(super) progress: Mutex<std::collections::BTreeMap<(StoreId, Lane), u64>>,
 }
 
 /// The notices of a store and its placement to their process.
@@ -214,6 +215,10 @@ impl Wire {
 impl Transport for Wire {
     fn send(&self, to: StoreId, lane: Lane, messages: Vec<StoreMessage>) {
         self.sent.lock().push((to, lane, messages));
+    }
+
+    fn progress(&self, to: StoreId, lane: Lane) -> u64 {
+        self.progress.lock().get(&(to, lane)).copied().unwrap_or_default()
     }
 }
 

@@ -23,6 +23,7 @@ impl fmt::Display for Summary<'_> {
                 StoreMessage::Snapshot(message) => snapshot(f, message)?,
                 StoreMessage::Membership(message) => write!(f, "{message:?}")?,
                 StoreMessage::Support(message) => write!(f, "support {message:?}")?,
+                StoreMessage::Probe(probe) => write!(f, "probe of lane {}", probe.lane.name())?,
                 StoreMessage::Sleep(message) => write!(f, "sleep {message:?}")?,
                 StoreMessage::Placement(message) => {
                     let kind = if message.is_response { "response" } else { "request" };
@@ -84,6 +85,20 @@ fn snapshot(f: &mut fmt::Formatter<'_>, message: &SnapshotMessage) -> fmt::Resul
     }
 }
 
+/// Returns the rough size of a message on the wire.
+pub(super) fn size_bytes(message: &StoreMessage) -> usize {
+    const HEAD_BYTES: usize = 32;
+    if let StoreMessage::Raft(envelope) = message
+        && let MessageBody::Append { entries, .. } = &envelope.message.body
+    {
+        return entries.iter().map(|entry| HEAD_BYTES + entry.payload.len()).sum::<usize>() + HEAD_BYTES;
+    }
+    if let StoreMessage::Snapshot(SnapshotMessage::Chunk(chunk)) = message {
+        return HEAD_BYTES + chunk.size_bytes();
+    }
+    HEAD_BYTES
+}
+
 /// Returns the number of regions that a message is about. The log of placement does not count.
 pub(super) fn region_item_count(message: &StoreMessage) -> usize {
     match message {
@@ -98,6 +113,7 @@ pub(super) fn region_item_count(message: &StoreMessage) -> usize {
         StoreMessage::Sleep(SleepMessage::Digest(_) | SleepMessage::Compare)
         | StoreMessage::Support(SupportMessage::Answer { .. })
         | StoreMessage::Heartbeat(_)
+        | StoreMessage::Probe(_)
         | StoreMessage::Placement(_) => 0,
     }
 }

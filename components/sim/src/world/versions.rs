@@ -81,7 +81,7 @@ impl World {
         for message in messages {
             let asks_for_support =
                 matches!(message, StoreMessage::Heartbeat(it) if it.support_request.is_some());
-            if asks_for_support || matches!(message, StoreMessage::Support(_)) {
+            if asks_for_support || matches!(message, StoreMessage::Support(_) | StoreMessage::Probe(_)) {
                 self.highest_sent = self.highest_sent.max(Some((Feature::Support.since(), from)));
             }
             // Decoding is slow, and shows nothing new once the highest version is in use.

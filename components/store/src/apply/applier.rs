@@ -1,11 +1,6 @@
 //! The state machine of one region: applies the entries of its log, in order, to the round's batch.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    num::NonZeroU64,
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc};
 
 use engine::KvEngine;
 use kv::{
@@ -15,29 +10,21 @@ use kv::{
     session::ForgottenReset,
 };
 use types::{
-    ClusterVersion, Command, Digest, DigestCommand, Entry, EntryKind, Feature, Index, Instant, LogPosition,
-    Outcome, Region, RegionId, RegionSize, Token, WallTime,
+    ClusterVersion, Digest, DigestCommand, Entry, EntryKind, Feature, Index, Instant, LogPosition, Outcome,
+    Region, RegionId, RegionSize, Token, WallTime,
 };
 
-use super::{
-    CommittedEntries, InFlight,
-    sessions::{OpenSessions, SessionWatch},
-    size::Sizing,
-};
+use super::{CommittedEntries, InFlight, effects::Effects, sessions::OpenSessions, size::Sizing};
 use crate::{
     Error, Result,
     directory::Meta,
     disk::codec::{self, ApplyState, RegionRow},
-    handle::request::Responder,
     health::damage,
     limits::TOKEN_WAIT_MAX,
-    load::Tally,
     operation::{self, AppliedOperations, ReachedCommand},
     read::{ConfirmedRead, ReadProof},
-    round::stages::StageTimes,
     scrub::digest_of,
     size::{Expiring, SizeEstimate},
-    txn::{Contention, floors::Claim, waits::Unanswered},
     view::RegionView,
 };
 
@@ -65,56 +52,6 @@ struct Waiting {
     paused: Option<Vec<CommittedEntries>>,
     /// Reads that wait until an index is applied, by that index.
     reads: BTreeMap<Index, Vec<ConfirmedRead>>,
-}
-
-/// The work that follows the write of a round's batch.
-#[derive(Default)]
-pub(crate) struct Effects {
-    /// Regions that have applied something.
-    pub(crate) dirty: BTreeSet<RegionId>,
-    /// Each with the state of the region behind its entry.
-    pub(crate) answers: Vec<(Responder<Outcome>, Result<Outcome>, Token)>,
-    pub(super) unanswered: Vec<Unanswered>,
-    /// They end when the batch is written.
-    pub(super) claims: Vec<Claim>,
-    pub(crate) reads: Vec<(RegionId, ConfirmedRead)>,
-    /// Region commands that were reached.
-    pub(crate) reached: Vec<(RegionId, LogPosition, ReachedCommand)>,
-    pub(super) sessions: SessionWatch,
-    /// The entries of clients that this store has proposed, each with the number of its writes.
-    pub(super) timed: Vec<(StageTimes, usize)>,
-    pub(super) load: Tally,
-    pub(super) contention: Contention,
-    entry_count: u64,
-    request_count: u64,
-}
-
-impl Effects {
-    /// Counts a request that this store has proposed, and keeps its answer, or the request itself if it has to wait.
-    fn answer(
-        &mut self,
-        region_id: RegionId,
-        command: Command,
-        result: Result<Outcome>,
-        responder: Responder<Outcome>,
-        token: Token,
-    ) {
-        if result.is_ok() {
-            self.load.sample(region_id, || command.first_key());
-            self.load.count_write(region_id, kv::command::size_bytes(&command));
-        }
-        match (command, result) {
-            (Command::Txn(command), Ok(Outcome::Txn(outcome))) => {
-                self.contention.count(&command, &outcome);
-                if Unanswered::is_left_by(&command, &outcome) {
-                    self.unanswered.push(Unanswered::new(region_id, *command, *outcome, responder));
-                } else {
-                    self.answers.push((responder, Ok(Outcome::Txn(outcome)), token));
-                }
-            }
-            (_, result) => self.answers.push((responder, result, token)),
-        }
-    }
 }
 
 /// A failure after which an applier cannot go on.
@@ -177,15 +114,15 @@ impl Applier {
         self.state.position
     }
 
-    /// Applies committed entries. It stops behind the command of a digest, and returns that with the other entries. An entry
-    /// that fails leaves nothing in the round.
+    /// Applies committed entries. It stops when the round is full, and behind the command of a digest. Then it returns that
+    /// command and the other entries. An entry that fails leaves nothing in the round.
     pub(crate) fn apply(
         &mut self,
         committed: CommittedEntries,
         engine: &dyn KvEngine,
         round: &mut kv::Round,
         effects: &mut Effects,
-    ) -> std::result::Result<Option<(DigestCommand, CommittedEntries)>, ApplyError> {
+    ) -> std::result::Result<Option<(Option<DigestCommand>, CommittedEntries)>, ApplyError> {
         if let Some(paused) = self.waiting.as_mut().and_then(|waiting| waiting.paused.as_mut()) {
             paused.push(committed);
             return Ok(None);
@@ -203,18 +140,16 @@ impl Applier {
                 self.state = state;
                 round.truncate(written);
             })?;
-            if reached.is_none() && digest.is_none() {
+            if reached.is_none() && digest.is_none() && !effects.is_full(round) {
                 continue;
             }
             let rest =
                 CommittedEntries { region_id, entries: entries.collect(), proposals: proposals.collect() };
-            if let Some(command) = digest {
-                if self.state.own_since == WallTime(0) {
-                    self.state.own_since = command.began;
-                }
-                return Ok(Some((command, rest)));
+            if let Some(command) = digest.filter(|_| self.state.own_since == WallTime(0)) {
+                self.state.own_since = command.began;
             }
-            effects.reached.extend(reached.map(|command| (region_id, position, command)));
+            let Some(command) = reached else { return Ok(Some((digest, rest))) };
+            effects.reached.push((region_id, position, command));
             self.waiting.get_or_insert_default().paused = Some(vec![rest]);
             break;
         }
@@ -318,7 +253,7 @@ impl Applier {
             self.state.size.note(&request.command, time.present, before, round.batch());
             let result = self.to_answer(result, engine, round)?;
             if let Some(responder) = responders.next() {
-                effects.answer(self.region.id, request.command, result, responder, token);
+                effects.answer(self.region.id, request, result, responder, token);
             }
         }
         if has_session {
@@ -485,17 +420,6 @@ impl Applier {
 
     fn drop_empty(&mut self) {
         self.waiting.take_if(|waiting| waiting.paused.is_none() && waiting.reads.is_empty());
-    }
-}
-
-impl Effects {
-    pub(crate) fn count(&mut self, took: Duration) {
-        use telemetry::names;
-        metrics::histogram!(names::APPLY_SECONDS).record(took);
-        metrics::counter!(names::APPLY_BATCHES).increment(1);
-        metrics::counter!(names::APPLY_REGIONS).increment(self.dirty.len() as u64);
-        metrics::counter!(names::APPLY_ENTRIES).increment(std::mem::take(&mut self.entry_count));
-        metrics::counter!(names::APPLY_REQUESTS).increment(std::mem::take(&mut self.request_count));
     }
 }
 

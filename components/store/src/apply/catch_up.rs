@@ -3,7 +3,10 @@
 use engine::{KvEngine, LogEngine};
 use types::{Index, PeerId, PeerIdentity, PeerRole, RegionId, StoreId};
 
-use super::applier::{Applier, ApplyError, Effects};
+use super::{
+    applier::{Applier, ApplyError},
+    effects::Effects,
+};
 use crate::{
     apply::CommittedEntries,
     limits::APPLY_BATCH_BYTES_MAX,

@@ -2,6 +2,7 @@
 
 mod applier;
 mod catch_up;
+mod effects;
 mod expiry;
 mod sessions;
 mod size;
@@ -10,21 +11,18 @@ mod token_waits;
 use std::{collections::BTreeMap, sync::Arc};
 
 use actor::{Now, Worker, give_back};
+use bytes::Bytes;
 use types::{Entry, Index, Instant, LogPosition, Outcome, Region, RegionId, Term, WallTime};
 
-use self::{applier::Effects, token_waits::TokenWaits};
 pub(crate) use self::{
     applier::{Applier, ApplyError, from_kv},
     catch_up::catch_up,
 };
+use self::{effects::Effects, token_waits::TokenWaits};
 use crate::{
     Error,
-    handle::request::Responder,
-    health::{
-        damage::Cause,
-        liveness::{LivenessMail, WatchedActor},
-    },
-    limits::APPLY_BATCH_BYTES_MAX,
+    handle::request::{Admitted, Responder},
+    health::damage::Cause,
     operation::{Effect, OperationMail, RemovedPeer},
     read::{ConfirmedRead, ReadProof},
     round::{RaftMail, stages::StageTimes},
@@ -53,10 +51,10 @@ pub(crate) enum ApplyMail {
     Measured { region_id: RegionId, measured: Option<Box<Measured>> },
     /// A search for expired values has ended. The result is the time of the next one, if one is needed.
     Searched { region_id: RegionId, result: crate::Result<Option<WallTime>> },
+    /// A request for locks queues behind an older transaction that waits for this key.
+    Queue(Box<(Bytes, Admitted)>),
     /// Placement has found that a request's wait for a lock is a deadlock.
     Deadlock(Box<Place>),
-    /// Liveness asks whether the worker is at work. The worker answers with the same number.
-    Pulse(WatchedActor, u64),
     /// The worker hands the read back to a read worker once the region has applied `index`. A read whose client has
     /// named the index is refused after a while: the index may never come.
     Await { region_id: RegionId, index: Index, read: Box<ConfirmedRead> },
@@ -126,7 +124,7 @@ impl Worker for ApplyWorker {
         // 1. Every region's entries go into one batch.
         for mail in mail.drain(..) {
             self.on_mail(mail);
-            if self.round.batch().size_bytes() >= APPLY_BATCH_BYTES_MAX {
+            if self.effects.is_full(&self.round) {
                 self.commit();
             }
         }
@@ -179,10 +177,13 @@ impl ApplyWorker {
             ApplyMail::Removed(removed) => self.pass_to_trash(removed),
             ApplyMail::Measured { region_id, measured } => self.on_measured(region_id, measured),
             ApplyMail::Searched { region_id, result } => self.on_searched(region_id, result),
-            ApplyMail::Deadlock(place) => self.lock_waits.on_deadlock(&place, &self.shared),
-            ApplyMail::Pulse(actor, number) => {
-                self.shared.router.liveness.send(LivenessMail::Pulse { actor, number, is_at_rest: true });
+            ApplyMail::Queue(request) => {
+                let (key, admitted) = *request;
+                let region_id = admitted.proposal.context.region_id;
+                self.lock_waits.add(self.now, key, admitted, &self.shared);
+                self.lock_waits.wake(self.now, region_id, &self.shared);
             }
+            ApplyMail::Deadlock(place) => self.lock_waits.on_deadlock(&place, &self.shared),
             ApplyMail::Await { region_id, index, read } => match self.regions.get_mut(&region_id) {
                 Some(applier) => {
                     if read.proof == ReadProof::Applied {
@@ -208,12 +209,11 @@ impl ApplyWorker {
             }
             match applier.apply(committed, &*self.shared.kv, &mut self.round, &mut self.effects) {
                 Ok(None) => return,
-                Ok(Some((command, rest))) => {
+                Ok(Some((digest, rest))) => {
                     self.commit();
-                    self.regions
-                        .get(&region_id)
-                        .into_iter()
-                        .for_each(|it| it.begin_digest(command, &self.shared));
+                    if let Some((applier, command)) = self.regions.get(&region_id).zip(digest) {
+                        applier.begin_digest(command, &self.shared);
+                    }
                     committed = rest;
                 }
                 Err(error) => {
@@ -271,8 +271,13 @@ impl ApplyWorker {
         // 4. Views and directory before answers: a client that has its answer reads its write.
         let mut notices: Vec<Vec<AppliedNotice>> =
             self.shared.router.raft.iter().map(|_| Vec::new()).collect();
-        for unanswered in self.effects.unanswered.drain(..) {
-            self.lock_waits.add(self.now, unanswered, &self.shared);
+        for rest in
+            self.effects.unfinished.drain(..).filter_map(|rest| rest.admit(self.now, &self.shared.ledger))
+        {
+            self.shared.router.send_raft(rest.proposal.context.region_id, RaftMail::Propose(vec![rest]));
+        }
+        for (region_id, start_ts, attempt) in self.effects.attempts.drain(..) {
+            self.lock_waits.on_attempt(self.now, region_id, start_ts, attempt, &self.shared);
         }
         for region_id in std::mem::take(&mut self.effects.dirty) {
             self.lock_waits.wake(self.now, region_id, &self.shared);
@@ -292,6 +297,7 @@ impl ApplyWorker {
         }
         self.effects.load.hand_in(&self.shared.loads);
         self.effects.contention.hand_in(&self.shared.txns);
+        self.effects.answer_bytes = 0;
         let answer_count = self.effects.answers.len();
         for (responder, result, token) in self.effects.answers.drain(..) {
             responder.reply_with(result, Some(token));

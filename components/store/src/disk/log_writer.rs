@@ -7,7 +7,6 @@ use engine::LogBatch;
 use types::{Instant, RegionId};
 
 use crate::{
-    health::liveness::{LivenessMail, WatchedActor},
     round::{RaftMail, outbox::Outbox},
     shared::Shared,
 };
@@ -30,8 +29,6 @@ pub(crate) struct LogTask {
     pub(crate) recorded: Vec<u64>,
     /// Votes and acknowledgements, which promise that `batch` is durable.
     pub(crate) messages: Outbox,
-    /// A question of the liveness worker, answered behind the write.
-    pub(crate) pulse: Option<u64>,
 }
 
 /// The actor that writes logs.
@@ -84,13 +81,6 @@ impl Worker for LogWriter {
         for (worker, recorded) in joined.recorded {
             self.shared.router.raft[worker].send(RaftMail::Recorded(recorded));
         }
-        if let Some(number) = joined.pulse {
-            self.shared.router.liveness.send(LivenessMail::Pulse {
-                actor: WatchedActor::Log,
-                number,
-                is_at_rest: true,
-            });
-        }
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -104,7 +94,6 @@ struct Joined {
     persisted: BTreeMap<usize, Vec<(RegionId, u64)>>,
     recorded: BTreeMap<usize, Vec<u64>>,
     messages: Outbox,
-    pulse: Option<u64>,
 }
 
 fn join(tasks: &mut Vec<LogTask>) -> Joined {
@@ -114,7 +103,6 @@ fn join(tasks: &mut Vec<LogTask>) -> Joined {
         persisted: BTreeMap::new(),
         recorded: BTreeMap::new(),
         messages: Outbox::default(),
-        pulse: None,
     };
     for task in tasks.drain(..) {
         joined.batch.writes.extend(task.batch.writes);
@@ -123,7 +111,6 @@ fn join(tasks: &mut Vec<LogTask>) -> Joined {
         joined.batch.local_rows.extend(task.batch.local_rows);
         joined.batch.ident = task.batch.ident.or(joined.batch.ident);
         joined.is_synced |= task.is_synced;
-        joined.pulse = joined.pulse.max(task.pulse);
         if !task.persisted.is_empty() {
             joined.persisted.entry(task.worker).or_default().extend(task.persisted);
         }

@@ -34,6 +34,9 @@ pub(crate) enum Space {
     /// The upper half of the reserve is in use: for what followers have to take until their leader hears of it, for
     /// deletions, and for the placement group.
     Scarce,
+    /// The second quarter is in use too. Transactions no longer delete: that takes room until their old versions are removed, and
+    /// the removal needs some itself.
+    Tight,
     /// Only the lower half is left: for the placement group, and for what the engines write by themselves.
     Out,
 }
@@ -45,6 +48,8 @@ impl Space {
         let more = |was_less: bool| if was_less { reserve / 4 } else { 0 };
         if free < needed - reserve / 2 + more(before == Space::Out) {
             Space::Out
+        } else if free < needed - reserve / 4 {
+            Space::Tight
         } else if free < needed.saturating_add(compaction + more(before != Space::Ample)) {
             Space::Scarce
         } else {

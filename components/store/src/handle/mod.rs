@@ -62,6 +62,7 @@ pub struct Store {
 pub(crate) struct Inner {
     pub(crate) ident: StoreIdent,
     pub(crate) region_split_bytes: u64,
+    pub(crate) region_split_keys: u64,
     pub(crate) reserve_bytes: u64,
     pub(crate) router: Arc<Router>,
     pub(crate) views: Arc<Views>,
@@ -236,6 +237,7 @@ impl Store {
                         OperationMail::Destroy(DestroyStage::Heard(from, message)),
                     );
                 }
+                StoreMessage::Probe(probe) => router.liveness.send(LivenessMail::Probe { from, probe }),
                 StoreMessage::Support(message) => router.send_support(from, message),
                 StoreMessage::Sleep(message) => router.send_sleep(from, message),
                 StoreMessage::Placement(message) => self.inner.placement.receive(from, message),
@@ -314,6 +316,7 @@ impl Store {
     /// Lets this store's peers campaign before or after those of other stores. No preference blocks an election.
     pub fn set_leader_preference(&self, preference: LeaderPreference) {
         self.inner.router.broadcast_raft(|| RaftMail::Preference(preference));
+        self.inner.router.liveness.send(LivenessMail::Preference(preference));
     }
 
     /// Returns the applied descriptor that covers `key` among the regions with a peer here.
@@ -355,6 +358,12 @@ impl Store {
     #[must_use]
     pub fn region_split_bytes(&self) -> u64 {
         self.inner.region_split_bytes
+    }
+
+    /// Returns the same for the number of keys.
+    #[must_use]
+    pub fn region_split_keys(&self) -> u64 {
+        self.inner.region_split_keys
     }
 
     /// Returns the free bytes below which this store refuses writes.
@@ -405,6 +414,12 @@ impl Store {
     #[must_use]
     pub fn may_lead(&self) -> bool {
         self.inner.health.may_lead(self.inner.clock.monotonic())
+    }
+
+    /// Returns the bytes of snapshots that this store has staged since its start.
+    #[must_use]
+    pub fn received_snapshot_bytes(&self) -> u64 {
+        self.inner.health.snapshot_bytes.load(std::sync::atomic::Ordering::Relaxed)
     }
 
     /// Returns the number of regions whose log here was found to differ from their leader's since the store has

@@ -4,13 +4,19 @@
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
+    time::Duration,
 };
 
 use actor::Now;
 use parking_lot::Mutex;
 use types::{Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
-use crate::{Error, Result, Unfitness, health::liveness::Syncs, lease::ReceivedSupport};
+use crate::{
+    Error, Lane, Result, Unfitness,
+    health::liveness::Waits,
+    lease::ReceivedSupport,
+    limits::{TIMESTAMP_FAILURE_KEPT, TIMESTAMPS_LACK_AFTER},
+};
 
 /// The health of a store. Its liveness worker changes all but the timestamp, the acknowledgements and the findings of the raft workers.
 #[derive(Debug)]
@@ -32,7 +38,11 @@ pub(crate) struct OwnHealth {
     pub(crate) support: ReceivedSupport,
     /// The last time at which each store has acknowledged an append of any region.
     pub(crate) acknowledged_at: Mutex<BTreeMap<StoreId, Instant>>,
-    pub(crate) syncs: Mutex<Syncs>,
+    pub(crate) syncs: Mutex<Waits>,
+    pub(crate) snapshot_lanes: Mutex<BTreeMap<StoreId, SnapshotLanes>>,
+    pub(crate) snapshot_bytes: AtomicU64,
+    /// The times of the first and the last question for a timestamp that has failed since the last answer.
+    failed_questions: Mutex<Option<(Instant, Instant)>>,
     pub(crate) condition: Mutex<StoreCondition>,
 }
 
@@ -75,6 +85,26 @@ pub struct StoreCondition {
     pub unfit_stores: Vec<(StoreId, Unfitness)>,
     /// True while the store refuses requests because no other store has confirmed its clock.
     pub is_time_doubted: bool,
+    pub delays: Vec<LaneDelay>,
+}
+
+/// A lane to another store that is stuck, or has a backlog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LaneDelay {
+    pub to: StoreId,
+    pub lane: Lane,
+    /// The age of its oldest message.
+    pub backlog: Duration,
+    pub is_stuck: bool,
+}
+
+/// The two lanes that carry snapshots and their acknowledgements between this store and another.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SnapshotLanes {
+    /// Messages that this store has sent before this time have arrived, or are lost. `None` unless the lane works.
+    pub(crate) delivered_until: Option<Instant>,
+    /// The last time at which the other store's messages have waited behind data that moves.
+    pub(crate) queued_there_at: Instant,
 }
 
 /// Returns the lead of the wall clock over the monotonic one, in milliseconds.
@@ -98,6 +128,9 @@ impl OwnHealth {
             support: ReceivedSupport::default(),
             acknowledged_at: Mutex::default(),
             syncs: Mutex::default(),
+            snapshot_lanes: Mutex::default(),
+            failed_questions: Mutex::default(),
+            snapshot_bytes: AtomicU64::new(0),
             condition: Mutex::default(),
         }
     }
@@ -128,6 +161,20 @@ impl OwnHealth {
         self.newest_timestamp.fetch_max(timestamp, Ordering::Relaxed);
     }
 
+    /// Notes the end of a question for a timestamp, for which transactions have waited.
+    pub(crate) fn on_timestamp_question(&self, now: Instant, is_answered: bool) {
+        let mut failed = self.failed_questions.lock();
+        let recent = failed.filter(|(_, last)| now.since(*last) < TIMESTAMP_FAILURE_KEPT);
+        *failed = (!is_answered).then(|| (recent.map_or(now, |(first, _)| first), now));
+    }
+
+    /// Returns whether such questions keep failing.
+    pub(crate) fn lacks_timestamps(&self, now: Instant) -> bool {
+        self.failed_questions.lock().is_some_and(|(first, last)| {
+            last.since(first) >= TIMESTAMPS_LACK_AFTER && now.since(last) < TIMESTAMP_FAILURE_KEPT
+        })
+    }
+
     pub(crate) fn newest_timestamp(&self) -> u64 {
         self.newest_timestamp.load(Ordering::Relaxed)
     }
@@ -140,6 +187,10 @@ impl OwnHealth {
     /// Returns whether a lease is trusted that ends at `until`.
     pub(crate) fn trusts_lease(&self, until: Instant) -> bool {
         until - raft::LEASE >= Instant(self.leases_from.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn snapshot_lanes(&self, other: StoreId) -> SnapshotLanes {
+        self.snapshot_lanes.lock().get(&other).copied().unwrap_or_default()
     }
 
     pub(crate) fn set_leads_from(&self, at: Instant) {

@@ -179,6 +179,7 @@ impl Marks {
             | StoreMessage::Placement(_)
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)
+            | StoreMessage::Probe(_)
             | StoreMessage::Support(_) => None,
         };
         if let Some(mark) = told.filter(|mark| Some(mark) > self.others.get(&from)) {

@@ -2,6 +2,7 @@
 //!
 //! This room is vocabulary: it knows no actor. The mail of an actor of this store is declared beside that actor.
 
+mod link;
 mod sleep;
 mod snapshot;
 mod support;
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use types::{Epoch, Incarnation, Index, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, WallTime};
 
 pub use self::{
+    link::{LinkReport, Probe},
     sleep::{Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList},
     snapshot::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
     support::{Follower, ReleaseStep, SupportEpoch, SupportMessage, SupportRequest},
@@ -33,6 +35,8 @@ pub enum StoreMessage {
     Sleep(SleepMessage),
     /// About the promises on which leases rest.
     Support(SupportMessage),
+    /// Shows that a lane carries messages.
+    Probe(Probe),
 }
 
 /// A Raft message with its address.
@@ -77,6 +81,7 @@ pub struct StoreHeartbeat {
     /// The receiver's last mark that the sender knows.
     pub heard_mark: Option<SyncMark>,
     pub support_request: Option<SupportRequest>,
+    pub link: LinkReport,
 }
 
 /// A place in the sequence of a store's durable writes.
@@ -137,6 +142,7 @@ impl StoreMessage {
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)
             | StoreMessage::Support(_)
+            | StoreMessage::Probe(_)
             | StoreMessage::Placement(_) => None,
         }
     }

@@ -65,10 +65,14 @@ impl Peer {
         if self.region_id == RegionId::PLACEMENT {
             return None;
         }
-        if own_space == Space::Out {
+        if own_space == Space::Out
+            || (own_space == Space::Tight
+                && command.size_effect() == SizeEffect::Writes
+                && !command.adds_data())
+        {
             return Some(self.me.store_id);
         }
-        if command.size_effect() != SizeEffect::Writes {
+        if !command.adds_data() {
             return None;
         }
         let configuration = self.group.configuration();

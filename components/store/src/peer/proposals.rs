@@ -9,7 +9,7 @@ use kv::session::ForgottenReset;
 use raft::RaftGroup;
 use types::{
     Command, Entry, Epoch, Feature, Index, Instant, LogCommand, Outcome, RegionId, Request, WallTime,
-    txn::Timestamp,
+    txn::{Timestamp, TxnCommand},
 };
 
 use super::{Peer, Requests};
@@ -287,16 +287,24 @@ impl Peer {
     fn propose(&mut self, now: actor::Now, joined: Joined, shared: &Shared) {
         let Joined { requests, responders, mut reservation, arrived } = joined;
         let index = self.group.last().index.next();
+        let needs_floor =
+            requests.iter().any(|request| request.command.txn().is_some_and(TxnCommand::needs_floor));
+        if needs_floor {
+            if !self.may_choose_commit_ts() {
+                // A split or a merge has come while they waited. Every client repeats its request after this error.
+                return responders.into_iter().for_each(|responder| responder.reply(Err(Error::StaleTerm)));
+            }
+            shared
+                .txns
+                .floors
+                .check_invariants(self.region_id, || Timestamp(shared.health.newest_timestamp()));
+        }
         let has_swap = requests.iter().any(|request| matches!(request.command, Command::CompareAndSwap(_)));
         let swap = has_swap.then(|| (self.group.term(), index));
         let (wall, has_replica_readers) =
             self.view.update(|view| (view.time.begin_entry(now, swap), view.has_replica_readers));
         let reader = &shared.router.read[shared.router.read_at(self.region_id)];
-        let (min_commit_ts, claim) = shared
-            .txns
-            .floors
-            .on_entry(self.region_id, &requests, self.may_choose_commit_ts(), reader)
-            .unzip();
+        let (min_commit_ts, claim) = shared.txns.floors.on_entry(self.region_id, &requests, reader).unzip();
         let command = self.command_of(requests, wall, min_commit_ts.unwrap_or_default(), shared);
         let payload = codec::encode_command(command);
         // The entry takes over the reservation of its requests, and keeps it as long as it is in memory. The

@@ -21,6 +21,7 @@ use crate::{
     limits::{LONG_READS_MAX, READ_SLICE_BYTES},
     load::Tally,
     shared::Shared,
+    txn::collector::report_deletions,
 };
 
 /// The way to the disk readers.
@@ -28,6 +29,8 @@ pub(crate) struct DiskReaders {
     pub(crate) mailboxes: Vec<Arc<Mailbox<Assigned>>>,
     /// Each read holds a clone of its reader's, so the count of references is that reader's load.
     loads: Vec<Arc<()>>,
+    /// Each reader's reads of the engine so far. On a slow disk one round takes many seconds.
+    pub(crate) step_counts: Vec<Arc<AtomicU64>>,
     /// The reads that memory could not answer, in all.
     pub(crate) missed_count: AtomicU64,
 }
@@ -41,6 +44,7 @@ pub(crate) struct Assigned {
 /// The actor that may wait for the disk.
 pub(crate) struct DiskReader {
     shared: Arc<Shared>,
+    step_count: Arc<AtomicU64>,
     /// In the order of their turns.
     reads: VecDeque<Assigned>,
     load: Tally,
@@ -69,6 +73,7 @@ impl DiskReaders {
     pub(crate) fn new(mailboxes: Vec<Arc<Mailbox<Assigned>>>) -> DiskReaders {
         DiskReaders {
             loads: mailboxes.iter().map(|_| Arc::default()).collect(),
+            step_counts: mailboxes.iter().map(|_| Arc::default()).collect(),
             mailboxes,
             missed_count: AtomicU64::new(0),
         }
@@ -98,11 +103,11 @@ impl Worker for DiskReader {
     /// Works for one slice.
     fn round(&mut self, now: Now, mail: &mut Vec<Assigned>) {
         self.reads.extend(mail.drain(..));
-        let mut budget = Budget::new(READ_SLICE_BYTES);
+        let mut budget = Budget::counted(READ_SLICE_BYTES, Arc::clone(&self.step_count));
         while !budget.is_spent()
             && let Some(Assigned { read, _load }) = self.reads.pop_front()
         {
-            let unfinished = read.take_turn(now.monotonic, &mut budget, &self.shared.damage, &mut self.load);
+            let unfinished = read.take_turn(now.monotonic, &mut budget, &self.shared, &mut self.load);
             self.reads.extend(unfinished.map(|read| Assigned { read, _load }));
         }
         self.load.hand_in(&self.shared.loads);
@@ -114,8 +119,9 @@ impl Worker for DiskReader {
 }
 
 impl DiskReader {
-    pub(crate) fn new(shared: Arc<Shared>) -> DiskReader {
-        DiskReader { shared, reads: VecDeque::new(), load: Tally::default() }
+    pub(crate) fn new(shared: Arc<Shared>, at: usize) -> DiskReader {
+        let step_count = Arc::clone(&shared.router.disk_readers.step_counts[at]);
+        DiskReader { shared, step_count, reads: VecDeque::new(), load: Tally::default() }
     }
 }
 
@@ -135,7 +141,7 @@ impl LongRead {
         mut self,
         now: Instant,
         budget: &mut Budget,
-        damage: &Damage,
+        shared: &Shared,
         load: &mut Tally,
     ) -> Option<LongRead> {
         if self.responder.has_left() || self.awaited_until <= now {
@@ -144,7 +150,10 @@ impl LongRead {
             self.responder
                 .reply(Err(Error::late("the read took too long: ask for fewer keys or a smaller range")));
         } else {
-            match self.advance(budget, damage) {
+            let advanced = self.advance(budget, &shared.damage);
+            // After each slice, because the deletions may be too many for the read to end.
+            report_deletions(self.region.id, &self.reading, shared);
+            match advanced {
                 Ok(Some(answer)) => {
                     drop(self.room);
                     load.count_read(self.region.id, &answer);

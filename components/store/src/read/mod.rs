@@ -59,6 +59,7 @@ use crate::{
     peer::{check_peer, check_term_and_epoch, no_peer},
     round::RaftMail,
     shared::Shared,
+    txn::collector::report_deletions,
     view::{RegionView, ViewState},
 };
 
@@ -233,7 +234,8 @@ impl ReadWorker {
         });
         *slice_bytes -= budget.spent_bytes();
         match begun {
-            Ok((_, Some(answer))) => {
+            Ok((reading, Some(answer))) => {
+                report_deletions(region.id, &reading, &self.shared);
                 self.load.count_read(region.id, &answer);
                 responder.reply_with(Ok(answer), token);
             }

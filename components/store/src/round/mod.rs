@@ -32,7 +32,7 @@ use crate::{
     health::{
         fitness::Unfitness,
         lease_clock::LeaseClock,
-        liveness::{LivenessMail, OtherHealth, WatchedActor},
+        liveness::{LivenessMail, OtherHealth},
         own::StoreTime,
     },
     limits::TERM_WARNING_INTERVAL,
@@ -118,7 +118,7 @@ pub(crate) struct RaftWorker {
     pub(crate) held: HeldRegions,
     space: Space,
     /// The reasons for which this store should lead nothing now.
-    unfitness: Unfitness,
+    pub(crate) unfitness: Unfitness,
     preference: LeaderPreference,
     /// Changes that the round's end reports to placement.
     pub(crate) leadership_changes: LeadChanges,
@@ -234,9 +234,8 @@ impl RaftWorker {
             RaftMail::OwnFitness(unfitness) => self.on_own_fitness(now.monotonic, unfitness),
             RaftMail::Preference(preference) => self.on_preference(preference),
             RaftMail::Pulse(number) => {
-                let (actor, is_at_rest) =
-                    (WatchedActor::Raft(self.at), self.awake_count == 0 && !self.support.has_awake_peers());
-                self.shared.router.liveness.send(LivenessMail::Pulse { actor, number, is_at_rest });
+                let is_at_rest = self.awake_count == 0 && !self.support.has_awake_peers();
+                self.shared.router.liveness.send(LivenessMail::Pulse { at: self.at, number, is_at_rest });
             }
             RaftMail::Sleep(from, message) => self.on_sleep(now.monotonic, from, message),
             RaftMail::Release(from, step, followers) => {
@@ -483,7 +482,6 @@ impl RaftWorker {
             persisted: std::mem::take(&mut out.persisted),
             recorded: std::mem::take(&mut out.recorded),
             messages: std::mem::take(&mut out.messages_after_persist),
-            pulse: None,
         });
     }
 

@@ -41,7 +41,7 @@ impl TimestampWaits {
         let request = &admitted.proposal.request;
         let need = match request.session {
             Some(stamp) => IdCheck::of(stamp, peer, wall, shared).map(Need::ClientId),
-            None if request.command.txn().is_some_and(TxnCommand::needs_commit_ts)
+            None if request.command.txn().is_some_and(TxnCommand::needs_floor)
                 && !peer.may_choose_commit_ts() =>
             {
                 peer.tenure().map(Need::Floor)

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use raft::Replication;
 use telemetry::names;
-use types::{Instant, RegionId};
+use types::{Instant, Reason, RegionId};
 
 use crate::{
     Account,
@@ -103,8 +103,9 @@ impl RaftWorker {
             }
             if peer.is_leader()
                 && !stalled_for.is_zero()
-                && stalled_for.min(peer.time_of_blocked_lanes(now, &self.shared))
-                    >= stall_timeout(&self.shared)
+                && (self.unfitness.has(Reason::LinksStuck)
+                    || stalled_for.min(peer.time_of_blocked_lanes(now, &self.shared))
+                        >= stall_timeout(&self.shared))
             {
                 tracing::info!(region = region_id.0, "this leader steps down: its entries reach no majority");
                 peer.group.quorum_lost(now);

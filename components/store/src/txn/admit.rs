@@ -8,10 +8,10 @@ use types::{
     txn::{Lock, LockKind, LockScan, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery},
 };
 
+use super::confirm::Held;
 use crate::{
-    Error, Proposal, ReadRequest, RequestContext, Responder, Result, Store,
-    handle::Inner,
-    limits::{RESOLVED_KEYS_MAX, TIMESTAMP_AHEAD_MAX_MS},
+    Error, Proposal, ReadRequest, RequestContext, Responder, Result, Store, apply::ApplyMail, handle::Inner,
+    limits::RESOLVED_KEYS_MAX,
 };
 
 /// A request that ends a transaction's locks wherever they are in a region.
@@ -38,14 +38,18 @@ impl Store {
             None => Ok(()),
         });
         proposal.context.is_light |= command.size_effect() == SizeEffect::Finishes;
-        let latest_ts = command.latest_ts();
+        let (latest_ts, newest_ts, region_id) =
+            (command.latest_ts(), self.newest_timestamp(), proposal.context.region_id);
+        command.drop_repeated_keys();
+        command.limit_ttl(newest_ts.max(Timestamp::at(self.inner.clock.wall())));
         if let Err(error) = checked {
             proposal.responder.reply(Err(error));
-        } else if !self.is_plausible(latest_ts) {
-            self.confirm(latest_ts, move |confirmed| match confirmed {
-                Ok(store) => store.submit(vec![proposal]),
-                Err(error) => proposal.responder.reply(Err(error)),
-            });
+        } else if latest_ts > newest_ts {
+            self.confirm(latest_ts, Held::Write(proposal));
+        } else if let Some(key) = self.inner.txns.find_awaited_key(region_id, command) {
+            let admitted = proposal.admit(self.inner.clock.monotonic(), &self.inner.ledger)?;
+            self.inner.router.apply[self.inner.router.apply_at(region_id)]
+                .send(ApplyMail::Queue(Box::new((key, admitted))));
         } else if let Some(Targets::Ranges(ranges)) = command.targets_mut() {
             let (ranges, command) = (std::mem::take(ranges), (**command).clone());
             let Proposal { context, responder, .. } = proposal;
@@ -66,11 +70,8 @@ impl Store {
             Some(query.ts()).filter(|ts| *ts < safe_point && !matches!(**query, TxnQuery::Locks(_)));
         if let Err(error) = self.check_txn(too_old, safe_point) {
             read.responder.reply(Err(error));
-        } else if !self.is_plausible(latest_ts) {
-            self.confirm(latest_ts, move |confirmed| match confirmed {
-                Ok(store) => store.read(vec![read]),
-                Err(error) => read.responder.reply(Err(error)),
-            });
+        } else if latest_ts > self.newest_timestamp() {
+            self.confirm(latest_ts, Held::Read(read));
         } else {
             return Some(read);
         }
@@ -86,32 +87,6 @@ impl Store {
         too_old.map_or(Ok(()), |ts| {
             Err(Error::Invalid(kv::Error::BelowSafePoint { ts, safe_point }.to_string()))
         })
-    }
-
-    /// Returns whether placement may have given a timestamp out. One from the future would push later commits there.
-    fn is_plausible(&self, ts: Timestamp) -> bool {
-        let health = &self.inner.health;
-        ts <= Timestamp(health.newest_timestamp()).next()
-            || ts.time().0
-                <= health.time(self.inner.clock.monotonic()).wall.0.saturating_add(TIMESTAMP_AHEAD_MAX_MS)
-    }
-
-    /// Asks placement whether a timestamp is past, and gives `go_on` the store if so.
-    fn confirm(&self, ts: Timestamp, go_on: impl FnOnce(Result<Store>) + Send + 'static) {
-        let store = Arc::downgrade(&self.inner);
-        self.inner.placement.ask_timestamp(Responder::new(move |newest: Result<u64>| {
-            go_on(upgrade(&store).and_then(|store| {
-                let newest = newest
-                    .map_err(|_| Error::busy("placement gives no timestamp by which to check the request"))?;
-                store.inner.health.note_timestamp(newest);
-                if ts > Timestamp(newest).next() {
-                    return Err(Error::Invalid(format!(
-                        "timestamp {ts} lies in the future: take timestamps from placement"
-                    )));
-                }
-                Ok(store)
-            }));
-        }));
     }
 }
 

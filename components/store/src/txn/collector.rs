@@ -1,20 +1,28 @@
 //! The removal of old versions. When the safe point has moved, the collector searches each region that this store leads, and
 //! proposes the removal of what it finds. A region with nothing to remove stays asleep.
+//!
+//! In the same way it archives the deletions that scans have passed.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
+    sync::Arc,
+};
 
 use actor::{Now, Worker};
-use kv::{read::Budget, txn::Search};
+use kv::{
+    read::{Budget, Reading},
+    txn::{Deletions, Search},
+};
 use telemetry::names;
 use types::{
-    Instant, Region, RegionId, Request,
+    Feature, Instant, Region, RegionId, Request,
     txn::{Timestamp, TxnCommand},
 };
 
 use super::Tenure;
 use crate::{
     Proposal, RequestContext, Responder,
-    limits::{COLLECT_LOOK_INTERVAL, COUNT_SLICE_BYTES},
+    limits::{ARCHIVE_AFTER, COLLECT_LOOK_INTERVAL, COUNT_SLICE_BYTES},
     round::RaftMail,
     shared::Shared,
 };
@@ -23,6 +31,8 @@ use crate::{
 pub(crate) enum CollectorMail {
     /// The safe point has moved.
     Look,
+    /// A scan has passed many deletions.
+    Passed(RegionId, Deletions),
     /// The number of marks that a removal has named; `None`: it has failed.
     Removed(Option<usize>),
 }
@@ -33,7 +43,11 @@ pub(crate) struct Collector {
     /// The last complete search of each region.
     searched: BTreeMap<RegionId, Goal>,
     due: Vec<(Arc<Region>, Goal)>,
+    /// The deletions to archive, and the time for those of each region, ascending.
+    passed: BTreeMap<RegionId, Deletions>,
+    archive_times: VecDeque<(Instant, RegionId)>,
     running: Option<Running>,
+    is_archive_next: bool,
     /// `None` until there is a safe point.
     next_look: Option<Instant>,
     next_slice: Instant,
@@ -44,10 +58,23 @@ type Goal = (Timestamp, Tenure);
 
 struct Running {
     region: Arc<Region>,
-    goal: Goal,
-    search: Search,
+    job: Job,
     /// True until the last slice's removal is applied.
     is_removing: bool,
+}
+
+enum Job {
+    Collect(Goal, Search),
+    Archive(Deletions),
+}
+
+/// Tells the collector of the deletions that a read has passed.
+pub(crate) fn report_deletions(region_id: RegionId, reading: &Reading, shared: &Shared) {
+    if let Some(range) = reading.passed_deletions().filter(|_| shared.version.get().has(Feature::Archive)) {
+        // A commit may lie one above the newest timestamp.
+        let deletions = Deletions::new(range, Timestamp(shared.health.newest_timestamp()).next());
+        shared.router.collector.send(CollectorMail::Passed(region_id, deletions));
+    }
 }
 
 impl Worker for Collector {
@@ -57,6 +84,13 @@ impl Worker for Collector {
         for mail in mail.drain(..) {
             match mail {
                 CollectorMail::Look => self.next_look = Some(now.monotonic),
+                CollectorMail::Passed(region_id, deletions) => match self.passed.entry(region_id) {
+                    Entry::Occupied(mut known) => known.get_mut().widen(deletions),
+                    Entry::Vacant(place) => {
+                        place.insert(deletions);
+                        self.archive_times.push_back((now.monotonic + ARCHIVE_AFTER, region_id));
+                    }
+                },
                 CollectorMail::Removed(Some(count)) => {
                     metrics::counter!(names::TXN_COLLECTED).increment(count as u64);
                     self.running.iter_mut().for_each(|running| running.is_removing = false);
@@ -67,9 +101,13 @@ impl Worker for Collector {
         if self.deadline().is_none_or(|deadline| now.monotonic < deadline) {
             return;
         }
-        match self.running.take().or_else(|| self.due.pop().map(Running::new)) {
-            Some(running) => self.run_slice(now.monotonic, running),
-            None => self.look(now.monotonic),
+        if self.due.is_empty()
+            && self.running.is_none()
+            && self.next_look.is_some_and(|at| at <= now.monotonic)
+        {
+            self.look(now.monotonic);
+        } else if let Some(running) = self.running.take().or_else(|| self.next_job(now.monotonic)) {
+            self.run_slice(now.monotonic, running);
         }
         // Searches take at most half of a core.
         let ended = self.shared.clock.monotonic();
@@ -79,7 +117,13 @@ impl Worker for Collector {
     fn deadline(&self) -> Option<Instant> {
         match &self.running {
             Some(running) => (!running.is_removing).then_some(self.next_slice),
-            None if self.due.is_empty() => self.next_look,
+            None if self.due.is_empty() => self
+                .archive_times
+                .front()
+                .map(|(at, _)| self.next_slice.max(*at))
+                .into_iter()
+                .chain(self.next_look)
+                .min(),
             None => Some(self.next_slice),
         }
     }
@@ -87,8 +131,18 @@ impl Worker for Collector {
 
 impl Collector {
     pub(crate) fn new(shared: Arc<Shared>) -> Collector {
-        let (searched, due) = Default::default();
-        Collector { shared, searched, due, running: None, next_look: None, next_slice: Instant::ZERO }
+        let (searched, due, passed, archive_times) = Default::default();
+        Collector {
+            shared,
+            searched,
+            due,
+            passed,
+            archive_times,
+            running: None,
+            is_archive_next: false,
+            next_look: None,
+            next_slice: Instant::ZERO,
+        }
     }
 
     /// Finds the regions whose search is due: also those whose search has failed, or which this store has begun to lead.
@@ -109,19 +163,40 @@ impl Collector {
         }
     }
 
+    /// Lets searches and archives take turns, so that a steady supply of one starves no other.
+    fn next_job(&mut self, now: Instant) -> Option<Running> {
+        self.is_archive_next = !self.is_archive_next || self.due.is_empty();
+        let archive = if self.is_archive_next { self.next_archive(now) } else { None };
+        archive.or_else(|| self.due.pop().map(Running::new))
+    }
+
+    fn next_archive(&mut self, now: Instant) -> Option<Running> {
+        let (_, region_id) = self.archive_times.pop_front_if(|(at, _)| *at <= now)?;
+        let job = Job::Archive(self.passed.remove(&region_id)?);
+        Some(Running { region: self.shared.views.find(region_id)?.region()?, job, is_removing: false })
+    }
+
     fn run_slice(&mut self, now: Instant, mut running: Running) {
         let (shared, region_id) = (&self.shared, running.region.id);
-        match running
-            .search
-            .advance(&*shared.kv.snapshot(), &mut Budget::new(shared.ledger.slice_bytes(COUNT_SLICE_BYTES)))
-        {
-            Ok(Some(collect)) => {
-                let (mailbox, count) = (Arc::clone(&shared.router.collector), collect.marks.len());
+        let (snapshot, mut budget) =
+            (shared.kv.snapshot(), Budget::new(shared.ledger.slice_bytes(COUNT_SLICE_BYTES)));
+        let found = match &mut running.job {
+            Job::Collect(_, search) => {
+                search.advance(&*snapshot, &mut budget).map(|it| it.map(TxnCommand::Collect))
+            }
+            Job::Archive(deletions) => {
+                deletions.advance(&*snapshot, &mut budget).map(|it| it.map(TxnCommand::Archive))
+            }
+        };
+        match found {
+            Ok(Some(command)) => {
+                let count = if let TxnCommand::Collect(collect) = &command { collect.marks.len() } else { 0 };
+                let mailbox = Arc::clone(&shared.router.collector);
                 let epoch = Some(running.region.epoch);
                 let proposal = Proposal {
                     // It has one request at a time, so an overload does not starve it.
                     context: RequestContext { region_id, epoch, is_light: true, ..RequestContext::default() },
-                    request: Request::from(TxnCommand::Collect(collect)),
+                    request: Request::from(command),
                     responder: Responder::new(move |result| {
                         mailbox.send(CollectorMail::Removed(result.ok().map(|_| count)))
                     }),
@@ -131,8 +206,13 @@ impl Collector {
                 }
                 self.running = Some(Running { is_removing: true, ..running });
             }
-            Ok(None) if running.search.is_done() => drop(self.searched.insert(region_id, running.goal)),
-            Ok(None) => self.running = Some(running),
+            Ok(None) => match &running.job {
+                Job::Collect(goal, search) if search.is_done() => {
+                    self.searched.insert(region_id, *goal);
+                }
+                Job::Archive(deletions) if deletions.is_done() => {}
+                Job::Collect(..) | Job::Archive(_) => self.running = Some(running),
+            },
             Err(error) => _ = shared.damage.note(region_id, &error),
         }
     }
@@ -140,6 +220,10 @@ impl Collector {
 
 impl Running {
     fn new((region, goal): (Arc<Region>, Goal)) -> Running {
-        Running { search: Search::new(region.id, &region.range, goal.0), region, goal, is_removing: false }
+        Running {
+            job: Job::Collect(goal, Search::new(region.id, &region.range, goal.0)),
+            region,
+            is_removing: false,
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! The commit timestamps of one-phase and asynchronous commits, which a leader chooses when it proposes them.
+//! The least commit timestamps of prewrites, which a leader chooses when it proposes them.
 //!
 //! No version may appear at a timestamp at which its key was read already. One lock orders the two steps that see to this:
 //!
@@ -75,17 +75,16 @@ impl Floors {
         None
     }
 
-    /// Takes the requests of an entry. If the leader may choose a commit timestamp for some, returns the least one.
+    /// Takes the requests of an entry. If some are prewrites, returns their least commit timestamp.
     pub(crate) fn on_entry(
         &self,
         region_id: RegionId,
         requests: &[Request],
-        may_choose: bool,
         reader: &Arc<Mailbox<ReadMail>>,
     ) -> Option<(Timestamp, Claim)> {
         let commands = || requests.iter().filter_map(|request| request.command.txn());
         let read_ts = commands().map(TxnCommand::read_ts).max()?;
-        let choosing = commands().filter(|command| may_choose && command.needs_commit_ts());
+        let choosing = commands().filter(|command| command.needs_floor());
         let mut keys: Vec<_> = choosing.flat_map(TxnCommand::keys).cloned().collect();
         keys.sort_unstable();
         let floor = self.floor(region_id);
@@ -98,6 +97,16 @@ impl Floors {
         let (place, min_commit_ts) = ((region_id, locked.last_number), locked.ts.next());
         locked.entries.insert(place, Entry { min_commit_ts, keys, reads: Vec::new() });
         Some((min_commit_ts, Claim { floor: Arc::clone(floor), place, reader: Arc::clone(reader) }))
+    }
+
+    /// Checks a region's floor against the newest timestamp of placement, which the caller reads only then.
+    pub(crate) fn check_invariants(&self, region_id: RegionId, newest: impl FnOnce() -> Timestamp) {
+        let floor = self.floor(region_id).lock();
+        assert!(floor.ts <= newest(), "T12: a floor is a timestamp that placement has given out");
+        debug_assert!(
+            floor.entries.values().all(|entry| entry.min_commit_ts <= floor.ts.next()),
+            "T10: a floor never falls"
+        );
     }
 
     fn floor(&self, region_id: RegionId) -> &Arc<Mutex<Floor>> {

@@ -3,13 +3,17 @@
 //! | file | job |
 //! | --- | --- |
 //! | `admit.rs` | checks requests, and looks up the keys of those that name none |
+//! | `confirm.rs` | holds requests until placement has confirmed their timestamps |
 //! | `floors.rs` | chooses commit timestamps that no read has passed |
-//! | `waits.rs` | lets requests wait for locks, and goes on with unfinished commits |
-//! | `collector.rs` | removes old versions |
+//! | `waits.rs` | lets requests wait for locks, the oldest first |
+//! | `unfinished.rs` | goes on with steps that take several entries |
+//! | `collector.rs` | removes old versions, and archives deletions |
 
 mod admit;
 pub(crate) mod collector;
+mod confirm;
 pub(crate) mod floors;
+pub(crate) mod unfinished;
 pub(crate) mod waits;
 
 use std::{
@@ -26,7 +30,7 @@ use types::{
     txn::{KeyError, Lock, SafePoints, Timestamp, TxnCommand, TxnOutcome, Wait},
 };
 
-use self::{collector::CollectorMail, floors::Floors, waits::Place};
+use self::{collector::CollectorMail, confirm::Unconfirmed, floors::Floors, waits::Place};
 use crate::{Error, Result, Store, limits::COUNT_SLICE_BYTES, view::ViewState};
 
 /// The state that the actors of a store share for transactions.
@@ -36,8 +40,9 @@ pub(crate) struct Txns {
     /// As placement has sent them last. A region's own row decides what is safe, so they may be stale.
     txn_safe_point: AtomicU64,
     gc_safe_point: AtomicU64,
-    /// The waits of all apply workers, for operators.
-    waits: Mutex<BTreeMap<Place, LockWait>>,
+    unconfirmed: Mutex<Unconfirmed>,
+    /// The queues of all apply workers. `None`: the place is kept for a request that is on its way.
+    waits: Mutex<BTreeMap<Place, Option<LockWait>>>,
     contention: Mutex<Contention>,
 }
 
@@ -100,13 +105,13 @@ impl Store {
     /// Returns the requests that wait for locks here.
     #[must_use]
     pub fn lock_waits(&self) -> Vec<LockWait> {
-        self.inner.txns.waits.lock().values().cloned().collect()
+        self.inner.txns.waits.lock().values().flatten().cloned().collect()
     }
 }
 
 impl Contention {
     pub(crate) fn count(&mut self, command: &TxnCommand, outcome: &TxnOutcome) {
-        if command.locking_ts().is_some() {
+        if command.locking_ts().is_some() && !matches!(outcome, TxnOutcome::Unfinished(_)) {
             self.request_count += 1;
             self.conflict_count +=
                 u64::from(matches!(outcome.first_error(), Some(KeyError::Locked(_) | KeyError::Conflict(_))));
@@ -127,6 +132,19 @@ impl Contention {
 }
 
 impl Txns {
+    /// Returns a key that a request wants to lock while an older transaction waits for it, if the request can wait too.
+    fn find_awaited_key(&self, region_id: RegionId, command: &TxnCommand) -> Option<Bytes> {
+        let start_ts = command
+            .locking_ts()
+            .filter(|_| !matches!(command, TxnCommand::LockKeys(ask) if ask.wait.is_zero()))?;
+        let waits = Some(self.waits.lock()).filter(|waits| !waits.is_empty())?;
+        let place = |key: &Bytes, ts| (region_id, key.clone(), ts, 0);
+        command
+            .keys()
+            .find(|key| waits.range(place(key, Timestamp::ZERO)..place(key, start_ts)).next().is_some())
+            .cloned()
+    }
+
     fn txn_safe_point(&self) -> Timestamp {
         Timestamp(self.txn_safe_point.load(Ordering::Relaxed))
     }

@@ -1,84 +1,64 @@
-//! The requests that a leader's apply worker proposes again before it answers them: the rest of a large commit at once, and a
-//! request for a pessimistic lock when that lock is gone.
+//! The queues of requests for pessimistic locks in a leader's apply worker. Each key serves the oldest transaction first.
 //!
-//! The worker looks at the awaited keys after each write of their region, so no release can pass unseen. It wakes one request for
-//! each key, the oldest transaction first. That request's entry brings the next look.
+//! The worker looks at the awaited keys after each write of their region, so no release can pass unseen. It proposes the first
+//! request of each free key again. Mostly the holder has written the key, so that request gets a conflict, and its client must ask
+//! with a newer timestamp. The queue keeps its place meanwhile, or the nearest client would always win. Younger prewrites
+//! wait behind such a place too.
+//!
+//! Many clients end their transaction at a conflict. So a place outlasts a conflict only if its transaction has come back once.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
+use kv::txn::find_holder;
 use telemetry::names;
 use types::{
-    Command, Instant, Outcome, RegionId, Request,
-    txn::{KeyError, Lock, Locking, Timestamp, TxnCommand, TxnOutcome, Wait},
+    Command, Instant, RegionId,
+    txn::{KeyError, LockKeys, Locking, Timestamp, TxnCommand, TxnOutcome, Wait},
 };
 
 use super::LockWait;
 use crate::{
-    Error, Proposal, RequestContext, Responder, Result, apply::ApplyMail, handle::request::Admitted,
-    limits::LOCK_WAIT_MAX, round::RaftMail, shared::Shared,
+    Proposal, Responder,
+    apply::ApplyMail,
+    handle::request::Admitted,
+    limits::{CONFLICTS_KEPT_MAX, LOCK_WAIT_MAX, PLACE_KEPT_FOR},
+    round::RaftMail,
+    shared::Shared,
 };
 
 /// The place of a request in the queues: region, key, start timestamp, and a number of its own.
 pub(crate) type Place = (RegionId, Bytes, Timestamp, u64);
 
-/// An applied request that is not answered yet.
-pub(crate) struct Unanswered {
-    region_id: RegionId,
-    /// The command to propose next.
-    command: TxnCommand,
-    /// The lock that it waits for.
-    lock: Option<Box<Lock>>,
-    responder: Responder<Outcome>,
+/// The end of an applied request for pessimistic locks.
+pub(crate) enum Attempt {
+    /// It has met the lock of this key, and waits.
+    Waits(Bytes, Box<Proposal>),
+    /// It has met a version of this key above its `for_update_ts`.
+    Conflicts(Bytes, Timestamp),
+    Ended,
 }
 
 #[derive(Default)]
 pub(crate) struct Waits {
-    waiters: BTreeMap<Place, Waiter>,
+    /// Each with its deadline. `None`: the place is kept for a request that is on its way.
+    places: BTreeMap<Place, (Instant, Option<Waiter>)>,
     deadlines: BTreeSet<(Instant, Place)>,
+    /// The places that are kept, by transaction and key.
+    kept: BTreeMap<(RegionId, Timestamp, Bytes), Place>,
+    /// The transactions of the last conflicts, each with its `for_update_ts`.
+    conflicts: VecDeque<(Timestamp, Timestamp)>,
     last_number: u64,
 }
 
 struct Waiter {
     admitted: Admitted,
-    lock: Box<Lock>,
-    is_forced: bool,
-    deadline: Instant,
     /// The wait as placement knows it.
     reported: Option<Wait>,
-}
-
-impl Unanswered {
-    /// Returns whether an outcome leaves its request unanswered.
-    pub(crate) fn is_left_by(command: &TxnCommand, outcome: &TxnOutcome) -> bool {
-        matches!(outcome, TxnOutcome::Unfinished(_))
-            || matches!(command, TxnCommand::LockKeys(ask) if !ask.wait.is_zero())
-                && lock_in(outcome).is_some()
-    }
-
-    pub(crate) fn new(
-        region_id: RegionId,
-        command: TxnCommand,
-        outcome: TxnOutcome,
-        responder: Responder<Outcome>,
-    ) -> Unanswered {
-        let TxnOutcome::Unfinished(command) = outcome else {
-            return Unanswered {
-                region_id,
-                command,
-                lock: lock_in(&outcome).cloned().map(Box::new),
-                responder,
-            };
-        };
-        // The primary may be committed by now.
-        let unknown = |_| Error::Undetermined("a commit of many bytes was cut short");
-        let responder =
-            Responder::new(move |result: Result<Outcome>| responder.reply(result.map_err(unknown)));
-        Unanswered { region_id, command, lock: None, responder }
-    }
 }
 
 impl Waits {
@@ -86,100 +66,190 @@ impl Waits {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    pub(crate) fn add(&mut self, now: Instant, unanswered: Unanswered, shared: &Shared) {
-        let Unanswered { region_id, command, lock, responder } = unanswered;
-        let terms = if let TxnCommand::LockKeys(ask) = &command {
-            Some((ask.start_ts, ask.wait, ask.is_first, ask.is_forced))
-        } else {
-            None
-        };
-        let context = RequestContext { region_id, is_light: true, ..RequestContext::default() };
-        let proposal = Proposal { context, request: Request::from(command), responder };
-        let Some(admitted) = proposal.admit(now, &shared.ledger) else { return };
-        let Some((lock, (start_ts, wait_max, is_first, is_forced))) = lock.zip(terms) else {
-            return shared.router.send_raft(region_id, RaftMail::Propose(vec![admitted]));
-        };
+    /// Takes an attempt of a transaction. It must follow the round's write, and precede [`Waits::wake`].
+    pub(crate) fn on_attempt(
+        &mut self,
+        now: Instant,
+        region_id: RegionId,
+        start_ts: Timestamp,
+        attempt: Attempt,
+        shared: &Shared,
+    ) {
+        match attempt {
+            Attempt::Waits(key, proposal) => {
+                if let Some(admitted) = proposal.admit(now, &shared.ledger) {
+                    self.add(now, key, admitted, shared);
+                }
+            }
+            Attempt::Conflicts(key, ts) if self.conflicts.iter().any(|it| it.0 == start_ts && it.1 < ts) => {
+                self.keep(now, region_id, key, start_ts, shared)
+            }
+            Attempt::Conflicts(_, for_update_ts) => {
+                self.conflicts.push_front((start_ts, for_update_ts));
+                self.conflicts.truncate(CONFLICTS_KEPT_MAX);
+                self.release(region_id, start_ts, shared);
+            }
+            Attempt::Ended => self.release(region_id, start_ts, shared),
+        }
+    }
+
+    /// Puts a request into the queue of a key, unless it has that key's lock. [`Waits::wake`] must follow.
+    pub(crate) fn add(&mut self, now: Instant, key: Bytes, mut admitted: Admitted, shared: &Shared) {
+        let (region_id, holder) = (admitted.proposal.context.region_id, find_holder(&*shared.kv, &key));
+        let start_ts = admitted
+            .proposal
+            .request
+            .command
+            .txn()
+            .and_then(TxnCommand::locking_ts)
+            .expect("only requests for locks wait");
+        // A prewrite waits only for a key that is kept free. Its client deals with a lock itself.
+        let of_prewrite = (if holder.is_none() { PLACE_KEPT_FOR } else { Duration::ZERO }, true);
+        let (wait_max, is_first) = ask_of(&mut admitted).map_or(of_prewrite, |ask| (ask.wait, ask.is_first));
+        let deadline = now + wait_max.min(LOCK_WAIT_MAX);
+        if holder == Some(start_ts) || wait_max.is_zero() {
+            return propose(now, deadline, admitted, shared);
+        }
         metrics::counter!(names::TXN_LOCK_WAITS).increment(1);
-        self.last_number += 1;
-        let place = (region_id, lock.key.clone(), start_ts, self.last_number);
-        let (wait, deadline) =
-            (Wait { waiter: start_ts, holder: lock.start_ts }, now + wait_max.min(LOCK_WAIT_MAX));
-        if !is_first {
-            let (mailbox, place) =
-                (Arc::clone(&shared.router.apply[shared.router.apply_at(region_id)]), place.clone());
+        let first_ts = self.first_from((region_id, key.clone(), Timestamp::ZERO, 0)).map(|place| place.2);
+        let wait = Wait { waiter: start_ts, holder: holder.or(first_ts).unwrap_or_default() };
+        let reported = (!is_first && holder.is_some()).then_some(wait);
+        let shown = LockWait { region_id, key: key.clone(), wait, since: now };
+        let place = self.insert(
+            (region_id, key, start_ts),
+            deadline,
+            Some((Waiter { admitted, reported }, shown)),
+            shared,
+        );
+        if reported.is_some() {
+            let mailbox = Arc::clone(&shared.router.apply[shared.router.apply_at(region_id)]);
             let on_answer = move |is_deadlock| {
                 mailbox.send_all((is_deadlock == Ok(true)).then(|| ApplyMail::Deadlock(Box::new(place))))
             };
             shared.placement.report_wait(wait, Some(Responder::new(on_answer)));
         }
-        shared
-            .txns
-            .waits
-            .lock()
-            .insert(place.clone(), LockWait { region_id, key: lock.key.clone(), wait, since: now });
-        self.deadlines.insert((deadline, place.clone()));
-        self.waiters.insert(
-            place,
-            Waiter { admitted, lock, is_forced, deadline, reported: (!is_first).then_some(wait) },
-        );
     }
 
-    /// Proposes the first request again for each key of a region whose lock is gone. It must follow the round's write.
+    /// Proposes the first request again for each key of a region whose lock is gone.
     pub(crate) fn wake(&mut self, now: Instant, region_id: RegionId, shared: &Shared) {
         let mut from = (region_id, Bytes::new(), Timestamp::ZERO, 0);
-        while let Some((place, _)) =
-            self.waiters.range(from..).next().filter(|(place, _)| place.0 == region_id)
-        {
-            let place = place.clone();
+        while let Some(place) = self.first_from(from) {
             from = (region_id, place.1.clone(), Timestamp::MAX, u64::MAX);
             // Its entry meets a failure of the disk again, and reports it.
-            if kv::txn::is_locked(&*shared.kv, &place.1).unwrap_or(false) {
-                continue;
-            }
-            let Waiter { mut admitted, deadline, .. } =
-                self.remove(&place, shared).expect("it was just found");
-            if let Command::Txn(command) = &mut admitted.proposal.request.command
-                && let TxnCommand::LockKeys(ask) = &mut **command
+            if self.places[&place].1.is_some()
+                && !kv::txn::is_locked(&*shared.kv, &place.1).unwrap_or(false)
+                && let Some((deadline, mut waiter)) = self.remove(&place, shared)
             {
-                ask.wait = deadline.since(now);
+                if ask_of(&mut waiter.admitted).is_some() {
+                    self.keep(now, region_id, place.1, place.2, shared);
+                }
+                propose(now, deadline, waiter.admitted, shared);
             }
-            shared
-                .router
-                .send_raft(region_id, RaftMail::Propose(vec![Admitted { arrived: now, ..admitted }]));
         }
     }
 
-    /// Answers the requests that have waited for long enough. Their clients look at the lock, and ask again.
+    /// Ends the places whose time is over. A last entry shows each request the lock, which its client then looks at.
     pub(crate) fn expire(&mut self, now: Instant, shared: &Shared) {
+        let mut regions = BTreeSet::new();
         while let Some((_, place)) = self.deadlines.first().filter(|(at, _)| *at <= now).cloned() {
-            self.refuse(&place, KeyError::Locked, shared);
+            match self.remove(&place, shared) {
+                Some((_, waiter)) => propose(now, now, waiter.admitted, shared),
+                None => _ = regions.insert(place.0),
+            }
         }
+        regions.into_iter().for_each(|region_id| self.wake(now, region_id, shared));
+        self.check_invariants(now);
     }
 
     pub(crate) fn on_deadlock(&mut self, place: &Place, shared: &Shared) {
-        let deadlock = |lock: Box<Lock>| {
+        if let Some((_, Waiter { mut admitted, reported })) = self.remove(place, shared) {
             metrics::counter!(names::TXN_DEADLOCKS).increment(1);
-            KeyError::Deadlock { key: lock.key, holder: lock.start_ts }
-        };
-        self.refuse(place, deadlock, shared);
-    }
-
-    fn refuse(&mut self, place: &Place, error_of: impl FnOnce(Box<Lock>) -> KeyError, shared: &Shared) {
-        if let Some(Waiter { admitted, lock, is_forced, .. }) = self.remove(place, shared) {
-            let locking = Locking { result: Err(error_of(lock)), is_forced, conflict_ts: Timestamp::ZERO };
-            admitted.proposal.responder.reply(Ok(TxnOutcome::Locking(locking).into()));
+            let holder = reported.expect("placement answers only for a wait that it knows").holder;
+            let (result, is_forced) = (
+                Err(KeyError::Deadlock { key: place.1.clone(), holder }),
+                ask_of(&mut admitted).is_some_and(|ask| ask.is_forced),
+            );
+            admitted.proposal.responder.reply(Ok(TxnOutcome::Locking(Locking {
+                result,
+                is_forced,
+                conflict_ts: Timestamp::ZERO,
+            })
+            .into()));
         }
     }
 
-    fn remove(&mut self, place: &Place, shared: &Shared) -> Option<Waiter> {
-        let waiter = self.waiters.remove(place)?;
-        self.deadlines.remove(&(waiter.deadline, place.clone()));
+    fn check_invariants(&self, now: Instant) {
+        assert_eq!(self.places.len(), self.deadlines.len(), "T21: every wait has a deadline");
+        assert!(
+            self.deadlines.last().is_none_or(|(at, _)| *at <= now + LOCK_WAIT_MAX),
+            "T21: no wait is longer than its limit"
+        );
+        debug_assert!(self.kept.values().all(|place| matches!(self.places.get(place), Some((_, None)))));
+    }
+
+    fn first_from(&self, from: Place) -> Option<Place> {
+        let region_id = from.0;
+        self.places.range(from..).next().map(|(place, _)| place).filter(|place| place.0 == region_id).cloned()
+    }
+
+    fn keep(&mut self, now: Instant, region_id: RegionId, key: Bytes, start_ts: Timestamp, shared: &Shared) {
+        let place = self.insert((region_id, key, start_ts), now + PLACE_KEPT_FOR, None, shared);
+        self.kept.insert((region_id, start_ts, place.1.clone()), place);
+    }
+
+    fn release(&mut self, region_id: RegionId, start_ts: Timestamp, shared: &Shared) {
+        let own = (region_id, start_ts, Bytes::new())..(region_id, start_ts.next(), Bytes::new());
+        while let Some(place) = self.kept.range(own.clone()).next().map(|(_, place)| place.clone()) {
+            self.remove(&place, shared);
+        }
+    }
+
+    /// Gives a transaction a place, for the one that was kept for it at that key. Those at other keys stay.
+    fn insert(
+        &mut self,
+        (region_id, key, start_ts): (RegionId, Bytes, Timestamp),
+        deadline: Instant,
+        waiting: Option<(Waiter, LockWait)>,
+        shared: &Shared,
+    ) -> Place {
+        self.last_number += 1;
+        // A slice would keep its whole entry in memory.
+        let (place, (waiter, shown)) =
+            ((region_id, Bytes::copy_from_slice(&key), start_ts, self.last_number), waiting.unzip());
+        shared.txns.waits.lock().insert(place.clone(), shown);
+        self.deadlines.insert((deadline, place.clone()));
+        self.places.insert(place.clone(), (deadline, waiter));
+        if let Some(kept) = self.kept.get(&(region_id, start_ts, key)).cloned() {
+            self.remove(&kept, shared);
+        }
+        place
+    }
+
+    /// Removes a place. Returns its request, if it has one, behind its deadline.
+    fn remove(&mut self, place: &Place, shared: &Shared) -> Option<(Instant, Waiter)> {
+        let (deadline, waiter) = self.places.remove(place)?;
+        self.deadlines.remove(&(deadline, place.clone()));
         shared.txns.waits.lock().remove(place);
-        waiter.reported.into_iter().for_each(|wait| shared.placement.report_wait(wait, None));
-        Some(waiter)
+        match &waiter {
+            Some(waiter) => {
+                waiter.reported.into_iter().for_each(|wait| shared.placement.report_wait(wait, None))
+            }
+            None => drop(self.kept.remove(&(place.0, place.2, place.1.clone()))),
+        }
+        Some((deadline, waiter?))
     }
 }
 
-fn lock_in(outcome: &TxnOutcome) -> Option<&Lock> {
-    outcome.first_error()?.lock()
+fn propose(now: Instant, deadline: Instant, mut admitted: Admitted, shared: &Shared) {
+    ask_of(&mut admitted).into_iter().for_each(|ask| ask.wait = deadline.since(now));
+    shared.router.send_raft(
+        admitted.proposal.context.region_id,
+        RaftMail::Propose(vec![Admitted { arrived: now, ..admitted }]),
+    );
+}
+
+/// Returns the request for pessimistic locks; `None` for a prewrite.
+fn ask_of(admitted: &mut Admitted) -> Option<&mut LockKeys> {
+    let Command::Txn(command) = &mut admitted.proposal.request.command else { return None };
+    if let TxnCommand::LockKeys(ask) = &mut **command { Some(ask) } else { None }
 }

@@ -97,9 +97,12 @@ fn a_store_that_finishes_no_write_leads_nothing() {
     for actor in ["apply-0", "log-writer"] {
         let mut cluster = three_voters();
         cluster.hang(FIRST, actor);
+        let _stuck = cluster.start_put(FIRST, "a", "1");
         let next = successor(&mut cluster);
         assert_eq!(cluster.put(next, "a", "2"), Ok(Outcome::Done), "{actor}");
-        assert!(!may_lead(&cluster, FIRST));
+        // Without a log the store loses its leases sooner than it judges itself.
+        cluster.pass(Duration::from_secs(1));
+        assert!(!may_lead(&cluster, FIRST), "{actor}");
         cluster.resume(FIRST, actor);
         cluster.pass(Duration::from_secs(12));
         assert!(may_lead(&cluster, FIRST), "{actor}");

@@ -288,6 +288,7 @@ fn chunks_and_answers(cluster: &Cluster) -> (BTreeMap<u64, usize>, BTreeMap<u64,
             | StoreMessage::Membership(_)
             | StoreMessage::Sleep(_)
             | StoreMessage::Support(_)
+            | StoreMessage::Probe(_)
             | StoreMessage::Placement(_) => {}
         }
     }

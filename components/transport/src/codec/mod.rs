@@ -1,6 +1,7 @@
 //! Conversions of the messages between stores. `proto` converts Raft messages; this module converts the others.
 
 mod batch;
+mod link;
 #[cfg(test)]
 mod properties;
 mod sleep;
@@ -47,7 +48,7 @@ pub(crate) fn size_of(message: &StoreMessage) -> usize {
                 | MessageBody::ReadIndexResponse { .. } => range,
             }
         }
-        StoreMessage::Heartbeat(_) => 0,
+        StoreMessage::Heartbeat(_) | StoreMessage::Probe(_) => 0,
         StoreMessage::Snapshot(SnapshotMessage::Header(header)) => {
             let size_of_split = |split: &SplitTrace| {
                 let ends = split.past_ends.iter().map(|past| past.end_key.len() + ITEM_OVERHEAD_BYTES);
@@ -95,6 +96,7 @@ pub(crate) fn own_size_of(message: &StoreMessage) -> usize {
         | StoreMessage::Placement(_)
         | StoreMessage::Sleep(_)
         | StoreMessage::Support(_)
+        | StoreMessage::Probe(_)
         | StoreMessage::Membership(_) => 0,
     };
     size_of(message) - held
@@ -148,6 +150,7 @@ pub(crate) fn encode(message: StoreMessage) -> Result<wire::StoreMessage> {
         }
         StoreMessage::Sleep(message) => sleep::encode(message),
         StoreMessage::Support(message) => support::encode(message),
+        StoreMessage::Probe(probe) => Body::Probe(link::encode_probe(probe)),
     };
     Ok(wire::StoreMessage { message: Some(body) })
 }
@@ -212,6 +215,7 @@ pub(crate) fn decode(message: wire::StoreMessage) -> Result<StoreMessage> {
         Body::RaftBatch(_) => {
             return Err(Error::Inconsistent { message: "RaftBatch", reason: "it is not one message" });
         }
+        Body::Probe(probe) => StoreMessage::Probe(link::decode_probe(probe)?),
         Body::SupportAnswer(answer) => support::decode_answer(answer)?,
         Body::SupportQuestion(list) => support::decode_release(ReleaseStep::Asked, list)?,
         Body::SupportRelease(list) => support::decode_release(ReleaseStep::Granted, list)?,
@@ -292,6 +296,7 @@ fn encode_heartbeat(heartbeat: StoreHeartbeat) -> wire::Beat {
         sync_mark: heartbeat.sync_mark.map(encode_mark),
         heard_mark: heartbeat.heard_mark.map(encode_mark),
         support_request: heartbeat.support_request.map(support::encode_request),
+        link: link::encode_report(heartbeat.link),
         sync_micros: heartbeat.sync_micros,
     }
 }
@@ -307,6 +312,7 @@ fn decode_heartbeat(heartbeat: wire::Beat) -> StoreHeartbeat {
         sync_mark: heartbeat.sync_mark.map(decode_mark),
         heard_mark: heartbeat.heard_mark.map(decode_mark),
         support_request: heartbeat.support_request.map(support::decode_request),
+        link: link::decode_report(heartbeat.link.unwrap_or_default()),
         sync_micros: heartbeat.sync_micros,
     }
 }
@@ -488,6 +494,7 @@ mod tests {
                 wall: WallTime(5),
                 unfitness: Unfitness::from_bits(6),
                 sync_micros: 7,
+                link: store::LinkReport::default(),
             }),
             StoreMessage::Snapshot(SnapshotMessage::Header(Box::new(header()))),
             StoreMessage::Snapshot(SnapshotMessage::Header(Box::new(SnapshotHeader {

@@ -22,6 +22,7 @@ pub enum TxnCommand {
     /// Removes the versions and locks of a range, whatever transactions are under way.
     DeleteRange(KeyRange),
     Collect(Collect),
+    Archive(Archive),
 }
 
 /// Locks keys with their new values, all or none.
@@ -199,6 +200,13 @@ pub struct Collect {
     pub safe_point: Timestamp,
 }
 
+/// Moves the deletions of keys out of the way of scans from `up_to` on. It changes no answer. Only stores propose it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Archive {
+    pub keys: Vec<Bytes>,
+    pub up_to: Timestamp,
+}
+
 /// The name of the row that keeps the fate of a transaction on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
@@ -219,6 +227,7 @@ impl TxnCommand {
             | TxnCommand::CheckSecondaries(_)
             | TxnCommand::Resolve(_) => SizeEffect::Finishes,
             TxnCommand::Collect(_) => SizeEffect::RemovesKeys,
+            TxnCommand::Archive(_) => SizeEffect::None,
             TxnCommand::DeleteRange(_) => SizeEffect::RemovesRange,
         }
     }
@@ -229,6 +238,7 @@ impl TxnCommand {
             TxnCommand::Prewrite(Prewrite { mutations, .. })
             | TxnCommand::LockKeys(LockKeys { mutations, .. }) => (&[], mutations, &[]),
             TxnCommand::Commit(Commit { keys, .. })
+            | TxnCommand::Archive(Archive { keys, .. })
             | TxnCommand::Rollback(Rollback { keys, .. })
             | TxnCommand::CheckSecondaries(CheckSecondaries { keys, .. }) => (keys, &[], &[]),
             TxnCommand::Unlock(Unlock { targets, .. }) | TxnCommand::Resolve(Resolve { targets, .. }) => {
@@ -266,26 +276,27 @@ impl TxnCommand {
         Some(*start_ts)
     }
 
-    /// Returns the latest timestamp that the command names as past. Placement has given it out, or the one before it.
+    /// Returns the latest timestamp that placement must have given out. A commit may lie one above it: no later reader misses that.
     #[must_use]
     pub fn latest_ts(&self) -> Timestamp {
         match self {
             TxnCommand::Prewrite(Prewrite { start_ts, for_update_ts, min_commit_ts, .. })
             | TxnCommand::LockKeys(LockKeys { start_ts, for_update_ts, min_commit_ts, .. }) => {
-                *start_ts.max(for_update_ts).max(min_commit_ts)
+                min_commit_ts.previous().max(*start_ts.max(for_update_ts))
             }
-            TxnCommand::Commit(commit) => commit.commit_ts,
+            TxnCommand::Commit(commit) => commit.commit_ts.previous(),
             TxnCommand::Rollback(Rollback { start_ts, .. })
             | TxnCommand::CheckSecondaries(CheckSecondaries { start_ts, .. }) => *start_ts,
             TxnCommand::CheckStatus(check) => {
                 check.start_ts.max(Timestamp::latest([check.reader_ts, check.current_ts]))
             }
             TxnCommand::Resolve(resolve) => {
-                resolve.fates.iter().map(|fate| fate.commit_ts).max().unwrap_or_default()
+                resolve.fates.iter().map(|fate| fate.commit_ts.previous()).max().unwrap_or_default()
             }
             TxnCommand::Unlock(_)
             | TxnCommand::Heartbeat(_)
             | TxnCommand::DeleteRange(_)
+            | TxnCommand::Archive(_)
             | TxnCommand::Collect(_) => Timestamp::ZERO,
         }
     }
@@ -304,6 +315,7 @@ impl TxnCommand {
             | TxnCommand::CheckSecondaries(_)
             | TxnCommand::Resolve(_)
             | TxnCommand::DeleteRange(_)
+            | TxnCommand::Archive(_)
             | TxnCommand::Collect(_) => Timestamp::ZERO,
         }
     }
@@ -312,6 +324,18 @@ impl TxnCommand {
     #[must_use]
     pub fn needs_commit_ts(&self) -> bool {
         matches!(self, TxnCommand::Prewrite(prewrite) if prewrite.is_async || prewrite.is_one_phase)
+    }
+
+    /// Returns whether the command must know the reads before it, because its commit must lie above them.
+    #[must_use]
+    pub fn needs_floor(&self) -> bool {
+        matches!(self, TxnCommand::Prewrite(_))
+    }
+
+    /// Returns whether the command may commit its transaction, so that its client must not take an unknown fate for a failure.
+    #[must_use]
+    pub fn may_commit(&self) -> bool {
+        self.needs_commit_ts() || matches!(self, TxnCommand::Commit(_))
     }
 
     /// Changes every key with `on_key`, primaries and secondaries too, and every range with `on_range`. Ends at the first error.
@@ -331,6 +355,7 @@ impl TxnCommand {
                 mutations.iter_mut().map(|it| &mut it.key).chain([primary]).try_for_each(on_key)
             }
             TxnCommand::Commit(Commit { keys, .. })
+            | TxnCommand::Archive(Archive { keys, .. })
             | TxnCommand::Rollback(Rollback { keys, .. })
             | TxnCommand::CheckSecondaries(CheckSecondaries { keys, .. }) => {
                 keys.iter_mut().try_for_each(on_key)

@@ -4,6 +4,7 @@
 //! *primary*, and the fate of that key is the fate of the transaction. Any client that meets a [`Lock`] can therefore end it.
 
 mod command;
+mod corrections;
 mod outcome;
 mod query;
 mod safe_points;
@@ -14,8 +15,8 @@ use bytes::Bytes;
 
 pub use self::{
     command::{
-        Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Fate, Guard, Heartbeat, LockKeys, Mark,
-        Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, Unlock,
+        Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Fate, Guard, Heartbeat, LockKeys,
+        Mark, Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, Unlock,
     },
     outcome::{Conflict, ConflictReason, KeyError, Locking, Status, TxnOutcome},
     query::{Found, LockScan, ReadAt, TxnAnswer, TxnQuery, TxnScan},
@@ -92,6 +93,11 @@ impl Timestamp {
     }
 
     #[must_use]
+    pub fn previous(self) -> Timestamp {
+        Timestamp(self.0.saturating_sub(1))
+    }
+
+    #[must_use]
     pub fn is_zero(self) -> bool {
         self == Timestamp::ZERO
     }
@@ -115,10 +121,18 @@ impl Lock {
         WallTime(self.start_ts.time().0.saturating_add(self.ttl_ms))
     }
 
-    /// Returns the bytes of its keys.
+    /// Returns whether its life has ended at a timestamp. [`Timestamp::MAX`] ends every life.
+    #[must_use]
+    pub fn has_expired(&self, current_ts: Timestamp) -> bool {
+        self.expiry() < current_ts.time() || current_ts == Timestamp::MAX
+    }
+
+    /// Returns the bytes that its keys take in memory.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
-        self.key.len() + self.primary.len() + self.secondaries.iter().map(Bytes::len).sum::<usize>()
+        self.key.len()
+            + self.primary.len()
+            + self.secondaries.iter().map(|key| size_of_val(key) + key.len()).sum::<usize>()
     }
 
     pub fn change_keys(&mut self, on_key: &impl Fn(&mut Bytes)) {

@@ -25,7 +25,8 @@ pub enum TxnOutcome {
         locks: Vec<Lock>,
         commit_ts: Timestamp,
     },
-    /// The entry has moved as many bytes as it may. The leader proposes this rest before it answers.
+    /// The entry has moved as many bytes as it may. The leader proposes this rest before it answers. If the rest of a prewrite
+    /// is a commit, the transaction is committed already.
     Unfinished(TxnCommand),
 }
 
@@ -133,10 +134,21 @@ impl TxnOutcome {
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         let of_lock = |lock: &Lock| size_of::<Lock>() + lock.size_bytes();
+        let of_error = |error: &KeyError| {
+            if let KeyError::Locked(lock) | KeyError::PrimaryMismatch(lock) = error {
+                of_lock(lock)
+            } else {
+                0
+            }
+        };
         match self {
-            TxnOutcome::Refused(errors) => errors.iter().filter_map(KeyError::lock).map(of_lock).sum(),
-            TxnOutcome::Locking(locking) => locking.result.iter().flatten().flatten().map(Bytes::len).sum(),
+            TxnOutcome::Refused(errors) => errors.iter().map(of_error).sum(),
+            TxnOutcome::Locking(locking) => locking
+                .result
+                .as_ref()
+                .map_or_else(of_error, |values| values.iter().flatten().map(Bytes::len).sum()),
             TxnOutcome::Secondaries { locks, .. } => locks.iter().map(of_lock).sum(),
+            TxnOutcome::Status(Status::Locked { lock, .. }) => of_lock(lock),
             TxnOutcome::Done
             | TxnOutcome::Prewritten { .. }
             | TxnOutcome::Ttl(_)

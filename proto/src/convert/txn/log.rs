@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use types::txn::{
-    Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Fate, Guard, Heartbeat, LockKeys, Mark,
-    Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, Unlock,
+    Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Fate, Guard, Heartbeat, LockKeys,
+    Mark, Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, Unlock,
 };
 
 use crate::{
@@ -32,6 +32,7 @@ messages! {
     Resolve => wire::Resolve { targets as keys, fates }
     Fate => wire::Fate { start_ts, commit_ts }
     Collect => wire::Collect { marks, safe_point }
+    Archive => wire::Archive { keys, up_to }
     Mark => wire::Mark { key, start_ts }
 }
 
@@ -81,5 +82,6 @@ steps!(
     CheckStatus,
     CheckSecondaries,
     Resolve,
-    Collect
+    Collect,
+    Archive
 );

@@ -65,7 +65,7 @@ macro_rules! requests {
 }
 
 requests! {
-    PrewriteRequest => Command: |request| TxnCommand::Prewrite(prewrite_of(request)?);
+    PrewriteRequest => Command: |request| TxnCommand::Prewrite(prewrite_of(request)?.normalized());
     CommitRequest => Command: |request| TxnCommand::Commit(request.try_into()?);
     BatchRollbackRequest => Command: |request| TxnCommand::Rollback(request.try_into()?);
     PessimisticLockRequest => Command: |request| TxnCommand::LockKeys(lock_keys_of(request)?);
@@ -151,7 +151,7 @@ pub fn txn_request(command: TxnCommand, context: Option<wire::Context>) -> Optio
         TxnCommand::DeleteRange(KeyRange { start_key, end_key }) => {
             Cmd::DeleteRange(wire::DeleteRangeRequest { context, start_key, end_key, notify_only: false })
         }
-        TxnCommand::Collect(_) => return None,
+        TxnCommand::Collect(_) | TxnCommand::Archive(_) => return None,
     })
 }
 
@@ -245,9 +245,6 @@ fn prewrite_of(request: wire::PrewriteRequest) -> Result<Prewrite> {
             .ok_or(Error::Inconsistent { message: NAME, reason })?;
         mutation.locked_at = Timestamp(constraint.expected_for_update_ts);
     }
-    // Rust's client sends the secondaries to every region, and also for a commit in two phases.
-    let keeps_secondaries =
-        request.use_async_commit && mutations.iter().any(|it| it.key == request.primary_lock);
     Ok(Prewrite {
         mutations,
         primary: request.primary_lock,
@@ -258,7 +255,7 @@ fn prewrite_of(request: wire::PrewriteRequest) -> Result<Prewrite> {
         min_commit_ts: Timestamp(request.min_commit_ts),
         max_commit_ts: Timestamp(request.max_commit_ts),
         is_async: request.use_async_commit,
-        secondaries: if keeps_secondaries { request.secondaries } else { Vec::new() },
+        secondaries: request.secondaries,
         is_one_phase: request.try_one_pc,
     })
 }

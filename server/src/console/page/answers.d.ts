@@ -62,6 +62,17 @@ interface Region extends Answer {
   copies_wanted: number;
   explanation: string;
   verified: string | null;
+  pins: Pin[];
+}
+
+interface Pin {
+  region: number;
+  start_key: string;
+  kind: "split" | "copies" | "leader";
+  stores: number[];
+  /** Null: until it is released. */
+  until: string | null;
+  by: string;
 }
 
 interface Copy {
@@ -138,5 +149,6 @@ interface Views {
   operations: Answer & { operations: Operation[] };
   /** An operation that is not known has only its id and state. */
   operation: Answer & (Operation | Pick<Operation, "id" | "state">);
+  pins: Answer & { pins: Pin[] };
   upgrade: Upgrade;
 }

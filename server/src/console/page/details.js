@@ -41,6 +41,7 @@ function drawRegion(it) {
       ["copies were equal", it.verified ? dated(it.verified) : "not compared yet"],
     ]),
     table("", ["copy on", "role", "state", "entries behind"], copies, "It has no copy."),
+    it.pins.length ? drawPins(it.pins) : [],
   ];
 }
 

@@ -44,15 +44,19 @@ function withSilent(map, silent) {
 function drawMap({ columns, stores, head }) {
   const measure = MEASURES[chosen("colour")];
   const top = measure ? highest(stores.flatMap(({ cells }) => cells.map((cell) => (cell ? measure[0](cell) : 0)))) : 0;
-  /** @type {(cell: Cell) => string} */
-  const colourOf = (cell) => (measure && !ALARMS.includes(cell.state) ? `level-${level(measure[0](cell), top)}` : `is-${cell.state}`);
+  const mostLed = columns.map((_, x) => highest(stores.map(({ cells }) => cells[x]?.leads ?? 0)));
+  /** @type {(cell: Cell, x: number) => string} */
+  const colourOf = (cell, x) => {
+    if (measure && !ALARMS.includes(cell.state)) return `level-${level(measure[0](cell), top)}`;
+    return cell.state === "sound" && cell.leads > 0 && cell.leads === mostLed[x] ? "is-leading" : `is-${cell.state}`;
+  };
   const rowHeight = Math.max(4, Math.min(26, Math.floor(MAP_HEIGHT / stores.length)));
   const rows = stores.map(({ id, zone, cells }, y) => {
     const beginsZone = zone !== stores[y - 1]?.zone;
     return {
       label: [html("small", "", beginsZone && zone ? `zone ${zone}` : ""), rowHeight >= LABEL_HEIGHT ? linkTo("store", id) : []],
       isApart: beginsZone && y > 0,
-      colours: cells.map((cell) => (cell ? colourOf(cell) : "")),
+      colours: cells.map((cell, x) => (cell ? colourOf(cell, x) : "")),
     };
   });
   /** @type {Grid["describe"]} */
@@ -68,6 +72,6 @@ function drawMap({ columns, stores, head }) {
   return [
     html("p", "", head, isZoomed ? [" · ", link(addressWith({ from: "", to: "" }), "Show all keys")] : []),
     drawGrid({ id: "map", label: "Copies by keys and stores", columns, rows, rowHeight, hasGaps: true, describe }),
-    legend(measure ? [["level-0", `no ${chosen("colour")}`], ...levels("level", top, measure[1]), ...states] : states),
+    legend(measure ? [["level-0", `no ${chosen("colour")}`], ...levels("level", top, measure[1]), ...states] : [["is-leading", "leads"], ...states]),
   ];
 }

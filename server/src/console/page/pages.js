@@ -84,6 +84,7 @@ const PAGES = new Map(/** @type {[string, (id: string) => Section[]][]} */ ([
     { id: "operation", title: `Operation ${operation}`, view: "operation", query: { operation }, show: (it) => [it, drawOperation(it)] },
   ]],
   ["operations", () => [operationsSection({})]],
+  ["pins", () => [{ id: "pins", title: "Pins", view: "pins", show: (it) => [it, [html("p", "", it.head), drawPins(it.pins)]] }]],
   ["maintenance", () => [
     statusSection("backups", "Backups", "sheaf status", drawBackups),
     statusSection("scrub", "Scrub", "sheaf status -o json", drawScrub),

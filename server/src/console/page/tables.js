@@ -1,7 +1,10 @@
-// The verdict, and the lists of stores, operations and events.
+// The verdict, and the lists of stores, operations, pins and events.
 
 /** An operation that has run for longer is likely stuck. */
 const OPERATION_SLOW_SECONDS = 30;
+
+/** The most pins that a list shows. */
+const PINS_MAX = 500;
 
 /** @param {Status} status */
 function drawAdvice(status) {
@@ -61,6 +64,15 @@ function drawOperations(operations, otherwise) {
     linkTo("op", it.id), it.what, it.state === "running" ? percent(it.done_percent) : it.state, it.state === "done" ? (it.why ?? "") : it.reason,
   ]));
   return table("prose", ["operation", "what", "state", "reason"], rows, otherwise);
+}
+
+/** @param {Pin[]} pins */
+function drawPins(pins) {
+  const rows = pins.slice(0, PINS_MAX).map((it) => row("", [
+    linkTo("region", it.region), `"${it.start_key}"`, it.kind, it.stores.join(", "),
+    it.until ? new Date(it.until).toLocaleString() : "released", it.by,
+  ]));
+  return table("prose", ["region", "from", "pin", "stores", "until", "by"], rows, "Placement may change every region.");
 }
 
 /** @param {Views["events"]} answer */

@@ -4,6 +4,7 @@
 use std::{cmp::Reverse, sync::Arc, time::UNIX_EPOCH};
 
 use futures::future::join_all;
+use placement::AllocateTimestamps;
 use proto::{
     admin::{
         Event, HistoryRequest, HistoryResponse, ListEventsRequest, ListEventsResponse,
@@ -123,6 +124,10 @@ impl inspect_server::Inspect for Inspect {
     ) -> Result<Response<ListLocksResponse>, Status> {
         let (request, running) = (request.into_inner(), self.0.started()?);
         let (store, store_id) = (running.store.clone(), running.ident.store_id);
+        // Without placement the list is wanted all the more, and the clock gives the ages.
+        if let Ok(Ok(now)) = timeout(GATHER_TIMEOUT / 4, running.ask(AllocateTimestamps { count: 1 })).await {
+            store.note_timestamp(now.version());
+        }
         let own = spawn_blocking(move || locks::own(&store, store_id, request)).await;
         let own = own.map_err(|error| Status::unavailable(error.to_string()))?;
         let mut all = own.map_err(|error| Status::failed_precondition(error.to_string()))?;

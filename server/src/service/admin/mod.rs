@@ -12,17 +12,18 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use placement::{
     AllocateIds, Ask, CancelOperation, ChangeRequest, ChangeSettings, FinalizeUpgrade, FindRegion,
-    GetAllStores, GetCluster, RegionChange, RegisterStore, Registered, SetStoreState, SplitAt, SplitRequest,
-    VerifyRegion,
+    GetAllStores, GetCluster, PinRegions, RegionChange, RegisterStore, Registered, SetStoreState, SplitAt,
+    SplitRequest, VerifyRegion,
 };
 use proto::{
     admin::{self, admin_client::AdminClient, admin_server},
+    convert::Field,
     placement as wire,
 };
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Channel};
 use types::{
-    ClusterVersion, Epoch, KeyMode, KeyRange, Region, RegionId, RegionRoute, StoreId, StoreRecord,
+    ClusterVersion, Epoch, KeyMode, KeyRange, PinTime, Region, RegionId, RegionRoute, StoreId, StoreRecord,
     StoreState, WallTime,
 };
 
@@ -32,7 +33,7 @@ use self::{
     introduce::introduce,
 };
 use crate::{
-    access::{Caller, audited, settings_target},
+    access::{Caller, audited, pins_target, settings_target},
     operator::{self, OperationFilter, RegionFilter, cluster_status, drains, local_operations, route_of},
     service::{
         deadline::responder,
@@ -148,6 +149,14 @@ impl Admin {
         id.ok_or_else(|| Status::unavailable("the change is made, but its id is not known: ask again"))
     }
 
+    /// Reads the time of a pin. This store checks the cluster version, because an older placement leader would ignore the pin.
+    fn pin_time(&self, time: Option<wire::PinTime>) -> Result<PinTime, Status> {
+        let time = PinTime::from_wire(time, "the request", "pin")
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        time.check(self.running()?.store.cluster_version()).map_err(Status::failed_precondition)?;
+        Ok(time)
+    }
+
     /// Asks placement to begin a change of a region.
     async fn change_region(
         &self,
@@ -160,6 +169,7 @@ impl Admin {
         let change = ChangeRequest {
             epoch: terms.epoch.map(Epoch::from),
             change_id: terms.change_id,
+            pin: self.pin_time(terms.pin)?,
             author: caller.name().to_owned(),
             deadline: (terms.deadline_millis > 0).then(|| Duration::from_millis(terms.deadline_millis)),
             ..ChangeRequest::new(RegionId(region_id), change)
@@ -274,6 +284,7 @@ impl admin_server::Admin for Admin {
                     limit: request.limit,
                     store_id: (request.store_id != 0).then_some(StoreId(request.store_id)),
                     has_only_own: request.has_only_own,
+                    has_only_pinned: request.has_only_pinned,
                 };
                 operator::page_of_regions(running, filter, first_page).await.map_err(status_of)?
             }
@@ -303,7 +314,8 @@ impl admin_server::Admin for Admin {
         let (request, caller) =
             audited(request, |ask| format!("region {} to store {}", ask.region_id, ask.to_store_id));
         let change = RegionChange::TransferLeader(StoreId(request.to_store_id));
-        self.change_region(&caller, request.region_id, change, None).await
+        let terms = admin::ChangeTerms { pin: request.pin, ..Default::default() };
+        self.change_region(&caller, request.region_id, change, Some(terms)).await
     }
 
     async fn add_peer(
@@ -356,7 +368,7 @@ impl admin_server::Admin for Admin {
         request: Request<admin::SplitRegionRequest>,
     ) -> Result<Response<admin::SplitRegionResponse>, Status> {
         let (request, caller) = audited(request, |ask| format!("region {}", ask.region_id));
-        let key_mode = self.running()?.key_mode;
+        let (key_mode, pin) = (self.running()?.key_mode, self.pin_time(request.pin)?);
         let at = match (request.split_keys, request.is_at_middle, request.part_count) {
             (keys, false, None) => {
                 SplitAt::Keys(keys.into_iter().map(|key| key_mode.stored_bound(key)).collect())
@@ -371,10 +383,14 @@ impl admin_server::Admin for Admin {
         let request = SplitRequest {
             at,
             epoch: request.epoch.map(Into::into),
-            change_id: request.change_id,
+            // The list of operations has only splits with an id.
+            change_id: match request.change_id {
+                0 => self.ask(AllocateIds { count: 1 }).await?,
+                id => id,
+            },
             ..SplitRequest::new(RegionId(request.region_id), Vec::new())
         };
-        let split = local_operations::split(Arc::clone(&self.state), caller.name(), request).await;
+        let split = local_operations::split(Arc::clone(&self.state), caller.name(), request, pin).await;
         let split = split.ok_or_else(|| Status::unavailable("the store is stopping"))?.map_err(status_of)?;
         let regions = split.regions.into_iter().map(|region| key_mode.named_region(region).into()).collect();
         Ok(Response::new(admin::SplitRegionResponse { change_id: split.change_id, regions }))
@@ -393,6 +409,21 @@ impl admin_server::Admin for Admin {
             request.terms,
         )
         .await
+    }
+
+    async fn pin_regions(
+        &self,
+        request: Request<wire::PinRegions>,
+    ) -> Result<Response<wire::PinRegionsResponse>, Status> {
+        let (request, caller) = audited(request, pins_target);
+        // An older placement leader would not answer.
+        PinTime::UntilReleased
+            .check(self.running()?.store.cluster_version())
+            .map_err(Status::failed_precondition)?;
+        let ask =
+            PinRegions::try_from(request).map_err(|error| Status::invalid_argument(error.to_string()))?;
+        self.ask(PinRegions { author: caller.name().to_owned(), ..ask }).await?;
+        Ok(Response::new(wire::PinRegionsResponse {}))
     }
 
     async fn compact_region(

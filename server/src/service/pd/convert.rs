@@ -184,6 +184,7 @@ mod tests {
             pending_peers: Vec::new(),
             size: RegionSize::default(),
             soundness: types::Soundness::default(),
+            pins: Vec::new(),
         };
         let routes = first_page((1..16_384).map(route).collect());
         assert!(routes.len() > 5_000, "{} regions", routes.len());

@@ -1,6 +1,6 @@
-//! The keyspace service. A cluster whose keys have keyspaces has one, `DEFAULT`.
+//! The keyspace service. It answers from the store's copy of the settings.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use proto::{
     keyspacepb::{
@@ -9,16 +9,17 @@ use proto::{
     },
     pdpb::{Error, ErrorType},
 };
+use tokio::time::timeout;
 use tonic::{Request, Response, Status};
-use types::KeyMode;
+use types::{ClusterSettings, KeyMode};
 
 use crate::{
     service::pd::{check_cluster, convert::header},
     state::State,
 };
 
-/// The name of the only keyspace.
-const DEFAULT_NAME: &str = "DEFAULT";
+/// The wait for an unknown name. A store hears of a new keyspace within a second, and clients wait for two.
+const NAME_WAIT: Duration = Duration::from_millis(1_500);
 
 pub(crate) struct Keyspace {
     state: Arc<State>,
@@ -27,6 +28,14 @@ pub(crate) struct Keyspace {
 impl Keyspace {
     pub(crate) fn new(state: Arc<State>) -> Keyspace {
         Keyspace { state }
+    }
+
+    async fn find(&self, name: &str) -> Option<types::Keyspace> {
+        let find = |settings: &ClusterSettings| {
+            settings.keyspaces_of(KeyMode::Keyspaces).find(|known| known.name == name)
+        };
+        let mut settings = self.state.access.settings.subscribe();
+        find(&*timeout(NAME_WAIT, settings.wait_for(|settings| find(settings).is_some())).await.ok()?.ok()?)
     }
 }
 
@@ -40,18 +49,17 @@ impl keyspace_server::Keyspace for Keyspace {
         let request = request.into_inner();
         check_cluster(running, request.header.as_ref())?;
         let mut header = header(running.ident.cluster_id);
-        let refusal = match running.key_mode {
-            KeyMode::Keyspaces if request.name == DEFAULT_NAME => None,
-            KeyMode::Keyspaces => {
-                Some(format!("keyspace {:?} does not exist: only {DEFAULT_NAME:?} does", request.name))
-            }
+        let found = match running.key_mode {
+            KeyMode::Keyspaces => self.find(&request.name).await.ok_or_else(|| {
+                format!("keyspace {:?} does not exist: see `sheaf keyspace list`", request.name)
+            }),
             KeyMode::Raw | KeyMode::Txn => {
-                Some("this cluster has no keyspaces (API V1): connect without one".to_owned())
+                Err("this cluster has no keyspaces (API V1): connect without one".to_owned())
             }
         };
-        let keyspace = match refusal {
-            None => Some(default_keyspace()),
-            Some(message) => {
+        let keyspace = match found {
+            Ok(keyspace) => Some(meta_of(keyspace)),
+            Err(message) => {
                 header.error = Some(Error { r#type: ErrorType::Unknown.into(), message });
                 None
             }
@@ -66,8 +74,11 @@ impl keyspace_server::Keyspace for Keyspace {
         let running = self.state.started()?;
         let request = request.into_inner();
         check_cluster(running, request.header.as_ref())?;
-        let all = (running.key_mode == KeyMode::Keyspaces).then(default_keyspace);
-        let keyspaces = all.into_iter().filter(|keyspace| keyspace.id >= request.start_id).collect();
+        let (settings, limit) =
+            (self.state.access.settings.borrow(), if request.limit == 0 { u32::MAX } else { request.limit });
+        let wanted =
+            settings.keyspaces_of(running.key_mode).filter(|keyspace| keyspace.id >= request.start_id);
+        let keyspaces = wanted.take(limit as usize).map(meta_of).collect();
         Ok(Response::new(GetAllKeyspacesResponse {
             header: Some(header(running.ident.cluster_id)),
             keyspaces,
@@ -75,11 +86,6 @@ impl keyspace_server::Keyspace for Keyspace {
     }
 }
 
-fn default_keyspace() -> KeyspaceMeta {
-    KeyspaceMeta {
-        id: 0,
-        name: DEFAULT_NAME.to_owned(),
-        state: KeyspaceState::Enabled.into(),
-        ..KeyspaceMeta::default()
-    }
+fn meta_of(types::Keyspace { id, name }: types::Keyspace) -> KeyspaceMeta {
+    KeyspaceMeta { id, name, state: KeyspaceState::Enabled.into(), ..KeyspaceMeta::default() }
 }

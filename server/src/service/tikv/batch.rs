@@ -32,7 +32,7 @@ use telemetry::names;
 use tokio::time::sleep;
 use tonic::{Status, Streaming};
 use transport::REQUEST_BYTES_MAX;
-use types::Token;
+use types::{Outcome, Token};
 
 use crate::{
     access::Caller,
@@ -40,20 +40,19 @@ use crate::{
     service::{
         limits::{ANSWERS_PER_BATCH_MAX, EMPTY_DELAY_MAX, NO_ROOM_RETRY_AFTER, REQUESTS_PER_TURN},
         tikv::{
-            calls::{
-                Read, Response, Write, answer_bytes, answered, no_room, outcome_bytes, wants_token, written,
-            },
+            calls::{Read, Response, Write, answer_bytes, answered, no_room, wants_token, written},
             gate::Gate,
             key_codec::decode_outcome,
             region_error::Refusal,
             sink::{Batch, Sink},
         },
     },
-    state::Phase,
+    state::{Phase, State},
 };
 
 /// One stream of a client: requests in, answers out. The connection polls it, so it needs no task of its own.
 pub(crate) struct BatchStream {
+    process: Arc<State>,
     store: Store,
     gate: Gate,
     caller: Arc<Caller>,
@@ -78,7 +77,7 @@ enum StreamState {
     Open,
     /// The client sends no further requests; some answers are still to come.
     HalfClosed,
-    /// The store stops, or the client has sent a message that cannot be read. The client gets the status after every answer.
+    /// The store stops, a commit has an unknown fate, or a message cannot be read. The client gets the status after every answer.
     Ending(Option<Status>),
 }
 
@@ -112,7 +111,7 @@ impl Work {
 
 impl BatchStream {
     pub(crate) fn new(
-        store: Store,
+        (process, store): (Arc<State>, Store),
         gate: Gate,
         caller: Arc<Caller>,
         requests: Streaming<Requests>,
@@ -129,6 +128,7 @@ impl BatchStream {
         metrics.streams.increment(1);
         let sink = Arc::new(Sink::new(memory));
         BatchStream {
+            process,
             store,
             gate,
             caller,
@@ -295,9 +295,13 @@ impl BatchStream {
         {
             Ok((context, request)) => {
                 let (sink, region_id) = (Arc::clone(&self.sink), context.region_id);
+                let failure_of = self.gate.failure_of(&request.command);
                 let arrived = work.arrived;
                 let answer = move |sink: Arc<Sink>, result: store::Result<_>, token: Option<Token>| {
-                    let bytes = result.as_ref().map_or(0, outcome_bytes);
+                    if let Some(status) = failure_of(&result) {
+                        return sink.fail(status);
+                    }
+                    let bytes = result.as_ref().map_or(0, Outcome::shown_bytes);
                     let result = result
                         .inspect(|_| W::METHOD.record(arrived))
                         .map(decode_outcome)
@@ -307,7 +311,13 @@ impl BatchStream {
                     });
                 };
                 let responder = Responder::for_client(sink, |sink| sink.is_closed(), answer);
-                work.proposals.push(Proposal { context, request, responder });
+                let proposal = Proposal { context, request, responder };
+                work.proposals.extend(super::rollback::pass(
+                    &self.process,
+                    &self.store,
+                    self.gate.client,
+                    proposal,
+                ));
             }
             Err(refusal) => self.sink.push(id, Some(wrap(W::Response::refused(refusal)))),
         }
@@ -358,6 +368,9 @@ impl BatchStream {
             let message =
                 BatchCommandsResponse { responses, request_ids, ..BatchCommandsResponse::default() };
             return Poll::Ready(Some(Ok(Answers::Each(message))));
+        }
+        if let Some(status) = self.sink.take_failure() {
+            self.state = StreamState::Ending(Some(status));
         }
         match &mut self.state {
             StreamState::Open => Poll::Pending,

@@ -223,8 +223,3 @@ pub(crate) fn answer_bytes(answer: &Answer) -> usize {
         Answer::Ttl(_) | Answer::Checksum { .. } => 0,
     }
 }
-
-/// Returns the bytes of an outcome that may be large. Only a step of a transaction has such an outcome, and it can be repeated.
-pub(crate) fn outcome_bytes(outcome: &Outcome) -> usize {
-    if let Outcome::Txn(outcome) = outcome { outcome.size_bytes() } else { 0 }
-}

@@ -3,12 +3,21 @@
 
 use client::core::txn;
 use proto::kvrpcpb as wire;
-use types::{KeyRange, memcomparable::encode_range, txn::TxnCommand};
+use types::{ClusterId, KeyRange, memcomparable::encode_range, txn::TxnCommand};
 
 use super::gate::Gate;
 use crate::{access::Caller, state::State};
 
 pub(super) const NAME: &str = "unsafe_destroy_range";
+
+const SHOWN_BYTES_MAX: usize = 128;
+
+/// Returns the range of a request, for the audit trail.
+pub(super) fn target(request: &wire::UnsafeDestroyRangeRequest) -> String {
+    let [start, end] = [&request.start_key, &request.end_key]
+        .map(|key| key[..key.len().min(SHOWN_BYTES_MAX)].escape_ascii());
+    format!("keys from \"{start}\" to \"{end}\"")
+}
 
 pub(super) async fn destroy(
     state: &State,
@@ -17,10 +26,19 @@ pub(super) async fn destroy(
     request: wire::UnsafeDestroyRangeRequest,
 ) -> Result<(), String> {
     gate.check_kind(true)?;
+    gate.check_cluster(ClusterId(request.context.map_or(0, |context| context.cluster_id)))?;
     let mut range = KeyRange { start_key: request.start_key, end_key: request.end_key };
+    // A field that a program has left out must not mean all keys.
+    if range == KeyRange::ALL {
+        return Err(
+            "UnsafeDestroyRange without a start key and an end key would delete everything: name a bound"
+                .to_owned(),
+        );
+    }
     caller.permit_write(NAME, false, Ok(TxnCommand::DeleteRange(range.clone()).into()))?;
     encode_range(&mut range);
     let range = range.intersection(&gate.key_mode.txn_range().unwrap_or_default());
     let client = state.client().await.map_err(|error| error.to_string())?;
+    tracing::warn!(caller = ?caller.name(), "a client destroys a range of keys: `sheaf events --audit` names it");
     txn::destroy(client, range).await.map_err(|error| error.to_string())
 }

@@ -9,8 +9,13 @@ use proto::{
     kvrpcpb,
 };
 use store::RequestContext;
-use types::{Answer, ClusterId, Command, KeyMode, Query, RegionId, ReplicaRead, Request, Token};
+use tonic::Status;
+use types::{
+    Answer, ClusterId, Command, KeyMode, Outcome, Query, RegionId, ReplicaRead, Request, Token,
+    txn::TxnCommand,
+};
 
+use crate::operator::refusals;
 use crate::service::tikv::{
     client_kind::ClientKind,
     key_codec::{PREFIX_BYTES, decode_answer, encode_command, encode_query},
@@ -66,6 +71,23 @@ impl Gate {
         move |token| token.filter(|_| is_wanted).map(|token| Token { cluster_id, ..token })
     }
 
+    /// Returns the function that tells whether the result of a write must fail its call.
+    ///
+    /// Stock clients take every region error for "not committed". Only a failed call tells them that the fate is unknown.
+    pub(crate) fn failure_of(
+        self,
+        command: &Command,
+    ) -> impl Fn(&store::Result<Outcome>) -> Option<Status> + use<> {
+        let may_fail = self.client != ClientKind::Sheaf && command.txn().is_some_and(TxnCommand::may_commit);
+        move |result| match result {
+            Err(error @ store::Error::Undetermined(_)) if may_fail => {
+                refusals::count_error(error, 1);
+                Some(Status::unavailable(format!("a transaction may be committed: {error}")))
+            }
+            Ok(_) | Err(_) => None,
+        }
+    }
+
     /// Converts the keys of an answer to the client's form.
     pub(crate) fn answer(self, answer: Answer) -> Answer {
         match self.key_mode {
@@ -82,6 +104,14 @@ impl Gate {
         }
     }
 
+    /// Refuses a request that is meant for another cluster. Zero names none.
+    pub(crate) fn check_cluster(self, meant: ClusterId) -> Result<(), String> {
+        match [ClusterId(0), self.cluster_id].contains(&meant) {
+            true => Ok(()),
+            false => Err(format!("the request is for cluster {meant}, this is cluster {}", self.cluster_id)),
+        }
+    }
+
     /// Checks the region that a client names, and its right to name it.
     pub(crate) fn context(
         self,
@@ -89,14 +119,7 @@ impl Gate {
     ) -> Result<convert::RequestContext, Refusal> {
         let context =
             convert::RequestContext::try_from(context).map_err(|error| Refusal::text(error.to_string()))?;
-        if context.cluster_id.is_some_and(|cluster_id| cluster_id != self.cluster_id) {
-            let text = format!(
-                "the request is for cluster {}, this is cluster {}",
-                context.cluster_id.unwrap_or_default(),
-                self.cluster_id
-            );
-            return Err(Refusal::text(text));
-        }
+        self.check_cluster(context.cluster_id.unwrap_or_default()).map_err(Refusal::text)?;
         let is_foreign = |token: Token| ![ClusterId(0), self.cluster_id].contains(&token.cluster_id);
         if context.is_stale_read || context.token.is_some_and(is_foreign) {
             let peer_id = context.peer.map_or(0, |peer| peer.id.0);

@@ -5,12 +5,9 @@
 
 use bytes::Bytes;
 use types::{
-    Answer, Command, KeyMode, Outcome, Query,
+    Answer, Command, KeyMode, Keyspace, Outcome, Query,
     memcomparable::{decode_in_place, encode_key, encode_range},
 };
-
-/// The kind of key that raw requests use.
-const RAW_PREFIX: u8 = b'r';
 
 /// The kind byte and the keyspace's number.
 pub(crate) const PREFIX_BYTES: usize = 4;
@@ -52,7 +49,7 @@ pub(crate) fn decode_outcome(mut outcome: Outcome) -> Outcome {
 }
 
 fn store_key(key: &mut Bytes, key_mode: KeyMode, is_txn: bool) -> Result<(), String> {
-    let kind = if is_txn { KeyMode::TXN_PREFIX } else { RAW_PREFIX };
+    let kind = if is_txn { KeyMode::TXN_PREFIX } else { Keyspace::RAW_PREFIX };
     if key_mode == KeyMode::Keyspaces && (key.len() < PREFIX_BYTES || key[0] != kind) {
         let kind = char::from(kind);
         return Err(format!(

@@ -7,17 +7,19 @@ mod destroy;
 pub(super) mod gate;
 pub(super) mod key_codec;
 pub(super) mod region_error;
+pub(super) mod rollback;
 pub(super) mod scan;
-pub(super) mod sink;
+mod sink;
 
 use std::{sync::Arc, time::Instant};
 
+use client::{TxnError, core::txn};
 use metrics::counter;
 use proto::{kvrpcpb as wire, tikvpb};
 use store::{Account, Proposal, ReadRequest, Responder};
 use telemetry::names;
 use tokio::sync::oneshot;
-use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
+use tonic::{Code, Request, Response, Status, Streaming, metadata::MetadataMap};
 use types::{Answer, Query, Token};
 
 use self::{
@@ -30,7 +32,7 @@ use self::{
     scan::follow,
 };
 use crate::{
-    access::{Caller, audited},
+    access::{Caller, Change, audited},
     listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests},
     operator::Method,
     service::{
@@ -85,10 +87,29 @@ impl Tikv {
             Ok(taken) => taken,
             Err(refusal) => return Ok(Response::new(W::Response::refused(refusal))),
         };
-        let region_id = context.region_id;
+        // These clients make only single calls.
+        let is_rust = matches!(gate.client, ClientKind::Rust | ClientKind::EarlyRust);
+        if let Some(command) = request.command.txn().filter(|command| is_rust && txn::needs_guard(command)) {
+            let client = self.state.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
+            match Box::pin(txn::guard(client, command)).await {
+                Ok(()) => {}
+                Err(TxnError::Request(error)) => return Err(Status::unavailable(error.to_string())),
+                Err(refusal) => {
+                    return Ok(Response::new(W::Response::refused(Refusal::text(refusal.to_string()))));
+                }
+            }
+        }
+        let (region_id, failure_of) = (context.region_id, gate.failure_of(&request.command));
         let (responder, receiver) = responder();
-        running.store.submit(vec![Proposal { context, request, responder }]);
+        let passed = rollback::pass(
+            &self.state,
+            &running.store,
+            gate.client,
+            Proposal { context, request, responder },
+        );
+        passed.into_iter().for_each(|proposal| running.store.submit(vec![proposal]));
         let (result, token) = receiver.await.map_err(|_| Status::unavailable("the store is stopping"))?;
+        failure_of(&result).map_or(Ok(()), Err)?;
         let result = result
             .inspect(|_| W::METHOD.record(arrived))
             .map(decode_outcome)
@@ -186,7 +207,8 @@ macro_rules! unary {
                 let (running, gate) = self.running(request.metadata())?;
                 let (memory, caller) = (memory_of(&request), Caller::of(&request));
                 let (requests, closing) = (request.into_inner(), Box::pin(self.state.reached(Phase::Closing)));
-                let stream = BatchStream::new(running.store.clone(), gate, caller, requests, &memory, closing);
+                let process = (Arc::clone(&self.state), running.store.clone());
+                let stream = BatchStream::new(process, gate, caller, requests, &memory, closing);
                 let mut response = Response::new(stream);
                 response.extensions_mut().insert(Admitted::counted());
                 Ok(response)
@@ -210,8 +232,10 @@ macro_rules! unary {
             ) -> Result<Response<wire::UnsafeDestroyRangeResponse>, Status> {
                 let (_, gate, _pending) = self.begin(&request)?;
                 counter!(names::SERVER_REQUESTS, "method" => destroy::NAME).increment(1);
-                let caller = Caller::of(&request);
-                let error = destroy::destroy(&self.state, gate, &caller, request.into_inner()).await.err();
+                let change = Change::of(&request);
+                let (request, caller) = audited(request, destroy::target);
+                let error = destroy::destroy(&self.state, gate, &caller, request).await.err();
+                change.end(if error.is_some() { Code::Aborted } else { Code::Ok });
                 Ok(Response::new(wire::UnsafeDestroyRangeResponse { region_error: None, error: error.unwrap_or_default() }))
             }
 

@@ -13,6 +13,7 @@ use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use proto::tikvpb::batch_commands_response::{Response, response::Cmd};
 use store::Account;
+use tonic::Status;
 
 use crate::{
     listener::{ConnectionMemory, HeldBytes, PendingRequests},
@@ -35,6 +36,8 @@ pub(crate) struct Sink {
 
 struct Queue {
     answers: VecDeque<Answer>,
+    /// One for each request that gets no answer.
+    failures: Vec<Status>,
     /// Bytes of the answers here, and of the overhead of those that are still to come.
     used_bytes: usize,
     /// The memory reserved for them, `held_bytes` in all: it grows and shrinks in steps.
@@ -58,7 +61,8 @@ impl Sink {
     /// Makes a sink that reserves the memory of its answers in the account of its connection.
     pub(crate) fn new(memory: &Arc<ConnectionMemory>) -> Sink {
         let held = memory.hold(Account::Answers);
-        let queue = Queue { answers: VecDeque::new(), used_bytes: 0, held, held_bytes: 0 };
+        let queue =
+            Queue { answers: VecDeque::new(), failures: Vec::new(), used_bytes: 0, held, held_bytes: 0 };
         Sink {
             queue: Mutex::new(queue),
             pending: memory.begin(0),
@@ -129,6 +133,20 @@ impl Sink {
         if was_empty {
             self.waker.wake();
         }
+    }
+
+    /// Leaves a request without an answer. The stream ends with this status, behind the other answers.
+    pub(crate) fn fail(&self, status: Status) {
+        self.queue.lock().failures.push(status);
+        self.waker.wake();
+    }
+
+    pub(crate) fn take_failure(&self) -> Option<Status> {
+        let mut queue = self.queue.lock();
+        let failures = Some(std::mem::take(&mut queue.failures)).filter(|all| !all.is_empty())?;
+        queue.give_back(failures.len() * ANSWER_OVERHEAD_BYTES);
+        self.pending.remove(failures.len());
+        failures.into_iter().next()
     }
 
     /// Returns whether there are answers to take.

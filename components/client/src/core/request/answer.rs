@@ -33,6 +33,8 @@ enum Consequence {
     Expired,
     /// An earlier attempt of a compare-and-swap changed nothing. Retry at once under a new number.
     Unchanged,
+    /// The call did not leave a full queue. Retry only if the request has done work that would be lost.
+    Overload,
     /// Nothing was applied, and a retry would not help.
     Final,
 }
@@ -53,7 +55,10 @@ impl Request {
         self.calling_count -= 1;
         part.is_sent |= !matches!(result, Err(CallError::NotSent(_)));
         match result {
-            Ok(reply) => self.on_reply(cache, id, &target, reply),
+            Ok(reply) => {
+                (self.started, part.call) = (now, None);
+                self.on_reply(cache, id, &target, reply);
+            }
             Err(error) => {
                 let mut consequence = judge(cache, &target, &error);
                 if let (Consequence::Expired | Consequence::Unchanged, Some(stamp)) =
@@ -140,9 +145,12 @@ impl Request {
                 part.stamp = None;
                 part.budget.immediately(policy, started, now)
             }
-            Consequence::Final => Next::Stop,
+            Consequence::Overload if part.is_unknown || self.applied_count > 0 => {
+                part.budget.after_delay(policy, started, now, Duration::ZERO)
+            }
+            Consequence::Overload | Consequence::Final => Next::Stop,
         };
-        self.try_again(id, next, cause, actions);
+        self.try_again(now, id, next, cause, actions);
     }
 }
 
@@ -159,6 +167,7 @@ fn judge(cache: &mut RegionCache, target: &Target, error: &CallError) -> Consequ
     match error {
         CallError::Region(error) => judge_region_error(cache, target, error),
         CallError::Refused(_) => Consequence::Final,
+        CallError::NotSent(reason) if reason == CallError::OVERLOAD => Consequence::Overload,
         CallError::NotSent(_) => {
             cache.doubt(id, generation);
             Consequence::Later(Duration::ZERO)

@@ -5,10 +5,12 @@
 //!
 //! | action | event |
 //! | --- | --- |
-//! | `Send` | `Answer`, at the latest after the time that the policy's `call_timeout` allows |
+//! | `Send` | `Answer`, within the call's [terms](Request::terms) |
 //! | `LookUp` | `LookedUp`, after placement's answer is in the cache |
 //! | `BeginSession` | `LookedUp`, after new ids are in the cache's sessions |
 //! | `Wait` | `Wake` |
+//!
+//! No action may outlast [`Request::deadline`].
 //!
 //! A request is cut into parts, one for each region that it touches. The parts run concurrently, and each retries on its
 //! own; only the pages of a scan follow one another. If a part's region has been split, the part is cut again.
@@ -22,17 +24,17 @@
 
 use std::collections::VecDeque;
 
-use types::{Answer, Instant, PeerId, PeerIdentity, Region, Scan, SessionStamp};
+use types::{Answer, Instant, PeerId, PeerIdentity, Region, RegionId, Scan, SessionStamp};
 
 use super::{
-    Call, CallError, Position, RegionCache, RegionError, Reply, RetryPolicy, Route, Work,
+    Call, CallError, CallTerms, Position, RegionCache, RegionError, Reply, RetryPolicy, Route, Work,
     gather::Gather,
     retry::{Budget, Next},
     work,
 };
 use crate::{
     Cause, Error, Result,
-    limits::{CALLS_IN_FLIGHT_MAX, PAIRS_MAX},
+    limits::{CALLS_IN_FLIGHT_MAX, CHECKSUM_TIMEOUT_FACTOR, PAIRS_MAX},
 };
 
 mod answer;
@@ -85,6 +87,7 @@ pub enum Action {
 #[derive(Debug)]
 pub struct Request {
     policy: RetryPolicy,
+    /// The start, or the last success of a call.
     started: Instant,
     is_write: bool,
     has_session: bool,
@@ -107,6 +110,8 @@ struct Part {
     /// The number of a write in a session, from the first attempt on.
     stamp: Option<SessionStamp>,
     budget: Budget,
+    /// The id of the call that has no reply yet, and all that decides its content.
+    call: Option<(u64, Content)>,
     /// The most pairs that a read asks for in one call. A store refuses an answer that is too large, and does not cut
     /// it short.
     pairs_max: u32,
@@ -124,6 +129,9 @@ struct Part {
     /// True if an attempt was applied.
     is_applied: bool,
 }
+
+/// The region of a call with its version, the number of its write, and its most pairs.
+type Content = (RegionId, u64, Option<SessionStamp>, u32);
 
 /// The state of a part.
 #[derive(Debug)]
@@ -152,8 +160,12 @@ struct Target {
 impl Request {
     /// Returns a request, which begins with [`Event::Start`].
     #[must_use]
-    pub fn new(mut work: Work, policy: RetryPolicy) -> Request {
+    pub fn new(mut work: Work, mut policy: RetryPolicy) -> Request {
         work.sort();
+        if matches!(work, Work::Checksum { .. }) {
+            policy.call_timeout = policy.call_timeout.saturating_mul(CHECKSUM_TIMEOUT_FACTOR);
+            policy.operation_timeout = policy.operation_timeout.max(policy.call_timeout);
+        }
         // A step of a transaction finds its own earlier attempt.
         let is_txn = matches!(work, Work::Txn(_));
         let mut request = Request {
@@ -206,6 +218,21 @@ impl Request {
         self.parts.iter().any(|part| part.stamp.is_some())
     }
 
+    /// Returns the time at which the request ends, unless one of its calls succeeds before.
+    #[must_use]
+    pub fn deadline(&self) -> Instant {
+        self.started + self.policy.request_time()
+    }
+
+    /// Returns the terms of the call in an [`Action::Send`].
+    #[must_use]
+    pub fn terms(&self, part: PartId, call: &Call) -> CallTerms {
+        // A write without a number would happen again after the answer to its first attempt.
+        let happens_once = !self.is_write || self.has_session || matches!(call.work, Work::Txn(_));
+        let id = self.parts[part.0].call.filter(|_| happens_once).map(|(id, _)| id);
+        CallTerms::new(id, &call.work, self.policy.call_timeout, self.deadline())
+    }
+
     /// Returns whether the request has returned `Finish`.
     #[must_use]
     pub fn is_finished(&self) -> bool {
@@ -241,21 +268,25 @@ impl Request {
     ) {
         assert!(matches!(self.parts[id.0].stage, PartStage::LookingUp), "the part has asked placement");
         match result {
+            Ok(()) if now >= self.deadline() => {
+                self.fail(id, Cause::Placement("the answer came too late".to_owned()))
+            }
             Ok(()) => self.route_later(id),
             Err(reason) => {
                 let part = &mut self.parts[id.0];
                 part.extend_budget(&self.policy);
                 let next =
                     part.budget.after_delay(&self.policy, self.started, now, std::time::Duration::ZERO);
-                self.try_again(id, next, Cause::Placement(reason), actions);
+                self.try_again(now, id, next, Cause::Placement(reason), actions);
             }
         }
     }
 
     /// Retries a part, or ends the request if the part's budget is spent.
-    fn try_again(&mut self, id: PartId, next: Next, cause: Cause, actions: &mut Vec<Action>) {
+    fn try_again(&mut self, now: Instant, id: PartId, next: Next, cause: Cause, actions: &mut Vec<Action>) {
         match next {
             _ if self.failure.is_some() => self.end_part(id),
+            Next::Now if now >= self.deadline() => self.fail(id, cause),
             Next::Now => self.route_later(id),
             Next::At(until) => {
                 self.parts[id.0].stage = PartStage::Waiting;
@@ -317,10 +348,14 @@ impl Request {
         if let Some(stamp) = &mut part.stamp {
             stamp.is_part |= rest.is_some() && part.is_unknown;
         }
+        let content = (route.region.id, route.region.epoch.version, part.stamp, part.pairs_max);
         let work = part.work.page(&route.region.range, part.pairs_max);
         let page = if let Work::Scan(scan) = &work { Some(scan.clone()) } else { None };
         part.stage = PartStage::Calling(Target { route: route.clone(), peer, page });
         let call = Call { region: route.region.clone(), peer, work, stamp: part.stamp };
+        if part.call.is_none_or(|(_, earlier)| earlier != content) {
+            part.call = Some((cache.next_call_id(), content));
+        }
         actions.push(Action::Send { part: id, call });
         self.calling_count += 1;
         if let Some(rest) = rest {
@@ -367,6 +402,7 @@ impl Part {
         Part {
             work,
             stage: PartStage::ToRoute,
+            call: None,
             stamp: None,
             budget: Budget::default(),
             pairs_max: PAIRS_MAX,
@@ -411,6 +447,7 @@ impl Part {
     fn note_refusal(&mut self, target: &Target, error: &CallError) {
         let asked = target.peer.id;
         match error {
+            CallError::NotSent(reason) if reason == CallError::OVERLOAD => {}
             CallError::NotSent(_) | CallError::Unanswered(_) => self.refuse(asked, &target.route.region),
             CallError::Region(RegionError::NotLeader { leader }) => {
                 self.refuse(asked, &target.route.region);

@@ -7,6 +7,7 @@
 //! get K | put K V | scan A B LIMIT [reverse] | …    starts a request
 //! answer PART REPLY | answer PART error ERROR       the result of a call
 //! looked-up PART [error] | wake PART                the end of a wait
+//! pass SECONDS                                      lets time pass
 //! again                                             runs the request again
 //! cache                                             prints the cache
 //! ```
@@ -80,6 +81,7 @@ impl World {
                 self.request.as_mut().unwrap().run_again();
                 self.step(Event::Start);
             }
+            ["pass", seconds] => self.now += Duration::from_secs(seconds.parse().unwrap()),
             ["cache"] => self.print_cache(),
             ["answer", part, reply @ ..] => {
                 let result = if reply[0] == "error" { Err(error(&reply[1..])) } else { Ok(reply_of(reply)) };
@@ -315,6 +317,7 @@ fn reply_text(reply: &Reply) -> String {
 fn error(words: &[&str]) -> CallError {
     let region_error = match words {
         ["not-sent"] => return CallError::NotSent("connection refused".into()),
+        ["overload"] => return CallError::NotSent(CallError::OVERLOAD.into()),
         ["unanswered"] => return CallError::Unanswered("the stream broke".into()),
         ["refused"] => return CallError::Refused("the key is empty".into()),
         ["not-leader"] => RegionError::NotLeader { leader: None },

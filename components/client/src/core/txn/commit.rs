@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     Cause, Error,
+    core::CallError,
     limits::{ASYNC_KEY_BYTES_MAX, ASYNC_KEYS_MAX},
 };
 
@@ -25,6 +26,8 @@ enum Prewritten {
     /// It is committed, and still has its locks.
     Async(Timestamp),
     Committed(Timestamp),
+    /// A full queue has refused it, and nothing of it has left the client.
+    NotSent(Error),
 }
 
 impl<C: Cluster> Transaction<C> {
@@ -47,6 +50,8 @@ impl<C: Cluster> Transaction<C> {
         let result = match self.prewrite(&ask).await {
             Ok(Prewritten::Committed(commit_ts)) => return Ok(commit_ts),
             Ok(Prewritten::Async(commit_ts)) => Ok(commit_ts),
+            Ok(Prewritten::NotSent(error)) if ask.for_update_ts.is_zero() => return Err(error.into()),
+            Ok(Prewritten::NotSent(error)) => Err(error.into()),
             Ok(Prewritten::Locked) => {
                 let committed = self.commit_primary(&ask.primary).await;
                 keys.retain(|key| committed.is_err() || *key != ask.primary);
@@ -77,7 +82,7 @@ impl<C: Cluster> Transaction<C> {
             && self.mutations.keys().map(Bytes::len).sum::<usize>() <= ASYNC_KEY_BYTES_MAX;
         let is_async = mode >= CommitMode::Async && is_small;
         // With a new timestamp, this commit comes after every one that was acknowledged before it.
-        let latest_ts = if mode == CommitMode::TwoPhase {
+        let latest_ts = if mode == CommitMode::TwoPhase || self.is_one_call {
             self.start_ts.max(for_update_ts)
         } else {
             self.cluster.timestamp().await?
@@ -91,9 +96,9 @@ impl<C: Cluster> Transaction<C> {
             txn_size: self.mutations.len() as u64,
             for_update_ts,
             min_commit_ts: latest_ts.next(),
-            max_commit_ts: Timestamp::at(WallTime(
-                latest_ts.time().0.saturating_add(millis(self.options.commit_window)),
-            )),
+            max_commit_ts: Timestamp::at(WallTime(latest_ts.time().0.saturating_add(millis(
+                self.options.commit_window.saturating_add(self.cluster.queue_time_max()),
+            )))),
             is_async,
             is_one_phase: mode == CommitMode::OnePhase,
         }))
@@ -101,10 +106,16 @@ impl<C: Cluster> Transaction<C> {
 
     async fn prewrite(&mut self, ask: &Prewrite) -> TxnResult<Prewritten> {
         let mut backoff = Backoff::new(&self.cluster, self.options.timeout);
+        let mut is_first = true;
         loop {
             let (mut locks, mut least_timestamps) = (Vec::<Lock>::new(), Vec::new());
             let attempt = Prewrite { ttl_ms: self.ttl_ms(), ..ask.clone() };
-            for outcome in write(&self.cluster, TxnCommand::Prewrite(attempt)).await? {
+            let outcomes = match write(&self.cluster, TxnCommand::Prewrite(attempt)).await {
+                Err(error) if is_first && is_excess(&error) => return Ok(Prewritten::NotSent(error)),
+                result => result?,
+            };
+            is_first = false;
+            for outcome in outcomes {
                 if let TxnOutcome::Prewritten { min_commit_ts, commit_ts } = outcome {
                     if !commit_ts.is_zero() {
                         return Ok(Prewritten::Committed(commit_ts));
@@ -183,9 +194,74 @@ impl<C: Cluster> Transaction<C> {
     }
 }
 
+fn is_excess(error: &Error) -> bool {
+    matches!(error, Error::TimedOutBeforeSending(Cause::NotSent(reason)) if reason == CallError::OVERLOAD)
+}
+
 fn undetermined(error: TxnError) -> TxnError {
     TxnError::Request(Error::Undetermined(match error {
         TxnError::Request(error) => error.cause().clone(),
         TxnError::Conflict(error) | TxnError::Refused(error) => Cause::Refused(error.to_string()),
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use futures::FutureExt;
+    use types::{Instant, txn::Heartbeat};
+
+    use super::*;
+    use crate::core::{
+        Reply, Work,
+        txn::{TxnOptions, TxnWork},
+    };
+
+    /// A cluster behind a full queue. It takes no other request than a prewrite that outlives the wait.
+    struct Overloaded;
+
+    impl Cluster for Overloaded {
+        type Heart = ();
+
+        async fn carry_out(&self, work: Work) -> crate::Result<Reply> {
+            let Work::Txn(TxnWork::Write(command)) = work else { panic!("{work:?}") };
+            let TxnCommand::Prewrite(ask) = *command else { panic!("{command:?}") };
+            assert!(ask.ttl_ms > 10_000 && ask.max_commit_ts.time().0 > 10_000, "{ask:?}");
+            Err(Error::TimedOutBeforeSending(Cause::NotSent(CallError::OVERLOAD.to_owned())))
+        }
+
+        async fn timestamp(&self) -> crate::Result<Timestamp> {
+            Ok(Timestamp(1))
+        }
+
+        fn has_keyspaces(&self) -> bool {
+            false
+        }
+
+        fn queue_time_max(&self) -> Duration {
+            Duration::from_secs(10)
+        }
+
+        fn now(&self) -> Instant {
+            Instant::ZERO
+        }
+
+        async fn sleep(&self, _: Duration) {}
+
+        fn detach(&self, command: TxnCommand) {
+            panic!("{command:?}")
+        }
+
+        fn start_heart(&self, _: Heartbeat) {}
+    }
+
+    #[test]
+    fn an_excess_transaction_fails_as_not_sent_and_costs_no_further_call() {
+        let mut txn = Transaction::begin(Overloaded, TxnOptions::default()).now_or_never().unwrap().unwrap();
+        txn.put("k", "v");
+        assert!(
+            matches!(txn.commit().now_or_never(), Some(Err(TxnError::Request(error))) if is_excess(&error))
+        );
+    }
 }

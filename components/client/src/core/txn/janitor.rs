@@ -1,8 +1,18 @@
 //! The janitor of a store with transactions. It ends the locks of dead clients in the regions that the store leads. On the store
 //! that leads placement it also advances the safe points. It does both as a client would.
 
-use std::{error::Error, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    error::Error,
+    pin::pin,
+    time::Duration,
+};
 
+use futures::{
+    StreamExt,
+    future::{Either, select},
+    stream::FuturesUnordered,
+};
 use types::{
     ClusterSettings, KeyRange, WallTime,
     txn::{Lock, SafePoints, Timestamp},
@@ -13,9 +23,15 @@ use super::{Cluster, Patience, end_expired, sweep};
 /// The pause between two looks at the locks, and at the safe points.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time for which an expired lock is left to the clients that meet it, in milliseconds. It also covers a store's clock that
-/// is ahead of placement's.
+/// The time for which an expired lock is left to the clients that meet it, in milliseconds.
 const GRACE_MS: u64 = 3_000;
+
+/// The number of transactions whose ends begin together, and the time after which the next ones begin beside them.
+const GROUP_COUNT: usize = 64;
+const GROUP_PATIENCE: Duration = Duration::from_millis(100);
+
+/// The most transactions whose ends are under way. Beyond it they are left for the next look.
+const UNDER_WAY_MAX: usize = 1_024;
 
 /// The reason why work is left for the next round.
 pub type Failure = Box<dyn Error + Send + Sync>;
@@ -29,6 +45,11 @@ pub trait OwnStore {
     fn sleep(&self, time: Duration) -> impl Future<Output = ()>;
 
     fn wall(&self) -> WallTime;
+
+    /// Returns whether placement's timestamps are known to be ahead of that time.
+    fn are_timestamps_ahead(&self) -> bool {
+        false
+    }
 
     fn has_transactions(&self) -> bool;
 
@@ -48,17 +69,28 @@ pub trait OwnStore {
         gc: Timestamp,
     ) -> impl Future<Output = Result<SafePoints, Failure>>;
 
+    /// Takes the oldest transaction that a look has found a lock of, with its age.
+    fn on_oldest_lock(&self, _oldest: Option<(Timestamp, Duration)>) {}
+
     fn on_locks_ended(&self, _count: usize) {}
 
     fn on_failure(&self, _failure: &Failure) {}
 }
 
+/// The ends of transactions that are under way. One whose primary cannot be reached delays no other.
+struct Ends<F> {
+    /// Each returns the start timestamp of its transaction.
+    tasks: FuturesUnordered<F>,
+    transactions: BTreeSet<Timestamp>,
+}
+
 /// Works on a range of stored keys. It never returns.
 pub async fn run(store: &impl OwnStore, range: KeyRange) {
     let locks = async {
+        let mut ends = Ends { tasks: FuturesUnordered::new(), transactions: BTreeSet::new() };
         loop {
-            pause(store).await;
-            end_expired_locks(store, range.clone())
+            ends.work_beside(pause(store)).await;
+            look(store, range.clone(), &mut ends, |start_ts, locks| end(store, start_ts, locks))
                 .await
                 .unwrap_or_else(|failure| store.on_failure(&failure));
         }
@@ -69,7 +101,7 @@ pub async fn run(store: &impl OwnStore, range: KeyRange) {
             advance(store, range.clone()).await.unwrap_or_else(|failure| store.on_failure(&failure));
         }
     };
-    futures::future::select(Box::pin(locks), Box::pin(safe_points)).await;
+    select(Box::pin(locks), Box::pin(safe_points)).await;
 }
 
 /// Pauses, also for as long as the cluster's version has no transactions.
@@ -80,29 +112,76 @@ async fn pause(store: &impl OwnStore) {
     }
 }
 
-async fn end_expired_locks(store: &impl OwnStore, range: KeyRange) -> Result<(), Failure> {
-    let mut rest = Some(range);
+/// Begins the end of each lock that has expired.
+async fn look<F: Future<Output = Timestamp>>(
+    store: &impl OwnStore,
+    range: KeyRange,
+    ends: &mut Ends<F>,
+    end: impl Fn(Timestamp, Vec<Lock>) -> F,
+) -> Result<(), Failure> {
+    let (mut rest, mut oldest) = (Some(range), None);
     while let Some(range) = rest {
-        let mut locks;
+        let locks;
         (locks, rest) = store.find_locks(range).await?;
-        let now = store.wall();
-        // After an error of placement's clock, timestamps are ahead of the time.
-        locks.retain(|lock| {
-            lock.expiry().0.saturating_add(GRACE_MS) < now.0 || lock.start_ts.time().0 > now.0 + GRACE_MS
-        });
-        if !locks.is_empty() {
-            match end_expired(store.client().await?, locks).await {
-                Ok(count) => store.on_locks_ended(count),
-                Err(error) => store.on_failure(&error.into()),
+        let Some(first_ts) = locks.iter().map(|lock| lock.start_ts).min() else { continue };
+        // Locks live by timestamps, which may be far from every clock.
+        let now = ends
+            .work_beside(async { Ok::<_, Failure>(store.client().await?.timestamp().await?) })
+            .await?
+            .time();
+        oldest = oldest.max(Some((now.0.saturating_sub(first_ts.time().0), first_ts)));
+        let mut expired: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for lock in locks.into_iter().filter(|lock| lock.expiry().0.saturating_add(GRACE_MS) < now.0) {
+            expired.entry(lock.start_ts).or_default().push(lock);
+        }
+        expired.retain(|start_ts, _| !ends.transactions.contains(start_ts));
+        while !expired.is_empty() {
+            if ends.tasks.len() >= UNDER_WAY_MAX {
+                ends.tasks.clear();
+                ends.transactions.clear();
             }
+            for (start_ts, locks) in std::iter::from_fn(|| expired.pop_first()).take(GROUP_COUNT) {
+                ends.transactions.insert(start_ts);
+                ends.tasks.push(end(start_ts, locks));
+            }
+            select(pin!(ends.finish()), pin!(store.sleep(GROUP_PATIENCE))).await;
         }
     }
+    store.on_oldest_lock(oldest.map(|(age_ms, start_ts)| (start_ts, Duration::from_millis(age_ms))));
     Ok(())
+}
+
+async fn end(store: &impl OwnStore, start_ts: Timestamp, locks: Vec<Lock>) -> Timestamp {
+    let ended = async { Ok::<_, Failure>(end_expired(store.client().await?, locks).await?) };
+    ended.await.map_or_else(|failure| store.on_failure(&failure), |count| store.on_locks_ended(count));
+    start_ts
+}
+
+impl<F: Future<Output = Timestamp>> Ends<F> {
+    async fn finish(&mut self) {
+        while let Some(start_ts) = self.tasks.next().await {
+            self.transactions.remove(&start_ts);
+        }
+    }
+
+    /// Returns the result of other work, during which the ends go on.
+    async fn work_beside<T>(&mut self, other: impl Future<Output = T>) -> T {
+        match select(pin!(self.finish()), pin!(other)).await {
+            Either::Left(((), other)) => other.await,
+            Either::Right((result, _)) => result,
+        }
+    }
 }
 
 async fn advance(store: &impl OwnStore, range: KeyRange) -> Result<(), Failure> {
     let Some(settings) = store.settings_if_leading() else { return Ok(()) };
-    let points = match settings.due_safe_point(store.wall()) {
+    // Timestamps cost placement writes, so an idle cluster takes none while the clock will do.
+    let time = if store.are_timestamps_ahead() {
+        store.client().await?.timestamp().await?.time()
+    } else {
+        store.wall()
+    };
+    let points = match settings.due_safe_point_at(time, store.wall()) {
         Some(txn) => store.move_safe_points(txn, Timestamp::ZERO).await?,
         None => *settings.safe_points,
     };
@@ -172,7 +251,7 @@ mod tests {
             true
         }
         async fn find_locks(&self, _: KeyRange) -> Result<(Vec<Lock>, Option<KeyRange>), Failure> {
-            Ok((Vec::new(), None))
+            Ok(((1..=200).map(|ts| Lock { start_ts: Timestamp(ts), ..Lock::default() }).collect(), None))
         }
         fn settings_if_leading(&self) -> Option<ClusterSettings> {
             Some(ClusterSettings::default())
@@ -181,6 +260,16 @@ mod tests {
             let mut points = self.0.borrow_mut();
             (points.txn, points.gc) = (points.txn.max(txn), points.gc.max(gc));
             Ok(points.clone())
+        }
+    }
+
+    #[test]
+    fn transactions_whose_end_hangs_delay_no_other_and_begin_once() {
+        let mut ends = Ends { tasks: FuturesUnordered::new(), transactions: BTreeSet::new() };
+        let end = |_, _| std::future::pending();
+        for _ in 0..2 {
+            look(&CutOff::default(), KeyRange::ALL, &mut ends, end).now_or_never().unwrap().unwrap();
+            assert_eq!(ends.tasks.len(), 200);
         }
     }
 

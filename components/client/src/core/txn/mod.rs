@@ -6,11 +6,13 @@
 //! | `commit.rs` | commits them |
 //! | `resolve.rs` | ends the locks of other transactions |
 //! | `janitor.rs` | does that in each store, and advances the safe points |
+//! | `stock.rs` | keeps the crate `tikv-client` from ending half of a transaction |
 //! | `work.rs` | divides a step into regions |
 
 mod commit;
 pub mod janitor;
 mod resolve;
+mod stock;
 mod transaction;
 mod work;
 
@@ -22,7 +24,8 @@ use types::{
 };
 
 pub use self::{
-    resolve::{Patience, end_expired, sweep},
+    resolve::{Patience, end_expired, end_transaction, sweep},
+    stock::{guard, needs_guard},
     transaction::{CommitMode, Transaction, TxnOptions},
     work::TxnWork,
 };
@@ -44,6 +47,11 @@ pub trait Cluster {
     fn timestamp(&self) -> impl Future<Output = crate::Result<Timestamp>>;
 
     fn has_keyspaces(&self) -> bool;
+
+    /// Returns the time for which a new request may wait behind others; zero without a backlog. Locks must outlive that wait.
+    fn queue_time_max(&self) -> Duration {
+        Duration::ZERO
+    }
 
     fn now(&self) -> Instant;
 
@@ -82,10 +90,12 @@ const OTHER_KIND: TxnError = TxnError::Request(Error::Failed(Cause::Malformed("i
 
 /// Lengthens the life of a transaction by the time that passes. It never returns.
 pub async fn keep_alive(cluster: &impl Cluster, first: Heartbeat) {
-    let began = cluster.now();
+    let (began, mut reserve) = (cluster.now(), cluster.queue_time_max());
     loop {
-        cluster.sleep(HEARTBEAT_INTERVAL).await;
-        let ttl_ms = first.ttl_ms + millis(cluster.now().since(began));
+        // Under overload, locks live longer, so that the waiting transactions add no heartbeats.
+        cluster.sleep(HEARTBEAT_INTERVAL + reserve).await;
+        reserve = cluster.queue_time_max();
+        let ttl_ms = first.ttl_ms + millis(cluster.now().since(began) + reserve);
         // The first prewrite may still be under way, so a missing lock ends nothing.
         drop(write(cluster, TxnCommand::Heartbeat(Heartbeat { ttl_ms, ..first.clone() })).await);
     }

@@ -1,6 +1,9 @@
 //! The end of other transactions' locks. Readers, writers, janitors and backups all use this one procedure.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -8,13 +11,13 @@ use types::{
     KeyRange,
     memcomparable::next_key,
     txn::{
-        CheckSecondaries, CheckStatus, Fate, KeyError, Lock, LockKind, LockScan, Resolve, Status, Targets,
-        Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, Unlock,
+        CheckSecondaries, CheckStatus, Fate, KeyError, Lock, LockKind, LockScan, Resolve, Rollback, Status,
+        Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, Unlock,
     },
 };
 
 use super::{Backoff, Cluster, OTHER_KIND, TxnError, TxnResult, error_of, read, write, write_all, write_one};
-use crate::limits::{PAIRS_MAX, RESOLVED_TXNS_MAX};
+use crate::limits::{PAIRS_MAX, PRIMARY_HOPS_MAX, RESOLVED_TXNS_MAX};
 
 /// The treatment of transactions that are alive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,37 +60,71 @@ pub async fn end_expired(cluster: &impl Cluster, locks: Vec<Lock>) -> TxnResult<
 /// later timestamp.
 pub async fn sweep(
     cluster: &impl Cluster,
-    mut range: KeyRange,
+    range: KeyRange,
     ts: Timestamp,
     patience: Patience,
 ) -> TxnResult<()> {
-    loop {
-        let scan = LockScan { max_ts: ts, ranges: vec![range.clone()], limit: PAIRS_MAX };
-        let Some((region, answer)) = read(cluster, TxnQuery::Locks(scan)).await?.pop() else { return Ok(()) };
-        let TxnAnswer::Locks(mut locks) = answer else { return Err(OTHER_KIND) };
-        let last = locks.last().filter(|_| locks.len() == PAIRS_MAX as usize);
-        range.start_key = last.map_or(region.end_key, |last| next_key(&last.key));
-        if let Patience::Waits(time) = patience {
-            // Their commit timestamps come after their prewrites.
-            locks.retain(|lock| lock.kind != LockKind::Pessimistic && lock.min_commit_ts <= ts);
-            let mut backoff = Backoff::new(cluster, time);
-            while let [first, ..] = &resolve(cluster, locks.clone(), ts).await?.alive[..] {
-                if !backoff.pause(cluster, ts).await {
-                    return Err(KeyError::Locked(Box::new(first.clone())).into());
-                }
+    let (mut rest, mut result) = (Some(range), Ok(()));
+    while let Some(mut locks) = next_locks(cluster, &mut rest, ts).await? {
+        let Patience::Waits(time) = patience else {
+            result = end_now(cluster, locks).await.and(result);
+            continue;
+        };
+        // Their commit timestamps come after their prewrites.
+        locks.retain(|lock| lock.kind != LockKind::Pessimistic && lock.min_commit_ts <= ts);
+        let mut backoff = Backoff::new(cluster, time);
+        while let [first, ..] = &resolve(cluster, locks.clone(), ts).await?.alive[..] {
+            if !backoff.pause(cluster, ts).await {
+                return Err(KeyError::Locked(Box::new(first.clone())).into());
             }
-        } else if let Some(lock) =
-            resolve_at(cluster, locks, Times { reader_ts: Timestamp::ZERO, current_ts: Timestamp::MAX })
-                .await?
-                .alive
-                .pop()
-        {
-            return Err(KeyError::Locked(Box::new(lock)).into());
-        }
-        if range.start_key.is_empty() {
-            return Ok(());
         }
     }
+    result
+}
+
+/// Ends the locks of one transaction in a range, and returns their number. Unless the transaction is committed, it is rolled back.
+pub async fn end_transaction(
+    cluster: &impl Cluster,
+    range: KeyRange,
+    start_ts: Timestamp,
+) -> TxnResult<usize> {
+    let (mut rest, mut count) = (Some(range), 0);
+    while let Some(mut locks) = next_locks(cluster, &mut rest, start_ts).await? {
+        locks.retain(|lock| lock.start_ts == start_ts);
+        count += locks.len();
+        // The end of a pessimistic lock lets its transaction go on. This rolls a key back unless it is prewritten.
+        let pessimistic = locks.iter().filter(|lock| lock.kind == LockKind::Pessimistic);
+        for primary in pessimistic.map(|lock| lock.primary.clone()).collect::<BTreeSet<_>>() {
+            decide_by_locks(cluster, start_ts, vec![primary], Timestamp::ZERO).await?;
+        }
+        end_now(cluster, locks).await?;
+    }
+    Ok(count)
+}
+
+/// Ends locks, whatever their TTL.
+pub(super) async fn end_now(cluster: &impl Cluster, locks: Vec<Lock>) -> TxnResult<()> {
+    let alive = resolve_at(cluster, locks, Times { reader_ts: Timestamp::ZERO, current_ts: Timestamp::MAX })
+        .await?
+        .alive
+        .pop();
+    alive.map_or(Ok(()), |lock| Err(KeyError::Locked(Box::new(lock)).into()))
+}
+
+/// Takes the first locks of transactions up to `max_ts` out of a range; `None` at its end.
+async fn next_locks(
+    cluster: &impl Cluster,
+    rest: &mut Option<KeyRange>,
+    max_ts: Timestamp,
+) -> TxnResult<Option<Vec<Lock>>> {
+    let Some(range) = rest.take() else { return Ok(None) };
+    let scan = LockScan { max_ts, ranges: vec![range.clone()], limit: PAIRS_MAX };
+    let Some((region, answer)) = read(cluster, TxnQuery::Locks(scan)).await?.pop() else { return Ok(None) };
+    let TxnAnswer::Locks(locks) = answer else { return Err(OTHER_KIND) };
+    let last = locks.last().filter(|_| locks.len() == PAIRS_MAX as usize);
+    let start_key = last.map_or(region.end_key, |last| next_key(&last.key));
+    *rest = (!start_key.is_empty()).then_some(KeyRange { start_key, ..range });
+    Ok(Some(locks))
 }
 
 /// Ends the locks whose transactions have ended or expired, and asks the others to commit after `reader_ts`.
@@ -110,18 +147,22 @@ pub(super) async fn decide_by_locks(
     keys: Vec<Bytes>,
     mut commit_ts: Timestamp,
 ) -> TxnResult<Option<Fate>> {
-    let mut is_async = true;
-    for outcome in write(cluster, TxnCommand::CheckSecondaries(CheckSecondaries { keys, start_ts })).await? {
-        let TxnOutcome::Secondaries { locks, commit_ts: ended_ts } = outcome else {
-            return Err(error_of(outcome));
-        };
-        if locks.is_empty() {
-            return Ok(Some(Fate { start_ts, commit_ts: ended_ts }));
+    let (mut is_async, mut ended) = (true, None);
+    // Each lock in an answer has the primary, so the answers for all keys may take a thousand times their bytes.
+    for keys in keys.chunks(PAIRS_MAX as usize).map(<[Bytes]>::to_vec) {
+        for outcome in
+            write(cluster, TxnCommand::CheckSecondaries(CheckSecondaries { keys, start_ts })).await?
+        {
+            let TxnOutcome::Secondaries { locks, commit_ts: ended_ts } = outcome else {
+                return Err(error_of(outcome));
+            };
+            // A key that is committed may have been read, so it outweighs one that a faulty client has left out.
+            ended = ended.max(locks.is_empty().then_some(ended_ts));
+            is_async &= locks.iter().all(|lock| lock.is_async);
+            commit_ts = locks.iter().map(|lock| lock.min_commit_ts).fold(commit_ts, Timestamp::max);
         }
-        is_async &= locks.iter().all(|lock| lock.is_async);
-        commit_ts = locks.iter().map(|lock| lock.min_commit_ts).fold(commit_ts, Timestamp::max);
     }
-    Ok(is_async.then_some(Fate { start_ts, commit_ts }))
+    Ok(ended.or_else(|| is_async.then_some(commit_ts)).map(|commit_ts| Fate { start_ts, commit_ts }))
 }
 
 async fn resolve_at(cluster: &impl Cluster, locks: Vec<Lock>, times: Times) -> TxnResult<Resolved> {
@@ -155,17 +196,46 @@ async fn resolve_group(
 ) -> TxnResult<(State, Vec<Lock>)> {
     let state = find_state(cluster, &group[0], times).await?;
     if let State::Ended(fate) = state {
-        let targets = Targets::Keys(group.iter().map(|lock| lock.key.clone()).collect());
+        let keys = group.iter().map(|lock| lock.key.clone()).collect();
         // The transaction may have prewritten the key since, with another primary.
-        let command = if group[0].kind == LockKind::Pessimistic {
+        if group[0].kind == LockKind::Pessimistic {
             let for_update_ts = group.iter().map(|lock| lock.for_update_ts).max().unwrap_or_default();
-            TxnCommand::Unlock(Unlock { targets, start_ts: fate.start_ts, for_update_ts })
+            write_all(
+                cluster,
+                TxnCommand::Unlock(Unlock {
+                    targets: Targets::Keys(keys),
+                    start_ts: fate.start_ts,
+                    for_update_ts,
+                }),
+            )
+            .await?;
         } else {
-            TxnCommand::Resolve(Resolve { targets, fates: vec![fate] })
-        };
-        write_all(cluster, command).await?;
+            end_keys(cluster, keys, fate).await?;
+        }
     }
     Ok((state, group))
+}
+
+/// Gives keys the fate of their transaction. A faulty client may have committed it too early for one of them. That key is committed
+/// as early as it can be, so that no read of it changes.
+async fn end_keys(cluster: &impl Cluster, keys: Vec<Bytes>, fate: Fate) -> TxnResult<()> {
+    let mut parts = vec![(keys, fate)];
+    while let Some((mut keys, fate)) = parts.pop() {
+        let command =
+            TxnCommand::Resolve(Resolve { targets: Targets::Keys(keys.clone()), fates: vec![fate] });
+        match write_all(cluster, command).await {
+            Err(TxnError::Refused(KeyError::CommitTsExpired { .. })) if keys.len() > 1 => {
+                parts.extend([(keys.split_off(keys.len() / 2), fate), (keys, fate)])
+            }
+            Err(TxnError::Refused(KeyError::CommitTsExpired { min_commit_ts, .. }))
+                if fate.commit_ts < min_commit_ts =>
+            {
+                parts.push((keys, Fate { commit_ts: min_commit_ts, ..fate }))
+            }
+            ended => ended?,
+        }
+    }
+    Ok(())
 }
 
 async fn find_state(
@@ -173,7 +243,6 @@ async fn find_state(
     met: &Lock,
     Times { reader_ts, current_ts }: Times,
 ) -> TxnResult<State> {
-    let has_expired = |lock: &Lock| current_ts == Timestamp::MAX || lock.expiry() < current_ts.time();
     let (start_ts, is_pessimistic) = (met.start_ts, met.kind == LockKind::Pessimistic);
     let ended = |commit_ts| Ok(State::Ended(Fate { start_ts, commit_ts }));
     let mut ask = CheckStatus {
@@ -181,37 +250,50 @@ async fn find_state(
         start_ts,
         reader_ts,
         current_ts,
-        rolls_back_absent: has_expired(met),
+        rolls_back_absent: met.has_expired(current_ts),
         is_not_async: false,
         has_met_pessimistic: is_pessimistic,
         verifies_primary: true,
     };
+    let mut hop_count = 0;
     loop {
         let outcome = write_one(cluster, TxnCommand::CheckStatus(ask.clone())).await?;
-        let status = match outcome {
-            TxnOutcome::Status(status) => status,
-            // The primary's prewrite may still come.
-            TxnOutcome::Refused(errors) if matches!(errors[..], [KeyError::TxnNotFound { .. }]) => {
-                return Ok(State::Alive);
+        let TxnOutcome::Status(status) = outcome else {
+            match error_of(outcome) {
+                // The primary's prewrite may still come.
+                TxnError::Refused(KeyError::TxnNotFound { .. }) => return Ok(State::Alive),
+                // The transaction has chosen another primary since it took this lock.
+                TxnError::Refused(KeyError::PrimaryMismatch(_)) if is_pessimistic => {
+                    return ended(Timestamp::ZERO);
+                }
+                // A faulty client has named a secondary as the primary. Its primary decides for both.
+                TxnError::Refused(KeyError::PrimaryMismatch(lock)) if hop_count < PRIMARY_HOPS_MAX => {
+                    (ask.primary, hop_count) = (lock.primary, hop_count + 1)
+                }
+                TxnError::Refused(KeyError::PrimaryMismatch(_)) if !met.has_expired(current_ts) => {
+                    return Ok(State::Alive);
+                }
+                // The keys name one another, so none of them decides.
+                TxnError::Refused(KeyError::PrimaryMismatch(_)) => {
+                    write_all(
+                        cluster,
+                        TxnCommand::Rollback(Rollback { keys: vec![ask.primary.clone()], start_ts }),
+                    )
+                    .await?
+                }
+                error @ (TxnError::Refused(_) | TxnError::Conflict(_) | TxnError::Request(_)) => {
+                    return Err(error);
+                }
             }
-            // The transaction has chosen another primary since it took this lock.
-            TxnOutcome::Refused(errors)
-                if is_pessimistic && matches!(errors[..], [KeyError::PrimaryMismatch(_)]) =>
-            {
-                return ended(Timestamp::ZERO);
-            }
-            TxnOutcome::Refused(_)
-            | TxnOutcome::Done
-            | TxnOutcome::Prewritten { .. }
-            | TxnOutcome::Locking(_)
-            | TxnOutcome::Ttl(_)
-            | TxnOutcome::Secondaries { .. }
-            | TxnOutcome::Unfinished(_) => return Err(error_of(outcome)),
+            continue;
         };
         match status {
-            Status::Locked { lock, .. } if lock.is_async && !ask.is_not_async && has_expired(&lock) => {
+            Status::Locked { lock, .. }
+                if lock.is_async && !ask.is_not_async && lock.has_expired(current_ts) =>
+            {
                 match decide_by_locks(cluster, start_ts, lock.secondaries, lock.min_commit_ts).await? {
-                    Some(fate) => return Ok(State::Ended(fate)),
+                    // The primary takes the fate first, and the next answer shows whether a rival was faster.
+                    Some(fate) => end_keys(cluster, vec![lock.key], fate).await?,
                     None => ask.is_not_async = true,
                 }
             }

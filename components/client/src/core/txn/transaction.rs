@@ -52,6 +52,8 @@ pub struct Transaction<C: Cluster> {
     pub(super) options: TxnOptions,
     pub(super) start_ts: Timestamp,
     began: Instant,
+    /// True if the application has asked for the commit before the start timestamp was taken.
+    pub(crate) is_one_call: bool,
     /// The bytes before each key of the application.
     prefix: Bytes,
     /// By stored key.
@@ -97,6 +99,7 @@ impl<C: Cluster> Transaction<C> {
             options,
             start_ts,
             began,
+            is_one_call: false,
             prefix,
             mutations,
             locking: None,
@@ -185,7 +188,7 @@ impl<C: Cluster> Transaction<C> {
 
     /// Returns the life of new locks.
     pub(super) fn ttl_ms(&self) -> u64 {
-        millis(self.cluster.now().since(self.began) + LOCK_TTL)
+        millis(self.cluster.now().since(self.began) + LOCK_TTL + self.cluster.queue_time_max())
     }
 
     pub(super) fn start_heart(&mut self, primary: &Bytes) {

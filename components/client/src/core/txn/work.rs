@@ -12,7 +12,7 @@ use types::{
 use crate::{
     core::{
         Position, Work,
-        work::{batch_prefix, cut_keys, cut_range},
+        work::{batch_prefix, cut_keys, cut_off, cut_range},
     },
     limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX},
 };
@@ -82,8 +82,8 @@ impl TxnWork {
             }
             Divided::Mutations(mutations) => {
                 let sizes = mutations.iter().map(|it| (&it.key, it.key.len() + it.value.len()));
-                let later = Some(mutations.split_off(batch_prefix(sizes, region, locks_max)))
-                    .filter(|it| !it.is_empty())?;
+                let count = batch_prefix(sizes, region, locks_max);
+                let later = cut_off(mutations, count)?;
                 self.with(|divided| {
                     if let Divided::Mutations(mutations) = divided {
                         *mutations = later
@@ -145,6 +145,7 @@ impl TxnWork {
                 | TxnCommand::Resolve(_)
                 | TxnCommand::Heartbeat(_)
                 | TxnCommand::CheckStatus(_)
+                | TxnCommand::Archive(_)
                 | TxnCommand::Collect(_) => Divided::Nothing,
             },
         }

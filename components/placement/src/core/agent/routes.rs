@@ -215,6 +215,7 @@ fn over(local: &LocalRegion, route: Option<&RegionRoute>) -> RegionRoute {
         pending_peers: route.map(|route| route.pending_peers.clone()).unwrap_or_default(),
         size: route.map(|route| route.size).unwrap_or_default(),
         soundness: route.map(|route| route.soundness.clone()).unwrap_or_default(),
+        pins: route.map(|route| route.pins.clone()).unwrap_or_default(),
         region: Region::clone(&local.region),
     }
 }

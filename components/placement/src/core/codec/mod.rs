@@ -18,8 +18,8 @@ use super::{
     ask::{
         AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, Found,
         GetAllStores, GetRestores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints,
-        RegisterStore, Registered, ReportWait, RetireLostStore, ScanPage, Scattered, SetStoreState,
-        SplitRegions, Verification, VerifyRegion,
+        PinRegions, RegisterStore, Registered, ReportWait, RetireLostStore, ScanPage, Scattered,
+        SetStoreState, SplitRegions, Verification, VerifyRegion,
     },
     protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport, Traffic},
 };
@@ -36,6 +36,7 @@ proto::messages! {
     RegisterStore => wire::RegisterStore { record as store }
     Registered => wire::RegisterStoreResponse { store_id if is_set, settings, stores if have_ids }
     ScatterRequest => wire::ScatterRegions { region_ids, group }
+    PinRegions => wire::PinRegions { region_ids, kinds, time, author }
     Scattered => wire::ScatterRegionsResponse { begun, missing }
     SplitRegions => wire::SplitRegionResponse { change_id if is_set, regions }
     SetStoreState => wire::SetStoreState { store_id, state, author }
@@ -45,7 +46,7 @@ proto::messages! {
     ListOperations => wire::ListOperations { region_id }
     ChangeSettings => wire::ChangeSettings {
         is_balancing, replace_after as replace_after_millis, session_life as session_life_millis,
-        merge_after as merge_after_millis, leader_zones, grant, expected_revision, author,
+        merge_after as merge_after_millis, leader_zones, grant, new_keyspace, expected_revision, author,
         backup_max_age as backup_max_age_millis, last_backup, begun_restore, ended_restore, seen_restore_revision,
         version_life as version_life_millis, voter_count, balance_by, scrub_every as scrub_every_millis,
     }
@@ -159,6 +160,7 @@ placement_leader_calls! {
     ReportWait as ReportWait => ReportWaitResponse { is_deadlock },
     VerifyRegion as VerifyRegion,
     GetRestores as GetRestores,
+    PinRegions as PinRegions => PinRegionsResponse {},
 }
 
 fn report_from(mut report: wire::StoreReport) -> Result<StoreReport> {

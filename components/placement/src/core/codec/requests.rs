@@ -34,6 +34,7 @@ impl From<ChangeRequest> for wire::StartOperation {
             change_id: request.change_id,
             deadline_millis: request.deadline.into_wire(),
             author: request.author,
+            pin: request.pin.into_wire(),
         }
     }
 }
@@ -67,6 +68,7 @@ impl TryFrom<wire::StartOperation> for ChangeRequest {
             epoch: start.epoch.map(Epoch::from),
             change_id: start.change_id,
             author: start.author,
+            pin: Field::from_wire(start.pin, "StartOperation", "pin")?,
             deadline: Field::from_wire(start.deadline_millis, "StartOperation", "deadline_millis")?,
         })
     }
@@ -76,6 +78,7 @@ impl From<Rehearse> for wire::Rehearse {
     fn from(ask: Rehearse) -> wire::Rehearse {
         let change = match ask {
             Rehearse::ChangeRegion(request) => Change::StartOperation(request.into()),
+            Rehearse::PinRegions(ask) => Change::PinRegions(ask.into()),
             Rehearse::SetStoreState(ask) => Change::SetStoreState(ask.into()),
             Rehearse::ChangeSettings(ask) => Change::ChangeSettings(ask.into()),
         };
@@ -89,6 +92,7 @@ impl TryFrom<wire::Rehearse> for Rehearse {
     fn try_from(ask: wire::Rehearse) -> Result<Rehearse> {
         Ok(match convert::required(ask.change, "Rehearse", "change")? {
             Change::StartOperation(start) => Rehearse::ChangeRegion(start.try_into()?),
+            Change::PinRegions(ask) => Rehearse::PinRegions(ask.try_into()?),
             Change::SetStoreState(ask) => Rehearse::SetStoreState(ask.try_into()?),
             Change::ChangeSettings(ask) => Rehearse::ChangeSettings(ask.try_into()?),
         })

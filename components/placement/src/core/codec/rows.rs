@@ -38,6 +38,10 @@ impl Row {
             Row::Store(record) => {
                 (RowKey::Store(record.id), Some(encode(&wire::StoreRow::from(record.clone()))))
             }
+            Row::Pins(id, pins) => (
+                RowKey::Pins(*id),
+                (!pins.is_empty()).then(|| encode(&wire::PinsRow { pins: pins.clone().into_wire() })),
+            ),
             Row::Bound(bound_ms) => (RowKey::Bound, Some(encode_number(*bound_ms))),
             Row::Verified(id, row) => {
                 (RowKey::Verified(*id), convert::is_set(row).then(|| encode(&wire::VerifiedRow::from(*row))))
@@ -66,6 +70,7 @@ impl Row {
                 })?),
             ),
             RowKey::Store(_) => Row::Store(decode(value, store_from)?),
+            RowKey::Pins(id) => Row::Pins(id, decode(value, |row: wire::PinsRow| convert::all(row.pins))?),
             RowKey::Bound => Row::Bound(number()?),
             RowKey::Verified(id) => {
                 Row::Verified(id, decode(value, |row: wire::VerifiedRow| row.try_into())?)
@@ -128,7 +133,7 @@ impl From<OperationStatus> for wire::OperationRow {
             OperationKind::Scatter => wire::OperationKind::Scatter,
             OperationKind::Merge => wire::OperationKind::Merge,
         };
-        let Operation { id, region_id, goal, epoch, created, deadline, author, why, then_merges } =
+        let Operation { id, region_id, goal, epoch, created, deadline, author, why, then_merges, pin } =
             status.operation;
         let goal = wire::Goal::from(goal);
         wire::OperationRow {
@@ -146,6 +151,7 @@ impl From<OperationStatus> for wire::OperationRow {
             author,
             why,
             then_merges_region_id: then_merges.into_wire(),
+            pin: pin.into_wire(),
             reason: status.reason,
             epoch: Some(epoch.into()),
             ..Default::default()
@@ -188,6 +194,7 @@ impl TryFrom<wire::OperationRow> for OperationStatus {
         let operation = Operation {
             author: row.author,
             why: row.why,
+            pin: Field::from_wire(row.pin, "OperationRow", "pin")?,
             then_merges: Some(RegionId(row.then_merges_region_id)).filter(convert::is_set),
             id: convert::non_zero(row.id, "OperationRow", "id")?,
             region_id: RegionId(convert::non_zero(row.region_id, "OperationRow", "region_id")?),

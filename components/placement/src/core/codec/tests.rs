@@ -71,6 +71,7 @@ pub(super) fn settings() -> ClusterSettings {
         backup_max_age: Duration::from_secs(80),
         last_backup: Some(types::LastBackup { id: "a".to_owned(), taken_at: WallTime(5) }),
         restore_revision: 3,
+        keyspaces: vec![types::Keyspace { id: 7, name: "shop".to_owned() }],
         restore: Some(Box::new(types::OpenRestore {
             owner: 7,
             backup_id: "b".to_owned(),
@@ -101,6 +102,7 @@ pub(super) fn settings() -> ClusterSettings {
 
 pub(super) fn operation() -> Operation {
     Operation {
+        pin: None,
         author: "ada".to_owned(),
         why: "store 1 is being drained".to_owned(),
         then_merges: None,
@@ -144,6 +146,12 @@ fn route(id: u64) -> RegionRoute {
         down_peers: vec![PeerId(12)],
         pending_peers: vec![PeerId(13)],
         size: RegionSize { size_bytes: 14, key_count: 15 },
+        pins: vec![types::Pin {
+            kind: types::PinKind::Leader,
+            store_id: Some(StoreId(2)),
+            until: None,
+            author: "ada".to_owned(),
+        }],
         soundness: types::Soundness {
             verified: WallTime(16),
             is_disputed: true,
@@ -265,6 +273,7 @@ fn requests_come_back() {
             begun_restore: settings().restore,
             ended_restore: Some(Box::default()),
             seen_restore_revision: Some(0),
+            new_keyspace: Some(types::Keyspace { id: 7, name: "shop".to_owned() }),
             is_balancing: None,
             replace_after: Some(Duration::from_secs(60)),
             session_life: Some(Duration::from_secs(400)),

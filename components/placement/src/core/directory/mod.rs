@@ -83,6 +83,11 @@ impl Directory {
         self.rows.find_by_id(id).map(|row| &**row)
     }
 
+    /// Returns the descriptor of a region that waits to become its row.
+    pub(crate) fn find_pending(&self, id: RegionId) -> Option<&Region> {
+        self.pending.get(&id)
+    }
+
     /// Returns the rows that hold keys of `range`, ascending.
     pub(crate) fn scan<'a>(&'a self, range: &KeyRange) -> impl Iterator<Item = &'a Region> + use<'a> {
         self.rows.overlapping(range).map(|row| &**row)

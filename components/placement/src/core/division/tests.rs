@@ -21,6 +21,7 @@ fn region(id: u64, start_key: &Bytes, end_key: &Bytes, version: u64) -> Region {
 fn route(region: Region) -> RegionRoute {
     RegionRoute {
         soundness: types::Soundness::default(),
+        pins: Vec::new(),
         region,
         leader: None,
         stand_in: None,

@@ -84,6 +84,7 @@ impl Serving {
             }
             LeaderCall::RegisterStore(_)
             | LeaderCall::ChangeRegion(_)
+            | LeaderCall::PinRegions(_)
             | LeaderCall::SetStoreState(_)
             | LeaderCall::RetireLostStore(_)
             | LeaderCall::FinalizeUpgrade(_)
@@ -116,7 +117,7 @@ impl Serving {
     }
 
     pub(super) fn route(&self, region: &Region) -> RegionRoute {
-        self.soft.route(self.now, region, self.soundness_of(region))
+        self.soft.route(self.now, region, self.soundness_of(region), self.pins_of(region.id).to_vec())
     }
 
     fn store_status(&self, record: &StoreRecord) -> StoreStatus {

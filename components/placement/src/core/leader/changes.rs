@@ -20,8 +20,8 @@ impl Serving {
         txn: &mut Transaction,
     ) -> Result<Option<LeaderAnswer>> {
         let ChangeRequest { region_id, change, change_id, deadline, author, .. } = request;
-        let is_named = |id| id == *region_id || *change == RegionChange::Merge(id);
-        if txn.changes_stores() || txn.operations().any(|it| it.operation.region_ids().any(is_named)) {
+        let other_id = if let RegionChange::Merge(id) = change { id } else { region_id };
+        if txn.changes_stores() || txn.has_order_for(*region_id) || txn.has_order_for(*other_id) {
             return Ok(None);
         }
         if *change_id != 0 && self.operations.is_known(*change_id) {
@@ -35,7 +35,8 @@ impl Serving {
         if let (RegionChange::Merge(other_id), None) = (change, operation.goal.absorbs()) {
             then_merges = Some(if region.id == *other_id { *region_id } else { *other_id });
         }
-        txn.begin(self.now, Operation { author: author.clone(), then_merges, ..operation });
+        let pin = self.pin_time_of(request, &region, &operation.goal);
+        txn.begin(self.now, Operation { author: author.clone(), then_merges, pin, ..operation });
         Ok(Some(LeaderAnswer::ChangeRegion(operation_id)))
     }
 
@@ -70,6 +71,7 @@ impl Serving {
         self.check_free(region)?;
         let (region, goal) = self.goal_of(region, change)?;
         self.check_goal(region, &goal, true).map_err(|objection| refusal(region, objection))?;
+        self.check_pins(request, region, &goal)?;
         let count_max = operations_running_max(self.registry.members().count());
         if self.operations.running().len() + begun_count >= count_max {
             return Err(Error::Busy { reason: format!("{count_max} operations are running") });

@@ -1,7 +1,7 @@
 //! Merges at the placement leader. One operation holds both regions, and the leader of the left one carries it out. If
 //! an operator names regions on different stores, the operation first moves the smaller one.
 
-use types::{Feature, Goal, Objection, PeerRole, Region, RegionId, StoreId, WallTime};
+use types::{Feature, Goal, Objection, PeerRole, Region, RegionId, RegionSize, StoreId, StoreLoad, WallTime};
 
 use super::{changes::refusal, serving::Serving, transact::Transaction};
 use crate::core::{
@@ -98,8 +98,14 @@ impl Serving {
     }
 
     /// Returns the size of the largest region that the scheduler may make by a merge.
-    pub(super) fn merge_bytes_max(&self) -> u64 {
-        let limits = self.soft.stores.values().map(|store| store.load.region_split_bytes);
-        limits.filter(|it| *it > 0).map(|bytes| bytes / MERGE_SPLIT_PART).fold(MERGE_BYTES_MAX, u64::min)
+    pub(super) fn merged_size_max(&self) -> RegionSize {
+        let lowest = |limit_of: fn(&StoreLoad) -> u64| {
+            let limits = self.soft.stores.values().map(|store| limit_of(&store.load));
+            limits.filter(|it| *it > 0).min().unwrap_or(u64::MAX) / MERGE_SPLIT_PART
+        };
+        RegionSize {
+            size_bytes: lowest(|it| it.region_split_bytes).min(MERGE_BYTES_MAX),
+            key_count: lowest(|it| it.region_split_keys),
+        }
     }
 }

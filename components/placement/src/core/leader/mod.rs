@@ -17,7 +17,9 @@ mod changes;
 mod copies;
 mod load;
 mod merges;
+mod moves;
 mod operations;
+mod pins;
 mod reports;
 mod retire;
 mod safe_points;
@@ -316,6 +318,13 @@ impl PlacementLeader {
     pub(crate) fn check_invariants(&self) {
         let Phase::Serving(serving) = &self.phase else { return };
         assert_eq!(serving.directory.check_tiling(), Ok(()), "the directory has no gap");
+        for (id, pins) in &serving.pins {
+            let region = serving.directory.find_by_id(*id);
+            assert!(
+                region.is_some_and(|it| pins.iter().all(|pin| pin.fits(&it.peers))),
+                "pins fit their region"
+            );
+        }
         for operation in serving.operations.running() {
             assert!(operation.id < serving.ids.next_row, "operations have ids that were given out");
         }

@@ -10,7 +10,10 @@ use types::{ClusterSettings, Goal, PeerIdentity, PeerRole, Region, RegionId, Sto
 use super::{serving::Serving, soft::Soft, transact::Transaction};
 use crate::core::{
     api::{Error, OperationState, OperationStatus},
-    limits::{GOAL_REPEAT_INTERVAL, OPERATION_DEADLINE, OPERATION_STALLED_AFTER, TRANSFER_DEADLINE},
+    limits::{
+        COPY_BYTES_PER_SECOND_MIN, GOAL_REPEAT_INTERVAL, OPERATION_DEADLINE, OPERATION_STALLED_AFTER,
+        TRANSFER_DEADLINE,
+    },
     need::has_live_majority,
     operation::Operation,
     protocol::{RegionGoal, ReportAnswer},
@@ -30,6 +33,7 @@ impl Serving {
             return;
         }
         self.soft.loads.expire(self.now.monotonic);
+        self.soft.moves.expire(self.now.monotonic);
         let view = self.view();
         if self.retire_displaced(&view, txn) || self.end_trimming(txn) {
             // The commit makes the scheduler look again.
@@ -37,10 +41,17 @@ impl Serving {
         }
         let mut plan = plan(view, self.scatters());
         self.follow_load(&mut plan);
+        self.tell_overruled_leaders();
         self.stuck_stores.note(self.now, &plan);
         for Change { region_id, goal, why } in std::mem::take(&mut plan.goals) {
             let region = self.find_region(region_id).filter(|it| self.check_goal(it, &goal, false).is_ok());
             let Some(region) = region.cloned() else { continue };
+            // The scheduler has not seen the pins of this transaction.
+            if txn.pins.contains_key(&region_id)
+                || goal.absorbs().is_some_and(|(id, _)| txn.pins.contains_key(&id))
+            {
+                continue;
+            }
             let drafted = if txn.has_room() { self.draft(&region, goal, 0, None) } else { None };
             let Some(operation) = drafted else {
                 // The next transaction has room and ids.
@@ -50,6 +61,7 @@ impl Serving {
             txn.begin(self.now, Operation { why, ..operation });
         }
         self.answer_scatters(&plan, txn);
+        self.expire_pins(txn);
     }
 
     /// Lets operators add voters again, once no region has more than the lowered setting. Returns whether that is now.
@@ -122,6 +134,9 @@ impl Serving {
             if self.learners.of(*region_id) != learners {
                 txn.add(Row::Learners(*region_id, learners));
             }
+        }
+        if let Some((pin, time)) = self.pin_of(operation).filter(|_| state == OperationState::Done) {
+            self.draft_pin(*region_id, pin, time, txn);
         }
         let status = self.status_of(operation);
         txn.add(Row::Operation(*id, Some(OperationStatus { state, reason, eta: None, ..status })));
@@ -218,7 +233,10 @@ impl Serving {
         self.ids.is_short |= first_id.is_none();
         let first_id = first_id?;
         goal.name_peers(first_id + own_count);
-        let default_time = if goal.peers().is_empty() { TRANSFER_DEADLINE } else { OPERATION_DEADLINE };
+        let size_bytes = self.soft.size(region.id).map_or(0, |size| size.size_bytes);
+        let copy_time = Duration::from_secs(size_bytes / COPY_BYTES_PER_SECOND_MIN);
+        let default_time =
+            if goal.peers().is_empty() { TRANSFER_DEADLINE } else { OPERATION_DEADLINE.max(copy_time) };
         let time_ms = u64::try_from(time.unwrap_or(default_time).as_millis()).unwrap_or(u64::MAX);
         Some(Operation {
             id: if change_id == 0 { first_id } else { change_id },
@@ -229,6 +247,7 @@ impl Serving {
             author: String::new(),
             why: String::new(),
             then_merges: None,
+            pin: None,
             deadline: WallTime(self.now.wall.0.saturating_add(time_ms)),
         })
     }
@@ -281,7 +300,11 @@ fn how_ended(
     if operation.is_done(region, seen) {
         return Some((OperationState::Done, String::new()));
     }
-    let progress = (operation.progress_percent(Some(region), seen), region.epoch);
+    // A snapshot may wait behind others to the same store, so those count too.
+    let learners = region.peers.iter().filter(|peer| peer.role == PeerRole::Learner);
+    let copied_bytes =
+        learners.map(|peer| soft.load(peer.store_id).snapshot_bytes).fold(0, u64::wrapping_add);
+    let progress = (operation.progress_percent(Some(region), seen), region.epoch, copied_bytes);
     let stage = operation.stage(region, seen);
     let since = soft.note_progress(now, operation.id, progress);
     if is_joint(region) {

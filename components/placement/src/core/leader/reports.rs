@@ -101,7 +101,10 @@ impl Serving {
     /// Returns the descriptor that proves the removal of a peer: it is newer than the peer's own and does not name the peer.
     /// There is no proof against a peer that a running operation adds, because the row follows later.
     fn find_removal(&self, orphan: &OrphanPeer) -> Option<Region> {
-        let region = self.find_region(orphan.region_id)?;
+        // A descriptor may wait for lost keys, which a recovery cannot found again while this peer claims them.
+        let pending = self.directory.find_pending(orphan.region_id);
+        let region = pending.or_else(|| self.find_region(orphan.region_id))?;
+
         let mut wanted = self
             .operations
             .find_by_region(region.id)
@@ -174,6 +177,7 @@ impl Serving {
     /// Enqueues a change of the store's row, if the report differs from it.
     fn refresh_row(&mut self, record: &StoreRecord) {
         let Some(row) = self.registry.find(record.id) else { return };
+        self.soft.addresses.insert(record.id, record.address.clone());
         let is_same =
             |write: &_| matches!(write, LeaderCall::RegisterStore(ask) if ask.record.id == record.id);
         if row.refreshed(record) != *row

@@ -174,8 +174,16 @@ impl Serving {
         self.registry.records().filter(is_successor).any(|other| self.soft.stores.contains_key(&other.id))
     }
 
-    /// Returns whether a store may be alive, so that the store `to` cannot have its address yet.
+    /// Returns whether a store may be alive at its address, so that the store `to` cannot have that yet.
     pub(super) fn keeps_address(&self, id: StoreId, to: StoreId) -> bool {
+        // A later start at another address has left this one. Stores that swap addresses would otherwise wait for each other.
+        let has_left = |row: &StoreRecord| {
+            self.soft.stores.get(&id).is_some_and(|store| store.run.0 > row.incarnation)
+                && self.soft.addresses.get(&id).is_some_and(|address| *address != row.address)
+        };
+        if self.registry.find(id).is_some_and(has_left) {
+            return false;
+        }
         let is_returning = to != StoreId(0) && self.registry.find(id).is_some_and(|row| row.replaces == to);
         let time = if is_returning { ADDRESS_RETURNED_AFTER } else { STORE_LIVE_WITHIN };
         !self.soft.is_silent_for(self.now, id, time)

@@ -2,7 +2,7 @@
 
 use types::{
     ClusterSettings, Feature, WallTime,
-    txn::{SafePoints, ServicePoint},
+    txn::{SafePoints, ServicePoint, Timestamp},
 };
 
 use super::{serving::Serving, transact::Transaction};
@@ -25,7 +25,12 @@ impl Serving {
                 "safe points need cluster version 2: run `sheaf upgrade finalize`".to_owned(),
             ));
         }
-        let moved = moved(&self.settings.safe_points, ask, self.now.wall, self.timestamps.tso.bound())?;
+        let moved = moved(
+            &self.settings.safe_points,
+            ask,
+            self.now.wall,
+            Timestamp(self.timestamps.tso.last().version()),
+        )?;
         if moved != *self.settings.safe_points {
             txn.add(Row::Settings(ClusterSettings {
                 safe_points: Box::new(moved.clone()),
@@ -36,9 +41,9 @@ impl Serving {
     }
 }
 
-/// Returns the safe points after a change. No timestamp that placement has given out lies after `bound`.
-fn moved(old: &SafePoints, ask: &MoveSafePoints, now: WallTime, bound: WallTime) -> Result<SafePoints> {
-    if ask.txn.time() > now.max(bound) {
+/// Returns the safe points after a change. The next timestamps of placement lie above `last`, and not before `now`.
+fn moved(old: &SafePoints, ask: &MoveSafePoints, now: WallTime, last: Timestamp) -> Result<SafePoints> {
+    if ask.txn > last && ask.txn.time() > now {
         return Err(Error::Invalid(format!(
             "the safe point {} lies in the future: take it from a timestamp",
             ask.txn
@@ -58,8 +63,10 @@ fn moved(old: &SafePoints, ask: &MoveSafePoints, now: WallTime, bound: WallTime)
             "at most {SERVICES_MAX} services have a safe point, with names of at most {SERVICE_NAME_BYTES_MAX} bytes"
         )));
     }
-    new.txn = new.oldest_service(now).map_or(ask.txn, |(_, service)| ask.txn.min(service.ts)).max(old.txn);
+    let txn = ask.txn.min(last.max(Timestamp::at(now).previous()));
+    new.txn = new.oldest_service(now).map_or(txn, |(_, service)| txn.min(service.ts)).max(old.txn);
     new.gc = ask.gc.min(new.txn).max(old.gc);
+    assert!(new.gc <= new.txn || new.gc == old.gc, "T24: no version goes that can be read");
     Ok(new)
 }
 
@@ -67,12 +74,10 @@ fn moved(old: &SafePoints, ask: &MoveSafePoints, now: WallTime, bound: WallTime)
 mod tests {
     use std::time::Duration;
 
-    use types::txn::Timestamp;
-
     use super::*;
 
     fn step(points: &mut SafePoints, ask: MoveSafePoints, now: u64) -> (u64, u64) {
-        *points = moved(points, &ask, WallTime(now), WallTime(0)).unwrap();
+        *points = moved(points, &ask, WallTime(now), Timestamp::ZERO).unwrap();
         (points.txn.0, points.gc.0)
     }
 
@@ -103,8 +108,8 @@ mod tests {
     #[test]
     fn the_future_and_too_many_services_are_refused() {
         let mut points = SafePoints::default();
-        assert!(moved(&points, &to(Timestamp::at(WallTime(8)).0, 0), WallTime(7), WallTime(0)).is_err());
+        assert!(moved(&points, &to(Timestamp::at(WallTime(8)).0, 0), WallTime(7), Timestamp::ZERO).is_err());
         (0..SERVICES_MAX).for_each(|at| _ = step(&mut points, service(&at.to_string(), 1, 9), 1));
-        assert!(moved(&points, &service("one more", 1, 9), WallTime(1), WallTime(0)).is_err());
+        assert!(moved(&points, &service("one more", 1, 9), WallTime(1), Timestamp::ZERO).is_err());
     }
 }

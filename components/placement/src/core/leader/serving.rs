@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{ClusterSettings, Epoch, Instant, KeyRange, Region, RegionId, StoreId, Term};
+use types::{ClusterSettings, Epoch, Instant, KeyRange, Pin, Region, RegionId, StoreId, Term};
 
 use super::{
     Effect, Tag, awaited::Awaited, retire::StuckStores, scatter::Scatters, soft::Soft, transact::Transaction,
@@ -57,6 +57,7 @@ pub(super) struct Serving {
     pub(super) registry: Registry,
     pub(super) directory: Directory,
     pub(super) learners: Learners,
+    pub(super) pins: BTreeMap<RegionId, Vec<Pin>>,
     pub(super) verified: BTreeMap<RegionId, Verified>,
     pub(super) operations: Operations,
     pub(super) ids: LeaderIds,
@@ -118,12 +119,12 @@ impl Serving {
         pairs: Vec<(Bytes, Bytes)>,
         local_regions: &[Region],
     ) -> Result<Serving, LoadError> {
-        let (mut rows, mut regions, mut tso) = (Vec::new(), Vec::new(), Tso::new(0));
+        let (mut rows, mut regions, mut tso) = (Vec::new(), Vec::new(), Tso::new(0, now.monotonic));
         for (key, value) in &pairs {
             let row = Row::decode(key, value);
             let row = row.map_err(|reason| LoadError::BadRow { key: key.clone(), reason })?;
             if let Row::Bound(bound_ms) = row {
-                tso = Tso::new(bound_ms);
+                tso = Tso::new(bound_ms, now.monotonic);
             }
             if let Row::Region(_, Some(region)) = row { regions.push(region) } else { rows.push(row) }
         }
@@ -144,6 +145,7 @@ impl Serving {
             registry: Registry::default(),
             directory: Directory::new(regions)?,
             learners: Learners::default(),
+            pins: BTreeMap::new(),
             verified: BTreeMap::new(),
             operations: Operations::default(),
             ids: LeaderIds::default(),
@@ -176,6 +178,8 @@ impl Serving {
             Row::Address(address, holder) => self.registry.set_address(address, holder),
             Row::NextId(next_id) => self.ids.next_row = next_id,
             Row::Learners(region_id, store_ids) => self.learners.set(region_id, store_ids),
+            Row::Pins(region_id, pins) if pins.is_empty() => _ = self.pins.remove(&region_id),
+            Row::Pins(region_id, pins) => _ = self.pins.insert(region_id, pins),
             Row::Settings(settings) => self.settings = settings,
             Row::Operation(_, Some(status)) => self.operations.insert(status),
             Row::Operation(id, None) => self.operations.forget(id),

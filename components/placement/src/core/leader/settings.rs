@@ -69,6 +69,7 @@ pub(super) fn changed(
     new.grants.extend(ask.grant.clone());
     set(&mut new.last_backup, ask.last_backup.clone().map(Some));
     record_restore(&mut new, &ask)?;
+    ask.new_keyspace.map_or(Ok(()), |keyspace| new.add_keyspace(keyspace)).map_err(Error::Invalid)?;
     let changes = [
         ("balancing", set(&mut new.is_balancing, ask.is_balancing)),
         ("replace_after", set(&mut new.replace_after, ask.replace_after)),

@@ -5,11 +5,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use actor::Now;
 use types::{
-    Epoch, Incarnation, Instant, LeaderReport, PeerId, PeerIdentity, Region, RegionId, RegionRoute,
+    Epoch, Incarnation, Instant, LeaderReport, PeerId, PeerIdentity, Pin, Region, RegionId, RegionRoute,
     RegionSize, Soundness, StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
 };
 
-use super::{load::Loads, scrub::Scrubs};
+use super::{load::Loads, moves::RecentMoves, pins::Displaced, scrub::Scrubs};
 use crate::core::{
     api::{OperationState, OperationStatus, may_lead},
     limits::{LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
@@ -26,6 +26,8 @@ pub(super) struct Soft {
     pub(super) stores: BTreeMap<StoreId, StoreSoft>,
     /// Stores that registered in this leadership, with the time: their first report is on its way.
     pub(super) registered: BTreeMap<StoreId, Instant>,
+    /// The address from which each store has reported last. Its row follows once that address is free.
+    pub(super) addresses: BTreeMap<StoreId, String>,
     /// The last leader of each region. It is remembered while the region has none.
     leaders: BTreeMap<RegionId, LeaderSoft>,
     /// The time since which a region has no known leader, if that began in this leadership.
@@ -41,7 +43,10 @@ pub(super) struct Soft {
     steps: BTreeMap<u64, Step>,
     /// Changes of peers that ended before their goal. The regions' leaders may still be at work on them.
     stopped: BTreeMap<RegionId, (u64, Instant)>,
+    /// The regions that their pinned leader does not lead.
+    pub(super) displaced: BTreeMap<RegionId, Displaced>,
     pub(super) loads: Loads,
+    pub(super) moves: RecentMoves,
     pub(super) scrubs: Scrubs,
 }
 
@@ -62,8 +67,8 @@ pub(super) struct StoreSoft {
 /// The last step of a running operation.
 #[derive(Clone, Copy, Debug)]
 struct Step {
-    /// The operation's percentage and the region's epoch. A change of either is a step.
-    progress: (u32, Epoch),
+    /// The operation's percentage, the region's epoch, and the bytes that its learners' stores have received. A change of any is a step.
+    progress: (u32, Epoch, u64),
     at: Instant,
     /// True if the log mentions that no further step follows.
     is_logged: bool,
@@ -192,6 +197,7 @@ impl Soft {
         now: Now,
         region: &'a Region,
         merge_after: Duration,
+        pins: &'a [Pin],
     ) -> RegionSummary<'a> {
         let last = self.leaders.get(&region.id);
         let leader = last.filter(|leader| leader.leads(region));
@@ -199,10 +205,12 @@ impl Soft {
         let may_be_cold = !merge_after.is_zero() && is_old(self.led_since.max(self.usage_since));
         RegionSummary {
             region,
+            pins,
             leader: leader.map(|leader| leader.peer.store_id),
             is_cold: may_be_cold && self.used_at.get(&region.id).is_none_or(|at| is_old(*at)),
             troubled_peers: leader.map_or([&[], &[]], |leader| [&leader.down_peers, &leader.pending_peers]),
             size_bytes: last.map(|leader| leader.size.size_bytes),
+            key_count: last.map_or(0, |leader| leader.size.key_count),
         }
     }
 
@@ -225,7 +233,7 @@ impl Soft {
     }
 
     /// Notes the progress of an operation, and returns the time of its last step.
-    pub(super) fn note_progress(&mut self, now: Now, id: u64, progress: (u32, Epoch)) -> Instant {
+    pub(super) fn note_progress(&mut self, now: Now, id: u64, progress: (u32, Epoch, u64)) -> Instant {
         let new = Step { progress, at: now.monotonic, is_logged: false };
         let step = self.steps.entry(id).or_insert(new);
         if step.progress != progress {
@@ -265,7 +273,13 @@ impl Soft {
     }
 
     /// Returns the route to a region: its row and its leader.
-    pub(super) fn route(&self, now: Now, region: &Region, soundness: Soundness) -> RegionRoute {
+    pub(super) fn route(
+        &self,
+        now: Now,
+        region: &Region,
+        soundness: Soundness,
+        pins: Vec<Pin>,
+    ) -> RegionRoute {
         // A silent store leads nothing any more, whatever its last report says.
         let leader = self.leader_of(region).filter(|leader| self.is_live(now, leader.peer.store_id));
         RegionRoute {
@@ -276,6 +290,7 @@ impl Soft {
             pending_peers: leader.map(|leader| leader.pending_peers.clone()).unwrap_or_default(),
             size: self.size(region.id).unwrap_or_default(),
             soundness,
+            pins,
         }
     }
 

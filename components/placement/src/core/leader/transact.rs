@@ -2,10 +2,12 @@
 //! adds the rows that placement changes by itself: timestamps, ids, operations and the directory. Callers are answered
 //! after the commit.
 
+use std::collections::BTreeMap;
+
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{Feature, Region, RegionId, StoreRecord};
+use types::{Feature, Pin, Region, RegionId, StoreRecord};
 
 use super::{Effect, Tag, serving::Serving};
 use crate::core::{
@@ -35,6 +37,8 @@ pub(super) struct Transaction {
     /// The rows in `writes`, but for those of the directory.
     rows: Vec<Row>,
     replacements: Vec<Replacement>,
+    /// The pins in `rows`. One transaction may change those of a region several times.
+    pub(super) pins: BTreeMap<RegionId, Vec<Pin>>,
     /// Every id below is given out after the commit.
     next_id: u64,
     /// The part of the new ids that the placement leader keeps for itself.
@@ -94,10 +98,19 @@ impl Transaction {
         self.changes_stores() || self.begun().next().is_some()
     }
 
+    /// Returns whether a region's pins change, or an operation on it begins or ends.
+    pub(super) fn has_order_for(&self, id: RegionId) -> bool {
+        self.pins.contains_key(&id) || self.has_operation_on(id)
+    }
+
+    fn has_operation_on(&self, id: RegionId) -> bool {
+        self.operations().any(|it| it.operation.region_ids().any(|other| other == id))
+    }
+
     /// Returns whether a region's descriptor changes, or an operation on it begins or ends.
     pub(super) fn changes_region(&self, id: RegionId) -> bool {
         self.replacements.iter().flat_map(|it| &it.removed).any(|region| region.id == id)
-            || self.operations().any(|status| status.operation.region_ids().any(|other| other == id))
+            || self.has_operation_on(id)
     }
 
     pub(super) fn has_room(&self) -> bool {
@@ -177,7 +190,7 @@ impl Serving {
             let added = txn.replacements.iter().flat_map(|replacement| &replacement.added);
             changed.extend(added.map(|region| region.id));
         }
-        if changes_stores || has_ended {
+        if changes_stores || has_ended || !txn.pins.is_empty() {
             self.timers.schedule_soon(self.now);
         }
         if changes_stores {
@@ -204,6 +217,7 @@ impl Serving {
                 let Operation { id: operation, region_id, why, .. } = &status.operation;
                 let is_new = self.operations.find(*operation).is_none();
                 metrics::counter!(names::PLACEMENT_OPERATIONS, "kind" => kind).increment(u64::from(is_new));
+                self.tell_overruled_copies(&status.operation);
                 // The end of a transfer has an event, and follows at once.
                 if let Some(region) = self.find_region(*region_id).filter(|_| !why.is_empty())
                     && status.kind() != OperationKind::TransferLeader
@@ -242,6 +256,7 @@ impl Serving {
             Row::Address(..)
             | Row::Learners(..)
             | Row::NextId(_)
+            | Row::Pins(..)
             | Row::Operation(_, None)
             | Row::Region(..)
             | Row::Settings(_)
@@ -272,7 +287,7 @@ impl Serving {
 
     fn draft_bound(&mut self, txn: &mut Transaction) {
         let is_used = self.timestamps.is_used || !self.timestamps.waiting.is_empty();
-        if let Some(bound_ms) = self.timestamps.tso.wanted_bound(self.now.wall).filter(|_| is_used) {
+        if let Some(bound_ms) = self.timestamps.tso.wanted_bound(self.now).filter(|_| is_used) {
             txn.add(Row::Bound(bound_ms));
         }
     }
@@ -330,6 +345,7 @@ impl Serving {
             let inherited = self.learners.inherited(&replacement, |id| self.intended_learners(id));
             inherited.into_iter().for_each(|(id, store_ids)| txn.add(Row::Learners(id, store_ids)));
             self.inherit_verified(&replacement, txn);
+            self.inherit_pins(&replacement, txn);
             txn.replace(replacement);
         }
     }
@@ -342,8 +358,10 @@ impl Serving {
             split.added.iter().for_each(|region| self.soft.note_use(self.now, region.id));
         }
         for region in replacements.iter().flat_map(|replacement| &replacement.removed) {
-            if self.directory.find_by_id(region.id).is_none() {
-                self.soft.forget_region(region.id);
+            let size_bytes = self.soft.size(region.id).unwrap_or_default().size_bytes;
+            match self.directory.find_by_id(region.id) {
+                Some(new) => self.soft.moves.note(self.now.monotonic, region, new, size_bytes),
+                None => self.soft.forget_region(region.id),
             }
         }
         self.is_directory_changed = true;

@@ -30,21 +30,32 @@ impl Serving {
         (peers.unwrap_or(&region.peers), leader)
     }
 
-    pub(super) fn view(&self) -> ClusterView<'_> {
+    /// Returns the stores and their rules, without any region or operation.
+    pub(super) fn view_of_stores(&self) -> ClusterView<'_> {
         let locations: Vec<_> = self.registry.records().map(StoreRecord::location).collect();
+        let stores = self.registry.records().map(|it| (it.id, self.summary_of(it, &locations))).collect();
+        ClusterView {
+            stores,
+            voter_count: self.voter_count(),
+            is_trimming: self.settings.is_trimming,
+            ..ClusterView::default()
+        }
+    }
+
+    pub(super) fn view(&self) -> ClusterView<'_> {
         let is_transfer = |Operation { region_id, goal, .. }: &&Operation| {
             let region = self.find_region(*region_id);
             goal.leader().is_some() && region.is_some_and(|region| goal.has_peers_of(region))
         };
         let group_operation = self.operations.find_by_region(RegionId::PLACEMENT);
         let mut view = ClusterView {
-            stores: self.registry.records().map(|it| (it.id, self.summary_of(it, &locations))).collect(),
             placement_group: self.soft.placement_group.as_ref(),
             placement_group_changing: group_operation.map(|operation| operation.age(self.now.wall)),
             regions: Vec::with_capacity(self.directory.regions().len()),
             busy: self.soft.loads.busy(self.now.monotonic),
             damaged: self.soft.scrubs.removable_peers(),
             disputed: self.verified.iter().filter(|(_, row)| row.is_disputed).map(|(id, _)| *id).collect(),
+            displaced: self.displaced_regions(),
             compared: self.soft.scrubs.compared_regions(),
             group_troubled_peers: self
                 .soft
@@ -52,17 +63,16 @@ impl Serving {
                 .as_ref()
                 .map(|it| self.soft.troubled_peers(it))
                 .unwrap_or_default(),
-            voter_count: self.voter_count(),
-            is_trimming: self.settings.is_trimming,
-            merge_bytes_max: self.merge_bytes_max(),
+            merged_size_max: self.merged_size_max(),
             balancing: self.settings.balancing(),
             budget: operations_running_max(self.registry.members().count())
                 .saturating_sub(self.operations.running().len()),
             transfers_running: self.operations.running().filter(is_transfer).count(),
             seed: self.seed,
-            ..ClusterView::default()
+            ..self.view_of_stores()
         };
         self.all_regions().for_each(|region| self.add_region(region, &mut view));
+        self.soft.moves.count(&mut view.stores);
         for (id, busy) in &view.busy {
             let Some((peers, leader)) = self.directory.find_by_id(*id).map(|it| self.final_seats(it)) else {
                 continue;
@@ -100,16 +110,17 @@ impl Serving {
         if region.peers.iter().any(|peer| peer.role == PeerRole::Learner) {
             view.wanted_learners.extend(self.wanted_learners(region).map(|peer| peer.id));
         }
-        let summary = self.soft.summary_of(self.now, region, self.settings.merge_after);
+        let summary =
+            self.soft.summary_of(self.now, region, self.settings.merge_after, self.pins_of(region.id));
         let (mut peers, mut leader) = (region.peers.as_slice(), summary.leader);
         let is_group = region.id == RegionId::PLACEMENT;
+        let size_bytes = summary.size_bytes.filter(|_| !is_group).unwrap_or(0);
         if self.operations.find_by_region(region.id).is_some() {
             (peers, leader) = self.final_seats(region);
-            count_moves(region, peers, &mut view.stores);
+            count_moves(region, peers, size_bytes, &mut view.stores);
         } else if !is_group {
             view.regions.push(summary);
         }
-        let size_bytes = summary.size_bytes.filter(|_| !is_group).unwrap_or(0);
         for peer in peers {
             if let Some(store) = view.stores.get_mut(&peer.store_id) {
                 store.peer_count += 1;
@@ -121,11 +132,22 @@ impl Serving {
 }
 
 /// Counts the peers that arrive and leave while a region goes to `peers`.
-fn count_moves(region: &Region, peers: &[PeerIdentity], stores: &mut BTreeMap<StoreId, StoreSummary>) {
+fn count_moves(
+    region: &Region,
+    peers: &[PeerIdentity],
+    size_bytes: u64,
+    stores: &mut BTreeMap<StoreId, StoreSummary>,
+) {
     for peer in peers.iter().filter(|peer| !region.peers.contains(peer)) {
-        stores.entry(peer.store_id).and_modify(|store| store.arriving_count += 1);
+        stores.entry(peer.store_id).and_modify(|store| {
+            store.arriving_count += 1;
+            store.disk.count_arrival(size_bytes);
+        });
     }
     for peer in region.peers.iter().filter(|peer| peers.iter().all(|other| other.id != peer.id)) {
-        stores.entry(peer.store_id).and_modify(|store| store.leaving_count += 1);
+        stores.entry(peer.store_id).and_modify(|store| {
+            store.leaving_count += 1;
+            store.disk.count_departure(size_bytes);
+        });
     }
 }

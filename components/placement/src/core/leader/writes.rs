@@ -29,6 +29,7 @@ impl Serving {
         let answer = match write {
             LeaderCall::AllocateIds(ask) => LeaderAnswer::AllocateIds(txn.lease(ask.count)),
             LeaderCall::ChangeRegion(request) => return self.draft_change(request, txn),
+            LeaderCall::PinRegions(ask) => return self.draft_pins(ask, txn),
             LeaderCall::CancelOperation(ask) => return self.draft_cancel(ask.operation_id, txn),
             LeaderCall::RegisterStore(_)
             | LeaderCall::RetireLostStore(_)
@@ -83,6 +84,7 @@ impl Serving {
     pub(super) fn rehearse(&self, ask: Rehearse) -> Result<()> {
         match ask {
             Rehearse::ChangeRegion(request) => self.check_change(&request, 0).map(drop),
+            Rehearse::PinRegions(ask) => self.pins_for(&ask).map(drop),
             Rehearse::SetStoreState(ask) => self.change_state(ask.store_id, ask.state).map(drop),
             Rehearse::ChangeSettings(ask) => {
                 self.check_settings(&ask)?;

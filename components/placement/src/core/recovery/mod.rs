@@ -158,7 +158,12 @@ pub fn next_step(plan: &RecoveryPlan, surveys: &[StoreSurvey]) -> Result<Step, R
     if !remains.holes.is_empty() {
         return Ok(fill_holes(plan, &remains, surveys, known));
     }
-    // 6. Placement replaces the remaining peers of the lost stores.
+    // 6. Peers that have missed a merge end. Only lost stores may have had the tombstones that would tell them.
+    let orders = discard_absorbed(plan, &remains, surveys);
+    if !orders.is_empty() {
+        return Ok(Step::Order { stage: "outdated copies are left of merged regions".to_owned(), orders });
+    }
+    // 7. Placement replaces the remaining peers of the lost stores.
     Ok(Step::Retire(plan.lost_stores.clone()))
 }
 
@@ -308,6 +313,36 @@ fn fill_holes(
         epoch: Epoch { version, ..Epoch::FIRST }.after_recovery(),
         ranges: remains.holes.iter().take(FOUNDED_REGIONS_MAX).cloned().collect(),
     })
+}
+
+/// Returns the orders that end the peers of outdated regions without a majority. A peer stays while its left neighbour on the same
+/// store lags, because that one may absorb its data.
+fn discard_absorbed(
+    plan: &RecoveryPlan,
+    remains: &Remains<'_>,
+    surveys: &[StoreSurvey],
+) -> Vec<(StoreId, RecoveryOrder)> {
+    let is_current = |region: &Region| {
+        let mut current = remains.current.iter().map(|remnant| remnant.region);
+        current.any(|it| it.id == region.id && it.epoch.version == region.epoch.version)
+    };
+    let mut orders = Vec::new();
+    for remnant in remains.outdated.iter().filter(|remnant| !remnant.has_majority()) {
+        for survey in surveys {
+            let Some(region) = remnant.peers.get(&survey.store_id).and_then(|peer| peer.region.as_ref())
+            else {
+                continue;
+            };
+            let held = survey.peers.iter().filter_map(|peer| peer.region.as_ref());
+            // A store discards only a peer whose descriptor names a lost store.
+            if region.peers.iter().any(|peer| plan.lost_stores.contains(&peer.store_id))
+                && held.filter(|left| left.is_left_of(region)).all(is_current)
+            {
+                orders.push((survey.store_id, RecoveryOrder::Discard(vec![region.id])));
+            }
+        }
+    }
+    orders
 }
 
 impl EmptyRegions {

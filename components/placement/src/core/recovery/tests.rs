@@ -153,6 +153,22 @@ fn a_region_that_missed_a_split_is_not_forced_over_its_child() {
 }
 
 #[test]
+fn a_peer_that_missed_a_merge_is_discarded_unless_its_target_needs_the_data() {
+    let mut survivors = Survivors::new();
+    survivors.hold(7, ("", ""), 3, &[2]);
+    survivors.hold(8, ("m", ""), 2, &[1, 3, 4]);
+    survivors.fence();
+    let plan = survivors.plan().unwrap();
+    assert_eq!(survivors.orders(&plan), [(StoreId(1), RecoveryOrder::Discard(vec![RegionId(8)]))]);
+
+    survivors.hold(7, ("", ""), 3, &[1, 2]);
+    survivors.peer(2, 7).is_serving = true;
+    let lagging = survivors.peer(1, 7).region.as_mut().unwrap();
+    (lagging.range, lagging.epoch.version) = (KeyRange::new("", "m"), 2);
+    assert_eq!(next_step(&plan, &survivors.0), Ok(Step::Retire(LOST.to_vec())));
+}
+
+#[test]
 fn the_source_of_a_merge_waits_for_its_target() {
     let mut survivors = Survivors::new();
     survivors.hold(7, ("", "m"), 2, &[1, 3, 4]);

@@ -90,7 +90,9 @@ impl Led {
     fn new(view: &ClusterView<'_>) -> Led {
         let mut regions: BTreeMap<StoreId, Vec<usize>> = BTreeMap::new();
         for (at, summary) in view.regions.iter().enumerate() {
-            if let Some(leader) = summary.leader.filter(|_| summary.is_plain(|_| true)) {
+            if let Some(leader) =
+                summary.leader.filter(|_| summary.is_plain(|_| true) && summary.may_hand_over(view))
+            {
                 regions.entry(leader).or_default().push(at);
             }
         }

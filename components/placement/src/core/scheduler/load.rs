@@ -136,6 +136,9 @@ fn find_shifts<'a>(view: &ClusterView<'_>, regions: &[RegionSummary<'a>], from: 
         let Some(peer) = summary.region.find_peer_on(from) else { continue };
         let (busy, voters, is_led) =
             (&view.busy[&summary.region.id], voters_of(summary.region), summary.leader == Some(from));
+        if is_led && !summary.may_hand_over(view) {
+            continue;
+        }
         let mut heirs =
             targets.iter().filter(|(to, _)| is_led && voters.contains(to) && view.is_heir(from, **to));
         shifts.extend(heirs.next().map(|(to, _)| Shift {
@@ -145,7 +148,8 @@ fn find_shifts<'a>(view: &ClusterView<'_>, regions: &[RegionSummary<'a>], from: 
             is_move: false,
         }));
         let may_take = |(to, store): &&(&StoreId, &StoreSummary)| {
-            store.is_target()
+            summary.may_leave(from)
+                && store.is_target_for(&summary)
                 && !voters.contains(to)
                 && (!is_led || view.is_heir(from, **to))
                 && view.keeps_apart(&voters, from, **to)

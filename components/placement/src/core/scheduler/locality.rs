@@ -5,7 +5,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use types::{ClusterSettings, Goal, PeerIdentity, PeerRole, Region, StoreId, StoreRecord};
+use types::{ClusterSettings, Goal, PeerRole, Region, StoreId, StoreRecord};
 
 use super::{Change, ClusterView, Goals, RegionSummary, StoreSummary, repair::voters_of, tie_break};
 
@@ -49,7 +49,7 @@ pub(super) fn spread(view: &mut ClusterView<'_>, goals: &mut Goals) {
     if view.placement_group_changing.is_none()
         && view.budget > 0
         && let Some(group) = view.placement_group
-        && let Some(change) = spread_region(view, group, &mut settled)
+        && let Some(change) = spread_region(view, group, None, &mut settled)
     {
         view.budget -= 1;
         goals.push(change);
@@ -57,13 +57,14 @@ pub(super) fn spread(view: &mut ClusterView<'_>, goals: &mut Goals) {
     let has_preference = view.stores.values().any(|store| store.location.is_preferred);
     view.take_goals(goals, |view, summary| {
         (summary.is_healthy() && !view.is_in_own_zones(summary.region, has_preference))
-            .then(|| spread_region(view, summary.region, &mut settled))?
+            .then(|| spread_region(view, summary.region, summary.pinned_leader(), &mut settled))?
     });
 }
 
 fn spread_region(
     view: &mut ClusterView<'_>,
     region: &Region,
+    pinned: Option<StoreId>,
     settled: &mut BTreeSet<Vec<StoreId>>,
 ) -> Option<Change> {
     let mut voters = voters_of(region);
@@ -71,7 +72,7 @@ fn spread_region(
     if settled.contains(&voters) || region.configuration().is_joint() {
         return None;
     }
-    let Some((from, to)) = find_move(view, region, &voters) else {
+    let Some((from, to)) = find_move(view, region, pinned, &voters) else {
         settled.insert(voters);
         return None;
     };
@@ -89,7 +90,12 @@ fn spread_region(
 
 /// Returns the move that lowers the colocation most. If its stores are busy, the region waits: a lesser move would cost a
 /// second copy.
-fn find_move(view: &ClusterView<'_>, region: &Region, voters: &[StoreId]) -> Option<(StoreId, StoreId)> {
+fn find_move(
+    view: &ClusterView<'_>,
+    region: &Region,
+    pinned: Option<StoreId>,
+    voters: &[StoreId],
+) -> Option<(StoreId, StoreId)> {
     if !voters.iter().all(|id| view.store(*id).is_live) {
         return None;
     }
@@ -98,12 +104,12 @@ fn find_move(view: &ClusterView<'_>, region: &Region, voters: &[StoreId]) -> Opt
         let colocation = view.colocation(&exchanged(voters, from, to));
         let is_busy = !source.may_give() || !target.may_get();
         let load = (target.fullness(), Reverse(source.fullness()));
-        (colocation, is_busy, load, tie_break(view.seed, region.id, to), from, to)
+        (colocation, pinned == Some(from), is_busy, load, tie_break(view.seed, region.id, to), from, to)
     };
     let targets =
         view.stores.iter().filter(|(id, it)| it.takes_part() && !it.is_full && !voters.contains(id));
     let ranked = targets.flat_map(|(to, _)| voters.iter().map(|from| rank(*from, *to)));
-    let (colocation, is_busy, .., from, to) = ranked.min()?;
+    let (colocation, _, is_busy, .., from, to) = ranked.min()?;
     (colocation < view.colocation(voters) && !is_busy).then_some((from, to))
 }
 
@@ -122,14 +128,12 @@ pub(super) fn prefer_leaders(view: &mut ClusterView<'_>, goals: &mut Goals) {
 }
 
 fn find_heir(view: &ClusterView<'_>, summary: &RegionSummary<'_>) -> Option<StoreId> {
-    let follows = |peer: &&PeerIdentity| {
-        peer.role == PeerRole::Voter && summary.troubled_peers.iter().all(|ids| !ids.contains(&peer.id))
-    };
-    let store_ids = summary.region.peers.iter().filter(follows).map(|peer| peer.store_id);
+    let store_ids =
+        summary.region.peers.iter().filter(|peer| summary.is_following(peer)).map(|peer| peer.store_id);
     store_ids.filter(|id| is_heir(view.store(*id))).min_by_key(|id| (view.store(*id).leader_count, *id))
 }
 
-fn is_heir(store: &StoreSummary) -> bool {
+pub(super) fn is_heir(store: &StoreSummary) -> bool {
     store.location.is_preferred && store.is_heard() && store.may_lead()
 }
 

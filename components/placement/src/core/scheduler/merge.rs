@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use types::{Goal, Region, StoreId};
+use types::{Goal, Pin, Region, StoreId};
 
 use super::{Change, ClusterView, Goals, RegionSummary, mebibytes, repair::voters_of};
 
@@ -41,18 +41,20 @@ fn awaits_neighbour(
     let (region, [before, after]) = (summary.region, steady);
     let is_left_steady = region.range.start_key.is_empty() || before.is_some_and(|it| it.is_left_of(region));
     let is_right_steady = region.range.end_key.is_empty() || after.is_some_and(|it| region.is_left_of(it));
-    let is_small = summary.size_bytes.is_some_and(|size_bytes| size_bytes <= view.merge_bytes_max);
+    let is_small = summary.size().is_some_and(|size| size.is_within(view.merged_size_max));
     summary.is_cold && is_small && !(is_left_steady && is_right_steady)
 }
 
 fn may_merge(view: &ClusterView<'_>, left: &RegionSummary<'_>, right: &RegionSummary<'_>) -> bool {
     // A region with a learner is as an operator wants it.
     let is_plain = |summary: &RegionSummary<'_>| summary.is_plain(|id| view.store(id).takes_part());
-    let size_bytes = left.size_bytes.zip(right.size_bytes).map(|(left, right)| left.saturating_add(right));
+    let size = left.size().zip(right.size()).map(|(left, right)| left + right);
     [left, right].into_iter().all(|summary| summary.is_cold && is_plain(summary))
         && left.region.peers.len() == right.region.peers.len()
         && left.region.is_left_of(right.region)
-        && size_bytes.is_some_and(|size_bytes| size_bytes <= view.merge_bytes_max)
+        && Pin::allow_merge(left.pins, right.pins)
+        && (!left.is_pinned_to_stores() || left.region.has_stores_of(right.region))
+        && size.is_some_and(|size| size.is_within(view.merged_size_max))
 }
 
 /// Returns the next step of a pair; `None` while a store that it needs is busy or full.
@@ -69,7 +71,7 @@ fn goal_of(view: &mut ClusterView<'_>, left: RegionSummary<'_>, right: RegionSum
     let (staying, moving) = if rank(&left) <= rank(&right) { (left, right) } else { (right, left) };
     let (from, to) = (voters_of(moving.region), voters_of(staying.region));
     let arriving: Vec<StoreId> = to.iter().copied().filter(|id| !from.contains(id)).collect();
-    if !arriving.iter().all(|id| view.store(*id).may_get() && view.store(*id).is_target()) {
+    if !arriving.iter().all(|id| view.store(*id).may_get() && view.store(*id).is_target_for(&moving)) {
         return None;
     }
     for (from, to) in from.into_iter().filter(|id| !to.contains(id)).zip(arriving) {

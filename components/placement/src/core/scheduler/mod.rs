@@ -1,5 +1,5 @@
 //! Scheduling: a pure, seeded function from a view of the cluster to goals for its regions. Repair comes first, then
-//! locality, then the regions that operators scatter, then merges. The rest of the budget balances the stores: free space, load,
+//! locality, then pins, then the regions that operators scatter, then merges. The rest of the budget balances the stores: free space, load,
 //! numbers of peers, their bytes, and numbers of leaders. No kind undoes the work of one before it.
 //!
 //! A scheduler sees no rows, terms or messages, and keeps no state. To add one, write a file here, a call in [`plan`] and a
@@ -13,6 +13,7 @@ mod load;
 mod locality;
 mod merge;
 mod movable;
+mod pins;
 mod repair;
 mod scatter;
 mod space;
@@ -25,14 +26,15 @@ use std::{
 
 use bytes::Bytes;
 use types::{
-    Balance, Balancing, Copies, CopyFacts, Goal, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId,
-    StoreState,
+    Balance, Balancing, Copies, CopyFacts, Goal, PeerId, PeerIdentity, PeerRole, Pin, Region, RegionId,
+    RegionSize, StoreId, StoreState,
 };
 
 use self::movable::Movable;
 pub(crate) use self::{
     load::Busy,
     locality::Location,
+    pins::breaks,
     repair::{Stuck, placement_voter_count, provisional_voters_max, voters_of},
     scatter::{Scatter, ScatterOutcome, Tally},
     space::Disk,
@@ -57,6 +59,8 @@ pub(crate) struct ClusterView<'a> {
     pub damaged: BTreeMap<PeerId, bool>,
     /// The regions whose copies differ.
     pub disputed: BTreeSet<RegionId>,
+    /// The regions that their pinned leader has not led for a while.
+    pub displaced: BTreeSet<RegionId>,
     /// The regions whose copies are being compared.
     pub compared: BTreeSet<RegionId>,
     /// The [`RegionSummary::troubled_peers`] of the placement group.
@@ -66,7 +70,7 @@ pub(crate) struct ClusterView<'a> {
     /// True if a region with more voters loses them.
     pub is_trimming: bool,
     /// The size of the largest region that a merge may make.
-    pub merge_bytes_max: u64,
+    pub merged_size_max: RegionSize,
     pub balancing: Balancing,
     /// The load against which stores are measured. [`plan`] sets it.
     pub mean_load: u64,
@@ -90,6 +94,8 @@ pub(crate) struct RegionSummary<'a> {
     pub troubled_peers: [&'a [PeerId]; 2],
     /// The size by the leader's estimate; `None`: no leader has reported it.
     pub size_bytes: Option<u64>,
+    pub key_count: u64,
+    pub pins: &'a [Pin],
 }
 
 /// A store as a scheduler sees it.
@@ -171,6 +177,8 @@ pub(crate) fn plan(mut view: ClusterView<'_>, scatters: Vec<Scatter>) -> Plan {
     view.keep_sound_regions();
     locality::spread(&mut view, &mut plan.goals);
     locality::prefer_leaders(&mut view, &mut plan.goals);
+    pins::restore_leaders(&mut view, &mut plan.goals);
+    let (pinned, needed_count) = (cfg!(debug_assertions).then(|| pins::Pinned::of(&view)), plan.goals.len());
     for asked in scatters {
         plan.scattered.extend(scatter::scatter(&mut view, asked, &mut plan.goals));
     }
@@ -179,6 +187,9 @@ pub(crate) fn plan(mut view: ClusterView<'_>, scatters: Vec<Scatter>) -> Plan {
     balance_peers(&mut view, &mut plan.goals);
     if view.balancing.has(Balance::Leaders) {
         leaders::balance(&mut view, &mut plan.goals);
+    }
+    if let Some(pinned) = pinned {
+        pinned.check_invariants(&plan.goals[needed_count..]);
     }
     plan
 }
@@ -243,6 +254,13 @@ impl ClusterView<'_> {
         let mut regions = std::mem::take(&mut self.regions);
         regions.retain(|summary| {
             let Some(change) = (self.budget > 0).then(|| find(self, summary)).flatten() else { return true };
+            for peer in
+                change.goal.peers().iter().filter(|it| summary.region.find_peer_on(it.store_id).is_none())
+            {
+                self.stores
+                    .entry(peer.store_id)
+                    .and_modify(|store| store.disk.count_arrival(summary.size_bytes.unwrap_or(0)));
+            }
             self.budget -= 1;
             goals.push(change);
             false
@@ -256,11 +274,13 @@ impl ClusterView<'_> {
             store.peer_count = store.peer_count.saturating_sub(1);
             store.size_bytes = store.size_bytes.saturating_sub(size_bytes);
             store.leaving_count += 1;
+            store.disk.count_departure(size_bytes);
         }
         if let Some(store) = self.stores.get_mut(&to) {
             store.peer_count += 1;
             store.size_bytes = store.size_bytes.saturating_add(size_bytes);
             store.arriving_count += 1;
+            store.disk.count_arrival(size_bytes);
         }
     }
 
@@ -291,6 +311,15 @@ impl RegionSummary<'_> {
     /// Returns whether the leader is known, and every peer is up and up to date.
     pub(crate) fn is_healthy(&self) -> bool {
         self.leader.is_some() && self.troubled_peers.iter().all(|ids| ids.is_empty())
+    }
+
+    /// Returns whether a peer votes, and is up and up to date.
+    fn is_following(&self, peer: &PeerIdentity) -> bool {
+        peer.role == PeerRole::Voter && self.troubled_peers.iter().all(|ids| !ids.contains(&peer.id))
+    }
+
+    fn size(&self) -> Option<RegionSize> {
+        Some(RegionSize { size_bytes: self.size_bytes?, key_count: self.key_count })
     }
 
     /// Returns whether the region is healthy and has only voters, on stores for which `is_good` holds.
@@ -330,6 +359,11 @@ impl StoreSummary {
     /// Returns whether balancing may bring the store peers, now or when fewer are on their way to it.
     fn is_target(&self) -> bool {
         self.takes_part() && !self.is_full && !self.disk.is_tight()
+    }
+
+    /// Returns whether the store is still a target with a peer of this region.
+    fn is_target_for(&self, summary: &RegionSummary<'_>) -> bool {
+        self.is_target() && self.disk.has_room_for(summary.size_bytes.unwrap_or(0))
     }
 
     /// Returns whether the store may give one more peer for balancing now.

@@ -58,7 +58,8 @@ impl<'a> Movable<'a> {
         for (at, summary) in regions.iter().enumerate() {
             let peers = &summary.region.peers;
             if peers.len() >= view.voter_count && summary.is_plain(|id| are_live || view.store(id).is_live) {
-                peers.iter().for_each(|peer| by_store.entry(peer.store_id).or_default().push(at));
+                let free = peers.iter().filter(|peer| summary.may_leave(peer.store_id));
+                free.for_each(|peer| by_store.entry(peer.store_id).or_default().push(at));
             }
         }
         Movable { regions, by_store, moved: BTreeSet::new(), zones: RefCell::default() }
@@ -94,7 +95,8 @@ impl<'a> Movable<'a> {
         from: StoreId,
         to: StoreId,
     ) -> impl Iterator<Item = &RegionSummary<'a>> {
-        let is_same_place = view.store(from).location == view.store(to).location;
+        let target = view.store(to);
+        let is_same_place = view.store(from).location == target.location;
         let places = self.by_store.get(&from).filter(|_| self.may_enter_zone(view, from, to));
         let places = places.map_or(&[][..], Vec::as_slice);
         let start =
@@ -102,6 +104,7 @@ impl<'a> Movable<'a> {
         let (before, behind) = places.split_at(start.and_then(|at| usize::try_from(at).ok()).unwrap_or(0));
         behind.iter().chain(before).map(|at| &self.regions[*at]).filter(move |summary| {
             summary.region.find_peer_on(to).is_none()
+                && target.is_target_for(summary)
                 && !self.moved.contains(&summary.region.id)
                 && (is_same_place || view.keeps_apart(&voters_of(summary.region), from, to))
         })

@@ -53,7 +53,7 @@ pub(crate) struct Stuck {
 pub(super) fn repair(view: &mut ClusterView<'_>, Plan { goals, stuck, .. }: &mut Plan) {
     if view.placement_group_changing.is_none()
         && let Some(group) = view.placement_group
-        && let Some(change) = goal_or_note(group, view.group_troubled_peers, view, stuck)
+        && let Some(change) = goal_or_note(group, view.group_troubled_peers, None, view, stuck)
     {
         // The group's head start begins now: no other change does.
         view.placement_group_changing = Some(Duration::ZERO);
@@ -71,7 +71,11 @@ pub(super) fn repair(view: &mut ClusterView<'_>, Plan { goals, stuck, .. }: &mut
         // Every look visits all regions, and nearly all of them are complete.
         let is_complete =
             view.damaged.is_empty() && peers.len() == view.voter_count && peers.iter().all(is_fine);
-        if is_complete { None } else { goal_or_note(summary.region, summary.troubled_peers, view, stuck) }
+        if is_complete {
+            None
+        } else {
+            goal_or_note(summary.region, summary.troubled_peers, summary.pinned_leader(), view, stuck)
+        }
     });
 }
 
@@ -90,6 +94,7 @@ pub(crate) fn provisional_voters_max(voter_count: usize) -> usize {
 fn goal_or_note(
     region: &Region,
     troubled: [&[PeerId]; 2],
+    pinned: Option<StoreId>,
     view: &mut ClusterView<'_>,
     stuck: &mut BTreeMap<StoreId, Stuck>,
 ) -> Option<Change> {
@@ -98,7 +103,7 @@ fn goal_or_note(
     } else if let Some(change) = damage::heal(region, troubled, view) {
         Ok(Some(change))
     } else {
-        goal_for(region, troubled, view)
+        goal_for(region, troubled, pinned, view)
     };
     let obstacle = match goal {
         Ok(goal) => return goal,
@@ -115,6 +120,7 @@ fn goal_or_note(
 fn goal_for(
     region: &Region,
     troubled: [&[PeerId]; 2],
+    pinned: Option<StoreId>,
     view: &mut ClusterView<'_>,
 ) -> Result<Option<Change>, Obstacle> {
     let voters = voters_of(region);
@@ -132,7 +138,7 @@ fn goal_for(
     }
     if is_group || view.is_trimming {
         // The placement group shrinks with the cluster. Else regions keep the voters that an operator has added.
-        view.keep_best(region, troubled, &mut staying, wanted);
+        view.keep_best(region, troubled, pinned, &mut staying, wanted);
     }
     let count_min = voters.len().min(wanted);
     let arriving = arriving(region, &staying, count_min, wanted, view);
@@ -250,8 +256,15 @@ impl ClusterView<'_> {
     }
 
     /// Keeps at most `count` stores. Sound copies on live stores that are not provisional go before others, then those that keep
-    /// the voters apart, then those on the emptiest stores.
-    fn keep_best(&self, region: &Region, troubled: [&[PeerId]; 2], stores: &mut Vec<StoreId>, count: usize) {
+    /// the voters apart, then a pinned leader's, then those on the emptiest stores.
+    fn keep_best(
+        &self,
+        region: &Region,
+        troubled: [&[PeerId]; 2],
+        pinned: Option<StoreId>,
+        stores: &mut Vec<StoreId>,
+        count: usize,
+    ) {
         if stores.len() <= count {
             return;
         }
@@ -261,7 +274,7 @@ impl ClusterView<'_> {
                 let store = self.store(*id);
                 let worth = region.find_peer_on(*id).map(|peer| (copies.facts)(&peer).worth());
                 let colocation = self.colocation(&[&stores[..at], &[*id]].concat());
-                (Reverse(worth), store.is_provisional, colocation, store.fullness(), *id)
+                (Reverse(worth), store.is_provisional, colocation, pinned != Some(*id), store.fullness(), *id)
             };
             let best = (at..stores.len()).min_by_key(|place| rank(&stores[*place])).unwrap_or(at);
             stores.swap(at, best);

@@ -68,7 +68,8 @@ pub(super) fn scatter(
         let (id, present) = (summary.region.id, Seat::of(&summary));
         present.count(&mut tallies, |count| count.saturating_sub(1));
         let is_ready = summary.is_plain(|id| view.store(id).is_up());
-        let (outcome, seat) = match is_ready.then(|| present.improved(view, &tallies, id)) {
+        let (outcome, seat) = match is_ready.then(|| present.improved(view, &tallies, &summary)) {
+            _ if summary.is_pinned_to_stores() => (ScatterOutcome::Settled, present),
             Some(better) if better == present => (ScatterOutcome::Settled, present),
             Some(better) if view.has_room(&present, &better) => {
                 view.count_move(&present, &better, summary.size_bytes.unwrap_or(0));
@@ -113,11 +114,11 @@ impl Seat {
         &self,
         view: &ClusterView<'_>,
         tallies: &BTreeMap<StoreId, Tally>,
-        region_id: RegionId,
+        summary: &RegionSummary<'_>,
     ) -> Seat {
         let tally = |id: &StoreId| tallies.get(id).copied().unwrap_or_default();
-        let tie = |id: &StoreId| tie_break(view.seed, region_id, *id);
-        let may_hold = |id: &StoreId| view.store(*id).is_target();
+        let tie = |id: &StoreId| tie_break(view.seed, summary.region.id, *id);
+        let may_hold = |id: &StoreId| view.store(*id).is_target_for(summary);
         let mut voters = self.voters.clone();
         for _ in 0..self.voters.len() {
             // Of stores that are equally full, the leader's own is left last.

@@ -2,6 +2,9 @@
 //!
 //! Sizes decide the shares, because they do not change. Free space comes back late, and other programs use it too, so it only
 //! tells when a store is worse off than the others. Such a store first gets no more peers, and then loses one at a time.
+//!
+//! Both rules count the moves that the reports do not show yet, each to its safe side. A store gets a peer only if it has room after
+//! all arrivals, and loses one only if it lacks room after all departures.
 
 use std::cmp::Reverse;
 
@@ -22,6 +25,9 @@ pub(crate) struct Disk {
     /// Zero: unknown.
     size_bytes: u64,
     free_bytes: u64,
+    /// The bytes of peers that are on their way, or have just moved.
+    arriving_bytes: u64,
+    leaving_bytes: u64,
     /// [`WEIGHT_MAX`] less the weight.
     handicap: u64,
     /// The free part of all disks together.
@@ -33,6 +39,14 @@ impl Disk {
         Disk { size_bytes, free_bytes, ..Disk::default() }
     }
 
+    pub(crate) fn count_arrival(&mut self, size_bytes: u64) {
+        self.arriving_bytes = self.arriving_bytes.saturating_add(size_bytes);
+    }
+
+    pub(crate) fn count_departure(&mut self, size_bytes: u64) {
+        self.leaving_bytes = self.leaving_bytes.saturating_add(size_bytes);
+    }
+
     /// Returns the number to which the store's share is proportional, at least 1.
     pub(super) fn weight(&self) -> u64 {
         WEIGHT_MAX - self.handicap
@@ -40,11 +54,19 @@ impl Disk {
 
     /// Returns whether balancing brings the store no more peers.
     pub(super) fn is_tight(&self) -> bool {
-        self.free_percent() < DISK_TIGHT_BELOW_PERCENT.min(self.usual_free_percent * 3 / 4)
+        !self.has_room_for(0)
+    }
+
+    pub(super) fn has_room_for(&self, size_bytes: u64) -> bool {
+        let free_bytes = self.free_bytes.saturating_sub(self.arriving_bytes).saturating_sub(size_bytes);
+        percent(free_bytes.into(), self.size_bytes.into())
+            >= DISK_TIGHT_BELOW_PERCENT.min(self.usual_free_percent * 3 / 4)
     }
 
     fn is_short(&self) -> bool {
-        self.free_percent() < DISK_SHORT_BELOW_PERCENT.min(self.usual_free_percent / 2)
+        let free_bytes = self.free_bytes.saturating_add(self.leaving_bytes);
+        percent(free_bytes.into(), self.size_bytes.into())
+            < DISK_SHORT_BELOW_PERCENT.min(self.usual_free_percent / 2)
     }
 
     fn free_percent(&self) -> u64 {
@@ -110,9 +132,7 @@ pub(super) fn relieve<'a>(view: &mut ClusterView<'a>, movable: &mut Movable<'a>,
 
 fn find_move<'a>(view: &ClusterView<'_>, movable: &Movable<'a>, from: StoreId) -> Option<Move<'a>> {
     view.by_share(1, |store| store.is_target() && store.may_get()).into_iter().find_map(|(_, to)| {
-        let room_bytes = view.store(to).disk.free_bytes / 2;
-        let fitting =
-            movable.keeping_apart(view, from, to).filter(|it| it.size_bytes.unwrap_or(0) <= room_bytes);
+        let fitting = movable.keeping_apart(view, from, to);
         fitting.max_by_key(|summary| summary.size_bytes).map(|summary| Move { summary: *summary, from, to })
     })
 }

@@ -86,3 +86,26 @@ fn keys_begin_again_when_a_region_that_was_recovered_is_lost() -> Result<(), Vio
     assert_ne!(route(&mut world, inner[0], &key).id, region_id);
     Ok(())
 }
+
+#[test]
+fn a_peer_that_missed_its_removal_does_not_block_the_keys_of_a_lost_child() -> Result<(), Violation> {
+    let mut scene = quiet_cluster(1, 8)?;
+    let (world, key) = (&mut scene.world, Bytes::from("m"));
+    let (inner, outer): (Vec<_>, Vec<_>) = world.hosts().partition(|host| has_placement(world, *host));
+    let (survivor, lost) = (inner[0], &inner[1..]);
+    move_to(world, RegionId::FIRST, &[outer[0], outer[1], survivor]);
+
+    // The survivor's peer and its copy of the directory both miss the move and the split.
+    set_cut_off(&mut scene, survivor, true);
+    let world = &mut scene.world;
+    move_to(world, RegionId::FIRST, &[outer[0], lost[0], lost[1]]);
+    let child = split(world, outer[0], &key);
+    move_to(world, child, &lost[..3]);
+    wait(world, 10 * SECOND);
+    lost.iter().for_each(|host| world.wipe(*host));
+    set_cut_off(&mut scene, survivor, false);
+
+    let plan = recover_from_loss(&mut scene.world, survivor, 1).expect("a majority is lost");
+    assert!(plan.lost_ranges.iter().any(|range| range.contains_key(&key)), "{plan:?}");
+    put(&mut without_clients(scene.world, 1), &key, 0)
+}

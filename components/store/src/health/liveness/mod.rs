@@ -4,33 +4,34 @@
 //! depend on it (decision 0023).
 
 mod clock;
+mod fitness;
+mod link;
 mod pair;
+mod pause;
+mod progress;
 mod pulse;
 mod speed;
 mod support;
+mod threads;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use actor::{Now, Worker};
 use engine::LogBatch;
 use telemetry::names;
-use types::{Instant, StoreId};
+use types::{Feature, Instant, StoreId};
 
-use self::{clock::WallClock, pair::OtherStore, pulse::Pulse, speed::Speed};
-pub(crate) use self::{pair::OtherHealth, pulse::WatchedActor, speed::Syncs};
+use self::{clock::WallClock, fitness::Fitness, pair::OtherStore, pulse::Pulse};
+pub(crate) use self::{pair::OtherHealth, speed::Waits};
 use crate::{
-    StoreCondition,
-    apply::ApplyMail,
+    LeaderPreference, StoreCondition,
     disk::log_writer::LogTask,
-    health::{
-        fitness::{Reason, Unfitness},
-        lease_clock::LeaseClock,
-        own,
+    health::{lease_clock::LeaseClock, own},
+    limits::{DIGEST_INTERVAL, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER},
+    message::{
+        LinkReport, Probe, SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage, SupportEpoch,
+        SupportRequest,
     },
-    limits::{
-        DIGEST_INTERVAL, LEADS_AGAIN_AFTER, STORE_HEARTBEAT_INTERVAL_MAX, STUCK_TIMEOUTS, WEDGED_AFTER,
-    },
-    message::{SleepDigest, SleepMessage, StoreHeartbeat, StoreMessage, SupportEpoch, SupportRequest},
     ports::Lane,
     round::{RaftMail, outbox::Outbox},
     shared::Shared,
@@ -51,12 +52,14 @@ pub(crate) enum LivenessMail {
     Heartbeat { from: StoreId, heartbeat: StoreHeartbeat },
     /// Another store's answer to a request for support.
     Support { from: StoreId, request: SupportRequest, epoch: Option<SupportEpoch> },
+    /// From another store, behind its other messages of that lane.
+    Probe { from: StoreId, probe: Probe },
     /// The transport could not deliver.
     Unreachable { store: StoreId, how: Unreachable },
     /// The stores of the cluster.
     Stores(Vec<StoreId>),
-    /// An actor of this store is at work. `is_at_rest`: it has no timers, and waits for mail.
-    Pulse { actor: WatchedActor, number: u64, is_at_rest: bool },
+    /// A raft worker is at work. `is_at_rest`: it has no timers, and waits for mail.
+    Pulse { at: usize, number: u64, is_at_rest: bool },
     /// The disk of this store has become full (`true`), or has room again.
     DiskFull(bool),
     /// This store is about to stop.
@@ -65,6 +68,8 @@ pub(crate) enum LivenessMail {
     Resigned(bool),
     /// The settings let a store with a slow disk hand over (`true`), or not.
     HandsOverWhenSlow(bool),
+    /// The settings want leaders in this place.
+    Preference(LeaderPreference),
     /// Peers of a raft worker have fallen asleep, or have woken.
     Slept(Vec<(StoreId, SleepChange)>),
     /// From another store: a digest of the regions that sleep there, led there, by this store's agreement.
@@ -87,39 +92,26 @@ pub(crate) struct Liveness {
     shared: Arc<Shared>,
     stores: BTreeMap<StoreId, OtherStore>,
     next_heartbeat: Instant,
-    pulses: Vec<(WatchedActor, Pulse)>,
+    /// Of each raft worker.
+    pulses: Vec<Pulse>,
     clock: WallClock,
     lease_clock: LeaseClock,
     /// The number of epochs in which this run has supported another store.
     epoch_count: u64,
-    speed: Speed,
-    hands_over_when_slow: bool,
-    is_disk_full: bool,
-    is_stopping: bool,
-    is_resigned: bool,
-    /// The reasons for which this store should lead nothing now, as its heartbeats report them.
-    unfitness: Unfitness,
+    fitness: Fitness,
 }
 
 impl Liveness {
     pub(crate) fn new(shared: Arc<Shared>) -> Liveness {
         let now = shared.clock.now();
-        let raft = (0..shared.config.raft_worker_count).map(WatchedActor::Raft);
-        let apply = (0..shared.config.apply_worker_count).map(WatchedActor::Apply);
-        let watched = raft.chain(apply).chain([WatchedActor::Log]);
         Liveness {
             stores: BTreeMap::new(),
             next_heartbeat: Instant::ZERO,
-            pulses: watched.map(|actor| (actor, Pulse::new(now.monotonic))).collect(),
+            pulses: vec![Pulse::new(now.monotonic); shared.config.raft_worker_count],
             clock: WallClock::new(now.monotonic, own::wall_lead_ms(now)),
             lease_clock: LeaseClock::default(),
             epoch_count: 0,
-            speed: Speed::default(),
-            hands_over_when_slow: true,
-            is_disk_full: false,
-            is_stopping: false,
-            is_resigned: false,
-            unfitness: Unfitness::default(),
+            fitness: Fitness::new(&shared),
             shared,
         }
     }
@@ -135,16 +127,15 @@ impl Liveness {
             LivenessMail::Unreachable { how: Unreachable::Broken, .. } => {}
             LivenessMail::Support { from, request, epoch } => self.on_support(now, from, request, epoch),
             LivenessMail::Stores(stores) => self.on_stores(now, &stores),
-            LivenessMail::Pulse { actor, number, is_at_rest } => {
-                let pulse = self.pulses.iter_mut().find(|(known, _)| *known == actor);
-                if let Some((_, pulse)) = pulse {
-                    pulse.on_answer(number, is_at_rest);
-                }
+            LivenessMail::Probe { from, probe } => {
+                self.stores.entry(from).and_modify(|store| store.link.on_probe(probe));
             }
-            LivenessMail::DiskFull(is_full) => self.is_disk_full = is_full,
-            LivenessMail::Stopping => self.is_stopping = true,
-            LivenessMail::Resigned(is_resigned) => self.is_resigned = is_resigned,
-            LivenessMail::HandsOverWhenSlow(does) => self.hands_over_when_slow = does,
+            LivenessMail::Pulse { at, number, is_at_rest } => self.pulses[at].on_answer(number, is_at_rest),
+            LivenessMail::DiskFull(is_full) => self.fitness.is_disk_full = is_full,
+            LivenessMail::Stopping => self.fitness.is_stopping = true,
+            LivenessMail::Resigned(is_resigned) => self.fitness.is_resigned = is_resigned,
+            LivenessMail::HandsOverWhenSlow(does) => self.fitness.hands_over_when_slow = does,
+            LivenessMail::Preference(preference) => self.fitness.preference = preference,
             LivenessMail::Slept(changes) => {
                 for (id, change) in changes {
                     if let Some(store) = self.stores.get_mut(&id) {
@@ -234,25 +225,38 @@ impl Liveness {
         let (wall, now) = (now.wall, now.monotonic);
         let own = self.shared.ident.incarnation;
         let mut outbox = Outbox::default();
-        let is_wedged = self.is_wedged(now);
+        let (is_wedged, is_at_rest) = (self.is_wedged(now), self.is_at_rest());
+        let has_probes = self.shared.version.get().has(Feature::Probes);
         let (witnesses, support_request) = (self.shared.witnesses(), self.request_support(now));
         if let Some(local_rows) = witnesses.map(|it| it.take_unsaved(now)).filter(|rows| !rows.is_empty()) {
             let batch = LogBatch { local_rows, ..LogBatch::default() };
             self.shared.router.log_writer.send(LogTask { batch, ..LogTask::default() });
         }
         for (id, store) in self.stores.iter_mut().filter(|(_, store)| !is_wedged && store.is_member) {
+            let heartbeat = store.next_heartbeat(own, wall, self.fitness.unfitness);
+            let link = LinkReport {
+                round_trip_micros: self.fitness.links.mean_micros,
+                outage_count: store.outages.count(now),
+                ..store.link.report(now, heartbeat.heard_incarnation)
+            };
             outbox.push(
                 *id,
                 Lane::Liveness,
                 StoreMessage::Heartbeat(StoreHeartbeat {
-                    sync_micros: self.speed.sync_micros,
+                    sync_micros: self.fitness.disk.mean_micros,
                     sync_mark: witnesses.and_then(|it| it.own_mark(*id)),
                     heard_mark: witnesses.and_then(|it| it.mark_of(*id)),
                     // The followers there must be free of leaders that cannot hear them.
                     support_request: support_request.filter(|_| !store.is_silent(now)),
-                    ..store.next_heartbeat(own, wall, self.unfitness)
+                    link: if has_probes { link } else { LinkReport::default() },
+                    ..heartbeat
                 }),
             );
+            if has_probes && store.is_connected(now) {
+                for probe in store.link.probe(now, own, is_at_rest).into_iter().flatten() {
+                    outbox.push(*id, probe.lane, StoreMessage::Probe(probe));
+                }
+            }
             metrics::counter!(names::STORE_HEARTBEATS_SENT).increment(1);
             if store.next_digest <= now {
                 store.next_digest = now + DIGEST_INTERVAL;
@@ -261,56 +265,38 @@ impl Liveness {
             }
         }
         outbox.send(&*self.shared.transport);
-        self.ask_pulses(now);
+        for (pulse, mailbox) in self.pulses.iter_mut().zip(&self.shared.router.raft) {
+            pulse.ask(now).into_iter().for_each(|number| mailbox.send(RaftMail::Pulse(number)));
+        }
+    }
+
+    /// Shows the judgements to operators, and to the snapshot worker.
+    fn publish(&self, now: Instant) {
+        let lanes = self.stores.iter().map(|(id, store)| (*id, store.link.snapshot_lanes()));
+        *self.shared.health.snapshot_lanes.lock() = lanes.collect();
         let suspected: Vec<_> =
             self.stores.iter().filter(|(_, store)| store.is_suspected()).map(|(id, _)| *id).collect();
         metrics::gauge!(names::STORE_SUSPECTED).set(suspected.len() as f64);
         let others = self.stores.iter().map(|(id, store)| (*id, store.unfitness));
         *self.shared.health.condition.lock() = StoreCondition {
-            unfitness: self.unfitness,
+            unfitness: self.fitness.unfitness,
             clock_offset_ms: self.clock.offset_ms(),
             suspected,
             unfit_stores: others.filter(|(_, unfitness)| !unfitness.is_fit()).collect(),
             is_time_doubted: self.clock.is_doubted(now),
+            delays: self.stores.iter().flat_map(|(id, store)| store.link.delays(now, *id)).collect(),
         };
-    }
-
-    fn ask_pulses(&mut self, now: Instant) {
-        let router = &self.shared.router;
-        // While all regions sleep, no client waits for a write.
-        let is_at_rest = self.is_at_rest();
-        for (actor, pulse) in &mut self.pulses {
-            match *actor {
-                WatchedActor::Raft(at) => {
-                    pulse
-                        .ask(now)
-                        .into_iter()
-                        .for_each(|number| router.raft[at].send(RaftMail::Pulse(number)));
-                }
-                WatchedActor::Apply(_) | WatchedActor::Log if is_at_rest => {}
-                WatchedActor::Apply(at) => {
-                    let mail = pulse.ask(now).map(|number| ApplyMail::Pulse(*actor, number));
-                    mail.into_iter().for_each(|mail| router.apply[at].send(mail));
-                }
-                WatchedActor::Log => {
-                    let task =
-                        pulse.ask(now).map(|number| LogTask { pulse: Some(number), ..LogTask::default() });
-                    task.into_iter().for_each(|task| router.log_writer.send(task));
-                }
-            }
-        }
     }
 
     /// Returns whether all regions sleep.
     fn is_at_rest(&self) -> bool {
-        self.pulses.iter().all(|(actor, pulse)| !matches!(actor, WatchedActor::Raft(_)) || pulse.is_at_rest)
+        self.pulses.iter().all(|pulse| pulse.is_at_rest)
     }
 
     /// Returns whether a raft worker hangs. Then this store must not seem alive: followers that sleep under its heartbeats
     /// would rely on a leader that does not answer.
     fn is_wedged(&self, now: Instant) -> bool {
-        let is_silent = |pulse: &Pulse| pulse.is_silent(now, WEDGED_AFTER);
-        self.pulses.iter().any(|(actor, pulse)| matches!(actor, WatchedActor::Raft(_)) && is_silent(pulse))
+        self.pulses.iter().any(|pulse| pulse.is_silent(now, WEDGED_AFTER))
     }
 
     /// Compares the wall clocks of all live stores.
@@ -327,66 +313,6 @@ impl Liveness {
         metrics::gauge!(names::STORE_CLOCK_OFFSET_SECONDS).set(self.clock.offset_ms() as f64 / 1_000.0);
     }
 
-    /// Judges whether this store should lead. The raft workers get a change at once, and other stores get it with the
-    /// next heartbeat.
-    fn judge_self(&mut self, now: Instant) {
-        let timeout = self.shared.config.election_timeout * STUCK_TIMEOUTS;
-        let is_stuck = |is_meant: fn(&WatchedActor) -> bool| {
-            self.pulses.iter().any(|(actor, pulse)| is_meant(actor) && pulse.is_silent(now, timeout))
-        };
-        let unfitness = Unfitness::default()
-            .and(Reason::Stopping, self.is_stopping)
-            .and(Reason::Resigned, self.is_resigned)
-            .and(Reason::Damaged, self.shared.damage.is_found())
-            .and(Reason::ClockOff, self.clock.is_off())
-            .and(Reason::Slow, self.speed.is_slow && self.hands_over_when_slow)
-            .and(Reason::DiskFull, self.is_disk_full)
-            .and(Reason::ApplyStuck, is_stuck(|actor| matches!(actor, WatchedActor::Apply(_))))
-            .and(Reason::LogStuck, is_stuck(|actor| matches!(actor, WatchedActor::Log)));
-        let before = std::mem::replace(&mut self.unfitness, unfitness);
-        if unfitness == before {
-            return;
-        }
-        for reason in Reason::ALL.into_iter().filter(|reason| before.has(*reason) != unfitness.has(*reason)) {
-            self.log_news(reason, unfitness.has(reason));
-        }
-        let leads_from = if unfitness.is_fit() { now + LEADS_AGAIN_AFTER } else { Instant::MAX };
-        self.shared.health.set_leads_from(leads_from);
-        self.shared.router.broadcast_raft(|| RaftMail::OwnFitness(unfitness));
-    }
-
-    fn log_news(&self, reason: Reason, is_given: bool) {
-        let (name, clock_offset_ms) = (reason.name(), self.clock.offset_ms());
-        metrics::gauge!(names::STORE_UNFIT, "reason" => name).set(f64::from(u8::from(is_given)));
-        if reason == Reason::Stopping {
-            tracing::info!(
-                name: telemetry::EVENT,
-                "this store is about to stop, and hands over the regions that it leads"
-            );
-        } else if reason == Reason::Slow && is_given {
-            let (own, usual) =
-                (self.speed.sync_micros.div_ceil(1_000), self.speed.usual_micros.div_ceil(1_000));
-            tracing::warn!(
-                reason = name,
-                "this store hands over the regions that it leads: an fsync takes {own} ms here, and {usual} ms on other stores"
-            );
-        } else if is_given {
-            tracing::warn!(
-                reason = name,
-                clock_offset_ms,
-                "this store hands over the regions that it leads: {}",
-                reason.advice()
-            );
-        } else {
-            tracing::info!(
-                name: telemetry::EVENT,
-                reason = name,
-                clock_offset_ms,
-                "this store may lead regions again, unless it has another reason not to"
-            );
-        }
-    }
-
     /// Returns the time between two heartbeats.
     fn interval(&self) -> Duration {
         if self.is_at_rest() && self.stores.values().all(OtherStore::is_live) {
@@ -400,7 +326,8 @@ impl Liveness {
     /// against them.
     fn forgive(&mut self, lateness: Duration) {
         self.stores.values_mut().for_each(|store| store.forgive(lateness));
-        self.pulses.iter_mut().for_each(|(_, pulse)| pulse.forgive(lateness));
+        self.pulses.iter_mut().for_each(|pulse| pulse.forgive(lateness));
+        self.fitness.threads.forgive(lateness);
     }
 
     /// Does the work that is due with each heartbeat.
@@ -414,6 +341,7 @@ impl Liveness {
         // 2. Send the heartbeats.
         self.next_heartbeat = now + interval;
         self.send_heartbeats(clocks);
+        self.publish(now);
         // 3. Judge silence.
         let ids: Vec<_> = self.stores.keys().copied().collect();
         for id in ids {
@@ -423,8 +351,8 @@ impl Liveness {
             self.tell(now, id);
         }
         self.judge_clock(clocks);
-        let others = self.stores.values().filter(|store| store.is_live()).map(|store| store.sync_micros);
-        self.speed.judge(now, &mut self.shared.health.syncs.lock(), others);
+        // 4. Judge progress.
+        self.judge_progress(now);
     }
 }
 

@@ -5,9 +5,12 @@ use std::time::Duration;
 use actor::Now;
 use types::{Incarnation, Instant, WallTime};
 
-use super::{SleepDigest, clock::HeardClock};
+use super::{SleepDigest, clock::HeardClock, link::Link, pause::Failures};
 use crate::{
-    health::{fitness::Unfitness, own},
+    health::{
+        fitness::{Reason, Unfitness},
+        own,
+    },
     limits::{STORE_HEARTBEATS_TO_TRUST_MAX, STORE_HEARTBEATS_TO_TRUST_MIN, SUSPECT_AFTER, TRUSTED_AFTER},
     message::{StoreHeartbeat, SupportEpoch},
     support::GivenSupport,
@@ -63,6 +66,11 @@ pub(super) struct OtherStore {
     pub(super) received_support: (Instant, Option<SupportEpoch>),
     /// False once it has left the cluster. It stays here until its support is withdrawn.
     pub(super) is_member: bool,
+    pub(super) link: Link,
+    /// The times that it has dropped out and come back.
+    pub(super) outages: Failures,
+    /// True if its present silence is no failure: it has said that it stops, or this store is the one that is cut off.
+    pub(super) is_excused: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,6 +107,9 @@ impl OtherStore {
             given_support: GivenSupport::default(),
             received_support: (Instant::ZERO, None),
             is_member: true,
+            link: Link::default(),
+            outages: Failures::default(),
+            is_excused: true,
             unfitness: Unfitness::default(),
         }
     }
@@ -143,6 +154,7 @@ impl OtherStore {
             Trust::Suspected { heartbeats } => {
                 let heartbeats = if is_in_a_row { heartbeats + 1 } else { 1 };
                 if heartbeats >= self.heartbeats_to_trust {
+                    self.outages.add(now, u16::from(!self.is_excused));
                     Trust::Live { since: now }
                 } else {
                     Trust::Suspected { heartbeats }
@@ -153,6 +165,7 @@ impl OtherStore {
         if heartbeat.heard_incarnation == own && heartbeat.heard_number > self.confirmed_number {
             self.confirmed_number = heartbeat.heard_number;
             self.confirmed_at = now;
+            self.link.on_report(now, heartbeat.link);
         }
         has_gained
     }
@@ -164,6 +177,7 @@ impl OtherStore {
     /// Takes evidence that it is down.
     pub(super) fn suspect(&mut self, now: Instant) {
         if let Trust::Live { since } = self.state {
+            self.is_excused = self.unfitness.has(Reason::Stopping);
             self.heartbeats_to_trust = if now.since(since) >= TRUSTED_AFTER {
                 STORE_HEARTBEATS_TO_TRUST_MIN
             } else {
@@ -179,6 +193,15 @@ impl OtherStore {
         matches!(self.state, Trust::Live { .. })
     }
 
+    /// Returns whether heartbeats pass in both directions.
+    pub(super) fn is_connected(&self, now: Instant) -> bool {
+        self.is_live() && self.is_confirming(now)
+    }
+
+    fn is_confirming(&self, now: Instant) -> bool {
+        self.confirmed_number > 0 && now.since(self.confirmed_at) <= SUSPECT_AFTER + self.forgiven
+    }
+
     pub(super) fn is_suspected(&self) -> bool {
         matches!(self.state, Trust::Suspected { .. })
     }
@@ -191,13 +214,13 @@ impl OtherStore {
     /// in the end.
     pub(super) fn forgive(&mut self, lateness: Duration) {
         self.forgiven = (self.forgiven + lateness).min(SUSPECT_AFTER);
+        self.link.forgive(lateness);
     }
 
     /// Returns its health, if it has changed since the last call.
     pub(super) fn judge(&mut self, now: Instant) -> Option<OtherHealth> {
         self.given_support.withdraw_if_due(now);
-        let is_confirming =
-            self.confirmed_number > 0 && now.since(self.confirmed_at) <= SUSPECT_AFTER + self.forgiven;
+        let is_confirming = self.is_confirming(now);
         let health = OtherHealth {
             incarnation: self.heard_incarnation,
             is_live: self.is_live(),

@@ -1,19 +1,10 @@
-//! The pulse of the actors of this store: liveness sends each a question now and then, and the actor answers when it
-//! reads its mail.
+//! The pulse of the raft workers: liveness sends each a question now and then, and the worker answers when it reads its mail.
 
 use std::time::Duration;
 
 use types::Instant;
 
 use crate::limits::PULSE_INTERVAL;
-
-/// An actor that liveness watches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WatchedActor {
-    Raft(usize),
-    Apply(usize),
-    Log,
-}
 
 /// The last question to one actor, and its last answer.
 #[derive(Clone, Copy, Debug)]

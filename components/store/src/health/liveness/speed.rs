@@ -1,26 +1,28 @@
-//! The speed of this store's disk beside those of the others. A disk is slow only if most others are much faster: if all are
-//! slow, a hand-over would not help.
+//! The speed of this store's disk, or of its links, beside those of the others. A store is slow only if most others are much
+//! faster: if all are slow, a hand-over would not help.
 
 use std::time::Duration;
 
 use types::Instant;
 
-use crate::limits::{
-    SLOW_AFTER_WINDOWS, SLOW_SYNC_FACTOR, SLOW_SYNC_MICROS_MIN, SYNC_WINDOW, WELL_AFTER_WINDOWS,
-};
+use crate::limits::{SLOW_AFTER_WINDOWS, SLOW_FACTOR, SLOW_READ_MIN, SYNC_WINDOW, WELL_AFTER_WINDOWS};
 
-/// The fsyncs of the log since the last judgement.
+/// The fsyncs of the log, or the round trips, since the last judgement.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Syncs {
+pub(crate) struct Waits {
     time: Duration,
     count: u32,
+    /// The longest read, if one was slow. Most reads come from a cache, so their mean would hide it.
+    slow_read: Duration,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Speed {
+    /// A store that takes less is never slow.
+    slow_micros_min: u32,
     window_from: Instant,
-    /// The mean time of an fsync in the last window. Zero: it had none.
-    pub(super) sync_micros: u32,
+    /// The mean time in the last window, or that of its slow read. Zero: it had none.
+    pub(super) mean_micros: u32,
     /// The same of the other stores' median.
     pub(super) usual_micros: u32,
     pub(super) is_slow: bool,
@@ -28,34 +30,48 @@ pub(super) struct Speed {
     contrary_count: u32,
 }
 
-impl Syncs {
-    /// Counts an fsync. A large one counts once more for each mebibyte.
+impl Waits {
+    /// Counts a wait. A large write counts once more for each mebibyte.
     pub(crate) fn add(&mut self, time: Duration, size_bytes: usize) {
         self.time += time;
         self.count = self.count.saturating_add(1 + u32::try_from(size_bytes >> 20).unwrap_or(0));
     }
+
+    /// Notes the time for which a read has lasted so far.
+    pub(super) fn add_read(&mut self, time: Duration) {
+        if time >= SLOW_READ_MIN {
+            self.slow_read = self.slow_read.max(time);
+        }
+    }
 }
 
 impl Speed {
+    pub(super) fn new(slow_micros_min: u32) -> Speed {
+        Speed { slow_micros_min, ..Speed::default() }
+    }
+
     /// Ends the window, if it is over. One without an fsync lasts longer: a very slow one may be under way.
     pub(super) fn judge(
         &mut self,
         now: Instant,
-        syncs: &mut Syncs,
+        waits: &mut Waits,
         others_micros: impl Iterator<Item = u32>,
     ) {
-        if now.since(self.window_from) < SYNC_WINDOW * if syncs.count == 0 { 3 } else { 1 } {
+        let is_empty = waits.count == 0 && waits.slow_read.is_zero();
+        if now.since(self.window_from) < SYNC_WINDOW * if is_empty { 3 } else { 1 } {
             return;
         }
-        let Syncs { time, count } = std::mem::take(syncs);
+        let Waits { time, count, slow_read } = std::mem::take(waits);
         self.window_from = now;
-        self.sync_micros =
-            u32::try_from((time / count.max(1)).as_micros()).unwrap_or(u32::MAX).max(count.min(1));
-        let mut others: Vec<u32> = others_micros.filter(|micros| *micros > 0).collect();
+        let mean = (time / count.max(1)).max(slow_read);
+        self.mean_micros = u32::try_from(mean.as_micros()).unwrap_or(u32::MAX).max(count.min(1));
+        // A store that reports nothing may have slow fsyncs, but it has had no slow read.
+        let mut others: Vec<u32> =
+            others_micros.filter(|micros| *micros > 0 || !slow_read.is_zero()).collect();
         others.sort_unstable();
         self.usual_micros = others.get(others.len() / 2).copied().unwrap_or(u32::MAX);
         let looks_slow =
-            self.sync_micros > SLOW_SYNC_MICROS_MIN.max(self.usual_micros.saturating_mul(SLOW_SYNC_FACTOR));
+            self.mean_micros > self.slow_micros_min.max(self.usual_micros.saturating_mul(SLOW_FACTOR));
         self.contrary_count = if looks_slow == self.is_slow { 0 } else { self.contrary_count + 1 };
         if self.contrary_count >= if self.is_slow { WELL_AFTER_WINDOWS } else { SLOW_AFTER_WINDOWS } {
             (self.is_slow, self.contrary_count) = (looks_slow, 0);
@@ -69,12 +85,12 @@ mod tests {
 
     /// Returns the judgement after each window, in which this store's fsyncs take these milliseconds.
     fn judge(own_millis: &[u64], others_millis: &[u32]) -> String {
-        let (mut speed, mut now) = (Speed::default(), Instant::ZERO);
+        let (mut speed, mut now) = (Speed::new(crate::limits::SLOW_SYNC_MICROS_MIN), Instant::ZERO);
         let judge = |millis: &u64| {
             now += SYNC_WINDOW;
-            let mut syncs = Syncs::default();
-            syncs.add(Duration::from_millis(*millis), 100);
-            speed.judge(now, &mut syncs, others_millis.iter().map(|millis| millis * 1_000));
+            let mut waits = Waits::default();
+            waits.add(Duration::from_millis(*millis), 100);
+            speed.judge(now, &mut waits, others_millis.iter().map(|millis| millis * 1_000));
             if speed.is_slow { 's' } else { '.' }
         };
         own_millis.iter().map(judge).collect()
@@ -87,5 +103,21 @@ mod tests {
         assert_eq!(judge(&[20; 4], &[1, 1]), "....");
         assert_eq!(judge(&[200; 4], &[2, 200]), "....");
         assert_eq!(judge(&[200; 4], &[0, 0]), "....");
+    }
+
+    #[test]
+    fn slow_reads_count_unless_other_stores_have_them_too() {
+        let is_slow = |read_millis, others_millis: &[u32]| {
+            let mut speed = Speed::new(crate::limits::SLOW_SYNC_MICROS_MIN);
+            for second in 1..=3 {
+                let mut waits = Waits::default();
+                waits.add_read(Duration::from_millis(read_millis));
+                let others = others_millis.iter().map(|millis| millis * 1_000);
+                speed.judge(Instant::from_millis(second * 1_000), &mut waits, others);
+            }
+            speed.is_slow
+        };
+        assert!(is_slow(900, &[0, 0]) && is_slow(900, &[2, 3]));
+        assert!(!is_slow(400, &[2, 3]) && !is_slow(900, &[0, 800]) && !is_slow(900, &[]));
     }
 }

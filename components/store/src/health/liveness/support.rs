@@ -58,6 +58,7 @@ impl Liveness {
             return;
         }
         store.received_support = (sent_at, epoch);
+        store.link.on_round_trip(now, now.since(sent_at));
         if let Some(epoch) = epoch {
             self.shared.health.support.renew(from, epoch, sent_at, self.lease_clock.lead_at(sent_at));
         }

@@ -164,6 +164,10 @@ impl SnapshotWorker {
         receiving.moved_at = now;
         let next_chunk = receiving.next_chunk;
         metrics::counter!(telemetry::names::SNAPSHOT_RECEIVED_BYTES).increment(chunk.size_bytes() as u64);
+        self.shared
+            .health
+            .snapshot_bytes
+            .fetch_add(chunk.size_bytes() as u64, std::sync::atomic::Ordering::Relaxed);
         let staged = self
             .shared
             .kv
@@ -209,6 +213,11 @@ impl SnapshotWorker {
     }
 
     pub(super) fn expire_receiving(&mut self, now: Instant) {
+        for ((from, _), receiving) in self.receiving.iter_mut().filter(|(_, it)| it.deadline() <= now) {
+            // The next chunk may wait behind those of other transfers.
+            receiving.moved_at =
+                receiving.moved_at.max(self.shared.health.snapshot_lanes(*from).queued_there_at);
+        }
         let late: Vec<_> = self
             .receiving
             .iter()

@@ -39,6 +39,8 @@ pub(super) struct Sending {
     moved_at: Instant,
     /// The time at which the header, or the oldest chunk without an answer, is repeated.
     resend_at: Instant,
+    /// The time of the last header or chunk.
+    sent_at: Instant,
     /// Memory for the chunks without an answer.
     reservation: Reservation,
 }
@@ -137,8 +139,16 @@ impl SnapshotWorker {
                 let reservation = self.shared.ledger.empty(Account::SnapshotsSent);
                 let stage = SendStage::Offered;
                 let walk = self.begin_walk(&header);
-                let sending =
-                    Sending { header, snapshot, walk, stage, moved_at: now, resend_at, reservation };
+                let sending = Sending {
+                    header,
+                    snapshot,
+                    walk,
+                    stage,
+                    moved_at: now,
+                    resend_at,
+                    sent_at: now,
+                    reservation,
+                };
                 self.sending.insert(self.next_id, sending);
             }
             Ok(None) => self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed),
@@ -177,12 +187,20 @@ impl SnapshotWorker {
     }
 
     /// Repeats headers and chunks without an answer: a message may be lost, or the receiver may have had no memory for
-    /// it.
+    /// it. Messages that are still on their way are not repeated, and their time does not count as a stall.
     pub(super) fn resend(&mut self, now: Instant) {
         let due = self.sending.iter_mut().filter(|(_, sending)| sending.resend_at <= now);
         let mut offers = Vec::new();
         for sending in due.map(|(_, sending)| sending) {
             sending.resend_at = now + SNAPSHOT_RESEND_AFTER;
+            let lanes = self.shared.health.snapshot_lanes(sending.to_store());
+            if lanes.delivered_until.is_some_and(|until| until <= sending.sent_at)
+                || now < lanes.queued_there_at + SNAPSHOT_RESEND_AFTER
+            {
+                sending.moved_at += SNAPSHOT_RESEND_AFTER;
+                continue;
+            }
+            sending.sent_at = now;
             match sending.stage {
                 SendStage::Offered => offers.push(sending.header.clone()),
                 SendStage::Streaming { .. } => sending.rewind(),
@@ -206,7 +224,8 @@ impl SnapshotWorker {
                 let Some(chunk) = self.rate.allows(now).then(|| self.next_chunk(*id)).flatten() else {
                     return false;
                 };
-                let Some(sending) = self.sending.get(id) else { return false };
+                let Some(sending) = self.sending.get_mut(id) else { return false };
+                sending.sent_at = now;
                 let (to, bytes) = (sending.to_store(), chunk.size_bytes());
                 self.rate.on_sent(bytes);
                 self.last_served = *id;

@@ -67,7 +67,9 @@ impl LedSplit {
             1 => "it holds one key",
             2.. => "no boundary lies between its keys",
         };
-        Err(Error::Invalid(format!("region {region_id} cannot be divided: {reason}")))
+        Err(Error::Invalid(format!(
+            "region {region_id} cannot be divided: {reason}. Name the keys of the split (--at KEY)"
+        )))
     }
 }
 

@@ -280,6 +280,7 @@ pub(super) fn region(id: u64, start_key: &str, end_key: &str, version: u64) -> R
 pub(super) fn route(region: Region) -> RegionRoute {
     RegionRoute {
         soundness: types::Soundness::default(),
+        pins: Vec::new(),
         leader: None,
         stand_in: region.peers.first().copied(),
         region,

@@ -16,7 +16,10 @@ pub(super) struct Cluster {
     pub(super) leaders: BTreeMap<RegionId, StoreId>,
     pub(super) silent: Vec<StoreId>,
     pub(super) unfit: Vec<StoreId>,
-    pub(super) free_percent: u64,
+    /// The free bytes of each disk that is not half empty. A disk has 100.
+    pub(super) free_bytes: BTreeMap<StoreId, u64>,
+    /// The size of every region.
+    pub(super) size: RegionSize,
     /// Goals that leaders have received and not followed yet.
     pub(super) received: Vec<RegionGoal>,
     /// The peers that a region has had or was offered on a store, the oldest first.
@@ -48,7 +51,8 @@ impl Cluster {
             leaders: ids.map(|id| (id, a)).into(),
             silent: Vec::new(),
             unfit: Vec::new(),
-            free_percent: 50,
+            free_bytes: BTreeMap::new(),
+            size: RegionSize::default(),
             received: Vec::new(),
             peer_ids: ids.map(|id| ((id, a), vec![first(id.0).peers[0].id])).into(),
             operation_ids: Vec::new(),
@@ -117,7 +121,7 @@ impl Cluster {
             term: self.term,
             down_peers: Vec::new(),
             pending_peers: Vec::new(),
-            size: RegionSize::default(),
+            size: self.size,
         });
         let is_full = self.stores[&store_id].report_count == 0;
         StoreReport { is_full, leads: leads.collect(), ..StoreReport::default() }
@@ -131,7 +135,8 @@ impl Cluster {
         store.report_count += 1;
         let load = StoreLoad {
             capacity_bytes: 100,
-            available_bytes: self.free_percent,
+            available_bytes: self.free_bytes.get(&store_id).copied().unwrap_or(50),
+            region_split_keys: 1_000,
             is_unfit: self.unfit.contains(&store_id),
             ..StoreLoad::default()
         };

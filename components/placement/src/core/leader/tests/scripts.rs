@@ -9,6 +9,7 @@
 //!
 //! - Stores: `register b`; `join b` also reports. `silent b c` or `silent none` names all stores that do not report. `free 4`
 //!   leaves 4 % of every disk. `unfit b` names all stores that should lead nothing. `new-leader` replaces the placement leader.
+//! - `free 4 b` is for one disk. After `sizes 8 900` each region has 8 % of a disk and 900 keys; stores split at 1,000.
 //! - Reports: `report` for all stores, or `report a`. `report a nothing` names no region, `report a partly` announces more,
 //!   `report a resigns 2` ends a leadership, and `report a knows 2` brings the descriptor of a follower.
 //!   `orphan 2 b at 1.1` asks about a peer that knows no leader.
@@ -18,19 +19,20 @@
 //! - Changes: `move 2 b d`, `voters 2 a c d`; `add`, `add-learner`, `promote`, `remove` or `transfer`, each with `2 d`;
 //!   `merge 2 3`. A change may end with `within 5s`. `cancel` stops the newest operation shown. `scatter 2 3 in table`
 //!   names a group.
+//! - Pins: a change may end with `for 5s` or `for ever`. `pin 2 split copies for ever` pins a region as it is.
 //! - Other calls: `drain b`, `undrain b`, `forget b`, `balance on`, `replace-after 300s`, `session-life 60s`, `copies 5`,
-//!   `scrub-every 60s`. `upgrade` makes the latest version active. [`Cluster::scrub`] has the commands about damage.
+//!   `scrub-every 60s`, `merge-after 10s`. `upgrade` makes the latest version active. [`Cluster::scrub`] has the commands about damage.
 //! - `repeat 20 work 1s, regions 1` shows only output that changes. `quietly` before a command shows only a refusal.
 //! - [`Cluster::show`] has the questions.
 
 use std::path::Path;
 
-use types::StoreState;
+use types::{PinKind, PinTime, StoreState};
 
 use super::{cluster::Cluster, show::list, *};
 use crate::core::{
     api::{ChangeRequest, RegionChange, ScatterRequest},
-    ask::{CancelOperation, ChangeSettings, SetStoreState},
+    ask::{CancelOperation, ChangeSettings, PinRegions, SetStoreState},
     protocol::{OrphanPeer, ReportAnswer},
     scheduler::voters_of,
 };
@@ -70,7 +72,6 @@ impl Cluster {
 
     /// Runs a command. Those that have an output go on to [`Cluster::ask`].
     fn act(&mut self, words: &[&str]) -> Output {
-        let unchanged = ChangeSettings::default();
         match words {
             ["founded"] => *self = Cluster::founded(),
             ["cluster"] => {
@@ -83,7 +84,13 @@ impl Cluster {
             ["join", name] => drop(self.run(&format!("register {name}; report"))?),
             ["silent", names @ ..] => self.silence(self.store_ids(names)),
             ["unfit", names @ ..] => self.unfit = self.store_ids(names),
-            ["free", percent] => self.free_percent = number(percent),
+            ["free", percent] => {
+                self.free_bytes = self.stores.keys().map(|id| (*id, number(percent))).collect()
+            }
+            ["free", percent, name] => _ = self.free_bytes.insert(self.store_id(name), number(percent)),
+            ["sizes", bytes, keys] => {
+                self.size = RegionSize { size_bytes: number(bytes), key_count: number(keys) }
+            }
             ["rows-max", count] => self.group.rows_max = Some(number(count).try_into().unwrap()),
             ["new-leader"] => self.replace_placement_leader(),
             ["report"] => self.report_all(),
@@ -110,20 +117,15 @@ impl Cluster {
             ["drain", name] => self.set_state(name, StoreState::Draining)?,
             ["undrain", name] => self.set_state(name, StoreState::Up)?,
             ["forget", name] => self.set_state(name, StoreState::Removed)?,
-            ["balance", state] => {
-                self.call(ChangeSettings { is_balancing: Some(*state == "on"), ..unchanged })?
-            }
-            ["replace-after", time] => {
-                self.call(ChangeSettings { replace_after: Some(duration(time)), ..unchanged })?
-            }
-            ["session-life", time] => {
-                self.call(ChangeSettings { session_life: Some(duration(time)), ..unchanged })?
-            }
-            ["copies", count] => {
-                self.call(ChangeSettings { voter_count: count.parse().ok(), ..unchanged })?
-            }
-            ["scrub-every", time] => {
-                self.call(ChangeSettings { scrub_every: Some(duration(time)), ..unchanged })?
+            _ if let Some(change) = read_setting(words) => self.call(change)?,
+            ["pin", id, names @ .., "for", time] => {
+                let kinds = PinKind::ALL.into_iter().filter(|kind| names.contains(&kind.name())).collect();
+                self.call(PinRegions {
+                    region_ids: vec![region_id(id)],
+                    kinds,
+                    time: pin_time(time),
+                    author: "ada".into(),
+                })?;
             }
             ["upgrade"] => self.upgrade()?,
             _ => return self.scrub(words).unwrap_or_else(|| self.ask(words)),
@@ -157,6 +159,9 @@ impl Cluster {
 
     fn read_change(&self, words: &[&str]) -> Option<ChangeRequest> {
         let change = match words {
+            [change @ .., "for", time] => {
+                return Some(ChangeRequest { pin: pin_time(time), ..self.read_change(change)? });
+            }
             [change @ .., "within", time] => {
                 return Some(ChangeRequest { deadline: Some(duration(time)), ..self.read_change(change)? });
             }
@@ -219,8 +224,26 @@ impl Cluster {
     }
 }
 
+fn read_setting(words: &[&str]) -> Option<ChangeSettings> {
+    let mut change = ChangeSettings::default();
+    match words {
+        ["balance", state] => change.is_balancing = Some(*state == "on"),
+        ["replace-after", time] => change.replace_after = Some(duration(time)),
+        ["session-life", time] => change.session_life = Some(duration(time)),
+        ["merge-after", time] => change.merge_after = Some(duration(time)),
+        ["copies", count] => change.voter_count = count.parse().ok(),
+        ["scrub-every", time] => change.scrub_every = Some(duration(time)),
+        _ => return None,
+    }
+    Some(change)
+}
+
 pub(super) fn region_id(word: &str) -> RegionId {
     RegionId(number(word.trim_end_matches(':')))
+}
+
+fn pin_time(word: &str) -> PinTime {
+    if word == "ever" { PinTime::UntilReleased } else { PinTime::For(duration(word)) }
 }
 
 fn number(word: &str) -> u64 {

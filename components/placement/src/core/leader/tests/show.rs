@@ -10,7 +10,7 @@ impl Cluster {
     ///
     /// - `goals`: the goals that the placement leader has sent since leaders last received some, without repetitions.
     /// - `asked`: the stores that the placement leader has asked for a full report since the last such question.
-    /// - `operations`, `operation-of 2`, `stores`, `stores b c`, `route`: the placement leader's answers. The route is that
+    /// - `operations`, `operation-of 2`, `stores`, `stores b c`, `pins`, `route`: the placement leader's answers. The route is that
     ///   of the first key.
     /// - `regions 1 2`, `peers-on b c`, `counts`, `without-majority`: the state on the stores.
     pub(super) fn show(&mut self, words: &[&str]) -> Vec<String> {
@@ -21,6 +21,7 @@ impl Cluster {
                 let asked = pushes.iter().filter(|(_, push)| push.is_full_wanted);
                 vec![format!("asked: {}", list(asked.map(|(id, _)| self.name(*id))))]
             }
+            ["pins"] => self.show_pins(),
             ["operations"] => self.show_operations(None),
             ["operation-of", id] => self.show_operations(Some(region_id(id))),
             ["stores", names @ ..] => {
@@ -93,6 +94,21 @@ impl Cluster {
             self.operation_ids.push(id);
         }
         format!("operation {}", at + 1)
+    }
+
+    fn show_pins(&mut self) -> Vec<String> {
+        let routes = self.call(crate::core::ask::ScanPage { range: KeyRange::ALL, limit: 0 }).unwrap();
+        let show = |id, pin: &types::Pin| {
+            let store = pin.store_id.map(|id| format!(" on {}", self.name(id))).unwrap_or_default();
+            let left = pin.until.map_or_else(
+                || "ever".to_owned(),
+                |until| format!("{}s", until.0.saturating_sub(self.bench.now.wall.0) / 1_000),
+            );
+            format!("region {id}: {}{store} for {left}", pin.kind)
+        };
+        let lines: Vec<_> =
+            routes.iter().flat_map(|it| it.pins.iter().map(|pin| show(it.region.id, pin))).collect();
+        if lines.is_empty() { vec!["no pins".to_owned()] } else { lines }
     }
 
     fn show_goals(&mut self) -> Vec<String> {

@@ -32,13 +32,9 @@ fn run(block: &script::Block<'_>) -> String {
     let mut stores = BTreeMap::new();
     let mut regions: Vec<Region> = Vec::new();
     let (mut leaders, mut sizes) = (BTreeMap::new(), BTreeMap::new());
-    let mut view = ClusterView {
-        voter_count: 3,
-        budget: 64,
-        merge_bytes_max: 24 << 20,
-        seed: 1,
-        ..ClusterView::default()
-    };
+    let merged_size_max = RegionSize { size_bytes: 24 << 20, key_count: 0 };
+    let mut view =
+        ClusterView { voter_count: 3, budget: 64, merged_size_max, seed: 1, ..ClusterView::default() };
     let (mut groups, mut cold) = (Vec::<[Vec<RegionId>; 2]>::new(), Vec::new());
     let has = |word| block.commands().any(|line| line == word);
     for line in block.commands() {
@@ -217,6 +213,8 @@ fn summary_of<'a>(
         region,
         leader: leaders.get(&region.id).copied().filter(is_live),
         size_bytes: sizes.get(&region.id).copied(),
+        pins: &[],
+        key_count: 0,
         is_cold: cold.contains(&region.id),
         troubled_peers: [down.map_or(&[], |peer| std::slice::from_ref(&peer.id)), &[]],
     }

@@ -1,5 +1,7 @@
 //! The leader's part of transactions: no version appears below a read, and requests wait for locks.
 
+mod costs;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,6 +22,7 @@ use crate::{
 };
 
 const SECOND: StoreId = StoreId(1_001);
+const KNOWN: u64 = 1 << 30;
 
 pub(crate) fn upgraded(mut cluster: Cluster) -> Cluster {
     cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(ClusterVersion::LATEST));
@@ -27,9 +30,23 @@ pub(crate) fn upgraded(mut cluster: Cluster) -> Cluster {
     cluster
 }
 
+/// Returns stores that know placement to have given out all timestamps up to [`KNOWN`].
+fn known(cluster: Cluster) -> Cluster {
+    known_at(cluster, ClusterVersion::LATEST)
+}
+
+fn known_at(mut cluster: Cluster, version: ClusterVersion) -> Cluster {
+    for id in cluster.stores() {
+        cluster.store(id).raise_version(version);
+        cluster.store(id).note_timestamp(KNOWN);
+    }
+    cluster.settle();
+    cluster
+}
+
 /// Returns three stores whose leader has chosen a commit timestamp, and has its floor at 10.
 fn three_stores() -> Cluster {
-    let mut cluster = upgraded(Cluster::with_stores(3));
+    let mut cluster = known(Cluster::with_stores(3));
     cluster.grow_to_three_voters();
     assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "b", 10), 11);
     cluster
@@ -108,6 +125,7 @@ fn start(cluster: &mut Cluster, region_id: RegionId, command: TxnCommand) -> Pen
 
 fn run(cluster: &mut Cluster, command: TxnCommand) -> Result<Outcome> {
     let pending = start(cluster, RegionId::FIRST, command);
+    give_timestamp(cluster, &Ok(10));
     cluster.finish(pending)
 }
 
@@ -197,7 +215,7 @@ fn a_new_leader_commits_after_the_reads_of_the_old_one() {
 
 #[test]
 fn a_timestamp_from_before_the_election_does_not_count() {
-    let mut cluster = upgraded(Cluster::with_stores(3));
+    let mut cluster = known(Cluster::with_stores(3));
     cluster.grow_to_three_voters();
     let pending = start(&mut cluster, RegionId::FIRST, one_phase("a"));
     cluster.admin(FIRST, led_on(SECOND)).unwrap();
@@ -210,7 +228,7 @@ fn a_timestamp_from_before_the_election_does_not_count() {
 
 #[test]
 fn a_child_and_a_merged_region_commit_after_the_reads_of_their_keys() {
-    let mut cluster = upgraded(two_regions(SECOND));
+    let mut cluster = known(two_regions(SECOND));
     assert_eq!(commit_at_once(&mut cluster, CHILD, "y", 50), 51);
     assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "b", 60), 61);
     assert_eq!(count(cluster.read_of(SECOND, CHILD, get("x", 100))), 0);
@@ -220,12 +238,36 @@ fn a_child_and_a_merged_region_commit_after_the_reads_of_their_keys() {
 }
 
 #[test]
-fn without_placement_only_two_phases_go_on() {
-    let mut cluster = upgraded(Cluster::with_stores(1));
+fn without_placement_a_new_leader_takes_no_prewrite() {
+    let mut cluster = known(Cluster::with_stores(1));
     let pending = start(&mut cluster, RegionId::FIRST, one_phase("a"));
-    assert!(run(&mut cluster, TxnCommand::Prewrite(prewrite(6, &["b"]))).is_ok());
     give_timestamp(&mut cluster, &Err(Error::Stopping));
     assert!(matches!(cluster.finish(pending), Err(Error::Busy { .. })));
+}
+
+#[test]
+fn a_timestamp_that_placement_has_not_given_out_raises_no_floor() {
+    let mut cluster = three_stores();
+    let [made_up, given, later] =
+        [KNOWN + 9, KNOWN + 1, KNOWN + 3].map(|ts| cluster.start_read(FIRST, get("a", ts)));
+    assert_eq!(cluster.placement.timestamp_questions.lock().unwrap().len(), 1);
+    give_timestamp(&mut cluster, &Ok(KNOWN + 2));
+    assert!(cluster.finish(made_up).unwrap_err().to_string().contains("in the future"));
+    assert!(cluster.finish(given).is_ok() && is_open(&later));
+    give_timestamp(&mut cluster, &Ok(KNOWN + 4));
+    assert!(cluster.finish(later).is_ok());
+    assert_eq!(commit_at_once(&mut cluster, RegionId::FIRST, "a", 0), KNOWN + 4);
+}
+
+#[test]
+fn a_commit_in_two_phases_stays_above_the_reads_before_its_lock() {
+    let mut cluster = three_stores();
+    assert_eq!(count(cluster.read(FIRST, get("a", 30))), 0);
+    outcome(&mut cluster, TxnCommand::Prewrite(prewrite(20, &["a"])));
+    assert!(matches!(
+        outcome(&mut cluster, commit(&["a"])).first_error(),
+        Some(KeyError::CommitTsExpired { .. })
+    ));
 }
 
 #[test]
@@ -284,7 +326,7 @@ fn a_release_in_the_entry_of_a_failed_lock_wakes_its_waiter() {
 #[test]
 fn a_transaction_is_whole_after_a_death_at_each_write_of_its_store() {
     for step in 0.. {
-        let mut cluster = upgraded(Cluster::with_stores(1));
+        let mut cluster = known(Cluster::with_stores(1));
         cluster.fuse(FIRST).die_after(step);
         let commands = || [TxnCommand::Prewrite(prewrite(20, &["a", "c"])), commit(&["a"]), commit(&["c"])];
         for command in commands() {
@@ -293,6 +335,7 @@ fn a_transaction_is_whole_after_a_death_at_each_write_of_its_store() {
                 RequestContext { region_id: RegionId::FIRST, ..RequestContext::default() },
                 command.into(),
             );
+            give_timestamp(&mut cluster, &Ok(10));
             cluster.advance(Duration::from_millis(20));
         }
         if !cluster.fuse(FIRST).is_dead() {
@@ -300,10 +343,13 @@ fn a_transaction_is_whole_after_a_death_at_each_write_of_its_store() {
         }
         cluster.lose_power(&[FIRST], &[FIRST]);
         cluster.pass(Duration::from_secs(5));
+        cluster = known(cluster);
+        // A read at 30 before the locks would forbid the commit at 30.
+        let seen = if count(cluster.read(FIRST, get("c", u64::MAX))) > 0 { 30 } else { 29 };
         // Each key has its lock or its version, or neither has anything.
         assert_eq!(
-            count(cluster.read(FIRST, get("a", 30))),
-            count(cluster.read(FIRST, get("c", 30))),
+            count(cluster.read(FIRST, get("a", seen))),
+            count(cluster.read(FIRST, get("c", seen))),
             "step {step}"
         );
         commands()
@@ -317,7 +363,7 @@ fn a_transaction_is_whole_after_a_death_at_each_write_of_its_store() {
 
 #[test]
 fn a_commit_of_large_values_takes_many_entries() {
-    let mut cluster = upgraded(Cluster::with_much_memory());
+    let mut cluster = known_at(Cluster::with_much_memory(), ClusterVersion(2));
     let names: Vec<_> = (0..script::by_tier(40, 200)).map(|at| format!("{at:03}")).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
     for name in &names {
@@ -346,8 +392,49 @@ fn waiters_get_a_lock_in_the_order_of_their_age() {
 }
 
 #[test]
+fn a_transaction_that_comes_back_after_conflicts_keeps_its_place() {
+    for comes_back in [true, false] {
+        let mut cluster = three_stores();
+        let ask = |cluster: &mut Cluster, start_ts, ts| {
+            let TxnCommand::LockKeys(ask) = lock(start_ts, 900) else { unreachable!() };
+            start(
+                cluster,
+                RegionId::FIRST,
+                TxnCommand::LockKeys(LockKeys { for_update_ts: Timestamp(ts), ..ask }),
+            )
+        };
+        outcome(&mut cluster, TxnCommand::Prewrite(prewrite(20, &["a"])));
+        let first = ask(&mut cluster, 21, 21);
+        outcome(&mut cluster, commit(&["a"]));
+        assert!(!has_lock(&mut cluster, first));
+        let same = ask(&mut cluster, 21, 21);
+        assert!(!has_lock(&mut cluster, same));
+        // Most transactions end at their first conflict, so that one delays nobody.
+        let other = ask(&mut cluster, 31, 31);
+        assert!(!is_open(&other) && has_lock(&mut cluster, other));
+        outcome(&mut cluster, unlock(31));
+
+        let second = ask(&mut cluster, 21, 29);
+        assert!(!has_lock(&mut cluster, second));
+        let young = ask(&mut cluster, 32, 32);
+        cluster.advance(Duration::from_millis(100));
+        let optimistic = start(&mut cluster, RegionId::FIRST, TxnCommand::Prewrite(prewrite(34, &["a"])));
+        cluster.advance(Duration::from_millis(100));
+        assert!(is_open(&young) && is_open(&optimistic));
+        if comes_back {
+            let third = ask(&mut cluster, 21, 33);
+            assert!(has_lock(&mut cluster, third));
+            outcome(&mut cluster, unlock(21));
+        } else {
+            cluster.advance(Duration::from_millis(350));
+        }
+        assert!(!is_open(&young) && has_lock(&mut cluster, young));
+    }
+}
+
+#[test]
 fn a_resolve_without_keys_ends_exactly_the_locks_of_its_transaction() {
-    let mut cluster = upgraded(Cluster::with_much_memory());
+    let mut cluster = known(Cluster::with_much_memory());
     for start_ts in [20, 21] {
         let names: Vec<_> = (0..1_500).map(|at| format!("{at:04}/{start_ts}")).collect();
         let names: Vec<_> = names.iter().map(String::as_str).collect();
@@ -368,6 +455,7 @@ fn locks_and_versions_outlive_a_power_loss() {
     run(&mut cluster, commit(&["a"])).unwrap();
     cluster.lose_power(&STORES, &STORES);
     cluster.pass(Duration::from_secs(5));
+    cluster = known(cluster);
     let leader = cluster.leader(RegionId::FIRST).unwrap();
     assert_eq!(
         [get("a", 29), get("a", 30), locks(Timestamp::MAX)].map(|query| count(cluster.read(leader, query))),

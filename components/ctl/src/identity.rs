@@ -1,0 +1,94 @@
+//! The cluster that a command means. An address is no identity: a list may name stores of two clusters, and another store may
+//! take an address while a command runs.
+
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use futures::{StreamExt, stream::FuturesUnordered};
+use proto::{
+    health::{HealthCheckRequest, health_client::HealthClient},
+    pdpb::{GetMembersRequest, pd_client::PdClient},
+};
+use tokio::time::{Instant, timeout_at};
+use tonic::{Request, Status, metadata::MetadataMap, service::Interceptor, transport::Channel};
+
+use crate::{Code, Failure, Result};
+
+/// The wait for the first store that names its cluster, and from then on for the others. A later one is refused when it is asked.
+const FIRST_WAIT: Duration = Duration::from_secs(5);
+const OTHERS_WAIT: Duration = Duration::from_millis(500);
+
+/// The id of the cluster, from `--expect-cluster` or from the first answer. Every later question names it. Clones share it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct MeantCluster(Arc<OnceLock<u64>>);
+
+impl MeantCluster {
+    pub(crate) fn id(&self) -> Option<u64> {
+        self.0.get().copied()
+    }
+
+    /// Takes the cluster in an answer. Stores of older binaries name none.
+    pub(crate) fn note(&self, answer: &MetadataMap) -> Result<()> {
+        id_in(answer).map_or(Ok(()), |id| self.check(id))
+    }
+
+    /// Refuses any cluster but the first.
+    pub(crate) fn check(&self, id: u64) -> Result<()> {
+        check_cluster(id, *self.0.get_or_init(|| id))
+    }
+
+    /// Asks all stores for their cluster, and refuses a mixed list.
+    pub(crate) async fn compare(&self, stores: &[(String, Channel)]) -> Result<()> {
+        let ask = async |at: usize| Some((at, ask_for_id(&stores[at].1).await?));
+        let mut asking: FuturesUnordered<_> = (0..stores.len()).map(ask).collect();
+        let (mut deadline, mut answers) = (Instant::now() + FIRST_WAIT, Vec::new());
+        while let Ok(Some(answer)) = timeout_at(deadline, asking.next()).await {
+            if answer.is_some() {
+                deadline = deadline.min(Instant::now() + OTHERS_WAIT);
+            }
+            answers.extend(answer);
+        }
+        answers.sort_unstable();
+        let Some((first, id)) = answers.first() else { return Ok(()) };
+        if let Some((second, other)) = answers.iter().find(|(_, other)| other != id) {
+            let (first, second) = (&stores[*first].0, &stores[*second].0);
+            let text = format!("{first} belongs to cluster {id}, and {second} to cluster {other}");
+            return Err(Failure::new(Code::Refused, text).hint("name the stores of one cluster with --addr"));
+        }
+        self.check(*id)
+    }
+}
+
+impl Interceptor for MeantCluster {
+    fn call(&mut self, mut request: Request<()>) -> std::result::Result<Request<()>, Status> {
+        if let Some(id) = self.id() {
+            request.metadata_mut().insert(proto::CLUSTER_ID, id.into());
+        }
+        Ok(request)
+    }
+}
+
+/// Refuses any cluster but the meant one.
+pub fn check_cluster(id: u64, meant: u64) -> Result<()> {
+    if id == meant {
+        return Ok(());
+    }
+    Err(Failure::new(Code::Refused, format!("this is cluster {id}, not {meant}"))
+        .hint("correct --addr, or --expect-cluster"))
+}
+
+async fn ask_for_id(store: &Channel) -> Option<u64> {
+    let answer = HealthClient::new(store.clone()).check(HealthCheckRequest::default()).await;
+    if let Some(id) = answer.ok().and_then(|answer| id_in(answer.metadata())) {
+        return Some(id);
+    }
+    // A store of an older binary tells only stock clients.
+    let members = PdClient::new(store.clone()).get_members(GetMembersRequest::default()).await.ok()?;
+    members.into_inner().header.map(|header| header.cluster_id).filter(|id| *id != 0)
+}
+
+fn id_in(answer: &MetadataMap) -> Option<u64> {
+    answer.get(proto::CLUSTER_ID)?.to_str().ok()?.parse().ok()
+}

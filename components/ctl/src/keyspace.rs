@@ -1,0 +1,110 @@
+//! `sheaf keyspace`: the names by which stock clients find their part of a cluster's keys.
+
+use backup::Reader;
+use proto::placement::{ChangeSettings, rehearse::Change};
+use serde_json::json;
+use types::{ClusterSettings, KeyMode, Keyspace};
+
+use crate::{
+    Changing, Code, Context, Failure, Result,
+    backup::stores::Cluster,
+    output::{Answer, Reading},
+    print_line,
+    table::{Cell, Column::Left, Table},
+    units,
+};
+
+#[derive(clap::Subcommand)]
+pub enum Verb {
+    /// List the keyspaces.
+    #[command(after_help = "Example: sheaf keyspace list")]
+    List {
+        #[command(flatten)]
+        reading: Reading,
+    },
+    /// Create a keyspace. Its name and its number never change.
+    #[command(after_help = "Example: sheaf keyspace create shop --yes")]
+    Create {
+        /// Up to 64 letters, digits, `-` and `_`.
+        name: String,
+        /// Its number, with the keys that were written under it. Default: the first one without a name and without keys.
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(Keyspace::ID_MAX)))]
+        id: Option<u32>,
+        #[command(flatten)]
+        changing: Changing,
+    },
+}
+
+pub(crate) async fn run(verb: Verb) -> Result<Code> {
+    match verb {
+        Verb::List { reading } => reading.show(list).await,
+        Verb::Create { name, id, changing } => Box::pin(create(&changing, name, id)).await,
+    }
+}
+
+async fn list(context: &Context) -> Result<Answer> {
+    let (row, status) = context.settings().await?;
+    let settings = ClusterSettings::try_from(row)
+        .map_err(|error| Failure::new(Code::Failed, "could not read the settings").because(&error))?;
+    let all: Vec<_> = settings.all_keyspaces().collect();
+    let lines: Vec<_> = all.iter().map(|it| json!({ "id": it.id, "name": it.name })).collect();
+    let table = Table::new(
+        [Left("ID"), Left("NAME")],
+        all.iter().map(|it| [Cell::id(it.id.into()), it.name.clone().into()]),
+    );
+    let next = if settings.key_mode == KeyMode::Keyspaces {
+        "To add one: sheaf keyspace create NAME"
+    } else {
+        "Only a cluster of `sheaf init --keys keyspaces` has them."
+    };
+    Ok(Answer::new(
+        "sheaf.keyspace.list/v1",
+        json!({ "keyspaces": lines }),
+        units::counted(all.len() as u64, "keyspace"),
+    )
+    .table("keyspaces", table)
+    .dated(&status)
+    .foot([next]))
+}
+
+async fn create(changing: &Changing, name: String, id: Option<u32>) -> Result<Code> {
+    let (context, cluster) = (changing.endpoints.context()?, Cluster::connect(&changing.endpoints).await?);
+    let refused = |reason| Failure::new(Code::Refused, reason);
+    // Below cluster version 3 a store may not know the field, and then reports success.
+    cluster.settings.check_keyspace_name(&name).map_err(refused)?;
+    let known = cluster.settings.all_keyspaces().find(|known| known.name == name).map(|known| known.id);
+    let id = match id.or(known) {
+        Some(id) => id,
+        None => first_free_id(&cluster).await?,
+    };
+    let keyspace = Keyspace { id, name: name.clone() };
+    cluster.settings.clone().add_keyspace(keyspace.clone()).map_err(refused)?;
+    let request = ChangeSettings { new_keyspace: Some(keyspace.into()), ..ChangeSettings::default() };
+    let action = "create the keyspace";
+    changing.rehearse(&context, action, Change::ChangeSettings(request.clone())).await?;
+    if known.is_some() {
+        print_line(&format!("keyspace {name} exists already, with the number {id}"));
+    } else if changing.is_agreed(&format!("keyspace {name} gets the number {id}, for good"))? {
+        context.ask(action, async |mut admin| admin.change_settings(request.clone()).await).await?;
+        print_line(&format!("keyspace {name} has the number {id}"));
+    }
+    Ok(Code::Done)
+}
+
+/// Stores take keys under any number, and a new application must not find those of another.
+async fn first_free_id(cluster: &Cluster) -> Result<u32> {
+    'ids: for id in
+        (1..=Keyspace::ID_MAX).filter(|id| cluster.settings.keyspaces.iter().all(|known| known.id != *id))
+    {
+        for range in Keyspace::stored_ranges(id) {
+            let reader = Reader::new(cluster, range);
+            let first = reader.first_key().await;
+            reader.close().await;
+            if first.map_err(|error| cluster.failure(error))?.is_some() {
+                continue 'ids;
+            }
+        }
+        return Ok(id);
+    }
+    Err(Failure::new(Code::Refused, "every number has keys: name one with --id"))
+}

@@ -1,0 +1,214 @@
+//! The pins of regions: the flags of orders, and the verbs that list, make and release pins.
+
+use std::time::Duration;
+
+use clap::ValueEnum;
+use client::KeyRange;
+use proto::{
+    admin::ListRegionsRequest,
+    convert::Field,
+    placement::{self as wire, RegionView, rehearse::Change},
+};
+use serde::Serialize;
+use serde_json::json;
+use types::{ClusterVersion, Feature, PinKind, PinTime};
+
+use super::{Id, show::quoted};
+use crate::{
+    Code, Context, Failure, Result,
+    change::Changing,
+    cluster::region_of,
+    key_format::KeyFormat,
+    moment::Moment,
+    output::Answer,
+    print_line,
+    table::{Cell, Column::Left, Table},
+    units,
+};
+
+/// Flags of every order that leaves a pin.
+#[derive(Clone, Copy, Debug, clap::Args)]
+pub(super) struct Pinning {
+    /// Keep the result until `sheaf region unpin`, and not only for an hour.
+    #[arg(long)]
+    pin: bool,
+    /// Keep the result for this time. With 0s, balancing may undo it at once.
+    #[arg(long, value_name = "DURATION", value_parser = input::duration, conflicts_with = "pin")]
+    pin_for: Option<Duration>,
+}
+
+/// The flags of `region pin` and `region unpin`.
+#[derive(clap::Args)]
+pub struct Choice {
+    #[command(flatten)]
+    region: Id,
+    /// Only the pin of this kind.
+    #[arg(long, value_enum, value_name = "KIND")]
+    only: Option<Kind>,
+    #[command(flatten)]
+    changing: Changing,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Kind {
+    /// The region is not merged with its left neighbour.
+    Split,
+    /// Its copies stay on their stores.
+    Copies,
+    /// Its leader stays, and returns after a restart.
+    Leader,
+}
+
+/// A pin, as answers show it.
+#[derive(Debug, Serialize)]
+pub(super) struct Line {
+    region: u64,
+    pub(super) start_key: String,
+    kind: &'static str,
+    /// Those of the copies, or of the leader. A split has none.
+    stores: Vec<u64>,
+    /// Absent: until it is released.
+    until: Option<Moment>,
+    by: String,
+}
+
+impl Pinning {
+    fn time(self) -> PinTime {
+        self.pin_for.map_or(if self.pin { PinTime::UntilReleased } else { PinTime::Default }, PinTime::For)
+    }
+
+    pub(super) fn wire(self) -> Option<wire::PinTime> {
+        self.time().into_wire()
+    }
+
+    /// Returns a further line of an order's consequences: the time for which it holds.
+    pub(super) async fn remark(self, context: &Context) -> Result<String> {
+        let has_pins = checked_version(context, self.time()).await?.has(Feature::Pins);
+        Ok(match self.time() {
+            time if time == PinTime::NONE || !has_pins => {
+                "\nNo pin holds this, so placement may undo it.".to_owned()
+            }
+            PinTime::Default => {
+                format!(
+                    "\nThis holds for {}, unless a repair, a drain or a zone's rule is against it. To keep it: --pin",
+                    units::exactly(PinTime::USUAL)
+                )
+            }
+            PinTime::For(time) => format!("\nThis holds for {}.", units::exactly(time)),
+            PinTime::UntilReleased => "\nThis holds until `sheaf region unpin`.".to_owned(),
+        })
+    }
+}
+
+/// Returns the cluster version, unless it cannot keep a pin: an older store would ignore the pin, and report success.
+async fn checked_version(context: &Context, time: PinTime) -> Result<ClusterVersion> {
+    let version = ClusterVersion::of_field(context.settings().await?.0.cluster_version);
+    time.check(version).map(|()| version).map_err(|reason| Failure::new(Code::Refused, reason))
+}
+
+pub(super) async fn change(Choice { region, only, changing }: &Choice, is_pinned: bool) -> Result<Code> {
+    let (context, region_id) = (changing.endpoints.context()?, region.region_id);
+    checked_version(&context, PinTime::UntilReleased).await?;
+    let kind = only.map(|kind| match kind {
+        Kind::Split => PinKind::Split,
+        Kind::Copies => PinKind::Copies,
+        Kind::Leader => PinKind::Leader,
+    });
+    let present = lines(&context.region(region_id).await?.view, KeyFormat::Text);
+    let chosen = PinKind::ALL.into_iter().filter(|it| kind.is_none_or(|kind| kind == *it)).map(PinKind::name);
+    let names: Vec<_> =
+        chosen.filter(|name| is_pinned || present.iter().any(|pin| pin.kind == *name)).collect();
+    let subject = match names.is_empty() {
+        true => format!("nothing: region {region_id} has no such pin. `sheaf region pins` lists them"),
+        false => format!("the {} of region {region_id}", names.join(" and the ")),
+    };
+    let (time, verb, consequences, done) = match is_pinned {
+        true => (
+            PinTime::UntilReleased,
+            "pin",
+            format!("Placement keeps {subject} until `sheaf region unpin`"),
+            "Pinned",
+        ),
+        false => (PinTime::NONE, "release", format!("This releases {subject}"), "Released"),
+    };
+    let action = format!("{verb} region {region_id}");
+    let request = wire::PinRegions {
+        region_ids: vec![region_id],
+        kinds: Vec::from_iter(kind).into_wire(),
+        time: time.into_wire(),
+        author: String::new(),
+    };
+    changing.rehearse(&context, &action, Change::PinRegions(request.clone())).await?;
+    if changing.is_agreed(&consequences)? {
+        context.ask(&action, async |mut admin| admin.pin_regions(request.clone()).await).await?;
+        print_line(&format!("{done} {subject}"));
+    }
+    Ok(Code::Done)
+}
+
+pub(crate) async fn list(context: &Context, format: KeyFormat) -> Result<Answer> {
+    let status = context.status().await?;
+    let filter = ListRegionsRequest {
+        has_only_pinned: true,
+        has_only_own: status.has_only_own_regions,
+        ..Default::default()
+    };
+    let found = context.filtered_regions(KeyRange::ALL, filter).await?;
+    let pins: Vec<_> = found.iter().flat_map(|found| lines(&found.view, format)).collect();
+    let row = |pin: &Line| {
+        [
+            Cell::id(pin.region),
+            quoted(&pin.start_key),
+            pin.kind.into(),
+            pin.stores.iter().map(u64::to_string).collect::<Vec<_>>().join(",").into(),
+            pin.until.map_or_else(|| Cell::new(u64::MAX, "released".to_owned()), Cell::moment),
+            pin.by.clone().into(),
+        ]
+    };
+    let table =
+        Table::new(["REGION", "FROM", "PIN", "STORES", "UNTIL", "BY"].map(Left), pins.iter().map(row));
+    Ok(Answer::new("sheaf.region.pins/v1", json!({ "pins": pins }), units::counted(pins.len() as u64, "pin"))
+        .table("pins", table)
+        .dated(&status)
+        .code_if(status.has_only_own_regions || status.is_from_memory, Code::Partial)
+        .foot(status.is_from_memory.then(|| "Pins may be missing: only placement knows all.".to_owned()))
+        .foot(pins.first().map(|pin| format!("To release a region: sheaf region unpin {}", pin.region))))
+}
+
+pub(super) fn lines(view: &RegionView, format: KeyFormat) -> Vec<Line> {
+    let line = |pin: types::Pin| {
+        let region = region_of(view);
+        let copies = region.peers.iter().map(|peer| peer.store_id).filter(|_| pin.kind == PinKind::Copies);
+        let mut stores: Vec<_> = copies.chain(pin.store_id.map(|id| id.0)).collect();
+        stores.sort_unstable();
+        Line {
+            region: region.id,
+            start_key: format.show(&region.range.unwrap_or_default().start_key),
+            kind: pin.kind.name(),
+            stores,
+            until: pin.until.map(|until| Moment(until.0)),
+            by: pin.author,
+        }
+    };
+    view.pins.iter().filter_map(|pin| pin.clone().try_into().ok()).map(line).collect()
+}
+
+/// Returns a further line of an order's consequences for each pin of this store, which the order ends.
+pub(super) fn losses(view: &RegionView, store_id: u64) -> String {
+    let lost = lines(view, KeyFormat::Text).into_iter().filter(|pin| pin.stores.contains(&store_id));
+    lost.map(|pin| format!("\nThis goes against a pin: {}.", pin.text())).collect()
+}
+
+impl Line {
+    pub(super) fn text(&self) -> String {
+        let place = if self.stores.is_empty() {
+            "at its first key".to_owned()
+        } else {
+            format!("on {}", units::stores(&self.stores))
+        };
+        let until = self
+            .until
+            .map_or_else(|| format!("`sheaf region unpin {}`", self.region), |until| until.to_string());
+        format!("the {} {place}, until {until}", self.kind)
+    }
+}

@@ -1,0 +1,104 @@
+//! The archive of deletions. A deleted key keeps its newest version until the safe point passes it, and each scan of a queue would
+//! pass those of a whole day. So the deletions that scans meet move to rows of another kind, which only earlier scans read.
+
+use std::ops::ControlFlow;
+
+use bytes::Bytes;
+use engine::KvSnapshot;
+use types::{
+    KeyRange,
+    txn::{Archive, Timestamp, TxnOutcome},
+};
+
+use super::{codec::Version, rows::Rows};
+use crate::{
+    Result,
+    keys::{TxnRow, archive_point_key},
+    limits::{COLLECT_BYTES_MAX, COLLECT_MARKS_MAX, PASSED_DELETIONS_MIN},
+    read::{Budget, live::behind},
+};
+
+/// The keys of a range that were deleted up to a timestamp.
+#[derive(Clone, Debug)]
+pub struct Deletions {
+    /// `None` when all are found.
+    rest: Option<KeyRange>,
+    up_to: Timestamp,
+}
+
+/// The deletions that one scan has passed.
+#[derive(Default)]
+pub(super) struct Passed {
+    count: usize,
+    first_key: Vec<u8>,
+    last_key: Vec<u8>,
+}
+
+impl Deletions {
+    #[must_use]
+    pub fn new(range: KeyRange, up_to: Timestamp) -> Deletions {
+        Deletions { rest: Some(range), up_to }
+    }
+
+    /// Takes in the keys of other deletions. The timestamp stays, so that it can grow old.
+    pub fn widen(&mut self, other: Deletions) {
+        if let Some((own, other)) = self.rest.as_mut().zip(other.rest) {
+            if other.end() > own.end() {
+                own.end_key = other.end_key;
+            }
+            if other.start_key < own.start_key {
+                own.start_key = other.start_key;
+            }
+        }
+    }
+
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.rest.is_none()
+    }
+
+    /// Reads the next keys. Returns the command that archives the deleted ones, if there are some.
+    pub fn advance(&mut self, snapshot: &dyn KvSnapshot, budget: &mut Budget) -> Result<Option<Archive>> {
+        let Some(range) = self.rest.take().filter(|range| !range.is_empty()) else { return Ok(None) };
+        let (rows, mut keys, mut key_bytes) = (TxnRow::Newest.range(&range), Vec::new(), 0);
+        snapshot.scan(&rows.start_key, &rows.end_key, false, &mut |engine_key, row| {
+            let (key, _) = TxnRow::Newest.split(engine_key);
+            if Version::deleted_at(row).is_some_and(|ts| ts <= self.up_to) {
+                key_bytes += key.len();
+                keys.push(Bytes::copy_from_slice(key));
+            }
+            budget.spend_pair(key, row);
+            if budget.is_spent() || keys.len() == COLLECT_MARKS_MAX || key_bytes >= COLLECT_BYTES_MAX {
+                self.rest = behind(key, &range, false);
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok((!keys.is_empty()).then_some(Archive { keys, up_to: self.up_to }))
+    }
+}
+
+impl Passed {
+    pub(super) fn add(&mut self, key: &[u8]) {
+        key.clone_into(if self.count == 0 { &mut self.first_key } else { &mut self.last_key });
+        self.count += 1;
+    }
+
+    pub(super) fn if_many(&self) -> Option<KeyRange> {
+        let (first, last) = (&self.first_key[..], &self.last_key[..]);
+        let range = || KeyRange::new(first.min(last).to_vec(), [first.max(last), &[0]].concat());
+        (self.count >= PASSED_DELETIONS_MIN).then(range)
+    }
+}
+
+pub(super) fn apply(ask: &Archive, rows: &mut Rows<'_>) -> Result<TxnOutcome> {
+    rows.raise_point(archive_point_key, ask.up_to)?;
+    for key in &ask.keys {
+        // The key may have been written since the search.
+        if let Some(deletion) = rows.newest(key)?.filter(|it| it.value.is_none() && it.commit_ts <= ask.up_to)
+        {
+            rows.archive(key, deletion);
+        }
+    }
+    Ok(TxnOutcome::Done)
+}

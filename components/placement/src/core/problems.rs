@@ -1,0 +1,152 @@
+//! The problems of regions: the faults of stores, and the copies that count (docs/reference/health.md). `status`, the lists of
+//! regions, the gauges and the simulator all ask here, so they agree.
+
+use std::collections::BTreeMap;
+
+use types::{Copies, CopyFacts, PeerId, PeerIdentity, Reason, RegionId, RegionRoute, StoreId, Unfitness};
+
+use super::need::{has_live_majority, live_copy_count};
+
+/// A reason for an operator to look at a region, the worst one first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Problem {
+    /// No majority of its voters is on live stores: it can be neither read nor written.
+    NoMajority,
+    /// Its leader, or each majority of its voters, has a copy that takes no writes.
+    NoWrites,
+    /// No peer on a live store is known to lead it.
+    NoLeader,
+    /// The store of its leader has damaged data, or its reads hang.
+    NoReads,
+    /// A copy is damaged, or its copies differ.
+    Damaged,
+    /// Fewer of its copies count than are wanted.
+    FewCopies,
+    /// A peer lags too far behind to count on.
+    Behind,
+}
+
+/// The problems of one region.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RegionHealth {
+    pub problems: Vec<Problem>,
+    /// Voters that are up to date, on live stores without a fault.
+    pub copy_count: usize,
+}
+
+/// The state of a store whose copies do not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// It serves, but not for long.
+    Leaving,
+    /// It takes the writes of the placement group only.
+    Full,
+    /// It finishes no write.
+    Stuck,
+    /// It takes writes, and cannot read all of its data.
+    Damaged,
+    /// It takes writes, and finishes no read of its disk.
+    ReadsStuck,
+    /// Its entries do not reach most stores, or theirs do not reach it.
+    CutOff,
+}
+
+/// A live store, as the asked store sees it.
+#[derive(Clone, Debug, Default)]
+pub struct LiveStore {
+    pub unfitness: Unfitness,
+    /// True if its heartbeats are missing although it answers, as while it opens its data, or if it has a diverged log.
+    pub is_doubted: bool,
+    /// Empty if it has no such label.
+    pub zone: String,
+}
+
+/// The facts by which regions are judged.
+pub struct Conditions {
+    pub live: BTreeMap<StoreId, LiveStore>,
+    pub copies_wanted: usize,
+}
+
+impl Fault {
+    /// Returns the faults behind the reasons for which a store leads nothing.
+    pub fn all(unfitness: Unfitness) -> impl Iterator<Item = Fault> {
+        Reason::ALL.into_iter().filter(move |reason| unfitness.has(*reason)).filter_map(Fault::of)
+    }
+
+    fn of(reason: Reason) -> Option<Fault> {
+        match reason {
+            // The store follows as well as any other, and leads if no other one can.
+            Reason::ClockOff
+            | Reason::Resigned
+            | Reason::Slow
+            | Reason::SlowLinks
+            | Reason::Flapping
+            | Reason::NoTimestamps => None,
+            Reason::Stopping => Some(Fault::Leaving),
+            Reason::DiskFull => Some(Fault::Full),
+            Reason::ApplyStuck | Reason::LogStuck => Some(Fault::Stuck),
+            Reason::Damaged => Some(Fault::Damaged),
+            Reason::ReadStuck => Some(Fault::ReadsStuck),
+            Reason::LinksStuck => Some(Fault::CutOff),
+        }
+    }
+
+    fn stops_writes(self, region_id: RegionId) -> bool {
+        match self {
+            Fault::Leaving | Fault::Damaged | Fault::ReadsStuck => false,
+            Fault::Full => region_id != RegionId::PLACEMENT,
+            Fault::Stuck | Fault::CutOff => true,
+        }
+    }
+}
+
+impl Conditions {
+    /// Returns the problems of a region.
+    pub fn judge(&self, route: &RegionRoute) -> RegionHealth {
+        let region = &route.region;
+        let takes_writes =
+            |id| self.live.contains_key(&id) && !self.faults(id).any(|fault| fault.stops_writes(region.id));
+        let has_majority = has_live_majority(region, |id| self.live.contains_key(&id));
+        let leader =
+            route.leader.map(|peer| peer.store_id).filter(|id| has_majority && self.live.contains_key(id));
+        // The leader may reach stores that this one does not, so its complaints are judged by themselves.
+        let commits = |leader| takes_writes(leader) && has_live_majority(region, |id| follows(route, id));
+        let is_writable = has_live_majority(region, takes_writes) && leader.is_none_or(commits);
+        let copy_count = self.copies(route).count();
+        // Each voter raises the majority, so a region with more of them than wanted needs those too.
+        let needed_count = self.copies_wanted.max(live_copy_count(region, |_| true));
+        let problems = [
+            (Problem::NoMajority, !has_majority),
+            (Problem::NoWrites, has_majority && !is_writable),
+            (Problem::NoLeader, leader.is_none()),
+            (
+                Problem::NoReads,
+                leader.is_some_and(|id| {
+                    self.faults(id).any(|fault| [Fault::Damaged, Fault::ReadsStuck].contains(&fault))
+                }),
+            ),
+            (Problem::Damaged, route.soundness.is_disputed || !route.soundness.damaged_peers.is_empty()),
+            (Problem::FewCopies, copy_count < needed_count),
+            (Problem::Behind, !route.pending_peers.is_empty()),
+        ];
+        let problems = problems.into_iter().filter_map(|(problem, is_there)| is_there.then_some(problem));
+        RegionHealth { problems: problems.collect(), copy_count }
+    }
+
+    pub fn copies<'a>(&'a self, route: &'a RegionRoute) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
+        let is_harmless =
+            |store: &LiveStore| Reason::ALL.iter().all(|it| it.is_harmless() || !store.unfitness.has(*it));
+        route
+            .copies(move |id| self.live.get(&id).is_some_and(|store| !store.is_doubted && is_harmless(store)))
+    }
+
+    fn faults(&self, id: StoreId) -> impl Iterator<Item = Fault> {
+        Fault::all(self.live.get(&id).map(|store| store.unfitness).unwrap_or_default())
+    }
+}
+
+/// Returns whether the region's leader has no complaint about the peer on a store.
+fn follows(route: &RegionRoute, id: StoreId) -> bool {
+    let is_there = |peer: &PeerId| route.region.find_peer(*peer).is_some_and(|peer| peer.store_id == id);
+    !route.down_peers.iter().chain(&route.pending_peers).any(is_there)
+}

@@ -1,0 +1,30 @@
+//! The messages about the progress of a link (decision 0052).
+
+use types::{Incarnation, Instant};
+
+use crate::Lane;
+
+/// A message that waits in a lane like any other. The receiver's next store heartbeat acknowledges it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Probe {
+    pub lane: Lane,
+    /// The sender's.
+    pub incarnation: Incarnation,
+    /// On the sender's clock.
+    pub sent_at: Instant,
+}
+
+/// The part of a store heartbeat about the link between its two stores.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LinkReport {
+    /// The times in the receiver's last probes of the lanes for appends and for snapshots.
+    pub heard_probes: [Instant; 2],
+    /// True if the sender's appends to the receiver make no progress.
+    pub are_appends_stuck: bool,
+    /// True if the sender's snapshots to the receiver wait behind data that moves.
+    pub are_snapshots_queued: bool,
+    /// The sender's round trip to the nearer half of the stores. Zero if it is not known.
+    pub round_trip_micros: u32,
+    /// The number of times that the sender has lost the receiver of late.
+    pub outage_count: u16,
+}

@@ -1,0 +1,113 @@
+//! Pins: the orders of operators that placement does not undo by choice.
+
+use std::{fmt, time::Duration};
+
+use crate::{ClusterVersion, Feature, PeerIdentity, PeerRole, StoreId, WallTime};
+
+/// An order that holds for a region. A region has at most one of each kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Pin {
+    pub kind: PinKind,
+    /// The store that should lead; `None` for the other kinds.
+    pub store_id: Option<StoreId>,
+    /// `None`: until an operator releases it.
+    pub until: Option<WallTime>,
+    pub author: String,
+}
+
+/// The subject of a pin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PinKind {
+    /// A region goes on beginning at this region's first key.
+    Split,
+    /// The copies stay on their stores.
+    Copies,
+    /// One store keeps its copy, and leads whenever it can.
+    Leader,
+}
+
+/// The time for which an order holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PinTime {
+    /// [`PinTime::USUAL`], as far as the cluster allows. The operator has named no time.
+    Default,
+    /// Zero leaves no pin.
+    For(Duration),
+    UntilReleased,
+}
+
+impl Pin {
+    #[must_use]
+    pub fn has_expired(&self, now: WallTime) -> bool {
+        self.until.is_some_and(|until| until <= now)
+    }
+
+    /// Returns false if it names a store on which none of these peers votes.
+    #[must_use]
+    pub fn fits(&self, peers: &[PeerIdentity]) -> bool {
+        self.store_id
+            .is_none_or(|id| peers.iter().any(|peer| peer.store_id == id && peer.role != PeerRole::Learner))
+    }
+
+    /// Returns whether one region can keep all pins of two neighbours.
+    pub fn allow_merge<'a>(
+        left: impl IntoIterator<Item = &'a Pin>,
+        right: impl IntoIterator<Item = &'a Pin>,
+    ) -> bool {
+        let terms = |pin: &Pin| (pin.kind, pin.store_id, pin.until);
+        left.into_iter().filter(|pin| pin.kind != PinKind::Split).map(terms).eq(right.into_iter().map(terms))
+    }
+}
+
+impl PinKind {
+    pub const ALL: [PinKind; 3] = [PinKind::Split, PinKind::Copies, PinKind::Leader];
+
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            PinKind::Split => "split",
+            PinKind::Copies => "copies",
+            PinKind::Leader => "leader",
+        }
+    }
+}
+
+impl fmt::Display for PinKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl PinTime {
+    /// Long enough for a measurement or a maintenance, and short enough that a forgotten order does no harm.
+    pub const USUAL: Duration = Duration::from_hours(1);
+
+    pub const NONE: PinTime = PinTime::For(Duration::ZERO);
+
+    /// Returns whether the operator has asked for a pin, and so gets either the pin or a refusal.
+    #[must_use]
+    pub fn is_demanded(self) -> bool {
+        ![PinTime::Default, PinTime::NONE].contains(&self)
+    }
+
+    /// Returns the length; `None`: until it is released.
+    #[must_use]
+    pub fn length(self) -> Option<Duration> {
+        match self {
+            PinTime::Default => Some(PinTime::USUAL),
+            PinTime::For(time) => Some(time),
+            PinTime::UntilReleased => None,
+        }
+    }
+
+    /// Refuses a pin that the cluster cannot keep.
+    pub fn check(self, version: ClusterVersion) -> Result<(), String> {
+        if self.is_demanded() && !version.has(Feature::Pins) {
+            return Err(format!(
+                "pins need cluster version {}: see `sheaf upgrade status`",
+                Feature::Pins.since()
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,116 @@
+//! Addresses that name the wrong cluster, change hands, or stand for all.
+
+use anyhow::{Result, ensure};
+use client::{Client, KeyMode};
+use proto::{
+    admin::{ClusterStatusRequest, admin_client::AdminClient},
+    kvrpcpb::{Context, UnsafeDestroyRangeRequest},
+    tikvpb::tikv_client::TikvClient,
+};
+use rustix::process::Signal;
+use tests::{Cluster, Machines, Options, Verb, eventually};
+use tokio::net::TcpStream;
+
+use super::{REFUSED, TIMEOUT};
+
+async fn alone() -> Result<(Cluster, Client)> {
+    let cluster = Cluster::start(Options { stores: 1, keys: KeyMode::Txn, ..Options::default() }).await?;
+    let client = cluster.client().await?;
+    cluster.sheaf("key put user/1 x --yes", 0).await?;
+    Ok((cluster, client))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn no_cluster_carries_out_what_is_meant_for_another() -> Result<()> {
+    let ((mut one, client), (other, other_client)) = (alone().await?, alone().await?);
+    let (addresses, meant) = ([one.addresses(), other.addresses()].concat(), client.cluster_id().0);
+    let run = async |line: &str| {
+        Verb::run(&Vec::from_iter(format!("{line} --addr {}", addresses.join(",")).split(' '))).await
+    };
+    let delete = "key delete --prefix user/ --yes";
+    for line in ["check", "setting set replace_after 1h --yes", delete] {
+        let ended = run(line).await?;
+        ensure!(
+            ended.code == Some(REFUSED) && ended.error.contains(&format!("belongs to cluster {meant}")),
+            "{ended:?}"
+        );
+    }
+    let error = Client::connect(&addresses).await.err().map(|error| error.to_string()).unwrap_or_default();
+    ensure!(error.contains("belong to different clusters"), "{error}");
+    let said = one.sheaf("setting set replace_after 1h --yes", 0).await?.error;
+    ensure!(said.contains(&format!("The cluster is {meant}.")), "{said}");
+
+    one.kill(0)?;
+    let ended = run(&format!("{delete} --expect-cluster {meant}")).await?;
+    let refusal = format!("this is cluster {}, not {meant}", other_client.cluster_id());
+    ensure!(ended.code == Some(REFUSED) && ended.error.contains(&refusal), "{ended:?}");
+    let load = format!("bench put --allow-debug --expect-cluster {meant} --addr {}", addresses[1]);
+    let ended = Verb::run(&Vec::from_iter(load.split(' '))).await?;
+    ensure!(ended.code == Some(REFUSED) && ended.error.contains(&refusal), "{ended:?}");
+
+    let mut request = tonic::Request::new(ClusterStatusRequest::default());
+    request.metadata_mut().insert(proto::CLUSTER_ID, meant.into());
+    let answer = AdminClient::new(other.channel(0).await?).cluster_status(request).await;
+    assert_eq!(answer.err().map(|status| status.message().to_owned()), Some(refusal));
+    let context = Some(Context { cluster_id: meant, ..Context::default() });
+    let request = UnsafeDestroyRangeRequest { context, start_key: "a".into(), end_key: "z".into() };
+    let answer = TikvClient::new(other.channel(0).await?).unsafe_destroy_range(request).await?.into_inner();
+    ensure!(answer.error.contains(&format!("is for cluster {meant}")), "{answer:?}");
+    other.sheaf("key get user/1", 0).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn init_founds_no_cluster_if_one_is_expected() -> Result<()> {
+    let (mut cluster, _) = alone().await?;
+    cluster.wipe(0)?;
+    cluster.spawn(0)?;
+    eventually("the empty store", TIMEOUT, async || cluster.sheaf("init --dry-run", 0).await.map(drop))
+        .await?;
+    let said = cluster.sheaf("init --expect-cluster 999", REFUSED).await?.error;
+    ensure!(said.contains("belong to no cluster"), "{said}");
+    let said = cluster.sheaf("init --dry-run", 0).await?;
+    ensure!(format!("{said:?}").contains("A new cluster begins"), "{said:?}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stores_take_one_anothers_addresses() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    let ids = [cluster.store_id(1).await?, cluster.store_id(2).await?];
+    (1..3).try_for_each(|at| cluster.kill(at))?;
+    cluster.swap_addresses(1, 2);
+    (1..3).try_for_each(|at| cluster.spawn(at))?;
+    eventually("the list to have the new addresses", TIMEOUT, async || {
+        ensure!([cluster.store_id(1).await?, cluster.store_id(2).await?] == ids);
+        Ok(())
+    })
+    .await?;
+    cluster.whole(3).await?;
+    cluster.transfer_leader(2, 1).await?;
+    cluster.sheaf("key put key value --yes", 0).await.map(drop)
+}
+
+#[test]
+fn a_store_listens_in_both_families_and_survives_a_hangup() -> Result<()> {
+    Machines::run(0, async |_| {
+        let launcher = ["sh", "-c", r#"exec $(echo "$@" | sed 's/ --addr [^ ]*/ --addr [::]:20160/')"#, "sh"];
+        let cluster = Cluster::start(Options {
+            stores: 1,
+            addresses: vec!["127.0.0.1:20160".to_owned()],
+            launcher: launcher.map(String::from).into(),
+            configuration: "insecure = true".to_owned(),
+            ..Options::default()
+        })
+        .await?;
+        cluster.signal(0, Signal::HUP)?;
+        eventually("the store to note the signal", TIMEOUT, async || {
+            ensure!(cluster.log(0).contains("SIGHUP is ignored"));
+            Ok(())
+        })
+        .await?;
+        cluster.sheaf("key put key value --yes", 0).await?;
+        let has_ipv6 = std::net::TcpListener::bind("[::1]:0").is_ok();
+        assert_eq!(TcpStream::connect("[::1]:20160").await.is_ok(), has_ipv6);
+        Ok(())
+    })
+}

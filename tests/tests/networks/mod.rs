@@ -1,0 +1,10 @@
+//! Real stores on networks that half work, and at addresses that change hands.
+
+mod identity;
+mod links;
+mod names;
+
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(90);
+const REFUSED: i32 = 5;

@@ -1,0 +1,116 @@
+//! Orders of an operator, while placement balances and merges.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use script::by_tier;
+use tests::{Cluster, Options, eventually, items};
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Gives an order as soon as its region has no operation.
+async fn order(cluster: &Cluster, line: &str) -> Result<()> {
+    eventually(line, TIMEOUT, async || cluster.sheaf(&format!("{line} --yes"), 0).await.map(drop)).await
+}
+
+async fn await_text(cluster: &Cluster, line: &str, text: &str) -> Result<()> {
+    eventually(text, TIMEOUT, async || {
+        let output = cluster.sheaf(line, 0).await?.output;
+        ensure!(output.contains(text), "{output}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn orders_outlast_balancing_merges_and_a_restart_but_not_a_drain() -> Result<()> {
+    let mut cluster = Cluster::start(Options { stores: 4, ..Options::default() }).await?;
+    cluster.settle(3).await?;
+    cluster.split_at(&["x", "y", "z"].map(String::from)).await?;
+    await_text(&cluster, "region list", "4 regions").await?;
+    cluster.ended(cluster.move_peers(2, &[1, 2, 3]).await?).await?;
+    order(&cluster, "region move 2 --from 1 --to 4 --pin").await?;
+    order(&cluster, "region lead 2 --on 4").await?;
+    let count = by_tier(8, 200);
+    let keys: String = (1..count).map(|at| format!(" --at {at:03}")).collect();
+    assert_eq!(items(&cluster.json(&format!("region split{keys} --yes"), 0).await?["regions"]).len(), count);
+    let refusal = cluster.sheaf("region move 2 --from 2 --to 1 --yes", 5).await?.error;
+    assert!(refusal.contains("sheaf region unpin 2"), "{refusal}");
+
+    order(&cluster, "setting set merge_after 10s").await?;
+    cluster.set_balancing(true).await?;
+    (0..4).try_for_each(|at| cluster.kill(at))?;
+    (0..4).try_for_each(|at| cluster.spawn(at))?;
+    eventually("the merge of the other regions", TIMEOUT, async || {
+        let rows = cluster.sheaf("region list --no-header --columns stores,leader", 0).await?.output;
+        let pinned_count = rows.lines().filter(|row| row.split_whitespace().eq(["2,3,4", "4"])).count();
+        ensure!((pinned_count, rows.lines().count()) == (count, count + 1), "{rows}");
+        Ok(())
+    })
+    .await?;
+    await_text(&cluster, "region pins", &format!("{} pins", 3 * count - 1)).await?;
+    await_text(
+        &cluster,
+        "region show 2",
+        "Pinned: the copies on stores 2, 3 and 4, until `sheaf region unpin 2`",
+    )
+    .await?;
+
+    order(&cluster, "store drain 4").await?;
+    for kind in ["copies", "leader"] {
+        await_text(&cluster, "events", &format!("cannot keep its pinned {kind}: store 4 is being drained"))
+            .await?;
+    }
+    order(&cluster, "region unpin 2").await?;
+    await_text(&cluster, "region pins", &format!("{} pins", 2 * count - 2)).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_rules_of_zones_refuse_and_overrule_pins() -> Result<()> {
+    let cluster = Cluster::start(Options {
+        stores: 4,
+        labels: vec!["zone=a", "zone=b", "zone=c", "zone=c"],
+        ..Options::default()
+    })
+    .await?;
+    cluster.settle(3).await?;
+    let [a, b, c, other] = [
+        cluster.store_id(0).await?,
+        cluster.store_id(1).await?,
+        cluster.store_id(2).await?,
+        cluster.store_id(3).await?,
+    ];
+    eventually("a move", TIMEOUT, async || {
+        cluster.ended(cluster.move_peers(2, &[a, b, c]).await?).await.map(drop)
+    })
+    .await?;
+    let refusal =
+        cluster.sheaf(&format!("region move 2 --from {a} --to {other} --pin --yes"), 5).await?.error;
+    assert!(refusal.contains("shares a zone"), "{refusal}");
+
+    order(&cluster, &format!("region lead 2 --on {a} --pin")).await?;
+    order(&cluster, "setting set leader_zones b").await?;
+    await_text(&cluster, "events", &format!("pinned leader: store {a} is in no zone that should lead"))
+        .await?;
+    order(&cluster, "setting unset leader_zones").await?;
+    await_text(&cluster, "region show 2", &format!("led by store {a}")).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_benchmark_scatters_its_own_regions_or_warns_of_pinned_ones() -> Result<()> {
+    let cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    order(&cluster, "region split --at m").await?;
+    order(&cluster, "region lead 2 --on 1").await?;
+    for (prefix, is_spread) in [("x/", true), ("a/", false)] {
+        let line =
+            format!("bench put --prefix {prefix} --regions 3 --ops 30 --warmup 0s --allow-debug --yes");
+        let verdict = cluster.json(&line, 0).await?["verdict"].take();
+        assert_eq!(
+            items(&verdict["findings"]).iter().all(|it| it["kind"] != "not_spread"),
+            is_spread,
+            "{verdict}"
+        );
+    }
+    Ok(())
+}
