@@ -22,6 +22,11 @@ impl Cluster {
     /// Starts a store, and waits until it is ready.
     pub async fn resume(&mut self, at: usize) -> Result<()> {
         self.spawn(at)?;
+        self.ready(at).await
+    }
+
+    /// Waits until a store is ready.
+    pub async fn ready(&self, at: usize) -> Result<()> {
         eventually("the store to be ready", TIMEOUT, async || self.get(at, "/readyz").await.map(drop)).await
     }
 

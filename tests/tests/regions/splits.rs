@@ -81,6 +81,8 @@ async fn splits_and_moves_lose_nothing_while_stores_go_away() -> Result<()> {
         load.run_for(300).await?;
         blow.heal(&mut cluster, leader)?;
         load.run_for(300).await?;
+        // The load goes on without that store, so the next fault could meet it before its return, and take a majority.
+        cluster.ready(leader).await?;
     }
     cluster.whole(3).await?;
     ensure!(cluster.regions().await?.len() > 4 * (Blow::ALL.len() - 1), "too few regions");
