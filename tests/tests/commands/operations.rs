@@ -1,6 +1,7 @@
 //! Drains and splits as operations.
 
 use anyhow::{Context, Result, ensure};
+use proto::{admin::SplitRegionRequest, placement::AllocateIds};
 use tests::{Cluster, Fsync, Options, eventually};
 
 use super::{END_TIMEOUT, Running};
@@ -84,6 +85,31 @@ async fn a_split_has_an_id_and_outlasts_its_command() -> Result<()> {
     let stuck = begin(&cluster, "region split 2 --at g").await?;
     let error = cluster.sheaf(&format!("op wait {stuck}"), 1).await?.error;
     assert!(error.contains("is unknown") && error.contains("leader"), "{error}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ended_operations_are_listed_in_their_order_with_the_cause_of_a_failure() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, ..Options::default() }).await?;
+    cluster.whole(1).await?;
+    let allocate = AllocateIds { count: 1 };
+    let change_id = cluster.operate(async |mut admin| admin.allocate_ids(allocate).await).await?.first_id;
+    let refusal = cluster.sheaf("region split 2 --parts 4 --yes", 5).await?.error;
+    assert!(refusal.contains("--at KEY"), "{refusal}");
+    cluster.sheaf("region split --at m --yes", 0).await?;
+    // The last operation has the lowest id.
+    let request =
+        SplitRegionRequest { region_id: 2, change_id, split_keys: vec!["g".into()], ..Default::default() };
+    cluster.operate(async |mut admin| admin.split_region(request.clone()).await).await?;
+
+    let list = async |columns| {
+        anyhow::Ok(
+            cluster.sheaf(&format!("op list --ended --no-header --columns {columns}"), 0).await?.output,
+        )
+    };
+    assert_eq!(list("op").await?.split_whitespace().nth(2), Some(change_id.to_string().as_str()));
+    assert!(list("cause").await?.contains("cannot be divided"));
+    assert!(!list("waits-for").await?.contains("cannot be divided"));
     Ok(())
 }
 

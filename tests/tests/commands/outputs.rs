@@ -69,7 +69,11 @@ async fn commands_print_their_columns_and_obey_their_filters() -> Result<()> {
     let pairs = [("apple", "red"), ("bench", "mine"), ("cherry", "\0"), ("melon", large.as_str())];
     cluster.client().await?.batch_put(pairs.map(|(key, value)| (key, value.to_owned()))).await?;
     cluster.sheaf("bench load --keys 10 --quiet --allow-debug", 0).await?;
-    assert!(cluster.sheaf("bench clean --yes", 0).await?.output.starts_with("Deleted 10 keys"));
+    let cleaned = cluster.sheaf("bench clean --yes", 0).await?;
+    assert!(
+        cleaned.output.starts_with("Deleted 10 keys") && !format!("{cleaned:?}").contains("setting set"),
+        "{cleaned:?}"
+    );
     cluster.kill(cluster.find_store(3).await?)?;
 
     for (line, code, beginnings) in OUTPUTS {

@@ -66,6 +66,21 @@ async fn orders_outlast_balancing_merges_and_a_restart_but_not_a_drain() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repair_overrules_a_pin_and_says_why() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default()).await?;
+    cluster.settle(3).await?;
+    order(&cluster, "region pin 2 --only copies").await?;
+    order(&cluster, "setting set replace_after 10s").await?;
+    cluster.add_store()?;
+    cluster.kill(cluster.find_store(3).await?)?;
+    await_text(&cluster, "region show 2", "Pinned: the copies on stores 1, 2 and 4").await?;
+    // The exit code says that the events of the dead store are missing.
+    let events = cluster.sheaf("events", 6).await?.output;
+    ensure!(events.contains("region 2 cannot keep its pinned copies: store 3 has been silent"), "{events}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_rules_of_zones_refuse_and_overrule_pins() -> Result<()> {
     let cluster = Cluster::start(Options {
         stores: 4,
