@@ -85,7 +85,7 @@ pub const CALLS_WAITING_MAX: usize = 65_536;
 /// Requests that wait at the placement leader, while it reads its rows or for its next transaction.
 pub const PLACEMENT_LEADER_WAITING_MAX: usize = 16_384;
 
-/// A call fails with `Unavailable` after this time: TiKV's clients wait two to three seconds themselves.
+/// A call fails with `Unavailable` after this time without progress: TiKV's clients wait two to three seconds themselves.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(3);
 
 /// The agent repeats an unanswered request after this time.
@@ -115,7 +115,7 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which a store lists its peers that know no leader.
 pub const ORPHAN_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The agent repeats a report without an answer after this time.
+/// The least time after which the agent repeats a report without an answer. A long report and a slow link get more.
 pub const REPORT_RESEND_AFTER: Duration = Duration::from_millis(300);
 
 /// Regions in one report, so that it does not hold up the liveness lane.
@@ -174,8 +174,8 @@ pub const PENDING_DESCRIPTORS_MAX: usize = 16_384;
 pub const REGION_ROW_BYTES: usize = 64;
 
 /// The approximate bytes of all keys in one message between stores. Fewer regions with long keys fit into a message, because the
-/// liveness lane also carries votes and heartbeats.
-pub const MESSAGE_KEY_BYTES_MAX: usize = 1 << 20;
+/// liveness lane also carries votes and heartbeats. At 2 Mbit/s they wait a quarter of a second behind these bytes.
+pub const MESSAGE_KEY_BYTES_MAX: usize = 64 << 10;
 
 /// The approximate bytes of one transaction: fewer than the store joins into one entry.
 pub const TXN_BYTES_MAX: usize = 256 << 10;
@@ -281,7 +281,7 @@ pub const SCATTER_GROUP_BYTES_MAX: usize = 256;
 /// The default deadline of an operation. Hundreds of regions of the default size can move one after the other within it.
 pub const OPERATION_DEADLINE: Duration = Duration::from_secs(600);
 
-/// The lowest rate of a copy for which that deadline grows with the region: one megabit a second.
+/// The lowest rate for which that deadline grows with the region, and the wait for a message with its size: one megabit a second.
 pub const COPY_BYTES_PER_SECOND_MIN: u64 = 125_000;
 
 /// The default deadline of a transfer of leadership or a merge. Both copy no data: they take some round trips, or fail.

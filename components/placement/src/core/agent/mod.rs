@@ -360,6 +360,7 @@ impl Agent {
     }
 
     fn on_report_answer(&mut self, request_id: u64, answer: ReportAnswer) {
+        self.reports.on_answer(self.now, request_id);
         if self.reports.is_awaiting(request_id) {
             self.reports.on_acknowledged(self.now, &answer);
         } else if answer.is_full_wanted {

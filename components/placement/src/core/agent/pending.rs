@@ -10,7 +10,12 @@ use actor::Now;
 use telemetry::names;
 use types::{RegionId, RegionRoute, StoreRecord, StoreStatus};
 
-use super::{Agent, routes, scan::ScanJob, splits::SplitJob, timing::Timing};
+use super::{
+    Agent, routes,
+    scan::ScanJob,
+    splits::SplitJob,
+    timing::{Timing, transfer_time},
+};
 use crate::core::{
     api::{Error, Responder, Result, check_count},
     ask::{
@@ -188,7 +193,14 @@ impl Agent {
                 Job::Scan(scan) => scan.page().into(),
                 Job::Split(_) => continue,
             };
-            pending_call.timing.on_sent(self.now + again_after);
+            let answer_count = if let LeaderCall::ScanPage(page) = &call
+                && is_leader_known
+            {
+                page.limit
+            } else {
+                0
+            };
+            pending_call.timing.on_sent(self.now + again_after + transfer_time(answer_count as usize, 0));
             pending_call.is_recalled = false;
             due.push((*id, Message::ToLeader(Request::Call(call))));
         }
@@ -218,7 +230,7 @@ impl Agent {
                     scan.take(routes::lay_over_all(page, &*self.locals));
                     if !scan.is_done() {
                         // The next page has a new id, so that a page that comes twice is not taken for it.
-                        pending_call.timing.retry(self.now);
+                        pending_call.timing = Timing::new(self.now);
                         let id = self.new_request_id();
                         self.pending_calls.insert(id, pending_call);
                         return;

@@ -8,14 +8,18 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     iter::from_fn,
+    time::Duration,
 };
 
 use types::{Digest, Instant, KeyRange, LeaderReport, PeerId, Region, RegionId, Term};
 
-use super::{Locals, timing::Timing};
+use super::{
+    Locals,
+    timing::{Timing, transfer_time},
+};
 use crate::core::{
     directory::{first_page, key_bytes},
-    limits::{HEARTBEAT_INTERVAL, REPORT_REGIONS_MAX, REPORT_RESEND_AFTER},
+    limits::{CALL_DEADLINE, HEARTBEAT_INTERVAL, REPORT_REGIONS_MAX, REPORT_RESEND_AFTER},
     protocol::{ReportAnswer, StoreReport},
 };
 
@@ -40,6 +44,10 @@ pub(super) struct Reports {
     /// The report that waits for its acknowledgement, with its request id. Its changes are reported again if none comes.
     outstanding: Option<(u64, StoreReport)>,
     timing: Timing,
+    /// The times at which the recent reports without an answer left, by request id.
+    sent_at: BTreeMap<u64, Instant>,
+    /// The time that the last answer took, also if it came too late.
+    round_trip: Duration,
     heartbeat_at: Instant,
 }
 
@@ -142,7 +150,9 @@ impl Reports {
         report.follows = self.acknowledged;
         report.has_more = self.has_changes();
         self.outstanding = Some((request_id, report.clone()));
-        self.timing.on_sent(now + REPORT_RESEND_AFTER);
+        self.sent_at.retain(|_, at| now.since(*at) < CALL_DEADLINE);
+        self.sent_at.insert(request_id, now);
+        self.time_outstanding();
         // Only a heartbeat has a fresh load, so other reports must not delay it.
         if self.is_heartbeat_due(now) {
             self.heartbeat_at = now + HEARTBEAT_INTERVAL;
@@ -152,6 +162,14 @@ impl Reports {
     /// Returns whether this request is the report that waits for an acknowledgement.
     pub(super) fn is_awaiting(&self, request_id: u64) -> bool {
         self.outstanding.as_ref().is_some_and(|(id, _)| *id == request_id)
+    }
+
+    /// Measures the round trip of any report. With a fixed wait, every answer over a slow link would meet a later report.
+    pub(super) fn on_answer(&mut self, now: Instant, request_id: u64) {
+        if let Some(sent_at) = self.sent_at.remove(&request_id) {
+            self.round_trip = now.since(sent_at);
+            self.time_outstanding();
+        }
     }
 
     /// Takes the acknowledgement of the outstanding report.
@@ -183,6 +201,16 @@ impl Reports {
         self.take_back();
         self.timing.retry(now);
         self.heartbeat_at = now;
+    }
+
+    /// Sets the time at which the outstanding report is repeated.
+    fn time_outstanding(&mut self) {
+        let Some((request_id, report)) = &self.outstanding else { return };
+        let Some(sent_at) = self.sent_at.get(request_id) else { return };
+        let regions = || report.leads.iter().map(|lead| &lead.region).chain(&report.siblings);
+        let transfer = transfer_time(regions().count(), regions().map(|it| key_bytes(&it.range)).sum());
+        self.timing
+            .on_sent(*sent_at + (2 * self.round_trip + transfer).clamp(REPORT_RESEND_AFTER, CALL_DEADLINE));
     }
 
     fn has_changes(&self) -> bool {

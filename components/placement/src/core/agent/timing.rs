@@ -1,10 +1,12 @@
 //! The timing of a question that the agent repeats until it has an answer.
 
+use std::time::Duration;
+
 use types::Instant;
 
 use crate::core::{
     api::Error,
-    limits::{CALL_DEADLINE, CALL_RETRY_AFTER},
+    limits::{CALL_DEADLINE, CALL_RETRY_AFTER, COPY_BYTES_PER_SECOND_MIN, REGION_ROW_BYTES},
 };
 
 /// The hints that the agent follows one after the other. Then it pauses, because the stores do not agree yet.
@@ -89,4 +91,11 @@ impl Timing {
     pub(super) fn into_failure(self) -> Option<Error> {
         self.failure
     }
+}
+
+/// Returns the time that a list of regions needs on the narrowest link. A repetition within it would only queue behind the list.
+pub(super) fn transfer_time(region_count: usize, key_bytes: usize) -> Duration {
+    Duration::from_millis(
+        (region_count * REGION_ROW_BYTES + key_bytes) as u64 * 1_000 / COPY_BYTES_PER_SECOND_MIN,
+    )
 }

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, ops::Bound};
 use bytes::Bytes;
 use types::{KeyRange, PeerRole, RangeMap, Ranged, Region, RegionId, RegionRoute, StoreId};
 
-use crate::core::{api::SplitRequest, limits::SPLIT_KEYS_MAX};
+use crate::core::{api::SplitRequest, directory::first_page, limits::SPLIT_KEYS_MAX};
 
 /// A region that gets more keys than this is cut into pieces first. Each piece is one entry, and one fsync on each store.
 const PIECE_KEYS_MAX: usize = 128;
@@ -72,7 +72,8 @@ impl Plan {
             }
             let voter_count = known.voters.len().max(1);
             let keys_before = keys.len();
-            let keys = first_cuts(keys, voter_count, known.is_piece);
+            let keys = first_cuts(keys, voter_count, known.is_piece).into_iter();
+            let keys: Vec<_> = first_page(keys, SPLIT_KEYS_MAX, Bytes::len).collect();
             let is_whole = keys.len() == keys_before;
             let mut request = SplitRequest::new(known.region.id, keys);
             request.epoch = Some(known.region.epoch);

@@ -86,6 +86,18 @@ impl Cluster {
 }
 
 #[test]
+fn long_keys_are_divided_among_splits_that_a_store_takes() {
+    let mut cluster = Cluster::new(1);
+    let mut plan = Plan::new((0..300).map(|at| format!("{at:08000}").into()).collect());
+    plan.learn(cluster.regions.values().cloned().map(route).collect());
+    while let Some(request) = plan.requests().pop() {
+        assert!(keys_of(&request).iter().map(Bytes::len).sum::<usize>() <= 512 << 10);
+        plan.on_split(cluster.split(&request));
+    }
+    assert_eq!(cluster.regions.len(), 301);
+}
+
+#[test]
 fn many_keys_become_regions_in_a_few_steps_with_leaders_on_every_store() {
     for (region_count, key_count, steps_max) in
         [(1, 1, 1), (1, 5, 1), (1, 31, 2), (1, 999, 2), (1, 9_999, 2), (1, 40_000, 3), (7, 3_000, 2)]

@@ -190,6 +190,24 @@ fn a_long_scan_comes_in_pages() {
 }
 
 #[test]
+fn a_scan_goes_on_for_as_long_as_its_pages_arrive() {
+    let mut bench = Bench::new();
+    let key = |at: u64| if at.is_multiple_of(10) { String::new() } else { at.to_string() };
+    let (number, mut next) = bench.call(ScanRegions::of(KeyRange::ALL));
+    for at in 0..10 {
+        let (to, id, _) = next.unwrap();
+        // A full page needs this long at 2 Mbit/s and 200 ms.
+        let sent = bench.pass(Duration::from_millis(700));
+        for (id, report) in reports_of(sent) {
+            bench.acknowledge(2, id, report.number, 5);
+        }
+        let page = vec![route(region(at + 2, &key(at), &key(at + 1), 1))];
+        next = calls_of(bench.respond(to.0, id, Response::Answer(LeaderAnswer::ScanPage(page)))).pop();
+    }
+    assert_eq!(bench.answer_of(&number).unwrap().unwrap().len(), 10);
+}
+
+#[test]
 fn several_ranges_name_a_region_once() {
     let mut bench = Bench::new();
     let rows = [region(2, "", "d", 1), region(3, "d", "m", 1), region(4, "m", "t", 1), region(5, "t", "", 1)];

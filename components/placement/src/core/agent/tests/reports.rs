@@ -62,6 +62,37 @@ fn a_lost_report_is_repeated() {
 }
 
 #[test]
+fn a_report_waits_as_long_as_a_late_answer_has_taken() {
+    let mut bench = Bench::new();
+    bench.report(&[region(2, "", "", 1)]);
+    let (late, _) = reports_of(bench.round()).pop().unwrap();
+    let (id, report) = reports_of(bench.pass(REPORT_RESEND_AFTER)).pop().unwrap();
+    bench.pass(REPORT_RESEND_AFTER / 2);
+    bench.acknowledge(2, late, 2, 5);
+    assert_eq!(reports_of(bench.pass(REPORT_RESEND_AFTER)).len(), 0);
+    bench.acknowledge(2, id, report.number, 5);
+    bench.report(&[region(2, "", "", 2)]);
+    assert_eq!(reports_of(bench.round()).pop().unwrap().1.follows, report.number);
+    assert_eq!([2, 1].map(|times| reports_of(bench.pass(times * REPORT_RESEND_AFTER)).len()), [0, 1]);
+}
+
+#[test]
+fn long_reports_cross_two_megabits_once_and_hold_up_no_heartbeat_for_long() {
+    let mut bench = Bench::new();
+    let key = |at: u64| format!("{at:08000}");
+    bench.report(&Vec::from_iter((0..100).map(|at| region(at + 2, &key(at), &key(at + 1), 1))));
+    let (mut next, mut count) = (reports_of(bench.round()).pop(), 0);
+    while let Some((id, report)) = next.filter(|_| count < 100) {
+        let sending = Duration::from_micros(4 * 16_000 * report.leads.len() as u64);
+        assert!(sending < Duration::from_millis(400), "{sending:?}");
+        assert_eq!(reports_of(bench.pass(sending + Duration::from_millis(200))).len(), 0);
+        count += report.leads.len();
+        next = reports_of(bench.acknowledge(2, id, report.number, 5)).pop();
+    }
+    assert_eq!(count, 100);
+}
+
+#[test]
 fn a_new_placement_leader_gets_a_full_report() {
     let mut bench = Bench::new();
     let count = REPORT_REGIONS_MAX + 10;
