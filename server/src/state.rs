@@ -313,7 +313,19 @@ impl State {
         id: StoreId,
         address: &str,
     ) -> Result<(Channel, Option<Certificate>), Status> {
-        let (channel, certificate) = transport::dial(&self.credentials, address, 1 << 20)
+        self.dial_metered(id, address, net::Meter::default()).await
+    }
+
+    /// Connects like [`State::dial`], and counts the bytes.
+    pub(crate) async fn dial_metered(
+        &self,
+        id: StoreId,
+        address: &str,
+        meter: net::Meter,
+    ) -> Result<(Channel, Option<Certificate>), Status> {
+        let (channel, certificate) = self
+            .credentials
+            .dial_metered(address, &transport::connection_limits(1 << 20), meter)
             .await
             .map_err(|error| Status::unavailable(error.to_string()))?;
         self.access.check_answer(certificate.as_ref(), id)?;

@@ -16,6 +16,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use bytes::BytesMut;
 use futures::FutureExt;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -244,11 +245,14 @@ impl Cut {
 }
 
 impl Losses {
-    async fn delay(&self, cut: &Cut) {
+    /// Returns false at once if the connection is no long one.
+    async fn delay(&self, cut: &Cut) -> bool {
         let (far, delay) = *self.distance.lock().expect("no task panics under the lock");
-        if !delay.is_zero() && [Some(cut.to), cut.opener().await].contains(&far) {
+        let is_long = !delay.is_zero() && [Some(cut.to), cut.opener().await].contains(&far);
+        if is_long {
             tokio::time::sleep(delay).await;
         }
+        is_long
     }
 
     fn flip_in(&self, to: usize, data: &mut [u8]) {
@@ -290,24 +294,27 @@ async fn pump(
     losses: &Losses,
     is_answer: bool,
 ) {
-    let mut buffer = vec![0; BUFFER_BYTES];
+    let mut buffer = BytesMut::new();
     loop {
         cut.mended().await;
-        let mut watched = cut.clone();
-        let count = tokio::select! {
-            biased;
-            () = watched.happens() => continue,
-            count = from.read(&mut buffer) => count,
-        };
-        losses.delay(&cut).await;
-        cut.mended().await;
-        losses.flip_in(cut.to, &mut buffer[..*count.as_ref().unwrap_or(&0)]);
-        if is_answer && losses.happens(&cut) {
-            return;
+        if buffer.is_empty() {
+            buffer.reserve(BUFFER_BYTES);
+            let mut watched = cut.clone();
+            tokio::select! {
+                biased;
+                () = watched.happens() => continue,
+                _ = from.read_buf(&mut buffer) => {}
+            }
         }
-        match count {
-            Ok(count @ 1..) if to.write_all(&buffer[..count]).await.is_ok() => {}
-            Ok(_) | Err(_) => return,
+        let mut data = buffer.split_to(buffer.len().min(BUFFER_BYTES));
+        // A long link has a deep buffer, so its sender sees nothing of the progress.
+        if losses.delay(&cut).await {
+            while data.len() == BUFFER_BYTES && matches!(from.try_read_buf(&mut buffer), Ok(1..)) {}
+        }
+        cut.mended().await;
+        losses.flip_in(cut.to, &mut data);
+        if (is_answer && losses.happens(&cut)) || data.is_empty() || to.write_all(&data).await.is_err() {
+            return;
         }
     }
 }

@@ -10,6 +10,7 @@ mod meter;
 mod pem;
 mod race;
 mod resolver;
+mod silence;
 mod tls;
 
 use std::{
@@ -27,15 +28,17 @@ use tokio::{
 };
 use tonic::transport::{Channel, Endpoint};
 
-use self::meter::Metered;
 pub use self::{
     certificate::Certificate,
     flaw::Flaw,
-    meter::Meter,
+    meter::{Meter, limit_buffering},
     pem::{read_key, read_pem},
     resolver::resolve,
     tls::{Accepted, CA_FILE, CERTIFICATE_FILE, Chain, KEY_FILE, Tls},
 };
+
+/// The longest wait of a ping on a connection that is not silent: a window of 16 MiB at 128 kbit/s.
+const QUEUED_PING_TIMEOUT: Duration = Duration::from_secs(1_024);
 
 /// A connection, with or without TLS.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -63,7 +66,7 @@ pub struct Limits {
     pub window_bytes: u32,
     /// The connection is probed after this time without a frame ...
     pub ping_interval: Duration,
-    /// ... and is broken if the probe has no answer after this time.
+    /// ... and is broken if no byte arrives for this time after that.
     pub ping_timeout: Duration,
 }
 
@@ -100,6 +103,12 @@ impl DialError {
     #[must_use]
     pub fn is_refused(&self) -> bool {
         matches!(self, DialError::Io { source, .. } if source.kind() == io::ErrorKind::ConnectionRefused)
+    }
+}
+
+impl Limits {
+    fn silence_max(&self) -> Duration {
+        self.ping_interval + self.ping_timeout
     }
 }
 
@@ -182,7 +191,7 @@ impl Credentials {
             .await
             .map_err(|source| DialError::Io { address: address.to_owned(), source })?
             .ok_or_else(timed_out)?;
-        let mut stream = Some(TokioIo::new(Metered { stream, meter }));
+        let mut stream = Some(TokioIo::new(meter.attach(stream, Some(limits.silence_max()))));
         let connector = tower::service_fn(move |_: http::Uri| {
             let stream = stream.take();
             async move { stream.ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected)) }
@@ -203,6 +212,11 @@ impl Credentials {
     ///
     /// If the address is malformed, or not allowed.
     pub fn channel(&self, address: &str) -> Result<Channel, String> {
+        self.channel_metered(address, Meter::default())
+    }
+
+    /// Returns a channel like [`Credentials::channel`], and counts its bytes.
+    pub fn channel_metered(&self, address: &str, meter: Meter) -> Result<Channel, String> {
         if address.starts_with("https://") && self.tls().is_none() {
             return Err(format!("{address} needs TLS, and no certificate is given"));
         }
@@ -212,13 +226,13 @@ impl Credentials {
         }
         let limits = Limits::default();
         let endpoint = self.endpoint(address, &limits).map_err(|error| format!("{address}: {error}"))?;
-        let target = (self.clone(), address.to_owned());
+        let target = (self.clone(), address.to_owned(), meter);
         let connector = tower::service_fn(move |_: http::Uri| {
-            let (credentials, address) = target.clone();
+            let (credentials, address, meter) = target.clone();
             async move {
                 let connected = Box::pin(credentials.connect_within(&address, &limits)).await?;
                 connected
-                    .map(|(stream, _)| TokioIo::new(stream))
+                    .map(|(stream, _)| TokioIo::new(meter.attach(stream, Some(limits.silence_max()))))
                     .ok_or_else(|| io::Error::from(io::ErrorKind::TimedOut))
             }
         });
@@ -239,7 +253,7 @@ impl Credentials {
             .initial_stream_window_size(limits.window_bytes)
             .initial_connection_window_size(limits.window_bytes)
             .http2_keep_alive_interval(limits.ping_interval)
-            .keep_alive_timeout(limits.ping_timeout)
+            .keep_alive_timeout(QUEUED_PING_TIMEOUT)
             .keep_alive_while_idle(true))
     }
 }

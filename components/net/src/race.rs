@@ -12,7 +12,7 @@ use std::{io, net::SocketAddr, time::Duration};
 use futures::{StreamExt, stream::FuturesUnordered};
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::{Certificate, Credentials, Stream};
+use crate::{Certificate, Credentials, Stream, limit_buffering};
 
 /// The head start of an attempt. Most connections are open by then, so the next address gets none.
 const HEAD_START_MAX: Duration = Duration::from_millis(100);
@@ -89,10 +89,7 @@ async fn attempt(
     let forbidden = |error| (Failure::Unknown, io::Error::new(io::ErrorKind::PermissionDenied, error));
     credentials.check(address).map_err(forbidden)?;
     let stream = TcpStream::connect(address).await.map_err(|error| (failure_of(&error), error))?;
-    stream.set_nodelay(true).map_err(|error| (Failure::Handshake, error))?;
-    // Without this option, as in some sandboxes, the connection only shows less of its progress.
-    #[cfg(target_os = "linux")]
-    drop(socket2::SockRef::from(&stream).set_tcp_notsent_lowat(crate::meter::UNSENT_BYTES_MAX));
+    limit_buffering(&stream).map_err(|error| (Failure::Handshake, error))?;
     match credentials.tls() {
         Some(tls) => Box::pin(tls.connect(name, stream)).await.map_err(|error| (Failure::Handshake, error)),
         None => Ok((Box::new(stream), None)),

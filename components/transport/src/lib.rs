@@ -18,6 +18,7 @@
 //!
 //! Start with [`GrpcTransport`], then `link.rs` (sending) and [`Service`] (receiving).
 
+mod arrivals;
 mod codec;
 mod frames;
 mod hello;
@@ -32,7 +33,7 @@ mod transport;
 
 pub use hello::{HelloError, hello};
 pub use limits::REQUEST_BYTES_MAX;
-pub use link::dial;
+pub use link::{connection_limits, dial};
 pub use membership::Membership;
 pub use net::{Credentials, DialError};
 pub use service::{HelloAnswer, SenderCheck, Service};

@@ -32,10 +32,12 @@ pub async fn dial(
     address: &str,
     window_bytes: u32,
 ) -> Result<(Channel, Option<Certificate>), DialError> {
-    credentials.dial(address, &limits(window_bytes)).await
+    credentials.dial(address, &connection_limits(window_bytes)).await
 }
 
-fn limits(window_bytes: u32) -> net::Limits {
+/// Returns the times and sizes of a connection between stores.
+#[must_use]
+pub fn connection_limits(window_bytes: u32) -> net::Limits {
     net::Limits {
         connect_timeout: CONNECT_TIMEOUT,
         window_bytes,
@@ -91,7 +93,8 @@ impl Link {
 
     async fn connect_and_send(&mut self, address: &str) -> End {
         let generation = self.queue.on_connecting();
-        let (limits, meter) = (limits(http2_window_bytes(self.lane)), self.queue.meter.clone());
+        let limits = connection_limits(http2_window_bytes(self.lane));
+        let meter = self.queue.meter.clone();
         let (channel, certificate) = match self.shared.credentials.dial_metered(address, &limits, meter).await
         {
             Ok(dialed) => dialed,
@@ -129,7 +132,10 @@ impl Link {
             };
             // Once more, so that a revoked store gets at most one further window.
             match check_receiver().and(ack) {
-                Ok(Some(ack)) => window.on_acknowledged(ack.sequence),
+                Ok(Some(ack)) => {
+                    self.queue.on_acknowledged();
+                    window.on_acknowledged(ack.sequence);
+                }
                 Ok(None) => {
                     let status = Box::new(Status::unavailable("the other store has closed the lane"));
                     return End::Broken { status, was_open: true };

@@ -1,6 +1,9 @@
 //! The queue of messages for one store on one lane.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use parking_lot::Mutex;
 use store::{Account, Lane, Ledger, Reservation, StoreMessage};
@@ -20,6 +23,7 @@ pub(crate) struct LaneQueue {
     filled: Notify,
     /// Counts the bytes that have left.
     pub(crate) meter: net::Meter,
+    ack_count: AtomicU64,
 }
 
 struct Backlog {
@@ -44,7 +48,17 @@ impl LaneQueue {
             state: Mutex::new(state),
             filled: Notify::new(),
             meter: net::Meter::default(),
+            ack_count: AtomicU64::new(0),
         }
+    }
+
+    pub(crate) fn on_acknowledged(&self) {
+        self.ack_count.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Returns a number that rises while data leaves here, or arrives at the other store.
+    pub(crate) fn progress(&self) -> u64 {
+        self.meter.progress() + self.ack_count.load(Ordering::Relaxed)
     }
 
     /// Adds as many messages as fit into the queue and into the store's ledger.

@@ -21,6 +21,7 @@ use tonic::{Request, Response, Status, Streaming};
 use types::{ClusterVersion, Incarnation, StoreId};
 
 use crate::{
+    arrivals::Arrivals,
     codec::{decode_into, decode_lane},
     lane_metrics::{LaneMetrics, place_of},
     limits::{ACK_EVERY_BYTES, CONNECT_TIMEOUT, REQUEST_BYTES_MAX},
@@ -52,6 +53,7 @@ struct Receiver {
     sequence: u64,
     unacknowledged_bytes: usize,
     frames: Streaming<Frame>,
+    arrivals: Arrivals,
     removal: RemovalCheck,
     has_ended: bool,
 }
@@ -98,12 +100,13 @@ impl StoreTransport for Service {
             }
         };
         let check_sender = sender_check(&request);
+        let meter = request.extensions().get().cloned().unwrap_or_default();
         let mut frames = request.into_inner();
         let first = timeout(CONNECT_TIMEOUT, frames.message())
             .await
             .map_err(|_| refuse("silent", Status::deadline_exceeded("no frame came")))??
             .ok_or_else(|| refuse("empty", Status::invalid_argument("the stream has no frame")))?;
-        let receiver = Receiver::accept(shared, check_sender, frames, first)?;
+        let receiver = Receiver::accept(shared, check_sender, frames, meter, first)?;
         Ok(Response::new(Box::pin(receiver.into_stream())))
     }
 }
@@ -114,6 +117,7 @@ impl Receiver {
         shared: Arc<Shared>,
         check_sender: SenderCheck,
         frames: Streaming<Frame>,
+        meter: net::Meter,
         first: Frame,
     ) -> Result<Receiver, Status> {
         let open = first.open.ok_or_else(|| {
@@ -139,6 +143,7 @@ impl Receiver {
             sequence: 0,
             unacknowledged_bytes: 0,
             frames,
+            arrivals: Arrivals::new(meter),
             removal: RemovalCheck::None,
             has_ended: false,
         };
@@ -168,6 +173,7 @@ impl Receiver {
         loop {
             let frame = tokio::select! {
                 frame = self.frames.message() => frame.map_err(|status| self.on_failure(status))?,
+                () = self.arrivals.progress() => return Ok(Some(FrameAck { sequence: self.sequence })),
                 () = self.removal.confirmed() => return Err(refuse("removed", self.removed())),
             };
             let Some(frame) = frame else { return Ok(None) };

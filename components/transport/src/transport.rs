@@ -156,7 +156,7 @@ impl Transport for GrpcTransport {
     }
 
     fn progress(&self, to: StoreId, lane: Lane) -> u64 {
-        self.shared.links.read().get(&to).map_or(0, |link| link.queues[place_of(lane)].meter.progress())
+        self.shared.links.read().get(&to).map_or(0, |link| link.queues[place_of(lane)].progress())
     }
 }
 

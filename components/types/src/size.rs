@@ -18,6 +18,9 @@ pub const COMMAND_BYTES_MAX: usize = 6 << 20;
 /// The bytes that a pair counts beside its key and value, in a command or an answer: lengths, expiry, framing.
 pub const PAIR_OVERHEAD_BYTES: usize = 16;
 
+/// The bytes of an incomplete message that show progress: more than the pings and window updates of a store that answers nothing.
+pub const PROGRESS_BYTES_MIN: u64 = 16 << 10;
+
 /// The most bytes of the copies of a primary in the locks of one command. A batch of Java's client has up to 32,768 keys, and each
 /// lock may have the longest primary, which is an eighth longer in its stored form.
 const PRIMARIES_BYTES_MAX: usize = 320 << 20;

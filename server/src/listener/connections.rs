@@ -36,6 +36,7 @@ pub(super) struct Connection {
     /// All places of clients were taken when it came.
     is_reserved: bool,
     is_admitted: AtomicBool,
+    pub(super) meter: net::Meter,
 }
 
 /// The sender of a request.
@@ -59,6 +60,7 @@ impl Connections {
             connections: Arc::clone(connections),
             is_reserved: open_before >= connections.client_max(),
             is_admitted: AtomicBool::new(false),
+            meter: net::Meter::default(),
         };
         gauge!(names::SERVER_CONNECTIONS).set(open_before as f64 + 1.0);
         if open_before < connections.open_max {

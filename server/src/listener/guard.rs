@@ -130,6 +130,7 @@ impl Guard {
         if request.uri().path().starts_with(TRANSPORT) {
             let check = caller().sender_check(request.uri().path().to_owned());
             request.extensions_mut().insert(check);
+            request.extensions_mut().insert(self.connection.meter.clone());
         }
         let change =
             matches!(rule, Some(Rule::Change(_))).then(|| Change::begin(caller(), request.uri().path()))?;

@@ -46,7 +46,7 @@ pub(super) async fn greet(
         Some(Greeted { stream: Box::new(stream), caller: caller(proof), chain: Chain::default() })
     };
     let mut first = [0];
-    stream.set_nodelay(true).ok()?;
+    net::limit_buffering(&stream).ok()?;
     stream.peek(&mut first).await.ok()?;
     let tls = match (state.credentials.tls(), first == [TLS_FIRST_BYTE]) {
         (Some(tls), true) => Arc::clone(tls),

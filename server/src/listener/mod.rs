@@ -177,7 +177,7 @@ async fn serve_connection(
             .initial_connection_window_size(STRANGER_WINDOW_BYTES);
     }
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
-    let stream = FirstBytes::new(stream, Arc::clone(&connection));
+    let stream = FirstBytes::new(connection.meter.clone().attach(stream, None), Arc::clone(&connection));
     let unread = Arc::new(Unread::default());
     let guard = Guard::new(
         (router, Arc::clone(&state)),

@@ -69,24 +69,41 @@ fn a_snapshot_and_a_large_entry_cross_two_megabits_once() -> Result<()> {
         let [sent_bytes, failed_count] = cluster.metrics(leader, names).await?;
         assert_eq!(((sent_bytes / value_bytes as f64).round(), failed_count), (1.0, 0.0));
 
-        let names = ["sheaf_transport_sent_bytes_total", "sheaf_transport_failures_total"];
-        let before = cluster.metrics(leader, names).await?;
-        client.put("new", noise(2, value_bytes)).await?;
-        eventually("the entry to arrive", TIMEOUT, async || {
-            let [received_bytes] = cluster.metrics(narrow, ["sheaf_transport_received_bytes_total"]).await?;
-            ensure!(received_bytes > 2.0 * value_bytes as f64);
-            Ok(())
-        })
-        .await?;
-        let after = cluster.metrics(leader, names).await?;
-        let copy_count = ((after[0] - before[0]) / value_bytes as f64).round();
-        assert_eq!(
-            (copy_count, after[1]),
-            (2.0, before[1]),
-            "one copy for each follower, on the same connection"
-        );
+        send_entry_once(&cluster, leader, narrow, value_bytes).await
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lane_stays_open_while_its_ping_waits_behind_a_large_entry() -> Result<()> {
+    let cluster = Cluster::start(Options { has_wires: true, ..Options::default() }).await?;
+    cluster.settle(3).await?;
+    let leader = cluster.leader().await?;
+    let far = (leader + 1) % 3;
+    cluster.set_distance(Some(far), Duration::from_millis(200))?;
+    send_entry_once(&cluster, leader, far, 5 << 20).await?;
+    ensure!(!cluster.log(leader).contains("is stuck"), "{}", cluster.log(leader));
+    Ok(())
+}
+
+async fn send_entry_once(cluster: &Cluster, leader: usize, narrow: usize, value_bytes: usize) -> Result<()> {
+    let names = ["sheaf_transport_sent_bytes_total", "sheaf_transport_failures_total"];
+    let before = cluster.metrics(leader, names).await?;
+    let [received_before] = cluster.metrics(narrow, ["sheaf_transport_received_bytes_total"]).await?;
+    cluster.client().await?.put("new", noise(2, value_bytes)).await?;
+    eventually("the entry to arrive", TIMEOUT, async || {
+        let [received_bytes] = cluster.metrics(narrow, ["sheaf_transport_received_bytes_total"]).await?;
+        ensure!(received_bytes > received_before + value_bytes as f64);
         Ok(())
     })
+    .await?;
+    let after = cluster.metrics(leader, names).await?;
+    let copy_count = ((after[0] - before[0]) / value_bytes as f64).round();
+    assert_eq!(
+        (copy_count, after[1]),
+        (2.0, before[1]),
+        "one copy for each follower, on the same connection"
+    );
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -29,8 +29,10 @@ pub(crate) struct Recovery(pub(crate) Arc<State>);
 #[derive(Default)]
 struct Survivors {
     surveys: Vec<StoreSurvey>,
-    clients: BTreeMap<StoreId, RecoveryClient<Channel>>,
+    clients: BTreeMap<StoreId, Connection>,
 }
+
+type Connection = (RecoveryClient<Channel>, net::Meter);
 
 impl Recovery {
     fn running(&self) -> Result<&Running, Status> {
@@ -43,10 +45,9 @@ impl Recovery {
         let mut survivors = Survivors::default();
         let (mut asked, mut next) = (BTreeSet::new(), BTreeSet::from([self.0.address.clone()]));
         while !next.is_empty() {
-            let answers =
-                join_all(next.iter().map(|address| timeout(FORWARD_TIMEOUT, self.survey_at(address)))).await;
+            let answers = join_all(next.iter().map(|address| self.survey_at(address))).await;
             asked.append(&mut next);
-            for (client, survey) in answers.into_iter().flatten().flatten() {
+            for (client, survey) in answers.into_iter().flatten() {
                 if survey.cluster_id == cluster_id
                     && survivors.clients.insert(survey.store_id, client).is_none()
                 {
@@ -66,12 +67,14 @@ impl Recovery {
         Ok(survivors)
     }
 
-    async fn survey_at(&self, address: &str) -> Option<(RecoveryClient<Channel>, StoreSurvey)> {
-        let (channel, certificate) = self.0.dial(StoreId(0), address).await.ok()?;
+    async fn survey_at(&self, address: &str) -> Option<(Connection, StoreSurvey)> {
+        let meter = net::Meter::default();
+        let dialing = self.0.dial_metered(StoreId(0), address, meter.clone());
+        let (channel, certificate) = timeout(FORWARD_TIMEOUT, dialing).await.ok()?.ok()?;
         let mut client = RecoveryClient::new(channel).max_decoding_message_size(SURVEY_BYTES_MAX);
-        let survey = client.survey(admin::SurveyRequest {}).await.ok()?;
+        let survey = meter.timeout(FORWARD_TIMEOUT, client.survey(admin::SurveyRequest {})).await?.ok()?;
         self.0.access.check_answer(certificate.as_ref(), StoreId(survey.get_ref().store_id)).ok()?;
-        Some((client, survey.into_inner().try_into().ok()?))
+        Some(((client, meter), survey.into_inner().try_into().ok()?))
     }
 
     /// Takes the next step of a plan, and returns its description; `None` if the recovery is done.
@@ -92,15 +95,15 @@ impl Recovery {
             }
         };
         let calls = orders.into_iter().map(|(store_id, order)| {
-            let mut client = survivors.clients[&store_id].clone();
+            let (mut client, meter) = survivors.clients[&store_id].clone();
             let order = admin::RecoveryOrder {
                 cluster_id: plan.cluster_id.0,
                 store_id: store_id.0,
                 order: Some(order.into()),
             };
             let late =
-                move |_| unavailable(format!("store {store_id} does not finish its step: check its disk"));
-            async move { timeout(FORWARD_TIMEOUT, client.order(order)).await.map_err(late)? }
+                move || unavailable(format!("store {store_id} does not finish its step: check its disk"));
+            async move { meter.timeout(FORWARD_TIMEOUT, client.order(order)).await.ok_or_else(late)? }
         });
         try_join_all(calls).await?;
         Ok(Some(stage))
