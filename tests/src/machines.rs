@@ -97,10 +97,19 @@ impl Machines {
 
     /// Limits the bytes that a machine receives.
     pub fn narrow(&self, at: usize, megabits: u32) -> Result<()> {
-        shell(&format!(
-            "tc qdisc replace dev store-{} root tbf rate {megabits}mbit burst 32k latency 50ms",
-            at + 1
-        ))
+        shell(&shaping(&format!("store-{}", at + 1), megabits))
+    }
+
+    /// Limits the bytes that a machine sends.
+    pub fn narrow_uplink(&self, at: usize, megabits: u32) -> Result<()> {
+        shell_on(at, &shaping("wire", megabits))
+    }
+
+    /// Returns the bytes that a machine has received and sent.
+    pub fn traffic(&self, at: usize) -> Result<[u64; 2]> {
+        let table = String::from_utf8(self.enter(at).args(["cat", "/proc/net/dev"]).output()?.stdout)?;
+        let counts: Vec<_> = table.split_once("wire:").context("no wire")?.1.split_whitespace().collect();
+        Ok([counts[0].parse()?, counts[8].parse()?])
     }
 
     /// Lets the test and its processes ask only a name server on its own loopback interface.
@@ -126,7 +135,15 @@ fn host(at: usize) -> String {
 }
 
 fn ip(at: usize, words: &str) -> Result<()> {
-    shell(&format!("nsenter --net=/run/netns/store-{} ip {words}", at + 1))
+    shell_on(at, &format!("ip {words}"))
+}
+
+fn shaping(device: &str, megabits: u32) -> String {
+    format!("tc qdisc replace dev {device} root tbf rate {megabits}mbit burst 32k latency 50ms")
+}
+
+fn shell_on(at: usize, line: &str) -> Result<()> {
+    shell(&format!("nsenter --net=/run/netns/store-{} {line}", at + 1))
 }
 
 fn shell(line: &str) -> Result<()> {

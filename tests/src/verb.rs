@@ -49,11 +49,16 @@ impl Cluster {
 impl Verb {
     /// Runs `sheaf` with these arguments to its end. If it does not end, this kills it and fails.
     pub async fn run(arguments: &[&str]) -> Result<Verb> {
+        Verb::run_within(TIMEOUT, arguments).await
+    }
+
+    /// Runs `sheaf` like [`Verb::run`], for at most this time.
+    pub async fn run_within(time: Duration, arguments: &[&str]) -> Result<Verb> {
         let mut command = Command::new(crate::binary()?);
         command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
-        let output = timeout(TIMEOUT, command.output())
+        let output = timeout(time, command.output())
             .await
-            .with_context(|| format!("sheaf {arguments:?} did not end within {TIMEOUT:?}"))??;
+            .with_context(|| format!("sheaf {arguments:?} did not end within {time:?}"))??;
         Ok(Verb {
             code: output.status.code(),
             output: String::from_utf8(output.stdout)?,

@@ -28,11 +28,10 @@ pub(crate) const PIN_TIMEOUT: Duration = Duration::from_millis(50);
 /// The time that peers get to apply their logs in the first attempt at a cut without a hold. It grows likewise.
 pub(crate) const APPLY_WAIT: Duration = Duration::from_millis(30);
 
-/// The longest wait for a step that reads no data.
+/// The longest silence in a step that reads no data.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The longest wait for a step or a page that a store reads from its disk. Each pass waits this much longer for a page,
-/// because the largest value needs 35 s at 2 Mbit/s.
+/// The longest silence in a step or a page that a store reads from its disk.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The passes over a region's stores before its pin counts as lost, and the pause between two of them.

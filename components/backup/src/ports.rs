@@ -44,6 +44,11 @@ pub trait Stores {
 
     fn sleep(&self, time: Duration) -> impl Future<Output = ()>;
 
+    /// Waits until no data has come from a store for this time. The default suits a port whose answers arrive at once.
+    fn silence(&self, _store_id: StoreId, time: Duration) -> impl Future<Output = ()> {
+        self.sleep(time)
+    }
+
     /// Returns a number that no other command has, for a pin or a claim.
     fn draw_pin_id(&self) -> u64;
 }

@@ -150,6 +150,18 @@ impl Client {
         Ok(Client { driver: Arc::new(Driver::connect(&addresses, options).await?), session: None })
     }
 
+    /// Connects like [`Client::connect_with`], for a tool that must finish over any link. `operation_timeout` ends only the
+    /// retries of a request, and no attempt that makes progress. The client refuses no backlog, so the caller must bound it.
+    ///
+    /// # Errors
+    ///
+    /// If no store answers, or none belongs to a cluster yet.
+    pub async fn connect_without_deadlines(addresses: &[String], options: Options) -> Result<Client> {
+        let mut driver = Driver::connect(addresses, options).await?;
+        driver.has_deadlines = false;
+        Ok(Client { driver: Arc::new(driver), session: None })
+    }
+
     /// Returns the cluster.
     #[must_use]
     pub fn cluster_id(&self) -> ClusterId {

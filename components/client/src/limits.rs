@@ -46,8 +46,12 @@ pub const REPLICA_TRIAL_INTERVAL: usize = 64;
 /// The bytes that a call counts in a window beside its keys and values. They stand for its answer, whose size is not known.
 pub(crate) const CALL_OVERHEAD_BYTES: u64 = 4 << 10;
 
-/// The bytes of an incomplete answer that show progress: more than the pings and window updates of a store that answers nothing.
-pub(crate) const ANSWER_PROGRESS_BYTES: u64 = 16 << 10;
+/// The time that a call without a deadline allows for each byte on its way from the leader to the followers, which no client sees.
+/// Two followers share 2 Mbit/s at this pace.
+pub(crate) const REPLICATION_TIME_PER_BYTE: Duration = Duration::from_micros(10);
+
+/// The longest life of such a call, and of its late answer.
+pub(crate) const CALL_TIME_MAX: Duration = Duration::from_secs(3_600);
 
 /// The most times that a read of many pairs counts those bytes.
 pub(crate) const ANSWERS_COUNTED_MAX: u64 = 16;

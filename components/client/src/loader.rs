@@ -19,7 +19,7 @@ use crate::{
 pub struct Loader(Client);
 
 impl Loader {
-    /// Connects like [`Client::connect_with`], to a cluster with keys of this mode.
+    /// Connects like [`Client::connect_without_deadlines`], to a cluster with keys of this mode.
     pub async fn connect(addresses: &[String], options: Options, key_mode: KeyMode) -> Result<Loader> {
         Loader::connect_as(addresses, options, key_mode, 0).await
     }
@@ -33,6 +33,7 @@ impl Loader {
     ) -> Result<Loader> {
         let mut driver = Driver::connect(addresses, options).await?;
         driver.owner = owner;
+        driver.has_deadlines = false;
         driver.has_keyspaces = key_mode == KeyMode::Keyspaces;
         Ok(Loader(Client { driver: Arc::new(driver), session: None }))
     }

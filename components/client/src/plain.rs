@@ -11,7 +11,7 @@ use crate::{
         Reply, Work,
         work::{behind, keep_last},
     },
-    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, PAGE_BYTES, PAIRS_MAX, PLAIN_TXNS_MAX},
+    limits::{BATCH_BYTES_MAX, BATCH_KEYS_MAX, CALL_TIME_MAX, PAGE_BYTES, PAIRS_MAX, PLAIN_TXNS_MAX},
 };
 
 /// The algorithm of the stores' checksums.
@@ -22,7 +22,11 @@ type Change = (Bytes, Option<Bytes>);
 
 impl Client {
     /// Carries out work in one transaction, or in several if it has many keys.
-    pub(crate) async fn run_as_transactions(&self, work: Work, options: TxnOptions) -> Result<Reply> {
+    pub(crate) async fn run_as_transactions(&self, work: Work, mut options: TxnOptions) -> Result<Reply> {
+        if !self.driver.has_deadlines {
+            // A prewrite that misses its window leaves locks, which have expired on a narrow link.
+            options.commit_window = CALL_TIME_MAX;
+        }
         let changes = match work {
             Work::Put(Pair { ttl_seconds: 1.., .. })
             | Work::CompareAndSwap(CompareAndSwap { ttl_seconds: 1.., .. }) => {

@@ -9,11 +9,11 @@ use proto::{
 };
 use tokio::{
     sync::OnceCell,
-    time::{Instant, sleep, timeout},
+    time::{Instant, sleep},
 };
 use tonic::{Response, Status, service::interceptor::InterceptedService, transport};
 
-use crate::{Code, Failure, Result, identity::MeantCluster, request::patiently};
+use crate::{Code, Failure, Result, connection::Connection, identity::MeantCluster, request::patiently};
 
 /// The environment variable that names the stores to ask.
 pub const ENDPOINTS_VARIABLE: &str = "SHEAF_CLUSTER";
@@ -24,7 +24,7 @@ pub const CERTS_VARIABLE: &str = "SHEAF_CERTS";
 /// The environment variable that names the id of the cluster that a command means.
 pub const CLUSTER_ID_VARIABLE: &str = "SHEAF_CLUSTER_ID";
 
-/// The time for which one store may take to answer: `init` may be passed on, and wait for a store that is being opened.
+/// The time for which one store may be silent: `init` may be passed on, and wait for a store that is being opened.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The time from its start in which a command waits for a store that is opening its data, and the pause between its questions.
@@ -81,7 +81,7 @@ pub struct Endpoints {
 /// Connections to the stores that a command may ask.
 #[derive(Clone)]
 pub struct Context {
-    stores: Vec<(String, transport::Channel)>,
+    stores: Vec<Connection>,
     credentials: Credentials,
     cluster: MeantCluster,
     /// Empty until the stores that the operator has named are compared. Other lists come from the cluster itself.
@@ -118,15 +118,11 @@ impl Endpoints {
 impl Context {
     /// Prepares connections to these addresses; each is opened with its first question. It must be called on a runtime.
     pub fn new(addresses: &[String], credentials: &Credentials) -> Result<Context> {
-        let connect = |address: &String| {
-            let channel = credentials.channel(address).map_err(|reason| {
-                Failure::new(Code::Usage, reason)
-                    .hint("name certificates with --certs, or say --insecure where the network is trusted")
-            })?;
-            Ok((address.clone(), channel))
-        };
         Ok(Context {
-            stores: addresses.iter().map(connect).collect::<Result<_>>()?,
+            stores: addresses
+                .iter()
+                .map(|address| Connection::new(address, credentials))
+                .collect::<Result<_>>()?,
             credentials: credentials.clone(),
             cluster: MeantCluster::default(),
             comparison: None,
@@ -135,7 +131,12 @@ impl Context {
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
-        self.stores.iter().map(|(address, _)| address.clone()).collect()
+        self.stores.iter().map(|store| store.address.clone()).collect()
+    }
+
+    /// Returns the meter of the store that is asked first.
+    pub(crate) fn meter(&self) -> Option<net::Meter> {
+        self.stores.first().map(|store| store.meter.clone())
     }
 
     /// Returns the way to one store, for a request that stores do not forward.
@@ -149,7 +150,7 @@ impl Context {
     /// Adds the stores of `other` behind these.
     pub(crate) fn or(mut self, other: &Context) -> Context {
         let known = self.addresses();
-        self.stores.extend(other.stores.iter().filter(|(address, _)| !known.contains(address)).cloned());
+        self.stores.extend(other.stores.iter().filter(|store| !known.contains(&store.address)).cloned());
         self
     }
 
@@ -158,8 +159,9 @@ impl Context {
         // The client's error would not tell a refusal from a store that is down.
         let question = async |channel| PdClient::new(channel).get_members(GetMembersRequest::default()).await;
         self.call(ANSWER_TIMEOUT, "use the keys", question).await?;
-        let client =
-            Client::connect_with(&self.addresses(), self.client_options()).await.map_err(unreachable)?;
+        let client = Client::connect_without_deadlines(&self.addresses(), self.client_options())
+            .await
+            .map_err(unreachable)?;
         self.cluster.check(client.cluster_id().0)?;
         Ok(client)
     }
@@ -200,7 +202,7 @@ impl Context {
         self.ask_within(ANSWER_TIMEOUT, action, question).await
     }
 
-    /// Asks like [`Context::ask`], and gives each store this time to answer.
+    /// Asks like [`Context::ask`], and gives each store this time from its last progress.
     pub(crate) async fn ask_within<T>(
         &self,
         answer_timeout: Duration,
@@ -226,17 +228,17 @@ impl Context {
         let mut last = Failure::new(Code::Usage, "no store is named").hint("name one with --addr");
         loop {
             let mut is_opening = false;
-            for (address, channel) in &self.stores {
+            for Connection { address, channel, meter } in &self.stores {
                 let channel = InterceptedService::new(channel.clone(), self.cluster.clone());
-                let failure = match timeout(answer_timeout, question(channel)).await {
-                    Ok(Ok(answer)) => {
+                let failure = match meter.timeout(answer_timeout, Box::pin(question(channel))).await {
+                    Some(Ok(answer)) => {
                         return self.cluster.note(answer.metadata()).map(|()| answer.into_inner());
                     }
-                    Ok(Err(status)) => {
+                    Some(Err(status)) => {
                         is_opening |= status.metadata().contains_key(proto::OPENING);
                         failure_of(action, address, &status)
                     }
-                    Err(_) => Failure::new(
+                    None => Failure::new(
                         Code::Unreachable,
                         format!("the store at {address} took the question and did not answer"),
                     ),

@@ -14,7 +14,7 @@ use proto::{
 use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Status, metadata::MetadataMap, service::Interceptor, transport::Channel};
 
-use crate::{Code, Failure, Result};
+use crate::{Code, Failure, Result, connection::Connection};
 
 /// The wait for the first store that names its cluster, and from then on for the others. A later one is refused when it is asked.
 const FIRST_WAIT: Duration = Duration::from_secs(5);
@@ -40,8 +40,8 @@ impl MeantCluster {
     }
 
     /// Asks all stores for their cluster, and refuses a mixed list.
-    pub(crate) async fn compare(&self, stores: &[(String, Channel)]) -> Result<()> {
-        let ask = async |at: usize| Some((at, ask_for_id(&stores[at].1).await?));
+    pub(crate) async fn compare(&self, stores: &[Connection]) -> Result<()> {
+        let ask = async |at: usize| Some((at, ask_for_id(&stores[at].channel).await?));
         let mut asking: FuturesUnordered<_> = (0..stores.len()).map(ask).collect();
         let (mut deadline, mut answers) = (Instant::now() + FIRST_WAIT, Vec::new());
         while let Ok(Some(answer)) = timeout_at(deadline, asking.next()).await {
@@ -53,7 +53,7 @@ impl MeantCluster {
         answers.sort_unstable();
         let Some((first, id)) = answers.first() else { return Ok(()) };
         if let Some((second, other)) = answers.iter().find(|(_, other)| other != id) {
-            let (first, second) = (&stores[*first].0, &stores[*second].0);
+            let (first, second) = (&stores[*first].address, &stores[*second].address);
             let text = format!("{first} belongs to cluster {id}, and {second} to cluster {other}");
             return Err(Failure::new(Code::Refused, text).hint("name the stores of one cluster with --addr"));
         }

@@ -19,6 +19,7 @@ mod cert;
 mod change;
 mod check;
 mod cluster;
+mod connection;
 mod console;
 mod context;
 mod debug;

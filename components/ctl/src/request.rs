@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{Cause, Error, core::RegionError};
+use client::{Cause, Error, core::RegionError, limits::REQUEST_TIMEOUT};
 use tokio::time::{Instant, sleep};
 
 use crate::{Code, Failure, Result};
@@ -16,13 +16,16 @@ pub(crate) async fn patiently<T>(
     action: &str,
     mut write: impl AsyncFnMut() -> client::Result<T>,
 ) -> Result<T> {
-    let end = Instant::now() + PATIENCE;
+    let mut waited = Duration::ZERO;
     loop {
+        let began = Instant::now();
         let error = match write().await {
             Ok(answer) => return Ok(answer),
             Err(error) => error,
         };
-        if Instant::now() >= end || !failure(action, &Error::Failed(error.cause().clone())).may_pass() {
+        // Only progress makes an attempt longer than that.
+        waited += began.elapsed().min(REQUEST_TIMEOUT) + PATIENCE_PAUSE;
+        if waited >= PATIENCE || !failure(action, &Error::Failed(error.cause().clone())).may_pass() {
             return Err(failure(action, &error));
         }
         sleep(PATIENCE_PAUSE).await;

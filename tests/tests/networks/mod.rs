@@ -1,5 +1,6 @@
 //! Real stores on networks that half work, and at addresses that change hands.
 
+mod commands;
 mod identity;
 mod links;
 mod names;

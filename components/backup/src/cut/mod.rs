@@ -211,9 +211,7 @@ impl Cut {
             let mut order = piece.stores.clone();
             order.sort_by_key(|store| self.failed.borrow().contains(store));
             for store_id in order.into_iter().map(StoreId) {
-                match within(stores, store_id, READ_TIMEOUT * (pass + 1), stores.read(store_id, read.clone()))
-                    .await
-                {
+                match within(stores, store_id, READ_TIMEOUT, stores.read(store_id, read.clone())).await {
                     Ok(page) => return Ok(page),
                     Err(error) => cause = error,
                 }
@@ -303,7 +301,7 @@ async fn within<T>(
     timeout: Duration,
     answer: impl Future<Output = Result<T>>,
 ) -> Result<T> {
-    match select(pin!(answer), pin!(stores.sleep(timeout))).await {
+    match select(pin!(answer), pin!(stores.silence(store_id, timeout))).await {
         Either::Left((answer, _)) => answer,
         Either::Right(_) => Err(Error::Silent(store_id)),
     }

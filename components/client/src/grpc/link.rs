@@ -213,6 +213,8 @@ impl Link {
     fn sweep(self: &Arc<Link>) {
         self.change(|inner, now| {
             inner.batched.on_received(now, self.meter.received_bytes());
+            inner.batched.on_written(now, self.meter.sent_bytes());
+            inner.alone.on_written(now, self.meter.sent_bytes());
             inner.batched.sweep(now);
             inner.alone.sweep(now);
             self.has_backlog.store(inner.batched.has_backlog(now), Ordering::Relaxed);

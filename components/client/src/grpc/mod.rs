@@ -70,6 +70,8 @@ pub(crate) struct Driver {
     pub(crate) has_keyspaces: bool,
     /// The owner of the restore for which a [`crate::Loader`] writes, or zero.
     pub(crate) owner: u64,
+    /// False if calls [outlast](CallTerms::without_deadline) the deadlines of their requests.
+    pub(crate) has_deadlines: bool,
 }
 
 /// The time of a client, from its start.
@@ -133,6 +135,7 @@ impl Driver {
             turn: AtomicUsize::new(0),
             has_keyspaces: false,
             owner: 0,
+            has_deadlines: true,
         })
     }
 
@@ -298,6 +301,7 @@ impl Driver {
     async fn send(&self, call: Call, terms: CallTerms, attempt: Option<&Attempt>) -> CallResult {
         let link = self.link(attempt.map_or(call.peer, |attempt| attempt.peer).store_id);
         let is_replica_read = attempt.is_some_and(|attempt| attempt.replica_read.is_some());
+        let terms = if self.has_deadlines { terms } else { terms.without_deadline() };
         let terms = if is_replica_read { terms.for_replica() } else { terms };
         let has_keyspaces = self.has_keyspaces
             || (matches!(call.work, Work::Txn(_)) && self.key_mode() == KeyMode::Keyspaces);

@@ -20,7 +20,7 @@ use proto::{
     metapb,
     pdpb::{self, pd_client::PdClient},
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tonic::{Status, transport::Channel};
 use types::{ClusterId, KeyMode, KeyRange, PeerIdentity, Region, RegionId, SessionStamp, StoreId};
 
@@ -57,7 +57,7 @@ pub(super) struct Placement {
     endpoints: Vec<String>,
     /// The place of the endpoint that has answered last.
     current: AtomicUsize,
-    channels: Mutex<BTreeMap<String, Channel>>,
+    channels: Mutex<BTreeMap<String, (Channel, net::Meter)>>,
     /// The last known addresses of the stores, for times when placement does not answer.
     addresses: Mutex<BTreeMap<StoreId, String>>,
 }
@@ -325,25 +325,26 @@ impl Placement {
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        let client =
-            PdClient::new(self.channel(address)?).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
-        match timeout(time_max, question(client)).await {
-            Ok(Ok(response)) => Ok(response),
-            Ok(Err(status)) if std::error::Error::source(&status).is_none() => {
+        let (channel, meter) = self.channel(address)?;
+        let client = PdClient::new(channel).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
+        match meter.timeout(time_max, Box::pin(question(client))).await {
+            Some(Ok(response)) => Ok(response),
+            Some(Err(status)) if std::error::Error::source(&status).is_none() => {
                 Err(format!("{address}: {}", status.message()))
             }
-            Ok(Err(status)) => Err(format!("{address}: {}", innermost(&status))),
-            Err(_) => Err(format!("{address} is silent")),
+            Some(Err(status)) => Err(format!("{address}: {}", innermost(&status))),
+            None => Err(format!("{address} is silent")),
         }
     }
 
     /// Returns the connection to an endpoint. It is established when it is used, also after a break.
-    fn channel(&self, address: &str) -> Result<Channel, String> {
+    fn channel(&self, address: &str) -> Result<(Channel, net::Meter), String> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(address) {
             return Ok(channel.clone());
         }
-        let channel = self.credentials.channel(address)?;
+        let meter = net::Meter::default();
+        let channel = (self.credentials.channel_metered(address, meter.clone())?, meter);
         channels.insert(address.to_owned(), channel.clone());
         Ok(channel)
     }

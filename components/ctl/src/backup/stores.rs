@@ -30,7 +30,7 @@ use crate::{
     Code, Context, Endpoints, Failure, Result, cluster::store_lines, context::Channel, request::patiently,
 };
 
-/// The longest wait for a store. It is longer than a split with its scatter; the procedures wait less for all else.
+/// The longest silence of a store. It is longer than a split with its scatter; the procedures wait less for all else.
 const CALL_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The keys of one call that splits regions.
@@ -241,6 +241,11 @@ impl Stores for Cluster {
 
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> {
         sleep(time)
+    }
+
+    async fn silence(&self, store_id: StoreId, time: Duration) {
+        let meter = self.stores.borrow().get(&store_id).and_then(Context::meter);
+        meter.unwrap_or_default().silence(time).await;
     }
 
     fn draw_pin_id(&self) -> u64 {

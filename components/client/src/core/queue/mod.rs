@@ -2,7 +2,7 @@
 //!
 //! - Calls leave in order, as far as the window has room. The backlog thus stays in the client, which can still refuse it.
 //!   Only the steps that end a transaction pass others.
-//! - A call times out by the store's silence, and not by the backlog before it.
+//! - A call times out by the store's silence, and not by the backlog before it or the time that its own bytes need.
 //! - A call that has waited for half of its request's time is refused as not sent. Those that leave have time to succeed.
 //! - The answer to a call that has timed out serves its next attempt. A large call is not sent behind itself.
 
@@ -13,14 +13,12 @@ mod window;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use types::{Instant, Outcome, StoreId, Token};
+use types::{Instant, Outcome, StoreId, Token, size::PROGRESS_BYTES_MIN};
 
 pub use self::terms::CallTerms;
 use self::window::{Place, Window};
 use super::{CallError, RegionError, Reply};
-use crate::limits::{
-    ANSWER_PROGRESS_BYTES, BACKLOG_AFTER, MESSAGE_BYTES_MAX, REQUEST_TIMEOUT, WINDOW_MESSAGES_MIN,
-};
+use crate::limits::{BACKLOG_AFTER, MESSAGE_BYTES_MAX, REQUEST_TIMEOUT, WINDOW_MESSAGES_MIN};
 
 /// A reply, with the state that it shows if the store names one.
 pub type CallResult = Result<(Reply, Option<Token>), CallError>;
@@ -40,9 +38,12 @@ pub struct CallQueue<M, W> {
     overdue: BTreeMap<u64, u64>,
     ended: Vec<(W, CallResult)>,
     window: Window,
-    answered_at: Instant,
+    /// The time of the last answer, or of the last progress of a large message.
+    progress_at: Instant,
     /// The connection's received bytes at the last look after an answer, or at its last progress since. `None` until that look.
     received_bytes: Option<u64>,
+    /// The connection's written bytes at its last progress.
+    written_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -59,8 +60,11 @@ struct Sent<W> {
     place: Place,
     /// The start of the attempt that waits for it.
     attempted_at: Instant,
-    /// The time at which the call before it was answered.
+    /// The time at which the call before it was answered, or its own bytes moved.
     progress_at: Instant,
+    /// The bytes of a large call that the connection has yet to take, and the time at which it last took some.
+    unwritten_bytes: u64,
+    written_at: Instant,
     /// `None`: it has timed out.
     waiter: Option<W>,
 }
@@ -77,8 +81,9 @@ impl<M, W> CallQueue<M, W> {
             overdue: BTreeMap::new(),
             ended: Vec::new(),
             window: Window::new(),
-            answered_at: Instant::ZERO,
+            progress_at: Instant::ZERO,
             received_bytes: Some(0),
+            written_bytes: 0,
         }
     }
 
@@ -115,6 +120,8 @@ impl<M, W> CallQueue<M, W> {
                         place,
                         attempted_at: now,
                         progress_at: Instant::ZERO,
+                        unwritten_bytes: if terms.is_small() { 0 } else { terms.size_bytes as u64 },
+                        written_at: now,
                         waiter: Some(waiter),
                     },
                 );
@@ -125,7 +132,7 @@ impl<M, W> CallQueue<M, W> {
 
     pub fn on_answer(&mut self, now: Instant, number: u64, result: CallResult) {
         let Some(Sent { terms, place, waiter, .. }) = self.sent.remove(&number) else { return };
-        (self.answered_at, self.received_bytes) = (now, None);
+        (self.progress_at, self.received_bytes) = (now, None);
         let is_refused = matches!(result, Err(CallError::Region(RegionError::Busy { .. })));
         self.window.on_answer(now, place, &terms, is_refused);
         if let Some((_, next)) = self.sent.range_mut(number..).next() {
@@ -141,9 +148,24 @@ impl<M, W> CallQueue<M, W> {
     /// Takes the number of bytes that the connection has received. Many of them without an answer are a large one on its way.
     pub fn on_received(&mut self, now: Instant, bytes: u64) {
         let known = self.received_bytes.get_or_insert(bytes);
-        if bytes.saturating_sub(*known) >= ANSWER_PROGRESS_BYTES {
-            (*known, self.answered_at) = (bytes, now);
+        if bytes.saturating_sub(*known) >= PROGRESS_BYTES_MIN {
+            (*known, self.progress_at) = (bytes, now);
             self.sent.values_mut().take(1).for_each(|call| call.progress_at = now);
+        }
+    }
+
+    /// Takes the number of bytes that the connection has written. A call counts no more than its own, so later ones hide no silence.
+    pub fn on_written(&mut self, now: Instant, bytes: u64) {
+        let mut new_bytes = bytes.saturating_sub(self.written_bytes);
+        if new_bytes < PROGRESS_BYTES_MIN {
+            return;
+        }
+        self.written_bytes = bytes;
+        for call in self.sent.values_mut().filter(|call| call.unwritten_bytes > 0) {
+            let own_bytes = new_bytes.min(call.unwritten_bytes);
+            new_bytes -= own_bytes;
+            call.unwritten_bytes -= own_bytes;
+            (call.written_at, call.progress_at, self.progress_at) = (now, now, now);
         }
     }
 
@@ -171,7 +193,7 @@ impl<M, W> CallQueue<M, W> {
                 self.ended.extend(result.and_then(|result| Some((call.waiter.take()?, result))));
             }
             let is_lost = call.waiter.is_none()
-                && now.since(call.place.sent_at) >= REQUEST_TIMEOUT.max(call.terms.timeout);
+                && now.since(call.written_at) >= REQUEST_TIMEOUT.max(call.terms.timeout);
             if is_lost {
                 self.window.forget(call.place);
             }
@@ -182,10 +204,10 @@ impl<M, W> CallQueue<M, W> {
     }
 
     fn refusal(&self, now: Instant, Unsent { terms, since, .. }: &Unsent<M, W>) -> Option<CallError> {
-        if self.answered_at > *since && now.since(*since) >= terms.deadline.since(now) {
+        if self.progress_at > *since && now.since(*since) >= terms.deadline.since(now) {
             return Some(CallError::NotSent(CallError::OVERLOAD.to_owned()));
         }
-        let is_over = now.since(self.answered_at.max(*since)) >= terms.timeout || now >= terms.deadline;
+        let is_over = now.since(self.progress_at.max(*since)) >= terms.timeout || now >= terms.deadline;
         is_over.then(|| CallError::NotSent(format!("store {} takes no requests", self.store_id)))
     }
 

@@ -10,7 +10,9 @@ use types::{
 
 use crate::{
     core::{Work, txn::TxnWork},
-    limits::{ANSWERS_COUNTED_MAX, CALL_OVERHEAD_BYTES, REPLICA_TIMEOUT},
+    limits::{
+        ANSWERS_COUNTED_MAX, CALL_OVERHEAD_BYTES, CALL_TIME_MAX, REPLICA_TIMEOUT, REPLICATION_TIME_PER_BYTE,
+    },
 };
 
 /// The size and the times of a call, from [`Request::terms`](crate::core::Request::terms).
@@ -45,6 +47,17 @@ impl CallTerms {
     /// Returns whether a needless attempt costs its link little.
     pub(super) fn is_small(&self) -> bool {
         self.size_bytes as u64 <= CALL_OVERHEAD_BYTES
+    }
+
+    /// Returns the terms of a call that outlasts its request's deadline for as long as its connection makes progress.
+    #[must_use]
+    pub fn without_deadline(self) -> CallTerms {
+        let replication = REPLICATION_TIME_PER_BYTE * u32::try_from(self.size_bytes).unwrap_or(u32::MAX);
+        CallTerms {
+            timeout: self.timeout.saturating_add(replication),
+            deadline: self.deadline + CALL_TIME_MAX,
+            ..self
+        }
     }
 
     /// Returns the terms of an attempt at a peer that need not lead. Its answer serves no attempt at the leader.

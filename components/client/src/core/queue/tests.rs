@@ -235,3 +235,23 @@ fn a_call_waits_while_the_bytes_of_a_large_answer_arrive() {
     };
     assert_eq!((1..20).find(times_out), Some(8));
 }
+
+#[test]
+fn a_call_waits_while_its_own_bytes_leave_and_only_a_deadline_ends_it_sooner() {
+    let timeout_second = |terms| {
+        let mut queue = CallQueue::new(StoreId(1));
+        queue.push(Instant::ZERO, terms, (), ());
+        assert!(queue.pop(Instant::ZERO, |()| false).is_some());
+        // Two megabits a second leave for ever, and the store answers nothing.
+        (1..200).find(|second| {
+            let now = Instant::from_millis(second * 1_000);
+            queue.on_written(now, 250_000 * second);
+            queue.sweep(now);
+            !queue.take_ended().is_empty()
+        })
+    };
+    let terms =
+        |bytes| CallTerms::new(None, &put(bytes), Duration::from_secs(2), Instant::from_millis(20_000));
+    let all = [terms(10), terms(990_000), terms(5_990_000), terms(5_990_000).without_deadline()];
+    assert_eq!(all.map(timeout_second), [2, 4 + 2, 20, 24 + 60 + 2].map(Some));
+}

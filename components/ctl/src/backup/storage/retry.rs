@@ -26,8 +26,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The silence after which a request counts as stalled. It doubles with each stall, so that a slow link gets its time.
 const SILENCE_MIN: Duration = Duration::from_secs(20);
 
-/// The rate of an upload that lengthens this time. The server says nothing until its end.
-const UPLOAD_BYTES_PER_SECOND: u64 = 128 << 10;
+/// The rate of an upload that lengthens this time: four uploads share 2 Mbit/s. The server says nothing until its end.
+const UPLOAD_BYTES_PER_SECOND: u64 = 56 << 10;
 
 /// The time of retries at an address that has never taken a connection. It is more likely mistyped than down.
 const FIRST_CONNECT_TIME: Duration = Duration::from_secs(20);

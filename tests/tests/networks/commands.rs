@@ -1,0 +1,82 @@
+//! Commands whose messages need longer than their timeouts to cross 2 Mbit/s.
+
+use anyhow::{Result, ensure};
+use client::{Client, Credentials, KeyMode, KeyRange};
+use script::by_tier;
+use tests::{Cluster, Machines, Options, Verb, eventually, noise};
+use types::{memcomparable::encode_key, size::value_bytes_max};
+
+use super::{REFUSED, TIMEOUT};
+
+/// Backs up and restores the largest value beside smaller ones, and counts the copies on the wire.
+async fn back_up_and_restore(machines: Machines, keys: KeyMode) -> Result<()> {
+    let cluster = Cluster::start(Options { keys, ..machines.options() }).await?;
+    let mut pairs = vec![("large".to_owned(), noise(0, value_bytes_max(&encode_key(b"large"))))];
+    pairs.extend((1..by_tier(100, 6_000)).map(|number| (format!("small-{number}"), noise(number, 10_000))));
+    let size_bytes: usize = pairs.iter().map(|(_, value)| value.len()).sum();
+    let options = client::Options { credentials: Credentials::Insecure, ..client::Options::default() };
+    let client = Client::connect_without_deadlines(&cluster.addresses(), options).await?;
+    eventually("the pairs", TIMEOUT, async || Ok(client.batch_put(pairs.clone()).await?)).await?;
+    cluster.split_at(&["small", "small-3", "small-6"].map(String::from)).await?;
+    machines.narrow(0, 2)?;
+    machines.narrow_uplink(0, 2)?;
+
+    let count_copies = async |verb: &str| {
+        let (repository, before) = (cluster.folder().join("backups"), machines.traffic(0)?);
+        let line =
+            format!("backup {verb} {} --insecure --addr {}", repository.display(), cluster.addresses()[0]);
+        let ended = Verb::run_within(by_tier(2, 10) * TIMEOUT, &Vec::from_iter(line.split(' '))).await?;
+        ensure!(ended.code == Some(0), "{ended:?}");
+        let after = machines.traffic(0)?;
+        Ok([0, 1].map(|way| ((after[way] - before[way]) as f64 / size_bytes as f64).round()))
+    };
+    assert_eq!(count_copies("create").await?, [0.0, 1.0]);
+    client.delete_range(KeyRange::ALL).await?;
+    assert_eq!(count_copies("restore --yes").await?, [1.0, 1.0], "it writes once, and compares once");
+    Ok(())
+}
+
+#[test]
+fn a_backup_and_its_restore_send_the_largest_value_once() -> Result<()> {
+    Machines::run(1, async |machines| Box::pin(back_up_and_restore(machines, KeyMode::Raw)).await)
+}
+
+#[test]
+fn a_backup_and_its_restore_send_the_largest_transaction_once() -> Result<()> {
+    Machines::run(1, async |machines| Box::pin(back_up_and_restore(machines, KeyMode::Txn)).await)
+}
+
+/// Starts a cluster whose list of regions has 2 MB.
+async fn with_long_boundaries(machines: &Machines) -> Result<Cluster> {
+    let cluster = Cluster::start(machines.options()).await?;
+    cluster.settle(machines.options().stores).await?;
+    cluster.split_at(&Vec::from_iter((0..128).map(|number| format!("{number:~<8000}")))).await?;
+    cluster.whole(machines.options().stores).await?;
+    Ok(cluster)
+}
+
+#[test]
+fn a_client_gets_a_long_list_of_routes() -> Result<()> {
+    Machines::run(1, async |machines| {
+        let cluster = with_long_boundaries(&machines).await?;
+        machines.narrow_uplink(0, 2)?;
+        cluster.sheaf("key put 0 value --yes", 0).await.map(drop)
+    })
+}
+
+#[test]
+fn a_recovery_counts_a_store_with_a_long_survey_as_a_survivor() -> Result<()> {
+    Machines::run(3, async |machines| {
+        let mut cluster = with_long_boundaries(&machines).await?;
+        cluster.kill(2)?;
+        let plan = format!("recover plan --out {}", cluster.folder().join("plan.json").display());
+        let finds_majority = async || {
+            let said = cluster.sheaf(&plan, REFUSED).await?.error;
+            ensure!(said.contains("still has a majority"), "{said}");
+            Ok(())
+        };
+        eventually("ten seconds of the dead store's silence", TIMEOUT, finds_majority).await?;
+        machines.narrow(0, 2)?;
+        finds_majority().await
+    })
+}
