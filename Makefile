@@ -22,8 +22,8 @@ demo:                         ## three stores under load, until Ctrl-C (ARGS="--
 	@echo "this binary is quick to compile and slow to run: \`make build\` makes the one to measure and to install"
 	$(TARGET)/demo/sheaf demo $(ARGS)
 
-build: setup                  ## target/release/sheaf; with PROFILE=production a faster one, which takes longer
-	cargo build --profile $(PROFILE) -p server
+build: setup                  ## target/release/sheaf; with PROFILE=production or guided a faster one, which takes longer
+	$(if $(filter guided,$(PROFILE)),scripts/guided.sh $(TARGET)/guided,cargo build --profile $(PROFILE) -p server)
 
 setup:                        ## installs what is missing, and compiles RocksDB
 	@scripts/setup.sh
@@ -35,7 +35,7 @@ needs-%:
 install:                      ## what `make build` has built, with manual pages and completions, below PREFIX
 	scripts/install.sh $(SHEAF) $(DESTDIR)$(PREFIX) $(PREFIX)
 
-release: PROFILE = production
+release: PROFILE = guided
 release: build                ## an archive for this kind of machine, with its checksum, in target/dist
 	scripts/release.sh $(SHEAF) $(TARGET)/dist
 

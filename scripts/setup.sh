@@ -52,6 +52,14 @@ needs_of() {
     upgrade) [ "$(git rev-parse --is-shallow-repository 2>&1)" = false ] || others+=("a clone with the whole history") ;;
     juicefs) has juicefs || others+=("juicefs 1.4.1") ;;
     tikv) { has tikv-server && has pd-server; } || others+=("tikv-server and pd-server") ;;
+    guided)
+        profdata=$("$(dirname "$0")/profdata.sh")
+        if apt-cache show "llvm-${profdata##*-}" >/dev/null 2>&1; then
+            need "$profdata:llvm-${profdata##*-}"
+        else
+            has "$profdata" || others+=("llvm-profdata, from \`rustup component add llvm-tools\`")
+        fi
+        ;;
     deny) has cargo-deny || others+=(cargo-deny) ;;
     esac
 }
