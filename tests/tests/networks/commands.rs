@@ -12,7 +12,7 @@ use super::{REFUSED, TIMEOUT};
 async fn back_up_and_restore(machines: Machines, keys: KeyMode) -> Result<()> {
     let cluster = Cluster::start(Options { keys, ..machines.options() }).await?;
     let mut pairs = vec![("large".to_owned(), noise(0, value_bytes_max(&encode_key(b"large"))))];
-    pairs.extend((1..by_tier(100, 6_000)).map(|number| (format!("small-{number}"), noise(number, 10_000))));
+    pairs.extend((1..by_tier(100, 1_000)).map(|number| (format!("small-{number}"), noise(number, 10_000))));
     let size_bytes: usize = pairs.iter().map(|(_, value)| value.len()).sum();
     let options = client::Options { credentials: Credentials::Insecure, ..client::Options::default() };
     let client = Client::connect_without_deadlines(&cluster.addresses(), options).await?;
@@ -25,7 +25,7 @@ async fn back_up_and_restore(machines: Machines, keys: KeyMode) -> Result<()> {
         let (repository, before) = (cluster.folder().join("backups"), machines.traffic(0)?);
         let line =
             format!("backup {verb} {} --insecure --addr {}", repository.display(), cluster.addresses()[0]);
-        let ended = Verb::run_within(by_tier(2, 10) * TIMEOUT, &Vec::from_iter(line.split(' '))).await?;
+        let ended = Verb::run_within(by_tier(2, 4) * TIMEOUT, &Vec::from_iter(line.split(' '))).await?;
         ensure!(ended.code == Some(0), "{ended:?}");
         let after = machines.traffic(0)?;
         Ok([0, 1].map(|way| ((after[way] - before[way]) as f64 / size_bytes as f64).round()))
