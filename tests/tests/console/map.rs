@@ -51,7 +51,7 @@ async fn fifty_regions_show_a_hot_spot_a_split_a_move_and_kills() -> Result<()> 
     browser.shows("#map p", "50 regions").await?;
     browser.shows("#heat-cells .heat-6", "").await?;
     browser.shows("#charts circle title", "write p50").await?;
-    browser.shows("#charts .event", "region").await?;
+    browser.shows("#charts .event", "").await?;
     let covers = "[...document.querySelectorAll('figure:has(.event)')].some((chart) => \
                   chart.querySelector('.event line').getBoundingClientRect().bottom \
                   > Math.min(...[...chart.querySelectorAll('polyline')].map((it) => it.getBoundingClientRect().top)))";
@@ -66,6 +66,8 @@ async fn fifty_regions_show_a_hot_spot_a_split_a_move_and_kills() -> Result<()> 
     let first = cluster.regions().await?.remove(0).region.context("a region")?;
     cluster.sheaf(&format!("region split {} --at ! --yes", first.id), 0).await?;
     browser.shows("#map p", "51 regions").await?;
+    // A tick names only its first events, and the earlier splits may share one with the starts of the stores.
+    browser.shows("#charts .event", "region").await?;
     let (one, other) = (cluster.store_id(2).await?, cluster.store_id(3).await?);
     let (from, to) =
         if first.peers.iter().any(|peer| peer.store_id == one) { (one, other) } else { (other, one) };
