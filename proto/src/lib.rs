@@ -45,6 +45,9 @@ pub const NO_SESSIONS: &str = "sheaf-no-sessions";
 /// The metadata key with which a store says that it has begun none of the unanswered requests of a call.
 pub const NOT_BEGUN: &str = "sheaf-not-begun";
 
+/// The metadata key with which a client of `BatchCommands` asks for empty answers while a large request arrives.
+pub const WANTS_PROGRESS: &str = "sheaf-wants-progress";
+
 /// The metadata key with which a store tells a client the form of the cluster's keys.
 pub const KEY_MODE: &str = "sheaf-keys";
 

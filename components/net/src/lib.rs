@@ -4,6 +4,7 @@
 //! Stores, clients and the command line open every connection here, with their [`Credentials`]. [`Tls`] holds the
 //! certificates of a process, and tells which [`Certificate`] the other side has. The server decides what its holder may do.
 
+mod arrivals;
 mod certificate;
 mod flaw;
 mod meter;
@@ -29,6 +30,7 @@ use tokio::{
 use tonic::transport::{Channel, Endpoint};
 
 pub use self::{
+    arrivals::Arrivals,
     certificate::Certificate,
     flaw::Flaw,
     meter::{Meter, limit_buffering},

@@ -18,7 +18,6 @@
 //!
 //! Start with [`GrpcTransport`], then `link.rs` (sending) and [`Service`] (receiving).
 
-mod arrivals;
 mod codec;
 mod frames;
 mod hello;

@@ -41,9 +41,6 @@ pub(crate) const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// The time without any byte behind a ping after which a connection counts as broken.
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The interval at which a receiver reports the progress within a frame. A lane is stuck after four times as long.
-pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
-
 /// The longest time for a Hello.
 pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
 

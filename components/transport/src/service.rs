@@ -1,12 +1,14 @@
 //! The receiving side: it checks the sender of a lane, and hands the messages to the store.
 
 use std::{
+    future::poll_fn,
     pin::Pin,
     sync::{Arc, OnceLock},
 };
 
 use futures::{Stream, stream};
 use metrics::counter;
+use net::Arrivals;
 use proto::{
     Message,
     raft::{
@@ -21,7 +23,6 @@ use tonic::{Request, Response, Status, Streaming};
 use types::{ClusterVersion, Incarnation, StoreId};
 
 use crate::{
-    arrivals::Arrivals,
     codec::{decode_into, decode_lane},
     lane_metrics::{LaneMetrics, place_of},
     limits::{ACK_EVERY_BYTES, CONNECT_TIMEOUT, REQUEST_BYTES_MAX},
@@ -173,7 +174,7 @@ impl Receiver {
         loop {
             let frame = tokio::select! {
                 frame = self.frames.message() => frame.map_err(|status| self.on_failure(status))?,
-                () = self.arrivals.progress() => return Ok(Some(FrameAck { sequence: self.sequence })),
+                () = poll_fn(|cx| self.arrivals.poll_progress(cx)) => return Ok(Some(FrameAck { sequence: self.sequence })),
                 () = self.removal.confirmed() => return Err(refuse("removed", self.removed())),
             };
             let Some(frame) = frame else { return Ok(None) };

@@ -130,6 +130,8 @@ impl Guard {
         if request.uri().path().starts_with(TRANSPORT) {
             let check = caller().sender_check(request.uri().path().to_owned());
             request.extensions_mut().insert(check);
+        }
+        if request.uri().path() == LANE || request.headers().contains_key(proto::WANTS_PROGRESS) {
             request.extensions_mut().insert(self.connection.meter.clone());
         }
         let change =

@@ -175,7 +175,8 @@ impl Link {
         };
         let mut client =
             TikvClient::new(channel.clone()).max_decoding_message_size(limits::MESSAGE_DECODE_BYTES_MAX);
-        let requests = self.go_up(&channel);
+        let mut requests = tonic::Request::new(self.go_up(&channel));
+        requests.metadata_mut().insert(proto::WANTS_PROGRESS, 1.into());
         let mut responses = match client.batch_commands(requests).await {
             Ok(response) => response.into_inner(),
             Err(status) => return status.into(),
@@ -204,6 +205,10 @@ impl Link {
         let results: Vec<_> =
             message.responses.into_iter().map(|response| message::decode(response.cmd)).collect();
         self.change(|inner, now| {
+            if results.is_empty() {
+                inner.batched.on_arriving(now);
+                inner.alone.on_arriving(now);
+            }
             for (number, result) in message.request_ids.into_iter().zip(results) {
                 inner.batched.on_answer(now, number, result);
             }

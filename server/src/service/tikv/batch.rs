@@ -18,6 +18,7 @@ use std::{
 
 use futures::{Stream, future::BoxFuture};
 use metrics::{Counter, Gauge, counter, gauge};
+use net::Arrivals;
 use proto::{
     batch::{Answers, Dropped, Head, Requests},
     kvrpcpb::{GetHealthFeedbackResponse, HealthFeedback},
@@ -57,6 +58,8 @@ pub(crate) struct BatchStream {
     gate: Gate,
     caller: Arc<Caller>,
     requests: Streaming<Requests>,
+    /// The bytes since the last message, if the client wants to know of their progress.
+    arrivals: Option<Arrivals>,
     /// Ends when the store closes its connections.
     closing: BoxFuture<'static, ()>,
     sink: Arc<Sink>,
@@ -114,7 +117,7 @@ impl BatchStream {
         (process, store): (Arc<State>, Store),
         gate: Gate,
         caller: Arc<Caller>,
-        requests: Streaming<Requests>,
+        request: tonic::Request<Streaming<Requests>>,
         memory: &Arc<ConnectionMemory>,
         closing: BoxFuture<'static, ()>,
     ) -> BatchStream {
@@ -132,7 +135,8 @@ impl BatchStream {
             store,
             gate,
             caller,
-            requests,
+            arrivals: request.extensions().get().cloned().map(Arrivals::new),
+            requests: request.into_inner(),
             closing,
             sink,
             state: StreamState::Open,
@@ -173,6 +177,7 @@ impl BatchStream {
     }
 
     fn on_batch(&mut self, mut batch: Requests) {
+        self.arrivals.iter_mut().for_each(Arrivals::reset);
         let count = batch.count();
         self.turn_count += count.max(1);
         self.metrics.batches_received.increment(1);
@@ -447,7 +452,12 @@ impl Stream for BatchStream {
                 this.metrics.answers_sent.increment(answers.count() as u64);
             }
             Poll::Ready(Some(Err(_)) | None) => {}
-            Poll::Pending => this.turn_count = 0,
+            Poll::Pending => {
+                this.turn_count = 0;
+                if this.arrivals.as_mut().is_some_and(|it| it.poll_progress(context).is_ready()) {
+                    return Poll::Ready(Some(Ok(Answers::Each(BatchCommandsResponse::default()))));
+                }
+            }
         }
         polled
     }

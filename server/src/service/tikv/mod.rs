@@ -206,9 +206,9 @@ macro_rules! unary {
             ) -> Result<Response<BatchStream>, Status> {
                 let (running, gate) = self.running(request.metadata())?;
                 let (memory, caller) = (memory_of(&request), Caller::of(&request));
-                let (requests, closing) = (request.into_inner(), Box::pin(self.state.reached(Phase::Closing)));
+                let closing = Box::pin(self.state.reached(Phase::Closing));
                 let process = (Arc::clone(&self.state), running.store.clone());
-                let stream = BatchStream::new(process, gate, caller, requests, &memory, closing);
+                let stream = BatchStream::new(process, gate, caller, request, &memory, closing);
                 let mut response = Response::new(stream);
                 response.extensions_mut().insert(Admitted::counted());
                 Ok(response)

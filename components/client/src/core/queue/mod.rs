@@ -169,6 +169,15 @@ impl<M, W> CallQueue<M, W> {
         }
     }
 
+    /// Takes the store's word that a large request is arriving.
+    pub fn on_arriving(&mut self, now: Instant) {
+        for call in self.sent.values_mut() {
+            if !call.terms.is_small() && !self.window.has_arrived(call.place) {
+                (call.written_at, call.progress_at, self.progress_at) = (now, now, now);
+            }
+        }
+    }
+
     /// Ends the calls whose time is over, or whose earlier attempt has been answered. It is due once in
     /// [`SWEEP_INTERVAL`](crate::limits::SWEEP_INTERVAL).
     pub fn sweep(&mut self, now: Instant) {
