@@ -105,6 +105,11 @@ impl Machines {
         shell_on(at, &shaping("wire", megabits))
     }
 
+    /// Limits the bytes between the test and its commands.
+    pub fn narrow_loopback(&self, megabits: u32) -> Result<()> {
+        shell(&format!("ip link set lo mtu 1500 && {}", shaping("lo", megabits)))
+    }
+
     /// Returns the bytes that a machine has received and sent.
     pub fn traffic(&self, at: usize) -> Result<[u64; 2]> {
         let table = String::from_utf8(self.enter(at).args(["cat", "/proc/net/dev"]).output()?.stdout)?;

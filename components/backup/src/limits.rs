@@ -68,8 +68,8 @@ pub(crate) const EXPIRY_DRIFT_MS: u64 = 120_000;
 /// The pause before a store is asked for its fences again.
 pub(crate) const FENCE_PAUSE: Duration = Duration::from_millis(200);
 
-/// The longest wait for the fences of a range. It outlasts elections, and a write to each of 100,000 regions.
-pub(crate) const FENCE_TIMEOUT: Duration = Duration::from_secs(90);
+/// The longest wait for the next fence of a range. It outlasts elections, and a store's report on a slow link.
+pub(crate) const FENCE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// The time for which a restore counts the keys that it would delete. After it the count is a lower bound.
 pub(crate) const COUNT_TIME_MAX: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use std::{error::Error, path::PathBuf, sync::Arc, time::Duration};
 
 use client::{Client, Credentials, KeyMode, Loader, Options};
 use proto::{
-    admin::{admin_client::AdminClient, inspect_client::InspectClient},
+    admin::{Vitals, VitalsRequest, admin_client::AdminClient, inspect_client::InspectClient},
     pdpb::{GetMembersRequest, pd_client::PdClient},
 };
 use tokio::{
@@ -26,6 +26,10 @@ pub const CLUSTER_ID_VARIABLE: &str = "SHEAF_CLUSTER_ID";
 
 /// The time for which one store may be silent: `init` may be passed on, and wait for a store that is being opened.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The time for an answer that a store gathers from the others. Only that store sees their progress, and times them out. If it
+/// falls silent itself, its connection ends.
+pub(crate) const GATHER_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// The time from its start in which a command waits for a store that is opening its data, and the pause between its questions.
 const OPENING_WAIT: Duration = Duration::from_secs(10);
@@ -49,7 +53,7 @@ pub(crate) type Channel = InterceptedService<transport::Channel, MeantCluster>;
 pub(crate) type Admin = AdminClient<Channel>;
 
 /// The service of a store for its stats and events.
-pub(crate) type Inspect = InspectClient<Channel>;
+type Inspect = InspectClient<Channel>;
 
 /// Flags that every command of a cluster has.
 #[derive(Clone, Debug, clap::Args)]
@@ -180,13 +184,21 @@ impl Context {
         Options { credentials: self.credentials.clone(), ..Options::default() }
     }
 
-    /// Asks like [`Context::ask`], but the service for stats and events.
-    pub(crate) async fn inspect<T>(
+    /// Asks like [`Context::ask`] for a store's own stats.
+    pub(crate) async fn stats(&self, action: &str, request: VitalsRequest) -> Result<Vitals> {
+        self.call(ANSWER_TIMEOUT, action, async |channel| {
+            InspectClient::new(channel).max_decoding_message_size(usize::MAX).get_vitals(request).await
+        })
+        .await
+    }
+
+    /// Asks like [`Context::ask`] for a list that the store gathers from all.
+    pub(crate) async fn gather<T>(
         &self,
         action: &str,
         question: impl AsyncFn(Inspect) -> std::result::Result<Response<T>, Status>,
     ) -> Result<T> {
-        self.call(ANSWER_TIMEOUT, action, async |channel| {
+        self.call(GATHER_TIMEOUT, action, async |channel| {
             question(InspectClient::new(channel).max_decoding_message_size(usize::MAX)).await
         })
         .await

@@ -64,9 +64,7 @@ async fn answer(context: &Context, args: &Args) -> Result<Answer> {
     let ListEventsResponse { events, silent_store_ids } = match args.audit {
         true => {
             context
-                .inspect("read the audit trail", async |mut store| {
-                    store.list_audit(request(args.since)).await
-                })
+                .gather("read the audit trail", async |mut store| store.list_audit(request(args.since)).await)
                 .await?
         }
         false => ask(context, args.since, false).await?,
@@ -102,7 +100,7 @@ impl Context {
 
 pub(crate) async fn ask(context: &Context, since: Duration, has_details: bool) -> Result<ListEventsResponse> {
     let request = ListEventsRequest { has_details, ..request(since) };
-    context.inspect("ask for the events", async |mut store| store.list_events(request).await).await
+    context.gather("ask for the events", async |mut store| store.list_events(request).await).await
 }
 
 fn request(since: Duration) -> ListEventsRequest {

@@ -125,7 +125,7 @@ impl History {
     ) -> Result<History> {
         let request = HistoryRequest { span_millis: 1_000 * span.as_secs(), start_keys, is_local: false };
         let mut all = context
-            .inspect("ask for the history", async |mut store| store.get_history(request.clone()).await)
+            .gather("ask for the history", async |mut store| store.get_history(request.clone()).await)
             .await?;
         let step = Duration::from_millis(all.stores.first().map_or(0, |own| own.step_millis));
         if let Some(id) = store_id {

@@ -134,8 +134,7 @@ impl Context {
     async fn add_missing_stats(&self, status: &mut ClusterStatusResponse, request: VitalsRequest) {
         let stores = self.stores_of(status, |id| stats_of(status, id).is_none());
         let answers = stores.iter().map(|(id, store)| async move {
-            let answer =
-                store.inspect("ask for the stats", async |mut store| store.get_vitals(request).await);
+            let answer = store.stats("ask for the stats", request);
             // Another store may have taken the address.
             timeout(PROBE_TIMEOUT, answer).await.ok()?.ok().filter(|vitals| vitals.store_id == *id)
         });

@@ -90,7 +90,7 @@ async fn list(context: &Context, args: &Args) -> Result<Answer> {
     let age_min_millis = u64::try_from(args.older_than.as_millis()).unwrap_or(u64::MAX);
     let request = ListLocksRequest { age_min_millis, limit: args.limit, is_local: false };
     let found =
-        context.inspect("ask for the locks", async |mut store| store.list_locks(request).await).await?;
+        context.gather("ask for the locks", async |mut store| store.list_locks(request).await).await?;
     let (lines, is_partial) = (lines(&found, args.key_format), !found.silent_store_ids.is_empty());
     let head = format!(
         "{} older than {}, and {}",

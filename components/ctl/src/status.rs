@@ -117,9 +117,7 @@ fn region_counts(status: &ClusterStatusResponse) -> Value {
 }
 
 async fn local(context: &Context) -> Result<Answer> {
-    let vitals = context
-        .inspect("ask for the stats", async |mut store| store.get_vitals(VitalsRequest::default()).await)
-        .await?;
+    let vitals = context.stats("ask for the stats", VitalsRequest::default()).await?;
     let (id, pace) = (vitals.store_id, Pace::new(&vitals.recent.unwrap_or_default()));
     let head = match vitals.unfit_reasons.as_slice() {
         [] => format!("store {id} is up"),

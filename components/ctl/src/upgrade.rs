@@ -15,7 +15,7 @@ use types::ClusterVersion;
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
-    context::{Admin, Inspect},
+    context::Admin,
     output::{Answer, Reading},
     print_line,
     restart::Copies,
@@ -262,10 +262,8 @@ impl Versions {
 
 impl StoreVersions {
     async fn ask(context: &Context, row: &StoreRow) -> StoreVersions {
-        let asked = async {
-            let question = async |mut store: Inspect| store.get_vitals(VitalsRequest::default()).await;
-            context.at(&row.address)?.inspect("ask for the versions", question).await
-        };
+        let asked =
+            async { context.at(&row.address)?.stats("ask for the versions", VitalsRequest::default()).await };
         let vitals = timeout(SETTLE_MAX, asked).await.ok().and_then(Result::ok);
         let vitals = vitals.filter(|vitals| vitals.store_id == row.id);
         // A binary of the first version gives no account of itself.

@@ -57,8 +57,11 @@ pub(crate) const SURVEY_BYTES_MAX: usize = 64 << 20;
 /// The most columns of a map, and the most ranges of a history: about the pixels of a page.
 pub(crate) const COLUMNS_MAX: usize = 1_024;
 
-/// The longest wait for the stats or events of another store. The answer then goes without them.
+/// The longest wait without progress for the stats or events of other stores. The answer then goes without them.
 pub(crate) const GATHER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest wait for a list from the store's own disk. The command then asks another store.
+pub(crate) const OWN_LIST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The largest request of a health check, which strangers may send. It holds the name of a service.
 pub(crate) const HEALTH_BYTES_MAX: usize = 1_024;
@@ -69,5 +72,11 @@ pub(crate) const INTRODUCED_MAX: usize = 128;
 /// The regions that a store fences at a time. They share the rounds of its log.
 pub(crate) const FENCES_MAX: usize = 512;
 
-/// The longest wait for the fence of one region. The command asks again for the keys that are left.
+/// The bytes of their keys, which cross 2 Mbit/s in half a second.
+pub(crate) const FENCES_BYTES_MAX: usize = 128 << 10;
+
+/// The time after which a store begins no further fences, and reports its progress. The command asks again for the keys that are left.
+pub(crate) const FENCE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The longest wait for the next fence of those that a store has begun.
 pub(crate) const FENCE_TIMEOUT: Duration = Duration::from_secs(3);

@@ -178,3 +178,16 @@ async fn a_flag_goes_before_the_variable_of_s3_and_that_before_the_general_one()
     ensure!(general.state().last_signature.contains("/far/s3/"));
     Ok(())
 }
+
+#[test]
+fn the_largest_value_reaches_a_bucket_at_2_mbit_without_a_retry() -> Result<()> {
+    tests::Machines::run(1, async |machines| {
+        let (bucket, cluster) = (Bucket::start().await?, Cluster::start(machines.options()).await?);
+        let value = tests::noise(0, types::size::value_bytes_max(b"large"));
+        cluster.client().await?.put("large", value).await?;
+        machines.narrow_loopback(2)?;
+        let said = bucket.run(&cluster, "create --insecure", 0).await?.error;
+        ensure!(!said.contains("Retrying"), "{said}");
+        Ok(())
+    })
+}

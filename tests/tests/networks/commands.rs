@@ -1,9 +1,11 @@
 //! Commands whose messages need longer than their timeouts to cross 2 Mbit/s.
 
+use std::{fs, time::Duration};
+
 use anyhow::{Result, ensure};
 use client::{Client, Credentials, KeyMode, KeyRange};
 use script::by_tier;
-use tests::{Cluster, Machines, Options, Verb, eventually, noise};
+use tests::{Cluster, Machines, Options, Verb, eventually, items, noise};
 use types::{memcomparable::encode_key, size::value_bytes_max};
 
 use super::{REFUSED, TIMEOUT};
@@ -79,4 +81,63 @@ fn a_recovery_counts_a_store_with_a_long_survey_as_a_survivor() -> Result<()> {
         machines.narrow(0, 2)?;
         finds_majority().await
     })
+}
+
+#[test]
+fn a_command_waits_for_the_long_lists_that_its_store_gathers() -> Result<()> {
+    Machines::run(3, async |machines| {
+        let cluster = Cluster::start(machines.options()).await?;
+        cluster.settle(3).await?;
+        let (text, at_millis) = ("x".repeat(400), std::time::UNIX_EPOCH.elapsed()?.as_millis());
+        let line =
+            format!(r#"{{"at_millis":{at_millis},"name":"{text}","method":"{text}","target":"{text}"}}"#);
+        for at in [1, 2] {
+            let folder = cluster.data_dir(at).join("audit");
+            fs::create_dir_all(&folder)?;
+            fs::write(folder.join("refusals.jsonl"), format!("{line}\n").repeat(2_000))?;
+        }
+        machines.narrow(0, 2)?;
+        let line = format!("events --audit -o json --insecure --addr {}", cluster.addresses()[0]);
+        let ended = Verb::run_within(TIMEOUT, &Vec::from_iter(line.split(' '))).await?;
+        ensure!(ended.code == Some(0), "{}", ended.error);
+        let answer: serde_json::Value = serde_json::from_str(&ended.output)?;
+        assert_eq!(items(&answer["events"]).iter().filter(|it| it["fields"]["name"] == text).count(), 4_000);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_restore_fences_regions_whose_boundaries_fill_the_links() -> Result<()> {
+    Machines::run(3, async |machines| {
+        let cluster = Cluster::start(machines.options()).await?;
+        cluster.settle(3).await?;
+        cluster.client().await?.put("key", "value").await?;
+        let repository = cluster.folder().join("backups").display().to_string();
+        cluster.sheaf(&format!("backup create {repository}"), 0).await?;
+        cluster.client().await?.delete("key").await?;
+        cluster.split_at(&Vec::from_iter((0..by_tier(64, 640)).map(|it| format!("{it:~<8000}")))).await?;
+        cluster.whole(3).await?;
+        (0..3).try_for_each(|at| machines.narrow(at, 2))?;
+        let line = format!("backup restore {repository} --yes --insecure --addr {}", cluster.addresses()[0]);
+        let ended = Verb::run_within(by_tier(2, 10) * TIMEOUT, &Vec::from_iter(line.split(' '))).await?;
+        ensure!(ended.code == Some(0), "{ended:?}");
+        Ok(())
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_waits_for_an_upload_that_a_deep_buffer_holds() -> Result<()> {
+    let cluster = Cluster::start(Options { stores: 1, has_wires: true, ..Options::default() }).await?;
+    let client =
+        cluster.client_with(client::RetryPolicy { operation_timeout: TIMEOUT, ..Default::default() }).await?;
+    client.put("small", "value").await?;
+    let count = async || cluster.metrics(0, ["sheaf_server_commands_received_total"]).await;
+    let [before] = count().await?;
+    // The link carries 80 KiB a second.
+    cluster.set_distance(None, Duration::from_millis(1_600))?;
+    client.put("large", noise(0, 2 << 20)).await?;
+    cluster.set_distance(None, Duration::ZERO)?;
+    client.put("small", "value").await?;
+    assert_eq!(count().await?, [before + 2.0]);
+    Ok(())
 }

@@ -37,13 +37,22 @@ pub(super) async fn fence(
         }
     };
     let asks: Vec<_> = cluster.find().await?.into_iter().map(|store_id| Box::pin(ask(store_id))).collect();
+    let silence = async {
+        loop {
+            let before = fenced.borrow().clone();
+            cluster.sleep(FENCE_TIMEOUT).await;
+            if *fenced.borrow() == before {
+                return;
+            }
+        }
+    };
     if !asks.is_empty() {
-        select(select_all(asks), pin!(cluster.sleep(FENCE_TIMEOUT))).await;
+        select(select_all(asks), pin!(silence)).await;
     }
     rest().map_or(Ok(()), |rest| Err(Error::NotFenced { key: rest.start_key, cause: cause.take() }))
 }
 
-/// Returns the least range with all keys of `range` that no part has.
+/// Returns the least range with all keys of `range` that no part has. Joins the parts that touch.
 fn rest_of(range: &KeyRange, parts: &mut Vec<KeyRange>) -> Option<KeyRange> {
     parts.sort_by(|left, right| left.start_key.cmp(&right.start_key));
     parts.dedup_by(|next, joined| {

@@ -43,7 +43,7 @@ impl Context {
     pub(crate) async fn local_operations(&self) -> Result<Known> {
         let request = ListLocalOperationsRequest::default();
         let answer = self
-            .inspect("ask for the operations", async |mut store| store.list_local_operations(request).await)
+            .gather("ask for the operations", async |mut store| store.list_local_operations(request).await)
             .await?;
         Ok(Known {
             rows: answer.operations,

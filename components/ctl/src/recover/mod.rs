@@ -15,16 +15,13 @@ use self::plan::{Keys, Plan, SCHEMA};
 use crate::{
     Code, Context, Failure, Result,
     change::Changing,
-    context::Channel,
+    context::{Channel, GATHER_TIMEOUT},
     output::{Answer, Reading},
     print_error, print_line,
     settle::{SETTLE_INTERVAL, SETTLE_MAX},
     units,
     wait::{Meter, Progress, WaitFlags, Waited},
 };
-
-/// The time for an answer: the store waits for each silent store, and then for placement.
-const SURVEY_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The number of regions that `verify` names in its text.
 const NAMED_MAX: usize = 10;
@@ -98,7 +95,7 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
 async fn plan(context: &Context, lost_store_ids: Vec<u64>, path: &Path) -> Result<Answer> {
     let request = PlanRequest { lost_store_ids };
     let question = async |channel| client(channel).plan(request.clone()).await;
-    let plan = Plan::new(context.call(SURVEY_TIMEOUT, "plan a recovery", question).await?);
+    let plan = Plan::new(context.call(GATHER_TIMEOUT, "plan a recovery", question).await?);
     plan.write(path)?;
     let next = format!("Nothing has changed yet. To read the plan: sheaf recover show {}", path.display());
     Ok(Answer::new(SCHEMA, &plan, plan.summary()).foot((!plan.is_empty()).then_some(next)))
@@ -122,7 +119,7 @@ async fn apply(changing: &Changing, waiting: &WaitFlags, path: &Path) -> Result<
     let (mut meter, mut first_left) = (Meter::new(), None);
     let step = async || {
         let question = async |channel| client(channel).advance(message.clone()).await;
-        let answer = context.call(SURVEY_TIMEOUT, "carry out the plan", question).await?;
+        let answer = context.call(GATHER_TIMEOUT, "carry out the plan", question).await?;
         let Some(stage) = answer.stage else { return Ok(Progress::Ended(())) };
         let left = answer.left_count;
         let (percent, time) = estimate(planned, *first_left.get_or_insert(left), left, began.elapsed());
@@ -162,7 +159,7 @@ async fn verify(context: &Context) -> Result<Answer> {
     let deadline = Instant::now() + SETTLE_MAX;
     let (answer, is_whole) = loop {
         let question = async |channel| client(channel).verify(VerifyRequest {}).await;
-        let answer = context.call(SURVEY_TIMEOUT, "survey the stores", question).await?;
+        let answer = context.call(GATHER_TIMEOUT, "survey the stores", question).await?;
         let is_whole = answer.unserved_region_ids.is_empty() && answer.lost_ranges.is_empty();
         if is_whole || Instant::now() >= deadline {
             break (answer, is_whole);

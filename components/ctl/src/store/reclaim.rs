@@ -138,9 +138,7 @@ async fn ask(store: &Context, request: ReclaimRequest) -> Result<()> {
 }
 
 async fn disk_use(store: &Context) -> Result<DiskUse> {
-    let question =
-        async |mut inspect: crate::context::Inspect| inspect.get_vitals(VitalsRequest::default()).await;
-    Ok(store.inspect("ask for the store's space", question).await?.disk_use.unwrap_or_default())
+    Ok(store.stats("ask for the store's space", VitalsRequest::default()).await?.disk_use.unwrap_or_default())
 }
 
 /// Returns the regions that these stores still have to search, and those in which they have failed.

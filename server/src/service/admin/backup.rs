@@ -1,6 +1,6 @@
 //! This store's part in backups and restores. The command runs the rounds, and moves the data.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use placement::{AllocateTimestamps, GetRestores};
@@ -9,14 +9,18 @@ use proto::{
     placement as wire,
 };
 use store::{Proposal, RequestContext, Responder, Store};
-use tokio::{sync::oneshot, task::spawn_blocking, time::timeout};
+use tokio::{
+    sync::oneshot,
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
 use tonic::{Request, Response, Status};
 use types::{Command, CutStep, Feature, KeyRange, PinRead, RegionId};
 
 use super::status_of;
 use crate::{
     access::audited,
-    service::limits::{FENCE_TIMEOUT, FENCES_MAX},
+    service::limits::{FENCE_REPORT_INTERVAL, FENCE_TIMEOUT, FENCES_BYTES_MAX, FENCES_MAX},
     state::{Running, State},
 };
 
@@ -101,11 +105,25 @@ impl backup_server::Backup for Backup {
             )));
         }
         let range = range.ok_or_else(|| Status::invalid_argument("the request has no range"))?.into();
-        let fences = stream::iter(running.store.led_parts(&range))
-            .map(|(region_id, part)| fence(&running.store, region_id, part, least_owner));
-        let fenced: Vec<_> = fences.buffer_unordered(FENCES_MAX).collect().await;
-        Ok(Response::new(FenceReport { ranges: fenced.into_iter().flatten().map(Into::into).collect() }))
+        let fenced = fence_led(&running.store, &range, least_owner).await;
+        Ok(Response::new(FenceReport { ranges: fenced.into_iter().map(Into::into).collect() }))
     }
+}
+
+/// Fences the regions that this store leads, from the first key on, and returns their parts of the range.
+async fn fence_led(store: &Store, range: &KeyRange, least_owner: u64) -> Vec<KeyRange> {
+    let mut parts = store.led_parts(range);
+    parts.sort_by(|(_, left), (_, right)| left.start_key.cmp(&right.start_key));
+    let key_bytes: usize = parts.iter().map(|(_, part)| part.start_key.len() + part.end_key.len()).sum();
+    let at_once = (FENCES_BYTES_MAX * parts.len() / key_bytes.max(1)).clamp(1, FENCES_MAX);
+    let fences = stream::iter(parts)
+        .take_until(sleep(FENCE_REPORT_INTERVAL))
+        .map(|(region_id, part)| fence(store, region_id, part, least_owner));
+    let (mut fences, mut fenced) = (pin!(fences.buffer_unordered(at_once)), Vec::new());
+    while let Ok(Some(part)) = timeout(FENCE_TIMEOUT, fences.next()).await {
+        fenced.extend(part);
+    }
+    fenced
 }
 
 /// Returns the range, if its region has applied the fence.
@@ -116,7 +134,7 @@ async fn fence(store: &Store, region_id: RegionId, range: KeyRange, least_owner:
         request: Command::Fence { range: range.clone(), least_owner }.into(),
         responder: Responder::new(move |result| drop(sender.send(result))),
     }]);
-    matches!(timeout(FENCE_TIMEOUT, answer).await, Ok(Ok(Ok(_)))).then_some(range)
+    matches!(answer.await, Ok(Ok(_))).then_some(range)
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {

@@ -23,7 +23,7 @@ use crate::{
     operator::{locks, vitals},
     service::{
         admin::convert::operation_row,
-        limits::{COLUMNS_MAX, GATHER_TIMEOUT, SURVEY_BYTES_MAX},
+        limits::{COLUMNS_MAX, GATHER_TIMEOUT, OWN_LIST_TIMEOUT, SURVEY_BYTES_MAX},
     },
     state::{Running, State},
 };
@@ -85,9 +85,7 @@ impl inspect_server::Inspect for Inspect {
         request: Request<ListEventsRequest>,
     ) -> Result<Response<ListEventsResponse>, Status> {
         let (request, access) = (request.into_inner(), Arc::clone(&self.0.access));
-        let own = spawn_blocking(move || access.audit.read())
-            .await
-            .map_err(|error| Status::unavailable(error.to_string()))?;
+        let own = read_own(move || access.audit.read()).await?;
         let local = ListEventsRequest { is_local: true, ..request };
         self.join(request, own, |mut other| async move { other.list_audit(local).await }).await
     }
@@ -128,8 +126,7 @@ impl inspect_server::Inspect for Inspect {
         if let Ok(Ok(now)) = timeout(GATHER_TIMEOUT / 4, running.ask(AllocateTimestamps { count: 1 })).await {
             store.note_timestamp(now.version());
         }
-        let own = spawn_blocking(move || locks::own(&store, store_id, request)).await;
-        let own = own.map_err(|error| Status::unavailable(error.to_string()))?;
+        let own = read_own(move || locks::own(&store, store_id, request)).await?;
         let mut all = own.map_err(|error| Status::failed_precondition(error.to_string()))?;
         if !request.is_local {
             let local = ListLocksRequest { is_local: true, ..request };
@@ -187,6 +184,14 @@ pub(crate) async fn all_stats(state: &State, running: &Running, request: VitalsR
     all
 }
 
+/// Reads a list from this store's disk.
+async fn read_own<T: Send + 'static>(read: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+    timeout(OWN_LIST_TIMEOUT, spawn_blocking(read))
+        .await
+        .map_err(|_| Status::unavailable("this store cannot read its list in time: check its disk"))?
+        .map_err(|error| Status::unavailable(error.to_string()))
+}
+
 /// Asks all other stores at once. It does not wait long for one whose heartbeats have stopped.
 async fn gather<T, F: Future<Output = Result<Response<T>, Status>>>(
     state: &State,
@@ -196,9 +201,11 @@ async fn gather<T, F: Future<Output = Result<Response<T>, Status>>>(
     let (question, suspected) = (&question, &running.store.condition().suspected);
     let mut others = state.book.addresses();
     others.retain(|(id, _)| *id != running.ident.store_id);
+    // The answers share this store's link, so each waits while any moves.
+    let meter = &net::Meter::default();
     let answers = others.into_iter().map(|(id, address)| async move {
         let answer = async {
-            let (channel, _) = state.dial(id, &address).await.ok()?;
+            let (channel, _) = state.dial_metered(id, &address, meter.clone()).await.ok()?;
             Some(
                 question(InspectClient::new(channel).max_decoding_message_size(SURVEY_BYTES_MAX))
                     .await
@@ -207,7 +214,7 @@ async fn gather<T, F: Future<Output = Result<Response<T>, Status>>>(
             )
         };
         let time_max = if suspected.contains(&id) { GATHER_TIMEOUT / 10 } else { GATHER_TIMEOUT };
-        (id, timeout(time_max, answer).await.ok().flatten())
+        (id, meter.timeout(time_max, Box::pin(answer)).await.flatten())
     });
     join_all(answers).await
 }

@@ -3,6 +3,7 @@
 pub(super) mod key;
 mod retry;
 mod s3;
+mod upload;
 
 use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::PathBuf};
 

@@ -17,6 +17,7 @@ use object_store::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
+use super::upload::Upload;
 use crate::{print_error, units};
 
 /// The first pause before a retry, and the longest one.
@@ -25,9 +26,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// The silence after which a request counts as stalled. It doubles with each stall, so that a slow link gets its time.
 const SILENCE_MIN: Duration = Duration::from_secs(20);
-
-/// The rate of an upload that lengthens this time: four uploads share 2 Mbit/s. The server says nothing until its end.
-const UPLOAD_BYTES_PER_SECOND: u64 = 56 << 10;
 
 /// The time of retries at an address that has never taken a connection. It is more likely mistyped than down.
 const FIRST_CONNECT_TIME: Duration = Duration::from_secs(20);
@@ -73,8 +71,7 @@ impl HttpConnector for Connector {
 impl HttpService for Retrying {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let (began, mut pause, mut notice_at) = (Instant::now(), PAUSE_MIN, Duration::from_secs(1));
-        let mut silence = SILENCE_MIN
-            + Duration::from_secs(request.body().content_length() as u64 / UPLOAD_BYTES_PER_SECOND);
+        let mut silence = SILENCE_MIN;
         loop {
             let sent = Instant::now();
             let (result, fault) = match self.attempt(request.clone(), silence).await {
@@ -107,14 +104,17 @@ impl Retrying {
     /// Returns a response with its whole body, and its status if that may pass.
     async fn attempt(
         &self,
-        request: HttpRequest,
+        mut request: HttpRequest,
         silence: Duration,
     ) -> Result<(HttpResponse, Option<String>), HttpError> {
-        let stalled = |_| HttpError::new_boxed(HttpErrorKind::Timeout, "the server does not answer".into());
-        let (head, body) =
-            timeout(silence, self.client.execute(request)).await.map_err(stalled)??.into_parts();
+        let stalled = || HttpError::new_boxed(HttpErrorKind::Timeout, "the server does not answer".into());
+        let upload = Upload::watch(&mut request).await?;
+        let (head, body) = tokio::select! {
+            response = self.client.execute(request) => response?.into_parts(),
+            () = upload.silence(silence) => return Err(stalled()),
+        };
         let (mut pieces, mut body) = (body.bytes_stream(), Vec::new());
-        while let Some(piece) = timeout(silence, pieces.try_next()).await.map_err(stalled)?? {
+        while let Some(piece) = timeout(silence, pieces.try_next()).await.map_err(|_| stalled())?? {
             body.extend_from_slice(&piece);
         }
         let has_code = |code: &&str| String::from_utf8_lossy(&body).contains(&format!("<Code>{code}</Code>"));
