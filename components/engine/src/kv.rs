@@ -1,6 +1,6 @@
 //! The port for data.
 
-use std::{ops::ControlFlow, time::Duration};
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use types::ClusterVersion;
@@ -71,6 +71,26 @@ pub struct KvStats {
     pub is_reclaiming: bool,
     /// True if it has left a part out, because the device had no room to rewrite that.
     pub lacked_room: bool,
+    pub written: Written,
+}
+
+/// The bytes that an engine has written to files since it opened.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Written {
+    /// The entries in its write-ahead log, and all other rows there.
+    pub entry_bytes: u64,
+    pub state_bytes: u64,
+    pub flush_bytes: u64,
+    pub compaction_bytes: u64,
+}
+
+/// An engine's share of its store's budget for background work.
+pub trait Pace: Send + Sync {
+    /// Counts work that has just ended.
+    fn charge(&self, time: Duration, is_urgent: bool);
+
+    /// Returns the time until work that is not urgent may go on.
+    fn rest(&self) -> Duration;
 }
 
 /// The effort with which an engine frees the space of deleted data, beyond what it does by itself.
@@ -158,6 +178,14 @@ pub trait KvEngine: Send + Sync {
 
     /// Begins to free the space of deleted data, and returns at once. No read sees a difference.
     fn reclaim(&self, _effort: Reclaim) {}
+
+    /// Lets the engine rest between the steps in which it frees space.
+    fn set_pace(&self, _pace: Arc<dyn Pace>) {}
+
+    /// Returns the size up to which a batch waits only briefly, while the engine slows writes.
+    fn batch_bytes_max(&self) -> Option<usize> {
+        None
+    }
 
     fn stats(&self) -> KvStats {
         KvStats::default()

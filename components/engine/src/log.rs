@@ -6,7 +6,7 @@ use types::{
     StoreId,
 };
 
-use crate::{LifecycleRecord, Result};
+use crate::{LifecycleRecord, Result, Written};
 
 /// The identity of this store. Only its incarnation changes after it is first written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +114,10 @@ pub trait LogEngine: Send + Sync {
 
     /// Returns the bytes that this engine's files take.
     fn disk_bytes(&self) -> u64;
+
+    fn written(&self) -> Written {
+        Written::default()
+    }
 
     /// Returns an estimate of the bytes that compactions still have to rewrite.
     fn pending_compaction_bytes(&self) -> u64 {

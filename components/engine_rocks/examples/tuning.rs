@@ -28,7 +28,7 @@ const VARIANTS: [(&str, &str); 6] = [
     ("blobs", "min_blob_size=128"),
     ("small-blocks", "block_based_table_factory={block_size=4096}"),
     ("zstd", "bottommost_compression=kZSTD"),
-    ("large-levels", "level0_file_num_compaction_trigger=8;max_bytes_for_level_base=67108864"),
+    ("small-levels", "level0_file_num_compaction_trigger=4;max_bytes_for_level_base=33554432"),
 ];
 
 /// The pairs of a run.

@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use engine::{
     DiskAction, EntryRun, Error, LifecycleRecord, LogBatch, LogEngine, LogWrite, RaftState, Result,
-    StoreIdent,
+    StoreIdent, Written,
 };
 use parking_lot::Mutex;
 use rocksdb::{DB, DBRawIterator, FlushOptions, ReadOptions, WriteBatch, WriteOptions};
@@ -54,6 +54,7 @@ pub struct RocksLog {
     log_file: Mutex<LogFile>,
     health: Health,
     writer: Mutex<Writer>,
+    written: Mutex<Written>,
     memtable_max_bytes: usize,
     synced: WriteOptions,
     unsynced: WriteOptions,
@@ -110,6 +111,7 @@ impl RocksLog {
             files,
             health: Health::default(),
             writer: Mutex::default(),
+            written: Mutex::default(),
             memtable_max_bytes: options.log_memtable_bytes,
             synced,
             unsynced: WriteOptions::default(),
@@ -136,12 +138,12 @@ impl RocksLog {
     /// Returns all rows that the batch changes.
     fn encode(&self, batch: &LogBatch) -> Result<WriteBatch> {
         let mut rows = WriteBatch::with_capacity_bytes(batch.entry_bytes() + 256 * batch.writes.len() + 64);
-        let mut buffer = Vec::new();
+        let (mut buffer, mut entry_bytes) = (Vec::new(), 0);
         for (at, write) in batch.writes.iter().enumerate() {
             if write.is_cleared {
                 self.clear(write.region_id, &batch.writes[..at], &mut rows)?;
             }
-            encode_write(write, &mut rows, &mut buffer);
+            entry_bytes += encode_write(write, &mut rows, &mut buffer);
         }
         for record in &batch.records {
             rows.put(codec::numbered_key(LIFECYCLE, record.sequence), codec::encode_record(record));
@@ -159,6 +161,9 @@ impl RocksLog {
                 None => rows.delete(key),
             }
         }
+        let mut written = self.written.lock();
+        written.entry_bytes += entry_bytes as u64;
+        written.state_bytes += (rows.size_in_bytes() - entry_bytes) as u64;
         Ok(rows)
     }
 
@@ -361,18 +366,24 @@ impl LogEngine for RocksLog {
         files::pending_compaction_bytes(&self.db)
     }
 
+    fn written(&self) -> Written {
+        let Written { entry_bytes, state_bytes, .. } = *self.written.lock();
+        Written { entry_bytes, state_bytes, ..self.files.written() }
+    }
+
     fn room_bytes(&self) -> u64 {
         files::memtable_bytes(&self.db) + self.files.compaction_room_bytes(&self.db)
     }
 }
 
-/// Adds all rows that a write changes, except for those that it clears.
-fn encode_write(write: &LogWrite, rows: &mut WriteBatch, buffer: &mut Vec<u8>) {
-    let region = write.region_id;
+/// Adds all rows that a write changes, except for those that it clears. Returns the bytes of the entries' rows.
+fn encode_write(write: &LogWrite, rows: &mut WriteBatch, buffer: &mut Vec<u8>) -> usize {
+    let (region, before_bytes) = (write.region_id, rows.size_in_bytes());
     for entry in &write.entries {
         codec::encode_entry(entry, buffer);
         rows.put(codec::entry_key(region, entry.index), &buffer);
     }
+    let entry_bytes = rows.size_in_bytes() - before_bytes;
     if let Some(last) = write.entries.last().filter(|_| !write.is_cleared) {
         delete_entries(rows, region, last.index.next(), write.previous_last_index, 0);
     }
@@ -382,6 +393,7 @@ fn encode_write(write: &LogWrite, rows: &mut WriteBatch, buffer: &mut Vec<u8>) {
     if let Some(truncate_to) = write.truncate_to {
         delete_entries(rows, region, write.truncate_from, truncate_to, write.truncated_bytes);
     }
+    entry_bytes
 }
 
 /// Returns whether a write clears a log, or truncates many entries. The size of those from an earlier run is not known.

@@ -132,10 +132,12 @@ impl Options {
         options.set_blob_file_size(self.table_bytes);
         options.set_blob_compression_type(DBCompressionType::Lz4);
         options.set_blob_cache(&self.block_cache.0);
-        // The reclaimer sets the cutoff. Compactions then begin by themselves.
+        // The reclaimer sets the cutoff and the threshold.
         options.set_enable_blob_gc(true);
         options.set_blob_gc_age_cutoff(0.0);
-        options.set_blob_gc_force_threshold(0.0);
+        options.set_blob_gc_force_threshold(1.0);
+        // Without it, a compaction waits for the disk for each value that it moves.
+        options.set_blob_compaction_readahead_size(128 << 10);
         options.get_options_from_string(&self.variant).map_err(|failure| error::of(DiskAction::Open, failure))
     }
 
@@ -164,9 +166,12 @@ impl Options {
             self.compaction_thread_count,
             "avoid_flush_during_shutdown=true;memtable_max_range_deletions=200;bottommost_file_compaction_delay=3600",
         )?;
+        // A compaction of level 0 rewrites the whole next level, so it should bring about as many bytes.
+        options.set_level_zero_file_num_compaction_trigger(8);
+        options.set_max_bytes_for_level_base(8 * self.table_bytes);
         // The throttle slows writes long before RocksDB does.
-        options.set_level_zero_slowdown_writes_trigger(48);
-        options.set_level_zero_stop_writes_trigger(64);
+        options.set_level_zero_slowdown_writes_trigger(56);
+        options.set_level_zero_stop_writes_trigger(72);
         options.set_soft_pending_compaction_bytes_limit(0);
         options.set_hard_pending_compaction_bytes_limit(0);
         options.set_write_buffer_size(self.kv_memtable_bytes);

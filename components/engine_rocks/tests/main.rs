@@ -6,4 +6,5 @@ mod damage;
 mod deletions;
 mod reclaim;
 mod salvage;
+mod throttle;
 mod truncation;

@@ -64,9 +64,7 @@ fn deleted_keys_leave_the_disk_without_a_flush_by_the_caller() {
         let kv = open(folder, version);
         let peak_bytes = fill(&kv, VALUE_BYTES);
         assert_eq!(blob_files(folder).is_empty(), version == ClusterVersion::FIRST);
-        let mut batch = KvBatch::new();
-        (0..PAIR_COUNT).filter(|number| number % 10 != 0).for_each(|number| batch.delete(&[&key(number)]));
-        kv.write(&batch).unwrap();
+        delete(&kv, (0..PAIR_COUNT).filter(|number| number % 10 != 0));
         assert_shrinks(&kv, peak_bytes, PAIR_COUNT / 10);
     });
 }
@@ -83,6 +81,60 @@ fn a_deleted_range_leaves_the_disk_after_a_restart_too() {
         assert_eq!(scan(&*before, [b"", b""], false, u64::MAX).len() as u64, PAIR_COUNT);
         drop((kv, before));
         assert_shrinks(&open(folder, version), peak_bytes, PAIR_COUNT / 10);
+    });
+}
+
+fn delete(kv: &RocksKv, numbers: impl Iterator<Item = u64>) {
+    let mut batch = KvBatch::new();
+    numbers.for_each(|number| batch.delete(&[&key(number)]));
+    kv.write(&batch).expect("the write succeeds");
+}
+
+#[test]
+fn deleted_keys_leave_the_disk_after_a_restart_too() {
+    in_both_versions(|folder, version| {
+        let kv = open(folder, version);
+        let (peak_bytes, before) = (fill(&kv, VALUE_BYTES), kv.snapshot());
+        delete(&kv, DELETED);
+        kv.flush().unwrap();
+        drop((kv, before));
+        assert_shrinks(&open(folder, version), peak_bytes, PAIR_COUNT / 10);
+    });
+}
+
+#[test]
+fn a_few_large_values_among_many_small_ones_leave_the_disk() {
+    in_both_versions(|folder, version| {
+        let (kv, mut batch) = (open(folder, version), KvBatch::new());
+        (0..20 * PAIR_COUNT)
+            .for_each(|number| batch.put(&[&key(number / 20), &number.to_be_bytes()], &[b"x"]));
+        kv.write(&batch).unwrap();
+        let peak_bytes = fill(&kv, VALUE_BYTES);
+        delete(&kv, 0..PAIR_COUNT);
+        assert_shrinks(&kv, peak_bytes, 20 * PAIR_COUNT);
+    });
+}
+
+#[test]
+fn values_that_small_ones_have_replaced_leave_the_disk() {
+    in_both_versions(|folder, version| {
+        let kv = open(folder, version);
+        let peak_bytes = fill(&kv, VALUE_BYTES);
+        fill(&kv, 8);
+        assert_shrinks(&kv, peak_bytes, PAIR_COUNT);
+    });
+}
+
+#[test]
+fn overwritten_values_leave_a_full_disk() {
+    in_both_versions(|folder, version| {
+        let kv = open(folder, version);
+        let live_bytes = fill(&kv, VALUE_BYTES);
+        fill(&kv, VALUE_BYTES);
+        eventually("the space to come back", || {
+            kv.reclaim(Reclaim::Urgent);
+            kv.disk_bytes() < live_bytes / 5 * 6
+        });
     });
 }
 

@@ -18,9 +18,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use engine::{DiskAction, Result};
+use engine::{DiskAction, Result, Written};
 use parking_lot::Mutex;
-use rocksdb::{DB, properties};
+use rocksdb::{
+    DB, properties,
+    statistics::{StatsLevel, Ticker},
+};
 
 pub(crate) use self::{
     mend::{END_MARK, drop_tables},
@@ -37,6 +40,8 @@ pub(crate) struct Files {
     manifest: Mutex<Appended>,
     room: Mutex<CompactionRoom>,
     is_compacting: Mutex<bool>,
+    /// They share the counters of the database.
+    options: rocksdb::Options,
 }
 
 /// The newest file of a write-ahead log.
@@ -56,7 +61,10 @@ impl Files {
     ) -> Result<(DB, Files)> {
         let failed = |failure: io::Error| error::of(DiskAction::Open, failure);
         let synced_path = options.has_synced_file.then(|| SyncedFile::path_for(path));
-        let db = open_checked(path, rocks, options)?;
+        let mut rocks = rocks.clone();
+        rocks.enable_statistics();
+        rocks.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
+        let db = open_checked(path, &rocks, options)?;
         let synced = synced_path.map(|path| SyncedFile::create(path, db.latest_sequence_number()));
         let files = Files {
             path: path.to_owned(),
@@ -64,6 +72,7 @@ impl Files {
             manifest: Mutex::new(mend::manifest_of(path).and_then(Appended::open).map_err(failed)?),
             room: Mutex::new(CompactionRoom::new(options.compaction_bytes_max(), compaction_count)),
             is_compacting: Mutex::new(false),
+            options: rocks,
         };
         files.allow_compactions(&db);
         Ok((db, files))
@@ -71,6 +80,13 @@ impl Files {
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Returns the bytes of the flushes and compactions since the database opened.
+    pub(crate) fn written(&self) -> Written {
+        let [flush_bytes, compaction_bytes] =
+            [Ticker::FlushWriteBytes, Ticker::CompactWriteBytes].map(|it| self.options.get_ticker_count(it));
+        Written { flush_bytes, compaction_bytes, ..Written::default() }
     }
 
     /// Notes that all writes up to this sequence number are durable.

@@ -12,7 +12,10 @@
 
 use std::{
     io,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
     thread::{self, JoinHandle},
 };
 
@@ -27,7 +30,7 @@ use super::{
     empty::{EmptyRanges, Probe},
     layers::{Buffered, OwnedSnapshot},
     range_deletion,
-    reclaim::Deletions,
+    reclaim::DeadBytes,
     snapshot::Snapshot,
     spans::Span,
 };
@@ -47,7 +50,9 @@ pub(super) struct Intake {
     /// Locked after `writer`, and before `buffers`.
     empty: Mutex<EmptyRanges>,
     reports: Sender<Option<Probe>>,
-    pub(super) deletions: Mutex<Deletions>,
+    pub(super) dead: DeadBytes,
+    /// A sequence number up to which all writes are in tables.
+    pub(super) flushed_sequence: AtomicU64,
 }
 
 #[derive(Clone, Default)]
@@ -80,6 +85,8 @@ impl Intake {
     ) -> io::Result<Intake> {
         let writer = Writer { inserter: Inserter::start(Arc::clone(&database))?, closed: Vec::new() };
         Ok(Intake {
+            dead: DeadBytes::load(database.db.path(), &database.db),
+            flushed_sequence: database.db.latest_sequence_number().into(),
             database,
             health,
             buffer_bytes,
@@ -87,7 +94,6 @@ impl Intake {
             buffers: Mutex::default(),
             empty: Mutex::default(),
             reports,
-            deletions: Mutex::default(),
         })
     }
 
@@ -114,7 +120,7 @@ impl Intake {
         } else {
             self.append(batch, writer)?;
         }
-        self.deletions.lock().note(batch);
+        self.dead.note(batch);
         Ok(())
     }
 
@@ -133,15 +139,21 @@ impl Intake {
 
     /// Makes all writes so far durable. Returns their sequence number.
     pub(super) fn flush(&self) -> Result<u64> {
-        self.deletions.lock().unflushed_count = 0;
-        self.empty_buffers(&mut self.writer.lock())?;
+        self.dead.measure(&self.database.db);
+        let mut writer = self.writer.lock();
+        self.empty_buffers(&mut writer)?;
         let sequence = self.database.db.latest_sequence_number();
+        self.dead.seal(sequence);
+        drop(writer);
+        self.dead.save();
         self.health.keep(DiskAction::Flush, self.database.db.flush())?;
+        self.flushed_sequence.fetch_max(sequence, Ordering::Relaxed);
         Ok(sequence)
     }
 
     /// Lets `ingest` add pairs to the database, behind all writes so far.
     pub(super) fn ingest(&self, ingest: impl FnOnce() -> Result<()>) -> Result<()> {
+        self.dead.measure(&self.database.db);
         {
             let mut writer = self.writer.lock();
             // An earlier write in a buffer would hide the pairs of the files.

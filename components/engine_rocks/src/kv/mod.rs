@@ -21,7 +21,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use engine::{DiskAction, FileReader, KvBatch, KvEngine, KvSnapshot, KvStats, Reclaim, Result, StagedFile};
+use engine::{
+    DiskAction, FileReader, KvBatch, KvEngine, KvSnapshot, KvStats, Pace, Reclaim, Result, StagedFile,
+};
 use parking_lot::Mutex;
 use rocksdb::{DB, IngestExternalFileOptions, ReadOptions, ReadTier, WriteBatch, WriteOptions};
 use types::{ClusterVersion, Feature};
@@ -57,7 +59,8 @@ pub struct RocksKv {
     throttle: Arc<Throttle>,
     reclaimer: Reclaimer,
     _prober: Prober,
-    has_blob_files: bool,
+    /// Zero: no value goes to a blob file.
+    blob_bytes_min: u64,
     /// Bytes of keys and values written so far, and at the start of the last finished flush.
     written_bytes: AtomicU64,
     flushed_bytes: AtomicU64,
@@ -91,7 +94,7 @@ impl RocksKv {
         let intake =
             Intake::start(Arc::clone(&database), Arc::clone(&health), buffer_bytes, reports.0.clone());
         let intake = Arc::new(intake.map_err(failed)?);
-        let throttle = Arc::new(Throttle::new(options.table_bytes));
+        let throttle = Arc::new(Throttle::new(options));
         let reclaimer = Reclaimer::start(
             Arc::clone(&intake),
             Arc::clone(&database),
@@ -109,7 +112,7 @@ impl RocksKv {
             staging: Mutex::new(staging),
             intake,
             throttle,
-            has_blob_files: options.blob_bytes_min > 0,
+            blob_bytes_min: options.blob_bytes_min,
             written_bytes: AtomicU64::new(0),
             flushed_bytes: AtomicU64::new(0),
         })
@@ -199,7 +202,6 @@ impl KvEngine for RocksKv {
 
     fn flush(&self) -> Result<()> {
         let written_bytes = self.written_bytes.load(Ordering::Relaxed);
-        self.reclaimer.save_ranges();
         self.files.note_flushed(self.intake.flush()?);
         self.flushed_bytes.fetch_max(written_bytes, Ordering::Relaxed);
         Ok(())
@@ -248,7 +250,8 @@ impl KvEngine for RocksKv {
     }
 
     fn use_version(&self, version: ClusterVersion) -> Result<()> {
-        if self.has_blob_files && version.has(Feature::BlobFiles) {
+        if self.blob_bytes_min > 0 && version.has(Feature::BlobFiles) {
+            self.intake.dead.blob_bytes_min.store(self.blob_bytes_min, Ordering::Relaxed);
             self.health
                 .keep(DiskAction::Write, self.database.db.set_options(&[("enable_blob_files", "true")]))?;
         }
@@ -259,6 +262,14 @@ impl KvEngine for RocksKv {
         self.reclaimer.ask(effort);
     }
 
+    fn set_pace(&self, pace: Arc<dyn Pace>) {
+        self.reclaimer.set_pace(pace);
+    }
+
+    fn batch_bytes_max(&self) -> Option<usize> {
+        self.throttle.batch_bytes_max()
+    }
+
     fn stats(&self) -> KvStats {
         let backlog = self.throttle.backlog(&self.database.db);
         KvStats {
@@ -266,6 +277,7 @@ impl KvEngine for RocksKv {
             pending_compaction_bytes: backlog.pending_bytes,
             is_slowing: backlog.rate.is_some(),
             stalled: self.throttle.stalled(),
+            written: self.files.written(),
             ..self.reclaimer.stats()
         }
     }

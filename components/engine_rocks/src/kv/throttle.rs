@@ -1,6 +1,9 @@
-//! The slowing of writes while compactions are behind. The rate falls steadily as the backlog grows, so writers settle at the
-//! rate that compactions sustain. RocksDB's own stalls, which stop all writes for seconds, begin only beyond this range.
+//! The slowing of writes while flushes or compactions are behind (decision 0045).
+//!
+//! For each kind of debt the throttle measures how fast RocksDB retires it, and how many written bytes cause it. Their product is
+//! the rate that the store sustains. Writers get somewhat more while the debt is small, and less as it nears RocksDB's own stall.
 #![allow(clippy::disallowed_types, reason = "I/O shell: it paces writes by the clock")]
+#![allow(clippy::cast_precision_loss, reason = "rates are estimates")]
 
 use std::{
     thread,
@@ -10,18 +13,27 @@ use std::{
 use parking_lot::Mutex;
 use rocksdb::{DB, properties};
 
-use crate::files;
+use crate::{Options, files};
 
-/// The files in level 0 at which the slowing begins, and at which it is greatest.
-const LEVEL0_COUNTS: (u64, u64) = (12, 36);
+/// The files in level 0 at which the slowing begins, and at which it is greatest. A compaction takes 8, and RocksDB stalls at 56.
+const LEVEL0_COUNTS: (f64, f64) = (20.0, 52.0);
 /// The slowing also begins when compactions owe this many table files, or half of all data if that is more. It is greatest at
 /// four times as much.
-const OWED_TABLES: u64 = 32;
-/// The bytes a second at the beginning of the slowing, and at its end.
-const RATES: (f64, f64) = (256e6, 1e6);
+const OWED_TABLES: u64 = 64;
+/// The same bounds as shares of all memtables. RocksDB stalls when three of four are full.
+const MEMTABLE_SHARES: (f64, f64) = (0.42, 0.68);
+/// The writers' rate at the beginning of the slowing, in multiples of the sustained one.
+const FIRST_FACTOR: f64 = 1.5;
+const BYTES_PER_SECOND_MIN: f64 = 1e6;
+/// The time in which a measurement loses two thirds of its weight. It spans several compactions.
+const MEMORY_SECONDS: f64 = 60.0;
+/// The debt that a table's bytes cause, and that a second retires, until measurements outweigh this guess.
+const GUESSED_DEBT: f64 = 1.0 / 32.0;
 /// The longest delay of one write. A store whose apply takes much longer counts as stuck.
 const DELAY_MAX: Duration = Duration::from_millis(500);
-/// A write that takes this long without a delay has met a stall of RocksDB.
+/// The delay of a batch of the advised size.
+const BATCH_SECONDS: f64 = 0.1;
+/// A write that takes this long without a delay has waited for RocksDB.
 const STALL_MIN: Duration = Duration::from_millis(100);
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -36,37 +48,63 @@ pub(super) struct Backlog {
 
 pub(super) struct Throttle {
     table_bytes: u64,
+    memtables_bytes: usize,
     state: Mutex<State>,
 }
 
 struct State {
     backlog: Backlog,
-    next_look: Instant,
+    /// Level 0, the other levels, and the memtables.
+    debts: [Debt; 3],
+    looked_at: Instant,
+    /// The bytes since the last look.
+    written_bytes: usize,
     /// The time until which the writes so far have used the rate up.
     busy_until: Instant,
     stalled: Duration,
 }
 
+/// One kind of debt, with sums of its recent changes.
+#[derive(Default)]
+struct Debt {
+    /// From 0, where the slowing begins, to 1, where it is greatest.
+    level: Option<f64>,
+    written_bytes: f64,
+    added: f64,
+    working_seconds: f64,
+    retired: f64,
+}
+
 impl Throttle {
-    pub(super) fn new(table_bytes: u64) -> Throttle {
-        let now = Instant::now();
-        let state =
-            State { backlog: Backlog::default(), next_look: now, busy_until: now, stalled: Duration::ZERO };
-        Throttle { table_bytes, state: Mutex::new(state) }
+    pub(super) fn new(options: &Options) -> Throttle {
+        let (now, (backlog, debts, written_bytes, stalled)) = (Instant::now(), Default::default());
+        Throttle {
+            table_bytes: options.table_bytes,
+            memtables_bytes: options.kv_memtable_bytes * usize::from(options.kv_memtable_count),
+            state: Mutex::new(State {
+                backlog,
+                debts,
+                looked_at: now,
+                written_bytes,
+                busy_until: now,
+                stalled,
+            }),
+        }
     }
 
     pub(super) fn backlog(&self, db: &DB) -> Backlog {
-        let (now, mut state) = (Instant::now(), self.state.lock());
-        if now >= state.next_look {
-            let level0_count = files::property(db, properties::num_files_at_level(0));
-            let pending_bytes = files::pending_compaction_bytes(db);
-            let all_bytes = files::property(db, properties::LIVE_SST_FILES_SIZE);
-            let owed_max = (OWED_TABLES * self.table_bytes).max(all_bytes / 2);
-            state.backlog =
-                Backlog { level0_count, pending_bytes, rate: rate(level0_count, pending_bytes, owed_max) };
-            state.next_look = now + LOOK_INTERVAL;
+        let mut state = self.state.lock();
+        // A burst must not fill the memtables between two looks.
+        if state.looked_at.elapsed() >= LOOK_INTERVAL || state.written_bytes >= self.memtables_bytes / 64 {
+            self.look(db, &mut state);
         }
         state.backlog
+    }
+
+    /// Returns the size of a batch whose delay is short.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a rate is positive")]
+    pub(super) fn batch_bytes_max(&self) -> Option<usize> {
+        self.state.lock().backlog.rate.map(|rate| (rate * BATCH_SECONDS) as usize)
     }
 
     /// Returns the time for which writes were held back, in all.
@@ -75,51 +113,101 @@ impl Throttle {
     }
 
     /// Carries out a write when the rate allows it.
-    #[expect(clippy::cast_precision_loss, reason = "a delay may be rounded")]
     pub(super) fn pace<T>(&self, db: &DB, size_bytes: usize, write: impl FnOnce() -> T) -> T {
         if let Some(rate) = self.backlog(db).rate {
             let (now, mut state) = (Instant::now(), self.state.lock());
-            let from = state.busy_until.max(now);
+            // The time between two writes counts, so that writers below the rate do not wait.
+            let from = state.busy_until.max(now.checked_sub(LOOK_INTERVAL).unwrap_or(now));
             let until = (from + Duration::from_secs_f64(size_bytes as f64 / rate)).min(now + DELAY_MAX);
             state.busy_until = until;
-            state.stalled += until - from;
+            state.stalled += until.saturating_duration_since(from.max(now));
             drop(state);
-            thread::sleep(until - now);
+            thread::sleep(until.saturating_duration_since(now));
         }
         let began = Instant::now();
         let result = write();
-        let took = began.elapsed();
+        let (took, mut state) = (began.elapsed(), self.state.lock());
+        state.written_bytes += size_bytes;
         if took >= STALL_MIN {
-            self.state.lock().stalled += took;
+            state.stalled += took;
         }
         result
     }
+
+    fn look(&self, db: &DB, state: &mut State) {
+        let level0_count = files::property(db, properties::num_files_at_level(0));
+        let pending_bytes = files::pending_compaction_bytes(db);
+        let all_bytes = files::property(db, properties::LIVE_SST_FILES_SIZE);
+        let owed_bytes = (OWED_TABLES * self.table_bytes).max(all_bytes / 2) as f64;
+        let is_compacting = files::property(db, properties::NUM_RUNNING_COMPACTIONS) > 0;
+        let is_flushing = files::property(db, properties::NUM_IMMUTABLE_MEM_TABLE) > 0;
+        let readings = [
+            (level0_count as f64, LEVEL0_COUNTS, is_compacting),
+            (pending_bytes as f64, (owed_bytes, 4.0 * owed_bytes), is_compacting),
+            (files::memtable_bytes(db) as f64 / self.memtables_bytes as f64, MEMTABLE_SHARES, is_flushing),
+        ];
+        let seconds = std::mem::replace(&mut state.looked_at, Instant::now()).elapsed().as_secs_f64();
+        let written_bytes = std::mem::take(&mut state.written_bytes) as f64;
+        for (debt, (value, (from, to), is_worked_on)) in state.debts.iter_mut().zip(readings) {
+            debt.note(seconds, written_bytes, (value - from) / (to - from), is_worked_on);
+        }
+        let rate = state.debts.iter().filter_map(|debt| debt.rate(self.table_bytes as f64)).reduce(f64::min);
+        state.backlog = Backlog { level0_count, pending_bytes, rate };
+    }
 }
 
-/// Returns the rate for a backlog. Each equal step of the backlog divides it by the same factor.
-#[expect(clippy::cast_precision_loss, reason = "a rate may be rounded")]
-fn rate(level0_count: u64, pending_bytes: u64, owed_max: u64) -> Option<f64> {
-    let share =
-        |value: u64, (from, to): (u64, u64)| Some(value.checked_sub(from)? as f64 / (to - from) as f64);
-    let shares = [share(level0_count, LEVEL0_COUNTS), share(pending_bytes, (owed_max, 4 * owed_max))];
-    let worst = shares.into_iter().flatten().reduce(f64::max)?.min(1.0);
-    Some(RATES.0 * (RATES.1 / RATES.0).powf(worst))
+impl Debt {
+    /// Takes the level after some seconds. Those in which RocksDB had nothing to do say nothing of its speed.
+    fn note(&mut self, seconds: f64, written_bytes: f64, level: f64, is_worked_on: bool) {
+        let change = level - self.level.replace(level).unwrap_or(level);
+        let working_seconds = if is_worked_on { seconds } else { 0.0 };
+        let [kept, kept_of_work] = [seconds, working_seconds].map(|time| (-time / MEMORY_SECONDS).exp());
+        self.written_bytes = self.written_bytes * kept + written_bytes;
+        self.added = self.added * kept + change.max(0.0);
+        self.working_seconds = self.working_seconds * kept_of_work + working_seconds;
+        self.retired = self.retired * kept_of_work - change.min(0.0);
+    }
+
+    /// Returns the bytes a second that this debt allows, if it limits them.
+    fn rate(&self, table_bytes: f64) -> Option<f64> {
+        let level = self.level.filter(|level| *level >= 0.0)?.min(1.0);
+        let bytes_per_debt = (self.written_bytes + table_bytes) / (self.added + GUESSED_DEBT);
+        let retired_per_second = (self.retired + GUESSED_DEBT) / (self.working_seconds + 1.0);
+        Some((bytes_per_debt * retired_per_second * FIRST_FACTOR * (1.0 - level)).max(BYTES_PER_SECOND_MIN))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    /// Returns the rate of an eager writer in each second, and the highest level. A compaction ends every five seconds.
+    fn run(sustained: impl Fn(u32) -> f64) -> (Vec<f64>, f64) {
+        let (mut debt, mut level, mut highest, mut rates) = (Debt::default(), -0.6, 0.0, Vec::new());
+        for second in 0..1_200 {
+            let rate = debt.rate(64e6).unwrap_or(f64::MAX).min(2.0 * sustained(0));
+            let retired = if second % 5 == 4 { 5.0 * sustained(second) } else { 0.0 };
+            level += (rate - retired) / 1_536e6;
+            debt.note(1.0, rate, level, true);
+            highest = level.max(highest);
+            rates.push(rate);
+        }
+        (rates, highest)
+    }
+
     #[test]
-    fn the_rate_falls_in_small_steps_with_the_worse_of_both_backlogs() {
-        let megabytes = |level0_count, pending_bytes| {
-            rate(level0_count, pending_bytes, 100).map(|rate| format!("{:.0}", rate / 1e6))
-        };
-        assert_eq!(megabytes(11, 99), None);
-        assert_eq!(
-            [12, 13, 24, 36, 90].map(|count| megabytes(count, 0).unwrap()),
-            ["256", "203", "16", "1", "1"]
-        );
-        assert_eq!([100, 250, 400].map(|bytes| megabytes(13, bytes).unwrap()), ["203", "16", "1"]);
+    fn writers_settle_at_the_rate_of_any_disk_with_the_same_debt() {
+        for sustained in [3e6, 15e6, 60e6] {
+            let (rates, highest) = run(|_| sustained);
+            assert!(rates[1_000..].iter().all(|rate| (0.8..1.2).contains(&(rate / sustained))), "{rates:?}");
+            assert!((0.25..0.6).contains(&highest), "{highest}");
+        }
+    }
+
+    #[test]
+    fn writers_follow_a_disk_that_becomes_slow_without_a_stall() {
+        let (rates, highest) = run(|second| if second < 300 { 40e6 } else { 8e6 });
+        assert!(highest < 0.9 && rates[300..].iter().all(|rate| *rate > 4e6), "{highest} {rates:?}");
+        assert!((7e6..9e6).contains(&rates[1_199]));
     }
 }

@@ -1,37 +1,39 @@
 //! The thread that gives the space of deleted data back (decision 0044).
 //!
 //! RocksDB compacts only when levels outgrow their sizes, so an idle database keeps what was deleted. This thread passes over
-//! the keys every few seconds, and compacts each [piece](pieces) of which enough is dead. It judges by the tables' own counts
-//! and by the [deleted ranges](deletions), so it goes on after a restart. Meanwhile it steers the collection of [blob
-//! files](blobs).
+//! the keys every few seconds, and compacts each [piece](pieces) of which enough is dead. It judges by an account of the [dead
+//! bytes](dead), which survives a restart. Meanwhile it steers the collection of [blob files](blobs).
 //!
 //! # Caveats
 //!
-//! It counts pairs, not bytes: a few large values among many small ones look like little. A value that a smaller one has
-//! replaced does not look dead at all. [`Reclaim::All`] covers both.
+//! The account rests on [samples](sample). It may miss a few large values that die together with thousands of small ones.
+//! [`Reclaim::All`] finds those.
 #![allow(clippy::disallowed_types, reason = "I/O shell: it paces itself by the clock")]
 #![allow(clippy::cast_precision_loss, reason = "shares of dead data are estimates")]
 
 mod blobs;
-mod deletions;
+mod dead;
 mod pieces;
+mod sample;
+mod tables;
 
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock, atomic::Ordering::Relaxed},
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
-use engine::{KvStats, Reclaim};
+use engine::{KvStats, Pace, Reclaim};
 use parking_lot::{Condvar, Mutex};
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, Range, properties};
 
-pub(super) use self::deletions::Deletions;
+pub(super) use self::dead::DeadBytes;
 use self::{
     blobs::{Collection, Collector},
     pieces::Piece,
+    sample::Dead,
 };
 use super::{Database, intake::Intake, spans::Spans, throttle::Throttle};
 use crate::{Options, error::Health, files, folder};
@@ -39,12 +41,15 @@ use crate::{Options, error::Health, files, folder};
 const PASS_INTERVAL: Duration = Duration::from_secs(5);
 /// The dead share from which a piece is compacted. So each dead byte costs at most three that are rewritten ...
 const DEAD_SHARE: f64 = 0.25;
-/// ... or fifteen, on a full disk.
+/// ... or fifteen, on a full disk or an idle store.
 const DEAD_SHARE_URGENT: f64 = 0.0625;
 /// The least dead bytes that are worth a flush or a compaction.
 const DEAD_BYTES_MIN: f64 = 1_048_576.0;
-/// The pause after a compaction, in multiples of its length: other compactions wait while it runs.
-const PAUSE_FACTOR: u32 = 3;
+/// A store is idle if it needs longer than this to write these bytes. RocksDB's own compactions are then hours apart.
+const IDLE_TIME: Duration = Duration::from_secs(30);
+const IDLE_BYTES: u64 = 1 << 20;
+/// The interval at which a wait measures the samples. A memtable takes longer to fill with tombstones.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for the snapshots that still show deleted data. Reads release theirs in 30 s.
 const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The interval at which a wait looks at the snapshots, or at a running collection.
@@ -55,6 +60,16 @@ pub(super) struct Reclaimer {
     thread: Option<JoinHandle<()>>,
 }
 
+/// The effort of a pass.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Effort {
+    /// It leaves replaced values in tables to the compactions that their successors cause.
+    Usual,
+    Idle,
+    Urgent,
+    All,
+}
+
 /// The parts that the thread shares with the engine.
 struct Work {
     database: Arc<Database>,
@@ -63,6 +78,7 @@ struct Work {
     health: Arc<Health>,
     folder: PathBuf,
     collector: Mutex<Collector>,
+    pace: OnceLock<Arc<dyn Pace>>,
     state: Mutex<State>,
     changed: Condvar,
 }
@@ -70,12 +86,10 @@ struct Work {
 #[derive(Default)]
 struct State {
     /// The effort of the next pass, if one was asked for, and that of the running pass.
-    asked: Option<Reclaim>,
-    running: Option<Reclaim>,
+    asked: Option<Effort>,
+    running: Option<Effort>,
     is_stopping: bool,
     lacked_room: bool,
-    /// The deleted ranges in the file.
-    saved: Spans,
 }
 
 impl Reclaimer {
@@ -87,9 +101,6 @@ impl Reclaimer {
         folder: &Path,
         options: &Options,
     ) -> io::Result<Reclaimer> {
-        let saved = deletions::load(folder);
-        intake.deletions.lock().ranges = saved.clone();
-        let state = Mutex::new(State { saved, ..State::default() });
         let work = Arc::new(Work {
             database,
             intake,
@@ -97,7 +108,8 @@ impl Reclaimer {
             health,
             folder: folder.to_owned(),
             collector: Mutex::new(Collector::new(options)),
-            state,
+            pace: OnceLock::new(),
+            state: Mutex::default(),
             changed: Condvar::new(),
         });
         let shared = Arc::clone(&work);
@@ -107,19 +119,21 @@ impl Reclaimer {
 
     pub(super) fn ask(&self, effort: Reclaim) {
         let mut state = self.work.state.lock();
-        state.asked = state.asked.max(Some(effort));
+        state.asked = state.asked.max(Some(match effort {
+            Reclaim::Urgent => Effort::Urgent,
+            Reclaim::All => Effort::All,
+        }));
         state.lacked_room &= effort != Reclaim::All;
         self.work.changed.notify_one();
     }
 
-    /// Saves the deleted ranges, before a flush makes their tombstones durable.
-    pub(super) fn save_ranges(&self) {
-        self.work.save_ranges();
+    pub(super) fn set_pace(&self, pace: Arc<dyn Pace>) {
+        self.work.pace.get_or_init(|| pace);
     }
 
     pub(super) fn stats(&self) -> KvStats {
         let State { asked, running, lacked_room, .. } = *self.work.state.lock();
-        KvStats { is_reclaiming: asked.max(running) == Some(Reclaim::All), lacked_room, ..KvStats::default() }
+        KvStats { is_reclaiming: asked.max(running) == Some(Effort::All), lacked_room, ..KvStats::default() }
     }
 }
 
@@ -135,29 +149,35 @@ impl Drop for Reclaimer {
 
 impl Work {
     fn run(&self) {
-        let mut effort = None;
+        let (mut effort, mut busy_at, mut busy_bytes) = (Effort::Usual, Instant::now(), 0);
         loop {
             self.wait(PASS_INTERVAL, effort, |state| state.asked.is_some());
+            let written_bytes = self.intake.dead.written_bytes.load(Relaxed);
+            if written_bytes >= busy_bytes + IDLE_BYTES {
+                (busy_at, busy_bytes) = (Instant::now(), written_bytes);
+            }
             let mut state = self.state.lock();
             if state.is_stopping {
                 return;
             }
-            effort = state.asked.take();
-            state.running = effort;
+            let own = if busy_at.elapsed() >= IDLE_TIME { Effort::Idle } else { Effort::Usual };
+            effort = state.asked.take().unwrap_or(own);
+            state.running = Some(effort);
             drop(state);
             self.pass(effort);
-            if effort == Some(Reclaim::All) {
+            if effort == Effort::All {
                 self.await_collection();
-                effort = None;
+                effort = own;
             }
             self.state.lock().running = None;
         }
     }
 
     /// Compacts the pieces that are worth it, from the first key to the last.
-    fn pass(&self, effort: Option<Reclaim>) {
-        let db = &self.database.db;
-        self.save_ranges();
+    fn pass(&self, effort: Effort) {
+        let (db, dead) = (&self.database.db, &self.intake.dead);
+        let (mut from, idle_bytes) = (Vec::new(), dead.written_bytes.load(Relaxed) + IDLE_BYTES);
+        dead.save();
         if self.is_flush_due(effort) && self.health.report_later(self.intake.flush()).is_none() {
             return;
         }
@@ -165,56 +185,52 @@ impl Work {
             return;
         }
         self.await_snapshots(effort);
-        let mut from = Vec::new();
-        // Each compaction moves tombstones nearer to their pairs, and so corrects the estimates.
-        while let Some(piece) = self.find_next(&from, effort) {
-            let began = Instant::now();
+        // Each compaction moves writes nearer to the pairs that they hide, and so corrects the estimates.
+        while self.wait(self.rest(effort), effort, |state| state.asked > Some(effort))
+            && (effort != Effort::Idle || dead.written_bytes.load(Relaxed) < idle_bytes)
+            && let Some(piece) = self.find_next(&from, effort)
+        {
             if folder::free_bytes(&self.folder) > piece.room_bytes + files::memtable_bytes(db) {
-                self.compact(&piece);
+                self.charged(effort, || self.compact(&piece));
             } else {
-                self.state.lock().lacked_room |= effort == Some(Reclaim::All);
-            }
-            let pause = if effort.is_some() { Duration::ZERO } else { began.elapsed() * PAUSE_FACTOR };
-            if !self.wait(pause, effort, |state| state.asked > effort) {
-                return;
+                self.state.lock().lacked_room |= effort == Effort::All;
             }
             from = piece.span.end;
         }
     }
 
-    /// Returns whether the tombstones in memory may delete enough, if pairs are of about equal size.
-    fn is_flush_due(&self, effort: Option<Reclaim>) -> bool {
-        let deleted_count = self.intake.deletions.lock().unflushed_count;
-        if effort == Some(Reclaim::All) || deleted_count == 0 {
-            return effort == Some(Reclaim::All);
-        }
-        let tables = self.database.db.live_files().unwrap_or_default();
-        let pair_count: u64 = tables.iter().map(pieces::pair_count).sum();
-        let size_bytes: usize = tables.iter().map(|table| table.size).sum();
-        let share = deleted_count as f64 / pair_count.max(1) as f64;
-        is_worth(2.0 * share, size_bytes as f64 * blob_factor(&self.database.db), effort)
+    /// Returns whether the writes in memory hide enough.
+    fn is_flush_due(&self, effort: Effort) -> bool {
+        let db = &self.database.db;
+        let size_bytes = files::property(db, properties::LIVE_SST_FILES_SIZE) as f64 * blob_factor(db);
+        effort == Effort::All
+            || effort.is_worth(effort.bytes_of(self.intake.dead.unflushed()) as f64, size_bytes)
     }
 
     /// Returns the first piece that ends behind `from` and is worth a compaction. A backlog of ordinary compactions goes first.
-    fn find_next(&self, from: &[u8], effort: Option<Reclaim>) -> Option<Piece> {
-        let db = &self.database.db;
-        if self.health.check().is_err() || (effort.is_none() && self.throttle.backlog(db).rate.is_some()) {
+    fn find_next(&self, from: &[u8], effort: Effort) -> Option<Piece> {
+        let (db, dead) = (&self.database.db, &self.intake.dead);
+        let flushed = self.intake.flushed_sequence.load(Relaxed);
+        let tables = tables::list(db).or_else(|| tables::list(db))?;
+        let hidden = dead.hidden_by(&tables, flushed, oldest_snapshot(db));
+        if self.health.check().is_err()
+            || (effort < Effort::Urgent && self.throttle.backlog(db).rate.is_some())
+        {
             return None;
         }
-        let ranges = self.intake.deletions.lock().ranges.clone();
-        let (pieces, factor) = (pieces::divide(&db.live_files().ok()?), blob_factor(db));
+        let (ranges, factor) = (dead.ranges.lock().clone(), blob_factor(db));
+        let pieces = pieces::divide(&tables, hidden.into_iter().map(|dead| effort.bytes_of(dead)));
         pieces.into_iter().filter(|piece| piece.span.end.as_slice() > from).find(|piece| {
-            let share = piece.deleted_share + covered_share(db, piece, &ranges);
-            match effort {
-                Some(Reclaim::All) => share > 0.0 || piece.table_count > 1,
-                Some(Reclaim::Urgent) | None => is_worth(share, piece.size_bytes * factor, effort),
-            }
+            let size_bytes = piece.size_bytes * factor;
+            let dead_bytes = piece.dead_bytes + covered_share(db, piece, &ranges) * size_bytes;
+            effort.is_worth(dead_bytes, size_bytes) || (effort == Effort::All && piece.may_hold_dead)
         })
     }
 
     fn compact(&self, piece: &Piece) {
         let (db, span) = (&self.database.db, &piece.span);
-        self.intake.deletions.lock().ranges.remove(&span.start, &span.end);
+        self.intake.dead.ranges.lock().remove(&span.start, &span.end);
+        let sequence = db.latest_sequence_number().min(oldest_snapshot(db));
         let mut options = CompactOptions::default();
         // So it needs neither a thread nor room on the disk beyond those of ordinary compactions.
         options.set_exclusive_manual_compaction(true);
@@ -225,61 +241,92 @@ impl Work {
             span.end.split_last().map(|(_, last_key)| last_key),
             &options,
         );
+        self.intake.dead.forget(span, sequence);
     }
 
     /// Waits for the end of the snapshots that exist now: a compaction would keep what they show.
-    fn await_snapshots(&self, effort: Option<Reclaim>) {
+    fn await_snapshots(&self, effort: Effort) {
         let db = &self.database.db;
         let (sequence, deadline) = (db.latest_sequence_number(), Instant::now() + SNAPSHOT_WAIT_MAX);
-        let oldest = || db.property_int_value("rocksdb.oldest-snapshot-sequence").ok().flatten().unwrap_or(0);
-        while (1..sequence).contains(&oldest())
+        while oldest_snapshot(db) < sequence
             && Instant::now() < deadline
             && self.wait(LOOK_INTERVAL, effort, |_| false)
         {}
     }
 
     fn await_collection(&self) {
-        while self.steer(Some(Reclaim::All)) == Collection::Running
-            && self.wait(LOOK_INTERVAL, Some(Reclaim::All), |_| false)
+        while self.steer(Effort::All) == Collection::Running
+            && self.wait(LOOK_INTERVAL, Effort::All, |_| false)
         {}
-        let collection = self.steer(Some(Reclaim::All));
+        let collection = self.steer(Effort::All);
         self.state.lock().lacked_room |= collection == Collection::NoRoom;
     }
 
-    fn steer(&self, effort: Option<Reclaim>) -> Collection {
+    fn steer(&self, effort: Effort) -> Collection {
         if self.health.check().is_err() {
             return Collection::Needless;
         }
-        self.collector.lock().steer(&self.database.db, &self.folder, effort)
+        self.collector.lock().steer(&self.database.db, &self.folder, effort, !self.rest(effort).is_zero())
     }
 
-    /// Waits for a time, and steers the collection meanwhile. Returns `false` at once if the engine stops or the wait `ends`.
-    fn wait(&self, time: Duration, effort: Option<Reclaim>, ends: impl Fn(&State) -> bool) -> bool {
-        let (deadline, goes_on) =
-            (Instant::now() + time, |state: &mut State| !state.is_stopping && !ends(state));
+    /// Waits for a time, and meanwhile measures the samples and steers the collection. Returns `false` at once if the engine stops
+    /// or the wait `ends`.
+    fn wait(&self, time: Duration, effort: Effort, ends: impl Fn(&State) -> bool) -> bool {
+        let (db, deadline) = (&self.database.db, Instant::now() + time);
+        let goes_on = |state: &mut State| !state.is_stopping && !ends(state);
+        let sleep = |step: Duration| {
+            self.changed.wait_while_until(
+                &mut self.state.lock(),
+                goes_on,
+                deadline.min(Instant::now() + step),
+            );
+        };
         loop {
-            let step = if self.steer(effort) == Collection::Running { LOOK_INTERVAL } else { PASS_INTERVAL };
-            let mut state = self.state.lock();
-            self.changed.wait_while_until(&mut state, goes_on, deadline.min(Instant::now() + step));
-            if !goes_on(&mut state) || Instant::now() >= deadline {
-                return goes_on(&mut state);
+            self.intake.dead.measure(db);
+            if self.steer(effort) != Collection::Running {
+                sleep(MEASURE_INTERVAL);
+            } else if files::property(db, properties::NUM_RUNNING_COMPACTIONS) > 0 {
+                self.charged(effort, || sleep(LOOK_INTERVAL));
+            } else {
+                sleep(LOOK_INTERVAL);
+            }
+            let goes_on = goes_on(&mut self.state.lock());
+            if !goes_on || Instant::now() >= deadline {
+                return goes_on;
             }
         }
     }
 
-    fn save_ranges(&self) {
-        let mut state = self.state.lock();
-        let ranges = self.intake.deletions.lock().ranges.clone();
-        // After a failure, the next pass tries again.
-        if !state.saved.iter().eq(ranges.iter()) && deletions::save(&self.folder, &ranges).is_ok() {
-            state.saved = ranges;
+    fn rest(&self, effort: Effort) -> Duration {
+        self.pace.get().filter(|_| effort < Effort::Urgent).map_or(Duration::ZERO, |pace| pace.rest())
+    }
+
+    fn charged(&self, effort: Effort, work: impl FnOnce()) {
+        let began = Instant::now();
+        work();
+        if let Some(pace) = self.pace.get() {
+            pace.charge(began.elapsed(), effort >= Effort::Urgent);
         }
     }
 }
 
-fn is_worth(dead_share: f64, size_bytes: f64, effort: Option<Reclaim>) -> bool {
-    dead_share >= if effort.is_some() { DEAD_SHARE_URGENT } else { DEAD_SHARE }
-        && dead_share.min(1.0) * size_bytes >= DEAD_BYTES_MIN
+impl Effort {
+    fn bytes_of(self, dead: Dead) -> u64 {
+        if self == Effort::Usual { dead.unmatched_bytes } else { dead.all_bytes }
+    }
+
+    fn is_worth(self, dead_bytes: f64, size_bytes: f64) -> bool {
+        match self {
+            Effort::Usual => dead_bytes >= DEAD_BYTES_MIN.max(DEAD_SHARE * size_bytes),
+            Effort::Idle | Effort::Urgent => dead_bytes >= DEAD_BYTES_MIN.max(DEAD_SHARE_URGENT * size_bytes),
+            Effort::All => dead_bytes > 0.0,
+        }
+    }
+}
+
+/// Returns the sequence number of the oldest snapshot, or the greatest one if there is none.
+fn oldest_snapshot(db: &DB) -> u64 {
+    Some(files::property(db, "rocksdb.oldest-snapshot-sequence")).filter(|it| *it > 0).unwrap_or(u64::MAX)
 }
 
 /// Returns the bytes of all files for each byte of the tables.

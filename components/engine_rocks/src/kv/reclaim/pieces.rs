@@ -1,8 +1,6 @@
 //! The division of all keys into pieces that are compacted one at a time, and the estimate of each piece's dead data.
-#![allow(clippy::cast_precision_loss, reason = "these are estimates")]
 
-use rocksdb::LiveFile;
-
+use super::tables::Table;
 use crate::kv::spans::Span;
 
 /// The keys of one table of the last level, with those between it and the table before.
@@ -11,25 +9,24 @@ pub(super) struct Piece {
     pub(super) span: Span,
     /// The bytes of all tables, each spread evenly over its pieces.
     pub(super) size_bytes: f64,
-    /// The share of its pairs that tombstones of single keys delete, if each table's are spread evenly over the pairs below.
-    pub(super) deleted_share: f64,
-    /// The number of tables with keys in it.
-    pub(super) table_count: usize,
+    /// The bytes that writes of single keys hide, if each table's are spread evenly over the bytes below.
+    pub(super) dead_bytes: f64,
+    /// True if it has several tables, or one that may hold tombstones or several writes of a key.
+    pub(super) may_hold_dead: bool,
     /// The bytes that its compaction may write before it frees any.
     pub(super) room_bytes: u64,
-    pair_count: f64,
 }
 
-/// Returns the pieces, ascending.
-pub(super) fn divide(tables: &[LiveFile]) -> Vec<Piece> {
+/// Returns the pieces, ascending. Each table hides the number of bytes at its place.
+pub(super) fn divide(tables: &[Table], hidden: impl IntoIterator<Item = u64>) -> Vec<Piece> {
     let last_level = tables.iter().map(|table| table.level).max();
     let mut last_keys: Vec<_> =
-        tables.iter().filter(|table| Some(table.level) == last_level).map(last_key).collect();
+        tables.iter().filter(|table| Some(table.level) == last_level).map(|table| &table.last_key).collect();
     last_keys.sort_unstable();
     last_keys.dedup();
     // Upper levels may reach further.
     last_keys.pop();
-    last_keys.extend(tables.iter().map(last_key).max());
+    last_keys.extend(tables.iter().map(|table| &table.last_key).max());
 
     let mut start = Vec::new();
     let mut pieces = Vec::new();
@@ -38,84 +35,60 @@ pub(super) fn divide(tables: &[LiveFile]) -> Vec<Piece> {
         let span = Span { start: std::mem::replace(&mut start, end.clone()), end };
         pieces.push(Piece { span, ..Piece::default() });
     }
-    let places = |table: &LiveFile| {
-        let place = |key: &[u8]| last_keys.partition_point(|last_key| *last_key < key);
-        place(table.start_key.as_deref().unwrap_or_default())..=place(last_key(table))
+    let places = |table: &Table| {
+        let place = |key: &Vec<u8>| last_keys.partition_point(|last_key| *last_key < key);
+        place(&table.first_key)..=place(&table.last_key)
     };
     // The tables of level 0 overlap one another, so all of them may be merged with the next level.
     let next_level = tables.iter().map(|table| table.level).filter(|level| *level > 0).min();
     let has_level0 = tables.iter().any(|table| table.level == 0);
-    let is_on_top = |table: &LiveFile| has_level0 && (table.level == 0 || Some(table.level) == next_level);
-    let top_bytes: u64 = tables.iter().filter(|table| is_on_top(table)).map(|table| table.size as u64).sum();
+    let is_on_top = |table: &Table| has_level0 && (table.level == 0 || Some(table.level) == next_level);
+    let top_bytes: u64 = tables.iter().filter(|table| is_on_top(table)).map(|table| table.size_bytes).sum();
     pieces.iter_mut().for_each(|piece| piece.room_bytes = top_bytes);
     for table in tables {
         let its = &mut pieces[places(table)];
         let count = its.len() as f64;
         for piece in its {
-            piece.size_bytes += table.size as f64 / count;
-            piece.pair_count += pair_count(table) as f64 / count;
-            piece.table_count += 1;
-            piece.room_bytes += if is_on_top(table) { 0 } else { table.size as u64 };
+            piece.may_hold_dead |= piece.size_bytes > 0.0 || table.sequences.start() != table.sequences.end();
+            piece.size_bytes += table.size_bytes as f64 / count;
+            piece.room_bytes += if is_on_top(table) { 0 } else { table.size_bytes };
         }
     }
-    for table in tables.iter().filter(|table| table.num_deletions > 0) {
+    for (table, hidden_bytes) in tables.iter().zip(hidden).filter(|(_, bytes)| *bytes > 0) {
         let its = &mut pieces[places(table)];
-        let pair_count: f64 = its.iter().map(|piece| piece.pair_count).sum();
-        its.iter_mut()
-            .for_each(|piece| piece.deleted_share += table.num_deletions as f64 / pair_count.max(1.0));
+        let share = hidden_bytes as f64 / its.iter().map(|piece| piece.size_bytes).sum::<f64>();
+        its.iter_mut().for_each(|piece| piece.dead_bytes += share * piece.size_bytes);
     }
     pieces
-}
-
-pub(super) fn pair_count(table: &LiveFile) -> u64 {
-    table.num_entries.saturating_sub(table.num_deletions)
-}
-
-fn last_key(table: &LiveFile) -> &[u8] {
-    table.end_key.as_deref().unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn table(level: i32, (start, end): (&str, &str), pair_count: u64, num_deletions: u64) -> LiveFile {
-        LiveFile {
-            column_family_name: String::new(),
-            name: String::new(),
-            size: 1_000,
-            level,
-            start_key: Some(start.into()),
-            end_key: Some(end.into()),
-            num_entries: pair_count + num_deletions,
-            num_deletions,
-        }
-    }
-
     #[test]
-    fn tombstones_count_for_the_pieces_below_them() {
-        let tables = [
-            table(6, ("b", "c"), 100, 0),
-            table(6, ("e", "f"), 100, 0),
-            table(6, ("h", "i"), 100, 0),
-            table(5, ("d", "x"), 0, 50),
-            table(4, ("h", "h"), 0, 50),
-        ];
+    fn hidden_bytes_count_for_the_pieces_below_their_table() {
+        let tables = [(4, "h", "h"), (5, "d", "x"), (6, "b", "c"), (6, "e", "f"), (6, "h", "i")].map(
+            |(level, first, last)| Table {
+                level,
+                size_bytes: 1_000,
+                first_key: first.into(),
+                last_key: last.into(),
+                sequences: 0..=0,
+            },
+        );
         let described = |piece: &Piece| {
             let [start, end] = [&piece.span.start, &piece.span.end].map(|key| key.escape_ascii().to_string());
-            format!(
-                "{start}..{end}: {} in {} tables, room {}",
-                piece.deleted_share, piece.table_count, piece.room_bytes
-            )
+            format!("{start}..{end}: {} {}, room {}", piece.may_hold_dead, piece.dead_bytes, piece.room_bytes)
         };
         assert_eq!(
-            divide(&tables).iter().map(described).collect::<Vec<_>>(),
+            divide(&tables, [500, 1_000]).iter().map(described).collect::<Vec<_>>(),
             [
-                r"..c\x00: 0 in 1 tables, room 1000",
-                r"c\x00..f\x00: 0.25 in 2 tables, room 2000",
-                r"f\x00..x\x00: 0.75 in 3 tables, room 3000"
+                r"..c\x00: false 0, room 1000",
+                r"c\x00..f\x00: true 375, room 2000",
+                r"f\x00..x\x00: true 1125, room 3000"
             ]
         );
-        assert!(divide(&[]).is_empty());
+        assert!(divide(&[], []).is_empty());
     }
 }

@@ -1,0 +1,141 @@
+//! A sample of the keys that were written since the last flush, with the bytes of the flushed values that they replace.
+//!
+//! It holds the keys with the lowest hashes, so a key counts once, however often it is written.
+
+use std::collections::BTreeMap;
+
+use rocksdb::{DB, ReadOptions, ReadTier};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The most keys of a sample. Each costs a read.
+const KEYS_MAX: usize = 64;
+/// A sample of large values has fewer keys: as many as have these bytes, and at least this number.
+const VALUES_BYTES_MAX: u64 = 1 << 20;
+const KEYS_MIN: usize = 4;
+/// The bytes of other pairs from which the compression of a small pair learns, as it does in a table's block.
+const NEIGHBOURS_BYTES: usize = 8 << 10;
+
+#[derive(Default)]
+pub(super) struct Sample {
+    seed: u64,
+    /// The lowest hash that the sample has left out.
+    bound: Option<u64>,
+    writes: BTreeMap<u64, Write>,
+}
+
+struct Write {
+    key: Vec<u8>,
+    value_bytes: u64,
+    /// `None` until it is read.
+    old: Option<OldPair>,
+}
+
+/// The size of a flushed pair; zero if there is none.
+#[derive(Clone, Copy, Default)]
+pub(super) struct OldPair {
+    plain_bytes: u64,
+    stored_bytes: u64,
+}
+
+/// The bytes in files that some writes have made dead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Dead {
+    pub(super) all_bytes: u64,
+    /// The part that no new bytes in tables match. Only those make RocksDB compact.
+    pub(super) unmatched_bytes: u64,
+}
+
+impl Sample {
+    /// Returns this sample, and begins one that chooses other keys.
+    pub(super) fn take(&mut self, seed: u64) -> Sample {
+        std::mem::replace(self, Sample { seed, ..Sample::default() })
+    }
+
+    pub(super) fn note(&mut self, key: &[u8], value_bytes: usize) {
+        let hash = xxh3_64_with_seed(key, self.seed);
+        if self.bound.is_some_and(|bound| hash >= bound) || self.writes.contains_key(&hash) {
+            return;
+        }
+        self.writes.insert(hash, Write { key: key.to_vec(), value_bytes: value_bytes as u64, old: None });
+        while self.is_overfull() {
+            self.bound = self.writes.pop_last().map(|(hash, _)| hash);
+        }
+    }
+
+    fn is_overfull(&self) -> bool {
+        let size_bytes: u64 = self.writes.values().map(|write| write.value_bytes).sum();
+        self.writes.len() > if size_bytes > VALUES_BYTES_MAX { KEYS_MIN } else { KEYS_MAX }
+    }
+
+    pub(super) fn unread_keys(&self) -> Vec<Vec<u8>> {
+        self.writes.values().filter(|write| write.old.is_none()).map(|write| write.key.clone()).collect()
+    }
+
+    pub(super) fn set_old(&mut self, key: &[u8], old: OldPair) {
+        if let Some(write) = self.writes.get_mut(&xxh3_64_with_seed(key, self.seed)) {
+            write.old.get_or_insert(old);
+        }
+    }
+
+    /// Returns each key that replaces a pair, with the dead bytes of all keys that it stands for.
+    pub(super) fn estimates(&self, blob_bytes_min: u64) -> impl Iterator<Item = (&[u8], Dead)> {
+        let sixteenths = self.bound.map_or(16, |bound| u64::MAX / (bound / 16).max(1));
+        self.writes.values().filter_map(move |Write { key, value_bytes, old }| {
+            let OldPair { plain_bytes, stored_bytes } = old.filter(|old| old.plain_bytes > 0)?;
+            let is_in_table = (1..blob_bytes_min).contains(value_bytes);
+            let new_bytes = if is_in_table { key.len() as u64 + value_bytes } else { 0 };
+            let unmatched = stored_bytes * plain_bytes.saturating_sub(new_bytes) / plain_bytes;
+            let [all_bytes, unmatched_bytes] =
+                [stored_bytes, unmatched].map(|bytes| bytes.saturating_mul(sixteenths) / 16);
+            Some((key.as_slice(), Dead { all_bytes, unmatched_bytes }))
+        })
+    }
+}
+
+impl std::ops::AddAssign for Dead {
+    fn add_assign(&mut self, other: Dead) {
+        self.all_bytes = self.all_bytes.saturating_add(other.all_bytes);
+        self.unmatched_bytes = self.unmatched_bytes.saturating_add(other.unmatched_bytes);
+    }
+}
+
+/// Returns the flushed pairs of some keys. One that cannot be read counts as none: its readers report the damage.
+pub(super) fn read_old(db: &DB, keys: &[Vec<u8>], blob_bytes_min: u64) -> Vec<OldPair> {
+    let (mut options, mut neighbours) = (ReadOptions::default(), Vec::new());
+    options.set_read_tier(ReadTier::Persisted);
+    options.fill_cache(false);
+    let mut read = |key: &[u8]| {
+        let value = db.get_pinned_opt(key, &options).ok()??;
+        let (pair, is_in_table) = ([key, &value].concat(), (value.len() as u64) < blob_bytes_min);
+        let stored = lz4_flex::block::compress_with_dict(&pair, if is_in_table { &neighbours } else { &[] });
+        if is_in_table && neighbours.len() + pair.len() <= NEIGHBOURS_BYTES {
+            neighbours.extend(&pair);
+        }
+        Some(OldPair { plain_bytes: pair.len() as u64, stored_bytes: stored.len() as u64 })
+    };
+    keys.iter().map(|key| read(key).unwrap_or_default()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn estimate(key_count: u64, value_bytes: usize) -> Dead {
+        let (mut sample, mut sum) = (Sample::default(), Dead::default());
+        (0..3 * key_count).for_each(|number| sample.note(&(number % key_count).to_be_bytes(), value_bytes));
+        for key in sample.unread_keys() {
+            sample.set_old(&key, OldPair { plain_bytes: 1_000, stored_bytes: 500 });
+        }
+        sample.estimates(1_024).for_each(|(_, dead)| sum += dead);
+        sum
+    }
+
+    #[test]
+    fn each_key_counts_once_and_only_new_bytes_in_tables_match_old_ones() {
+        assert_eq!(
+            [0, 492, 992, 2_000].map(|bytes| estimate(10, bytes).unmatched_bytes),
+            [5_000, 2_500, 0, 5_000]
+        );
+        assert!((25_000_000..100_000_000).contains(&estimate(100_000, 0).all_bytes));
+    }
+}

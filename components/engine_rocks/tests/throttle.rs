@@ -1,0 +1,36 @@
+//! A writer that is faster than the compactions.
+
+use std::fs;
+
+use engine::{KvBatch, KvEngine};
+use engine_rocks::{Options, RocksKv};
+use script::by_tier;
+use types::Random;
+
+#[test]
+fn an_eager_writer_is_slowed_and_never_meets_a_stall_of_rocksdb() {
+    let (folder, mut random) = (tempfile::tempdir().unwrap(), Random::new(1));
+    // Only compactions use the slow compression.
+    let variant = "compression_per_level=kNoCompression:kZSTD;compression_opts={level=19}".to_owned();
+    let options = Options { table_bytes: 1 << 20, kv_memtable_bytes: 2 << 20, variant, ..Options::default() };
+    let kv = RocksKv::open(folder.path(), &options).unwrap();
+    let mut slowed_count = 0;
+    for _ in 0..by_tier(1_600, 3_200) {
+        let mut batch = KvBatch::new();
+        for _ in 0..64 {
+            let value: Vec<u8> = (0..125).flat_map(|_| random.draw().to_be_bytes()).collect();
+            batch.put(&[&random.below(4_000).to_be_bytes()], &[&value]);
+        }
+        kv.write(&batch).unwrap();
+        slowed_count += usize::from(kv.batch_bytes_max().is_some());
+    }
+    let written = kv.stats().written;
+    drop(kv);
+    let log = fs::read_to_string(folder.path().join("LOG")).unwrap();
+    let stall = log.lines().find(|line| line.contains("Stalling writes") || line.contains("Stopping writes"));
+    assert_eq!(stall, None);
+    assert!(
+        slowed_count > 0 && written.flush_bytes > 50 << 20 && written.compaction_bytes > 0,
+        "{written:?}"
+    );
+}
