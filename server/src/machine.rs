@@ -44,7 +44,11 @@ pub(crate) fn open_files() -> Option<(usize, u64)> {
 pub(crate) fn disk_space(path: &Path) -> DiskSpace {
     match rustix::fs::statvfs(path) {
         Ok(space) => DiskSpace {
-            capacity_bytes: space.f_blocks.saturating_mul(space.f_frsize),
+            // Without the blocks that the file system reserves, so that shares agree with those of `df`.
+            capacity_bytes: space
+                .f_blocks
+                .saturating_sub(space.f_bfree.saturating_sub(space.f_bavail))
+                .saturating_mul(space.f_frsize),
             available_bytes: space.f_bavail.saturating_mul(space.f_frsize),
         },
         Err(error) => {

@@ -34,7 +34,8 @@ tests:
       - { series: 'sheaf_store_unfit{job="sheaf",instance="well"}', values: 0+0x30 }
       - { series: 'sheaf_store_unfit{job="sheaf",instance="ill"}', values: 1+0x30 }
       - { series: 'sheaf_store_available_bytes{job="sheaf",instance="well"}', values: 50+0x30 }
-      - { series: 'sheaf_store_available_bytes{job="sheaf",instance="ill"}', values: 5+0x30 }
+      - { series: 'sheaf_store_available_bytes{job="sheaf",instance="ill"}', values: 50+0x30 }
+      - { series: 'sheaf_store_room_bytes{job="sheaf",instance="ill"}', values: 5+0x30 }
       - { series: 'sheaf_store_capacity_bytes{job="sheaf",instance="well"}', values: 100+0x30 }
       - { series: 'sheaf_store_capacity_bytes{job="sheaf",instance="ill"}', values: 100+0x30 }
       - { series: 'sheaf_log_fsync_seconds_sum{job="sheaf",instance="well"}', values: 0+1x30 }
@@ -105,7 +106,7 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { job: sheaf, instance: ill, severity: warning, code: disk_full }
-            exp_annotations: { summary: "ill has less than 10 % of its disk free: sheaf explain disk_full" }
+            exp_annotations: { summary: "ill will soon refuse writes: sheaf explain disk_full" }
       - alertname: SheafDiskSlow
         eval_time: 20m
         exp_alerts:

@@ -87,11 +87,16 @@ impl<M> Mailbox<M> {
         !self.mail.lock().is_empty()
     }
 
-    /// Returns the number of the actor's rounds so far, or `None` if it has no work. It stays the same while the actor hangs.
+    /// Returns the number of the actor's rounds and steps so far, or `None` if it has no work. It stays the same while the actor hangs.
     #[must_use]
     pub fn progress(&self) -> Option<u64> {
         let has_work = self.is_in_round.load(Ordering::Relaxed) || self.has_mail();
         has_work.then(|| self.round_count.load(Ordering::Relaxed))
+    }
+
+    /// Counts progress within a long round.
+    pub fn note_step(&self) {
+        self.round_count.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn begin_round(&self) {
@@ -99,7 +104,7 @@ impl<M> Mailbox<M> {
     }
 
     pub(crate) fn end_round(&self) {
-        self.round_count.fetch_add(1, Ordering::Relaxed);
+        self.note_step();
         self.is_in_round.store(false, Ordering::Relaxed);
     }
 

@@ -4,7 +4,6 @@ use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     pin::pin,
-    time::Duration,
 };
 
 use futures::{
@@ -12,7 +11,7 @@ use futures::{
     future::{Either, select},
     stream,
 };
-use types::{Instant, KeyMode, KeyRange, StoredPair, WallTime};
+use types::{KeyMode, KeyRange, Pacer, StoredPair, WallTime};
 
 use crate::{
     BackupId, Error, Guarantee, Manifest, Objects, Origin, Progress, Repository, Result, Stores,
@@ -64,8 +63,7 @@ struct Upload<'a, O, S> {
     ranges: RefCell<BTreeMap<String, Range>>,
     /// The names and sizes of the chunks of an interrupted command.
     leftovers: BTreeMap<String, u64>,
-    /// The time at which all reads so far would have ended at the full rate.
-    paid_until: Cell<Instant>,
+    pacer: Cell<Pacer>,
     uploaded_bytes: Cell<u64>,
 }
 
@@ -211,7 +209,7 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
             chunks: RefCell::new(chunks),
             ranges: RefCell::new(ranges.into_iter().map(|range| (range.state.clone(), range)).collect()),
             leftovers: sizes,
-            paid_until: Cell::default(),
+            pacer: Cell::default(),
             uploaded_bytes: Cell::default(),
         })
     }
@@ -287,10 +285,11 @@ impl<'a, O: Objects, S: Stores> Upload<'a, O, S> {
 
     /// Waits until the rate allows the bytes that were just read.
     async fn pace(&self, bytes: u64) {
-        if let Some(nanos) = (bytes * 1_000_000_000).checked_div(self.options.bytes_per_second) {
-            let now = self.stores.now();
-            self.paid_until.update(|paid_until| paid_until.max(now) + Duration::from_nanos(nanos));
-            self.stores.sleep(self.paid_until.get().since(now)).await;
+        let (now, mut pacer) = (self.stores.now(), self.pacer.get());
+        pacer.charge_bytes(now, bytes, self.options.bytes_per_second);
+        self.pacer.set(pacer);
+        if pacer.ready_at() > now {
+            self.stores.sleep(pacer.ready_at().since(now)).await;
         }
         self.progress.advance(bytes);
     }

@@ -59,7 +59,7 @@ const ENTRIES: &[Entry] = &[
     },
     Entry {
         word: "disk_full",
-        meaning: "A store has less free space than its reserve. It leads nothing, and refuses writes if no other store has room.",
+        meaning: "A store has little room beside its reserve and the space for its flushes and compactions. Without any it leads nothing, and refuses writes if no other store has room.",
         remedy: "Make room outside of the data directory, or move regions away: sheaf store drain ID",
     },
     Entry {

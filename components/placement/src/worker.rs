@@ -481,6 +481,11 @@ fn load_of(store: &Store, events: &dyn PlacementEvents) -> StoreLoad {
         capacity_bytes,
         available_bytes,
         reserve_bytes: store.reserve_bytes(),
+        working_bytes: if store.cluster_version().has(types::Feature::WorkingRoom) {
+            store.disk_use().state.working_bytes
+        } else {
+            0
+        },
         region_count: store.region_count() as u64,
         leader_count: 0,
         is_unfit: !store.may_lead(),

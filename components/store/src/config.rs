@@ -35,7 +35,7 @@ pub struct Config {
     pub region_split_bytes: u64,
     /// A region with more pairs is split; zero: never.
     pub region_split_keys: u64,
-    /// Writes are refused while the device has less than this free, in bytes.
+    /// Writes are refused while the device has fewer free bytes beside the room for flushes and compactions.
     pub reserve_bytes: u64,
     /// Bytes of proposals, entries, snapshots and messages that may be in memory at one time (see [`crate::Ledger`]).
     /// At least 64 MiB outside of tests: half of it has to hold any one command.

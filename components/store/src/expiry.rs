@@ -20,8 +20,12 @@ use telemetry::names;
 use types::{Epoch, Feature, Instant, RegionId, Request, WallTime};
 
 use crate::{
-    Error, Proposal, RequestContext, Responder, Result, apply::ApplyMail, limits::COUNT_SLICE_BYTES,
-    round::RaftMail, shared::Shared,
+    Error, Proposal, RequestContext, Responder, Result,
+    apply::ApplyMail,
+    background::{Job, Priority},
+    limits::COUNT_SLICE_BYTES,
+    round::RaftMail,
+    shared::Shared,
 };
 
 /// Mail of the remover.
@@ -100,15 +104,14 @@ impl Remover {
 
     fn take_step(&mut self, began: Instant) {
         let Some(mut running) = self.running.take().or_else(|| self.begin_next(began)) else { return };
+        let priority = Priority::urgent_if(running.is_asked || !self.asked.is_empty());
         match self.run_slice(began, &mut running) {
             Ok(()) if running.is_removing || !running.search.is_done() => self.running = Some(running),
             result => {
                 self.end(running.region_id, running.is_asked, result.map(|()| running.search.next_due()))
             }
         }
-        // Searches that nobody waits for take at most a quarter of a core.
-        let now = self.shared.clock.monotonic();
-        self.next_slice = now + now.since(began) * 3;
+        self.next_slice = self.shared.background.charge(Job::Expiry, priority, began);
     }
 
     fn begin_next(&mut self, now: Instant) -> Option<Running> {

@@ -25,6 +25,7 @@
 
 mod admission;
 mod apply;
+mod background;
 mod config;
 mod cut;
 mod directory;

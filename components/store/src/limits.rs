@@ -127,6 +127,9 @@ pub(crate) const SNAPSHOT_RESEND_AFTER: Duration = Duration::from_secs(1);
 /// Bytes of snapshots that a store sends in a second: a part of what a fast disk or network can do.
 pub(crate) const SNAPSHOT_BYTES_PER_SECOND: u64 = 256 << 20;
 
+/// The largest burst of snapshots after a pause, in time at that rate.
+pub(crate) const SNAPSHOT_BURST: Duration = Duration::from_millis(50);
+
 /// A transfer without progress for this long is cancelled.
 pub(crate) const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(10);
 
@@ -540,8 +543,32 @@ pub(crate) const SAMPLES_MAX: usize = 64;
 /// Digests that wait for the scrubber. Each keeps an engine snapshot, and placement compares no more regions at a time.
 pub(crate) const DIGESTS_WAITING_MAX: usize = 32;
 
-/// The scrubber rests this many times as long as a slice has taken, so it takes 4 % of a core.
-pub(crate) const SCRUB_REST_FACTOR: u32 = 24;
+/// The time of a thread that all background jobs may take together, in per cent and for each raft worker ...
+pub(crate) const BACKGROUND_PERCENT: u32 = 100;
+
+/// ... and that time while clients wait.
+pub(crate) const BACKGROUND_PERCENT_BUSY: u32 = 25;
+
+/// Each job's name, its least share in per cent, and its longest rest. Jobs that must keep up with the writes get more. A rest is
+/// shorter than the timeout of whoever waits for the job. A slice of the engine is a whole compaction.
+pub(crate) const BACKGROUND_JOBS: [(&str, u32, Duration); 7] = [
+    ("scrub", 4, Duration::from_secs(2)),
+    ("sizes", 3, Duration::from_secs(1)),
+    ("expiry", 8, Duration::from_secs(1)),
+    ("versions", 12, Duration::from_secs(1)),
+    ("reclaim", 5, Duration::from_secs(60)),
+    ("snapshots", 5, Duration::from_millis(500)),
+    ("backup", 5, Duration::from_secs(1)),
+];
+
+/// The wait of a request on its store that shrinks the budget: longer than an fsync or a read of a disk that has no queue.
+pub(crate) const CLIENT_WAIT_LONG: Duration = Duration::from_millis(20);
+
+/// The time for which such a wait counts, and for which a job keeps its share after its rest.
+pub(crate) const BACKGROUND_MEMORY: Duration = Duration::from_secs(1);
+
+/// The time over which a metric shows the jobs' shares.
+pub(crate) const BACKGROUND_WINDOW: Duration = Duration::from_secs(5);
 
 /// Different errors about damage that a store remembers. It finds the files of later ones again after their repair.
 pub(crate) const DAMAGE_ERRORS_MAX: usize = 64;

@@ -17,6 +17,7 @@ use crate::{
     Config, Store,
     admission::ledger::Ledger,
     apply::{ApplyMail, ApplyWorker},
+    background::Background,
     directory::Meta,
     disk::{
         codec::{ApplyState, RegionRow},
@@ -131,6 +132,7 @@ impl Store {
                 hold: Arc::clone(&shared.hold),
                 pins: Arc::clone(&shared.pins),
                 txns: Arc::clone(&shared.txns),
+                background: Arc::clone(&shared.background),
             }),
         };
         let trash = Trash::open(&*shared.kv, shared.clock.monotonic())?;
@@ -185,7 +187,10 @@ fn share(
     });
     let ledger = Ledger::new(config.memory_limit_bytes);
     let health = Arc::new(OwnHealth::new(ports.clock.now(), config.has_lease_reads));
+    let background = Arc::new(Background::new(Arc::clone(&ports.clock), config.raft_worker_count));
+    ports.kv.set_pace(Arc::<Background>::clone(&background));
     let shared = Shared {
+        background,
         vote_not_before: ports.clock.monotonic() + raft::PROMISE,
         behaviour: Arc::new(behaviour(&config)),
         config,
@@ -327,7 +332,7 @@ fn make_actors(
         actors.push(Box::new(Actor::new(format!("raft-{at}"), Arc::clone(mailbox), worker)));
     }
     for (at, mailbox) in router.apply.iter().enumerate() {
-        let worker = ApplyWorker::new(Arc::clone(shared));
+        let worker = ApplyWorker::new(at, Arc::clone(shared));
         actors.push(Box::new(Actor::new(format!("apply-{at}"), Arc::clone(mailbox), worker)));
     }
     for (at, mailbox) in router.read.iter().enumerate() {

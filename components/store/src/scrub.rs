@@ -1,7 +1,7 @@
 //! The scrubber hashes the rows of one peer after the other, a slice at a time, for placement's comparison of the copies
 //! (`docs/internals/scrub.md`).
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc};
 
 use actor::{Now, Worker};
 use engine::{FileReader, KvSnapshot};
@@ -18,8 +18,9 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::{
     Error, Result,
     apply::Applier,
+    background::{Job, Priority},
     disk::codec,
-    limits::{COUNT_SLICE_BYTES, DIGESTS_WAITING_MAX, SCRUB_REST_FACTOR},
+    limits::{COUNT_SLICE_BYTES, DIGESTS_WAITING_MAX},
     peer::Peer,
     shared::Shared,
 };
@@ -156,11 +157,10 @@ impl Worker for Scrubber {
         let Some(at) = urgent.or_else(|| (self.next_slice <= now.monotonic).then_some(0)) else { return };
         let Some(mut hashing) = self.waiting.remove(at) else { return };
         let has_ended = self.run_slice(&mut hashing);
-        let end = self.shared.clock.monotonic();
-        // A backlog shortens the rests, so that the last digest comes in time.
-        let factor = SCRUB_REST_FACTOR / u32::try_from(self.waiting.len() + 1).unwrap_or(u32::MAX);
-        self.next_slice =
-            end + if hashing.is_urgent { Duration::ZERO } else { end.since(now.monotonic) * factor };
+        // With a backlog it takes more than its minimum, so that the last digest comes in time.
+        let is_routine = self.waiting.is_empty() && !hashing.is_urgent;
+        let priority = if is_routine { Priority::Low } else { Priority::urgent_if(hashing.is_urgent) };
+        self.next_slice = self.shared.background.charge(Job::Scrub, priority, now.monotonic);
         if !has_ended {
             self.waiting.insert(at, hashing);
         }

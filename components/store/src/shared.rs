@@ -13,6 +13,7 @@ use types::Instant;
 use crate::{
     Config, Stages,
     admission::ledger::Ledger,
+    background::Background,
     cut::{Hold, Pins},
     directory::Meta,
     disk::{reclaim::Reclaiming, version::ActiveVersion},
@@ -54,6 +55,7 @@ pub(crate) struct Shared {
     pub(crate) hold: Arc<Hold>,
     pub(crate) pins: Arc<Pins>,
     pub(crate) txns: Arc<Txns>,
+    pub(crate) background: Arc<Background>,
     /// The end of the promises that the run before may have given. It binds peers that begin later, too.
     pub(crate) vote_not_before: Instant,
     /// The sequence of the newest lifecycle record.

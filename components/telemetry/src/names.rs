@@ -75,7 +75,7 @@ metrics! {
 
     READ_CACHE_HITS = "sheaf_read_cache_hits_total", Counter, [], "Reads that have begun from memory alone.";
     READ_CACHE_MISSES = "sheaf_read_cache_misses_total", Counter, [], "Reads that went to a disk reader, because the block cache lacked their data or many deleted keys were in their way.";
-    KV_LEVEL0_FILES = "sheaf_kv_level0_files", Gauge, [], "Files in level 0 of the KV engine. From 12 on, writes are slowed.";
+    KV_LEVEL0_FILES = "sheaf_kv_level0_files", Gauge, [], "Files in level 0 of the KV engine. From 20 on, writes are slowed.";
     KV_WRITE_STALL_SECONDS = "sheaf_kv_write_stall_seconds_total", Counter, [], "Time for which the KV engine has held writes back, because its compactions or flushes were behind.";
     KV_DAMAGED_READS = "sheaf_kv_damaged_reads_total", Counter, [], "Reads that have met damaged data on this store.";
     KV_FLUSHES = "sheaf_kv_flushes_total", Counter, [], "Flushes of the KV engine.";
@@ -83,6 +83,8 @@ metrics! {
     KV_UNFLUSHED_BYTES = "sheaf_kv_unflushed_bytes", Gauge, [], "Applied bytes that are not flushed yet; a restart after a crash applies them again.";
     KV_DISK_BYTES = "sheaf_kv_disk_bytes", Gauge, [], "Size of the KV engine's files in bytes.";
     KV_PENDING_COMPACTION_BYTES = "sheaf_kv_pending_compaction_bytes", Gauge, [], "Estimate of the bytes that the KV engine's compactions still have to rewrite.";
+    ENGINE_WRITTEN_BYTES = "sheaf_engine_written_bytes_total", Counter, ["source"], "Bytes that the engines have written to files: log_entries, log_states, log_flushes, log_compactions, data_flushes, data_compactions.";
+    BACKGROUND_SHARE = "sheaf_background_share_ratio", Gauge, ["work"], "Share of a thread's time that a background job has taken in the last five seconds: scrub, sizes, expiry, versions, reclaim, snapshots, backup.";
     TRASH_BYTES = "sheaf_trash_bytes", Gauge, [], "Bytes of removed peers' data that the store keeps for an hour.";
 
     BACKUP_HOLDS = "sheaf_backup_holds_total", Counter, [], "Attempts at the cut of a backup. Each keeps writes waiting for at most 1.5 s.";
@@ -123,6 +125,7 @@ metrics! {
     SLEEP_OFFERS_FAILED = "sheaf_store_sleep_offers_failed_total", Counter, [], "Number of times that an idle leader could not sleep because a peer did not agree.";
     SLEEP_COMPARISONS = "sheaf_store_sleep_comparisons_total", Counter, [], "Number of times that this store and another disagreed about sleeping regions and compared them one by one.";
     STORE_AVAILABLE_BYTES = "sheaf_store_available_bytes", Gauge, [], "Free bytes on the device of the data directory.";
+    STORE_ROOM_BYTES = "sheaf_store_room_bytes", Gauge, [], "Bytes by which the store may grow until it refuses writes.";
     STORE_CAPACITY_BYTES = "sheaf_store_capacity_bytes", Gauge, [], "Size of the device of the data directory.";
     STORE_LEADERLESS = "sheaf_store_leaderless_regions", Gauge, [], "Regions whose peer on this store knows no leader.";
     STORE_WITHOUT_MAJORITY = "sheaf_store_regions_without_majority", Gauge, [], "Regions with a peer on this store that have no majority without the stores that it suspects to be down.";

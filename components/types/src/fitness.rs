@@ -8,7 +8,7 @@ pub enum Reason {
     Stopping = 1,
     /// Its wall clock differs from those of a majority of stores.
     ClockOff = 1 << 1,
-    /// Its disk has no more room than the reserve.
+    /// Its disk has no room for further writes.
     DiskFull = 1 << 2,
     /// An apply worker has not ended a round for long: the data engine stalls.
     ApplyStuck = 1 << 3,

@@ -327,8 +327,9 @@ pub struct StoreLoad {
     pub capacity_bytes: u64,
     /// Bytes free on it.
     pub available_bytes: u64,
-    /// The free bytes below which it refuses writes.
+    /// The bytes that it keeps free by its setting, and for its flushes and compactions.
     pub reserve_bytes: u64,
+    pub working_bytes: u64,
     /// Regions with a peer on it.
     pub region_count: u64,
     pub leader_count: u64,
@@ -342,6 +343,14 @@ pub struct StoreLoad {
     pub region_split_keys: u64,
     /// The bytes of snapshots that it has received since its start.
     pub snapshot_bytes: u64,
+}
+
+impl StoreLoad {
+    /// Returns the bytes by which the store may grow until it refuses writes.
+    #[must_use]
+    pub fn room_bytes(&self) -> u64 {
+        self.available_bytes.saturating_sub(self.reserve_bytes).saturating_sub(self.working_bytes)
+    }
 }
 
 /// A store with its present condition, as placement knows it.

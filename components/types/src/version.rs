@@ -61,6 +61,8 @@ pub enum Feature {
     Pins,
     /// The probes of lanes, and the reasons to lead nothing that concern reads, links and repeated failures.
     Probes,
+    /// The room for flushes and compactions in a store's report of its load.
+    WorkingRoom,
 }
 
 impl Feature {
@@ -90,6 +92,7 @@ impl Feature {
             | Feature::Archive
             | Feature::Keyspaces
             | Feature::Pins
+            | Feature::WorkingRoom
             | Feature::Probes => ClusterVersion(3),
         }
     }

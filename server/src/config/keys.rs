@@ -249,7 +249,7 @@ pub(crate) const KEYS: &[Key] = &[
         name: "reserve_space",
         default: "256MiB",
         range: "0MiB to 1024GiB",
-        doc: "The store refuses writes while its device has less free space.",
+        doc: "The store refuses writes while its device has less free space beside the room for flushes and compactions.",
         set: |settings, text| size(text, 0, 1 << 40).map(|bytes| settings.store.reserve_bytes = bytes),
     },
     Key {

@@ -85,6 +85,7 @@ pub(crate) fn sample(state: &State, running: &Running) {
     let present = Period {
         end_millis: wall_now().0,
         free_bytes: space.available_bytes,
+        capacity_bytes: space.capacity_bytes,
         used_bytes: disk.state.used_bytes,
         clock_offset_millis: running.store.condition().clock_offset_ms,
         level0_files: disk.state.kv.level0_count,
@@ -126,7 +127,7 @@ pub(crate) fn vitals(state: &State, running: &Running, request: VitalsRequest) -
         regions: sampler.busiest(if request.has_all_regions { usize::MAX } else { BUSIEST_COUNT }),
         unfit_reasons: reasons.map(|reason| reason.name().to_owned()).collect(),
         lane_delays: delays.into_iter().map(delay_of).collect(),
-        reserve_bytes: state.settings.store.reserve_bytes,
+        reserve_bytes: running.store.reserve_bytes() + running.store.disk_use().state.working_bytes,
         region_split_bytes: state.settings.store.region_split_bytes,
         configuration: state
             .settings

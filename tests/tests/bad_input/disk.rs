@@ -43,6 +43,52 @@ pub(crate) async fn on_small_device() -> Result<Cluster> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_warning_of_a_filling_disk_comes_before_the_first_refusal() -> Result<()> {
+    let cluster = on_small_device().await?;
+    let (client, filler) = (cluster.client().await?, cluster.data_dir(0).join("filler"));
+    let mut filler = File::create(format!("/proc/{}/root{}", cluster.pid(0)?, filler.display()))?;
+    // The compaction of this data needs a tenth of the device.
+    for first in (0..64_000).step_by(1_000) {
+        client.batch_put((first..first + 1_000).map(|it| (it.to_string(), tests::noise(it, 900)))).await?;
+    }
+    cluster.sheaf(&format!("store reclaim {} --yes", cluster.store_id(0).await?), 0).await?;
+    let room = async || -> Result<f64> {
+        let [room, size] =
+            cluster.metrics(0, ["sheaf_store_room_bytes", "sheaf_store_capacity_bytes"]).await?;
+        Ok(room / size)
+    };
+    let mut leave = async |share: f64| {
+        let [seen] = cluster.metrics(0, ["sheaf_store_available_bytes"]).await?;
+        if room().await? > share {
+            filler.write_all(&vec![1; if room().await? > 0.15 { 32 << 20 } else { 8 << 20 }])?;
+            eventually("the store to notice", TIMEOUT, async || {
+                ensure!(cluster.metrics(0, ["sheaf_store_available_bytes"]).await?[0] < seen - 4e6);
+                Ok(())
+            })
+            .await?;
+        }
+        room().await.map(|left| left <= share)
+    };
+    cluster.sheaf("check --only disk", 0).await?;
+    // The alert fires below a tenth, and placement avoids the store below a twentieth.
+    eventually("the warnings", TIMEOUT, async || {
+        ensure!(leave(0.045).await?);
+        ensure!(cluster.sheaf("check --only disk", 11).await?.output.contains("it refuses writes below"));
+        let load = types::StoreLoad::from(cluster.stores().await?[0].stats.context("no stats")?);
+        ensure!(load.room_bytes() * 20 < load.capacity_bytes, "{load:?}");
+        Ok(())
+    })
+    .await?;
+    client.put("key", "value").await?;
+    ensure!(!cluster.log(0).contains("the disk is full"));
+    eventually("the refusal", TIMEOUT, async || {
+        ensure!(leave(0.0).await? && cluster.log(0).contains("the disk is full"));
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_fills_up_refuses_writes_and_heals() -> Result<()> {
     let cluster = on_small_device().await?;
     // This path leads to the device as the store sees it.

@@ -179,8 +179,7 @@ fn check_room(cluster: &Cluster, restore: &Restore<'_>, facts: &Facts) -> Result
     else {
         return Ok(());
     };
-    let free_bytes: u64 =
-        disks.iter().map(|disk| disk.available_bytes.saturating_sub(disk.reserve_bytes)).sum();
+    let free_bytes: u64 = disks.iter().map(|disk| types::StoreLoad::from(*disk).room_bytes()).sum();
     let copy_count = u64::from(cluster.settings.voter_count).min(disks.len() as u64);
     let Some(room) = free_bytes.checked_div(copy_count).map(|free| free + facts.going.data_bytes) else {
         return Ok(());

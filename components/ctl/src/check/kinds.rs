@@ -11,6 +11,9 @@ use crate::{
     verdict::{OVERLOAD_PER_SECOND_MIN, OVERLOAD_SHARE_MIN},
 };
 
+/// The room until a store refuses writes below which its disk is nearly full, in per cent of the device.
+pub(super) const ROOM_PERCENT_MIN: u64 = 10;
+
 /// The word that `sheaf explain` knows, with topic and severity.
 pub(super) type Kind = (&'static str, Topic, Severity);
 
@@ -132,8 +135,10 @@ fn of_stores() -> Vec<Alert> {
     let restarts = r#"changes(process_start_time_seconds{job="sheaf"}[30m]) > 3"#;
     let not_serving = ("not-serving", Topic::Stores, Wrong);
     let unfit = r#"max without (reason) (sheaf_store_unfit{reason!~"resigned|damaged"}) > 0"#;
-    // The bytes that a store reserves are in no metric, so this rule goes by the size of the device.
-    let nearly_full = "sheaf_store_available_bytes / sheaf_store_capacity_bytes < 0.1";
+    // The room swings with each flush. An older store reports only its free bytes.
+    let nearly_full = &format!(
+        "100 * (min_over_time(sheaf_store_room_bytes[2m]) or sheaf_store_available_bytes) / sheaf_store_capacity_bytes < {ROOM_PERCENT_MIN}"
+    );
     let days = EXPIRY_WARNING.as_secs() / 86_400;
     vec![
         Alert::of(DOWN, "SheafStoreDown", 1, "STORE does not answer", r#"up{job="sheaf"} == 0"#),
@@ -147,13 +152,7 @@ fn of_stores() -> Vec<Alert> {
         )
         .without_code(),
         Alert::of(UNFIT, "SheafStoreUnfit", 2, "STORE leads nothing", unfit),
-        Alert::of(
-            DISK_FULL,
-            "SheafDiskNearlyFull",
-            5,
-            "STORE has less than 10 % of its disk free",
-            nearly_full,
-        ),
+        Alert::of(DISK_FULL, "SheafDiskNearlyFull", 0, "STORE will soon refuse writes", nearly_full),
         Alert::of(
             EXPIRES,
             "SheafCertificateExpires",

@@ -31,8 +31,6 @@ use crate::{
 
 /// Keys of the configuration in which stores differ by nature.
 const OWN_KEYS: [&str; 7] = ["addr", "advertise_addr", "certs", "data_dir", "join", "labels", "single"];
-/// A disk is nearly full below this number of reserves.
-const RESERVES_AMPLE: u64 = 4;
 
 /// The flags of `check`.
 #[derive(Debug, clap::Args)]
@@ -304,7 +302,13 @@ fn of_stats(vitals: &Vitals) -> Vec<Finding> {
         let finding = Finding::new(kinds::OVERLOADED, what, "sheaf top");
         found.push(finding.since(since(vitals, |period| refused_percent(period).is_some())));
     }
-    if let Some(began) = since(vitals, |period| period.free_bytes < RESERVES_AMPLE * vitals.reserve_bytes) {
+    let is_nearly_full = |period: &Period| {
+        // An older store does not name the size of its device.
+        let capacity_bytes = period.capacity_bytes.max(period.free_bytes.saturating_add(period.used_bytes));
+        period.free_bytes.saturating_sub(vitals.reserve_bytes)
+            < capacity_bytes / 100 * kinds::ROOM_PERCENT_MIN
+    };
+    if let Some(began) = since(vitals, is_nearly_full) {
         let what = format!(
             "store {id} has {} free; it refuses writes below {}",
             units::size(recent.free_bytes),
@@ -405,7 +409,8 @@ mod tests {
         let only = |topic, text: &str| vec![(topic, text.to_owned())];
         assert_eq!(found_after(|_| {}), []);
         assert_eq!(
-            found_after(|vitals| vitals.recent = Some(Period { free_bytes: 300 << 20, ..Period::default() })),
+            found_after(|vitals| vitals.recent =
+                Some(Period { free_bytes: 300 << 20, capacity_bytes: 1 << 30, ..Period::default() })),
             only(Topic::Disk, "store 3 has 300 MiB free; it refuses writes below 256 MiB")
         );
         assert_eq!(

@@ -31,7 +31,7 @@ const PANELS: [(&str, &str, &str); 28] = [
     ),
     ("Reserved memory", "bytes", "sum by (instance) (sheaf_ledger_reserved_bytes)"),
     ("Regions without a leader", "short", "sheaf_store_leaderless_regions"),
-    ("Free disk", "bytes", "sheaf_store_available_bytes"),
+    ("Room until writes are refused", "bytes", "sheaf_store_room_bytes"),
     ("Refused callers", "reqps", "sum by (reason) (rate(sheaf_access_refused_total[$__rate_interval]))"),
     ("Findings of sheaf check", "short", "max by (code) (sheaf_check_findings)"),
     ("Stores that answer", "short", r#"up{job="sheaf", cluster="$cluster"}"#),

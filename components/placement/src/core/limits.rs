@@ -296,7 +296,7 @@ pub const OBJECTION_WAIT: Duration = Duration::from_secs(15);
 /// After an operation has ended early, the placement leader tells the region's leader for this time to stop.
 pub const STOP_REPEAT: Duration = Duration::from_secs(30);
 
-/// A store with less free space than this part of its device, in per cent, is full and gets no peers.
+/// A store with less room than this part of its device, in per cent, is full and gets no peers.
 pub const STORE_FULL_BELOW_PERCENT: u64 = 5;
 
 /// Ended operations that the placement leader remembers, for callers that ask for the outcome.

@@ -26,6 +26,8 @@ pub(crate) struct Effects {
     pub(crate) answers: Vec<(Responder<Outcome>, Result<Outcome>, Token)>,
     /// The bytes of stored keys and values in them.
     pub(super) answer_bytes: usize,
+    /// The size of a batch while the engine slows writes.
+    pub(super) slowed_bytes_max: Option<usize>,
     pub(super) unfinished: Vec<Proposal>,
     /// The requests for pessimistic locks, by their transactions.
     pub(super) attempts: Vec<(RegionId, Timestamp, Attempt)>,
@@ -47,6 +49,7 @@ impl Effects {
     /// Returns whether the round must end before another entry.
     pub(super) fn is_full(&self, round: &kv::Round) -> bool {
         round.batch().size_bytes() + self.answer_bytes >= APPLY_BATCH_BYTES_MAX
+            || self.slowed_bytes_max.is_some_and(|bytes| round.batch().size_bytes() >= bytes)
     }
 
     /// Counts a request that this store has proposed, and keeps its answer, or the request itself if it has to wait.

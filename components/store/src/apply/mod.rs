@@ -102,6 +102,8 @@ impl InFlight {
 
 /// The actor that applies the entries of every n-th region.
 pub(crate) struct ApplyWorker {
+    /// Its place among the apply workers.
+    at: usize,
     pub(crate) shared: Arc<Shared>,
     postponed_counts: size::PostponedCounts,
     searches: expiry::Searches,
@@ -151,8 +153,9 @@ impl Worker for ApplyWorker {
 }
 
 impl ApplyWorker {
-    pub(crate) fn new(shared: Arc<Shared>) -> ApplyWorker {
+    pub(crate) fn new(at: usize, shared: Arc<Shared>) -> ApplyWorker {
         ApplyWorker {
+            at,
             shared,
             postponed_counts: size::PostponedCounts::default(),
             searches: expiry::Searches::default(),
@@ -267,6 +270,8 @@ impl ApplyWorker {
             }
             self.effects.count(self.shared.clock.monotonic().since(began));
             self.round.clear();
+            self.effects.slowed_bytes_max = self.shared.kv.batch_bytes_max();
+            self.shared.router.apply[self.at].note_step();
         }
         // 4. Views and directory before answers: a client that has its answer reads its write.
         let mut notices: Vec<Vec<AppliedNotice>> =
@@ -294,6 +299,7 @@ impl ApplyWorker {
         let applied = self.shared.clock.monotonic();
         for (times, count) in std::mem::take(&mut self.effects.timed) {
             self.shared.stages.record(times, applied, count);
+            self.shared.background.note_wait(applied, times.own_wait(applied));
         }
         self.effects.load.hand_in(&self.shared.loads);
         self.effects.contention.hand_in(&self.shared.txns);

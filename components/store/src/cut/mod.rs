@@ -4,6 +4,8 @@
 mod hold;
 mod pins;
 
+use std::time::Duration;
+
 use kv::{
     RegionTime,
     read::{Budget, ReadScope},
@@ -18,6 +20,7 @@ pub(crate) use self::{
 };
 use crate::{
     Error, Result, Store,
+    background::{Job, Priority},
     disk::codec::{ApplyState, RegionRow},
     limits::SNAPSHOT_CHUNK_BYTES,
     merge_part::MergePart,
@@ -74,10 +77,16 @@ impl Store {
         CutReport { has_pin: inner.pins.renew(now, pin_id).is_some(), ..report }
     }
 
+    /// Returns the time for which the caller of [`Store::read_pin`] should wait, so that backups keep to their share.
+    #[must_use]
+    pub fn backup_rest(&self) -> Duration {
+        self.inner.background.rest(Job::Backup)
+    }
+
     /// Returns a page of a pinned region. It blocks.
     pub fn read_pin(&self, read: &PinRead) -> Result<Page> {
-        let (inner, region_id) = (&self.inner, read.region_id);
-        let pin = inner.pins.renew(inner.clock.monotonic(), read.pin_id).ok_or_else(|| {
+        let (inner, region_id, began) = (&self.inner, read.region_id, self.inner.clock.monotonic());
+        let pin = inner.pins.renew(began, read.pin_id).ok_or_else(|| {
             Error::Refused(
                 "the pin is gone: the store has restarted, its disk is full, or nobody has read for long"
                     .to_owned(),
@@ -95,6 +104,7 @@ impl Store {
             }
             Ok(raw.merged(kv::txn::page(&read.range, read.ts, &scope, snapshot, &mut budget())?))
         });
+        inner.background.charge(Job::Backup, Priority::Normal, began);
         page.map_err(|error| self.failed_read(region_id, &error))
     }
 

@@ -25,6 +25,8 @@ pub struct DiskState {
     /// Both engines, with the trash.
     pub used_bytes: u64,
     pub trash_bytes: u64,
+    /// The free bytes that flushes and compactions need. The store refuses writes below these and its reserve.
+    pub working_bytes: u64,
     pub kv: KvStats,
 }
 

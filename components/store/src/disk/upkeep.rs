@@ -7,7 +7,7 @@ use std::{
 };
 
 use actor::{Now, Worker};
-use engine::{KvStats, LifecycleRecord, LogBatch, Reclaim};
+use engine::{KvStats, LifecycleRecord, LogBatch, Reclaim, Written};
 use kv::keys;
 use telemetry::names;
 use types::{ClusterVersion, Instant};
@@ -45,12 +45,11 @@ impl Space {
     /// Judges `free` bytes where `needed` are wanted, `reserve` included. Deletions may also use the room of a compaction,
     /// which then waits. Hysteresis: writes come back only when there is clearly more room than when they were stopped.
     fn judge(before: Space, free: u64, needed: u64, reserve: u64, compaction: u64) -> Space {
-        let more = |was_less: bool| if was_less { reserve / 4 } else { 0 };
-        if free < needed - reserve / 2 + more(before == Space::Out) {
+        if free < needed - reserve / 2 + margin(before == Space::Out, reserve) {
             Space::Out
         } else if free < needed - reserve / 4 {
             Space::Tight
-        } else if free < needed.saturating_add(compaction + more(before != Space::Ample)) {
+        } else if free < needed.saturating_add(compaction + margin(before.is_full(), reserve)) {
             Space::Scarce
         } else {
             Space::Ample
@@ -60,6 +59,10 @@ impl Space {
     fn is_full(self) -> bool {
         self != Space::Ample
     }
+}
+
+fn margin(was_less: bool, reserve: u64) -> u64 {
+    if was_less { reserve / 4 } else { 0 }
 }
 
 /// Mail of the upkeep worker.
@@ -84,6 +87,8 @@ pub(crate) struct Upkeep {
     next_count: Instant,
     last_flush: Instant,
     space: Space,
+    /// The free bytes beyond the reserve that the last check has wanted.
+    working_bytes: u64,
     next_slowing_warning: Instant,
     trash: Trash,
     /// Records whose effect is written. The next flush makes them unnecessary.
@@ -98,6 +103,7 @@ impl Upkeep {
             next_count: Instant::ZERO,
             last_flush: Instant::ZERO,
             space: Space::Ample,
+            working_bytes: 0,
             next_slowing_warning: Instant::ZERO,
             trash,
             applied_records,
@@ -148,8 +154,12 @@ impl Upkeep {
         let (log, kv) = (&self.shared.log, &self.shared.kv);
         // The sizes come second, so that they show the result of a compaction that has ended.
         let (stats, kv_bytes, log_bytes) = (kv.stats(), kv.disk_bytes(), log.disk_bytes());
-        *self.shared.reclaiming.state.lock() =
-            DiskState { used_bytes: kv_bytes + log_bytes, trash_bytes: self.trash.size_bytes(), kv: stats };
+        *self.shared.reclaiming.state.lock() = DiskState {
+            used_bytes: kv_bytes + log_bytes,
+            trash_bytes: self.trash.size_bytes(),
+            working_bytes: self.working_bytes,
+            kv: stats,
+        };
         let KvStats { level0_count, pending_compaction_bytes, is_slowing, .. } = stats;
         if is_slowing && now >= self.next_slowing_warning {
             self.next_slowing_warning = now + SLOWING_WARNING_INTERVAL;
@@ -166,7 +176,13 @@ impl Upkeep {
         metrics::gauge!(names::LOG_DISK_BYTES).set(log_bytes as f64);
         metrics::gauge!(names::KV_PENDING_COMPACTION_BYTES).set(pending_compaction_bytes as f64);
         metrics::gauge!(names::LOG_PENDING_COMPACTION_BYTES).set(log.pending_compaction_bytes() as f64);
-        metrics::gauge!(names::STORE_AVAILABLE_BYTES).set(kv.free_bytes() as f64);
+        let free_bytes = kv.free_bytes();
+        let room_bytes =
+            free_bytes.saturating_sub(self.shared.config.reserve_bytes.saturating_add(self.working_bytes));
+        metrics::gauge!(names::STORE_AVAILABLE_BYTES).set(free_bytes as f64);
+        metrics::gauge!(names::STORE_ROOM_BYTES).set(room_bytes as f64);
+        count_written(log.written(), stats.written);
+        self.shared.background.publish(now);
         let ledger = &self.shared.ledger;
         metrics::gauge!(names::LEDGER_LIMIT_BYTES).set(ledger.limit_bytes() as f64);
         for account in Account::ALL {
@@ -196,7 +212,9 @@ impl Upkeep {
             self.shared.router.broadcast_raft(|| RaftMail::Space(space));
         }
         let is_full = self.space.is_full();
+        self.working_bytes = (needed - reserve).saturating_add(compaction + margin(is_full, reserve));
         if is_full != before.is_full() {
+            self.shared.background.set_space_scarce(is_full);
             let news =
                 if is_full { "is full: make room on it, or drain the store" } else { "has room again" };
             tracing::warn!(free_bytes = free, reserve_bytes = reserve, "the disk {news}");
@@ -208,6 +226,19 @@ impl Upkeep {
         } else {
             DISK_CHECK_INTERVAL
         }
+    }
+}
+
+fn count_written(log: Written, data: Written) {
+    for (source, bytes) in [
+        ("log_entries", log.entry_bytes),
+        ("log_states", log.state_bytes),
+        ("log_flushes", log.flush_bytes),
+        ("log_compactions", log.compaction_bytes),
+        ("data_flushes", data.flush_bytes),
+        ("data_compactions", data.compaction_bytes),
+    ] {
+        metrics::counter!(names::ENGINE_WRITTEN_BYTES, "source" => source).absolute(bytes);
     }
 }
 

@@ -22,6 +22,7 @@ use crate::{
         policy::{Overload, refuses_unseen},
         waiting::refuse_late,
     },
+    background::Background,
     cut::{Hold, Pins},
     directory::Meta,
     disk::{codec, reclaim::Reclaiming, upkeep::UpkeepMail, version::ActiveVersion},
@@ -84,6 +85,7 @@ pub(crate) struct Inner {
     pub(crate) hold: Arc<Hold>,
     pub(crate) pins: Arc<Pins>,
     pub(crate) txns: Arc<Txns>,
+    pub(crate) background: Arc<Background>,
 }
 
 impl Store {
@@ -366,7 +368,7 @@ impl Store {
         self.inner.region_split_keys
     }
 
-    /// Returns the free bytes below which this store refuses writes.
+    /// Returns the bytes that this store keeps free beside those for its flushes and compactions.
     #[must_use]
     pub fn reserve_bytes(&self) -> u64 {
         self.inner.reserve_bytes

@@ -2,7 +2,7 @@
 //! [`Copies`] again before it proposes a step.
 
 use raft::{Message, MessageBody, Replication};
-use types::{Copies, CopyFacts, Index, Instant, PeerId, PeerIdentity};
+use types::{Copies, CopyFacts, Index, Instant, PeerId, PeerIdentity, PeerRole};
 
 use super::{Peer, shows_log};
 use crate::limits::{CAUGHT_UP_ENTRIES, DISPUTE_KNOWN_FOR, SILENT_AFTER};
@@ -31,6 +31,12 @@ impl Peer {
         };
         let peers = self.group.configurations().last().map_or(&[][..], |(_, change)| &change.peers);
         Copies { peers, is_disputed: false, facts }
+    }
+
+    /// Returns whether a voter's copy does not count, or the region has too few to outlive a failure.
+    pub(crate) fn lacks_copies(&self, now: Instant) -> bool {
+        let copies = self.copies(now, Index(0));
+        copies.count() < copies.peers.iter().filter(|peer| peer.role == PeerRole::Voter).count().max(3)
     }
 
     pub(crate) fn note_dispute(&mut self, now: Instant) {

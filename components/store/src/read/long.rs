@@ -18,7 +18,7 @@ use crate::{
     Error, Reservation, Responder, Result,
     admission::waiting::drop_request,
     health::damage::Damage,
-    limits::{LONG_READS_MAX, READ_SLICE_BYTES},
+    limits::{LONG_READ_TIME_MAX, LONG_READS_MAX, READ_SLICE_BYTES},
     load::Tally,
     shared::Shared,
     txn::collector::report_deletions,
@@ -102,6 +102,10 @@ impl Worker for DiskReader {
 
     /// Works for one slice.
     fn round(&mut self, now: Now, mail: &mut Vec<Assigned>) {
+        if let Some(Assigned { read, .. }) = mail.first() {
+            let passed_on = read.ends_by - LONG_READ_TIME_MAX;
+            self.shared.background.note_wait(now.monotonic, now.monotonic.since(passed_on));
+        }
         self.reads.extend(mail.drain(..));
         let mut budget = Budget::counted(READ_SLICE_BYTES, Arc::clone(&self.step_count));
         while !budget.is_spent()

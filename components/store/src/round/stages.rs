@@ -1,5 +1,7 @@
 //! The time that writes spend in each stage on their leader.
 
+use std::time::Duration;
+
 use telemetry::Latency;
 use types::Instant;
 
@@ -26,6 +28,13 @@ pub(crate) struct StageTimes {
     pub(crate) proposed: Instant,
     pub(crate) durable: Option<Instant>,
     pub(crate) committed: Instant,
+}
+
+impl StageTimes {
+    /// Returns the time that the writes have spent on this store, without the wait for other stores.
+    pub(crate) fn own_wait(self, applied: Instant) -> Duration {
+        self.durable.unwrap_or(self.committed).since(self.arrived) + applied.since(self.committed)
+    }
 }
 
 impl Stages {

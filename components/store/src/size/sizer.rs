@@ -18,6 +18,7 @@ use super::{
 use crate::{
     Error, Result,
     apply::ApplyMail,
+    background::{Job, Priority},
     disk::codec::{ApplyState, RegionRow},
     handle::{
         admin::{LastSplit, SplitKeys},
@@ -163,10 +164,8 @@ impl Sizer {
             Ok(false) => self.running = Some(scan),
             Err(error) => self.fail(scan.region.id, scan.purpose, error),
         }
-        // A count without a waiting caller takes at most a quarter of a core.
-        let took = self.shared.clock.monotonic().since(began);
-        let rest = if is_waited_for { std::time::Duration::ZERO } else { took * 3 };
-        self.next_slice = self.shared.clock.monotonic() + rest;
+        self.next_slice =
+            self.shared.background.charge(Job::Sizes, Priority::urgent_if(is_waited_for), began);
     }
 
     fn finish(&self, scan: Scan) {

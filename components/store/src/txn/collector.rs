@@ -22,6 +22,7 @@ use types::{
 use super::Tenure;
 use crate::{
     Proposal, RequestContext, Responder,
+    background::{self, Priority},
     limits::{ARCHIVE_AFTER, COLLECT_LOOK_INTERVAL, COUNT_SLICE_BYTES},
     round::RaftMail,
     shared::Shared,
@@ -109,9 +110,8 @@ impl Worker for Collector {
         } else if let Some(running) = self.running.take().or_else(|| self.next_job(now.monotonic)) {
             self.run_slice(now.monotonic, running);
         }
-        // Searches take at most half of a core.
-        let ended = self.shared.clock.monotonic();
-        self.next_slice = ended + ended.since(now.monotonic);
+        self.next_slice =
+            self.shared.background.charge(background::Job::Versions, Priority::Normal, now.monotonic);
     }
 
     fn deadline(&self) -> Option<Instant> {

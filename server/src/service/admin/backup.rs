@@ -82,6 +82,7 @@ impl backup_server::Backup for Backup {
         let read = PinRead::try_from(request.into_inner())
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         let store = self.0.started()?.store.clone();
+        sleep(store.backup_rest()).await;
         let page = blocking(move || store.read_pin(&read)).await?;
         Ok(Response::new(page.map_err(|error| Status::failed_precondition(error.to_string()))?.into()))
     }

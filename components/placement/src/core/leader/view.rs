@@ -14,8 +14,9 @@ use crate::core::{
 
 impl Serving {
     pub(super) fn is_full(&self, id: StoreId) -> bool {
-        let StoreLoad { available_bytes, capacity_bytes, .. } = self.soft.load(id);
-        u128::from(available_bytes) * 100 < u128::from(capacity_bytes) * u128::from(STORE_FULL_BELOW_PERCENT)
+        let load @ StoreLoad { capacity_bytes, .. } = self.soft.load(id);
+        u128::from(load.room_bytes()) * 100
+            < u128::from(capacity_bytes) * u128::from(STORE_FULL_BELOW_PERCENT)
     }
 
     /// Returns the peers and the leader that a region has after its operation. Without an operation it stays as it is.
@@ -86,8 +87,6 @@ impl Serving {
 
     fn summary_of(&self, record: &StoreRecord, locations: &[[&str; 3]]) -> StoreSummary {
         let load = self.soft.load(record.id);
-        let [size_bytes, free_bytes] =
-            [load.capacity_bytes, load.available_bytes].map(|it| it.saturating_sub(load.reserve_bytes));
         StoreSummary {
             location: Location::of(record, locations, &self.settings),
             is_live: self.soft.is_live(self.now, record.id),
@@ -98,7 +97,7 @@ impl Serving {
             is_lost: self.is_lost(record),
             is_provisional: self.registry.is_provisional(record.id),
             is_displaced: is_displaced(record),
-            disk: Disk::new(size_bytes, free_bytes),
+            disk: Disk::new(load.capacity_bytes.saturating_sub(load.reserve_bytes), load.room_bytes()),
             load: self.soft.loads.other_rate(record.id),
             is_overloaded: self.soft.loads.is_overloaded(self.now.monotonic, record.id),
             ..StoreSummary::default()

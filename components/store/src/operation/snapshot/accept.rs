@@ -64,7 +64,9 @@ impl Peer {
             self.group.report_snapshot(now, to, raft::SnapshotOutcome::Failed);
         } else if let Some(to) = self.find_identity(to) {
             let (from, term) = (self.me, self.group.term());
-            out.operations.snapshots.push(SnapshotMail::Send { region_id: self.region_id, from, to, term });
+            let is_repair = self.lacks_copies(now);
+            let wanted = super::send::Wanted { region_id: self.region_id, from, to, term, is_repair };
+            out.operations.snapshots.push(SnapshotMail::Send(wanted));
         }
     }
 

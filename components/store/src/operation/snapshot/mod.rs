@@ -17,7 +17,6 @@
 
 mod accept;
 mod install;
-mod rate;
 mod receive;
 mod send;
 
@@ -28,17 +27,16 @@ use std::{
 
 use actor::{Now, Worker};
 use engine::EndedPeer;
-use types::{Instant, PeerId, PeerIdentity, RegionId, RegionSize, StoreId, Term};
+use types::{Instant, Pacer, PeerId, RegionId, RegionSize, StoreId};
 
 pub(crate) use self::install::delete_stray_files;
 pub(super) use self::{
     accept::InstallStage,
     install::{check_files, write_effect},
 };
-use self::{rate::Rate, receive::Receiving, send::Sending};
+use self::{receive::Receiving, send::Sending};
 use crate::{
     admission::ledger::Reservation,
-    limits::SNAPSHOT_BYTES_PER_SECOND,
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, StoreMessage},
     ports::Lane,
     round::{RaftWorker, outbox::Outbox},
@@ -75,13 +73,7 @@ impl RaftWorker {
 /// Mail of the snapshot worker.
 pub(crate) enum SnapshotMail {
     /// A leader wants a peer to have a snapshot of the region.
-    Send {
-        region_id: RegionId,
-        from: PeerIdentity,
-        to: PeerIdentity,
-        /// The leader's term.
-        term: Term,
-    },
+    Send(send::Wanted),
     /// Another store announces a snapshot.
     Header(StoreId, Box<SnapshotHeader>),
     /// Another store sends a part of a snapshot, for which the ledger has room.
@@ -127,7 +119,11 @@ pub(crate) struct SnapshotWorker {
     begun: VecDeque<(StoreId, u64)>,
     /// True while this store refuses new transfers from others.
     is_disk_full: bool,
-    rate: Rate,
+    rate: Pacer,
+    /// The earliest time of the next chunk that is no repair.
+    next_slice: Instant,
+    /// The time at which a transfer that had to wait for either goes on.
+    resumes_at: Option<Instant>,
     /// The transfer whose chunk left last.
     last_served: u64,
     outbox: Outbox,
@@ -144,7 +140,9 @@ impl SnapshotWorker {
             receiving: BTreeMap::new(),
             begun: VecDeque::new(),
             is_disk_full: false,
-            rate: Rate::new(SNAPSHOT_BYTES_PER_SECOND),
+            rate: Pacer::default(),
+            next_slice: Instant::ZERO,
+            resumes_at: None,
             last_served: 0,
             outbox: Outbox::default(),
         }
@@ -152,9 +150,7 @@ impl SnapshotWorker {
 
     fn on_mail(&mut self, now: Instant, mail: SnapshotMail) {
         match mail {
-            SnapshotMail::Send { region_id, from, to, term } => {
-                self.queued.push_back(send::Wanted { region_id, from, to, term });
-            }
+            SnapshotMail::Send(wanted) => self.queued.push_back(wanted),
             SnapshotMail::Header(from, header) => self.on_header(now, from, *header),
             SnapshotMail::Chunk(from, chunk, _reservation) => self.on_chunk(now, from, chunk),
             SnapshotMail::Ack(from, ack) => self.on_ack(now, from, ack),
@@ -192,6 +188,6 @@ impl Worker for SnapshotWorker {
     fn deadline(&self) -> Option<Instant> {
         let sending = self.sending.values().map(Sending::deadline);
         let receiving = self.receiving.values().map(Receiving::deadline);
-        sending.chain(receiving).chain(self.rate.deadline()).min()
+        sending.chain(receiving).chain(self.resumes_at).min()
     }
 }

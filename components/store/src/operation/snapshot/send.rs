@@ -11,26 +11,29 @@ use types::{ConfigurationChange, Index, Instant, PeerIdentity, RegionId, StoreId
 use super::{SnapshotStage, SnapshotWorker};
 use crate::{
     admission::ledger::{Account, Reservation},
+    background::{Job, Priority},
     disk::codec::{ApplyState, RegionRow},
     limits::{
-        SNAPSHOT_CHUNK_BYTES, SNAPSHOT_RESEND_AFTER, SNAPSHOT_STALL_MAX, SNAPSHOT_WINDOW_CHUNKS,
-        SNAPSHOTS_MAX,
+        SNAPSHOT_BURST, SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_RESEND_AFTER,
+        SNAPSHOT_STALL_MAX, SNAPSHOT_WINDOW_CHUNKS, SNAPSHOTS_MAX,
     },
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
     operation::OperationMail,
 };
 
 /// A transfer that a leader has requested.
-pub(super) struct Wanted {
+pub(crate) struct Wanted {
     pub(super) region_id: RegionId,
     pub(super) from: PeerIdentity,
     pub(super) to: PeerIdentity,
     pub(super) term: Term,
+    pub(super) is_repair: bool,
 }
 
 /// An outgoing transfer.
 pub(super) struct Sending {
     header: SnapshotHeader,
+    is_repair: bool,
     snapshot: Box<dyn KvSnapshot>,
     /// The position at which the next chunk begins. It is done once the last chunk is sent.
     walk: Walk,
@@ -115,11 +118,11 @@ impl SnapshotWorker {
     }
 
     /// Takes the oldest request for the store that receives the fewest snapshots, so that a store that does not answer
-    /// delays the others as little as possible.
+    /// delays the others as little as possible. Repairs pass moves.
     fn take_fairest(&mut self) -> Option<Wanted> {
         let busy = |to: StoreId| self.sending.values().filter(|sending| sending.to_store() == to).count();
         let places = self.queued.iter().enumerate();
-        let (at, _) = places.min_by_key(|(at, wanted)| (busy(wanted.to.store_id), *at))?;
+        let (at, _) = places.min_by_key(|(at, wanted)| (busy(wanted.to.store_id), !wanted.is_repair, *at))?;
         self.queued.remove(at)
     }
 
@@ -141,6 +144,7 @@ impl SnapshotWorker {
                 let walk = self.begin_walk(&header);
                 let sending = Sending {
                     header,
+                    is_repair: wanted.is_repair,
                     snapshot,
                     walk,
                     stage,
@@ -211,9 +215,12 @@ impl SnapshotWorker {
         }
     }
 
-    /// Sends as many chunks as the windows, the rate and the ledger allow, one of each transfer in turn.
+    /// Sends as many chunks as the windows, the rate, the budget and the ledger allow, one of each transfer in turn.
     pub(super) fn pump(&mut self, now: Instant) {
-        self.rate.begin();
+        self.resumes_at = None;
+        // A repair may wait for the place of a move.
+        let is_urgent =
+            self.sending.values().any(|it| it.is_repair) || self.queued.iter().any(|it| it.is_repair);
         // Go on behind the transfer that was served last. If the rate allows one chunk at a time, each transfer gets
         // its turn.
         let behind = self.sending.range(self.last_served.saturating_add(1)..);
@@ -221,13 +228,19 @@ impl SnapshotWorker {
             behind.chain(self.sending.range(..=self.last_served)).map(|(id, _)| *id).collect();
         while !ids.is_empty() {
             ids.retain(|id| {
-                let Some(chunk) = self.rate.allows(now).then(|| self.next_chunk(*id)).flatten() else {
+                let began = self.shared.clock.monotonic();
+                let ready_at = self.rate.ready_at().max(if is_urgent { began } else { self.next_slice });
+                if ready_at > began {
+                    self.resumes_at = Some(ready_at);
                     return false;
-                };
+                }
+                let Some(chunk) = self.next_chunk(*id) else { return false };
+                self.next_slice =
+                    self.shared.background.charge(Job::Snapshots, Priority::urgent_if(is_urgent), began);
                 let Some(sending) = self.sending.get_mut(id) else { return false };
                 sending.sent_at = now;
                 let (to, bytes) = (sending.to_store(), chunk.size_bytes());
-                self.rate.on_sent(bytes);
+                self.rate.charge_bytes(began - SNAPSHOT_BURST, bytes as u64, SNAPSHOT_BYTES_PER_SECOND);
                 self.last_served = *id;
                 metrics::counter!(telemetry::names::SNAPSHOT_SENT_BYTES).increment(bytes as u64);
                 self.send(to, SnapshotMessage::Chunk(chunk));
