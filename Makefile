@@ -11,7 +11,7 @@ PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
-        s3 console deployments ext4 tikv juicefs upgrade seeds scale model mutants fuzz deny power-loss bench bench-curve bench-large bench-raft
+        s3 console deployments ext4 tikv juicefs upgrade seeds scale model mutants fuzz deny power-loss soak bench bench-curve bench-large bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -153,6 +153,10 @@ mutants:                      ## deliberate faults in a copy of Raft and of tran
 
 power-loss: needs-power-loss build ## a store on real ext4 and XFS that are shut down under load
 	scripts/power-loss.sh $(SHEAF) 200
+
+soak: build                   ## an hour of mixed load beside scrubs, backups, moves and kills; 35 GB of disk; plots in sheaf-soak
+	cargo build --quiet $(ALL) --example measure
+	SHEAF_BIN=$(SHEAF) $(TARGET)/debug/examples/measure soak $(ARGS)
 
 bench: bench-curve            ## Sheaf beside TiKV and etcd, if they are on the PATH; writes the table of benchmarks.md, and sheaf-bench-table.json
 	cargo build --quiet $(ALL) --example measure

@@ -52,6 +52,16 @@ pub(crate) const REPORTED: [(&str, &str); 16] = [
 /// A key, and a metric that adds to it: its name, and the label that its samples must have.
 type Source = (&'static str, &'static str, &'static str);
 
+/// The bytes that Sheaf's engines write, by their source.
+pub(crate) const WRITTEN: [Source; 6] = [
+    ("log_entries_written", names::ENGINE_WRITTEN_BYTES, "source=\"log_entries\""),
+    ("log_states_written", names::ENGINE_WRITTEN_BYTES, "source=\"log_states\""),
+    ("log_flushes_written", names::ENGINE_WRITTEN_BYTES, "source=\"log_flushes\""),
+    ("log_compactions_written", names::ENGINE_WRITTEN_BYTES, "source=\"log_compactions\""),
+    ("data_flushes_written", names::ENGINE_WRITTEN_BYTES, "source=\"data_flushes\""),
+    ("data_compactions_written", names::ENGINE_WRITTEN_BYTES, "source=\"data_compactions\""),
+];
+
 /// The metrics that all systems have.
 const PROCESS: [Source; 3] = [
     (CPU_SECONDS, names::PROCESS_CPU_SECONDS, ""),
@@ -117,7 +127,9 @@ async fn fetch(credentials: &Credentials, address: &str) -> Result<Bytes> {
 /// Adds up the samples of each key.
 fn parse(system: System, page: &str) -> Result<Sample> {
     let own = match system {
-        System::Sheaf => REPORTED.iter().map(|(key, name)| (*key, *name, "")).chain(SHEAF).collect(),
+        System::Sheaf => {
+            REPORTED.iter().map(|(key, name)| (*key, *name, "")).chain(SHEAF).chain(WRITTEN).collect()
+        }
         System::Tikv => TIKV.to_vec(),
         System::Etcd => ETCD.to_vec(),
     };

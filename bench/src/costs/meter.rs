@@ -15,7 +15,7 @@ use crate::{
     host,
     scrape::{
         self, CPU_SECONDS, DISK_BYTES, MEMORY_BYTES, PENDING_COMPACTION_BYTES, READ_BYTES, REPORTED, STARTED,
-        Sample, WRITTEN_BYTES,
+        Sample, WRITTEN, WRITTEN_BYTES,
     },
     system::System,
 };
@@ -28,6 +28,7 @@ pub(crate) struct Meter<'a> {
     scraped: BTreeMap<String, Track>,
     observed: BTreeMap<String, Track>,
     pending_compactions: Vec<(f64, f64)>,
+    peak_disk_bytes: Option<f64>,
     /// The first and the last processor time of each thread of the started stores, by its id and name.
     threads: BTreeMap<(u32, String), [Duration; 2]>,
 }
@@ -50,6 +51,7 @@ impl<'a> Meter<'a> {
             scraped: BTreeMap::new(),
             observed: BTreeMap::new(),
             pending_compactions: Vec::new(),
+            peak_disk_bytes: None,
             threads: BTreeMap::new(),
         };
         meter.sample(Duration::ZERO).await;
@@ -95,6 +97,8 @@ impl<'a> Meter<'a> {
         for (store, sample) in stores.iter().zip(samples.await) {
             self.scraped.entry(store.address.clone()).or_default().add(sample.ok());
         }
+        let sizes = self.scraped.values().filter_map(|track| track.latest(DISK_BYTES));
+        self.peak_disk_bytes = sizes.chain(self.peak_disk_bytes).reduce(f64::max);
         let pending = self.scraped.values().filter_map(|track| track.latest(PENDING_COMPACTION_BYTES));
         self.pending_compactions
             .extend(pending.reduce(|one, other| one + other).map(|sum| (at.as_secs_f64(), sum)));
@@ -102,7 +106,7 @@ impl<'a> Meter<'a> {
 
     /// Returns the counters, and the costs of `request_count` requests that have written `user_bytes`.
     pub(crate) fn finish(self, request_count: u64, user_bytes: u64) -> (Servers, Costs) {
-        let Meter { scraped, observed, pending_compactions, threads, .. } = self;
+        let Meter { scraped, observed, pending_compactions, peak_disk_bytes, threads, .. } = self;
         let mut thread_micros_per_op = BTreeMap::new();
         for ((_, name), [first, last]) in
             threads.into_iter().filter(|(_, [first, last])| last > first && request_count > 0)
@@ -111,7 +115,8 @@ impl<'a> Meter<'a> {
             *busiest = busiest.max((last - first).as_secs_f64() * 1e6 / float(request_count));
         }
         let counters = |(address, track): (&String, &Track)| {
-            let keys = REPORTED.iter().map(|(key, _)| *key).chain([CPU_SECONDS]);
+            let keys =
+                REPORTED.iter().map(|(key, _)| *key).chain(WRITTEN.map(|(key, ..)| key)).chain([CPU_SECONDS]);
             (address.clone(), keys.filter_map(|key| Some((key.to_owned(), *track.grown.get(key)?))).collect())
         };
         let cpu =
@@ -144,6 +149,7 @@ impl<'a> Meter<'a> {
                 messages_per_op,
                 thread_micros_per_op,
                 pending_compactions,
+                peak_disk_bytes,
                 absent_stores,
                 ..Costs::new(stores, request_count, user_bytes)
             },

@@ -50,6 +50,8 @@ pub(crate) struct Costs {
     pub(crate) stores: BTreeMap<String, Resources>,
     /// Seconds from the start of the run, each with the pending compactions of all stores in bytes.
     pub(crate) pending_compactions: Vec<(f64, f64)>,
+    /// The most bytes that one store has had on its disk.
+    pub(crate) peak_disk_bytes: Option<f64>,
     /// The stores that did not answer at some time, or that started anew.
     pub(crate) absent_stores: Vec<String>,
 }

@@ -3,6 +3,8 @@
 //! The reports of the load generator and the console draw with it. It must not know the meaning of the values. Start with
 //! [`Chart`].
 
+mod picture;
+
 use std::ops::Range;
 
 use anyhow::Result;
@@ -14,6 +16,8 @@ use plotters::{
     },
     prelude::*,
 };
+
+pub use self::picture::picture;
 
 /// The most points of a line: about one for every two pixels.
 const POINTS_MAX: usize = 300;

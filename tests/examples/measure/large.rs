@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::Result;
 use serde_json::Value;
-use tests::Cluster;
+use tests::{Cluster, items};
 
 use crate::systems::{self, SYSTEMS, grouped, millis, number, table_line, write_page};
 
@@ -27,6 +27,12 @@ const LOADS: [(&str, &str, &str); 7] = [
     ("puts of 64 KiB, 1 GB", "put", "--keys 16k --value-size 65536 --concurrency 16"),
     ("steady puts of 1 KiB, 3 GB", "put", "--keys 3M --value-size 1024 --concurrency 256"),
 ];
+
+/// The keys and values of the steady load.
+const STEADY_BYTES: f64 = 3e6 * 1_040.0;
+
+const SOURCES: [&str; 6] =
+    ["log_entries", "log_states", "log_flushes", "log_compactions", "data_flushes", "data_compactions"];
 
 /// The loads for the ceilings of one store. With 4,096 requests in flight, batches are as large as on a large machine.
 const CEILING_LOADS: [(&str, &str); 3] = [
@@ -85,7 +91,10 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     let plots = options.reports.join("steady.html").display().to_string();
     let words = ["bench", "report", "--html", &plots].into_iter().chain(steady.iter().map(String::as_str));
     Cluster::run_well(&words.collect::<Vec<_>>())?;
-    let tables = loads_table(options, &reports) + &ceilings_table(options).await?;
+    let tables = loads_table(options, &reports)
+        + &steady_table(&reports)
+        + &sources_table(&reports)
+        + &ceilings_table(options).await?;
     println!("{tables}The plots of the steady load: {plots}");
     write_page(&options.page, COMMAND, Some(&tables))
 }
@@ -132,6 +141,49 @@ fn loads_table(options: &Options, reports: &Reports) -> String {
             format!("{:.1} GB", number(report, "/costs/total/disk_bytes") / 3e9),
             systems::warnings(std::slice::from_ref(report)),
         ]);
+    }
+    table
+}
+
+/// Returns the evenness of the steady load.
+fn steady_table(reports: &Reports) -> String {
+    let mut table = "\n| steady load | first 40 s, per second | last quarter ÷ first | slowest 10 s ÷ median | most disk per byte |\n\
+                     | --- | ---: | ---: | ---: | ---: |\n"
+        .to_owned();
+    let rate = |seconds: &[&Value]| {
+        let sum = |name| seconds.iter().map(|second| number(second, name)).sum::<f64>();
+        sum("/done_count") / sum("/length_seconds")
+    };
+    for ((_, at), report) in reports.range((LOADS.len() - 1, 0)..) {
+        let series: Vec<_> = items(&report["series"]).iter().filter(|it| it["is_warmup"] == false).collect();
+        let (mut tens, quarter) = (Vec::from_iter(series.windows(10).map(rate)), series.len() / 4);
+        tens.sort_by(f64::total_cmp);
+        table += &table_line(&[
+            SYSTEMS[*at].to_owned(),
+            grouped(rate(&series[..series.len().min(40)])),
+            format!("{:.2}", rate(&series[series.len() - quarter..]) / rate(&series[..quarter])),
+            tens.first().map(|slowest| format!("{:.2}", slowest / tens[tens.len() / 2])).unwrap_or_default(),
+            format!("{:.2}", number(report, "/costs/peak_disk_bytes") / STEADY_BYTES),
+        ]);
+    }
+    table
+}
+
+/// Returns the bytes that Sheaf writes for each byte of a load, by their source.
+fn sources_table(reports: &Reports) -> String {
+    let names = SOURCES.map(|source| source.replace('_', " ")).join(" | ");
+    let mut table = format!(
+        "\n| bytes written per byte | {names} | the rest |\n| --- |{}\n",
+        " ---: |".repeat(SOURCES.len() + 1)
+    );
+    for ((place, _), report) in reports.iter().filter(|((place, at), _)| *at == 0 && LOADS[*place].1 == "put")
+    {
+        let parts = SOURCES.map(|it| {
+            number(report, &format!("/servers/total/{it}_written")) / number(report, "/ops/put/bytes")
+        });
+        let rest = number(report, "/costs/written_per_user_byte") - parts.iter().sum::<f64>();
+        let cells = parts.into_iter().chain([rest]).map(|part| format!("{part:.2}"));
+        table += &table_line(&Vec::from_iter([LOADS[*place].0.to_owned()].into_iter().chain(cells)));
     }
     table
 }

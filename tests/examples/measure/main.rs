@@ -25,6 +25,7 @@ mod pair;
 mod presplit;
 mod probe;
 mod restart;
+mod soak;
 mod systems;
 mod table;
 mod testbed;
@@ -41,6 +42,8 @@ enum Verb {
     Curve(curve::Options),
     /// The same systems with gigabytes of data, large values and a steady load.
     Large(large::Options),
+    /// A long mixed load beside scrubs, backups, moves and kills: right answers, and bounded memory, files and disks.
+    Soak(soak::Options),
     /// Loads with and without sessions or TLS, in many short turns: ratio of their throughputs.
     Costs(costs::Options),
     /// Two `sheaf bench` commands at the same time, each with half of the processor: ratio of their throughputs.
@@ -75,6 +78,7 @@ async fn main() -> Result<()> {
         Verb::Table(options) => table::measure(&options).await,
         Verb::Curve(options) => curve::measure(&options).await,
         Verb::Large(options) => large::measure(&options).await,
+        Verb::Soak(options) => Box::pin(soak::measure(&options)).await,
         Verb::Costs(options) => costs::measure(&options).await,
         Verb::Pair(options) => pair::measure(&options).await,
         Verb::Presplit(options) => presplit::measure(&options).await,

@@ -68,7 +68,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "bench",
         ],
     ),
-    ("tests", &["types", "proto", "check", "client"]),
+    ("tests", &["types", "proto", "check", "chart", "client"]),
     ("raft_mixed", &["types", "raft"]),
 ];
 

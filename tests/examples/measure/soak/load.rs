@@ -1,0 +1,162 @@
+//! Puts, deletions, gets and scans over millions of keys, each answer checked.
+//!
+//! The writes of a key are numbered, and follow one another. Key and number determine the value. A read must show a write between
+//! the last one that was acknowledged before it and the last one that had begun at its end.
+
+use std::{
+    ops::Range,
+    sync::{
+        Mutex,
+        atomic::{AtomicU32, AtomicU64, Ordering::SeqCst},
+    },
+    time::{Duration, Instant},
+};
+
+use anyhow::{Result, ensure};
+use client::{Bytes, Client, KeyRange};
+use futures::{StreamExt, TryStreamExt, stream};
+use tests::eventually;
+use tokio::time::{MissedTickBehavior, interval};
+use types::Random;
+
+use crate::testbed::first_key;
+
+const VALUE_BYTES: usize = 1_024;
+pub(super) const PAIR_BYTES: usize = 16 + VALUE_BYTES;
+/// The size of the text from which values are cut. No compression sees that far.
+const NOISE_BYTES: usize = 4 << 20;
+const CLIENT_COUNT: u32 = 128;
+const SCAN_KEYS: usize = 10;
+/// The keys of one request that writes or reads all.
+const PAGE_KEYS: usize = 500;
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(super) struct Load {
+    client: Client,
+    keys: Vec<Writes>,
+    noise: Bytes,
+    latencies: Mutex<Vec<Duration>>,
+    pub(super) done_count: AtomicU64,
+    pub(super) failed_count: AtomicU64,
+}
+
+/// The numbers of a key's last writes. They differ for good after a write with an unknown outcome, and then no other follows.
+#[derive(Default)]
+struct Writes {
+    begun: AtomicU32,
+    acknowledged: AtomicU32,
+}
+
+impl Load {
+    /// Writes every key.
+    pub(super) async fn fill(client: Client, key_count: usize) -> Result<Load> {
+        let (keys, noise) =
+            ((0..key_count).map(|_| Writes::default()).collect(), tests::noise(1, NOISE_BYTES));
+        let (latencies, done_count, failed_count) = Default::default();
+        let load = Load { client, keys, noise, latencies, done_count, failed_count };
+        let pairs = |page: Range<usize>| page.filter_map(|at| Some((load.key(at), load.value(at, 0)?)));
+        load.for_all(async |page| {
+            eventually("a page", TIMEOUT, async || Ok(load.client.batch_put(pairs(page.clone())).await?))
+                .await
+        })
+        .await?;
+        Ok(load)
+    }
+
+    /// Sends at most `rate` requests a second until an answer is wrong.
+    pub(super) async fn run(&self, rate: u32) -> Result<()> {
+        let client = async |seed: u32| {
+            let mut random = Random::new(seed.into());
+            let mut ticks = interval(Duration::from_secs(CLIENT_COUNT.into()) / rate);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+            loop {
+                ticks.tick().await;
+                let (at, began) = (random.place(self.keys.len()), Instant::now());
+                let is_done = match random.below(100) {
+                    0..60 => self.write(at).await,
+                    60..98 => self.read(at..at + 1).await?,
+                    _ => self.read(at..self.keys.len().min(at + SCAN_KEYS)).await?,
+                };
+                if is_done { &self.done_count } else { &self.failed_count }.fetch_add(1, SeqCst);
+                self.latencies.lock().expect("no client panics").push(began.elapsed());
+            }
+        };
+        stream::iter(0..CLIENT_COUNT).map(Ok).try_for_each_concurrent(None, client).await
+    }
+
+    /// Reads every key.
+    pub(super) async fn verify(&self) -> Result<()> {
+        self.for_all(async |page| {
+            ensure!(self.read(page.clone()).await?, "the keys {page:?} cannot be read");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns the 99th percentile of the latencies since the last call.
+    pub(super) fn take_p99(&self) -> Option<Duration> {
+        let mut all = std::mem::take(&mut *self.latencies.lock().expect("no client panics"));
+        let at = all.len().checked_sub(1)? * 99 / 100;
+        Some(*all.select_nth_unstable(at).1)
+    }
+
+    async fn for_all(&self, step: impl AsyncFn(Range<usize>) -> Result<()>) -> Result<()> {
+        let pages = (0..self.keys.len()).step_by(PAGE_KEYS).map(|at| at..self.keys.len().min(at + PAGE_KEYS));
+        stream::iter(pages).map(Ok).try_for_each_concurrent(8, |page| step(page)).await
+    }
+
+    async fn write(&self, first: usize) -> bool {
+        let begin = |at: usize| {
+            let last = self.keys[at].acknowledged.load(SeqCst);
+            self.keys[at].begun.compare_exchange(last, last + 1, SeqCst, SeqCst).ok().map(|_| (at, last + 1))
+        };
+        let Some((at, number)) = (first..self.keys.len()).chain(0..first).find_map(begin) else {
+            return false;
+        };
+        let written = match self.value(at, number) {
+            Some(value) => self.client.put(self.key(at), value).await,
+            None => self.client.delete(self.key(at)).await,
+        };
+        match &written {
+            Ok(()) => self.keys[at].acknowledged.store(number, SeqCst),
+            Err(error) if error.is_undetermined() => {}
+            Err(_) => self.keys[at].begun.store(number - 1, SeqCst),
+        }
+        written.is_ok()
+    }
+
+    /// Returns whether there was an answer, and fails if it is wrong.
+    async fn read(&self, places: Range<usize>) -> Result<bool> {
+        let least: Vec<_> = self.keys[places.clone()].iter().map(|it| it.acknowledged.load(SeqCst)).collect();
+        let first = self.key(places.start);
+        let answer = if places.len() == 1 {
+            self.client
+                .get(first.clone())
+                .await
+                .map(|value| Vec::from_iter(value.map(|it| (first.into(), it))))
+        } else {
+            let range = KeyRange::new(first, self.key(places.end - 1) + "\0");
+            self.client.scan(range, u32::try_from(places.len() + 1)?).await
+        };
+        let Ok(mut pairs) = answer.map(|pairs| pairs.into_iter().peekable()) else { return Ok(false) };
+        for (at, least) in places.zip(least) {
+            let (key, most) = (self.key(at), self.keys[at].begun.load(SeqCst));
+            let found = pairs.next_if(|(own, _)| *own == key).map(|(_, value)| value);
+            let is_right = (least..=most).any(|number| self.value(at, number) == found);
+            ensure!(is_right, "key {key} should show one of its writes {least} to {most}, and has {found:?}");
+        }
+        ensure!(pairs.peek().is_none(), "a scan has a stray pair: {:?}", pairs.peek());
+        Ok(true)
+    }
+
+    fn key(&self, at: usize) -> String {
+        first_key(at, self.keys.len())
+    }
+
+    /// Returns the value of a write. One in fifty is a deletion.
+    fn value(&self, at: usize, number: u32) -> Option<Bytes> {
+        let mut random = Random::new((at as u64) << 24 | u64::from(number));
+        let start = random.place(NOISE_BYTES - VALUE_BYTES);
+        (random.below(50) > 0).then(|| self.noise.slice(start..start + VALUE_BYTES))
+    }
+}

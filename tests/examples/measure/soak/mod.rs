@@ -1,0 +1,267 @@
+//! `make soak`: a long mixed load beside scrubs, backups, moves and kills. It fails at a wrong answer, at a backup that fails, and
+//! if memory, open files or disks pass their bounds.
+
+mod load;
+mod record;
+
+use std::{
+    fs,
+    path::PathBuf,
+    process::Stdio,
+    sync::atomic::Ordering::SeqCst,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::json;
+use tests::{Cluster, binary};
+use tokio::{
+    process::{Child, Command},
+    time::{MissedTickBehavior, interval},
+};
+use types::Random;
+
+use self::{
+    load::{Load, PAIR_BYTES},
+    record::{Point, Usage},
+};
+use crate::testbed::first_key;
+
+/// The time between two points. Everything else happens at multiples of it.
+const STEP: Duration = Duration::from_secs(10);
+const STEPS_PER_MINUTE: u64 = 6;
+const KILL_STEPS: u64 = 24;
+const DOWN_STEPS: u64 = 2;
+const BACKUP_STEPS: u64 = 120;
+
+/// The settings of a machine with 2 GiB, whose cache fills early, and the sum of their limits.
+const CONFIGURATION: &str = "memory_limit = '512MiB'\nblock_cache_size = '256MiB'\nlog_memtable_size = '128MiB'\nkv_memtable_size = '64MiB'\n";
+const MEMORY_BYTES_MAX: u32 = (512 + 256 + 2 * 128 + 4 * 64) << 20;
+
+#[derive(clap::Args, serde::Serialize)]
+pub(crate) struct Options {
+    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..))]
+    minutes: u64,
+    /// The time without load at the end, in which the disks shrink.
+    #[arg(long, default_value_t = 10)]
+    idle_minutes: u64,
+    /// Kills and backups need three stores, and moves four.
+    #[arg(long, default_value_t = 4)]
+    stores: usize,
+    /// Each has a value of 1 KiB, in up to three copies.
+    #[arg(long, default_value_t = 4_000_000)]
+    keys: usize,
+    #[arg(long, default_value_t = 3_000)]
+    regions: usize,
+    /// The requests a second.
+    #[arg(long, default_value_t = 2_500, value_parser = clap::value_parser!(u32).range(1..))]
+    rate: u32,
+    /// The folder for the figures, their picture, and the stores' logs.
+    #[arg(long, default_value = "sheaf-soak")]
+    #[serde(skip)]
+    out: PathBuf,
+}
+
+struct Soak<'a> {
+    options: &'a Options,
+    cluster: Cluster,
+    load: &'a Load,
+    began: Instant,
+    points: Vec<Point>,
+    down: Option<usize>,
+    backup: Option<Child>,
+    counts: Counts,
+}
+
+#[derive(Default, serde::Serialize)]
+struct Counts {
+    answers: u64,
+    kills: usize,
+    backups: u64,
+    moves: u64,
+}
+
+pub(crate) async fn measure(options: &Options) -> Result<()> {
+    fs::create_dir_all(&options.out)?;
+    let (stores, configuration) = (options.stores, CONFIGURATION.to_owned());
+    let cluster =
+        Cluster::start(tests::Options { stores, configuration, ..tests::Options::default() }).await?;
+    cluster.whole(stores.min(3)).await?;
+    cluster.sheaf("setting set merge_after never --yes", 0).await?;
+    cluster
+        .split_at(&Vec::from_iter((1..options.regions).map(|part| first_key(part, options.regions))))
+        .await?;
+    await_balance(&cluster, options).await?;
+    let load = &Load::fill(cluster.client().await?, options.keys).await?;
+    cluster.sheaf("setting set scrub_every 1h --yes", 0).await?;
+
+    let (points, down, backup, counts) = Default::default();
+    let mut soak = Soak { options, cluster, load, began: Instant::now(), points, down, backup, counts };
+    let ended = soak.run().await;
+    for at in 0..stores {
+        fs::write(options.out.join(format!("store-{}.log", at + 1)), soak.cluster.log(at))?;
+    }
+    soak.report().await.and(ended)?;
+    record::check(&soak.points, MEMORY_BYTES_MAX.into(), options.data_bytes())
+}
+
+async fn await_balance(cluster: &Cluster, options: &Options) -> Result<()> {
+    let share = (options.regions * options.stores.min(3) / options.stores) as f64;
+    tests::eventually("each store to have its share", Duration::from_secs(900), async || {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        for at in 0..options.stores {
+            let [count] = cluster.metrics(at, ["sheaf_store_regions"]).await?;
+            ensure!(count >= 0.9 * share, "one has {count} regions");
+        }
+        Ok(())
+    })
+    .await
+}
+
+impl Options {
+    /// Returns the bytes of the keys and values on each store.
+    fn data_bytes(&self) -> f64 {
+        (self.keys * PAIR_BYTES * self.stores.min(3) / self.stores) as f64
+    }
+}
+
+impl Soak<'_> {
+    async fn run(&mut self) -> Result<()> {
+        let (load, options) = (self.load, self.options);
+        tokio::select! {
+            wrong = load.run(options.rate) => return wrong,
+            ended = self.watch(options.minutes, true) => ended?,
+        }
+        if let Some(at) = self.down.take() {
+            self.cluster.resume(at).await?;
+        }
+        self.end_backup().await?;
+        self.cluster.whole(options.stores.min(3)).await?;
+        tokio::try_join!(load.verify(), self.watch(options.idle_minutes, false))?;
+        if self.counts.backups > 0 {
+            ensure!(self.command("backup verify vault")?.wait().await?.success(), "a backup is not whole");
+        }
+        let [hashed_bytes] = self.cluster.metrics(0, ["sheaf_scrub_bytes_total"]).await?;
+        ensure!(hashed_bytes > 0.0, "no copy was scrubbed");
+        // It would name copies that differ.
+        self.cluster.sheaf("status", 0).await.map(drop)
+    }
+
+    async fn watch(&mut self, minutes: u64, is_loaded: bool) -> Result<()> {
+        let mut ticks = interval(STEP);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        ticks.reset();
+        for step in 1..=minutes * STEPS_PER_MINUTE {
+            ticks.tick().await;
+            self.note(is_loaded).await?;
+            if is_loaded && self.options.stores >= 3 {
+                self.disturb(step).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn note(&mut self, is_loaded: bool) -> Result<()> {
+        let (minute, answers) =
+            (self.began.elapsed().as_secs_f64() / 60.0, self.load.done_count.load(SeqCst));
+        let seconds = 60.0 * (minute - self.points.last().map_or(0.0, |last| last.minute));
+        let new_count = answers - std::mem::replace(&mut self.counts.answers, answers);
+        let mut point = Point {
+            minute,
+            per_second: is_loaded.then_some(new_count as f64 / seconds),
+            p99_millis: self.load.take_p99().map(|time| 1e3 * time.as_secs_f64()),
+            stores: Vec::new(),
+        };
+        for at in 0..self.options.stores {
+            if self.down != Some(at)
+                && let Some(status) = self.cluster.try_wait(at)?
+            {
+                bail!("store {} has ended with {status}", at + 1);
+            }
+            let names = [
+                "process_resident_memory_bytes",
+                "process_open_fds",
+                "sheaf_kv_disk_bytes",
+                "sheaf_log_disk_bytes",
+            ];
+            let usage = |[memory_bytes, open_files, kv, log]: [f64; 4]| Usage {
+                memory_bytes,
+                open_files,
+                disk_bytes: kv + log,
+            };
+            point
+                .stores
+                .push(self.cluster.metrics(at, names).await.ok().map(usage).filter(|it| it.disk_bytes > 0.0));
+        }
+        println!("{}", serde_json::to_string(&point)?);
+        self.points.push(point);
+        Ok(())
+    }
+
+    /// Spares the first store, so that whatever it leaks adds up.
+    async fn disturb(&mut self, step: u64) -> Result<()> {
+        if step.is_multiple_of(KILL_STEPS) {
+            self.cluster.kill(*self.down.insert(1 + self.counts.kills % (self.options.stores - 1)))?;
+            self.counts.kills += 1;
+        } else if let Some(at) = self.down.take_if(|_| step % KILL_STEPS == DOWN_STEPS) {
+            self.cluster.spawn(at)?;
+        }
+        if step % BACKUP_STEPS == KILL_STEPS * 2 / 3 {
+            self.end_backup().await?;
+            self.backup = Some(self.command("backup create vault")?);
+        }
+        // A move is refused while a copy of its region is down.
+        self.counts.moves += u64::from(self.begin_move(step).await.is_ok());
+        Ok(())
+    }
+
+    async fn begin_move(&self, step: u64) -> Result<()> {
+        let part = Random::new(step).place(self.options.regions);
+        let key = first_key(part, self.options.regions);
+        let regions =
+            self.cluster.client().await?.regions(client::KeyRange::new(key.clone(), key + "0")).await?;
+        let (region, _) = regions.first().context("no region")?;
+        let mut stores = self.cluster.stores().await?.into_iter().filter_map(|view| Some(view.store?.id));
+        let to =
+            stores.find(|id| region.peers.iter().all(|peer| peer.store_id.0 != *id)).context("no store")?;
+        let from = region.peers[part % region.peers.len()].store_id;
+        let line = format!("region move {} --from {from} --to {to} --pin-for 0s --detach --yes", region.id);
+        self.cluster.sheaf(&line, 0).await.map(drop)
+    }
+
+    async fn end_backup(&mut self) -> Result<()> {
+        let Some(mut backup) = self.backup.take() else { return Ok(()) };
+        ensure!(backup.wait().await?.success(), "a backup has failed");
+        ensure!(
+            self.command("backup prune vault --keep-last 1 --yes")?.wait().await?.success(),
+            "no pruning"
+        );
+        self.counts.backups += 1;
+        Ok(())
+    }
+
+    fn command(&self, line: &str) -> Result<Child> {
+        let mut command = Command::new(fs::canonicalize(binary()?)?);
+        command.args(line.split(' ')).env("SHEAF_CLUSTER", self.cluster.addresses().join(","));
+        Ok(command.current_dir(self.cluster.folder()).stdin(Stdio::null()).kill_on_drop(true).spawn()?)
+    }
+
+    async fn report(&self) -> Result<()> {
+        let (points, data_bytes) = (&self.points, self.options.data_bytes());
+        let [scrubbed_bytes] = self.cluster.metrics(0, ["sheaf_scrub_bytes_total"]).await.unwrap_or_default();
+        let mut summary = json!({
+            "options": self.options,
+            "counts": self.counts,
+            "failed": self.load.failed_count.load(SeqCst),
+            "scrubbed_bytes": scrubbed_bytes,
+            "peak_memory_bytes": record::peak(points, |it| it.memory_bytes),
+            "peak_open_files": record::peak(points, |it| it.open_files),
+            "peak_disk_per_byte": record::peak(points, |it| it.disk_bytes) / data_bytes,
+            "last_disk_per_byte": record::peak(&points[points.len().saturating_sub(1)..], |it| it.disk_bytes) / data_bytes,
+        });
+        println!("{summary:#}");
+        summary["points"] = serde_json::to_value(points)?;
+        fs::write(self.options.out.join("soak.json"), summary.to_string())?;
+        record::draw(points, &self.options.out.join("soak.svg"))
+    }
+}

@@ -1,0 +1,91 @@
+//! The figures of a soak over time: their picture, and the check of their bounds.
+
+use std::{fs, path::Path};
+
+use anyhow::{Result, ensure};
+use chart::{Chart, Line, Scale};
+use serde::Serialize;
+
+/// The part by which the first store's memory and open files may be higher in the last quarter than in the one before.
+const GROWTH_MAX: f64 = 1.2;
+/// The files of eight flushes and a round of garbage collection, by which their number swings.
+const FILES_SWING: f64 = 32.0;
+/// The most bytes on a disk for each byte of its data, and those of its log and of level 0.
+const DISK_FACTOR_MAX: f64 = 2.0;
+const DISK_SPARE_BYTES: f64 = 1e9;
+
+#[derive(Serialize)]
+pub(super) struct Point {
+    pub(super) minute: f64,
+    /// `None`: the load has ended.
+    pub(super) per_second: Option<f64>,
+    pub(super) p99_millis: Option<f64>,
+    /// `None`: the store is down.
+    pub(super) stores: Vec<Option<Usage>>,
+}
+
+#[derive(Clone, Copy, Serialize)]
+pub(super) struct Usage {
+    pub(super) memory_bytes: f64,
+    pub(super) open_files: f64,
+    pub(super) disk_bytes: f64,
+}
+
+/// Returns the highest figure of any store.
+pub(super) fn peak(points: &[Point], figure: fn(&Usage) -> f64) -> f64 {
+    points.iter().flat_map(|point| point.stores.iter().flatten()).map(figure).fold(0.0, f64::max)
+}
+
+/// Fails if a figure has passed its limit, or still grows on the store that is never killed.
+pub(super) fn check(points: &[Point], memory_bytes_max: f64, data_bytes: f64) -> Result<()> {
+    let (memory_bytes, disk_bytes) = (peak(points, |it| it.memory_bytes), peak(points, |it| it.disk_bytes));
+    ensure!(memory_bytes <= memory_bytes_max, "a store has taken {memory_bytes} bytes of memory");
+    ensure!(
+        disk_bytes <= DISK_FACTOR_MAX * data_bytes + DISK_SPARE_BYTES,
+        "a disk has held {disk_bytes} bytes"
+    );
+    let loaded: Vec<_> =
+        points.iter().filter(|it| it.per_second.is_some()).filter_map(|it| it.stores[0]).collect();
+    let (third, last) = loaded[loaded.len() / 2..].split_at(loaded.len() / 4);
+    let check = |name: &str, swing: f64, figure: fn(&Usage) -> f64| {
+        let [before, after] =
+            [third, last].map(|part| part.iter().map(figure).sum::<f64>() / part.len() as f64);
+        ensure!(after <= GROWTH_MAX * before + swing, "{name} has grown from {before:.0} to {after:.0}");
+        Ok(())
+    };
+    check("the memory", 0.0, |it| it.memory_bytes)?;
+    check("the number of open files", FILES_SWING, |it| it.open_files)
+}
+
+pub(super) fn draw(points: &[Point], path: &Path) -> Result<()> {
+    let labels: Vec<_> =
+        (1..=points.first().map_or(0, |it| it.stores.len())).map(|it| format!("store {it}")).collect();
+    let line = |colour: usize, worst, height: &dyn Fn(&Point) -> Option<f64>| Line {
+        label: labels.get(colour).map_or("clients", String::as_str).to_owned(),
+        colour,
+        is_faint: false,
+        points: points.iter().map(|point| (point.minute, height(point))).collect(),
+        worst,
+    };
+    let of_stores = |figure: fn(Usage) -> f64| {
+        (0..labels.len()).map(|at| line(at, f64::max, &|point| point.stores[at].map(figure))).collect()
+    };
+    let charts = [
+        ("requests a second", vec![line(labels.len(), f64::min, &|point| point.per_second)]),
+        ("p99, ms", vec![line(labels.len(), f64::max, &|point| point.p99_millis)]),
+        ("memory, MB", of_stores(|it| it.memory_bytes / 1e6)),
+        ("open files", of_stores(|it| it.open_files)),
+        ("disk, MB", of_stores(|it| it.disk_bytes / 1e6)),
+    ];
+    let scale = |name| Scale { name, is_logarithmic: false, format: |value| format!("{value:.0}") };
+    let charts = charts.map(|(name, lines)| Chart {
+        size: (560, 260),
+        x: scale("minutes"),
+        x_range: None,
+        y: scale(name),
+        lines,
+        marks: Vec::new(),
+        shaded_until: None,
+    });
+    Ok(fs::write(path, chart::picture(&charts, &labels)?)?)
+}
