@@ -13,7 +13,7 @@ cd "$(dirname "$0")/.."
 
 versions=$(grep -A1 -E '^name = "(librocksdb|lz4|zstd)-sys"' Cargo.lock)
 flags=(-std=c++20 -w -fPIC -ffunction-sections -fdata-sections -include cstdint -DNDEBUG -DLZ4 -DZSTD -DOS_LINUX
-    -DHAVE_{ALIGNED_NEW,UINT128_EXTENSION} -DROCKSDB_{PLATFORM,LIB_IO}_POSIX -DNPERF_CONTEXT -DNIOSTATS_CONTEXT
+    -DHAVE_{ALIGNED_NEW,UINT128_EXTENSION} -DROCKSDB_{PLATFORM,LIB_IO}_POSIX -DNPERF_CONTEXT
     -DROCKSDB_{SCHED_GETCPU,AUXV_GETAUXVAL,FALLOCATE,RANGESYNC}_PRESENT)
 # Checksums in hardware: processors have had these instructions since 2011.
 [ "$(uname -m)" != x86_64 ] || flags+=(-msse4.2 -mpclmul)

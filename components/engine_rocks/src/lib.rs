@@ -26,7 +26,7 @@
 //!
 //! Each engine's folder is RocksDB's, with two additions: `in-use`, a file that is locked while the engine is open, and
 //! in the KV's folder `staged`, with a file `NAME.sst` for each synced staged file (empty if it has no pairs) and
-//! `NAME.part` for each that is being written. The KV's file `deleted-ranges` names the ranges that still await a
+//! `NAME.part` for each that is being written. The KV's files `deleted-ranges` and `dead-bytes` name what still awaits a
 //! compaction. Beside each folder lies a file `FOLDER.synced`, which says how many writes
 //! the folder must hold.
 //!
