@@ -15,18 +15,38 @@ use std::{
 };
 
 use actor::{Now, Worker};
+use engine::KvEngine;
 use kv::{expiry::Search, read::Budget};
 use telemetry::names;
 use types::{Epoch, Feature, Instant, RegionId, Request, WallTime};
 
 use crate::{
-    Error, Proposal, RequestContext, Responder, Result,
+    Error, Ledger, Proposal, RequestContext, Responder, Result,
     apply::ApplyMail,
+    background::Background,
     background::{Job, Priority},
+    disk::reclaim::Reclaiming,
+    disk::version::ActiveVersion,
+    health::damage::Damage,
+    health::own::OwnHealth,
     limits::COUNT_SLICE_BYTES,
     round::RaftMail,
-    shared::Shared,
+    router::Router,
+    shared::{Shared, parts},
+    view::Views,
 };
+
+parts! {
+    background: Background,
+    damage: Damage,
+    health: OwnHealth,
+    kv: dyn KvEngine,
+    ledger: Ledger,
+    reclaiming: Reclaiming,
+    router: Router,
+    version: ActiveVersion,
+    views: Views,
+}
 
 /// Mail of the remover.
 pub(crate) enum RemoverMail {
@@ -40,7 +60,7 @@ pub(crate) enum RemoverMail {
 
 /// The actor that searches one region at a time.
 pub(crate) struct Remover {
-    shared: Arc<Shared>,
+    parts: Parts,
     asked: VecDeque<RegionId>,
     /// An apply worker asks once for each region, so there are no more than regions.
     due: VecDeque<RegionId>,
@@ -59,11 +79,9 @@ struct Running {
     is_removing: bool,
 }
 
-impl Shared {
-    /// Returns the time by which values may be removed for good; `None`: none may.
-    pub(crate) fn removal_time(&self, now: Instant) -> Option<WallTime> {
-        self.health.settled_time(now).filter(|_| self.version.get().has(Feature::RemoveExpired))
-    }
+/// Returns the time by which values may be removed for good; `None`: none may.
+pub(crate) fn removal_time(now: Instant, health: &OwnHealth, version: &ActiveVersion) -> Option<WallTime> {
+    health.settled_time(now).filter(|_| version.get().has(Feature::RemoveExpired))
 }
 
 impl Worker for Remover {
@@ -92,9 +110,9 @@ impl Worker for Remover {
 }
 
 impl Remover {
-    pub(crate) fn new(shared: Arc<Shared>) -> Remover {
+    pub(crate) fn new(shared: &Shared) -> Remover {
         Remover {
-            shared,
+            parts: Parts::of(shared),
             asked: VecDeque::new(),
             due: VecDeque::new(),
             running: None,
@@ -111,16 +129,18 @@ impl Remover {
                 self.end(running.region_id, running.is_asked, result.map(|()| running.search.next_due()))
             }
         }
-        self.next_slice = self.shared.background.charge(Job::Expiry, priority, began);
+        self.next_slice = self.parts.background.charge(Job::Expiry, priority, began);
     }
 
     fn begin_next(&mut self, now: Instant) -> Option<Running> {
         let is_asked = !self.asked.is_empty();
         let region_id = self.asked.pop_front().or_else(|| self.due.pop_front())?;
-        let led = self.shared.views.find(region_id).filter(|view| view.is_leader());
-        let Some((region, expired_by)) =
-            led.and_then(|view| view.region()).zip(self.shared.removal_time(now))
-        else {
+        let led = self.parts.views.find(region_id).filter(|view| view.is_leader());
+        let Some((region, expired_by)) = led.and_then(|view| view.region()).zip(removal_time(
+            now,
+            &self.parts.health,
+            &self.parts.version,
+        )) else {
             self.end(region_id, is_asked, Err(Error::NotLeader { region_id, leader: None }));
             return None;
         };
@@ -132,17 +152,17 @@ impl Remover {
     /// Reads a slice, and proposes the removal of its expired values. Each slice has a snapshot of its own, which then keeps no
     /// removed value on the disk.
     fn run_slice(&self, now: Instant, running: &mut Running) -> Result<()> {
-        let (shared, region_id) = (&self.shared, running.region_id);
+        let (parts, region_id) = (&self.parts, running.region_id);
         let found = running
             .search
-            .advance(&*shared.kv.snapshot(), &mut Budget::new(COUNT_SLICE_BYTES))
+            .advance(&*parts.kv.snapshot(), &mut Budget::new(COUNT_SLICE_BYTES))
             .map_err(|error| {
-                shared.damage.note(region_id, &error);
+                parts.damage.note(region_id, &error);
                 Error::Refused(format!("region {region_id} cannot be read: {error}"))
             })?;
         let Some(removal) = found else { return Ok(()) };
         running.is_removing = true;
-        let (mailbox, size_bytes) = (Arc::clone(&shared.router.remover), removal.size_bytes);
+        let (mailbox, size_bytes) = (Arc::clone(&parts.router.remover), removal.size_bytes);
         let proposal = Proposal {
             // It has one request at a time, so an overload does not starve it.
             context: RequestContext {
@@ -156,8 +176,8 @@ impl Remover {
                 mailbox.send(RemoverMail::Removed(result.map(|_| size_bytes)))
             }),
         };
-        if let Some(admitted) = proposal.admit(now, &shared.ledger) {
-            shared.router.send_raft(region_id, RaftMail::Propose(vec![admitted]));
+        if let Some(admitted) = proposal.admit(now, &parts.ledger) {
+            parts.router.send_raft(region_id, RaftMail::Propose(vec![admitted]));
         }
         Ok(())
     }
@@ -178,11 +198,11 @@ impl Remover {
             tracing::debug!(region = region_id.0, %error, "the search for expired values ends early");
         }
         if is_asked {
-            let reclaiming = &self.shared.reclaiming;
+            let reclaiming = &self.parts.reclaiming;
             reclaiming.regions_failed.fetch_add(result.is_err().into(), Ordering::SeqCst);
             reclaiming.regions_left.fetch_sub(1, Ordering::SeqCst);
         } else {
-            self.shared.router.send_apply(region_id, ApplyMail::Searched { region_id, result });
+            self.parts.router.send_apply(region_id, ApplyMail::Searched { region_id, result });
         }
     }
 }

@@ -26,7 +26,6 @@ use crate::{
         version::ActiveVersion,
     },
     expiry::Remover,
-    handle::Inner,
     health::{damage::Damage, fence::Fence, liveness::Liveness, own::OwnHealth},
     merge_part::MergePart,
     operation::{
@@ -101,43 +100,16 @@ impl Store {
         let fence = Fence::load(&*ports.log, ports.clock.monotonic())?;
         let version = ActiveVersion::load(&*ports.log)?;
         ports.kv.use_version(version.get())?;
+        let transport = Arc::clone(&ports.transport);
         let shared = share(config, ident, ports, first_actor, last_record, fence, version);
         let endings = ending_peers(&records);
         let mut peers = load_peers(&shared, &endings)?;
         await_witnesses(&shared, &peers)?;
         quarantine::resume(&shared, &mut peers)?;
-        let store = Store {
-            inner: Arc::new(Inner {
-                region_split_bytes: shared.config.region_split_bytes,
-                region_split_keys: shared.config.region_split_keys,
-                reserve_bytes: shared.config.reserve_bytes,
-                ident,
-                router: Arc::clone(&shared.router),
-                views: Arc::clone(&shared.views),
-                meta: Arc::clone(&shared.meta),
-                placement: Arc::clone(&shared.placement),
-                clock: Arc::clone(&shared.clock),
-                log: Arc::clone(&shared.log),
-                kv: Arc::clone(&shared.kv),
-                ledger: Arc::clone(&shared.ledger),
-                health: Arc::clone(&shared.health),
-                stages: Arc::clone(&shared.stages),
-                loads: Arc::clone(&shared.loads),
-                session_life: Arc::clone(&shared.session_life),
-                damage: Arc::clone(&shared.damage),
-                fence: Arc::clone(&shared.fence),
-                witnesses: Arc::clone(&shared.witnesses),
-                version: Arc::clone(&shared.version),
-                reclaiming: Arc::clone(&shared.reclaiming),
-                hold: Arc::clone(&shared.hold),
-                pins: Arc::clone(&shared.pins),
-                txns: Arc::clone(&shared.txns),
-                background: Arc::clone(&shared.background),
-            }),
-        };
-        let trash = Trash::open(&*shared.kv, shared.clock.monotonic())?;
-        let upkeep = Upkeep::new(Arc::clone(&shared), records, trash);
-        Ok((store, make_actors(&shared, peers, &endings, upkeep)))
+        let store = Store { inner: Arc::clone(&shared) };
+        let trash = Trash::open(&shared)?;
+        let upkeep = Upkeep::new(&shared, records, trash);
+        Ok((store, make_actors(&shared, &transport, peers, &endings, upkeep)))
     }
 }
 
@@ -193,11 +165,10 @@ fn share(
         background,
         vote_not_before: ports.clock.monotonic() + raft::PROMISE,
         behaviour: Arc::new(behaviour(&config)),
-        config,
+        config: Arc::new(config),
         ident,
         log: ports.log,
         kv: ports.kv,
-        transport: ports.transport,
         placement: ports.placement,
         clock: ports.clock,
         router,
@@ -314,6 +285,7 @@ fn identity_of(shared: &Shared, state: &RaftState) -> PeerIdentity {
 
 fn make_actors(
     shared: &Arc<Shared>,
+    transport: &Arc<dyn Transport>,
     peers: Vec<Peer>,
     endings: &BTreeMap<RegionId, PeerId>,
     upkeep: Upkeep,
@@ -325,7 +297,7 @@ fn make_actors(
         groups[router.raft_at(peer.region_id)].push(peer);
     }
     for (at, (mailbox, peers)) in router.raft.iter().zip(groups).enumerate() {
-        let mut worker = RaftWorker::new(at, Arc::clone(shared), peers);
+        let mut worker = RaftWorker::new(at, Arc::clone(shared), Arc::clone(transport), peers);
         for (region_id, peer_id) in endings.iter().filter(|(id, _)| router.raft_at(**id) == at) {
             worker.resume_end(*region_id, *peer_id);
         }
@@ -339,20 +311,20 @@ fn make_actors(
         let worker = ReadWorker::new(at, Arc::clone(shared));
         actors.push(Box::new(Actor::new(format!("read-{at}"), Arc::clone(mailbox), worker)));
     }
-    let log_writer = LogWriter::new(Arc::clone(shared));
+    let log_writer = LogWriter::new(Arc::clone(shared), Arc::clone(transport));
     actors.push(Box::new(Actor::new("log-writer", Arc::clone(&router.log_writer), log_writer)));
-    let snapshot = SnapshotWorker::new(Arc::clone(shared));
+    let snapshot = SnapshotWorker::new(shared, Arc::clone(transport));
     actors.push(Box::new(Actor::new("snapshot", Arc::clone(&router.snapshot), snapshot)));
-    let liveness = Liveness::new(Arc::clone(shared));
+    let liveness = Liveness::new(Arc::clone(shared), Arc::clone(transport));
     actors.push(Box::new(Actor::new("liveness", Arc::clone(&router.liveness), liveness)));
     actors.push(Box::new(Actor::new("upkeep", Arc::clone(&router.upkeep), upkeep)));
-    let sizer = Sizer::new(Arc::clone(shared));
+    let sizer = Sizer::new(shared);
     actors.push(Box::new(Actor::new("sizer", Arc::clone(&router.sizer), sizer)));
-    let remover = Remover::new(Arc::clone(shared));
+    let remover = Remover::new(shared);
     actors.push(Box::new(Actor::new("remover", Arc::clone(&router.remover), remover)));
-    let collector = Collector::new(Arc::clone(shared));
+    let collector = Collector::new(shared);
     actors.push(Box::new(Actor::new("collector", Arc::clone(&router.collector), collector)));
-    let scrubber = Scrubber::new(Arc::clone(shared));
+    let scrubber = Scrubber::new(shared);
     actors.push(Box::new(Actor::new("scrubber", Arc::clone(&router.scrubber), scrubber)));
     for (at, mailbox) in router.disk_readers.mailboxes.iter().enumerate() {
         let reader = DiskReader::new(Arc::clone(shared), at);

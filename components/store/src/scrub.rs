@@ -1,7 +1,7 @@
 //! The scrubber hashes the rows of one peer after the other, a slice at a time, for placement's comparison of the copies
 //! (`docs/internals/scrub.md`).
 
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::VecDeque;
 
 use actor::{Now, Worker};
 use engine::{FileReader, KvSnapshot};
@@ -16,14 +16,24 @@ use types::{Digest, DigestCommand, Entry, EntryKind, Feature, Instant, RegionCom
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::{
-    Error, Result,
+    Error, PlacementClient, Result,
     apply::Applier,
+    background::Background,
     background::{Job, Priority},
     disk::codec,
+    health::damage::Damage,
     limits::{COUNT_SLICE_BYTES, DIGESTS_WAITING_MAX},
     peer::Peer,
-    shared::Shared,
+    shared::{Shared, parts},
+    view::Views,
 };
+
+parts! {
+    background: Background,
+    damage: Damage,
+    placement: dyn PlacementClient,
+    views: Views,
+}
 
 /// The rows of a peer at a digest's command, and the hash of those that have been read.
 pub(crate) struct Hashing {
@@ -39,7 +49,7 @@ pub(crate) struct Hashing {
 
 /// The actor.
 pub(crate) struct Scrubber {
-    shared: Arc<Shared>,
+    parts: Parts,
     waiting: VecDeque<Box<Hashing>>,
     /// The earliest time of the next slice that is not urgent.
     next_slice: Instant,
@@ -119,22 +129,21 @@ impl Hashing {
 }
 
 impl Scrubber {
-    pub(crate) fn new(shared: Arc<Shared>) -> Scrubber {
-        Scrubber { shared, waiting: VecDeque::new(), next_slice: Instant::ZERO }
+    pub(crate) fn new(shared: &Shared) -> Scrubber {
+        Scrubber { parts: Parts::of(shared), waiting: VecDeque::new(), next_slice: Instant::ZERO }
     }
 
     /// Returns whether the rows are at their end, or cannot be read.
     fn run_slice(&self, hashing: &mut Hashing) -> bool {
         let read = hashing.advance();
         let Hashing { digest, hasher, .. } = hashing;
-        let is_same_peer = |id| {
-            self.shared.views.find(digest.region_id).is_some_and(|it| it.read(|view| view.peer.id) == id)
-        };
+        let is_same_peer =
+            |id| self.parts.views.find(digest.region_id).is_some_and(|it| it.read(|view| view.peer.id) == id);
         match read {
             _ if !is_same_peer(digest.peer_id) => {}
             Ok(false) => return false,
-            Ok(true) => self.shared.placement.report_digest(Digest { hash: hasher.digest(), ..*digest }),
-            Err(error) if self.shared.damage.note(digest.region_id, &error) => {}
+            Ok(true) => self.parts.placement.report_digest(Digest { hash: hasher.digest(), ..*digest }),
+            Err(error) if self.parts.damage.note(digest.region_id, &error) => {}
             Err(error) => {
                 tracing::error!(region = digest.region_id.0, %error, "the files of a copy cannot be checked")
             }
@@ -160,7 +169,7 @@ impl Worker for Scrubber {
         // With a backlog it takes more than its minimum, so that the last digest comes in time.
         let is_routine = self.waiting.is_empty() && !hashing.is_urgent;
         let priority = if is_routine { Priority::Low } else { Priority::urgent_if(hashing.is_urgent) };
-        self.next_slice = self.shared.background.charge(Job::Scrub, priority, now.monotonic);
+        self.next_slice = self.parts.background.charge(Job::Scrub, priority, now.monotonic);
         if !has_ended {
             self.waiting.insert(at, hashing);
         }

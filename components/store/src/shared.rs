@@ -1,4 +1,6 @@
-//! The parts that all actors of one store share: engines, ports, views and the sequence of records.
+//! The parts that the handle and the actors of one store share: engines, ports, views and the sequence of records.
+//!
+//! The transport is not among them, because it refers to the handle. A background job keeps only its own [`parts`].
 
 use std::sync::{
     Arc,
@@ -20,7 +22,7 @@ use crate::{
     health::{damage::Damage, fence::Fence, own::OwnHealth, witness::Witnesses},
     load::Loads,
     message::SupportEpoch,
-    ports::{PlacementClient, Transport},
+    ports::PlacementClient,
     router::Router,
     session::life::SessionLife,
     txn::Txns,
@@ -31,12 +33,11 @@ use crate::{
 pub type Fatal = Arc<dyn Fn(&str) + Send + Sync>;
 
 pub(crate) struct Shared {
-    pub(crate) config: Config,
+    pub(crate) config: Arc<Config>,
     pub(crate) behaviour: Arc<Behaviour>,
     pub(crate) ident: StoreIdent,
     pub(crate) log: Arc<dyn LogEngine>,
     pub(crate) kv: Arc<dyn KvEngine>,
-    pub(crate) transport: Arc<dyn Transport>,
     pub(crate) placement: Arc<dyn PlacementClient>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) router: Arc<Router>,
@@ -61,6 +62,22 @@ pub(crate) struct Shared {
     /// The sequence of the newest lifecycle record.
     pub(crate) last_record: AtomicU64,
 }
+
+/// Declares `Parts`, the fields of [`Shared`] that one job uses. The job can reach no others.
+macro_rules! parts {
+    ($($name:ident: $part:ty,)+) => {
+        struct Parts {
+            $($name: std::sync::Arc<$part>,)+
+        }
+
+        impl Parts {
+            fn of(shared: &$crate::shared::Shared) -> Parts {
+                Parts { $($name: std::sync::Arc::clone(&shared.$name),)+ }
+            }
+        }
+    };
+}
+pub(crate) use parts;
 
 impl Shared {
     /// Returns the witnesses, if the store may write and send marks.

@@ -8,7 +8,7 @@ use types::{Instant, RegionId, WallTime};
 use super::ApplyWorker;
 use crate::{
     Result,
-    expiry::RemoverMail,
+    expiry::{RemoverMail, removal_time},
     limits::{EXPIRY_LOOK_INTERVAL, EXPIRY_LOOK_REGIONS_MAX},
     size::{Expiring, SizeEstimate},
     txn::Tenure,
@@ -32,7 +32,9 @@ impl ApplyWorker {
             return;
         }
         searches.next_look = self.now + EXPIRY_LOOK_INTERVAL;
-        let Some(expired_by) = self.shared.removal_time(self.now) else { return };
+        let Some(expired_by) = removal_time(self.now, &self.shared.health, &self.shared.version) else {
+            return;
+        };
         let mut regions = self.regions.range_mut(searches.next_region..);
         for (region_id, applier) in regions.by_ref().take(EXPIRY_LOOK_REGIONS_MAX) {
             let size = &applier.state.size;

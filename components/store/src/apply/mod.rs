@@ -245,7 +245,7 @@ impl ApplyWorker {
     fn fail(&self, region_id: RegionId, doing: &str, error: &ApplyError) {
         match error {
             ApplyError::Engine(error) | ApplyError::Kv(kv::Error::Engine(error)) => {
-                self.shared.fail_peer(region_id, doing, error);
+                self.shared.damage.fail_peer(region_id, doing, error);
             }
             ApplyError::Corrupt(_) | ApplyError::Kv(_) => {
                 self.shared.damage.report(region_id, Cause::Peer { doing, error });
@@ -265,7 +265,7 @@ impl ApplyWorker {
         if !self.round.batch().is_empty() {
             let began = self.shared.clock.monotonic();
             let result = self.shared.kv.write(self.round.batch());
-            if self.shared.or_fatal("write the data", result).is_none() {
+            if self.shared.damage.or_fatal("write the data", result).is_none() {
                 return;
             }
             self.effects.count(self.shared.clock.monotonic().since(began));

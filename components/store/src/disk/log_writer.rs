@@ -7,6 +7,7 @@ use engine::LogBatch;
 use types::{Instant, RegionId};
 
 use crate::{
+    Transport,
     round::{RaftMail, outbox::Outbox},
     shared::Shared,
 };
@@ -34,11 +35,12 @@ pub(crate) struct LogTask {
 /// The actor that writes logs.
 pub(crate) struct LogWriter {
     shared: Arc<Shared>,
+    transport: Arc<dyn Transport>,
 }
 
 impl LogWriter {
-    pub(crate) fn new(shared: Arc<Shared>) -> LogWriter {
-        LogWriter { shared }
+    pub(crate) fn new(shared: Arc<Shared>, transport: Arc<dyn Transport>) -> LogWriter {
+        LogWriter { shared, transport }
     }
 }
 
@@ -55,7 +57,7 @@ impl Worker for LogWriter {
             let witnesses = self.shared.witnesses().filter(|_| joined.is_synced);
             joined.batch.local_rows.extend(witnesses.map(|it| it.next_row()));
             let result = self.shared.log.write(&joined.batch, joined.is_synced);
-            if self.shared.or_fatal("write the log", result).is_none() {
+            if self.shared.damage.or_fatal("write the log", result).is_none() {
                 return;
             }
             if let Some(witnesses) = witnesses {
@@ -70,7 +72,7 @@ impl Worker for LogWriter {
             count(&joined, took);
         }
         // 2. The batch is durable: send the votes and acknowledgements that depend on it.
-        joined.messages.send(&*self.shared.transport);
+        joined.messages.send(&*self.transport);
         // 3. Tell the workers.
         let size_count = joined.batch.entry_bytes() / ITEM_BYTES;
         for (worker, persisted) in joined.persisted {

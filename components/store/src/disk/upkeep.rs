@@ -1,21 +1,24 @@
 //! Upkeep of a store's disk: flushes the KV engine, removes the records and logs that a flush makes unnecessary, watches
 //! the free space, and fills and empties the trash.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{sync::atomic::Ordering, time::Duration};
 
-use actor::{Now, Worker};
-use engine::{KvStats, LifecycleRecord, LogBatch, Reclaim, Written};
+use actor::{Clock, Now, Worker};
+use engine::{KvEngine, KvStats, LifecycleRecord, LogBatch, LogEngine, Reclaim, Written};
 use kv::keys;
 use telemetry::names;
 use types::{ClusterVersion, Instant};
 
 use crate::{
+    Config, Ledger,
     admission::ledger::Account,
+    background::Background,
+    cut::Pins,
+    disk::reclaim::Reclaiming,
+    disk::version::ActiveVersion,
     disk::{log_writer::LogTask, reclaim::DiskState},
     handle::admin::Compaction,
+    health::damage::Damage,
     health::liveness::LivenessMail,
     limits::{
         DISK_CHECK_INTERVAL, DISK_CHECK_INTERVAL_LOW, FLUSH_INTERVAL, SLOWING_WARNING_INTERVAL,
@@ -23,8 +26,23 @@ use crate::{
     },
     operation::{RemovedPeer, Trash, finish_record, remove_record, snapshot::SnapshotMail},
     round::RaftMail,
-    shared::Shared,
+    router::Router,
+    shared::{Shared, parts},
 };
+
+parts! {
+    background: Background,
+    clock: dyn Clock,
+    config: Config,
+    damage: Damage,
+    kv: dyn KvEngine,
+    ledger: Ledger,
+    log: dyn LogEngine,
+    pins: Pins,
+    reclaiming: Reclaiming,
+    router: Router,
+    version: ActiveVersion,
+}
 
 /// The room on the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +100,7 @@ pub(crate) enum UpkeepMail {
 
 /// The actor for slow disk work that no region waits for.
 pub(crate) struct Upkeep {
-    shared: Arc<Shared>,
+    parts: Parts,
     next_check: Instant,
     next_count: Instant,
     last_flush: Instant,
@@ -96,9 +114,9 @@ pub(crate) struct Upkeep {
 }
 
 impl Upkeep {
-    pub(crate) fn new(shared: Arc<Shared>, applied_records: Vec<LifecycleRecord>, trash: Trash) -> Upkeep {
+    pub(crate) fn new(shared: &Shared, applied_records: Vec<LifecycleRecord>, trash: Trash) -> Upkeep {
         Upkeep {
-            shared,
+            parts: Parts::of(shared),
             next_check: Instant::ZERO,
             next_count: Instant::ZERO,
             last_flush: Instant::ZERO,
@@ -113,26 +131,26 @@ impl Upkeep {
     fn flush(&mut self, now: Instant, compactions: Vec<Compaction>) {
         self.last_flush = now;
         let records = std::mem::take(&mut self.applied_records);
-        let began = self.shared.clock.monotonic();
-        let result = self.shared.kv.flush();
-        if self.shared.or_fatal("flush the data", result).is_none() {
+        let began = self.parts.clock.monotonic();
+        let result = self.parts.kv.flush();
+        if self.parts.damage.or_fatal("flush the data", result).is_none() {
             return;
         }
         metrics::counter!(names::KV_FLUSHES).increment(1);
-        metrics::histogram!(names::KV_FLUSH_SECONDS).record(self.shared.clock.monotonic().since(began));
+        metrics::histogram!(names::KV_FLUSH_SECONDS).record(self.parts.clock.monotonic().since(began));
         self.forget(records);
         for compaction in compactions {
-            self.shared.router.send_raft(compaction.region_id, RaftMail::Compact(compaction));
+            self.parts.router.send_raft(compaction.region_id, RaftMail::Compact(compaction));
         }
-        self.shared.router.broadcast_raft(|| RaftMail::Flushed);
+        self.parts.router.broadcast_raft(|| RaftMail::Flushed);
     }
 
     /// Removes records whose mark is flushed, and then the files that only their replay needed.
     fn forget(&mut self, records: Vec<LifecycleRecord>) {
         let mut removed = Vec::new();
         for record in records {
-            let mark = self.shared.kv.get_flushed(&keys::lifecycle_mark_key(record.sequence));
-            match self.shared.or_fatal("read a lifecycle mark", mark) {
+            let mark = self.parts.kv.get_flushed(&keys::lifecycle_mark_key(record.sequence));
+            match self.parts.damage.or_fatal("read a lifecycle mark", mark) {
                 Some(Some(_)) => removed.push(record),
                 Some(None) => self.applied_records.push(record),
                 None => return,
@@ -144,17 +162,17 @@ impl Upkeep {
         let mut batch = LogBatch::default();
         removed.iter().for_each(|record| remove_record(record, &mut batch));
         // Not synced: a record that comes back after a crash finds its mark and is removed again.
-        self.shared.router.log_writer.send(LogTask { batch, ..LogTask::default() });
+        self.parts.router.log_writer.send(LogTask { batch, ..LogTask::default() });
         // After the removal, so that a region's worker writes to its log only behind the deletion.
-        removed.into_iter().for_each(|record| finish_record(record, &self.shared.router));
+        removed.into_iter().for_each(|record| finish_record(record, &self.parts.router));
     }
 
     #[expect(clippy::cast_precision_loss, reason = "a gauge of bytes may be off by one in 2^53")]
     fn count(&mut self, now: Instant, unflushed_bytes: u64) {
-        let (log, kv) = (&self.shared.log, &self.shared.kv);
+        let (log, kv) = (&self.parts.log, &self.parts.kv);
         // The sizes come second, so that they show the result of a compaction that has ended.
         let (stats, kv_bytes, log_bytes) = (kv.stats(), kv.disk_bytes(), log.disk_bytes());
-        *self.shared.reclaiming.state.lock() = DiskState {
+        *self.parts.reclaiming.state.lock() = DiskState {
             used_bytes: kv_bytes + log_bytes,
             trash_bytes: self.trash.size_bytes(),
             working_bytes: self.working_bytes,
@@ -178,12 +196,12 @@ impl Upkeep {
         metrics::gauge!(names::LOG_PENDING_COMPACTION_BYTES).set(log.pending_compaction_bytes() as f64);
         let free_bytes = kv.free_bytes();
         let room_bytes =
-            free_bytes.saturating_sub(self.shared.config.reserve_bytes.saturating_add(self.working_bytes));
+            free_bytes.saturating_sub(self.parts.config.reserve_bytes.saturating_add(self.working_bytes));
         metrics::gauge!(names::STORE_AVAILABLE_BYTES).set(free_bytes as f64);
         metrics::gauge!(names::STORE_ROOM_BYTES).set(room_bytes as f64);
         count_written(log.written(), stats.written);
-        self.shared.background.publish(now);
-        let ledger = &self.shared.ledger;
+        self.parts.background.publish(now);
+        let ledger = &self.parts.ledger;
         metrics::gauge!(names::LEDGER_LIMIT_BYTES).set(ledger.limit_bytes() as f64);
         for account in Account::ALL {
             metrics::gauge!(names::LEDGER_BYTES, "account" => account.name())
@@ -196,30 +214,30 @@ impl Upkeep {
 
     /// Returns the bytes that have to stay free. Data that is not flushed needs room as well as the reserve.
     fn needed_bytes(&self) -> u64 {
-        let engines = self.shared.kv.flush_room_bytes().saturating_add(self.shared.log.room_bytes());
-        self.shared.config.reserve_bytes.saturating_add(engines)
+        let engines = self.parts.kv.flush_room_bytes().saturating_add(self.parts.log.room_bytes());
+        self.parts.config.reserve_bytes.saturating_add(engines)
     }
 
     /// Checks the free space. Returns the time until the next check.
     fn check_space(&mut self) -> Duration {
-        let reserve = self.shared.config.reserve_bytes;
-        let compaction = self.shared.kv.compaction_room_bytes();
-        let (free, needed) = (self.shared.kv.free_bytes(), self.needed_bytes());
+        let reserve = self.parts.config.reserve_bytes;
+        let compaction = self.parts.kv.compaction_room_bytes();
+        let (free, needed) = (self.parts.kv.free_bytes(), self.needed_bytes());
         let before = self.space;
         self.space = Space::judge(before, free, needed, reserve, compaction);
         if self.space != before {
             let space = self.space;
-            self.shared.router.broadcast_raft(|| RaftMail::Space(space));
+            self.parts.router.broadcast_raft(|| RaftMail::Space(space));
         }
         let is_full = self.space.is_full();
         self.working_bytes = (needed - reserve).saturating_add(compaction + margin(is_full, reserve));
         if is_full != before.is_full() {
-            self.shared.background.set_space_scarce(is_full);
+            self.parts.background.set_space_scarce(is_full);
             let news =
                 if is_full { "is full: make room on it, or drain the store" } else { "has room again" };
             tracing::warn!(free_bytes = free, reserve_bytes = reserve, "the disk {news}");
-            self.shared.router.liveness.send(LivenessMail::DiskFull(is_full));
-            self.shared.router.snapshot.send(SnapshotMail::DiskFull(is_full));
+            self.parts.router.liveness.send(LivenessMail::DiskFull(is_full));
+            self.parts.router.snapshot.send(SnapshotMail::DiskFull(is_full));
         }
         if free < needed.saturating_add(compaction + SPACE_AMPLE_BYTES) {
             DISK_CHECK_INTERVAL_LOW
@@ -255,39 +273,39 @@ impl Worker for Upkeep {
                 UpkeepMail::Reclaim { empties_trash } => {
                     reclaim_count += 1;
                     if empties_trash {
-                        self.trash.empty(&self.shared);
+                        self.trash.empty();
                     }
                 }
                 UpkeepMail::Removed(removed) => self.trash.push(*removed),
                 UpkeepMail::RaiseVersion(version) => {
-                    let saved = self.shared.version.raise(&*self.shared.log, version);
-                    let saved = saved.and_then(|()| self.shared.kv.use_version(version));
-                    self.shared.or_fatal("save the cluster version", saved);
+                    let saved = self.parts.version.raise(&*self.parts.log, version);
+                    let saved = saved.and_then(|()| self.parts.kv.use_version(version));
+                    self.parts.damage.or_fatal("save the cluster version", saved);
                 }
             }
         }
         // The trash goes first, so that it yields its room before the disk counts as full.
         if !self.trash.is_empty() {
-            let needed_bytes = self.needed_bytes().saturating_add(self.shared.kv.compaction_room_bytes());
-            let spare_bytes = self.shared.kv.free_bytes().saturating_sub(needed_bytes);
-            self.trash.advance(now, spare_bytes, &self.shared);
+            let needed_bytes = self.needed_bytes().saturating_add(self.parts.kv.compaction_room_bytes());
+            let spare_bytes = self.parts.kv.free_bytes().saturating_sub(needed_bytes);
+            self.trash.advance(now, spare_bytes);
         }
         let mut is_flush_due = !compactions.is_empty() || reclaim_count > 0;
         if now >= self.next_check {
             let (space_before, was_full) = (self.space, self.space.is_full());
             self.next_check = now + self.check_space();
             // A pin that is taken on a full disk stays, so that such a cluster can still be backed up.
-            let pin_count = self.shared.pins.expire(now, self.space.is_full() && self.space != space_before);
+            let pin_count = self.parts.pins.expire(now, self.space.is_full() && self.space != space_before);
             metrics::gauge!(names::BACKUP_PINS).set(pin_count as f64);
-            let unflushed = self.shared.kv.unflushed_bytes();
+            let unflushed = self.parts.kv.unflushed_bytes();
             if now >= self.next_count {
                 self.next_count = now + DISK_CHECK_INTERVAL;
                 self.count(now, unflushed);
                 if self.space.is_full() {
-                    self.shared.kv.reclaim(Reclaim::Urgent);
+                    self.parts.kv.reclaim(Reclaim::Urgent);
                 }
             }
-            is_flush_due |= unflushed >= self.shared.config.flush_bytes;
+            is_flush_due |= unflushed >= self.parts.config.flush_bytes;
             is_flush_due |= now.since(self.last_flush) >= FLUSH_INTERVAL && unflushed > 0;
             is_flush_due |= !self.applied_records.is_empty();
             // The flush lets logs be truncated, which makes room.
@@ -298,12 +316,12 @@ impl Worker for Upkeep {
         } else if now.since(self.last_flush) >= FLUSH_INTERVAL {
             // Nothing was written, but entries that the logs keep for a while may have become too old.
             self.last_flush = now;
-            self.shared.router.broadcast_raft(|| RaftMail::Flushed);
+            self.parts.router.broadcast_raft(|| RaftMail::Flushed);
         }
         if reclaim_count > 0 {
-            self.shared.kv.reclaim(Reclaim::All);
-            self.count(now, self.shared.kv.unflushed_bytes());
-            self.shared.reclaiming.compactions_left.fetch_sub(reclaim_count, Ordering::SeqCst);
+            self.parts.kv.reclaim(Reclaim::All);
+            self.count(now, self.parts.kv.unflushed_bytes());
+            self.parts.reclaiming.compactions_left.fetch_sub(reclaim_count, Ordering::SeqCst);
         }
     }
 

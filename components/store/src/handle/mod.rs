@@ -10,8 +10,8 @@ use std::{
     time::Duration,
 };
 
-use actor::{Clock, Now};
-use engine::{KvEngine, LogEngine, StoreIdent};
+use actor::Now;
+use engine::StoreIdent;
 use raft::MessageBody;
 use types::{Entry, EntryKind, Outcome, Query, Region, RegionId, SizeEffect, StoreId, txn::TxnQuery};
 
@@ -22,32 +22,21 @@ use crate::{
         policy::{Overload, refuses_unseen},
         waiting::refuse_late,
     },
-    background::Background,
-    cut::{Hold, Pins},
-    directory::Meta,
-    disk::{codec, reclaim::Reclaiming, upkeep::UpkeepMail, version::ActiveVersion},
+    disk::{codec, upkeep::UpkeepMail},
     handle::{
         admin::{AdminRequest, Compaction, SplitKeys},
         request::{Proposal, ReadRequest, Responder},
     },
-    health::{
-        damage::Damage,
-        fence::Fence,
-        liveness::{LivenessMail, Unreachable},
-        own::OwnHealth,
-        witness::Witnesses,
-    },
-    load::{LoadMeter, Loads},
+    health::liveness::{LivenessMail, Unreachable},
+    load::LoadMeter,
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
     operation::{DestroyStage, OperationMail, snapshot::SnapshotMail},
-    ports::PlacementClient,
     read::ReadMail,
     round::RaftMail,
     router::Router,
-    session::life::SessionLife,
+    shared::Shared,
     size::SizeMail,
-    txn::Txns,
-    view::{RegionStatus, Views},
+    view::RegionStatus,
 };
 
 // These texts are short, because an overloaded store sends each of them twice with most of its answers.
@@ -57,35 +46,7 @@ const READS_OVERLOADED: &str = "too many reads wait";
 /// A running store. Clones share it.
 #[derive(Clone)]
 pub struct Store {
-    pub(crate) inner: Arc<Inner>,
-}
-
-pub(crate) struct Inner {
-    pub(crate) ident: StoreIdent,
-    pub(crate) region_split_bytes: u64,
-    pub(crate) region_split_keys: u64,
-    pub(crate) reserve_bytes: u64,
-    pub(crate) router: Arc<Router>,
-    pub(crate) views: Arc<Views>,
-    pub(crate) meta: Arc<Meta>,
-    pub(crate) placement: Arc<dyn PlacementClient>,
-    pub(crate) clock: Arc<dyn Clock>,
-    pub(crate) log: Arc<dyn LogEngine>,
-    pub(crate) kv: Arc<dyn KvEngine>,
-    pub(crate) ledger: Arc<Ledger>,
-    pub(crate) health: Arc<OwnHealth>,
-    pub(crate) stages: Arc<Stages>,
-    pub(crate) loads: Arc<Loads>,
-    pub(crate) session_life: Arc<SessionLife>,
-    pub(crate) damage: Arc<Damage>,
-    pub(crate) fence: Arc<Fence>,
-    pub(crate) witnesses: Arc<Witnesses>,
-    pub(crate) version: Arc<ActiveVersion>,
-    pub(crate) reclaiming: Arc<Reclaiming>,
-    pub(crate) hold: Arc<Hold>,
-    pub(crate) pins: Arc<Pins>,
-    pub(crate) txns: Arc<Txns>,
-    pub(crate) background: Arc<Background>,
+    pub(crate) inner: Arc<Shared>,
 }
 
 impl Store {
@@ -359,19 +320,19 @@ impl Store {
     /// Returns the size above which this store splits a region; zero if it splits none.
     #[must_use]
     pub fn region_split_bytes(&self) -> u64 {
-        self.inner.region_split_bytes
+        self.inner.config.region_split_bytes
     }
 
     /// Returns the same for the number of keys.
     #[must_use]
     pub fn region_split_keys(&self) -> u64 {
-        self.inner.region_split_keys
+        self.inner.config.region_split_keys
     }
 
     /// Returns the bytes that this store keeps free beside those for its flushes and compactions.
     #[must_use]
     pub fn reserve_bytes(&self) -> u64 {
-        self.inner.reserve_bytes
+        self.inner.config.reserve_bytes
     }
 
     /// Returns the present time of both clocks.

@@ -6,7 +6,7 @@
 //!
 //! # Caveats
 //!
-//! A peer that cannot apply an entry or read its log goes into quarantine ([`Shared::isolate`]). Damage that stops the record
+//! A peer that cannot apply an entry or read its log goes into quarantine ([`Shared::isolate`](crate::shared::Shared::isolate)). Damage that stops the record
 //! of an operation ends the store. Damage that the start finds is an [`OpenError`](crate::OpenError), and a survey for a
 //! recovery returns its error to the operator.
 
@@ -20,11 +20,7 @@ use parking_lot::Mutex;
 use telemetry::names;
 use types::{DamagedPeer, PeerId, RegionId};
 
-use crate::{
-    Store,
-    limits::DAMAGE_ERRORS_MAX,
-    shared::{Fatal, Shared},
-};
+use crate::{Store, limits::DAMAGE_ERRORS_MAX, shared::Fatal};
 
 /// The damage that this run of the store has met.
 pub(crate) struct Damage {
@@ -134,6 +130,36 @@ impl Damage {
     pub(crate) fn diverged_region_count(&self) -> u64 {
         self.diverged.lock().len() as u64
     }
+
+    /// Unwraps an engine's result that a region's peer needs to go on.
+    pub(crate) fn or_damage<T>(
+        &self,
+        region_id: RegionId,
+        doing: &str,
+        result: engine::Result<T>,
+    ) -> Option<T> {
+        unless_failed(result, |error| self.fail_peer(region_id, doing, error))
+    }
+
+    /// Takes an engine's error after which a region's peer cannot go on: damage, or else a failure of the store.
+    pub(crate) fn fail_peer(&self, region_id: RegionId, doing: &str, error: &engine::Error) {
+        if !is_damage(error) {
+            return self.end_store(&format!("{doing} (region {region_id})"), error);
+        }
+        // A merge also reads the rows of its source.
+        let owner = if let engine::Error::Corruption { region, .. } = error { *region } else { None };
+        self.report(owner.unwrap_or(region_id), Cause::Peer { doing, error });
+    }
+
+    /// Unwraps an engine's result that belongs to no region. A failure ends the store.
+    pub(crate) fn or_fatal<T>(&self, doing: &str, result: engine::Result<T>) -> Option<T> {
+        unless_failed(result, |error| self.end_store(doing, error))
+    }
+
+    /// Ends the store, which no longer knows the state of its disk.
+    pub(crate) fn end_store(&self, doing: &str, error: &engine::Error) {
+        (self.fatal)(&format!("{doing}: {error}"));
+    }
 }
 
 impl Store {
@@ -160,38 +186,6 @@ impl Store {
             Some(DamagedPeer { region_id, peer_id: peer_of(region_id)?, is_quarantined })
         };
         regions.into_iter().filter_map(describe).collect()
-    }
-}
-
-impl Shared {
-    /// Unwraps an engine's result that a region's peer needs to go on.
-    pub(crate) fn or_damage<T>(
-        &self,
-        region_id: RegionId,
-        doing: &str,
-        result: engine::Result<T>,
-    ) -> Option<T> {
-        unless_failed(result, |error| self.fail_peer(region_id, doing, error))
-    }
-
-    /// Takes an engine's error after which a region's peer cannot go on: damage, or else a failure of the store.
-    pub(crate) fn fail_peer(&self, region_id: RegionId, doing: &str, error: &engine::Error) {
-        if !is_damage(error) {
-            return self.end_store(&format!("{doing} (region {region_id})"), error);
-        }
-        // A merge also reads the rows of its source.
-        let owner = if let engine::Error::Corruption { region, .. } = error { *region } else { None };
-        self.damage.report(owner.unwrap_or(region_id), Cause::Peer { doing, error });
-    }
-
-    /// Unwraps an engine's result that belongs to no region. A failure ends the store.
-    pub(crate) fn or_fatal<T>(&self, doing: &str, result: engine::Result<T>) -> Option<T> {
-        unless_failed(result, |error| self.end_store(doing, error))
-    }
-
-    /// Ends the store, which no longer knows the state of its disk.
-    pub(crate) fn end_store(&self, doing: &str, error: &engine::Error) {
-        (self.damage.fatal)(&format!("{doing}: {error}"));
     }
 }
 

@@ -135,7 +135,7 @@ impl ApplyWorker {
             }
         }
         let kept = past::ranges::keep(&*self.shared.kv, self.shared.version.get(), region_id);
-        if self.shared.or_damage(region_id, "keep the ranges of an absorbed region", kept).is_none() {
+        if self.shared.damage.or_damage(region_id, "keep the ranges of an absorbed region", kept).is_none() {
             return;
         }
         self.shared.router.send_operation(closed_by, OperationMail::Closed { closed: region_id });

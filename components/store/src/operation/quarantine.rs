@@ -81,7 +81,7 @@ impl Shared {
         let doing = "read the log";
         let is_isolated = is_damage(error) && self.isolate(region_id, doing, error);
         if !is_isolated && !matches!(error, engine::Error::Poisoned) {
-            self.fail_peer(region_id, doing, error);
+            self.damage.fail_peer(region_id, doing, error);
         }
     }
 

@@ -19,7 +19,7 @@ use types::{Feature, Instant, RegionId, StoreId, Term};
 
 pub(crate) use self::other_stores::OtherStores;
 use crate::{
-    Error, LeaderPreference,
+    Error, LeaderPreference, Transport,
     admission::waiting::{drop_request, is_awaited},
     apply::AppliedNotice,
     cut::HeldRegions,
@@ -97,6 +97,7 @@ pub(crate) struct RaftWorker {
     /// The place of this worker among the raft workers.
     pub(crate) at: usize,
     pub(crate) shared: Arc<Shared>,
+    transport: Arc<dyn Transport>,
     pub(crate) peers: BTreeMap<RegionId, Box<Peer>>,
     pub(crate) lifecycle: Lifecycle,
     /// The times at which peers need a round. Some are out of date, and are skipped.
@@ -154,7 +155,7 @@ impl Worker for RaftWorker {
         self.publish(now, &touched);
         self.send_support(now.monotonic);
         // 4. Appends leave before the own fsync (thesis 10.2.1).
-        self.out.messages.send(&*self.shared.transport);
+        self.out.messages.send(&*self.transport);
         // 5. One batch for all regions; its end comes back as mail.
         self.submit_log();
         // 6. Committed and locally durable entries, in order.
@@ -177,11 +178,17 @@ impl Worker for RaftWorker {
 }
 
 impl RaftWorker {
-    pub(crate) fn new(at: usize, shared: Arc<Shared>, peers: Vec<Peer>) -> RaftWorker {
+    pub(crate) fn new(
+        at: usize,
+        shared: Arc<Shared>,
+        transport: Arc<dyn Transport>,
+        peers: Vec<Peer>,
+    ) -> RaftWorker {
         let mut worker = RaftWorker {
             at,
             time: shared.health.time(shared.clock.monotonic()),
             shared,
+            transport,
             peers: BTreeMap::new(),
             lifecycle: Lifecycle::default(),
             timers: BTreeSet::new(),

@@ -45,5 +45,11 @@ impl RaftWorker {
 /// Returns the last entry of a region whose effect is flushed; `None` if the engine has failed.
 fn flushed_position(shared: &Shared, region_id: RegionId) -> Option<LogPosition> {
     let flushed = ApplyState::read(region_id, |key| shared.kv.get_flushed(key));
-    Some(shared.or_damage(region_id, "read the flushed apply state", flushed)?.unwrap_or_default().position)
+    Some(
+        shared
+            .damage
+            .or_damage(region_id, "read the flushed apply state", flushed)?
+            .unwrap_or_default()
+            .position,
+    )
 }

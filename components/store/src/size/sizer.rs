@@ -1,9 +1,9 @@
 //! The sizer counts regions and finds keys that divide them, a slice at a time, so that it delays no other work.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::VecDeque;
 
-use actor::{Now, Worker};
-use engine::KvSnapshot;
+use actor::{Clock, Now, Worker};
+use engine::{KvEngine, KvSnapshot};
 use kv::{
     read::Budget,
     rows::{RegionRows, SizeWalk},
@@ -18,15 +18,28 @@ use super::{
 use crate::{
     Error, Result,
     apply::ApplyMail,
+    background::Background,
     background::{Job, Priority},
     disk::codec::{ApplyState, RegionRow},
     handle::{
         admin::{LastSplit, SplitKeys},
         request::Responder,
     },
+    health::damage::Damage,
+    health::own::OwnHealth,
     limits::{COUNT_PARTS_MAX, COUNT_RETRY_AFTER, COUNT_SLICE_BYTES, COUNTS_ASKED_MAX},
-    shared::Shared,
+    router::Router,
+    shared::{Shared, parts},
 };
+
+parts! {
+    background: Background,
+    clock: dyn Clock,
+    damage: Damage,
+    health: OwnHealth,
+    kv: dyn KvEngine,
+    router: Router,
+}
 
 /// Mail of the sizer.
 pub(crate) enum SizeMail {
@@ -48,7 +61,7 @@ pub(crate) struct Measured {
 
 /// The actor that counts regions.
 pub(crate) struct Sizer {
-    shared: Arc<Shared>,
+    parts: Parts,
     asked: VecDeque<(RegionId, u64, Responder<SplitKeys>)>,
     wanted: VecDeque<RegionId>,
     running: Option<Scan>,
@@ -100,9 +113,9 @@ impl Worker for Sizer {
 }
 
 impl Sizer {
-    pub(crate) fn new(shared: Arc<Shared>) -> Sizer {
+    pub(crate) fn new(shared: &Shared) -> Sizer {
         let (asked, wanted) = (VecDeque::new(), VecDeque::new());
-        Sizer { shared, asked, wanted, running: None, next_slice: Instant::ZERO }
+        Sizer { parts: Parts::of(shared), asked, wanted, running: None, next_slice: Instant::ZERO }
     }
 
     fn on_mail(&mut self, mail: SizeMail) {
@@ -134,8 +147,8 @@ impl Sizer {
             }
         };
         metrics::counter!(names::SIZE_COUNTS).increment(1);
-        let wall = self.shared.health.time(self.shared.clock.monotonic()).wall;
-        let snapshot = self.shared.kv.snapshot();
+        let wall = self.parts.health.time(self.parts.clock.monotonic()).wall;
+        let snapshot = self.parts.kv.snapshot();
         match read_rows(region_id, &*snapshot) {
             Ok(Some((RegionRow { region, last_split }, state))) => {
                 let time = kv::RegionTime::new(state.region_clock, wall.min(state.region_clock));
@@ -164,8 +177,7 @@ impl Sizer {
             Ok(false) => self.running = Some(scan),
             Err(error) => self.fail(scan.region.id, scan.purpose, error),
         }
-        self.next_slice =
-            self.shared.background.charge(Job::Sizes, Priority::urgent_if(is_waited_for), began);
+        self.next_slice = self.parts.background.charge(Job::Sizes, Priority::urgent_if(is_waited_for), began);
     }
 
     fn finish(&self, scan: Scan) {
@@ -189,7 +201,7 @@ impl Sizer {
 
     /// Ends a count that has found damaged data. A client that reads these keys gets an error as well.
     fn fail(&self, region_id: RegionId, purpose: Purpose, error: kv::Error) {
-        if !self.shared.damage.note(region_id, &error) {
+        if !self.parts.damage.note(region_id, &error) {
             tracing::warn!(region = region_id.0, %error, "cannot count the region");
         }
         let error = Error::Refused(format!("region {region_id} cannot be read: {error}"));
@@ -205,7 +217,7 @@ impl Sizer {
 
     fn answer_applier(&self, region_id: RegionId, measured: Option<Measured>) {
         let measured = measured.map(Box::new);
-        self.shared.router.send_apply(region_id, ApplyMail::Measured { region_id, measured });
+        self.parts.router.send_apply(region_id, ApplyMail::Measured { region_id, measured });
     }
 }
 

@@ -10,14 +10,14 @@ use types::{
 
 use super::confirm::Held;
 use crate::{
-    Error, Proposal, ReadRequest, RequestContext, Responder, Result, Store, apply::ApplyMail, handle::Inner,
-    limits::RESOLVED_KEYS_MAX,
+    Error, Proposal, ReadRequest, RequestContext, Responder, Result, Store, apply::ApplyMail,
+    limits::RESOLVED_KEYS_MAX, shared::Shared,
 };
 
 /// A request that ends a transaction's locks wherever they are in a region.
 struct Sweep {
     /// Weak, because this waits in mailboxes that the store owns.
-    store: Weak<Inner>,
+    store: Weak<Shared>,
     context: RequestContext,
     command: TxnCommand,
     /// The part of the region that is still to be searched.
@@ -138,6 +138,6 @@ impl Sweep {
     }
 }
 
-fn upgrade(store: &Weak<Inner>) -> Result<Store> {
+fn upgrade(store: &Weak<Shared>) -> Result<Store> {
     store.upgrade().map(|inner| Store { inner }).ok_or(Error::Stopping)
 }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use actor::{Now, Worker};
+use engine::KvEngine;
 use kv::{
     read::{Budget, Reading},
     txn::{Deletions, Search},
@@ -21,12 +22,27 @@ use types::{
 
 use super::Tenure;
 use crate::{
-    Proposal, RequestContext, Responder,
+    Ledger, Proposal, RequestContext, Responder,
+    background::Background,
     background::{self, Priority},
+    health::damage::Damage,
     limits::{ARCHIVE_AFTER, COLLECT_LOOK_INTERVAL, COUNT_SLICE_BYTES},
     round::RaftMail,
-    shared::Shared,
+    router::Router,
+    shared::{Shared, parts},
+    txn::Txns,
+    view::Views,
 };
+
+parts! {
+    background: Background,
+    damage: Damage,
+    kv: dyn KvEngine,
+    ledger: Ledger,
+    router: Router,
+    txns: Txns,
+    views: Views,
+}
 
 /// Mail of the collector.
 pub(crate) enum CollectorMail {
@@ -40,7 +56,7 @@ pub(crate) enum CollectorMail {
 
 /// The actor that searches one region at a time.
 pub(crate) struct Collector {
-    shared: Arc<Shared>,
+    parts: Parts,
     /// The last complete search of each region.
     searched: BTreeMap<RegionId, Goal>,
     due: Vec<(Arc<Region>, Goal)>,
@@ -111,7 +127,7 @@ impl Worker for Collector {
             self.run_slice(now.monotonic, running);
         }
         self.next_slice =
-            self.shared.background.charge(background::Job::Versions, Priority::Normal, now.monotonic);
+            self.parts.background.charge(background::Job::Versions, Priority::Normal, now.monotonic);
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -130,10 +146,10 @@ impl Worker for Collector {
 }
 
 impl Collector {
-    pub(crate) fn new(shared: Arc<Shared>) -> Collector {
+    pub(crate) fn new(shared: &Shared) -> Collector {
         let (searched, due, passed, archive_times) = Default::default();
         Collector {
-            shared,
+            parts: Parts::of(shared),
             searched,
             due,
             passed,
@@ -148,8 +164,8 @@ impl Collector {
     /// Finds the regions whose search is due: also those whose search has failed, or which this store has begun to lead.
     fn look(&mut self, now: Instant) {
         self.next_look = Some(now + COLLECT_LOOK_INTERVAL);
-        let (safe_point, searched) = (self.shared.txns.gc_safe_point(), std::mem::take(&mut self.searched));
-        for view in self.shared.views.all() {
+        let (safe_point, searched) = (self.parts.txns.gc_safe_point(), std::mem::take(&mut self.searched));
+        for view in self.parts.views.all() {
             let Some((tenure, region)) = view.read(|state| Tenure::of(state).zip(state.region.clone()))
             else {
                 continue;
@@ -173,13 +189,13 @@ impl Collector {
     fn next_archive(&mut self, now: Instant) -> Option<Running> {
         let (_, region_id) = self.archive_times.pop_front_if(|(at, _)| *at <= now)?;
         let job = Job::Archive(self.passed.remove(&region_id)?);
-        Some(Running { region: self.shared.views.find(region_id)?.region()?, job, is_removing: false })
+        Some(Running { region: self.parts.views.find(region_id)?.region()?, job, is_removing: false })
     }
 
     fn run_slice(&mut self, now: Instant, mut running: Running) {
-        let (shared, region_id) = (&self.shared, running.region.id);
+        let (parts, region_id) = (&self.parts, running.region.id);
         let (snapshot, mut budget) =
-            (shared.kv.snapshot(), Budget::new(shared.ledger.slice_bytes(COUNT_SLICE_BYTES)));
+            (parts.kv.snapshot(), Budget::new(parts.ledger.slice_bytes(COUNT_SLICE_BYTES)));
         let found = match &mut running.job {
             Job::Collect(_, search) => {
                 search.advance(&*snapshot, &mut budget).map(|it| it.map(TxnCommand::Collect))
@@ -191,7 +207,7 @@ impl Collector {
         match found {
             Ok(Some(command)) => {
                 let count = if let TxnCommand::Collect(collect) = &command { collect.marks.len() } else { 0 };
-                let mailbox = Arc::clone(&shared.router.collector);
+                let mailbox = Arc::clone(&parts.router.collector);
                 let epoch = Some(running.region.epoch);
                 let proposal = Proposal {
                     // It has one request at a time, so an overload does not starve it.
@@ -201,8 +217,8 @@ impl Collector {
                         mailbox.send(CollectorMail::Removed(result.ok().map(|_| count)))
                     }),
                 };
-                if let Some(admitted) = proposal.admit(now, &shared.ledger) {
-                    shared.router.send_raft(region_id, RaftMail::Propose(vec![admitted]));
+                if let Some(admitted) = proposal.admit(now, &parts.ledger) {
+                    parts.router.send_raft(region_id, RaftMail::Propose(vec![admitted]));
                 }
                 self.running = Some(Running { is_removing: true, ..running });
             }
@@ -213,7 +229,7 @@ impl Collector {
                 Job::Archive(deletions) if deletions.is_done() => {}
                 Job::Collect(..) | Job::Archive(_) => self.running = Some(running),
             },
-            Err(error) => _ = shared.damage.note(region_id, &error),
+            Err(error) => _ = parts.damage.note(region_id, &error),
         }
     }
 }

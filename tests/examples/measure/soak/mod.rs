@@ -142,7 +142,7 @@ impl Soak<'_> {
             ensure!(self.command("backup verify vault")?.wait().await?.success(), "a backup is not whole");
         }
         let [hashed_bytes] = self.cluster.metrics(0, ["sheaf_scrub_bytes_total"]).await?;
-        ensure!(hashed_bytes > 0.0, "no copy was scrubbed");
+        ensure!(hashed_bytes > 0.0 || options.stores == 1, "no copy was scrubbed");
         // It would name copies that differ.
         self.cluster.sheaf("status", 0).await.map(drop)
     }

@@ -69,7 +69,7 @@ impl Liveness {
     pub(super) fn judge_progress(&mut self, now: Instant) {
         for (id, store) in &mut self.stores {
             if store.is_connected(now) {
-                store.link.judge(now, *id, |lane| self.shared.transport.progress(*id, lane));
+                store.link.judge(now, *id, |lane| self.transport.progress(*id, lane));
             } else {
                 store.link.reset();
             }

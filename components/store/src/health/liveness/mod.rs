@@ -24,7 +24,7 @@ use types::{Feature, Instant, StoreId};
 use self::{clock::WallClock, fitness::Fitness, pair::OtherStore, pulse::Pulse};
 pub(crate) use self::{pair::OtherHealth, speed::Waits};
 use crate::{
-    LeaderPreference, StoreCondition,
+    LeaderPreference, StoreCondition, Transport,
     disk::log_writer::LogTask,
     health::{lease_clock::LeaseClock, own},
     limits::{DIGEST_INTERVAL, STORE_HEARTBEAT_INTERVAL_MAX, WEDGED_AFTER},
@@ -90,6 +90,7 @@ pub(crate) struct SleepChange {
 /// The actor that sends heartbeats, and judges the other stores and this one.
 pub(crate) struct Liveness {
     shared: Arc<Shared>,
+    transport: Arc<dyn Transport>,
     stores: BTreeMap<StoreId, OtherStore>,
     next_heartbeat: Instant,
     /// Of each raft worker.
@@ -102,7 +103,7 @@ pub(crate) struct Liveness {
 }
 
 impl Liveness {
-    pub(crate) fn new(shared: Arc<Shared>) -> Liveness {
+    pub(crate) fn new(shared: Arc<Shared>, transport: Arc<dyn Transport>) -> Liveness {
         let now = shared.clock.now();
         Liveness {
             stores: BTreeMap::new(),
@@ -113,6 +114,7 @@ impl Liveness {
             epoch_count: 0,
             fitness: Fitness::new(&shared),
             shared,
+            transport,
         }
     }
 
@@ -218,7 +220,7 @@ impl Liveness {
         metrics::counter!(names::SLEEP_COMPARISONS).increment(1);
         let mut outbox = Outbox::default();
         outbox.push(from, Lane::Liveness, StoreMessage::Sleep(SleepMessage::Compare));
-        outbox.send(&*self.shared.transport);
+        outbox.send(&*self.transport);
     }
 
     fn send_heartbeats(&mut self, now: Now) {
@@ -264,7 +266,7 @@ impl Liveness {
                 outbox.push(*id, Lane::Liveness, StoreMessage::Sleep(digest));
             }
         }
-        outbox.send(&*self.shared.transport);
+        outbox.send(&*self.transport);
         for (pulse, mailbox) in self.pulses.iter_mut().zip(&self.shared.router.raft) {
             pulse.ask(now).into_iter().for_each(|number| mailbox.send(RaftMail::Pulse(number)));
         }

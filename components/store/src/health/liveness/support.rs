@@ -37,7 +37,7 @@ impl Liveness {
             if store.is_live() { store.given_support.renew(now, request.run, next_epoch) } else { None };
         // The raft workers know the epoch before a leader can name it.
         self.tell(now, to);
-        self.shared.transport.send(
+        self.transport.send(
             to,
             Lane::Liveness,
             vec![StoreMessage::Support(SupportMessage::Answer { request, epoch })],

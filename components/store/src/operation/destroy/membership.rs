@@ -121,7 +121,7 @@ impl RaftWorker {
             successor = successor.or_else(|| parse_successor(value));
             ControlFlow::Continue(())
         });
-        if self.shared.or_damage(region_id, "read tombstones", scanned).is_none() {
+        if self.shared.damage.or_damage(region_id, "read tombstones", scanned).is_none() {
             return;
         }
         let Some((successor, version)) = successor else { return };

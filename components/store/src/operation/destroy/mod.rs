@@ -145,7 +145,7 @@ impl RaftWorker {
             return true;
         }
         let tombstone = self.shared.kv.get(&keys::tombstone_key(region_id, peer_id));
-        self.shared.or_damage(region_id, "read a tombstone", tombstone).is_none_or(|row| row.is_some())
+        self.shared.damage.or_damage(region_id, "read a tombstone", tombstone).is_none_or(|row| row.is_some())
     }
 }
 
@@ -172,7 +172,7 @@ impl ApplyWorker {
         }
         self.shared.views.remove(region_id);
         let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
-        if self.shared.or_damage(region_id, "end a peer", written).is_none() {
+        if self.shared.damage.or_damage(region_id, "end a peer", written).is_none() {
             return;
         }
         self.shared.damage.on_peer_ended(region_id);

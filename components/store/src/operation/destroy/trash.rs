@@ -18,11 +18,19 @@ use types::{Instant, KeyRange, PeerId, RegionId};
 use super::DestroyStage;
 use crate::{
     disk::codec::ApplyState,
+    health::damage::Damage,
     health::damage::{Cause, is_kv_damage},
     limits::{TRASH_DELETIONS_MAX, TRASH_KEPT, TRASH_ROOM_PART, TRASH_SLICE_BYTES},
     operation::OperationMail,
-    shared::Shared,
+    router::Router,
+    shared::{Shared, parts},
 };
+
+parts! {
+    damage: Damage,
+    kv: dyn KvEngine,
+    router: Router,
+}
 
 const FILE_PREFIX: &str = "trash-";
 
@@ -35,6 +43,7 @@ pub(crate) struct RemovedPeer {
 
 /// The copies of removed peers, and the peers that wait for theirs. Upkeep owns it.
 pub(crate) struct Trash {
+    parts: Parts,
     waiting: VecDeque<RemovedPeer>,
     copying: Option<Copying>,
     /// The oldest first.
@@ -86,14 +95,14 @@ pub(crate) fn is_trash(name: &str) -> bool {
 
 impl Trash {
     /// Takes over the files of earlier runs.
-    pub(crate) fn open(kv: &dyn KvEngine, now: Instant) -> engine::Result<Trash> {
-        let found = kv.stage_list()?.into_iter().filter(|file| is_trash(&file.name));
-        let kept_until = now + TRASH_KEPT;
+    pub(crate) fn open(shared: &Shared) -> engine::Result<Trash> {
+        let found = shared.kv.stage_list()?.into_iter().filter(|file| is_trash(&file.name));
+        let kept_until = shared.clock.monotonic() + TRASH_KEPT;
         let files: VecDeque<_> = found
             .map(|file| TrashFile { name: file.name, size_bytes: file.size_bytes, kept_until })
             .collect();
         let files_bytes = files.iter().map(|file| file.size_bytes).sum();
-        Ok(Trash { waiting: VecDeque::new(), copying: None, files, files_bytes })
+        Ok(Trash { parts: Parts::of(shared), waiting: VecDeque::new(), copying: None, files, files_bytes })
     }
 
     pub(crate) fn push(&mut self, peer: RemovedPeer) {
@@ -115,12 +124,12 @@ impl Trash {
 
     /// Deletes the files that are old or lack room, and copies one slice. `spare_bytes` is the free space above the
     /// reserve.
-    pub(crate) fn advance(&mut self, now: Instant, spare_bytes: u64, shared: &Shared) {
+    pub(crate) fn advance(&mut self, now: Instant, spare_bytes: u64) {
         let bytes_max = spare_bytes / TRASH_ROOM_PART;
-        self.delete_oldest(now, bytes_max, shared);
-        let Some(mut copying) = self.copying.take().or_else(|| self.begin_next(shared)) else { return };
+        self.delete_oldest(now, bytes_max);
+        let Some(mut copying) = self.copying.take().or_else(|| self.begin_next()) else { return };
         let region = copying.peer.region_id;
-        match copying.copy_slice(&*shared.kv, bytes_max) {
+        match copying.copy_slice(&*self.parts.kv, bytes_max) {
             Ok(Progress::Unfinished) => return self.copying = Some(copying),
             Ok(Progress::Empty) => {}
             Ok(Progress::Durable) => {
@@ -135,29 +144,31 @@ impl Trash {
             }
             Err(NoCopy::Write(error)) if !error.is_limit() => {
                 // The peer keeps its data, and the next start copies it again.
-                shared.or_fatal::<()>("copy a peer to the trash", Err(error));
+                self.parts.damage.or_fatal::<()>("copy a peer to the trash", Err(error));
                 return;
             }
             Err(reason) => {
                 if let NoCopy::Read(error) = &reason
                     && is_kv_damage(error)
                 {
-                    shared.damage.report(region, Cause::Past { doing: "copy a peer to the trash", error });
+                    self.parts
+                        .damage
+                        .report(region, Cause::Past { doing: "copy a peer to the trash", error });
                 }
                 tracing::warn!(region = region.0, %reason, "the trash keeps no copy of this peer's data");
-                delete(&copying.name, shared);
+                delete(&copying.name, &self.parts);
             }
         }
-        shared.router.send_operation(region, OperationMail::Destroy(DestroyStage::Copied(copying.peer)));
+        self.parts.router.send_operation(region, OperationMail::Destroy(DestroyStage::Copied(copying.peer)));
     }
 
     /// Deletes the finished copies.
-    pub(crate) fn empty(&mut self, shared: &Shared) {
-        self.files.drain(..).for_each(|file| delete(&file.name, shared));
+    pub(crate) fn empty(&mut self) {
+        self.files.drain(..).for_each(|file| delete(&file.name, &self.parts));
         self.files_bytes = 0;
     }
 
-    fn delete_oldest(&mut self, now: Instant, bytes_max: u64, shared: &Shared) {
+    fn delete_oldest(&mut self, now: Instant, bytes_max: u64) {
         for _ in 0..TRASH_DELETIONS_MAX {
             let Some(oldest) = self.files.front() else { return };
             if now < oldest.kept_until {
@@ -166,17 +177,19 @@ impl Trash {
                 }
                 tracing::warn!(file = oldest.name, "the disk has little room: a file leaves the trash early");
             }
-            delete(&oldest.name, shared);
+            delete(&oldest.name, &self.parts);
             self.forget(0);
         }
     }
 
-    fn begin_next(&mut self, shared: &Shared) -> Option<Copying> {
+    fn begin_next(&mut self) -> Option<Copying> {
         let peer = self.waiting.pop_front()?;
-        let snapshot = shared.kv.snapshot();
+        let snapshot = self.parts.kv.snapshot();
         let state = ApplyState::read(peer.region_id, |key| snapshot.get(key));
         // The index tells an operator which store has the newest copy.
-        let index = shared
+        let index = self
+            .parts
+            .damage
             .or_damage(peer.region_id, "read an apply state", state)?
             .unwrap_or_default()
             .position
@@ -221,9 +234,9 @@ impl Copying {
 }
 
 /// Deletes a file. If a limit of the machine prevents that, the file stays until the next start finds it.
-fn delete(name: &str, shared: &Shared) {
-    let deleted = shared.kv.stage_delete(name);
+fn delete(name: &str, parts: &Parts) {
+    let deleted = parts.kv.stage_delete(name);
     if !deleted.as_ref().is_err_and(engine::Error::is_limit) {
-        shared.or_fatal("delete a file of the trash", deleted);
+        parts.damage.or_fatal("delete a file of the trash", deleted);
     }
 }

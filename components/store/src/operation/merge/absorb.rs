@@ -108,7 +108,7 @@ impl ApplyWorker {
         let LifecycleChange::Merge { region, source, .. } = &record.change else { return };
         let (target_id, source_id) = (region.id, source.region_id);
         let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
-        if self.shared.or_damage(target_id, "merge two regions", written).is_none() {
+        if self.shared.damage.or_damage(target_id, "merge two regions", written).is_none() {
             return;
         }
         self.shared.meta.absorb(&Arc::new(region.clone()), source_id);

@@ -41,7 +41,7 @@ impl ApplyWorker {
     /// Writes the rows of the region, shows it to everyone, and lets its peer begin.
     pub(in crate::operation) fn found(&mut self, record: LifecycleRecord, birth: Birth) {
         let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
-        if self.shared.or_damage(birth.region().id, "found a region", written).is_none() {
+        if self.shared.damage.or_damage(birth.region().id, "found a region", written).is_none() {
             return;
         }
         let (region, first) = (Arc::clone(birth.region()), birth.first());

@@ -115,7 +115,7 @@ impl Peer {
     ) {
         let Some(received) = self.operations.received.take() else { return };
         assert_eq!(received.header.position, meta.position, "Raft accepts the snapshot that was stepped in");
-        if shared.or_fatal("flush before a snapshot", shared.kv.flush()).is_none() {
+        if shared.damage.or_fatal("flush before a snapshot", shared.kv.flush()).is_none() {
             return;
         }
         let replaced_range = self.region.as_ref().map(|region| region.range.clone());

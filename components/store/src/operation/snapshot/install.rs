@@ -35,7 +35,7 @@ impl ApplyWorker {
             self.shared.views.remove(*region_id);
         }
         let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
-        if self.shared.or_damage(region_id, "install a snapshot", written).is_none() {
+        if self.shared.damage.or_damage(region_id, "install a snapshot", written).is_none() {
             return;
         }
         for EndedPeer { region_id, .. } in ended {

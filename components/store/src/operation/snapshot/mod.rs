@@ -25,8 +25,8 @@ use std::{
     sync::Arc,
 };
 
-use actor::{Now, Worker};
-use engine::EndedPeer;
+use actor::{Clock, Now, Worker};
+use engine::{EndedPeer, KvEngine};
 use types::{Instant, Pacer, PeerId, RegionId, RegionSize, StoreId};
 
 pub(crate) use self::install::delete_stray_files;
@@ -36,12 +36,31 @@ pub(super) use self::{
 };
 use self::{receive::Receiving, send::Sending};
 use crate::{
+    Ledger, Transport,
     admission::ledger::Reservation,
+    background::Background,
+    directory::Meta,
+    health::damage::Damage,
+    health::own::OwnHealth,
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, StoreMessage},
     ports::Lane,
     round::{RaftWorker, outbox::Outbox},
-    shared::Shared,
+    router::Router,
+    shared::{Shared, parts},
+    view::Views,
 };
+
+parts! {
+    background: Background,
+    clock: dyn Clock,
+    damage: Damage,
+    health: OwnHealth,
+    kv: dyn KvEngine,
+    ledger: Ledger,
+    meta: Meta,
+    router: Router,
+    views: Views,
+}
 
 /// The events that take a snapshot on, in their order.
 pub(crate) enum SnapshotStage {
@@ -108,7 +127,9 @@ pub(crate) struct SnapshotInstall {
 
 /// The actor that transfers snapshots.
 pub(crate) struct SnapshotWorker {
-    shared: Arc<Shared>,
+    parts: Parts,
+    transport: Arc<dyn Transport>,
+    store_id: StoreId,
     /// Names the next transfer. It begins at the incarnation, so that no two runs share a name.
     next_id: u64,
     sending: BTreeMap<u64, Sending>,
@@ -130,10 +151,12 @@ pub(crate) struct SnapshotWorker {
 }
 
 impl SnapshotWorker {
-    pub(crate) fn new(shared: Arc<Shared>) -> SnapshotWorker {
+    pub(crate) fn new(shared: &Shared, transport: Arc<dyn Transport>) -> SnapshotWorker {
         let next_id = shared.ident.incarnation.0 << 32;
         SnapshotWorker {
-            shared,
+            parts: Parts::of(shared),
+            transport,
+            store_id: shared.ident.store_id,
             next_id,
             sending: BTreeMap::new(),
             queued: VecDeque::new(),
@@ -161,7 +184,7 @@ impl SnapshotWorker {
 
     fn delete_files(&self, files: &[String]) {
         for file in files {
-            self.shared.or_fatal("delete a snapshot's file", self.shared.kv.stage_delete(file));
+            self.parts.damage.or_fatal("delete a snapshot's file", self.parts.kv.stage_delete(file));
         }
     }
 
@@ -182,7 +205,7 @@ impl Worker for SnapshotWorker {
         self.resend(now);
         self.start_queued(now);
         self.pump(now);
-        self.outbox.send(&*self.shared.transport);
+        self.outbox.send(&*self.transport);
     }
 
     fn deadline(&self) -> Option<Instant> {

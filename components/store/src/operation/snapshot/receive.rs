@@ -66,7 +66,7 @@ impl SnapshotWorker {
             return self.ack(from, id, SnapshotStatus::Refused(reason));
         }
         let file = format!("snapshot-{}-{from}-{id}{WITH_PAIRS}", header.region.id);
-        let created = self.shared.kv.stage_create(&file);
+        let created = self.parts.kv.stage_create(&file);
         if let Err(error) = created {
             return self.ack(from, id, SnapshotStatus::Refused(error.to_string()));
         }
@@ -91,8 +91,8 @@ impl SnapshotWorker {
     /// Checks before any data is sent that there is disk space, that few transfers are under way, and that no other
     /// region has these keys.
     fn admit(&mut self, header: &SnapshotHeader) -> Result<(), String> {
-        if header.to.store_id != self.shared.ident.store_id {
-            return Err(format!("this is store {}", self.shared.ident.store_id));
+        if header.to.store_id != self.store_id {
+            return Err(format!("this is store {}", self.store_id));
         }
         if header.region.find_peer(header.from.id).is_none_or(|peer| peer.store_id != header.from.store_id) {
             return Err(format!("peer {} is none of the region's", header.from.id));
@@ -102,7 +102,7 @@ impl SnapshotWorker {
             return Err("the disk is full".to_owned());
         }
         let region_id = header.region.id;
-        if let Some(view) = self.shared.views.find(region_id) {
+        if let Some(view) = self.parts.views.find(region_id) {
             let mine = view.read(|state| state.peer.id);
             if mine != header.to.id {
                 return Err(format!("peer {mine} of the region lives here"));
@@ -115,7 +115,7 @@ impl SnapshotWorker {
             }
         }
         if region_id != RegionId::PLACEMENT
-            && let Some(other) = self.shared.meta.find_obstacle(&header.region)
+            && let Some(other) = self.parts.meta.find_obstacle(&header.region)
         {
             return Err(format!("region {other} has some of these keys here"));
         }
@@ -164,20 +164,20 @@ impl SnapshotWorker {
         receiving.moved_at = now;
         let next_chunk = receiving.next_chunk;
         metrics::counter!(telemetry::names::SNAPSHOT_RECEIVED_BYTES).increment(chunk.size_bytes() as u64);
-        self.shared
+        self.parts
             .health
             .snapshot_bytes
             .fetch_add(chunk.size_bytes() as u64, std::sync::atomic::Ordering::Relaxed);
         let staged = self
-            .shared
+            .parts
             .kv
             .stage_append(&file, &chunk.pairs)
-            .and_then(|()| if chunk.is_last { self.shared.kv.stage_sync(&file) } else { Ok(()) });
+            .and_then(|()| if chunk.is_last { self.parts.kv.stage_sync(&file) } else { Ok(()) });
         if let Err(error) = staged {
             if !error.is_limit() {
                 // The engine refuses all writes from now on: a store that went on would acknowledge entries that it
                 // cannot apply.
-                self.shared.end_store("stage a snapshot", &error);
+                self.parts.damage.end_store("stage a snapshot", &error);
             }
             self.cancel(key);
             return self.ack(from, chunk.id, SnapshotStatus::Refused(error.to_string()));
@@ -201,7 +201,7 @@ impl SnapshotWorker {
         }
         let received = ReceivedSnapshot { header, files, size, ended: Vec::new() };
         let mail = OperationMail::Snapshot(SnapshotStage::Received(Box::new(received)));
-        self.shared.router.send_operation(region_id, mail);
+        self.parts.router.send_operation(region_id, mail);
         self.ack(key.0, key.1, SnapshotStatus::Done);
     }
 
@@ -216,7 +216,7 @@ impl SnapshotWorker {
         for ((from, _), receiving) in self.receiving.iter_mut().filter(|(_, it)| it.deadline() <= now) {
             // The next chunk may wait behind those of other transfers.
             receiving.moved_at =
-                receiving.moved_at.max(self.shared.health.snapshot_lanes(*from).queued_there_at);
+                receiving.moved_at.max(self.parts.health.snapshot_lanes(*from).queued_there_at);
         }
         let late: Vec<_> = self
             .receiving

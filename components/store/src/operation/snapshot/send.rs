@@ -127,7 +127,7 @@ impl SnapshotWorker {
     }
 
     fn start(&mut self, now: Instant, wanted: &Wanted) {
-        let snapshot = self.shared.kv.snapshot();
+        let snapshot = self.parts.kv.snapshot();
         self.next_id += 1;
         match read_header(self.next_id, wanted, &*snapshot) {
             Ok(Some(header)) => {
@@ -139,7 +139,7 @@ impl SnapshotWorker {
                 );
                 self.send(wanted.to.store_id, SnapshotMessage::Header(Box::new(header.clone())));
                 let resend_at = now + SNAPSHOT_RESEND_AFTER;
-                let reservation = self.shared.ledger.empty(Account::SnapshotsSent);
+                let reservation = self.parts.ledger.empty(Account::SnapshotsSent);
                 let stage = SendStage::Offered;
                 let walk = self.begin_walk(&header);
                 let sending = Sending {
@@ -157,7 +157,7 @@ impl SnapshotWorker {
             }
             Ok(None) => self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed),
             Err(error) => {
-                self.shared.damage.note(wanted.region_id, &error);
+                self.parts.damage.note(wanted.region_id, &error);
                 self.report(wanted.region_id, wanted.to, SnapshotOutcome::Failed);
             }
         }
@@ -167,7 +167,7 @@ impl SnapshotWorker {
     /// ahead. One that goes by the present time is never left out: that time may go back, and every peer must then have
     /// the value.
     fn begin_walk(&self, header: &SnapshotHeader) -> Walk {
-        let wall = self.shared.health.time(self.shared.clock.monotonic()).wall;
+        let wall = self.parts.health.time(self.parts.clock.monotonic()).wall;
         let time = kv::RegionTime { clock: header.region_clock.min(wall), present: types::WallTime(0) };
         RegionRows::new(header.region.id, &header.region.range).walk_live(time)
     }
@@ -197,7 +197,7 @@ impl SnapshotWorker {
         let mut offers = Vec::new();
         for sending in due.map(|(_, sending)| sending) {
             sending.resend_at = now + SNAPSHOT_RESEND_AFTER;
-            let lanes = self.shared.health.snapshot_lanes(sending.to_store());
+            let lanes = self.parts.health.snapshot_lanes(sending.to_store());
             if lanes.delivered_until.is_some_and(|until| until <= sending.sent_at)
                 || now < lanes.queued_there_at + SNAPSHOT_RESEND_AFTER
             {
@@ -228,7 +228,7 @@ impl SnapshotWorker {
             behind.chain(self.sending.range(..=self.last_served)).map(|(id, _)| *id).collect();
         while !ids.is_empty() {
             ids.retain(|id| {
-                let began = self.shared.clock.monotonic();
+                let began = self.parts.clock.monotonic();
                 let ready_at = self.rate.ready_at().max(if is_urgent { began } else { self.next_slice });
                 if ready_at > began {
                     self.resumes_at = Some(ready_at);
@@ -236,7 +236,7 @@ impl SnapshotWorker {
                 }
                 let Some(chunk) = self.next_chunk(*id) else { return false };
                 self.next_slice =
-                    self.shared.background.charge(Job::Snapshots, Priority::urgent_if(is_urgent), began);
+                    self.parts.background.charge(Job::Snapshots, Priority::urgent_if(is_urgent), began);
                 let Some(sending) = self.sending.get_mut(id) else { return false };
                 sending.sent_at = now;
                 let (to, bytes) = (sending.to_store(), chunk.size_bytes());
@@ -250,7 +250,7 @@ impl SnapshotWorker {
     }
 
     fn next_chunk(&mut self, id: u64) -> Option<SnapshotChunk> {
-        let chunk_bytes = self.shared.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES);
+        let chunk_bytes = self.parts.ledger.slice_bytes(SNAPSHOT_CHUNK_BYTES);
         let sending = self.sending.get_mut(&id)?;
         let SendStage::Streaming { next_chunk, unacked } = &mut sending.stage else {
             return None;
@@ -281,7 +281,7 @@ impl SnapshotWorker {
                 Some(chunk)
             }
             Err(error) => {
-                self.shared.damage.note(header.region.id, &error);
+                self.parts.damage.note(header.region.id, &error);
                 self.fail(id, &error.to_string());
                 None
             }
@@ -303,7 +303,7 @@ impl SnapshotWorker {
 
     fn report(&self, region_id: RegionId, to: PeerIdentity, outcome: SnapshotOutcome) {
         let mail = OperationMail::Snapshot(SnapshotStage::Sent(to.id, outcome));
-        self.shared.router.send_operation(region_id, mail);
+        self.parts.router.send_operation(region_id, mail);
     }
 
     pub(super) fn expire(&mut self, now: Instant) {

@@ -39,7 +39,7 @@ impl ApplyWorker {
             applier.view.update(|view| view.installing_to = position.index);
         }
         let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
-        if self.shared.or_damage(parent, "split a region", written).is_none() {
+        if self.shared.damage.or_damage(parent, "split a region", written).is_none() {
             return;
         }
         let count = births.len() + 1;
