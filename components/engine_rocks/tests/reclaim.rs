@@ -126,6 +126,58 @@ fn values_that_small_ones_have_replaced_leave_the_disk() {
 }
 
 #[test]
+fn deletions_count_although_rocksdb_flushes_them_by_itself() {
+    let folder = tempfile::tempdir().unwrap();
+    let kv =
+        RocksKv::open(folder.path(), &Options { kv_memtable_bytes: 4 << 20, ..Options::default() }).unwrap();
+    let peak_bytes = fill(&kv, VALUE_BYTES);
+    delete(&kv, DELETED);
+    for number in 0..16 {
+        let mut batch = KvBatch::new();
+        batch.put(&[&key(PAIR_COUNT + number)], &[&vec![0; 1 << 20]]);
+        kv.write(&batch).unwrap();
+    }
+    assert_shrinks(&kv, peak_bytes, PAIR_COUNT / 10 + 16);
+}
+
+#[test]
+fn large_values_that_no_sample_has_leave_a_full_disk() {
+    for is_range in [false, true] {
+        let (folder, mut batch) = (tempfile::tempdir().unwrap(), KvBatch::new());
+        let (kv, count) = (open(&folder, ClusterVersion::LATEST), if is_range { 700 } else { 4 });
+        (1_000..100_000).for_each(|number| batch.put(&[&key(number)], &[b"x"]));
+        let random = &mut Random::new(1);
+        for number in 0..count {
+            let value: Vec<u8> = (0..(2 << 20) / count).flat_map(|_| random.draw().to_be_bytes()).collect();
+            batch.put(&[&key(number)], &[&value]);
+        }
+        kv.write(&batch).and_then(|()| kv.flush()).unwrap();
+        match is_range {
+            true => kv.write(&range_deletion(0..count)).unwrap(),
+            false => delete(&kv, (0..count).chain(100_000..200_000)),
+        }
+        eventually("the space to come back", || {
+            kv.reclaim(Reclaim::Urgent);
+            kv.disk_bytes() < 4 << 20
+        });
+    }
+}
+
+#[test]
+fn a_deleted_range_leaves_the_disk_after_a_snapshot_that_outlasts_a_pass() {
+    let folder = tempfile::tempdir().unwrap();
+    let kv = open(&folder, ClusterVersion::FIRST);
+    let (peak_bytes, pin) = (fill(&kv, VALUE_BYTES), kv.snapshot());
+    kv.write(&range_deletion(DELETED)).unwrap();
+    kv.reclaim(Reclaim::All);
+    while kv.stats().is_reclaiming {
+        thread::park_timeout(std::time::Duration::from_millis(100));
+    }
+    drop(pin);
+    assert_shrinks(&kv, peak_bytes, PAIR_COUNT / 10);
+}
+
+#[test]
 fn overwritten_values_leave_a_full_disk() {
     in_both_versions(|folder, version| {
         let kv = open(folder, version);

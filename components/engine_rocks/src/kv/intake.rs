@@ -22,10 +22,10 @@ use std::{
 use crossbeam_channel::{Receiver, Sender};
 use engine::{DiskAction, KvBatch, KvOp, Result};
 use parking_lot::{Mutex, RwLock};
-use rocksdb::WriteBatch;
+use rocksdb::{WriteBatch, properties};
 
 use super::{
-    Database,
+    BUFFERS_PER_MEMTABLE, Database,
     buffer::{Buffer, Written},
     empty::{EmptyRanges, Probe},
     layers::{Buffered, OwnedSnapshot},
@@ -34,7 +34,7 @@ use super::{
     snapshot::Snapshot,
     spans::Span,
 };
-use crate::error::Health;
+use crate::{error::Health, files};
 
 /// The most old buffers that snapshots may keep in memory. Beyond it, writes bypass the buffers until a snapshot ends.
 const KEPT_BUFFERS_MAX: usize = 16;
@@ -65,6 +65,8 @@ struct Writer {
     inserter: Inserter,
     /// The buffers that take no more writes, and may still be in memory.
     closed: Vec<Weak<RwLock<Buffer>>>,
+    /// The bytes since the last look at the size of the memtable.
+    unseen_bytes: usize,
 }
 
 /// The thread that inserts a sealed buffer into the memtable, so that no write waits for these milliseconds.
@@ -83,7 +85,8 @@ impl Intake {
         buffer_bytes: usize,
         reports: Sender<Option<Probe>>,
     ) -> io::Result<Intake> {
-        let writer = Writer { inserter: Inserter::start(Arc::clone(&database))?, closed: Vec::new() };
+        let writer =
+            Writer { inserter: Inserter::start(Arc::clone(&database))?, closed: Vec::new(), unseen_bytes: 0 };
         Ok(Intake {
             dead: DeadBytes::load(database.db.path(), &database.db),
             flushed_sequence: database.db.latest_sequence_number().into(),
@@ -113,6 +116,11 @@ impl Intake {
     fn insert(&self, batch: &KvBatch, writer: &mut Writer) -> Result<()> {
         writer.closed.retain(|buffer| buffer.strong_count() > 0);
         let deletes_range = deletes_range(batch);
+        // RocksDB flushes a memtable by itself when it is full, or has many deleted ranges.
+        if deletes_range || self.is_memtable_nearly_full(writer) {
+            self.dead.measure(&self.database.db);
+        }
+        writer.unseen_bytes += batch.size_bytes();
         if deletes_range || batch.size_bytes() >= self.buffer_bytes || writer.closed.len() >= KEPT_BUFFERS_MAX
         {
             self.empty_buffers(writer)?;
@@ -120,8 +128,17 @@ impl Intake {
         } else {
             self.append(batch, writer)?;
         }
-        self.dead.note(batch);
+        self.dead.note(batch, &self.database.db);
         Ok(())
+    }
+
+    fn is_memtable_nearly_full(&self, writer: &mut Writer) -> bool {
+        if writer.unseen_bytes < self.buffer_bytes / 4 {
+            return false;
+        }
+        writer.unseen_bytes = 0;
+        let size_bytes = files::property(&self.database.db, properties::CUR_SIZE_ACTIVE_MEM_TABLE);
+        size_bytes >= (self.buffer_bytes * BUFFERS_PER_MEMTABLE / 8 * 7) as u64
     }
 
     fn append(&self, batch: &KvBatch, writer: &mut Writer) -> Result<()> {

@@ -6,7 +6,7 @@ use std::{
     fs, io,
     ops::RangeInclusive,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
 use engine::{KvBatch, KvOp};
@@ -36,6 +36,10 @@ pub(in crate::kv) struct DeadBytes {
     pub(super) written_bytes: AtomicU64,
     /// The deleted ranges that no compaction has followed.
     pub(super) ranges: Mutex<Spans>,
+    /// The sequence number of the last of them.
+    pub(super) ranges_sequence: AtomicU64,
+    /// True if values in blob files may be dead without an estimate: those outside a sample, in a range, or of an earlier run.
+    pub(super) may_miss: AtomicBool,
     /// Puts and deletions have a sample each, so that a few deletions count among many puts.
     samples: Mutex<[Sample; 2]>,
     /// The sequence number at which the samples began.
@@ -70,6 +74,8 @@ impl DeadBytes {
             blob_bytes_min: u64::MAX.into(),
             written_bytes: 0.into(),
             ranges: Mutex::new(ranges),
+            ranges_sequence: sequence.into(),
+            may_miss: true.into(),
             samples: Mutex::default(),
             sampled_from: sequence.into(),
             estimates: Mutex::new(estimates.collect()),
@@ -77,7 +83,7 @@ impl DeadBytes {
         }
     }
 
-    pub(in crate::kv) fn note(&self, batch: &KvBatch) {
+    pub(in crate::kv) fn note(&self, batch: &KvBatch, db: &DB) {
         self.written_bytes.fetch_add(batch.size_bytes() as u64, Relaxed);
         let [puts, deletions] = &mut *self.samples.lock();
         for op in batch.ops() {
@@ -85,19 +91,25 @@ impl DeadBytes {
                 KvOp::Put { key, value } => puts.note(key, value.len()),
                 KvOp::Delete { key } => deletions.note(key, 0),
                 KvOp::DeleteRange { start_key, end_key } => {
-                    self.ranges.lock().insert(Span::new(start_key, end_key))
+                    self.ranges_sequence.store(db.latest_sequence_number(), Relaxed);
+                    self.ranges.lock().insert(Span::new(start_key, end_key));
+                    self.may_miss.store(true, Relaxed);
                 }
             }
         }
+        self.may_miss.fetch_or(!puts.is_complete() || !deletions.is_complete(), Relaxed);
     }
 
-    /// Reads the pairs that the sampled writes replace. A flush hides them, and RocksDB may begin one by itself.
+    /// Reads the pairs that the sampled writes replace. It must come before each flush, which hides them.
     pub(in crate::kv) fn measure(&self, db: &DB) {
         for at in 0..2 {
-            let keys = self.samples.lock()[at].unread_keys();
-            let pairs = sample::read_old(db, &keys, self.blob_bytes_min.load(Relaxed));
-            let sample = &mut self.samples.lock()[at];
-            keys.iter().zip(pairs).for_each(|(key, old)| sample.set_old(key, old));
+            let mut neighbours = Vec::new();
+            for key in std::iter::from_fn(|| self.samples.lock()[at].next_unread()).take(sample::KEYS_MAX) {
+                let old = sample::read_old(db, &key, self.blob_bytes_min.load(Relaxed), &mut neighbours);
+                let sample = &mut self.samples.lock()[at];
+                sample.set_old(&key, old);
+                self.may_miss.fetch_or(!sample.is_complete(), Relaxed);
+            }
         }
     }
 

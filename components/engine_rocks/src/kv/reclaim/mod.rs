@@ -4,10 +4,12 @@
 //! the keys every few seconds, and compacts each [piece](pieces) of which enough is dead. It judges by an account of the [dead
 //! bytes](dead), which survives a restart. Meanwhile it steers the collection of [blob files](blobs).
 //!
+//! The account rests on [samples](sample), which may miss a few large values among thousands of other writes. Such values lie in
+//! blob files, and their keys are cheap to rewrite. So a full pass compacts all keys from time to time, if blob files hold most bytes.
+//!
 //! # Caveats
 //!
-//! The account rests on [samples](sample). It may miss a few large values that die together with thousands of small ones.
-//! [`Reclaim::All`] finds those.
+//! Only [`Reclaim::All`] finds missed values in a store whose tables are larger than its blob files.
 #![allow(clippy::disallowed_types, reason = "I/O shell: it paces itself by the clock")]
 #![allow(clippy::cast_precision_loss, reason = "shares of dead data are estimates")]
 
@@ -48,7 +50,11 @@ const DEAD_BYTES_MIN: f64 = 1_048_576.0;
 /// A store is idle if it needs longer than this to write these bytes. RocksDB's own compactions are then hours apart.
 const IDLE_TIME: Duration = Duration::from_secs(30);
 const IDLE_BYTES: u64 = 1 << 20;
-/// The interval at which a wait measures the samples. A memtable takes longer to fill with tombstones.
+/// The least time between two full passes, and the bytes of tables that add a second to it ...
+const FULL_PASS_PACE: (Duration, u64) = (Duration::from_secs(60), 128 << 10);
+/// ... and those on a full disk.
+const FULL_PASS_PACE_URGENT: (Duration, u64) = (Duration::from_secs(5), 16 << 20);
+/// The interval at which a wait measures the samples, so that few reads are left for a flush or a writer.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest wait for the snapshots that still show deleted data. Reads release theirs in 30 s.
 const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(60);
@@ -68,6 +74,15 @@ enum Effort {
     Idle,
     Urgent,
     All,
+}
+
+/// The pieces that a pass compacts, beside those whose estimates are worth it.
+#[derive(Clone, Copy)]
+struct Scope {
+    /// All that may hold dead data.
+    is_full: bool,
+    /// Those with enough bytes in deleted ranges.
+    has_ranges: bool,
 }
 
 /// The parts that the thread shares with the engine.
@@ -150,6 +165,7 @@ impl Drop for Reclaimer {
 impl Work {
     fn run(&self) {
         let (mut effort, mut busy_at, mut busy_bytes) = (Effort::Usual, Instant::now(), 0);
+        let mut full_pass_at = Instant::now();
         loop {
             self.wait(PASS_INTERVAL, effort, |state| state.asked.is_some());
             let written_bytes = self.intake.dead.written_bytes.load(Relaxed);
@@ -164,7 +180,12 @@ impl Work {
             effort = state.asked.take().unwrap_or(own);
             state.running = Some(effort);
             drop(state);
-            self.pass(effort);
+            let is_full = effort == Effort::All || self.is_full_pass_due(effort, full_pass_at.elapsed());
+            let is_whole = self.pass(effort, is_full);
+            if is_full {
+                full_pass_at = Instant::now();
+                self.intake.dead.may_miss.fetch_or(!is_whole, Relaxed);
+            }
             if effort == Effort::All {
                 self.await_collection();
                 effort = own;
@@ -173,64 +194,77 @@ impl Work {
         }
     }
 
-    /// Compacts the pieces that are worth it, from the first key to the last.
-    fn pass(&self, effort: Effort) {
+    fn is_full_pass_due(&self, effort: Effort, since_last: Duration) -> bool {
+        let db = &self.database.db;
+        let (time, bytes) = if effort == Effort::Urgent { FULL_PASS_PACE_URGENT } else { FULL_PASS_PACE };
+        let table_bytes = files::property(db, properties::LIVE_SST_FILES_SIZE);
+        self.intake.dead.may_miss.load(Relaxed)
+            && files::blob_bytes(db) as f64 >= DEAD_BYTES_MIN.max(table_bytes as f64)
+            && since_last >= time + Duration::from_secs(table_bytes / bytes)
+    }
+
+    /// Compacts the pieces that are worth it, from the first key to the last. Returns whether nothing has hindered it.
+    fn pass(&self, effort: Effort, is_full: bool) -> bool {
         let (db, dead) = (&self.database.db, &self.intake.dead);
         let (mut from, idle_bytes) = (Vec::new(), dead.written_bytes.load(Relaxed) + IDLE_BYTES);
         dead.save();
-        if self.is_flush_due(effort) && self.health.report_later(self.intake.flush()).is_none() {
-            return;
+        if (is_full || self.is_flush_due(effort)) && self.health.report_later(self.intake.flush()).is_none() {
+            return false;
         }
-        if self.find_next(&[], effort).is_none() {
-            return;
+        dead.may_miss.fetch_and(!is_full, Relaxed);
+        if self.find_next(&[], effort, Scope { is_full, has_ranges: true }).is_none() {
+            return true;
         }
-        self.await_snapshots(effort);
-        // Each compaction moves writes nearer to the pairs that they hide, and so corrects the estimates.
+        let mut is_whole = self.await_snapshots(effort);
+        let scope = Scope { is_full: is_full && (is_whole || effort == Effort::All), has_ranges: is_whole };
+        // A backlog of ordinary compactions goes first.
         while self.wait(self.rest(effort), effort, |state| state.asked > Some(effort))
             && (effort != Effort::Idle || dead.written_bytes.load(Relaxed) < idle_bytes)
-            && let Some(piece) = self.find_next(&from, effort)
+            && (effort >= Effort::Urgent || self.throttle.backlog(db).rate.is_none())
         {
+            // Each compaction moves writes nearer to the pairs that they hide, and so corrects the estimates.
+            let Some(piece) = self.find_next(&from, effort, scope) else { return is_whole };
             if folder::free_bytes(&self.folder) > piece.room_bytes + files::memtable_bytes(db) {
                 self.charged(effort, || self.compact(&piece));
             } else {
                 self.state.lock().lacked_room |= effort == Effort::All;
+                is_whole = false;
             }
             from = piece.span.end;
         }
+        false
     }
 
     /// Returns whether the writes in memory hide enough.
     fn is_flush_due(&self, effort: Effort) -> bool {
         let db = &self.database.db;
         let size_bytes = files::property(db, properties::LIVE_SST_FILES_SIZE) as f64 * blob_factor(db);
-        effort == Effort::All
-            || effort.is_worth(effort.bytes_of(self.intake.dead.unflushed()) as f64, size_bytes)
+        effort.is_worth(effort.bytes_of(self.intake.dead.unflushed()) as f64, size_bytes)
     }
 
-    /// Returns the first piece that ends behind `from` and is worth a compaction. A backlog of ordinary compactions goes first.
-    fn find_next(&self, from: &[u8], effort: Effort) -> Option<Piece> {
+    /// Returns the first piece that ends behind `from` and is worth a compaction.
+    fn find_next(&self, from: &[u8], effort: Effort, scope: Scope) -> Option<Piece> {
         let (db, dead) = (&self.database.db, &self.intake.dead);
         let flushed = self.intake.flushed_sequence.load(Relaxed);
         let tables = tables::list(db).or_else(|| tables::list(db))?;
         let hidden = dead.hidden_by(&tables, flushed, oldest_snapshot(db));
-        if self.health.check().is_err()
-            || (effort < Effort::Urgent && self.throttle.backlog(db).rate.is_some())
-        {
-            return None;
-        }
-        let (ranges, factor) = (dead.ranges.lock().clone(), blob_factor(db));
+        self.health.check().ok()?;
+        let ranges = if scope.has_ranges { dead.ranges.lock().clone() } else { Spans::default() };
+        let factor = blob_factor(db);
         let pieces = pieces::divide(&tables, hidden.into_iter().map(|dead| effort.bytes_of(dead)));
         pieces.into_iter().filter(|piece| piece.span.end.as_slice() > from).find(|piece| {
             let size_bytes = piece.size_bytes * factor;
             let dead_bytes = piece.dead_bytes + covered_share(db, piece, &ranges) * size_bytes;
-            effort.is_worth(dead_bytes, size_bytes) || (effort == Effort::All && piece.may_hold_dead)
+            effort.is_worth(dead_bytes, size_bytes) || (scope.is_full && piece.may_hold_dead)
         })
     }
 
     fn compact(&self, piece: &Piece) {
         let (db, span) = (&self.database.db, &piece.span);
-        self.intake.dead.ranges.lock().remove(&span.start, &span.end);
         let sequence = db.latest_sequence_number().min(oldest_snapshot(db));
+        if self.intake.dead.ranges_sequence.load(Relaxed) <= sequence {
+            self.intake.dead.ranges.lock().remove(&span.start, &span.end);
+        }
         let mut options = CompactOptions::default();
         // So it needs neither a thread nor room on the disk beyond those of ordinary compactions.
         options.set_exclusive_manual_compaction(true);
@@ -244,14 +278,15 @@ impl Work {
         self.intake.dead.forget(span, sequence);
     }
 
-    /// Waits for the end of the snapshots that exist now: a compaction would keep what they show.
-    fn await_snapshots(&self, effort: Effort) {
+    /// Waits for the end of the snapshots that exist now: a compaction would keep what they show. Returns whether it has come.
+    fn await_snapshots(&self, effort: Effort) -> bool {
         let db = &self.database.db;
         let (sequence, deadline) = (db.latest_sequence_number(), Instant::now() + SNAPSHOT_WAIT_MAX);
         while oldest_snapshot(db) < sequence
             && Instant::now() < deadline
             && self.wait(LOOK_INTERVAL, effort, |_| false)
         {}
+        oldest_snapshot(db) >= sequence
     }
 
     fn await_collection(&self) {

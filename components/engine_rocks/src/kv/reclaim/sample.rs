@@ -8,10 +8,12 @@ use rocksdb::{DB, ReadOptions, ReadTier};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The most keys of a sample. Each costs a read.
-const KEYS_MAX: usize = 64;
+pub(super) const KEYS_MAX: usize = 64;
 /// A sample of large values has fewer keys: as many as have these bytes, and at least this number.
 const VALUES_BYTES_MAX: u64 = 1 << 20;
 const KEYS_MIN: usize = 4;
+/// The same for the values that they replace.
+const OLD_BYTES_MAX: u64 = 4 << 20;
 /// The bytes of other pairs from which the compression of a small pair learns, as it does in a table's block.
 const NEIGHBOURS_BYTES: usize = 8 << 10;
 
@@ -67,13 +69,28 @@ impl Sample {
         self.writes.len() > if size_bytes > VALUES_BYTES_MAX { KEYS_MIN } else { KEYS_MAX }
     }
 
-    pub(super) fn unread_keys(&self) -> Vec<Vec<u8>> {
-        self.writes.values().filter(|write| write.old.is_none()).map(|write| write.key.clone()).collect()
+    /// Returns whether it has every key that was written.
+    pub(super) fn is_complete(&self) -> bool {
+        self.bound.is_none()
+    }
+
+    pub(super) fn next_unread(&self) -> Option<Vec<u8>> {
+        self.writes.values().find(|write| write.old.is_none()).map(|write| write.key.clone())
     }
 
     pub(super) fn set_old(&mut self, key: &[u8], old: OldPair) {
         if let Some(write) = self.writes.get_mut(&xxh3_64_with_seed(key, self.seed)) {
             write.old.get_or_insert(old);
+        }
+        let mut read_bytes = 0;
+        let is_needed = |write: &&Write| {
+            let is_needed = read_bytes < OLD_BYTES_MAX;
+            read_bytes += write.old.unwrap_or_default().plain_bytes;
+            is_needed
+        };
+        let kept_count = self.writes.values().take_while(is_needed).count().max(KEYS_MIN);
+        while self.writes.len() > kept_count {
+            self.bound = self.writes.pop_last().map(|(hash, _)| hash);
         }
     }
 
@@ -99,21 +116,18 @@ impl std::ops::AddAssign for Dead {
     }
 }
 
-/// Returns the flushed pairs of some keys. One that cannot be read counts as none: its readers report the damage.
-pub(super) fn read_old(db: &DB, keys: &[Vec<u8>], blob_bytes_min: u64) -> Vec<OldPair> {
-    let (mut options, mut neighbours) = (ReadOptions::default(), Vec::new());
+/// Returns the flushed pair of a key. One that cannot be read counts as none: its readers report the damage.
+pub(super) fn read_old(db: &DB, key: &[u8], blob_bytes_min: u64, neighbours: &mut Vec<u8>) -> OldPair {
+    let mut options = ReadOptions::default();
     options.set_read_tier(ReadTier::Persisted);
     options.fill_cache(false);
-    let mut read = |key: &[u8]| {
-        let value = db.get_pinned_opt(key, &options).ok()??;
-        let (pair, is_in_table) = ([key, &value].concat(), (value.len() as u64) < blob_bytes_min);
-        let stored = lz4_flex::block::compress_with_dict(&pair, if is_in_table { &neighbours } else { &[] });
-        if is_in_table && neighbours.len() + pair.len() <= NEIGHBOURS_BYTES {
-            neighbours.extend(&pair);
-        }
-        Some(OldPair { plain_bytes: pair.len() as u64, stored_bytes: stored.len() as u64 })
-    };
-    keys.iter().map(|key| read(key).unwrap_or_default()).collect()
+    let Ok(Some(value)) = db.get_pinned_opt(key, &options) else { return OldPair::default() };
+    let (pair, is_in_table) = ([key, &value].concat(), (value.len() as u64) < blob_bytes_min);
+    let stored = lz4_flex::block::compress_with_dict(&pair, if is_in_table { neighbours } else { &[] });
+    if is_in_table && neighbours.len() + pair.len() <= NEIGHBOURS_BYTES {
+        neighbours.extend(&pair);
+    }
+    OldPair { plain_bytes: pair.len() as u64, stored_bytes: stored.len() as u64 }
 }
 
 #[cfg(test)]
@@ -123,11 +137,22 @@ mod tests {
     fn estimate(key_count: u64, value_bytes: usize) -> Dead {
         let (mut sample, mut sum) = (Sample::default(), Dead::default());
         (0..3 * key_count).for_each(|number| sample.note(&(number % key_count).to_be_bytes(), value_bytes));
-        for key in sample.unread_keys() {
+        while let Some(key) = sample.next_unread() {
             sample.set_old(&key, OldPair { plain_bytes: 1_000, stored_bytes: 500 });
         }
         sample.estimates(1_024).for_each(|(_, dead)| sum += dead);
         sum
+    }
+
+    #[test]
+    fn few_large_values_are_read() {
+        let (mut sample, mut count) = (Sample::default(), 0);
+        (0..60).for_each(|key| sample.note(&[key], 0));
+        while let Some(key) = sample.next_unread() {
+            sample.set_old(&key, OldPair { plain_bytes: 1 << 20, stored_bytes: 1 });
+            count += 1;
+        }
+        assert_eq!((count, sample.is_complete()), (4, false));
     }
 
     #[test]
