@@ -273,6 +273,9 @@ pub(crate) const DISK_CHECK_INTERVAL_LOW: Duration = Duration::from_millis(20);
 /// Free bytes above what is needed that count as plenty: more than a fast device writes between two looks.
 pub(crate) const SPACE_AMPLE_BYTES: u64 = 2 << 30;
 
+/// A store reports the largest need for room of the last one or two such windows. A busy store flushes in each.
+pub(crate) const ROOM_WINDOW: Duration = Duration::from_secs(10);
+
 /// The longest time between two flushes of the KV engine, if there was a write.
 pub(crate) const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -18,8 +18,7 @@ use xxhash_rust::xxh3::Xxh3;
 use crate::{
     Error, PlacementClient, Result,
     apply::Applier,
-    background::Background,
-    background::{Job, Priority},
+    background::{Background, Job, Priority},
     disk::codec,
     health::damage::Damage,
     limits::{COUNT_SLICE_BYTES, DIGESTS_WAITING_MAX},

@@ -125,7 +125,7 @@ metrics! {
     SLEEP_OFFERS_FAILED = "sheaf_store_sleep_offers_failed_total", Counter, [], "Number of times that an idle leader could not sleep because a peer did not agree.";
     SLEEP_COMPARISONS = "sheaf_store_sleep_comparisons_total", Counter, [], "Number of times that this store and another disagreed about sleeping regions and compared them one by one.";
     STORE_AVAILABLE_BYTES = "sheaf_store_available_bytes", Gauge, [], "Free bytes on the device of the data directory.";
-    STORE_ROOM_BYTES = "sheaf_store_room_bytes", Gauge, [], "Bytes by which the store may grow until it refuses writes.";
+    STORE_ROOM_BYTES = "sheaf_store_room_bytes", Gauge, [], "Free bytes beyond the reserve and the needs of flushes and compactions. Without any the store refuses writes.";
     STORE_CAPACITY_BYTES = "sheaf_store_capacity_bytes", Gauge, [], "Size of the device of the data directory.";
     STORE_LEADERLESS = "sheaf_store_leaderless_regions", Gauge, [], "Regions whose peer on this store knows no leader.";
     STORE_WITHOUT_MAJORITY = "sheaf_store_regions_without_majority", Gauge, [], "Regions with a peer on this store that have no majority without the stores that it suspects to be down.";

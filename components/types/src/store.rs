@@ -346,7 +346,7 @@ pub struct StoreLoad {
 }
 
 impl StoreLoad {
-    /// Returns the bytes by which the store may grow until it refuses writes.
+    /// Returns the free bytes beyond those below which the store refuses writes.
     #[must_use]
     pub fn room_bytes(&self) -> u64 {
         self.available_bytes.saturating_sub(self.reserve_bytes).saturating_sub(self.working_bytes)

@@ -168,3 +168,22 @@ async fn version_2_refuses_the_largest_pair_of_a_transaction_before_any_change()
     ensure!(form.write(&old, &pairs).await.is_err(), "the stores refuse it too");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_shows_among_the_shares_of_background_work() -> Result<()> {
+    let cluster = filled(1).await?;
+    let await_share = async |is_zero: bool| {
+        eventually("the share", TIMEOUT, async || {
+            let page = cluster.get(0, "/metrics").await?;
+            let share =
+                page.lines().find_map(|it| it.strip_prefix("sheaf_background_share_ratio{work=\"backup\"} "));
+            ensure!(share.is_some_and(|share| (share == "0") == is_zero), "{share:?}");
+            Ok(())
+        })
+        .await
+    };
+    await_share(true).await?;
+    let line = format!("backup create {}", repository_of(&cluster));
+    tokio::try_join!(cluster.sheaf(&line, 0), await_share(false))?;
+    await_share(true).await
+}

@@ -128,8 +128,9 @@ fn a_restore_fences_regions_whose_boundaries_fill_the_links() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_client_waits_for_an_upload_that_a_deep_buffer_holds() -> Result<()> {
     let cluster = Cluster::start(Options { stores: 1, has_wires: true, ..Options::default() }).await?;
-    let client =
-        cluster.client_with(client::RetryPolicy { operation_timeout: TIMEOUT, ..Default::default() }).await?;
+    let client = cluster
+        .client_with(client::core::RetryPolicy { operation_timeout: TIMEOUT, ..Default::default() })
+        .await?;
     client.put("small", "value").await?;
     let count = async || cluster.metrics(0, ["sheaf_server_commands_received_total"]).await;
     let [before] = count().await?;

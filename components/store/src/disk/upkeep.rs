@@ -14,14 +14,15 @@ use crate::{
     admission::ledger::Account,
     background::Background,
     cut::Pins,
-    disk::reclaim::Reclaiming,
-    disk::version::ActiveVersion,
-    disk::{log_writer::LogTask, reclaim::DiskState},
+    disk::{
+        log_writer::LogTask,
+        reclaim::{DiskState, Reclaiming},
+        version::ActiveVersion,
+    },
     handle::admin::Compaction,
-    health::damage::Damage,
-    health::liveness::LivenessMail,
+    health::{damage::Damage, liveness::LivenessMail},
     limits::{
-        DISK_CHECK_INTERVAL, DISK_CHECK_INTERVAL_LOW, FLUSH_INTERVAL, SLOWING_WARNING_INTERVAL,
+        DISK_CHECK_INTERVAL, DISK_CHECK_INTERVAL_LOW, FLUSH_INTERVAL, ROOM_WINDOW, SLOWING_WARNING_INTERVAL,
         SPACE_AMPLE_BYTES,
     },
     operation::{RemovedPeer, Trash, finish_record, remove_record, snapshot::SnapshotMail},
@@ -105,8 +106,9 @@ pub(crate) struct Upkeep {
     next_count: Instant,
     last_flush: Instant,
     space: Space,
-    /// The free bytes beyond the reserve that the last check has wanted.
-    working_bytes: u64,
+    /// The most free bytes beyond the reserve that a check has wanted, in this window and in the one before.
+    working_bytes: [u64; 2],
+    next_window: Instant,
     next_slowing_warning: Instant,
     trash: Trash,
     /// Records whose effect is written. The next flush makes them unnecessary.
@@ -121,7 +123,8 @@ impl Upkeep {
             next_count: Instant::ZERO,
             last_flush: Instant::ZERO,
             space: Space::Ample,
-            working_bytes: 0,
+            working_bytes: [0; 2],
+            next_window: Instant::ZERO,
             next_slowing_warning: Instant::ZERO,
             trash,
             applied_records,
@@ -170,12 +173,16 @@ impl Upkeep {
     #[expect(clippy::cast_precision_loss, reason = "a gauge of bytes may be off by one in 2^53")]
     fn count(&mut self, now: Instant, unflushed_bytes: u64) {
         let (log, kv) = (&self.parts.log, &self.parts.kv);
+        let working_bytes = self.working_bytes[0].max(self.working_bytes[1]);
+        if now >= self.next_window {
+            (self.working_bytes, self.next_window) = ([0, self.working_bytes[0]], now + ROOM_WINDOW);
+        }
         // The sizes come second, so that they show the result of a compaction that has ended.
         let (stats, kv_bytes, log_bytes) = (kv.stats(), kv.disk_bytes(), log.disk_bytes());
         *self.parts.reclaiming.state.lock() = DiskState {
             used_bytes: kv_bytes + log_bytes,
             trash_bytes: self.trash.size_bytes(),
-            working_bytes: self.working_bytes,
+            working_bytes,
             kv: stats,
         };
         let KvStats { level0_count, pending_compaction_bytes, is_slowing, .. } = stats;
@@ -196,7 +203,7 @@ impl Upkeep {
         metrics::gauge!(names::LOG_PENDING_COMPACTION_BYTES).set(log.pending_compaction_bytes() as f64);
         let free_bytes = kv.free_bytes();
         let room_bytes =
-            free_bytes.saturating_sub(self.parts.config.reserve_bytes.saturating_add(self.working_bytes));
+            free_bytes.saturating_sub(self.parts.config.reserve_bytes.saturating_add(working_bytes));
         metrics::gauge!(names::STORE_AVAILABLE_BYTES).set(free_bytes as f64);
         metrics::gauge!(names::STORE_ROOM_BYTES).set(room_bytes as f64);
         count_written(log.written(), stats.written);
@@ -230,7 +237,8 @@ impl Upkeep {
             self.parts.router.broadcast_raft(|| RaftMail::Space(space));
         }
         let is_full = self.space.is_full();
-        self.working_bytes = (needed - reserve).saturating_add(compaction + margin(is_full, reserve));
+        let working_bytes = (needed - reserve).saturating_add(compaction + margin(is_full, reserve));
+        self.working_bytes[0] = self.working_bytes[0].max(working_bytes);
         if is_full != before.is_full() {
             self.parts.background.set_space_scarce(is_full);
             let news =

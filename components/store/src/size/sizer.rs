@@ -18,15 +18,13 @@ use super::{
 use crate::{
     Error, Result,
     apply::ApplyMail,
-    background::Background,
-    background::{Job, Priority},
+    background::{Background, Job, Priority},
     disk::codec::{ApplyState, RegionRow},
     handle::{
         admin::{LastSplit, SplitKeys},
         request::Responder,
     },
-    health::damage::Damage,
-    health::own::OwnHealth,
+    health::{damage::Damage, own::OwnHealth},
     limits::{COUNT_PARTS_MAX, COUNT_RETRY_AFTER, COUNT_SLICE_BYTES, COUNTS_ASKED_MAX},
     router::Router,
     shared::{Shared, parts},

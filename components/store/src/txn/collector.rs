@@ -23,8 +23,7 @@ use types::{
 use super::Tenure;
 use crate::{
     Ledger, Proposal, RequestContext, Responder,
-    background::Background,
-    background::{self, Priority},
+    background::{self, Background, Priority},
     health::damage::Damage,
     limits::{ARCHIVE_AFTER, COLLECT_LOOK_INTERVAL, COUNT_SLICE_BYTES},
     round::RaftMail,

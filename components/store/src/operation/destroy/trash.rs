@@ -18,8 +18,7 @@ use types::{Instant, KeyRange, PeerId, RegionId};
 use super::DestroyStage;
 use crate::{
     disk::codec::ApplyState,
-    health::damage::Damage,
-    health::damage::{Cause, is_kv_damage},
+    health::damage::{Cause, Damage, is_kv_damage},
     limits::{TRASH_DELETIONS_MAX, TRASH_KEPT, TRASH_ROOM_PART, TRASH_SLICE_BYTES},
     operation::OperationMail,
     router::Router,
