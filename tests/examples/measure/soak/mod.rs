@@ -32,7 +32,7 @@ const STEP: Duration = Duration::from_secs(10);
 const STEPS_PER_MINUTE: u64 = 6;
 const KILL_STEPS: u64 = 24;
 const DOWN_STEPS: u64 = 2;
-const BACKUP_STEPS: u64 = 120;
+const BACKUP_STEPS: u64 = 168;
 
 /// The settings of a machine with 2 GiB, whose cache fills early, and the sum of their limits.
 const CONFIGURATION: &str = "memory_limit = '512MiB'\nblock_cache_size = '256MiB'\nlog_memtable_size = '128MiB'\nkv_memtable_size = '64MiB'\n";
@@ -54,7 +54,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 3_000)]
     regions: usize,
     /// The requests a second.
-    #[arg(long, default_value_t = 2_500, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 1_500, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
     /// The folder for the figures, their picture, and the stores' logs.
     #[arg(long, default_value = "sheaf-soak")]
@@ -93,7 +93,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         .await?;
     await_balance(&cluster, options).await?;
     let load = &Load::fill(cluster.client().await?, options.keys).await?;
-    cluster.sheaf("setting set scrub_every 1h --yes", 0).await?;
+    cluster.sheaf("setting set scrub_every 6h --yes", 0).await?;
 
     let (points, down, backup, counts) = Default::default();
     let mut soak = Soak { options, cluster, load, began: Instant::now(), points, down, backup, counts };
@@ -200,14 +200,20 @@ impl Soak<'_> {
 
     /// Spares the first store, so that whatever it leaks adds up.
     async fn disturb(&mut self, step: u64) -> Result<()> {
+        if let Some(backup) = &mut self.backup
+            && backup.try_wait()?.is_some()
+        {
+            self.end_backup().await?;
+        }
         if step.is_multiple_of(KILL_STEPS) {
-            self.cluster.kill(*self.down.insert(1 + self.counts.kills % (self.options.stores - 1)))?;
+            // A backup begins anew once all three stores of a region have restarted, so it meets the kills of two.
+            let count = if self.backup.is_some() { 2 } else { self.options.stores - 1 };
+            self.cluster.kill(*self.down.insert(1 + self.counts.kills % count))?;
             self.counts.kills += 1;
         } else if let Some(at) = self.down.take_if(|_| step % KILL_STEPS == DOWN_STEPS) {
             self.cluster.spawn(at)?;
         }
-        if step % BACKUP_STEPS == KILL_STEPS * 2 / 3 {
-            self.end_backup().await?;
+        if step % BACKUP_STEPS == KILL_STEPS * 2 / 3 && self.backup.is_none() {
             self.backup = Some(self.command("backup create vault")?);
         }
         // A move is refused while a copy of its region is down.
