@@ -553,7 +553,7 @@ pub(crate) const BACKGROUND_PERCENT: u32 = 100;
 pub(crate) const BACKGROUND_PERCENT_BUSY: u32 = 25;
 
 /// Each job's name, its least share in per cent, and its longest rest. Jobs that must keep up with the writes get more. A rest is
-/// shorter than the timeout of whoever waits for the job. A slice of the engine is a whole compaction.
+/// shorter than the timeout of the job's caller. A slice of the engine is a whole compaction.
 pub(crate) const BACKGROUND_JOBS: [(&str, u32, Duration); 7] = [
     ("scrub", 4, Duration::from_secs(2)),
     ("sizes", 3, Duration::from_secs(1)),
