@@ -153,13 +153,18 @@ impl Watch {
 pub(super) struct Answers {
     /// The latest timestamp at which the keys between two borders were read.
     reads: BTreeMap<(Bytes, Bytes), Timestamp>,
-    /// The keys for which a transaction has sent a prewrite, with `true` if it was told to commit in two phases.
-    prewrites: BTreeMap<(Timestamp, Bytes), bool>,
+    /// The keys for which a transaction has sent a prewrite.
+    prewrites: BTreeSet<(Timestamp, Bytes)>,
+    /// The keys of each prewrite that was told to commit in two phases. One of them has such a lock. After a merge the others may
+    /// keep the asynchronous locks of an earlier attempt.
+    declined: BTreeMap<Timestamp, BTreeSet<BTreeSet<Bytes>>>,
 }
 
 /// The limits of the answer to a prewrite, from the answers before it was sent.
 pub(super) struct Expected {
     ask: Prewrite,
+    /// Those that get a lock.
+    keys: BTreeSet<Bytes>,
     /// Zero for a repeated prewrite, which may have got its timestamp earlier.
     read_ts: Timestamp,
     was_declined: bool,
@@ -173,24 +178,27 @@ impl Answers {
 
     /// Takes a prewrite that is about to be sent.
     pub(super) fn expect(&mut self, ask: &Prewrite) -> Expected {
-        let keys =
-            || ask.mutations.iter().filter(|it| it.kind != MutationKind::CheckAbsent).map(|it| &it.key);
-        let earlier: Vec<_> =
-            keys().filter_map(|key| self.prewrites.get(&(ask.start_ts, key.clone())).copied()).collect();
-        for key in keys() {
-            self.prewrites.entry((ask.start_ts, key.clone())).or_default();
-        }
+        let locking = ask.mutations.iter().filter(|it| it.kind != MutationKind::CheckAbsent);
+        let keys: BTreeSet<_> = locking.map(|it| it.key.clone()).collect();
+        let is_first = keys.iter().all(|key| !self.prewrites.contains(&(ask.start_ts, key.clone())));
+        self.prewrites.extend(keys.iter().map(|key| (ask.start_ts, key.clone())));
         let reads = self.reads.iter().filter(|((start_key, end_key), _)| {
             let range = KeyRange { start_key: start_key.clone(), end_key: end_key.clone() };
-            earlier.is_empty() && keys().any(|key| range.contains_key(key))
+            is_first && keys.iter().any(|key| range.contains_key(key))
         });
         let read_ts = reads.map(|(_, ts)| *ts).max().unwrap_or_default();
-        Expected { ask: ask.clone(), read_ts, was_declined: earlier.contains(&true) }
+        let was_declined = self
+            .declined
+            .get(&ask.start_ts)
+            .into_iter()
+            .flatten()
+            .any(|it| !it.is_empty() && it.is_subset(&keys));
+        Expected { ask: ask.clone(), keys, read_ts, was_declined }
     }
 
     pub(super) fn check(&mut self, expected: &Expected, outcome: &TxnOutcome, book: &mut Book) {
         let TxnOutcome::Prewritten { min_commit_ts, commit_ts } = *outcome else { return };
-        let Expected { ask, read_ts, was_declined } = expected;
+        let Expected { ask, keys, read_ts, was_declined } = expected;
         if book.faulty.contains(&ask.start_ts) {
             return;
         }
@@ -202,8 +210,7 @@ impl Answers {
         {
             book.fail(format!("T19: {ask:?} gets {outcome:?}"));
         } else if is_declined {
-            let keys = ask.mutations.iter().map(|mutation| (ask.start_ts, mutation.key.clone()));
-            self.prewrites.extend(keys.map(|key| (key, true)));
+            self.declined.entry(ask.start_ts).or_default().insert(keys.clone());
         } else if !commit_ts.is_zero() || (*was_declined && !chosen_ts.is_zero()) {
             // Locks of two phases stay so: only a commit can have given them a timestamp.
             book.on_fate(ask.start_ts, chosen_ts);
