@@ -65,6 +65,8 @@ pub struct KvStats {
     pub pending_compaction_bytes: u64,
     /// True while the engine slows writes, because compactions are behind.
     pub is_slowing: bool,
+    /// True if flushes and ingestions that can wait should do so. Each adds a file to level 0, however slowly clients write.
+    pub is_crowded: bool,
     /// The time for which it has held writes back, in all.
     pub stalled: Duration,
     /// True until the last [`Reclaim::All`] has ended.

@@ -169,9 +169,9 @@ impl Options {
         // A compaction of level 0 rewrites the whole next level, so it should bring about as many bytes.
         options.set_level_zero_file_num_compaction_trigger(8);
         options.set_max_bytes_for_level_base(8 * self.table_bytes);
-        // The throttle slows writes long before RocksDB does.
-        options.set_level_zero_slowdown_writes_trigger(56);
-        options.set_level_zero_stop_writes_trigger(72);
+        // The throttle slows writes long before RocksDB does. Each snapshot that is under way then adds three small files.
+        options.set_level_zero_slowdown_writes_trigger(96);
+        options.set_level_zero_stop_writes_trigger(128);
         options.set_soft_pending_compaction_bytes_limit(0);
         options.set_hard_pending_compaction_bytes_limit(0);
         options.set_write_buffer_size(self.kv_memtable_bytes);

@@ -276,6 +276,7 @@ impl KvEngine for RocksKv {
             level0_count: backlog.level0_count,
             pending_compaction_bytes: backlog.pending_bytes,
             is_slowing: backlog.rate.is_some(),
+            is_crowded: backlog.level0_count >= throttle::LEVEL0_CROWDED,
             stalled: self.throttle.stalled(),
             written: self.files.written(),
             ..self.reclaimer.stats()

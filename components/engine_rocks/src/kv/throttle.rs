@@ -15,8 +15,10 @@ use rocksdb::{DB, properties};
 
 use crate::{Options, files};
 
-/// The files in level 0 at which the slowing begins, and at which it is greatest. A compaction takes 8, and RocksDB stalls at 56.
+/// The files in level 0 at which the slowing begins, and at which it is greatest. A compaction takes 8.
 const LEVEL0_COUNTS: (f64, f64) = (20.0, 52.0);
+/// The files from which snapshots wait. Slowed writers settle below it, so they starve no repair.
+pub(super) const LEVEL0_CROWDED: u64 = 36;
 /// The slowing also begins when compactions owe this many table files, or half of all data if that is more. It is greatest at
 /// four times as much.
 const OWED_TABLES: u64 = 64;

@@ -315,7 +315,7 @@ impl Worker for Upkeep {
             }
             is_flush_due |= unflushed >= self.parts.config.flush_bytes;
             is_flush_due |= now.since(self.last_flush) >= FLUSH_INTERVAL && unflushed > 0;
-            is_flush_due |= !self.applied_records.is_empty();
+            is_flush_due |= !self.applied_records.is_empty() && !self.parts.kv.stats().is_crowded;
             // The flush lets logs be truncated, which makes room.
             is_flush_due |= self.space.is_full() && !was_full && unflushed > 0;
         }

@@ -2,11 +2,11 @@
 
 use std::sync::{
     Arc,
-    atomic::{AtomicU64, Ordering},
+    atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
-use engine::{KvBatch, KvEngine, KvSnapshot, Result, StagedFile};
+use engine::{KvBatch, KvEngine, KvSnapshot, KvStats, Result, StagedFile};
 
 use crate::mortal::Fuse;
 
@@ -20,6 +20,7 @@ pub(crate) struct SlowKv {
     pub(crate) delay: Arc<SnapshotDelay>,
     pub(crate) pass: Box<dyn Fn(u64) + Send + Sync>,
     pub(crate) fuse: Arc<Fuse>,
+    pub(crate) is_crowded: Arc<AtomicBool>,
 }
 
 impl KvEngine for SlowKv {
@@ -27,6 +28,10 @@ impl KvEngine for SlowKv {
         let snapshot = self.engine.snapshot();
         (self.pass)(self.delay.0.load(Ordering::Relaxed));
         snapshot
+    }
+
+    fn stats(&self) -> KvStats {
+        KvStats { is_crowded: self.is_crowded.load(Ordering::Relaxed), ..KvStats::default() }
     }
 
     fn write(&self, batch: &KvBatch) -> Result<()> {

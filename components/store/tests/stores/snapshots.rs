@@ -4,6 +4,7 @@ use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
     rc::Rc,
+    sync::atomic::Ordering,
     time::Duration,
 };
 
@@ -68,6 +69,21 @@ fn header_count(cluster: &Cluster) -> usize {
 fn header_count_to(cluster: &Cluster, store: StoreId) -> usize {
     let is_header = |message: &StoreMessage| matches!(message, StoreMessage::Snapshot(SnapshotMessage::Header(header)) if header.to.store_id == store);
     cluster.sent.iter().filter(|(lane, message)| *lane == Lane::Snapshot && is_header(message)).count()
+}
+
+#[test]
+fn a_snapshot_waits_for_the_compactions_of_its_receiver() {
+    let mut cluster = Cluster::with_stores(3);
+    cluster.grow_to_three_voters();
+    cluster.cut(THIRD);
+    put_many(&mut cluster, FIRST);
+    cluster.heal(THIRD);
+    for is_crowded in [true, false] {
+        cluster.is_crowded.store(is_crowded, Ordering::Relaxed);
+        cluster.advance(Duration::from_secs(15));
+        assert!(header_count(&cluster) > 0);
+        assert_eq!(cluster.commit_index(THIRD) < cluster.commit_index(FIRST), is_crowded);
+    }
 }
 
 /// Two leaders in succession send a snapshot, and the second one arrives before the record of the first one is durable.

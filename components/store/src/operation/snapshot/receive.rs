@@ -88,7 +88,7 @@ impl SnapshotWorker {
         self.ack(from, id, SnapshotStatus::Continue { next_chunk: 0 });
     }
 
-    /// Checks before any data is sent that there is disk space, that few transfers are under way, and that no other
+    /// Checks before any data is sent that the engine has room, that few transfers are under way, and that no other
     /// region has these keys.
     fn admit(&mut self, header: &SnapshotHeader) -> Result<(), String> {
         if header.to.store_id != self.store_id {
@@ -100,6 +100,9 @@ impl SnapshotWorker {
         // The reserve is for data that this store has already accepted.
         if self.is_disk_full {
             return Err("the disk is full".to_owned());
+        }
+        if self.parts.kv.stats().is_crowded {
+            return Err("compactions are behind".to_owned());
         }
         let region_id = header.region.id;
         if let Some(view) = self.parts.views.find(region_id) {

@@ -9,7 +9,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -53,6 +53,8 @@ pub(crate) struct Cluster {
     wire: Arc<Mutex<VecDeque<Frame>>>,
     time: Arc<TrueTime>,
     snapshot_delay: Arc<SnapshotDelay>,
+    /// True while the engines report too many files in level 0.
+    pub(crate) is_crowded: Arc<AtomicBool>,
     compared_commits: Arc<AtomicU64>,
     cut: BTreeSet<StoreId>,
     /// Connections that lose all messages, each in one direction.
@@ -132,6 +134,7 @@ impl Cluster {
         let kv: Arc<dyn KvEngine> = Arc::new(SlowKv {
             engine: kv,
             delay: Arc::clone(&self.snapshot_delay),
+            is_crowded: Arc::clone(&self.is_crowded),
             pass: Box::new(move |nanos| time.pass(Duration::from_nanos(nanos))),
             fuse: Arc::clone(&fuse),
         });
@@ -239,6 +242,7 @@ impl Cluster {
             wire: Arc::default(),
             time: Arc::default(),
             snapshot_delay: Arc::default(),
+            is_crowded: Arc::default(),
             compared_commits: Arc::default(),
             cut: BTreeSet::new(),
             cut_links: BTreeSet::new(),
