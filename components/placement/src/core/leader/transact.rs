@@ -361,6 +361,8 @@ impl Serving {
             let size_bytes = self.soft.size(region.id).unwrap_or_default().size_bytes;
             match self.directory.find_by_id(region.id) {
                 Some(new) => self.soft.moves.note(self.now.monotonic, region, new, size_bytes),
+                // Its row stood for the rest of a large split, and a later step brings its own.
+                None if self.directory.find_pending(region.id).is_some() => {}
                 None => self.soft.forget_region(region.id),
             }
         }

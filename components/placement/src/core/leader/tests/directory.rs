@@ -71,3 +71,27 @@ fn a_region_may_start_at_the_longest_key() {
     next.lead(&mut group);
     assert_eq!((next.route(&mut group, "a").0, next.route(&mut group, "z").0), (left, right));
 }
+
+/// Between the steps of a large split, one row with the id of the last region stands for the rest.
+#[test]
+fn a_region_keeps_its_leader_if_it_splits_between_the_steps_of_a_large_split() {
+    let (mut bench, mut group) = begun();
+    let key = |at: u64| {
+        if at.is_multiple_of(100) { String::new() } else { format!("{at:02}{}", "k".repeat(8_000)) }
+    };
+    let region = |at: u64, end: u64, version| Region {
+        id: RegionId(2 + at),
+        range: KeyRange::new(key(at), key(end)),
+        ..with(&first(2), "", "", version)
+    };
+    let siblings = (0..80).map(|at| region(at, at + 1, 2)).chain([region(80, 100, 2)]).collect();
+    let report =
+        StoreReport { record: record(1_000), number: 1, is_full: true, siblings, ..StoreReport::default() };
+    bench.send(1_000, Request::Report(Box::new(report)));
+    let first_step = bench.placement_leader.end_round(bench.now);
+    assert!(first_step.iter().any(|effect| matches!(effect, Effect::Propose(..))));
+    first_step.into_iter().for_each(|effect| bench.carry_out(effect, &mut group));
+    bench.report(&mut group, &record(1_000), 2, &[region(80, 81, 3), region(81, 100, 3)]).unwrap();
+    let (found, leader) = bench.route(&mut group, "80z");
+    assert_eq!((found.id, leader), (RegionId(82), Some(StoreId(1_000))));
+}
