@@ -72,8 +72,8 @@ pub(crate) const INTRODUCED_MAX: usize = 128;
 /// The regions that a store fences at a time. They share the rounds of its log.
 pub(crate) const FENCES_MAX: usize = 512;
 
-/// The bytes of their keys, which cross 2 Mbit/s in half a second.
-pub(crate) const FENCES_BYTES_MAX: usize = 128 << 10;
+/// The bytes of their keys. More would overflow the queue of a narrow link, which then drops heartbeats.
+pub(crate) const FENCES_BYTES_MAX: usize = 16 << 10;
 
 /// The time after which a store begins no further fences, and reports its progress. The command asks again for the keys that are left.
 pub(crate) const FENCE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
