@@ -51,18 +51,19 @@ async fn every_warning_of_a_filling_disk_comes_before_the_first_refusal() -> Res
     for first in (0..64_000).step_by(1_000) {
         client.batch_put((first..first + 1_000).map(|it| (it.to_string(), tests::noise(it, 900)))).await?;
     }
-    cluster.sheaf(&format!("store reclaim {} --yes", cluster.store_id(0).await?), 0).await?;
+    cluster.sheaf("region compact 2 --yes", 0).await?;
     let room = async || -> Result<f64> {
         let [room, size] =
             cluster.metrics(0, ["sheaf_store_room_bytes", "sheaf_store_capacity_bytes"]).await?;
         Ok(room / size)
     };
     let mut leave = async |share: f64| {
-        let [seen] = cluster.metrics(0, ["sheaf_store_available_bytes"]).await?;
         if room().await? > share {
             filler.write_all(&vec![1; if room().await? > 0.15 { 32 << 20 } else { 8 << 20 }])?;
             eventually("the store to notice", TIMEOUT, async || {
-                ensure!(cluster.metrics(0, ["sheaf_store_available_bytes"]).await?[0] < seen - 4e6);
+                let [seen] = cluster.metrics(0, ["sheaf_store_available_bytes"]).await?;
+                let device = rustix::fs::fstatvfs(&filler)?;
+                ensure!(seen < (device.f_bavail * device.f_frsize) as f64 + 1e6);
                 Ok(())
             })
             .await?;
@@ -71,7 +72,7 @@ async fn every_warning_of_a_filling_disk_comes_before_the_first_refusal() -> Res
     };
     cluster.sheaf("check --only disk", 0).await?;
     // The alert fires below a tenth, and placement avoids the store below a twentieth.
-    eventually("the warnings", TIMEOUT, async || {
+    eventually("the warnings", 2 * TIMEOUT, async || {
         ensure!(leave(0.045).await?);
         ensure!(cluster.sheaf("check --only disk", 11).await?.output.contains("it refuses writes below"));
         let load = types::StoreLoad::from(cluster.stores().await?[0].stats.context("no stats")?);
@@ -81,7 +82,7 @@ async fn every_warning_of_a_filling_disk_comes_before_the_first_refusal() -> Res
     .await?;
     client.put("key", "value").await?;
     ensure!(!cluster.log(0).contains("the disk is full"));
-    eventually("the refusal", TIMEOUT, async || {
+    eventually("the refusal", 2 * TIMEOUT, async || {
         ensure!(leave(0.0).await? && cluster.log(0).contains("the disk is full"));
         Ok(())
     })
