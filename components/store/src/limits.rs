@@ -140,6 +140,10 @@ pub(crate) const SNAPSHOTS_MAX: usize = 2;
 /// one. Far fewer are under way at one time.
 pub(crate) const SNAPSHOTS_REMEMBERED_MAX: usize = 64;
 
+/// The longest boundaries that a Raft message carries unasked: about as much as the rest of a vote. A request for longer ones delays a
+/// new peer by a heartbeat.
+pub(crate) const UNREQUESTED_RANGE_BYTES_MAX: usize = 64;
+
 /// Silence after which a store is suspected.
 pub(crate) const SUSPECT_AFTER: Duration = Duration::from_millis(600);
 

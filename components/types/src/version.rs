@@ -63,6 +63,8 @@ pub enum Feature {
     Probes,
     /// The room for flushes and compactions in a store's report of its load.
     WorkingRoom,
+    /// Raft messages that name a long range only after their receiver has asked for it.
+    RangeRequests,
 }
 
 impl Feature {
@@ -93,6 +95,7 @@ impl Feature {
             | Feature::Keyspaces
             | Feature::Pins
             | Feature::WorkingRoom
+            | Feature::RangeRequests
             | Feature::Probes => ClusterVersion(3),
         }
     }

@@ -46,7 +46,7 @@ pub struct RaftEnvelope {
     pub from: PeerIdentity,
     /// The receiving peer. A message of its leader creates it, if it does not exist yet.
     pub to: PeerIdentity,
-    /// The keys of the region, for a receiver that may have to create the peer; sent until the peer has answered.
+    /// The keys of the region, for a receiver that may have to create the peer; at most until the peer has answered.
     pub range: Option<KeyRange>,
     /// The index up to which every peer has the log, if a leader tells it; else zero.
     pub replicated_index: Index,
@@ -101,7 +101,7 @@ pub enum MembershipMessage {
     Question {
         region_id: RegionId,
         peer_id: PeerId,
-        /// The epoch that the peer has applied; zero: none.
+        /// The epoch that the peer has applied. Zero: it has none, and its store may need the range to create it.
         epoch: Epoch,
     },
     /// The region no longer has the peer.

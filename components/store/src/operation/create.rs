@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use engine::KvBatch;
 use raft::{InitialState, RaftGroup};
-use types::{ClusterId, Instant, KeyRange, PeerIdentity, Region, RegionId, Term};
+use types::{ClusterId, Epoch, Feature, Instant, KeyRange, PeerId, PeerIdentity, Region, RegionId, Term};
 
 use super::replay::put_rows;
 use crate::{
     disk::{bootstrap::first_position, codec::ApplyState},
-    limits::PEERS_WITHOUT_DATA_MAX,
-    message::RaftEnvelope,
+    limits::{PEERS_WITHOUT_DATA_MAX, UNREQUESTED_RANGE_BYTES_MAX},
+    message::{MembershipMessage, RaftEnvelope, StoreMessage},
     peer::{Peer, PeerStart, options},
+    ports::Lane,
     round::RaftWorker,
+    shared::Shared,
     size::SizeEstimate,
     view::{RegionView, ViewState},
 };
@@ -21,10 +23,13 @@ impl RaftWorker {
     /// Creates the peer that a message of its leader is for. It has nothing, so that only a snapshot can start it.
     /// Returns whether there is such a peer now.
     pub(crate) fn create_peer(&mut self, now: Instant, envelope: &RaftEnvelope) -> bool {
-        let Some(range) = &envelope.range else { return false };
         if envelope.to.store_id != self.shared.ident.store_id {
             return false;
         }
+        let Some(range) = &envelope.range else {
+            self.request_range(envelope);
+            return false;
+        };
         let region = envelope.region_id.0;
         if envelope.region_id != RegionId::PLACEMENT
             && let Some(other) = self.shared.meta.find_overlap(range, envelope.region_id)
@@ -45,6 +50,18 @@ impl RaftWorker {
         }
         self.add_empty_peer(now, envelope.region_id, envelope.to, range.clone());
         true
+    }
+
+    fn request_range(&mut self, envelope: &RaftEnvelope) {
+        let (region_id, peer_id) = (envelope.region_id, envelope.to.id);
+        if !self.is_barred(region_id, peer_id) {
+            let question = MembershipMessage::Question { region_id, peer_id, epoch: Epoch::default() };
+            self.out.messages.push(
+                envelope.from.store_id,
+                Lane::Liveness,
+                StoreMessage::Membership(question),
+            );
+        }
     }
 
     pub(super) fn add_empty_peer(
@@ -88,6 +105,26 @@ impl RaftWorker {
     /// Notes that the peer of a region has data now.
     pub(crate) fn on_data(&mut self, region_id: RegionId) {
         self.lifecycle.without_data.remove(&region_id);
+    }
+}
+
+impl Peer {
+    /// Returns the range for a message to a peer that may not exist yet. A long one goes only on request: followers seldom hear of
+    /// each other, so their votes would fill a narrow link just when it has lost a heartbeat.
+    pub(crate) fn range_for(&mut self, to: PeerId, shared: &Shared) -> Option<KeyRange> {
+        if self.has_answered(to) {
+            return None;
+        }
+        let range = self.range();
+        let is_short = range.start_key.len() + range.end_key.len() <= UNREQUESTED_RANGE_BYTES_MAX;
+        let is_requested = self.hints.as_mut().is_some_and(|hints| hints.range_requests.remove(&to));
+        (is_short || is_requested || !shared.version.get().has(Feature::RangeRequests)).then_some(range)
+    }
+
+    pub(super) fn on_range_request(&mut self, from: PeerId) {
+        if self.find_store(from).is_some() {
+            self.hints.get_or_insert_default().range_requests.insert(from);
+        }
     }
 }
 

@@ -16,7 +16,10 @@ mod start;
 mod strangers;
 mod transfer;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use actor::Now;
 use raft::{MessageBody, RaftGroup, Role};
@@ -95,6 +98,8 @@ pub(crate) struct Hints {
     pub(crate) removal_confirmations: Vec<StoreId>,
     /// True if placement has said that the region has ended in a merge.
     pub(crate) is_absorbed: bool,
+    /// The peers whose stores need the range to create them.
+    pub(crate) range_requests: BTreeSet<PeerId>,
     /// The other peers that are in quarantine.
     quarantined: Vec<PeerId>,
     /// The leader whose log differs from this one, with its term.
@@ -369,12 +374,12 @@ impl Peer {
         });
     }
 
-    fn has_answered(&self, id: PeerId) -> bool {
+    pub(crate) fn has_answered(&self, id: PeerId) -> bool {
         self.answered.contains(&id)
     }
 
-    /// Returns the range that a message names to a peer that may not exist yet.
-    fn range(&self) -> KeyRange {
+    /// Returns the applied range, or without data the one that a message has named.
+    pub(crate) fn range(&self) -> KeyRange {
         match (&self.region, &self.hints) {
             (Some(region), _) => region.range.clone(),
             (None, Some(hints)) => hints.range.clone().unwrap_or_default(),

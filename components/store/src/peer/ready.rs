@@ -139,10 +139,10 @@ impl Peer {
             .filter(|_| shared.version.get().has(Feature::ReplicatedIndex))
             .unwrap_or_default();
         for message in ready.messages.drain(..) {
-            self.send(message, replicated_index, others, &mut out.messages);
+            self.send(message, replicated_index, shared, others, &mut out.messages);
         }
         for message in ready.messages_after_persist.drain(..) {
-            self.send(message, replicated_index, others, &mut out.messages_after_persist);
+            self.send(message, replicated_index, shared, others, &mut out.messages_after_persist);
         }
         for state in &ready.reads {
             if let Some((index, read)) = self.on_read_state(*state) {
@@ -252,9 +252,10 @@ impl Peer {
     }
 
     fn send(
-        &self,
+        &mut self,
         message: raft::Message,
         replicated_index: Index,
+        shared: &Shared,
         others: &OtherStores,
         outbox: &mut Outbox,
     ) {
@@ -262,7 +263,7 @@ impl Peer {
             tracing::debug!(to = message.to.0, "drop a message: no address known for the peer's store");
             return;
         };
-        let range = (!self.has_answered(message.to)).then(|| self.range());
+        let range = self.range_for(message.to, shared);
         outbox.push_raft(RaftEnvelope {
             region_id: self.region_id,
             from: self.me,

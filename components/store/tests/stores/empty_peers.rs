@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use store::{MembershipMessage, RaftEnvelope, StoreMessage};
-use types::{Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term};
+use types::{
+    ClusterVersion, Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, Region, RegionId, StoreId, Term,
+};
 
 use crate::{
-    FIRST,
-    cluster::{Cluster, led_on},
+    CHILD, FIRST,
+    cluster::{Cluster, STORES, led_on},
 };
 
 const SECOND: StoreId = StoreId(1_001);
@@ -94,4 +96,28 @@ fn empty_peers_are_bounded_and_do_not_stay() {
     assert_eq!(cluster.peer_count(SECOND) - before, 4_096);
     cluster.pass(Duration::from_secs(6));
     assert_eq!(cluster.peer_count(SECOND), before);
+}
+
+#[test]
+fn a_long_range_goes_only_to_a_store_that_lacks_the_peer() {
+    // A store of an earlier version would not ask.
+    for (version, is_on_request) in [(ClusterVersion(2), false), (ClusterVersion::LATEST, true)] {
+        let mut cluster = Cluster::with_stores(4);
+        cluster.stores().into_iter().for_each(|id| cluster.store(id).raise_version(version));
+        cluster.grow_to_three_voters();
+        let split = cluster.split_at(FIRST, "m".repeat(1_000).leak(), 7);
+        assert_eq!(cluster.admin(FIRST, split), Ok(()));
+        cluster.advance(Duration::from_secs(1));
+        cluster.sent.clear();
+        cluster.cut(FIRST);
+        cluster.advance(Duration::from_secs(5));
+        cluster.heal(FIRST);
+        cluster.advance(Duration::from_secs(5));
+        let has_range = |message: &StoreMessage| matches!(message, StoreMessage::Raft(it) if it.region_id == CHILD && it.range.is_some());
+        assert_eq!(cluster.sent.iter().any(|(_, message)| has_range(message)), !is_on_request);
+
+        let fourth = StoreId(1_003);
+        cluster.move_region(CHILD, 9, &[STORES[1], STORES[2], fourth].map(|id| (id.0 * 10, id)));
+        assert_eq!(cluster.find_region(fourth, "z"), Some(CHILD));
+    }
 }

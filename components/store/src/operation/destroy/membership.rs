@@ -84,7 +84,9 @@ impl RaftWorker {
         };
         let lacks_confirmation = match message {
             MembershipMessage::Question { peer_id, epoch, .. } => {
-                if let Some(answer) = peer.answer_question(peer_id, epoch) {
+                if epoch == Epoch::default() {
+                    peer.on_range_request(peer_id);
+                } else if let Some(answer) = peer.answer_question(peer_id, epoch) {
                     self.out.messages.push(from, Lane::Liveness, StoreMessage::Membership(answer));
                 }
                 false
@@ -266,8 +268,7 @@ impl Peer {
         let region = self.region.as_deref()?;
         let is_removed =
             region.find_peer(peer_id).is_none() && region.epoch.conf_version > epoch.conf_version;
-        let has_joined = epoch != Epoch::default();
-        (is_removed && has_joined).then(|| MembershipMessage::Removed { peer_id, region: region.clone() })
+        is_removed.then(|| MembershipMessage::Removed { peer_id, region: region.clone() })
     }
 
     /// Takes another store's word that this peer was removed. Returns whether the peer stays until more stores say so.
