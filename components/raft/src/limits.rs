@@ -19,6 +19,9 @@ const _: () =
 /// continents with an fsync.
 pub(crate) const ANSWER_WAIT_HEARTBEATS: u32 = 3;
 
+/// The longest pause between the heartbeats to a peer that lags behind a quorum. A lost append waits this long for its repetition.
+pub(crate) const LAGGING_PAUSE_MAX: Duration = Duration::from_secs(3);
+
 /// The most bytes of entries in a probe. They suffice for a leader's first entry and a few commands, so that an
 /// election costs no extra round trip, and little is wasted if the probe fails.
 pub(crate) const PROBE_BYTES_MAX: usize = 16 << 10;

@@ -6,7 +6,7 @@ use types::{Index, Instant, LogPosition, PeerId, Term};
 
 use crate::{
     Behaviour, Echo, Fortification, PeerStatus, Replication,
-    limits::{ANSWER_WAIT_HEARTBEATS, INFLIGHT_APPENDS_MAX, PROBE_BYTES_MAX},
+    limits::{ANSWER_WAIT_HEARTBEATS, INFLIGHT_APPENDS_MAX, LAGGING_PAUSE_MAX, PROBE_BYTES_MAX},
 };
 
 /// The way in which the leader sends entries to a peer.
@@ -66,6 +66,8 @@ pub(crate) struct Progress {
     sent_at: Instant,
     /// The time of the last heartbeat.
     heartbeat_at: Instant,
+    /// The heartbeats since the peer has last rested, acknowledged a new entry, or changed its state.
+    heartbeat_count: u8,
     /// The start of the peer's silence: its last answer, or the first message after a rest. [`Instant::MAX`] during a rest.
     pub(crate) heard_at: Instant,
     /// The time of the peer's last answer, or of the end of a sleep by agreement.
@@ -130,6 +132,7 @@ impl Progress {
             has_probed: false,
             sent_at: now,
             heartbeat_at: now,
+            heartbeat_count: 0,
             heard_at: now,
             answered_at: now,
             matched_at: now,
@@ -196,6 +199,7 @@ impl Progress {
         self.wants_heartbeat = false;
         if !self.is_resting() {
             (self.sent_at, self.heartbeat_at) = (now, now);
+            self.heartbeat_count = self.heartbeat_count.saturating_add(1);
         }
     }
 
@@ -203,10 +207,11 @@ impl Progress {
     /// peer does not answer that message, it is one interval after the last heartbeat: the peer answers an append only
     /// when it is durable, and its disk may be slow.
     ///
-    /// A quiet leader needs no answers for its lease. It sends a heartbeat only to find out whether a message was lost.
-    pub(crate) fn heartbeat_due(&self, behaviour: &Behaviour, is_quiet: bool) -> Instant {
+    /// A quiet leader needs no answers for its lease. It sends a heartbeat only to find out whether a message was lost. While a
+    /// quorum rests, the pauses double: the heartbeats of many groups would fill the narrow link that their appends wait for.
+    pub(crate) fn heartbeat_due(&self, behaviour: &Behaviour, is_quiet: bool, quorum_rests: bool) -> Instant {
         let interval = behaviour.heartbeat_interval;
-        match self.fortification {
+        let due = match self.fortification {
             Fortification::Unavailable if is_quiet => Instant::MAX,
             Fortification::Given if is_quiet && self.state == ProgressState::Replicate => {
                 let wait = (interval * ANSWER_WAIT_HEARTBEATS).min(behaviour.election_timeout / 2);
@@ -215,7 +220,12 @@ impl Progress {
             Fortification::Wanted | Fortification::Given | Fortification::Unavailable => {
                 (self.sent_at + interval).min(self.heard_at.max(self.heartbeat_at) + interval)
             }
+        };
+        if !(is_quiet && quorum_rests && self.fortification == Fortification::Given) {
+            return due;
         }
+        let pause = interval.saturating_mul(2_u32.saturating_pow(self.heartbeat_count.into()));
+        due.max(self.heartbeat_at + pause.min(LAGGING_PAUSE_MAX))
     }
 
     /// Returns the time at which a resting peer gets a commit index that no append has carried. It lies within one interval,
@@ -248,6 +258,7 @@ impl Progress {
     pub(crate) fn set_resting(&mut self, now: Instant, is_resting: bool) {
         if is_resting != self.is_resting() {
             self.heard_at = if is_resting { Instant::MAX } else { now };
+            self.heartbeat_count = 0;
         }
     }
 
@@ -264,6 +275,7 @@ impl Progress {
         if is_news {
             self.match_index = match_index;
             self.matched_at = now;
+            self.heartbeat_count = 0;
         }
         while let Some(front) = self.inflight.front().filter(|front| front.last <= match_index) {
             self.inflight_bytes -= front.bytes;
@@ -427,6 +439,7 @@ impl Progress {
         self.inflight.iter_mut().for_each(|inflight| inflight.sent_at = moment);
         self.installing_until = Instant::ZERO;
         self.echo.sent_at = Instant::ZERO;
+        self.heartbeat_count = 0;
     }
 
     /// Checks the invariants.
@@ -451,5 +464,6 @@ impl Progress {
         self.inflight_bytes = 0;
         self.wants_nudge = false;
         self.has_probed = false;
+        self.heartbeat_count = 0;
     }
 }

@@ -53,9 +53,12 @@ impl RaftGroup {
         self.check_quorum(now);
         self.yield_if_disk_hangs(now);
         let (behaviour, commit) = (&self.options.behaviour, self.hard_state.commit);
+        let RoleState::Leader(leader) = &self.role else { return };
+        let quorum_rests = self.quorum_deadline(leader) == Instant::MAX;
         let RoleState::Leader(leader) = &mut self.role else { return };
         for progress in &mut leader.progress {
-            progress.wants_heartbeat |= progress.heartbeat_due(behaviour, leader.is_quiet) <= now;
+            progress.wants_heartbeat |=
+                progress.heartbeat_due(behaviour, leader.is_quiet, quorum_rests) <= now;
             if progress.commit_due(behaviour, commit) <= now {
                 leader.last_urgent = leader.last_urgent.max(commit);
             }
@@ -65,11 +68,14 @@ impl RaftGroup {
     fn leader_deadline(&self, leader: &Leader) -> Instant {
         let (behaviour, commit) = (&self.options.behaviour, self.hard_state.commit);
         let idle = leader.progress.iter().filter(|progress| !progress.wants_heartbeat);
-        let due =
-            idle.map(|it| it.heartbeat_due(behaviour, leader.is_quiet).min(it.commit_due(behaviour, commit)));
+        let quorum = self.quorum_deadline(leader);
+        let due = idle.map(|it| {
+            it.heartbeat_due(behaviour, leader.is_quiet, quorum == Instant::MAX)
+                .min(it.commit_due(behaviour, commit))
+        });
         let heartbeat = due.min().unwrap_or(Instant::MAX);
         let transfer = leader.transfer.map_or(Instant::MAX, |transfer| transfer.deadline);
-        heartbeat.min(transfer).min(self.quorum_deadline(leader)).min(self.disk_deadline(leader))
+        heartbeat.min(transfer).min(quorum).min(self.disk_deadline(leader))
     }
 
     /// Makes a leader step down if a quorum has not answered for an election timeout, so that its clients look for
