@@ -121,6 +121,10 @@ pub const REPORT_RESEND_AFTER: Duration = Duration::from_millis(300);
 /// Regions in one report, so that it does not hold up the liveness lane.
 pub const REPORT_REGIONS_MAX: usize = 512;
 
+/// The approximate bytes of their boundaries. After elections all stores report at once. Larger bursts overflow the queue of a narrow
+/// link, and the store heartbeats behind the lost packets then cause the next elections.
+pub const REPORT_KEY_BYTES_MAX: usize = 12 << 10;
+
 /// A region of which no leader has been known for this time holds no election any more. If it has a leader, that is on a
 /// store whose reports do not arrive.
 pub const LEADER_HIDDEN_AFTER: Duration = Duration::from_secs(2);

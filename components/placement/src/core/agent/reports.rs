@@ -18,8 +18,10 @@ use super::{
     timing::{Timing, transfer_time},
 };
 use crate::core::{
-    directory::{first_page, key_bytes},
-    limits::{CALL_DEADLINE, HEARTBEAT_INTERVAL, REPORT_REGIONS_MAX, REPORT_RESEND_AFTER},
+    directory::{first_page, key_bytes, take_bytes},
+    limits::{
+        CALL_DEADLINE, HEARTBEAT_INTERVAL, REPORT_KEY_BYTES_MAX, REPORT_REGIONS_MAX, REPORT_RESEND_AFTER,
+    },
     protocol::{ReportAnswer, StoreReport},
 };
 
@@ -131,7 +133,9 @@ impl Reports {
             self.changed.extend(self.leads.keys());
         }
         let changed = self.changed.iter().filter_map(|id| self.leads.get(id));
-        let leads = first_page(changed, REPORT_REGIONS_MAX, |lead| key_bytes(&lead.region.range));
+        let leads = take_bytes(changed.take(REPORT_REGIONS_MAX), REPORT_KEY_BYTES_MAX, |lead| {
+            key_bytes(&lead.region.range)
+        });
         report.leads = leads.cloned().collect();
         for LeaderReport { region, .. } in &report.leads {
             self.changed.remove(&region.id);

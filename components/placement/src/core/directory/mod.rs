@@ -242,9 +242,18 @@ pub(super) fn first_page<T>(
     count_max: usize,
     key_bytes_of: fn(&T) -> usize,
 ) -> impl Iterator<Item = T> {
+    take_bytes(items.take(count_max), MESSAGE_KEY_BYTES_MAX, key_bytes_of)
+}
+
+/// Returns the first items, up to the one whose keys reach `bytes_max`.
+pub(super) fn take_bytes<T>(
+    items: impl Iterator<Item = T>,
+    bytes_max: usize,
+    key_bytes_of: fn(&T) -> usize,
+) -> impl Iterator<Item = T> {
     let mut bytes = 0;
-    items.take(count_max).take_while(move |item| {
-        let has_room = bytes < MESSAGE_KEY_BYTES_MAX;
+    items.take_while(move |item| {
+        let has_room = bytes < bytes_max;
         bytes += key_bytes_of(item);
         has_room
     })
