@@ -238,6 +238,19 @@ pub(crate) const RELEASE_REPEAT_INTERVAL: Duration = Duration::from_millis(300);
 pub(crate) const FORTIFY_REGIONS_MAX: usize = 100;
 pub(crate) const FORTIFY_INTERVAL: Duration = Duration::from_millis(10);
 
+/// The heartbeats and pre-votes of a raft worker to a store that gives no support, in each [`THROTTLE_INTERVAL`]. With their
+/// answers they take a sixth of 2 Mbit/s.
+pub(crate) const UNSUPPORTED_MESSAGES_MAX: usize = 50;
+pub(crate) const THROTTLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The limit on the same messages that each lapse of support halves three times, and nine times in all. One lapse hardly slows a
+/// large store. After three, the elections of all regions fit into 2 Mbit/s.
+pub(crate) const THROTTLE_MESSAGES_MAX: usize = 8_192;
+pub(crate) const THROTTLE_HALVINGS: [u32; 2] = [3, 9];
+
+/// The time after which that limit doubles: longer than a flapping store waits for its support.
+pub(crate) const THROTTLE_DOUBLES_AFTER: Duration = Duration::from_secs(10);
+
 /// The time without an acknowledgement after which a leader steps down, in election timeouts. By then a store whose disk hangs
 /// has said so, and the leader stays.
 pub(crate) const STALL_TIMEOUTS: u32 = 5;

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use rustix::process::Signal;
+use script::by_tier;
 use tests::{Cluster, Machines, Options, Verb, eventually, noise};
 
 use super::TIMEOUT;
@@ -121,4 +123,29 @@ async fn a_store_that_is_200_ms_away_hands_over_and_connects_again() -> Result<(
     .await?;
     cluster.restart(2).await?;
     cluster.whole(3).await
+}
+
+#[test]
+fn the_elections_after_a_pause_come_to_an_end_over_two_megabits() -> Result<()> {
+    Machines::run(3, async |machines| {
+        let cluster = Cluster::start(machines.options()).await?;
+        cluster.settle(3).await?;
+        let keys = Vec::from_iter((0..by_tier(128, 640)).map(|number| format!("{number:~<8000}")));
+        cluster.split_at(&keys).await?;
+        cluster.whole(3).await?;
+        let await_sleep = async |is_asleep: bool| {
+            eventually("the regions to sleep, or to wake", 2 * TIMEOUT, async || {
+                let [count] = cluster.metrics(0, ["sheaf_store_sleeping_peers"]).await?;
+                ensure!(if is_asleep { count >= keys.len() as f64 } else { count < 2.0 }, "{count} sleep");
+                Ok(())
+            })
+            .await
+        };
+        await_sleep(true).await?;
+        (0..3).try_for_each(|at| machines.narrow(at, 2))?;
+        (1..3).try_for_each(|at| cluster.signal(at, Signal::STOP))?;
+        await_sleep(false).await?;
+        (1..3).try_for_each(|at| cluster.signal(at, Signal::CONT))?;
+        await_sleep(true).await
+    })
 }

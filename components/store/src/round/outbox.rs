@@ -30,6 +30,16 @@ impl Outbox {
         self.batches.is_empty()
     }
 
+    pub(crate) fn batches_in(
+        &mut self,
+        lane: Lane,
+    ) -> impl Iterator<Item = (StoreId, &mut Vec<StoreMessage>)> {
+        self.batches
+            .iter_mut()
+            .filter(move |((_, own), _)| *own == lane)
+            .map(|((to, _), messages)| (*to, messages))
+    }
+
     /// Adds the messages of another round.
     pub(crate) fn absorb(&mut self, other: Outbox) {
         for (key, messages) in other.batches {
@@ -48,7 +58,9 @@ impl Outbox {
 
     /// Sends everything.
     pub(crate) fn send(&mut self, transport: &dyn Transport) {
-        for ((to, lane), messages) in std::mem::take(&mut self.batches) {
+        for ((to, lane), messages) in
+            std::mem::take(&mut self.batches).into_iter().filter(|(_, it)| !it.is_empty())
+        {
             let is_raft = |message: &&StoreMessage| matches!(message, StoreMessage::Raft(_));
             let raft_count = messages.iter().filter(is_raft).count();
             metrics::counter!(telemetry::names::RAFT_MESSAGES_SENT).increment(raft_count as u64);

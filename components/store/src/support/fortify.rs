@@ -205,6 +205,9 @@ impl RaftWorker {
         if health.received_support == before.received_support {
             return;
         }
+        if health.received_support.is_some() {
+            self.support.throttles.entry(store).or_default().on_support(now, health.incarnation);
+        }
         self.support.supporters.clear();
         for peer in self.peers.values_mut().filter(|peer| peer.is_leader()) {
             let members =

@@ -8,6 +8,7 @@
 //! | `release.rs` | raft worker | frees the followers of a leader that has stepped down or ended |
 //! | `comparison.rs` | raft worker | finds followers that no release has reached |
 //! | `rest.rs` | raft worker | frees the memory of idle peers, and finds entries that stay uncommitted |
+//! | `throttle.rs` | raft worker | keeps the elections after a lapse of support from filling the link |
 //!
 //! - **S1** A store relies on an epoch for one lease from its request. The supporter keeps it for one promise from its answer.
 //! - **S2** An epoch belongs to one run of each store, and never returns.
@@ -19,13 +20,17 @@ mod fortify;
 mod pair;
 mod release;
 mod rest;
+mod throttle;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use types::{Feature, Instant, RegionId};
+use types::{Feature, Instant, RegionId, StoreId};
 
 pub(crate) use self::{comparison::DigestChanges, fortify::Standing, pair::GivenSupport, rest::Rest};
-use self::{release::Releases, rest::AwakePeers};
+use self::{release::Releases, rest::AwakePeers, throttle::Throttle};
 use crate::{
     lease::Supporters,
     limits::{FORTIFY_INTERVAL, FORTIFY_REGIONS_MAX},
@@ -40,6 +45,7 @@ pub(crate) struct Support {
     pub(crate) digests: DigestChanges,
     releases: Releases,
     awake: AwakePeers,
+    throttles: BTreeMap<StoreId, Throttle>,
     /// The supporters that leaders have had since the last change of an epoch, to be shared.
     supporters: BTreeSet<Arc<Supporters>>,
     /// Leaders that wait for their turn to be fortified in a new epoch. A request lets one go first.
@@ -95,9 +101,10 @@ impl RaftWorker {
         self.check_awake_peers(now);
     }
 
-    /// Sends the round's lists: one of each kind to a store, whatever the number of regions.
+    /// Sends the round's lists: one of each kind to a store, whatever the number of regions. Throttles the regions' own messages.
     pub(crate) fn send_support(&mut self, now: Instant) {
         self.support.releases.send(now, &self.others, &mut self.out.messages);
         self.support.digests.send(&self.shared.router);
+        self.throttle_messages(now);
     }
 }

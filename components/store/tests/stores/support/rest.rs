@@ -98,3 +98,31 @@ fn a_follower_whose_store_is_not_trusted_catches_up_with_the_next_write() {
     assert_eq!(cluster.put(FIRST, "a", "3"), Ok(Outcome::Done));
     assert_eq!(status(&cluster, THIRD).last, status(&cluster, FIRST).last);
 }
+
+#[test]
+fn a_follower_that_lags_behind_a_quorum_gets_few_heartbeats_and_catches_up() {
+    let mut cluster = fortified();
+    cluster.lose(|_, to, it| to == THIRD && matches!(body_of(it), Some(MessageBody::Append { .. })));
+    assert_eq!(cluster.put(FIRST, "a", "2"), Ok(Outcome::Done));
+    cluster.advance(millis(15_000));
+    let count = sent_count(&cluster, |it| matches!(body_of(it), Some(MessageBody::Heartbeat { .. })));
+    assert!((5..=12).contains(&count), "{count}");
+    cluster.lose_nothing();
+    cluster.advance(millis(3_200));
+    assert_eq!(cluster.commit_index(THIRD), cluster.commit_index(FIRST));
+}
+
+#[test]
+fn stores_without_support_get_few_messages_however_many_regions_lack_a_leader() {
+    let mut cluster = fortified();
+    let regions = cluster.split_into(FIRST, 400);
+    cluster.lose(|_, _, it| matches!(it, StoreMessage::Heartbeat(_)));
+    cluster.advance(millis(4_000));
+    cluster.sent.clear();
+    cluster.advance(millis(1_000));
+    let count = sent_count(&cluster, |it| matches!(body_of(it), Some(MessageBody::Heartbeat { .. })));
+    assert!((1..=6 * 550).contains(&count), "{count}");
+    cluster.lose_nothing();
+    cluster.advance(millis(5_000));
+    cluster.put_to_each(&regions);
+}
