@@ -1,7 +1,7 @@
 /* A machine with a wrong wall clock, or with a disk that is slow, or hangs for some files only. The library is preloaded into a store.
  *
  *   $DATA_DIR.ahead  has the seconds by which the wall clock of a store that starts is ahead;
- *   $DATA_DIR.hangs  has a pattern of paths. Their fsync waits until this file is emptied;
+ *   $DATA_DIR.hangs  has a pattern of paths or of the names of threads. Their fsync waits until this file is emptied;
  *   $DATA_DIR.slow   has the milliseconds that each fsync takes longer.
  */
 #define _GNU_SOURCE
@@ -10,6 +10,7 @@
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -40,10 +41,12 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
 }
 
 static int sync_when_allowed(long call, int fd) {
-    char link[64], path[PATH_MAX] = {0}, pattern[PATH_MAX];
+    char link[64], path[PATH_MAX] = {0}, pattern[PATH_MAX], thread[16] = {0};
+    prctl(PR_GET_NAME, thread);
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     if (readlink(link, path, sizeof path - 1) > 0)
-        while (read_control("hangs", pattern) && fnmatch(pattern, path, 0) == 0) usleep(10000);
+        while (read_control("hangs", pattern) && (fnmatch(pattern, path, 0) == 0 || fnmatch(pattern, thread, 0) == 0))
+            usleep(10000);
     if (read_control("slow", pattern)) usleep(atoi(pattern) * 1000);
     return syscall(call, fd);
 }

@@ -40,7 +40,14 @@ impl FaultyMachines {
 
     /// Lets the fsync of a store's data engine hang, or go on. The log is not concerned.
     pub fn set_data_hangs(&self, at: usize, is_hanging: bool) -> Result<()> {
-        let pattern = if is_hanging { "*/kv/*" } else { "" };
+        self.hang(at, if is_hanging { "*/kv/*" } else { "" })
+    }
+
+    pub fn set_compactions_hang(&self, at: usize, is_hanging: bool) -> Result<()> {
+        self.hang(at, if is_hanging { "rocksdb:low*" } else { "" })
+    }
+
+    fn hang(&self, at: usize, pattern: &str) -> Result<()> {
         Ok(fs::write(self.cluster.data_dir(at).with_extension("hangs"), pattern)?)
     }
 }

@@ -99,6 +99,11 @@ impl Meta {
         Some(absorbed)
     }
 
+    /// Returns the number of snapshots that wait to be put in place.
+    pub(crate) fn reserved_count(&self) -> usize {
+        self.ranges.read().reserved.len()
+    }
+
     /// Ends the reservation of a region: its snapshot is in place, or was refused.
     pub(crate) fn release(&self, id: RegionId) {
         let mut ranges = self.ranges.write();

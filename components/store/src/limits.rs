@@ -136,6 +136,9 @@ pub(crate) const SNAPSHOT_STALL_MAX: Duration = Duration::from_secs(10);
 /// Snapshots sent, and snapshots received, at one time.
 pub(crate) const SNAPSHOTS_MAX: usize = 2;
 
+/// Received snapshots that may wait for apply. Nothing holds them back later, and each adds up to three files to level 0.
+pub(crate) const SNAPSHOTS_WAITING_MAX: usize = 12;
+
 /// The number of received transfers that a store remembers, so that a header that arrives twice does not begin a second
 /// one. Far fewer are under way at one time.
 pub(crate) const SNAPSHOTS_REMEMBERED_MAX: usize = 64;

@@ -1,11 +1,12 @@
-//! A disk whose fsyncs take 200 ms.
+//! Disks whose fsyncs take 200 ms, or whose compactions fall behind.
 
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use script::by_tier;
 use tests::{FaultyMachines, Load, Options, eventually};
 
-use super::TIMEOUT;
+use super::{TIMEOUT, value};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_store_hands_over_and_leads_again_when_it_is_well() -> Result<()> {
@@ -38,4 +39,27 @@ async fn a_slow_store_hands_over_and_leads_again_when_it_is_well() -> Result<()>
     machines.delay_fsyncs(1, 0)?;
     await_leaders(true).await?;
     load.finish().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn snapshots_wait_for_compactions_before_rocksdb_stalls() -> Result<()> {
+    let mut machines = FaultyMachines::start(Options { stores: 1, ..Options::default() }).await?;
+    let keys = Vec::from_iter((0..by_tier(150, 1_500)).map(|number| format!("key-{number:04}")));
+    machines.cluster.split_at(&keys).await?;
+    machines.cluster.client().await?.batch_put(keys.into_iter().map(|key| (key, value(0, 4_096)))).await?;
+    let slow = machines.cluster.prepare_store()?;
+    machines.set_compactions_hang(slow, true)?;
+    machines.cluster.spawn(slow)?;
+    machines.cluster.add_store()?;
+
+    let cluster = &machines.cluster;
+    eventually("a refusal", TIMEOUT, async || {
+        ensure!(cluster.log(0).contains("compactions are behind"), "{:?}", cluster.find_stall(slow));
+        Ok(())
+    })
+    .await?;
+    machines.set_compactions_hang(slow, false)?;
+    cluster.whole(3).await?;
+    assert_eq!(cluster.find_stall(slow)?, None);
+    Ok(())
 }

@@ -13,11 +13,13 @@ use store::{
     Account, AdminAction, Lane, LastSplit, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus,
     StoreMessage,
 };
-use types::{ConfigurationChange, KeyRange, Outcome, PeerIdentity, RegionId, StoreId, WallTime};
+use types::{
+    ConfigurationChange, KeyRange, Outcome, PeerId, PeerIdentity, PeerRole, RegionId, StoreId, WallTime,
+};
 
 use crate::{
     CHILD, FIRST,
-    cluster::{Cluster, LEDGER_BYTES, led_on},
+    cluster::{Cluster, LEDGER_BYTES, led_on, to_peers},
 };
 
 const SECOND: StoreId = StoreId(1_001);
@@ -84,6 +86,25 @@ fn a_snapshot_waits_for_the_compactions_of_its_receiver() {
         assert!(header_count(&cluster) > 0);
         assert_eq!(cluster.commit_index(THIRD) < cluster.commit_index(FIRST), is_crowded);
     }
+}
+
+#[test]
+fn few_snapshots_wait_for_a_slow_apply() {
+    let mut cluster = Cluster::with_stores(3);
+    let regions = cluster.split_into(FIRST, 40);
+    cluster.put_to_each(&regions);
+    cluster.hang(THIRD, "apply-0");
+    for id in &regions {
+        let mut peers = cluster.status(FIRST, *id).unwrap().region.unwrap().peers.clone();
+        peers.push(PeerIdentity { id: PeerId(peers[0].id.0 + 1), store_id: THIRD, role: PeerRole::Learner });
+        assert_eq!(cluster.admin_of(FIRST, *id, to_peers(peers, 9)), Ok(()));
+    }
+    cluster.advance(Duration::from_secs(5));
+    let waiting_count = cluster.staged_files(THIRD).len();
+    assert!((12..=14).contains(&waiting_count), "{waiting_count}");
+    cluster.resume(THIRD, "apply-0");
+    cluster.advance(Duration::from_secs(10));
+    assert_eq!(cluster.ranges(THIRD).len(), regions.len());
 }
 
 /// Two leaders in succession send a snapshot, and the second one arrives before the record of the first one is durable.

@@ -7,7 +7,7 @@ use types::{Instant, RegionId, RegionSize, StoreId};
 
 use super::{SnapshotStage, SnapshotWorker, install::WITH_PAIRS};
 use crate::{
-    limits::{SNAPSHOT_STALL_MAX, SNAPSHOTS_MAX, SNAPSHOTS_REMEMBERED_MAX},
+    limits::{SNAPSHOT_STALL_MAX, SNAPSHOTS_MAX, SNAPSHOTS_REMEMBERED_MAX, SNAPSHOTS_WAITING_MAX},
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
     operation::OperationMail,
     operation::snapshot::ReceivedSnapshot,
@@ -103,6 +103,9 @@ impl SnapshotWorker {
         }
         if self.parts.kv.stats().is_crowded {
             return Err("compactions are behind".to_owned());
+        }
+        if self.parts.meta.reserved_count() >= SNAPSHOTS_WAITING_MAX {
+            return Err("earlier snapshots are not installed yet".to_owned());
         }
         let region_id = header.region.id;
         if let Some(view) = self.parts.views.find(region_id) {
