@@ -70,9 +70,9 @@ impl Collector {
         let need = self.need(sizes, effort);
         if need > 0.0 {
             let paths = folder::numbered_files(folder, ".blob").unwrap_or_default();
-            let lens = paths.iter().flat_map(fs::metadata).map(|metadata| metadata.len());
+            let lens = Vec::from_iter(paths.iter().flat_map(fs::metadata).map(|metadata| metadata.len()));
             let free_bytes = folder::free_bytes(folder).saturating_sub(files::memtable_bytes(db));
-            let count = self.count_files(sizes, need, lens, free_bytes);
+            let count = self.count_files(sizes, need, &lens, free_bytes);
             // RocksDB rounds down.
             cutoff = if count == 0 { 0.0 } else { ((count as f64 + 0.5) / sizes.blob_count as f64).min(1.0) };
             if need >= 1.0 {
@@ -112,24 +112,24 @@ impl Collector {
 
     /// Returns the number of files that one round takes, from their lengths in the order of their age. Their values are on the
     /// device twice until the round ends.
-    fn count_files(
-        &self,
-        sizes: Sizes,
-        need: f64,
-        lens: impl Iterator<Item = u64>,
-        free_bytes: u64,
-    ) -> usize {
+    fn count_files(&self, sizes: Sizes, need: f64, lens: &[u64], free_bytes: u64) -> usize {
         let third_bytes = (sizes.table_bytes + sizes.blob_bytes) / 3;
         let wanted_bytes =
             need * third_bytes.min(KEYS_FACTOR * sizes.table_bytes.max(self.file_bytes)) as f64;
         let room_bytes = free_bytes.saturating_sub(sizes.table_bytes.min(self.compaction_bytes_max)) / 2;
         let mut taken_bytes = 0;
-        lens.take_while(|len| {
-            let is_wanted = taken_bytes as f64 <= wanted_bytes;
-            taken_bytes += len;
-            is_wanted && taken_bytes <= room_bytes
-        })
-        .count()
+        let count = lens
+            .iter()
+            .copied()
+            .take_while(|len| {
+                let is_wanted = taken_bytes as f64 <= wanted_bytes;
+                taken_bytes += len;
+                is_wanted && taken_bytes <= room_bytes
+            })
+            .count();
+        // RocksDB takes a number of files. Its next compaction may begin before that is set anew, and meet larger ones.
+        let next_fit = |count: &usize| lens[*count..].iter().take(*count).sum::<u64>() <= room_bytes;
+        (1..=count).rev().find(next_fit).unwrap_or(count.min(1))
     }
 }
 
@@ -145,13 +145,25 @@ mod tests {
         let count = |table_mib: u64, blob_count: u64, free_mib: u64| {
             let sizes =
                 Sizes { table_bytes: table_mib * MIB, blob_bytes: blob_count * 64 * MIB, ..Sizes::default() };
-            collector.count_files(sizes, 1.0, (0..blob_count).map(|_| 64 * MIB), free_mib * MIB)
+            collector.count_files(
+                sizes,
+                1.0,
+                &Vec::from_iter((0..blob_count).map(|_| 64 * MIB)),
+                free_mib * MIB,
+            )
         };
         assert_eq!(
             [count(1, 1, 999), count(1, 20, 99_999), count(1, 4_000, 99_999), count(1_000, 4_000, 99_999)],
             [1, 7, 13, 188]
         );
         assert_eq!([count(1, 40, 300), count(1, 40, 100)], [2, 0]);
+        let (lens, sizes) =
+            ([[MIB; 30], [64 * MIB; 30]].concat(), Sizes { blob_bytes: 1_950 * MIB, ..Sizes::default() });
+        assert_eq!(
+            collector.count_files(sizes, 1.0, &lens, 300 * MIB),
+            16,
+            "the next 16 have two large ones"
+        );
     }
 
     #[test]
