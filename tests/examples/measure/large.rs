@@ -46,7 +46,7 @@ const SINGLE_THREADS: [&str; 3] = ["log-writer", "inserter", "rocksdb:high"];
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The length of each run but the steady one.
+    /// The length of each run but the steady one. Those with values of 256 bytes take six times as long.
     #[arg(long, default_value_t = 40)]
     seconds: u64,
     /// The length of Sheaf's steady load ...
@@ -102,7 +102,11 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
 impl Options {
     fn seconds_of(&self, place: usize, at: usize) -> u64 {
         let other = self.other_steady_seconds.filter(|_| at > 0);
-        if place == LOADS.len() - 1 { other.unwrap_or(self.steady_seconds) } else { self.seconds }
+        if place == LOADS.len() - 1 {
+            return other.unwrap_or(self.steady_seconds);
+        }
+        // Small values fill level 0 slowly, and a run without several compactions says little of their bytes.
+        self.seconds * if LOADS[place].0.contains("256 B") { 6 } else { 1 }
     }
 }
 

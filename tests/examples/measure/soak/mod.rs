@@ -1,5 +1,5 @@
-//! `make soak`: a long mixed load beside scrubs, backups, moves and kills. It fails at a wrong answer, at a backup that fails, and
-//! if memory, open files or disks pass their bounds.
+//! `make soak`: a long mixed load beside scrubs, backups, moves and kills. It fails at a wrong answer, at a backup that fails, at a
+//! stall of RocksDB, and if memory, open files or disks pass their bounds.
 
 mod load;
 mod record;
@@ -143,6 +143,11 @@ impl Soak<'_> {
         }
         let [hashed_bytes] = self.cluster.metrics(0, ["sheaf_scrub_bytes_total"]).await?;
         ensure!(hashed_bytes > 0.0 || options.stores == 1, "no copy was scrubbed");
+        for at in 0..options.stores {
+            if let Some(line) = self.cluster.find_stall(at)? {
+                bail!("RocksDB has stalled store {}: {line}", at + 1);
+            }
+        }
         // It would name copies that differ.
         self.cluster.sheaf("status", 0).await.map(drop)
     }
