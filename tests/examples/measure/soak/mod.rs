@@ -93,7 +93,8 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         .await?;
     await_balance(&cluster, options).await?;
     let load = &Load::fill(cluster.client().await?, options.keys).await?;
-    cluster.sheaf("setting set scrub_every 6h --yes", 0).await?;
+    // The first region is due after half of this time.
+    cluster.sheaf(&format!("setting set scrub_every {}s --yes", options.minutes * 30), 0).await?;
 
     let (points, down, backup, counts) = Default::default();
     let mut soak = Soak { options, cluster, load, began: Instant::now(), points, down, backup, counts };
