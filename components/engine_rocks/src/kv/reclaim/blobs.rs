@@ -129,7 +129,7 @@ impl Collector {
             .count();
         // RocksDB takes a number of files. Its next compaction may begin before that is set anew, and meet larger ones.
         let next_fit = |count: &usize| lens[*count..].iter().take(*count).sum::<u64>() <= room_bytes;
-        (1..=count).rev().find(next_fit).unwrap_or(count.min(1))
+        (1..=count).rev().find(next_fit).unwrap_or_else(|| count.min(1))
     }
 }
 
