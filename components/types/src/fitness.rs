@@ -1,5 +1,7 @@
 //! The reasons for which a store should lead nothing now.
 
+use crate::RegionId;
+
 /// A reason for which a store should lead nothing now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u32)]
@@ -74,30 +76,22 @@ impl Reason {
         }
     }
 
+    /// Returns the reason with this name; `None` for one of a later version.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Reason> {
+        Reason::ALL.into_iter().find(|reason| reason.name() == name)
+    }
+
     /// Returns whether the store follows as well as any other, so that its copies count.
     #[must_use]
     pub fn is_harmless(self) -> bool {
-        match self {
-            Reason::ClockOff
-            | Reason::Resigned
-            | Reason::Slow
-            | Reason::SlowLinks
-            | Reason::Flapping
-            | Reason::NoTimestamps => true,
-            Reason::Stopping
-            | Reason::DiskFull
-            | Reason::ApplyStuck
-            | Reason::LogStuck
-            | Reason::ReadStuck
-            | Reason::LinksStuck
-            | Reason::Damaged => false,
-        }
+        Fault::of(self).is_none()
     }
 
     /// Returns the same for a name. A reason of a later version is not known to be harmless.
     #[must_use]
     pub fn is_harmless_name(name: &str) -> bool {
-        Reason::ALL.into_iter().any(|reason| reason.name() == name && reason.is_harmless())
+        Reason::from_name(name).is_some_and(Reason::is_harmless)
     }
 
     /// Returns the fault, and the remedy for the operator.
@@ -156,5 +150,57 @@ impl Unfitness {
     #[must_use]
     pub fn and(self, reason: Reason, is_given: bool) -> Unfitness {
         Unfitness(self.0 | if is_given { reason as u32 } else { 0 })
+    }
+}
+
+/// The state of a store whose copies do not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// It serves, but not for long.
+    Leaving,
+    /// It takes the writes of the placement group only.
+    Full,
+    /// It finishes no write.
+    Stuck,
+    /// It takes writes, and cannot read all of its data.
+    Damaged,
+    /// It takes writes, and finishes no read of its disk.
+    ReadsStuck,
+    /// Its entries do not reach most stores, or theirs do not reach it.
+    CutOff,
+}
+
+impl Fault {
+    /// Returns the faults behind the reasons for which a store leads nothing.
+    pub fn all(unfitness: Unfitness) -> impl Iterator<Item = Fault> {
+        Reason::ALL.into_iter().filter(move |reason| unfitness.has(*reason)).filter_map(Fault::of)
+    }
+
+    fn of(reason: Reason) -> Option<Fault> {
+        match reason {
+            // The store follows as well as any other, and leads if no other one can.
+            Reason::ClockOff
+            | Reason::Resigned
+            | Reason::Slow
+            | Reason::SlowLinks
+            | Reason::Flapping
+            | Reason::NoTimestamps => None,
+            Reason::Stopping => Some(Fault::Leaving),
+            Reason::DiskFull => Some(Fault::Full),
+            Reason::ApplyStuck | Reason::LogStuck => Some(Fault::Stuck),
+            Reason::Damaged => Some(Fault::Damaged),
+            Reason::ReadStuck => Some(Fault::ReadsStuck),
+            Reason::LinksStuck => Some(Fault::CutOff),
+        }
+    }
+
+    /// Returns whether the store takes no write of a region.
+    #[must_use]
+    pub fn stops_writes(self, region_id: RegionId) -> bool {
+        match self {
+            Fault::Leaving | Fault::Damaged | Fault::ReadsStuck => false,
+            Fault::Full => region_id != RegionId::PLACEMENT,
+            Fault::Stuck | Fault::CutOff => true,
+        }
     }
 }

@@ -89,3 +89,11 @@ impl Index {
         self.0.saturating_sub(other.0)
     }
 }
+
+/// The refusal of a request that is meant for another cluster. The ids are numbers, or the texts of a header.
+#[derive(Debug, thiserror::Error)]
+#[error("the request is for cluster {meant}, this is cluster {own}")]
+pub struct OtherCluster<T> {
+    pub meant: T,
+    pub own: T,
+}

@@ -50,9 +50,9 @@ pub use command::{
 pub use configuration::{Configuration, ConfigurationChange, ConfigurationError};
 pub use copies::{Copies, CopyFacts, Objection, has_majority};
 pub use entry::{Entry, EntryKind, HardState, LogPosition};
-pub use fitness::{Reason, Unfitness};
+pub use fitness::{Fault, Reason, Unfitness};
 pub use goal::Goal;
-pub use id::{ClusterId, Incarnation, Index, PeerId, RegionId, StoreId, Term};
+pub use id::{ClusterId, Incarnation, Index, OtherCluster, PeerId, RegionId, StoreId, Term};
 pub use instant::{Instant, WallTime};
 pub use keyspace::Keyspace;
 pub use merge::{MergeCommand, MergeStep, RegionCommand};

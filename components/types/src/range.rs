@@ -60,6 +60,19 @@ impl KeyRange {
         other.is_empty() || (self.start_key <= other.start_key && self.end() >= other.end())
     }
 
+    /// Returns whether `parts` are exactly these keys: ascending, without gap or overlap, and none of them empty.
+    #[must_use]
+    pub fn is_tiled_by<'a>(&self, parts: impl IntoIterator<Item = &'a KeyRange>) -> bool {
+        let mut next_key = (!self.is_empty()).then_some(&self.start_key);
+        for part in parts {
+            if next_key != Some(&part.start_key) || part.is_empty() || part.end() > self.end() {
+                return false;
+            }
+            next_key = (part.end_key != self.end_key).then_some(&part.end_key);
+        }
+        next_key.is_none()
+    }
+
     /// Returns whether the two ranges have a key in common.
     #[must_use]
     pub fn overlaps(&self, other: &KeyRange) -> bool {
@@ -157,5 +170,14 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn tiles_leave_no_gap_and_do_not_overlap() {
+        let (all, left, right) = (range("", ""), range("", "m"), range("m", ""));
+        assert!(all.is_tiled_by([&left, &right]) && left.is_tiled_by([&left]));
+        assert!(!all.is_tiled_by([]) && !all.is_tiled_by([&left]) && !all.is_tiled_by([&right]));
+        assert!(!all.is_tiled_by([&all, &all]) && !left.is_tiled_by([&all, &left]));
+        assert!(!all.is_tiled_by([&left, &range("m", "m"), &right]));
     }
 }

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use types::{Copies, CopyFacts, PeerId, PeerIdentity, Reason, RegionId, RegionRoute, StoreId, Unfitness};
+pub use types::Fault;
+use types::{Copies, CopyFacts, PeerId, PeerIdentity, RegionRoute, StoreId, Unfitness};
 
 use super::need::{has_live_majority, live_copy_count};
 
@@ -34,23 +35,6 @@ pub struct RegionHealth {
     pub copy_count: usize,
 }
 
-/// The state of a store whose copies do not count.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// It serves, but not for long.
-    Leaving,
-    /// It takes the writes of the placement group only.
-    Full,
-    /// It finishes no write.
-    Stuck,
-    /// It takes writes, and cannot read all of its data.
-    Damaged,
-    /// It takes writes, and finishes no read of its disk.
-    ReadsStuck,
-    /// Its entries do not reach most stores, or theirs do not reach it.
-    CutOff,
-}
-
 /// A live store, as the asked store sees it.
 #[derive(Clone, Debug, Default)]
 pub struct LiveStore {
@@ -65,39 +49,6 @@ pub struct LiveStore {
 pub struct Conditions {
     pub live: BTreeMap<StoreId, LiveStore>,
     pub copies_wanted: usize,
-}
-
-impl Fault {
-    /// Returns the faults behind the reasons for which a store leads nothing.
-    pub fn all(unfitness: Unfitness) -> impl Iterator<Item = Fault> {
-        Reason::ALL.into_iter().filter(move |reason| unfitness.has(*reason)).filter_map(Fault::of)
-    }
-
-    fn of(reason: Reason) -> Option<Fault> {
-        match reason {
-            // The store follows as well as any other, and leads if no other one can.
-            Reason::ClockOff
-            | Reason::Resigned
-            | Reason::Slow
-            | Reason::SlowLinks
-            | Reason::Flapping
-            | Reason::NoTimestamps => None,
-            Reason::Stopping => Some(Fault::Leaving),
-            Reason::DiskFull => Some(Fault::Full),
-            Reason::ApplyStuck | Reason::LogStuck => Some(Fault::Stuck),
-            Reason::Damaged => Some(Fault::Damaged),
-            Reason::ReadStuck => Some(Fault::ReadsStuck),
-            Reason::LinksStuck => Some(Fault::CutOff),
-        }
-    }
-
-    fn stops_writes(self, region_id: RegionId) -> bool {
-        match self {
-            Fault::Leaving | Fault::Damaged | Fault::ReadsStuck => false,
-            Fault::Full => region_id != RegionId::PLACEMENT,
-            Fault::Stuck | Fault::CutOff => true,
-        }
-    }
 }
 
 impl Conditions {
@@ -134,10 +85,9 @@ impl Conditions {
     }
 
     pub fn copies<'a>(&'a self, route: &'a RegionRoute) -> Copies<'a, impl Fn(&PeerIdentity) -> CopyFacts> {
-        let is_harmless =
-            |store: &LiveStore| Reason::ALL.iter().all(|it| it.is_harmless() || !store.unfitness.has(*it));
-        route
-            .copies(move |id| self.live.get(&id).is_some_and(|store| !store.is_doubted && is_harmless(store)))
+        route.copies(move |id| {
+            self.live.get(&id).is_some_and(|store| !store.is_doubted) && self.faults(id).next().is_none()
+        })
     }
 
     fn faults(&self, id: StoreId) -> impl Iterator<Item = Fault> {
