@@ -158,12 +158,14 @@ impl Directory {
     /// Takes committed replacements of one plan.
     pub(crate) fn commit(&mut self, replacements: &[Replacement]) {
         for replacement in replacements {
+            self.check_replacement(replacement);
             for region in &replacement.removed {
                 let row = self.rows.remove(region.id);
-                debug_assert_eq!(row.as_deref(), Some(region), "replacements are planned against the rows");
+                assert_eq!(row.as_deref(), Some(region), "replacements are planned against the rows");
             }
             for region in &replacement.added {
-                self.rows.insert(region.clone());
+                let displaced = self.rows.insert(region.clone());
+                assert!(displaced.is_empty(), "region {} has one row, which overlaps no other", region.id);
             }
         }
         let pending = std::mem::take(&mut self.pending);
@@ -180,6 +182,18 @@ impl Directory {
             at = Some(region.range.end_key.clone()).filter(|end_key| !end_key.is_empty());
         }
         at.map_or(Ok(()), |at| Err(NotTiled { at }))
+    }
+
+    fn check_replacement(&self, Replacement { removed, added }: &Replacement) {
+        let (first, last) = removed.first().zip(removed.last()).expect("a replacement removes a row");
+        let keys = KeyRange::new(first.range.start_key.clone(), last.range.end_key.clone());
+        assert!(keys.is_tiled_by(added.iter().map(|new| &new.range)), "a replacement leaves no gap");
+        for new in added {
+            assert!(
+                self.scan(&new.range).all(|old| old.epoch.version <= new.epoch.version),
+                "the version of a key's row never falls"
+            );
+        }
     }
 
     fn is_newer_than_rows(&self, region: &Region) -> bool {

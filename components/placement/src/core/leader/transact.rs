@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use actor::Now;
 use bytes::Bytes;
 use telemetry::names;
-use types::{Feature, Pin, Region, RegionId, StoreRecord};
+use types::{Feature, Pin, Region, RegionId, StoreRecord, StoreState};
 
 use super::{Effect, Tag, serving::Serving};
 use crate::core::{
@@ -177,9 +177,11 @@ impl Serving {
         let changes_stores = txn.changes_stores();
         let mut changed: Vec<RegionId> = txn.operations().map(|status| status.operation.region_id).collect();
         for row in std::mem::take(&mut txn.rows) {
+            self.check_commit(&row);
             self.note(&row);
             self.apply(row);
         }
+        assert_eq!(txn.next_id, self.ids.next_row, "a row covers each id before it is given out");
         self.is_founded = true;
         if txn.own_ids.remaining() > 0 {
             self.ids.own.refill(txn.own_ids);
@@ -199,6 +201,41 @@ impl Serving {
         }
         self.effects.extend(txn.into_effects());
         self.push_goals(&changed);
+    }
+
+    /// Checks a row that this leader has drafted against the one that it replaces. Rows that are read have no such check:
+    /// a recovery may take them back.
+    fn check_commit(&self, row: &Row) {
+        match row {
+            Row::Settings(new) => {
+                let old = &self.settings;
+                assert!(new.safe_points.txn >= old.safe_points.txn, "T24: `txn` never falls");
+                assert!(new.safe_points.gc >= old.safe_points.gc, "T24: `gc` never falls");
+                assert!(new.revision >= old.revision, "no change of the settings undoes another");
+                assert!(new.cluster_version >= old.cluster_version, "the cluster version never falls");
+                assert_eq!(new.key_mode, old.key_mode, "stored keys keep their form");
+            }
+            Row::NextId(next_id) if self.is_founded => {
+                assert!(*next_id > self.ids.next_row, "no id is given out twice")
+            }
+            Row::Store(new)
+                if self.registry.find(new.id).is_some_and(|old| old.state == StoreState::Removed) =>
+            {
+                assert_eq!(new.state, StoreState::Removed, "a retired id stays retired");
+            }
+            Row::Operation(id, Some(status)) if status.state != OperationState::Running => {
+                assert!(self.operations.find(*id).is_some(), "operation {id} ends once");
+            }
+            Row::Address(..)
+            | Row::Bound(_)
+            | Row::Learners(..)
+            | Row::NextId(_)
+            | Row::Operation(..)
+            | Row::Pins(..)
+            | Row::Region(..)
+            | Row::Store(_)
+            | Row::Verified(..) => {}
+        }
     }
 
     /// Notes a change of a row where more than the row depends on it.

@@ -78,6 +78,9 @@ impl Serving {
                 ..before
             }
         };
+        if row.at != before.at {
+            assert_eq!(digests.len(), region.peers.len(), "a missing digest is never equal");
+        }
         if row != before {
             txn.add(Row::Verified(region.id, row));
         }
