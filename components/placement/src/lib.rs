@@ -17,7 +17,7 @@
 //!        │ Store::submit, read, admin    │ Transport                   │ PlacementEvents
 //! ```
 //!
-//! `core` is pure: it knows no store, and not that its rows are replicated. `agent` and `leader` are the shell that carries
+//! `core` is pure: it knows no store, and not that its rows are replicated. `worker` is the shell that carries
 //! out what it asks for. Nothing here reads a clock, starts a thread or draws chance that is not seeded.
 //!
 //! How a process uses it: make the mailbox, `Store::open` with [`Client`] as its `PlacementClient` port, make the
@@ -29,11 +29,11 @@
 //! Start reading with `core/ask.rs`, then `core/leader/mod.rs`.
 
 pub mod core;
-mod leader;
 mod worker;
 
-pub use leader::LeaderMail;
-pub use worker::{Client, DiskSpace, PlacementEvents, PlacementMail, PlacementSetup, PlacementWorker};
+pub use worker::{
+    Client, DiskSpace, LeaderMail, PlacementEvents, PlacementMail, PlacementSetup, PlacementWorker,
+};
 
 pub use crate::core::{
     api::{

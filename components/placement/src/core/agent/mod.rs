@@ -3,7 +3,7 @@
 //! | file | subject |
 //! | --- | --- |
 //! | `pending` | questions of this store to others: sent, redirected, repeated, answered once |
-//! | `splits` | splits: which store leads the region, and what its agent does then |
+//! | `splits`, `split_state` | splits: which store leads the region, and what its agent does then |
 //! | `reports` | this store's knowledge, for the placement leader |
 //! | `traffic` | the requests to this store's regions, for those reports |
 //! | `orders` | splits by load, digests and quarantines that the placement leader wants |
@@ -20,6 +20,7 @@ mod pending;
 mod reports;
 mod routes;
 mod scan;
+mod split_state;
 mod splits;
 mod timing;
 mod traffic;
@@ -33,9 +34,10 @@ use types::{
 };
 
 use self::{
-    finder::Finder, pending::PendingCall, reports::Reports, routes::Routes, splits::Splits, traffic::Gauge,
+    finder::Finder, pending::PendingCall, reports::Reports, routes::Routes, split_state::Splits,
+    traffic::Gauge,
 };
-pub(crate) use self::{splits::FoundKeys, traffic::Requests};
+pub(crate) use self::{split_state::FoundKeys, traffic::Requests};
 use super::{
     api::{ClusterStatus, Error, may_lead},
     ask::RelayedChange,

@@ -13,7 +13,7 @@ use types::{RegionId, RegionRoute, StoreRecord, StoreStatus};
 use super::{
     Agent, routes,
     scan::ScanJob,
-    splits::SplitJob,
+    split_state::SplitJob,
     timing::{Timing, transfer_time},
 };
 use crate::core::{

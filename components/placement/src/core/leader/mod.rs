@@ -25,6 +25,7 @@ mod retire;
 mod safe_points;
 mod scatter;
 mod scrub;
+mod scrub_state;
 mod serving;
 mod settings;
 mod soft;

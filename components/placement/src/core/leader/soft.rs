@@ -9,7 +9,7 @@ use types::{
     RegionSize, Soundness, StoreId, StoreLoad, StoreRecord, StoreStatus, Term, WallTime,
 };
 
-use super::{load::Loads, moves::RecentMoves, pins::Displaced, scrub::Scrubs};
+use super::{load::Loads, moves::RecentMoves, scrub_state::Scrubs};
 use crate::core::{
     api::{OperationState, OperationStatus, may_lead},
     limits::{LEADER_HIDDEN_AFTER, SOFT_STATE_WAIT, STOP_REPEAT, STORE_LIVE_WITHIN, STUCK_LOGGED_AFTER},
@@ -62,6 +62,14 @@ pub(super) struct StoreSoft {
     /// True if all regions that it leads are known: not between the parts of a full report.
     pub(super) is_complete: bool,
     pub(super) is_full_wanted: bool,
+}
+
+/// A pinned leader that does not lead.
+#[derive(Debug)]
+pub(super) struct Displaced {
+    pub(super) since: Instant,
+    /// The obstacle that an event has named.
+    pub(super) why: Option<String>,
 }
 
 /// The last step of a running operation.

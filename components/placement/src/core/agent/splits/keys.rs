@@ -1,30 +1,18 @@
-//! The keys of splits: those that a request names, and those that the leader's store finds.
+//! The keys that the leader's store finds for a split.
 
 use actor::Now;
 use bytes::Bytes;
-use types::{Epoch, KeyMode, Region, RegionId, memcomparable};
+use types::{KeyMode, Region, memcomparable};
 
-use super::{
-    lead::{LedSplit, LedStage},
-    no_leader,
-};
+use super::no_leader;
 use crate::core::{
-    agent::{Agent, Locals},
-    api::{Error, Result, SplitAt, SplitRequest, check_boundaries},
-    limits::{CALL_DEADLINE, SPLIT_KEYS_MAX, SPLIT_PARTS_MAX},
+    agent::{
+        Agent, Locals,
+        split_state::{FoundKeys, LedSplit, LedStage},
+    },
+    api::{Error, Result, SplitRequest},
+    limits::CALL_DEADLINE,
 };
-
-/// The keys that a store has found to divide a region into equal parts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FoundKeys {
-    /// The region's epoch when the store read it.
-    pub epoch: Epoch,
-    /// Keys at which the region can be divided, in their stored form.
-    pub keys: Vec<Bytes>,
-    pub key_count: u64,
-    /// The change id of the region's last split, and the keys at which its new regions began.
-    pub last_split: Option<(u64, Vec<Bytes>)>,
-}
 
 impl Agent {
     /// Takes the keys that the store has found for a split, or the reason why it found none.
@@ -71,33 +59,6 @@ impl LedSplit {
             "region {region_id} cannot be divided: {reason}. Name the keys of the split (--at KEY)"
         )))
     }
-}
-
-/// Refuses requests that are invalid for every region.
-pub(super) fn check_request(request: &SplitRequest, key_mode: KeyMode) -> Result<()> {
-    if request.region_id == RegionId::PLACEMENT {
-        return Err(Error::Invalid("the placement group has no keys to divide".to_owned()));
-    }
-    match &request.at {
-        SplitAt::Keys(keys) => check_keys(keys, key_mode),
-        SplitAt::Parts(count) if (2..=SPLIT_PARTS_MAX).contains(count) => Ok(()),
-        SplitAt::Parts(count) => {
-            Err(Error::Invalid(format!("a region is divided into 2 to {SPLIT_PARTS_MAX} parts, not {count}")))
-        }
-    }
-}
-
-fn check_keys(keys: &[Bytes], key_mode: KeyMode) -> Result<()> {
-    if keys.is_empty() || keys.len() > SPLIT_KEYS_MAX {
-        let count = keys.len();
-        return Err(Error::Invalid(format!("a split has from 1 to {SPLIT_KEYS_MAX} keys, not {count}")));
-    }
-    if let Some(pair) = keys.windows(2).find(|pair| pair[0] >= pair[1]) {
-        let [before, after] = [&pair[0], &pair[1]].map(|key| key.escape_ascii());
-        let text = format!("split keys ascend, each once: \"{before}\" comes before \"{after}\"");
-        return Err(Error::Invalid(text));
-    }
-    check_boundaries(keys, key_mode)
 }
 
 /// Turns stored keys into boundaries: everything that is stored of one key stays with that key. A boundary that would leave a

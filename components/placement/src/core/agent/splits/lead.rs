@@ -1,73 +1,22 @@
 //! Splits of regions that this store leads.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use actor::Now;
 use bytes::Bytes;
-use types::{Instant, PeerId, PeerRole, Region, RegionId, Split, SplitChild, StoreId};
+use types::{PeerId, PeerRole, Region, RegionId, Split, SplitChild, StoreId};
 
-use super::keys::{check_request, settle_keys};
+use super::keys::settle_keys;
 use crate::core::{
-    agent::{Agent, Effect, Locals},
+    agent::{
+        Agent, Effect, Locals,
+        split_state::{Ended, LedSplit, LedStage, check_request},
+    },
     api::{Error, Result, SplitAt, SplitRequest},
     ask::{RelayedChange, SplitRegions},
     limits::{CALL_DEADLINE, SPLIT_FIND_DEADLINE, SPLITS_ENDED_KEPT, SPLITS_RUNNING_MAX},
     protocol::{Caller, Response},
 };
-
-/// The splits that this store carries out, and those that it carried out last.
-#[derive(Debug, Default)]
-pub(in crate::core::agent) struct Splits {
-    /// By change id.
-    pub(super) running: BTreeMap<u64, LedSplit>,
-    /// The oldest first.
-    ended: VecDeque<Ended>,
-}
-
-/// A split that this store carries out.
-#[derive(Debug)]
-pub(super) struct LedSplit {
-    pub(super) request: SplitRequest,
-    /// There are none if the store itself wanted the split.
-    callers: Vec<Caller>,
-    pub(super) stage: LedStage,
-    /// The split ends then, unless it has been proposed.
-    pub(super) deadline: Instant,
-}
-
-/// The progress of a [`LedSplit`].
-#[derive(Debug)]
-pub(super) enum LedStage {
-    /// The store looks for keys.
-    Finding,
-    /// The agent leases ids for the parts that begin at these keys.
-    Leasing(Vec<Bytes>),
-    /// The store carries out the split at these keys.
-    Proposed(Vec<Bytes>),
-}
-
-#[derive(Debug)]
-struct Ended {
-    change_id: u64,
-    region_id: RegionId,
-    keys: Vec<Bytes>,
-}
-
-impl Splits {
-    pub(in crate::core::agent) fn deadline(&self) -> Option<Instant> {
-        let unproposed = self.running.values().filter(|led| !led.is_proposed());
-        unproposed.map(|led| led.deadline).min()
-    }
-}
-
-impl LedSplit {
-    pub(super) fn is_proposed(&self) -> bool {
-        matches!(self.stage, LedStage::Proposed(_))
-    }
-}
 
 impl Agent {
     /// Takes the request of an agent, which believes that this store leads the region.

@@ -12,13 +12,12 @@
 mod keys;
 mod lead;
 
-use types::{KeyMode, RegionId, RegionRoute, StoreId};
+use types::{RegionId, RegionRoute, StoreId};
 
-pub(crate) use self::keys::FoundKeys;
-pub(super) use self::lead::Splits;
 use super::{
     Agent,
     pending::{Asker, Job, PendingCall},
+    split_state::SplitJob,
     timing::Timing,
 };
 use crate::core::{
@@ -27,28 +26,6 @@ use crate::core::{
     limits::CALL_RESEND_AFTER,
     protocol::Message,
 };
-
-/// A split that a caller on this store requested.
-#[derive(Debug)]
-pub(super) struct SplitJob {
-    /// The change id is zero until the agent has one.
-    pub(super) request: SplitRequest,
-    /// True if the caller named the epoch, and not the placement leader.
-    is_epoch_asked: bool,
-    /// True if the fate of an attempt is unknown.
-    is_uncertain: bool,
-    /// The store that leads the region according to another store.
-    hint: Option<StoreId>,
-}
-
-impl SplitJob {
-    /// Begins with a request, unless it is invalid for every region.
-    pub(super) fn new(request: SplitRequest, key_mode: KeyMode) -> Result<SplitJob> {
-        keys::check_request(&request, key_mode)?;
-        let is_epoch_asked = request.epoch.is_some();
-        Ok(SplitJob { request, is_epoch_asked, is_uncertain: false, hint: None })
-    }
-}
 
 impl Agent {
     /// Sends the requests that are due, and drives the splits of regions that are led here.

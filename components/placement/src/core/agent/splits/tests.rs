@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use types::{Epoch, KeyRange, LeaderReport, PeerId, PeerIdentity, Region, Term, memcomparable};
+use types::{Epoch, KeyMode, KeyRange, LeaderReport, PeerId, PeerIdentity, Region, Term, memcomparable};
 
 use super::*;
 use crate::core::{
-    agent::tests::{Bench, calls_of, found as found_by_placement_leader, peer, region, route},
+    agent::{
+        FoundKeys,
+        tests::{Bench, calls_of, found as found_by_placement_leader, peer, region, route},
+    },
     api::SplitAt,
     ask::{AllocateIds, LeaderAnswer, LeaderCall, LookUp},
     limits::{CALL_DEADLINE, CALL_RETRY_AFTER, SPLIT_FIND_DEADLINE, SPLIT_KEYS_MAX, SPLIT_PARTS_MAX},

@@ -2,19 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use types::{Instant, PinKind, RegionId};
+use types::{PinKind, RegionId};
 
 use crate::core::{
-    leader::serving::Serving, limits::PINNED_LEADER_WAIT, operation::Operation, scheduler::breaks,
+    leader::{serving::Serving, soft::Displaced},
+    limits::PINNED_LEADER_WAIT,
+    operation::Operation,
+    scheduler::breaks,
 };
-
-/// A pinned leader that does not lead.
-#[derive(Debug)]
-pub(in crate::core::leader) struct Displaced {
-    since: Instant,
-    /// The obstacle that an event has named.
-    why: Option<String>,
-}
 
 impl Serving {
     /// Names the pins against which an operation of placement changes the copies.

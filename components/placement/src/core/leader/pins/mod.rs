@@ -6,7 +6,6 @@ mod events;
 
 use types::{Feature, Pin, PinKind, PinTime, Region, RegionId, StoreId, WallTime};
 
-pub(super) use self::events::Displaced;
 use super::{serving::Serving, transact::Transaction};
 use crate::core::{
     api::Result,

@@ -2,38 +2,10 @@
 //! other copies first prove by a digest that they are whole. Then the placement leader orders the quarantine, and the scheduler
 //! removes the peer.
 
-use std::collections::BTreeMap;
+use types::{DamagedPeer, Digest, Feature, PeerRole, Region, RegionId, Soundness, StoreId};
 
-use types::{DamagedPeer, Digest, Feature, PeerId, PeerRole, Region, RegionId, Soundness, StoreId};
-
-use super::{Scrubs, Serving, Transaction};
+use super::{Serving, Transaction};
 use crate::core::{limits::SCRUBS_RUNNING_MAX, protocol::Order};
-
-impl Scrubs {
-    /// Returns the damaged peers, with `true` for those that the scheduler may remove.
-    pub(in crate::core::leader) fn removable_peers(&self) -> BTreeMap<PeerId, bool> {
-        self.damaged_peers()
-            .map(|it| (it.peer_id, it.is_quarantined && self.spare.contains(&it.peer_id)))
-            .collect()
-    }
-
-    pub(in crate::core::leader) fn is_damaged(&self, region_id: RegionId, peer_id: PeerId) -> bool {
-        self.damaged.get(&region_id).is_some_and(|peers| peers.values().any(|it| it.peer_id == peer_id))
-    }
-
-    fn damaged_peers(&self) -> impl Iterator<Item = &DamagedPeer> {
-        self.damaged.values().flat_map(BTreeMap::values)
-    }
-
-    /// Returns the stores on which a region has a damaged peer.
-    pub(super) fn damaged_stores(&self, region: &Region) -> Vec<StoreId> {
-        let known = self.damaged.get(&region.id).into_iter().flatten();
-        known
-            .filter(|(_, it)| region.find_peer(it.peer_id).is_some())
-            .map(|(store_id, _)| *store_id)
-            .collect()
-    }
-}
 
 impl Serving {
     /// Takes the digests of a store's report, and its damaged peers in place of those that it has named before.

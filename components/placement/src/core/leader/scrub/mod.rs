@@ -16,12 +16,13 @@ use std::{
 
 use bytes::Bytes;
 use telemetry::names;
-use types::{
-    DamagedPeer, Digest, DigestCommand, Epoch, Feature, Index, Instant, PeerId, Region, RegionId, StoreId,
-    WallTime,
-};
+use types::{DigestCommand, Feature, Instant, PeerId, Region, RegionId, WallTime};
 
-use super::{serving::Serving, transact::Transaction};
+use super::{
+    scrub_state::{Run, Scrubs},
+    serving::Serving,
+    transact::Transaction,
+};
 use crate::core::{
     api::{Error, Result},
     ask::{Verdict, Verification, VerifyRegion},
@@ -33,54 +34,6 @@ use crate::core::{
     protocol::Order,
     rows::{Row, Verified},
 };
-
-#[derive(Debug, Default)]
-pub(super) struct Scrubs {
-    runs: BTreeMap<RegionId, Run>,
-    /// The regions to compare as soon as they are healthy.
-    wanted: BTreeSet<RegionId>,
-    /// The peers that were outvoted in the last comparison of their region.
-    suspects: BTreeMap<RegionId, PeerId>,
-    /// Those that were outvoted twice, until they are removed.
-    convicted: BTreeMap<RegionId, PeerId>,
-    damaged: BTreeMap<RegionId, BTreeMap<StoreId, DamagedPeer>>,
-    /// The damaged peers beside which another copy has since been read whole.
-    spare: BTreeSet<PeerId>,
-    /// The peers of each disputed region at its last comparison, and those that took part.
-    disputes: BTreeMap<RegionId, (Epoch, Vec<PeerId>)>,
-    /// The regions for which operators wait, each with the time of the last request.
-    asked: BTreeMap<RegionId, (Instant, Verification)>,
-    /// The key of the next region of the pass; `None` for the placement group, which comes first.
-    cursor: Option<Bytes>,
-    /// The time up to which the pass has done its share.
-    paced_to: Instant,
-    /// The time at which orders are repeated.
-    repeat_at: Instant,
-    count_at: Instant,
-    last_began: WallTime,
-}
-
-/// A comparison under way.
-#[derive(Debug)]
-struct Run {
-    region: Region,
-    /// The peers that take part: all, unless one is damaged.
-    members: Vec<PeerId>,
-    command: DigestCommand,
-    deadline: Instant,
-    /// A new leader may propose the command a second time.
-    digests: BTreeMap<(Index, PeerId), Digest>,
-}
-
-impl Scrubs {
-    pub(super) fn compared_regions(&self) -> BTreeSet<RegionId> {
-        self.runs.keys().copied().collect()
-    }
-
-    pub(super) fn want(&mut self, region_id: RegionId) {
-        self.wanted.insert(region_id);
-    }
-}
 
 impl Serving {
     pub(super) fn verified_of(&self, region_id: RegionId) -> Verified {

@@ -3,6 +3,8 @@
 //! The worker passes mail to the pure agent and placement leader, and carries out their effects: on the store here and in
 //! `leader`, as messages to other stores, and as events for the process.
 
+mod leader;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use actor::{Mailbox, Now, Worker};
@@ -15,18 +17,16 @@ use types::{
     StoreId, StoreLoad, StoreRecord, Term, txn::Wait,
 };
 
-use crate::{
-    core::{
-        agent::{Agent, Effect, FoundKeys, LocalRegion, Locals, Requests},
-        api::{Error, Responder, SplitRequest, Timestamp},
-        ask::{AllocateTimestamps, Answer, Ask, Call, LeaderAnswer, LeaderCall, RelayedChange, ReportWait},
-        bootstrap::Identity,
-        codec,
-        leader::PlacementLeader,
-        limits::{REGION_BYTES, REQUEST_BYTES},
-        protocol::{Caller, Message, OrphanPeer, RegionGoal, Request, Response},
-    },
-    leader::LeaderMail,
+pub use self::leader::LeaderMail;
+use crate::core::{
+    agent::{Agent, Effect, FoundKeys, LocalRegion, Locals, Requests},
+    api::{Error, Responder, SplitRequest, Timestamp},
+    ask::{AllocateTimestamps, Answer, Ask, Call, LeaderAnswer, LeaderCall, RelayedChange, ReportWait},
+    bootstrap::Identity,
+    codec,
+    leader::PlacementLeader,
+    limits::{REGION_BYTES, REQUEST_BYTES},
+    protocol::{Caller, Message, OrphanPeer, RegionGoal, Request, Response},
 };
 
 /// The most turns that agent and placement leader of one store take in a round. The next round does the rest.
@@ -109,13 +109,13 @@ pub struct PlacementSetup {
 
 /// The actor: an agent, and a placement leader that acts only while the placement group is led here.
 pub struct PlacementWorker {
-    pub(crate) store: Store,
+    store: Store,
     mailbox: Arc<Mailbox<PlacementMail>>,
     record: StoreRecord,
     transport: Arc<dyn Transport>,
-    pub(crate) events: Arc<dyn PlacementEvents>,
+    events: Arc<dyn PlacementEvents>,
     agent: Agent,
-    pub(crate) placement_leader: PlacementLeader,
+    placement_leader: PlacementLeader,
     /// Messages of this round, by receiver.
     outbox: BTreeMap<StoreId, Vec<StoreMessage>>,
     /// True if the agent has received a message from its own store since its last turn.
@@ -264,14 +264,14 @@ impl PlacementWorker {
     }
 
     /// Reports a change that another store has asked for. The process has recorded its own ones, with their callers.
-    pub(crate) fn record_change(&self, change: RelayedChange) {
+    fn record_change(&self, change: RelayedChange) {
         if change.store_id != self.record.id {
             self.events.on_relayed(change);
         }
     }
 
     /// Sends a response, or hands it to the agent on this store.
-    pub(crate) fn respond(&mut self, now: Now, caller: Caller, response: Response) {
+    fn respond(&mut self, now: Now, caller: Caller, response: Response) {
         if let Response::Answer(LeaderAnswer::AllocateTimestamps(timestamp)) = &response {
             self.store.note_timestamp(timestamp.version());
         }
@@ -312,7 +312,7 @@ impl PlacementWorker {
     }
 
     /// Returns a responder that sends the store's answer to this worker.
-    pub(crate) fn mail_back<T>(
+    fn mail_back<T>(
         &self,
         mail_of: impl FnOnce(store::Result<T>) -> PlacementMail + Send + 'static,
     ) -> store::Responder<T> {

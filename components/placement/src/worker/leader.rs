@@ -5,12 +5,10 @@ use bytes::Bytes;
 use store::{Proposal, ReadRequest, RequestContext};
 use types::{Answer, Command, Outcome, Query, Region, RegionId, Request, Term};
 
-use crate::{
-    core::{
-        leader::{Effect, Tag},
-        rows::RowKey,
-    },
-    worker::{PlacementMail, PlacementWorker},
+use super::{PlacementMail, PlacementWorker};
+use crate::core::{
+    leader::{Effect, Tag},
+    rows::RowKey,
 };
 
 /// The store's answers to the placement leader.
@@ -25,7 +23,7 @@ pub enum LeaderMail {
 }
 
 impl PlacementWorker {
-    pub(crate) fn on_placement_leader_mail(&mut self, now: Now, mail: LeaderMail) {
+    pub(super) fn on_placement_leader_mail(&mut self, now: Now, mail: LeaderMail) {
         match mail {
             LeaderMail::Rows(tag, page) => {
                 let local = |id| self.store.region(id)?.region.map(|region| Region::clone(&region));
@@ -39,7 +37,7 @@ impl PlacementWorker {
     }
 
     /// Ends the placement leader's round, and carries out its effects.
-    pub(crate) fn placement_leader_turn(&mut self, now: Now) {
+    pub(super) fn placement_leader_turn(&mut self, now: Now) {
         for effect in self.placement_leader.end_round(now) {
             match effect {
                 Effect::ReadRows { tag, after } => self.read_rows(tag, after),
