@@ -161,7 +161,8 @@ impl<O: Objects> Repository<O> {
     /// Writes the manifest, by B1.
     async fn finish(&self, manifest: &Manifest, number: u64) -> Result<()> {
         let id = manifest.id;
-        manifest.check(id).expect("a cut covers all keys");
+        // The keys come from stores, and the cut may come from the repository.
+        manifest.check(id).map_err(|cause| Error::damaged(&name_of(id, MANIFEST), cause))?;
         let claim = Claim { id, holder: Holder::Create, number };
         self.put_json(id, &claim.to_string(), manifest).await?;
         let mut is_own = self.list().await?.unfinished.contains(&id);

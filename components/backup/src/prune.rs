@@ -97,6 +97,16 @@ impl<O: Objects> Repository<O> {
         let (mut pruning, mut newer_count) = (Pruning { forgotten, ..Pruning::default() }, 0);
         for entry in entries.into_iter().rev() {
             let fate = retention.fate(&entry, sound.as_ref(), newer_count)?;
+            if entry.state == State::Complete && fate == Fate::Removed {
+                assert!(
+                    sound.as_ref().is_some_and(|it| it.id > entry.id),
+                    "B5: a newer backup was read whole"
+                );
+                assert!(
+                    entry.restored_into.is_none() || retention.forgets_restores,
+                    "a restore keeps its backup"
+                );
+            }
             newer_count += usize::from(entry.state == State::Complete && fate != Fate::Removed);
             match (entry.state, fate) {
                 (State::Unfinished, Fate::Removed) => pruning.dropped.insert(0, entry.id),

@@ -79,6 +79,7 @@ fn tile<'a>(range: &KeyRange, states: impl Iterator<Item = Proven<'a>>) -> Resul
             size_bytes: peer.size_bytes,
         });
         if peer.region.range.end() >= rest.end() {
+            assert!(range.is_tiled_by(pieces.iter().map(|it| &it.range)), "a cut has each key once");
             return Ok(pieces);
         }
         rest.start_key = peer.region.range.end_key.clone();

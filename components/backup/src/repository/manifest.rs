@@ -116,11 +116,6 @@ impl Manifest {
 
     /// Checks that this is the manifest of backup `id`, and that its ranges and chunks fit together.
     pub(crate) fn check(&self, id: BackupId) -> Result<(), String> {
-        let (starts, ends) = (
-            self.ranges.iter().map(|it| &it.keys.start_key[..]),
-            self.ranges.iter().map(|it| &it.keys.end_key[..]),
-        );
-        let none: [&[u8]; 1] = [&[]];
         let is_inside = |range: &Range| {
             range
                 .chunks
@@ -129,7 +124,7 @@ impl Manifest {
         };
         if self.id != id {
             Err(format!("belongs to backup {}", self.id))
-        } else if self.ranges.is_empty() || !starts.chain(none).eq(none.into_iter().chain(ends)) {
+        } else if !KeyRange::ALL.is_tiled_by(self.ranges.iter().map(|it| &it.keys)) {
             Err("has a gap between its ranges".to_owned())
         } else if !self.ranges.iter().all(is_inside)
             || !self.chunks().is_sorted_by(|left, right| left.first_key < right.first_key)

@@ -47,6 +47,10 @@ impl<'a, O: Objects, C: Stores + Target> Transfer<'a, O, C> {
     ) -> Transfer<'a, O, C> {
         let (spans, reader) =
             (restore.manifest.spans(&open.range), Reader::of_restore(restore.cluster, open.range.clone()));
+        assert!(
+            open.range.is_tiled_by(spans.iter().map(|(span, _)| span)),
+            "a restore writes and compares its whole range, and no other key"
+        );
         Transfer { restore, open, progress, spans, reader, restored: Cell::default() }
     }
 
