@@ -75,7 +75,7 @@ pub fn check_cluster(id: u64, meant: u64) -> Result<()> {
     if id == meant {
         return Ok(());
     }
-    Err(Failure::new(Code::Refused, format!("this is cluster {id}, not {meant}"))
+    Err(Failure::new(Code::Refused, types::OtherCluster { meant, own: id }.to_string())
         .hint("correct --addr, or --expect-cluster"))
 }
 

@@ -10,7 +10,6 @@ use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
 use proto::{
     admin::{ClusterStatusResponse, LaneDelay, ListRegionsRequest, RegionProblem, Vitals, VitalsRequest},
     placement::RegionView,
-    vocabulary::PeerRole,
 };
 use tokio::time::timeout;
 
@@ -210,8 +209,8 @@ fn leader_store(view: &RegionView) -> Option<u64> {
 /// Takes back the problems that the stores themselves contradict. `leaders` has the peer ids by region.
 fn correct(found: &mut Found, leaders: &BTreeMap<u64, u64>, is_running: impl Fn(u64) -> bool) {
     let Some(region) = &found.view.region else { return };
-    let voters = || region.peers.iter().filter(|peer| peer.role() != PeerRole::Learner);
-    let has_majority = 2 * voters().filter(|peer| is_running(peer.store_id)).count() > voters().count();
+    let peers: Vec<_> = region.peers.iter().filter_map(|peer| (*peer).try_into().ok()).collect();
+    let has_majority = types::has_majority(&peers, |peer| is_running(peer.store_id.0));
     let leader = leaders.get(&region.id).copied();
     found.problems.retain(|problem| {
         let is_led =
@@ -223,7 +222,7 @@ fn correct(found: &mut Found, leaders: &BTreeMap<u64, u64>, is_running: impl Fn(
 
 #[cfg(test)]
 mod tests {
-    use proto::vocabulary::{Peer, Region};
+    use proto::vocabulary::{Peer, PeerRole, Region};
 
     use super::*;
 

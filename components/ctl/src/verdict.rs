@@ -7,6 +7,7 @@ use proto::{
     vocabulary::{PeerRole, Region},
 };
 use serde::Serialize;
+use types::Reason;
 
 use crate::{
     links::{broken_links, delayed_lanes},
@@ -168,19 +169,19 @@ fn health(status: &ClusterStatusResponse) -> Judgement {
 fn faults(status: &ClusterStatusResponse) -> String {
     let mut stores = BTreeMap::<&str, Vec<u64>>::new();
     for vitals in &status.vitals {
-        let reasons = vitals.unfit_reasons.iter().filter(|reason| !types::Reason::is_harmless_name(reason));
+        let reasons = vitals.unfit_reasons.iter().filter(|reason| !Reason::is_harmless_name(reason));
         reasons.for_each(|reason| stores.entry(reason).or_default().push(vitals.store_id));
     }
     let sentence = |(reason, ids): (&str, Vec<u64>)| {
-        let fault = match reason {
-            "disk_full" => "The disk is full",
-            "log_stuck" => "The disk does not finish a write",
-            "apply_stuck" => "The data engine does not finish a write",
-            "read_stuck" => "The disk does not finish a read",
-            "links_stuck" => "The links carry no entries",
-            "damaged" => "Data is damaged",
-            "stopping" => "The process is stopping",
-            other => &format!("The fault {other} is"),
+        let fault = match Reason::from_name(reason) {
+            Some(Reason::DiskFull) => "The disk is full",
+            Some(Reason::LogStuck) => "The disk does not finish a write",
+            Some(Reason::ApplyStuck) => "The data engine does not finish a write",
+            Some(Reason::ReadStuck) => "The disk does not finish a read",
+            Some(Reason::LinksStuck) => "The links carry no entries",
+            Some(Reason::Damaged) => "Data is damaged",
+            Some(Reason::Stopping) => "The process is stopping",
+            Some(_) | None => &format!("The fault {reason} is"),
         };
         format!(" {fault} on {}.", units::stores(&ids))
     };

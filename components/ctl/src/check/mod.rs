@@ -10,6 +10,7 @@ use client::Credentials;
 use proto::admin::{ClusterStatusResponse, Period, Vitals, VitalsRequest};
 use serde::Serialize;
 use serde_json::json;
+use types::Reason;
 
 use self::kinds::Kind;
 use crate::{
@@ -262,34 +263,42 @@ fn of_unfit(vitals: &Vitals, reason: &str) -> Finding {
             next,
         )
     };
+    let Some(reason) = Reason::from_name(reason) else { return unfit(Topic::Stores, reason, "sheaf status") };
     match reason {
-        "clock_off" => {
+        Reason::ClockOff => {
             let cause = format!("its clock is off by {:+.1} s", recent.clock_offset_millis as f64 / 1_000.0);
             unfit(Topic::Clock, &cause, "check its time service").since(since(vitals, |period| {
                 period.clock_offset_millis.abs() > recent.clock_offset_millis.abs() / 2
             }))
         }
-        "disk_full" => unfit(Topic::Disk, "its disk is full", &drain),
-        "apply_stuck" | "log_stuck" => unfit(Topic::Disk, "its disk does not finish a write", &drain),
-        "read_stuck" => unfit(Topic::Disk, "its disk does not finish a read", &drain),
-        "links_stuck" => unfit(Topic::Stores, "its links carry no entries", "check its network, and the MTU"),
-        "slow_links" => unfit(
+        Reason::DiskFull => unfit(Topic::Disk, "its disk is full", &drain),
+        Reason::ApplyStuck | Reason::LogStuck => {
+            unfit(Topic::Disk, "its disk does not finish a write", &drain)
+        }
+        Reason::ReadStuck => unfit(Topic::Disk, "its disk does not finish a read", &drain),
+        Reason::LinksStuck => {
+            unfit(Topic::Stores, "its links carry no entries", "check its network, and the MTU")
+        }
+        Reason::SlowLinks => unfit(
             Topic::Stores,
             "its links are much slower than the others",
             "check its network, or set leader_zones",
         ),
-        "no_timestamps" => {
+        Reason::NoTimestamps => {
             unfit(Topic::Stores, "it gets no timestamps", "check its link to the placement leader")
         }
-        "flapping" => unfit(Topic::Stores, "it has failed repeatedly", &format!("sheaf events --store {id}")),
-        "slow" => unfit(Topic::Disk, "its disk is much slower than the others", "check its device"),
-        "damaged" => {
+        Reason::Flapping => {
+            unfit(Topic::Stores, "it has failed repeatedly", &format!("sheaf events --store {id}"))
+        }
+        Reason::Slow => unfit(Topic::Disk, "its disk is much slower than the others", "check its device"),
+        Reason::Damaged => {
             let what = format!("store {id} has damaged data, and hands over the regions that it leads");
             Finding::new(kinds::DAMAGED, what, &format!("sheaf events --store {id}"))
         }
-        "stopping" => unfit(Topic::Stores, "it is stopping", "start it again after its exit"),
-        "resigned" => unfit(Topic::Stores, "an operator has drained its leaders", &format!("{drain} --undo")),
-        other => unfit(Topic::Stores, other, "sheaf status"),
+        Reason::Stopping => unfit(Topic::Stores, "it is stopping", "start it again after its exit"),
+        Reason::Resigned => {
+            unfit(Topic::Stores, "an operator has drained its leaders", &format!("{drain} --undo"))
+        }
     }
 }
 

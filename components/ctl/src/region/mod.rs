@@ -9,7 +9,7 @@ mod split;
 pub(crate) mod top;
 mod verify;
 
-use clap::ValueEnum;
+use clap::builder::{PossibleValue, PossibleValuesParser};
 
 use self::pins::Pinning;
 use crate::{
@@ -19,6 +19,18 @@ use crate::{
     output::{Format, Reading},
     wait::WaitFlags,
 };
+
+/// The help for each value of `--problem`. Stores report all but the last one.
+const PROBLEMS: [(&str, &str); 8] = [
+    ("no-majority", "Most copies are on stores that are down: it can be neither read nor written"),
+    ("no-writes", "Its leader or most of its copies take no writes"),
+    ("no-leader", "No copy leads it now"),
+    ("no-reads", "The store of its leader has damaged data"),
+    ("damaged", "A copy is damaged, or its copies differ"),
+    ("few-copies", "It has fewer copies than wanted that are up to date, on live stores without a fault"),
+    ("behind", "A copy is not up to date yet"),
+    ("large", "It has more than twice the size at which regions are split"),
+];
 
 /// The verbs of a region.
 #[derive(clap::Subcommand)]
@@ -128,8 +140,8 @@ pub enum Verb {
 #[derive(clap::Args)]
 pub struct List {
     /// Only regions with one of these problems.
-    #[arg(long, value_parser = input::Item(clap::builder::EnumValueParser::<Problem>::new()), value_delimiter = ',')]
-    problem: Vec<Option<Problem>>,
+    #[arg(long, value_parser = input::Item(problem_parser()), value_delimiter = ',')]
+    problem: Vec<Option<String>>,
     /// Only regions with a copy on this store.
     #[arg(long, value_name = "ID")]
     store: Option<u64>,
@@ -243,28 +255,6 @@ pub struct Id {
     region_id: u64,
 }
 
-/// A reason to look at a region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, serde::Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub(crate) enum Problem {
-    /// Most copies are on stores that are down: it can be neither read nor written.
-    NoMajority,
-    /// Its leader or most of its copies take no writes.
-    NoWrites,
-    /// No copy leads it now.
-    NoLeader,
-    /// The store of its leader has damaged data.
-    NoReads,
-    /// A copy is damaged, or its copies differ.
-    Damaged,
-    /// It has fewer copies than wanted that are up to date, on live stores without a fault.
-    FewCopies,
-    /// A copy is not up to date yet.
-    Behind,
-    /// It has more than twice the size at which regions are split.
-    Large,
-}
-
 pub(crate) async fn run(verb: Verb) -> Result<Code> {
     match verb {
         Verb::List(args) => args.reading.show(async |context| show::list(context, &args).await).await,
@@ -297,6 +287,22 @@ pub(crate) async fn run(verb: Verb) -> Result<Code> {
         Verb::Unpin(args) => pins::change(&args, false).await,
         Verb::Pins { key_format, reading } => {
             reading.show(async |context| pins::list(context, key_format).await).await
+        }
+    }
+}
+
+fn problem_parser() -> PossibleValuesParser {
+    PROBLEMS.map(|(word, help)| PossibleValue::new(word).help(help)).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_flag_takes_every_problem_that_stores_report() {
+        for word in (1..).map_while(|number: i32| number.try_into().ok()).map(show::word_of) {
+            assert!(PROBLEMS.iter().any(|(known, _)| *known == word), "{word}");
         }
     }
 }

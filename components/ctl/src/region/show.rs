@@ -9,7 +9,7 @@ use proto::{
 use serde::Serialize;
 use serde_json::json;
 
-use super::{List, Problem, pins};
+use super::{List, pins};
 use crate::{
     Code, Context, Failure, Result,
     cluster::{Found, StoreLine, is_voter, region_of, stats_of, store_lines},
@@ -46,7 +46,7 @@ pub(crate) struct Line {
     /// The copies that vote and are up to date, on live stores without a fault.
     copies_counted: usize,
     copies_wanted: u32,
-    pub(crate) problems: Vec<Problem>,
+    pub(crate) problems: Vec<String>,
     /// The problems in words, with their cause.
     explanation: String,
     /// The last time at which all copies were equal. Absent: they were never compared.
@@ -112,10 +112,8 @@ pub(crate) async fn show(context: &Context, found: &Found, format: KeyFormat) ->
         [Left("COPY ON"), Left("ROLE"), Left("STATE"), Right("BEHIND")],
         line.copies.iter().map(row),
     );
-    let problem = line
-        .problems
-        .first()
-        .map(|worst| format!("problem: {}\n  sheaf explain {}", line.explanation, word_of(*worst)));
+    let problem =
+        line.problems.first().map(|worst| format!("problem: {}\n  sheaf explain {worst}", line.explanation));
     let verified = line.verified.map(|at| format!("All copies were equal at {at}."));
     Ok(Answer::new("sheaf.region/v1", &line, head)
         .table("copies", table)
@@ -172,8 +170,8 @@ fn shortened(key: &str) -> String {
     key.chars().take(KEY_WIDTH_MAX - 1).chain(['…']).collect()
 }
 
-fn word_of(problem: Problem) -> String {
-    json!(problem).as_str().unwrap_or_default().to_owned()
+pub(super) fn word_of(problem: RegionProblem) -> String {
+    problem.as_str_name().trim_start_matches("REGION_PROBLEM_").to_lowercase().replace('_', "-")
 }
 
 impl Line {
@@ -186,22 +184,13 @@ impl Line {
         let (view, settings) = (&found.view, status.settings.as_ref());
         let Region { id, range, mut peers, .. } = region_of(view);
         peers.sort_unstable_by_key(|peer| peer.store_id);
-        let problems = found.problems.iter().filter_map(|problem| match problem {
-            RegionProblem::Unspecified => None,
-            RegionProblem::NoWrites => Some(Problem::NoWrites),
-            RegionProblem::NoReads => Some(Problem::NoReads),
-            RegionProblem::NoMajority => Some(Problem::NoMajority),
-            RegionProblem::NoLeader => Some(Problem::NoLeader),
-            RegionProblem::Damaged => Some(Problem::Damaged),
-            RegionProblem::FewCopies => Some(Problem::FewCopies),
-            RegionProblem::Behind => Some(Problem::Behind),
-        });
+        let problems = found.problems.iter().copied().filter(|it| *it != RegionProblem::Unspecified);
         let split_bytes =
             status.stores.iter().filter_map(|store| Some(store.stats?.region_split_bytes)).max();
         let is_large = split_bytes.is_some_and(|bytes| bytes > 0 && view.size_bytes > 2 * bytes);
-        let problems: Vec<_> = problems.chain(is_large.then_some(Problem::Large)).collect();
+        let problems: Vec<_> = problems.map(word_of).chain(is_large.then(|| "large".to_owned())).collect();
 
-        let mut words: Vec<_> = problems.iter().copied().map(word_of).collect();
+        let mut words = problems.clone();
         let hosts = stores.iter().filter(|store| peers.iter().any(|peer| peer.store_id == store.id));
         let down = hosts.clone().filter(|store| store.state == "down");
         let causes =
@@ -210,8 +199,8 @@ impl Line {
         let left = down
             .filter_map(|store| settings?.replace_after_millis.checked_sub(1_000 * store.silent_seconds?))
             .max();
-        if let Some(left) =
-            left.filter(|_| !problems.contains(&Problem::NoMajority) && stores.len() > peers.len())
+        if let Some(left) = left
+            .filter(|_| !found.problems.contains(&RegionProblem::NoMajority) && stores.len() > peers.len())
         {
             words.push(format!("replaced in {}", units::about(Duration::from_millis(left))));
         }
