@@ -8,29 +8,28 @@ use client::{
 };
 use placement::MoveSafePoints;
 use telemetry::names;
-use tokio::task::spawn_blocking;
+use tokio::{sync::watch, task::spawn_blocking};
 use types::{
-    ClusterSettings, Feature, KeyRange, RegionId, WallTime,
+    ClusterSettings, Feature, KeyRange, WallTime,
     txn::{Lock, SafePoints, Timestamp},
 };
 
-use crate::state::{Phase, Running, State};
+use crate::state::{LazyClient, OldestLock, Running};
 
-struct Process(Arc<State>);
-
-/// Works until the store stops.
-pub(crate) async fn run(state: Arc<State>) {
-    let Some(range) = state.running().and_then(|running| running.key_mode.txn_range()) else { return };
-    let process = Process(Arc::clone(&state));
-    tokio::select! {
-        () = state.reached(Phase::Draining) => {}
-        () = Box::pin(janitor::run(&process, range)) => {}
-    }
+/// The parts of the process that the janitor uses.
+pub(crate) struct Process {
+    pub(crate) running: Arc<Running>,
+    pub(crate) client: Arc<LazyClient>,
+    pub(crate) settings: watch::Receiver<ClusterSettings>,
+    pub(crate) oldest_lock: OldestLock,
 }
 
-impl Process {
-    fn running(&self) -> &Running {
-        self.0.running().expect("a janitor begins in a store that runs")
+/// Works until `stop` ends.
+pub(crate) async fn run(process: Process, stop: impl Future<Output = ()>) {
+    let Some(range) = process.running.key_mode.txn_range() else { return };
+    tokio::select! {
+        () = stop => {}
+        () = Box::pin(janitor::run(&process, range)) => {}
     }
 }
 
@@ -38,7 +37,7 @@ impl OwnStore for Process {
     type Client = Client;
 
     async fn client(&self) -> Result<&Client, Failure> {
-        Ok(self.0.client().await?)
+        Ok(self.client.get().await?)
     }
 
     async fn sleep(&self, time: Duration) {
@@ -46,33 +45,32 @@ impl OwnStore for Process {
     }
 
     fn wall(&self) -> WallTime {
-        self.running().store.now().wall
+        self.running.store.now().wall
     }
 
     fn are_timestamps_ahead(&self) -> bool {
-        self.running().store.newest_timestamp().time() > self.wall()
+        self.running.store.newest_timestamp().time() > self.wall()
     }
 
     fn has_transactions(&self) -> bool {
-        self.running().store.cluster_version().has(Feature::Transactions)
+        self.running.store.cluster_version().has(Feature::Transactions)
     }
 
     async fn find_locks(&self, range: KeyRange) -> Result<(Vec<Lock>, Option<KeyRange>), Failure> {
-        let store = self.running().store.clone();
+        let store = self.running.store.clone();
         Ok(spawn_blocking(move || store.find_locks(&range)).await??)
     }
 
     fn settings_if_leading(&self) -> Option<ClusterSettings> {
-        let group = self.running().store.region(RegionId::PLACEMENT)?;
-        (group.leader == Some(group.peer)).then(|| self.0.access.settings.borrow().clone())
+        self.running.leads_placement().then(|| self.settings.borrow().clone())
     }
 
     async fn move_safe_points(&self, txn: Timestamp, gc: Timestamp) -> Result<SafePoints, Failure> {
-        Ok(self.running().ask(MoveSafePoints { txn, gc, ..MoveSafePoints::default() }).await?)
+        Ok(self.running.ask(MoveSafePoints { txn, gc, ..MoveSafePoints::default() }).await?)
     }
 
     fn on_oldest_lock(&self, oldest: Option<(Timestamp, Duration)>) {
-        *self.0.oldest_lock.lock() = oldest;
+        *self.oldest_lock.lock() = oldest;
     }
 
     fn on_locks_ended(&self, count: usize) {

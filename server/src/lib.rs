@@ -28,6 +28,7 @@ mod failure;
 mod http;
 mod janitor;
 mod listener;
+mod local_operations;
 mod local_rows;
 mod log;
 mod machine;
@@ -37,4 +38,7 @@ mod service;
 mod spool;
 mod start;
 mod state;
+mod stats;
+#[cfg(test)]
+mod testing;
 mod trash;

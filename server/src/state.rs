@@ -12,7 +12,7 @@ use net::Certificate;
 use parking_lot::Mutex;
 use placement::{Ask, Founding};
 use proto::raft::{Hello, StoreAddress};
-use store::Store;
+use store::{Ledger, Store};
 use telemetry::{Exporter, Journal};
 use tokio::{
     sync::{Notify, OnceCell, mpsc, oneshot, watch},
@@ -21,7 +21,7 @@ use tokio::{
 use tonic::{Status, transport::Channel};
 use transport::{Credentials, GrpcTransport, HelloError};
 use types::{
-    ClusterId, ClusterVersion, Incarnation, KeyMode, StoreId, StoreRecord, WallTime, txn::Timestamp,
+    ClusterId, ClusterVersion, Incarnation, KeyMode, RegionId, StoreId, StoreRecord, WallTime, txn::Timestamp,
 };
 
 use crate::{
@@ -30,8 +30,8 @@ use crate::{
     clock::SystemClock,
     config::Settings,
     data_dir::DataDir,
-    listener::LedgerSlot,
-    operator::{Sampler, local_operations::LocalOperations},
+    local_operations::LocalOperations,
+    stats::{history::History, sampler::Sampler},
 };
 
 /// The longest time for which `init` waits until the store is open.
@@ -39,6 +39,12 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The version of this binary.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The store's ledger, once the store runs. Before that, requests are small.
+pub(crate) type LedgerSlot = Arc<OnceLock<Arc<Ledger>>>;
+
+/// The oldest transaction with a lock at the janitor's last look, and its age then.
+pub(crate) type OldestLock = Arc<Mutex<Option<(Timestamp, Duration)>>>;
 
 /// The phase of the process, from its start to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +92,7 @@ pub(crate) struct State {
     /// The commit from which this binary was built; empty if it is not known.
     commit: &'static str,
     pub(crate) credentials: Credentials,
-    pub(crate) data_dir: DataDir,
+    pub(crate) data_dir: Arc<DataDir>,
     pub(crate) started: WallTime,
     pub(crate) clock: Arc<SystemClock>,
     pub(crate) book: Arc<AddressBook>,
@@ -94,18 +100,17 @@ pub(crate) struct State {
     pub(crate) exporter: Exporter,
     pub(crate) journal: Journal,
     pub(crate) sampler: Mutex<Sampler>,
-    pub(crate) history: Mutex<crate::operator::history::History>,
+    pub(crate) history: Arc<Mutex<History>>,
     pub(crate) operations: Mutex<LocalOperations>,
     /// The reason why this store, which leads placement, cannot read its rows.
     pub(crate) unreadable_rows: Mutex<Option<String>>,
-    /// The oldest transaction with a lock at the janitor's last look, and its age then.
-    pub(crate) oldest_lock: Mutex<Option<(Timestamp, Duration)>>,
+    pub(crate) oldest_lock: OldestLock,
     phase: watch::Sender<Phase>,
     ident: OnceLock<StoreIdent>,
     /// The nonce under which this process asks for an id.
     registration_nonce: OnceLock<u64>,
-    running: OnceLock<Running>,
-    client: OnceCell<Client>,
+    running: OnceLock<Arc<Running>>,
+    pub(crate) client: Arc<LazyClient>,
     /// The ledger of the store, once it runs. Connections reserve memory for requests and answers in it.
     pub(crate) ledger: LedgerSlot,
     init: mpsc::Sender<InitRequest>,
@@ -125,6 +130,13 @@ pub(crate) struct Running {
     pub(crate) placement: placement::Client,
     pub(crate) transport: GrpcTransport,
     pub(crate) key_mode: KeyMode,
+}
+
+/// A client of this cluster with the store's certificate. It connects when it is first needed.
+pub(crate) struct LazyClient {
+    address: String,
+    credentials: Credentials,
+    client: OnceCell<Client>,
 }
 
 /// A request of `sheaf init`.
@@ -148,6 +160,11 @@ impl State {
         let (init, requests) = mpsc::channel(16);
         let clock = Arc::new(SystemClock::new());
         let book = Arc::default();
+        let client = LazyClient {
+            address: address.clone(),
+            credentials: credentials.clone(),
+            client: OnceCell::new(),
+        };
         let state = State {
             settings,
             address,
@@ -156,20 +173,20 @@ impl State {
             started: clock.wall(),
             clock,
             access: Arc::new(Access::new(&data_dir.audit(), Arc::clone(&book))),
-            data_dir,
+            data_dir: Arc::new(data_dir),
             book,
             exporter,
             journal,
             sampler: Mutex::default(),
-            history: Mutex::default(),
+            history: Arc::default(),
             operations: Mutex::default(),
             unreadable_rows: Mutex::default(),
-            oldest_lock: Mutex::default(),
+            oldest_lock: Arc::default(),
             phase: watch::Sender::new(Phase::Opening),
             ident: OnceLock::new(),
             registration_nonce: OnceLock::new(),
             running: OnceLock::new(),
-            client: OnceCell::new(),
+            client: Arc::new(client),
             ledger: LedgerSlot::default(),
             init,
             cluster_seen: Notify::new(),
@@ -226,29 +243,21 @@ impl State {
     }
 
     /// Returns the store, once it runs.
-    pub(crate) fn running(&self) -> Option<&Running> {
+    pub(crate) fn running(&self) -> Option<&Arc<Running>> {
         self.running.get()
-    }
-
-    /// Returns a client of this cluster with the store's certificate. It connects when it is first needed.
-    pub(crate) async fn client(&self) -> client::Result<&Client> {
-        let options = client::Options { credentials: self.credentials.clone(), ..client::Options::default() };
-        self.client
-            .get_or_try_init(|| Client::connect_with(std::slice::from_ref(&self.address), options))
-            .await
     }
 
     /// Returns the store, or the answer of every service until it runs.
     pub(crate) fn started(&self) -> Result<&Running, Status> {
         // The phase is read first: the store runs before the process says that it serves.
         let phase = self.phase();
-        self.running().ok_or_else(|| phase.refusal())
+        self.running().map(Arc::as_ref).ok_or_else(|| phase.refusal())
     }
 
     /// Only the first call counts.
     pub(crate) fn set_running(&self, running: Running) {
         let ledger = Arc::clone(running.store.ledger());
-        if self.ledger.set(ledger).is_err() || self.running.set(running).is_err() {
+        if self.ledger.set(ledger).is_err() || self.running.set(Arc::new(running)).is_err() {
             tracing::error!("the store runs already");
         }
     }
@@ -395,7 +404,21 @@ impl State {
     }
 }
 
+impl LazyClient {
+    pub(crate) async fn get(&self) -> client::Result<&Client> {
+        let options = client::Options { credentials: self.credentials.clone(), ..client::Options::default() };
+        self.client
+            .get_or_try_init(|| Client::connect_with(std::slice::from_ref(&self.address), options))
+            .await
+    }
+}
+
 impl Running {
+    pub(crate) fn leads_placement(&self) -> bool {
+        let group = self.store.region(RegionId::PLACEMENT);
+        group.is_some_and(|here| here.leader.is_some_and(|leader| leader.id == here.peer.id))
+    }
+
     /// Sends a request to placement and waits for the answer.
     pub(crate) async fn ask<C: Ask>(&self, request: C) -> placement::Result<C::Answer>
     where

@@ -82,7 +82,8 @@ fn describe(argument: &Arg) -> String {
     if argument.get_action().takes_values() {
         let values = argument.get_possible_values();
         let values: Vec<_> = values.iter().map(|value| format!("`{}`", value.get_name())).collect();
-        parts.extend((!values.is_empty()).then(|| format!("Values: {}.", values.join(", "))));
+        let are_shown = !values.is_empty() && !argument.is_hide_possible_values_set();
+        parts.extend(are_shown.then(|| format!("Values: {}.", values.join(", "))));
         let defaults = argument.get_default_values().iter();
         parts.extend(defaults.map(|default| format!("Default: `{}`.", default.display())));
     }

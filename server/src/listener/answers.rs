@@ -236,7 +236,8 @@ impl Drop for LeavingFrame {
 mod tests {
     use futures::{FutureExt, future::poll_fn};
 
-    use super::{super::memory::LedgerSlot, *};
+    use super::*;
+    use crate::state::LedgerSlot;
 
     /// Returns an answer of three pieces.
     fn answer(unread: &Arc<Unread>) -> LeavingBody {

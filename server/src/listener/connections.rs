@@ -11,7 +11,7 @@ use std::{
 use metrics::{counter, gauge};
 use telemetry::names;
 
-use crate::operator::refusals;
+use crate::stats::refusals;
 
 /// The longest wait for the first bytes of a connection. Then it is closed.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(10);

@@ -108,7 +108,7 @@ impl Guard {
             && *meant != own
         {
             let [meant, own] = [meant, &own].map(|id| id.to_str().unwrap_or("?"));
-            let text = format!("this is cluster {own}, not {meant}");
+            let text = types::OtherCluster { meant, own }.to_string();
             return Some(Status::failed_precondition(text).into_http());
         }
         if self.connection.admits(asker_of(request.method(), request.uri().path())) {
@@ -198,7 +198,7 @@ where
             return std::future::ready(Ok(refusal)).boxed();
         }
         let Some(mut request) = self.count(request) else {
-            crate::operator::refusals::count_overload(1);
+            crate::stats::refusals::count_overload(1);
             let busy = Status::unavailable("the store is busy: too many calls wait for their messages");
             return std::future::ready(Ok(busy.into_http())).boxed();
         };

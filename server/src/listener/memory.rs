@@ -4,20 +4,19 @@
 //! the store's ledger, and only a part of that.
 
 use std::sync::{
-    Arc, OnceLock,
+    Arc,
     atomic::{AtomicU64, AtomicUsize, Ordering},
 };
 
-use store::{Account, Ledger, Reservation};
+use store::{Account, Reservation};
+
+use crate::state::LedgerSlot;
 
 /// Bytes that a connection may use without a reservation: a batch of small requests, and its answers.
 const OWN_BYTES_MAX: usize = 256 << 10;
 
 /// The part of the ledger's limit that one connection may reserve. A single request or answer may take more.
 const LEDGER_PART: u64 = 8;
-
-/// The store's ledger, once the store runs. Before that, requests are small.
-pub(crate) type LedgerSlot = Arc<OnceLock<Arc<Ledger>>>;
 
 /// The memory account of one connection.
 pub(crate) struct ConnectionMemory {
@@ -138,7 +137,7 @@ impl HeldBytes {
 impl ConnectionMemory {
     /// Makes an account for tests, at a store with this `memory_limit`.
     pub(crate) fn for_tests(limit_bytes: u64) -> Arc<ConnectionMemory> {
-        ConnectionMemory::new(Arc::new(Ledger::new(limit_bytes).into()))
+        ConnectionMemory::new(Arc::new(store::Ledger::new(limit_bytes).into()))
     }
 }
 
@@ -173,7 +172,7 @@ mod tests {
 
     #[test]
     fn small_requests_pass_whatever_others_hold() {
-        let ledger = Ledger::new(8 << 20);
+        let ledger = store::Ledger::new(8 << 20);
         let slot: LedgerSlot = Arc::new(Arc::clone(&ledger).into());
         let greedy = ConnectionMemory::new(Arc::clone(&slot));
         let (mut first, mut second) = (greedy.hold(Account::Answers), greedy.hold(Account::Answers));

@@ -33,7 +33,7 @@ use tokio::{
 pub(crate) use self::{
     answers::Admitted,
     connections::Connections,
-    memory::{ConnectionMemory, HeldBytes, LedgerSlot, PendingRequests},
+    memory::{ConnectionMemory, HeldBytes, PendingRequests},
 };
 use self::{answers::Unread, connections::Connection, first_bytes::FirstBytes, guard::Guard};
 use crate::state::{Phase, State};

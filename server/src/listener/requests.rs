@@ -113,7 +113,7 @@ where
         if self.messages == Messages::One {
             let text =
                 format!("the store is busy: it has no room for a request of {message_bytes} bytes now");
-            crate::operator::refusals::count_overload(1);
+            crate::stats::refusals::count_overload(1);
             return Err(Status::unavailable(text));
         }
         self.kept = Some(Kept::Unreserved { bytes, message_bytes, pause: Box::pin(sleep(ROOM_PAUSE)) });

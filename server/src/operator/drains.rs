@@ -6,8 +6,12 @@ use std::collections::BTreeMap;
 use placement::{Error, GetAllStores, GetStore, OperationState, SetStoreState};
 use types::{Region, StoreId, StoreState, StoreStatus, WallTime};
 
-use super::{OperationSummary, Subject, visit_regions};
-use crate::{clock::wall_now, state::Running};
+use super::visit_regions;
+use crate::{
+    clock::wall_now,
+    local_operations::{OperationSummary, Subject},
+    state::Running,
+};
 
 /// Begins or ends the drain of a store. Returns the id of its last drain, or zero if it has had none. `None`: the change is
 /// made, but its id is not known.

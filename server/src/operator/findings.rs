@@ -11,9 +11,9 @@ use std::{
 
 use telemetry::names;
 use tokio::{task::spawn_blocking, time::sleep};
-use types::RegionId;
+use transport::Credentials;
 
-use crate::state::State;
+use crate::state::Running;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -25,23 +25,18 @@ pub(crate) fn want() {
     IS_WANTED.store(true, Ordering::Relaxed);
 }
 
-pub(super) fn leads_placement(state: &State) -> bool {
-    let group = state.running().and_then(|running| running.store.region(RegionId::PLACEMENT));
-    group.is_some_and(|here| here.leader.is_some_and(|leader| leader.id == here.peer.id))
-}
-
 /// Checks the cluster while this store leads placement and is scraped. One store is enough, and no cluster pays for a metric
 /// that nobody reads.
-pub(crate) async fn watch(state: Arc<State>) {
+pub(crate) async fn watch(running: Arc<Running>, address: String, credentials: Credentials) {
     let mut counts = BTreeMap::<_, u32>::new();
     loop {
         sleep(CHECK_INTERVAL).await;
-        let found = match (leads_placement(&state), IS_WANTED.swap(false, Ordering::Relaxed)) {
+        let found = match (running.leads_placement(), IS_WANTED.swap(false, Ordering::Relaxed)) {
             (false, _) => Vec::new(),
             (true, false) => continue,
             (true, true) => {
-                let state = Arc::clone(&state);
-                match spawn_blocking(move || ctl::finding_kinds(&state.address, &state.credentials)).await {
+                let (address, credentials) = (address.clone(), credentials.clone());
+                match spawn_blocking(move || ctl::finding_kinds(&address, &credentials)).await {
                     Ok(Ok(found)) => found,
                     // The last findings are the best that is known.
                     Ok(Err(_)) | Err(_) => continue,

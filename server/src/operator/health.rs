@@ -71,17 +71,7 @@ pub(super) mod tests {
     use types::{Epoch, KeyRange, PeerId, PeerIdentity, PeerRole, Reason, Region, Unfitness};
 
     use super::{Problem::*, *};
-    use crate::operator::route_of;
-
-    /// Returns the cells of the row in a section of docs/reference/health.md whose first cell has this word.
-    pub(in crate::operator) fn documented(heading: &str, word: &str) -> Vec<&'static str> {
-        let mut sections = include_str!("../../../docs/reference/health.md").split("\n## ");
-        let section = sections.find(|section| section.starts_with(heading)).expect("the heading is there");
-        let rows = section.lines().filter_map(|line| line.strip_prefix("| "));
-        let mut rows = rows.map(|row| row.trim_end_matches(" |").split(" | ").collect::<Vec<_>>());
-        rows.find(|cells| cells[0].contains(&format!("`{word}`")))
-            .unwrap_or_else(|| panic!("docs/reference/health.md has no row for {word}"))
-    }
+    use crate::{operator::route_of, testing::documented};
 
     /// Returns a region with voters on these stores, led by the first one.
     pub(in crate::operator) fn route(id: u64, stores: &[u64]) -> RegionRoute {

@@ -8,11 +8,12 @@ use types::{ClusterSettings, StoreState, WallTime};
 use super::{
     cluster::{copies_wanted, live_store},
     health::{Conditions, Problem},
-    requests, route_of,
+    route_of,
 };
 use crate::{
     machine,
     state::{Phase, Running, State, VERSION},
+    stats::requests,
 };
 
 pub(crate) fn metrics_text(state: &State) -> String {
@@ -31,7 +32,7 @@ pub(crate) fn metrics_text(state: &State) -> String {
         latencies
             .push((names::WRITE_STAGE_SECONDS, stages.map(|(name, stage)| (name, stage.samples())).into()));
     }
-    gauge!(names::PLACEMENT_LEADER).set(u8::from(super::findings::leads_placement(state)));
+    gauge!(names::PLACEMENT_LEADER).set(u8::from(state.running().is_some_and(|it| it.leads_placement())));
     gauge!(names::STORE_SERVING).set(u8::from(state.phase() == Phase::Serving));
     gauge!(names::PROCESS_START_SECONDS).set(state.started.0 as f64 / 1_000.0);
     gauge!(names::BUILD_INFO, "version" => VERSION).set(1.0);

@@ -6,16 +6,13 @@ mod cluster;
 pub(crate) mod drains;
 pub(crate) mod findings;
 mod health;
-pub(crate) mod history;
-pub(crate) mod local_operations;
 pub(crate) mod locks;
 mod map;
 mod metrics;
 mod operations;
 mod readiness;
-pub(crate) mod refusals;
 mod regions;
-mod requests;
+mod split;
 mod stats;
 
 pub(crate) use self::{
@@ -23,9 +20,9 @@ pub(crate) use self::{
     health::{Problem, RegionHealth, Share},
     map::Map,
     metrics::metrics_text,
-    operations::{OperationFilter, OperationList, OperationSummary, Subject, list_operations},
+    operations::{OperationFilter, OperationList, list_operations},
     readiness::readiness,
     regions::{RegionFilter, own_routes, page_of_regions, problems, route_of, visit_regions},
-    requests::Method,
-    stats::{BUSIEST_COUNT, Sampler, sample, sum_loads, take_sizes, vitals},
+    split::split,
+    stats::{BUSIEST_COUNT, sample, take_sizes, vitals},
 };

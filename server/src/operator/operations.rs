@@ -1,34 +1,10 @@
 //! The list of operations: those that placement records, and the drains of stores.
 
 use placement::{Error, ListOperations, OperationState, OperationStatus};
-use types::{Region, RegionId, StoreId, WallTime};
+use types::{Region, RegionId};
 
 use super::drains;
-use crate::state::Running;
-
-/// The progress of an operation for which placement has no row.
-#[derive(Clone, Debug)]
-pub(crate) struct OperationSummary {
-    pub(crate) id: u64,
-    pub(crate) subject: Subject,
-    /// `None`: the operation has ended, and may or may not have happened.
-    pub(crate) state: Option<OperationState>,
-    pub(crate) created: WallTime,
-    pub(crate) progress_percent: u32,
-    /// The time that the operation may still take; zero: not known.
-    pub(crate) eta_millis: u64,
-    /// The event that the operation waits for, or the reason for its end, in words.
-    pub(crate) reason: String,
-    pub(crate) author: String,
-}
-
-/// The change that an [`OperationSummary`] describes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Subject {
-    Split(RegionId),
-    Drain(StoreId),
-    DrainLeaders(StoreId),
-}
+use crate::{local_operations::OperationSummary, state::Running};
 
 /// The operations that a caller wants to see. `None` stands for all.
 #[derive(Clone, Copy, Debug)]
@@ -73,29 +49,5 @@ impl OperationFilter {
         self.operation_id.is_none_or(|wanted| wanted == id)
             && (self.region_id.is_none() || self.region_id == region_id)
             && (self.has_ended || is_running)
-    }
-}
-
-impl OperationSummary {
-    /// Returns an operation that runs, and has made no progress yet.
-    pub(super) fn begun(id: u64, subject: Subject, created: WallTime, author: &str) -> OperationSummary {
-        OperationSummary {
-            id,
-            subject,
-            state: Some(OperationState::Running),
-            created,
-            progress_percent: 0,
-            eta_millis: 0,
-            reason: String::new(),
-            author: author.to_owned(),
-        }
-    }
-
-    pub(super) fn is_running(&self) -> bool {
-        self.state == Some(OperationState::Running)
-    }
-
-    pub(super) fn end(&mut self, state: Option<OperationState>, reason: &str) {
-        (self.state, self.reason, self.eta_millis) = (state, reason.to_owned(), 0);
     }
 }

@@ -81,7 +81,7 @@ mod tests {
     use store::{Reason, Unfitness};
 
     use super::*;
-    use crate::operator::health::tests::documented;
+    use crate::testing::documented;
 
     /// Returns the answer as docs/reference/health.md writes it: the code, and the first check that fails.
     fn answer(phase: Phase, condition: &StoreCondition) -> String {

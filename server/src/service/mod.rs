@@ -5,7 +5,7 @@ mod deadline;
 mod health;
 mod limits;
 mod pd;
-mod split;
+mod status;
 mod tikv;
 
 use std::sync::Arc;

@@ -32,10 +32,12 @@ use crate::{
     data_dir::DataDir,
     exit,
     failure::{Code, Failure, Result},
+    janitor,
     listener::{self, Connections},
     log::{Log, last_words},
     operator, service, spool,
     state::{Phase, State},
+    stats::history,
 };
 
 /// The interval at which the exporter moves samples into their buckets, and the store takes its stats.
@@ -127,7 +129,7 @@ async fn run(
     if let Some(tls) = state.credentials.tls() {
         tokio::spawn(access::watch_files(Arc::clone(tls)));
     }
-    operator::history::load(&state);
+    history::load(&state.history, &state.data_dir);
     tokio::spawn(upkeep(Arc::clone(&state)));
     tracing::info!(address = %state.address, data_dir = %path.display(), "listening");
 
@@ -147,9 +149,7 @@ async fn run(
     let elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
     let store = threads.ident.store_id.0;
     tracing::info!(name: telemetry::EVENT, store, elapsed_ms, "store {store} is serving");
-    tokio::spawn(crate::janitor::run(Arc::clone(&state)));
-    tokio::spawn(operator::history::keep(Arc::clone(&state)));
-    tokio::spawn(operator::findings::watch(Arc::clone(&state)));
+    spawn_jobs(&state);
     let greeting = tokio::spawn(greet::greet(Arc::clone(&state), threads.ident));
     let watched = Arc::clone(&state);
     let watching = tokio::spawn(async move { duplicate::watch(&watched).await });
@@ -165,11 +165,25 @@ async fn run(
         result = stop::drain_and_stop(&state, listening, threads) => {
             // Memory is about to lose what the last second may have taken from the files.
             files.look(&state).await;
-            operator::history::save(&state).await;
+            history::save(&state.history, &state.data_dir).await;
             result
         }
         signal = stop.next() => Err(Failure::new(Code::Failed, format!("{signal} came twice: stopped at once"))),
     }
+}
+
+/// Starts the background jobs of a store that serves, each with the parts that it uses.
+fn spawn_jobs(state: &State) {
+    let running = Arc::clone(state.running().expect("the store is open"));
+    let process = janitor::Process {
+        running: Arc::clone(&running),
+        client: Arc::clone(&state.client),
+        settings: state.access.settings.subscribe(),
+        oldest_lock: Arc::clone(&state.oldest_lock),
+    };
+    tokio::spawn(janitor::run(process, state.reached(Phase::Draining)));
+    tokio::spawn(history::keep(Arc::clone(&state.history), Arc::clone(&state.data_dir)));
+    tokio::spawn(operator::findings::watch(running, state.address.clone(), state.credentials.clone()));
 }
 
 async fn bind(settings: &Settings, credentials: &Credentials) -> Result<TcpListener> {

@@ -11,12 +11,13 @@ use engine_rocks::{BlockCache, Options, RocksKv, RocksLog};
 use parking_lot::Mutex;
 use placement::{Client, PlacementSetup, PlacementWorker};
 use store::{OpenError, Ports, Store, Transport};
-use tokio::{runtime::Handle, task::spawn_blocking};
+use tokio::{runtime::Handle, sync::watch, task::spawn_blocking};
 use transport::{GrpcTransport, Identity, Membership};
 use types::ClusterSettings;
 
 use super::{events::Events, fatal, files::Files, open_files, salvage};
 use crate::{
+    book::AddressBook,
     config::EngineSettings,
     failure::{Code, Failure, KEEP_DATA, Result},
     local_rows::LocalRows,
@@ -91,8 +92,13 @@ pub(super) async fn store(state: &Arc<State>, engines: &Engines, services: &Serv
     let (threads, running, transport) = blocking(move || parts.open()).await??;
     state.set_ident(threads.ident);
     services.transport.attach(transport.clone());
-    runtime.spawn(keep_book(Arc::clone(state), running.store.clone(), transport, Arc::clone(&engines.log)));
-    runtime.spawn(keep_settings(Arc::clone(state), Arc::clone(&engines.log)));
+    runtime.spawn(keep_book(
+        Arc::clone(&state.book),
+        running.store.clone(),
+        transport,
+        Arc::clone(&engines.log),
+    ));
+    runtime.spawn(keep_settings(state.access.settings.subscribe(), Arc::clone(&engines.log)));
     state.set_running(running);
     Ok(threads)
 }
@@ -188,12 +194,12 @@ fn not_opened(path: &std::path::Path, error: &OpenError) -> Failure {
 }
 
 /// Passes each change of the address book to the transport and the store, and writes the book.
-async fn keep_book(state: Arc<State>, store: Store, transport: GrpcTransport, log: Arc<dyn LogEngine>) {
-    let mut changes = state.book.changes();
+async fn keep_book(book: Arc<AddressBook>, store: Store, transport: GrpcTransport, log: Arc<dyn LogEngine>) {
+    let mut changes = book.changes();
     loop {
-        transport.set_addresses(state.book.addresses());
-        store.set_stores(state.book.records().into_iter().map(|record| record.id).collect());
-        let (book, log) = (Arc::clone(&state.book), Arc::clone(&log));
+        transport.set_addresses(book.addresses());
+        store.set_stores(book.records().into_iter().map(|record| record.id).collect());
+        let (book, log) = (Arc::clone(&book), Arc::clone(&log));
         match spawn_blocking(move || LocalRows::write_book(&*log, book.records())).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!(%error, "the address book was not written"),
@@ -206,8 +212,8 @@ async fn keep_book(state: Arc<State>, store: Store, transport: GrpcTransport, lo
 }
 
 /// Writes each change of the settings: a store that restarts needs them before placement answers.
-async fn keep_settings(state: Arc<State>, log: Arc<dyn LogEngine>) {
-    let (mut changes, mut written) = (state.access.settings.subscribe(), ClusterSettings::default());
+async fn keep_settings(mut changes: watch::Receiver<ClusterSettings>, log: Arc<dyn LogEngine>) {
+    let mut written = ClusterSettings::default();
     loop {
         let Ok(settings) =
             changes.wait_for(|settings| *settings != written).await.map(|settings| settings.clone())

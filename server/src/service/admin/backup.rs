@@ -97,7 +97,8 @@ impl backup_server::Backup for Backup {
             audited(request, |ask| format!("owner {}", ask.least_owner));
         let running = self.with_owners()?;
         if cluster_id != running.ident.cluster_id.0 {
-            return Err(Status::failed_precondition(format!("this is cluster {}", running.ident.cluster_id)));
+            let refusal = types::OtherCluster { meant: cluster_id, own: running.ident.cluster_id.0 };
+            return Err(Status::failed_precondition(refusal.to_string()));
         }
         // A fence in the future would keep out every restore until then.
         if least_owner > running.ask(AllocateTimestamps { count: 1 }).await.map_err(status_of)?.version() {

@@ -6,9 +6,10 @@ use proto::{
 };
 use types::{Region, RegionId, StoreId};
 
-use crate::operator::{
-    ClusterSummary, OperationList, OperationSummary, Problem, RegionHealth, Share, Subject, sum_loads,
-    take_sizes,
+use crate::{
+    local_operations::{OperationSummary, Subject},
+    operator::{ClusterSummary, OperationList, Problem, RegionHealth, Share, take_sizes},
+    stats::sampler::sum_loads,
 };
 
 /// Returns the state of the cluster as the store `own` answers it.

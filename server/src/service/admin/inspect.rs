@@ -95,7 +95,7 @@ impl inspect_server::Inspect for Inspect {
         request: Request<ListLocalOperationsRequest>,
     ) -> Result<Response<ListLocalOperationsResponse>, Status> {
         let running = self.0.started()?;
-        let own = self.0.operations.lock().list(running);
+        let own = self.0.operations.lock().list(&running.store);
         let (mut operations, mut silent_store_ids) =
             (Vec::from_iter(own.into_iter().map(operation_row)), Vec::new());
         if !request.into_inner().is_local {

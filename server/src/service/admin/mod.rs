@@ -34,11 +34,12 @@ use self::{
 };
 use crate::{
     access::{Caller, audited, pins_target, settings_target},
-    operator::{self, OperationFilter, RegionFilter, cluster_status, drains, local_operations, route_of},
+    operator::{self, OperationFilter, RegionFilter, cluster_status, drains, route_of},
     service::{
         deadline::responder,
         limits::{COLUMNS_MAX, FORWARD_TIMEOUT, INTRODUCED_MAX},
-        pd::{convert::first_page, status_of},
+        pd::convert::first_page,
+        status::status_of,
     },
     state::{Phase, Running, State},
 };
@@ -390,7 +391,7 @@ impl admin_server::Admin for Admin {
             },
             ..SplitRequest::new(RegionId(request.region_id), Vec::new())
         };
-        let split = local_operations::split(Arc::clone(&self.state), caller.name(), request, pin).await;
+        let split = operator::split(Arc::clone(&self.state), caller.name(), request, pin).await;
         let split = split.ok_or_else(|| Status::unavailable("the store is stopping"))?.map_err(status_of)?;
         let regions = split.regions.into_iter().map(|region| key_mode.named_region(region).into()).collect();
         Ok(Response::new(admin::SplitRegionResponse { change_id: split.change_id, regions }))
@@ -492,11 +493,11 @@ impl admin_server::Admin for Admin {
         let (request, caller) = audited(request, drain_target);
         let running = self.running_as(request.store_id)?;
         let noted = if request.is_undone {
-            self.state.operations.lock().cancel_drain(running);
+            self.state.operations.lock().cancel_drain(&running.store);
             Ok(0)
         } else {
             let id = self.ask(AllocateIds { count: 1 }).await;
-            id.map(|id| self.state.operations.lock().begin_drain(running, caller.name(), id))
+            id.map(|id| self.state.operations.lock().begin_drain(&running.store, caller.name(), id))
         };
         // A store must be able to shed its leaders while placement is down.
         running.store.set_resigned(!request.is_undone);

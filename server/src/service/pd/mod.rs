@@ -6,6 +6,7 @@ pub(super) mod keyspace;
 pub(super) mod meta_storage;
 mod safe_points;
 pub(super) mod scatter;
+mod split;
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -27,13 +28,14 @@ use self::{
         first_page, header, member, operator, queried_region, refusal, region, region_response, stats, store,
     },
     scatter::scatter,
+    split::divide,
 };
 use crate::{
     access::{Caller, audited},
     service::{
         deadline::time_of,
         limits::{QUERY_ROUNDS_MAX, REGION_QUERIES_MAX, SCATTER_TIMEOUT, SPLIT_TIMEOUT},
-        split::divide,
+        status::status_of,
     },
     state::{Running, State},
 };
@@ -74,25 +76,6 @@ pub(crate) fn check_cluster(running: &Running, header: Option<&pdpb::RequestHead
         return Ok(());
     }
     Err(Status::failed_precondition(format!("mismatch cluster id, need {own} but got {asked}")))
-}
-
-/// Converts an error of placement to a status that clients know. An error that may pass is "unavailable".
-pub(crate) fn status_of(error: placement::Error) -> Status {
-    use placement::Error;
-    let text = error.to_string();
-    match error {
-        Error::NotLeader { .. } | Error::Unavailable { .. } => {
-            Status::unavailable(format!("no leader: {text}"))
-        }
-        Error::Busy { .. } => Status::resource_exhausted(text),
-        Error::Invalid(_) => Status::invalid_argument(text),
-        Error::StoreNotFound(_) | Error::RegionNotFound(_) | Error::OperationNotFound(_) => {
-            Status::not_found(text)
-        }
-        Error::StoreRemoved(_) | Error::EpochNotMatch { .. } | Error::Changing { .. } => {
-            Status::failed_precondition(text)
-        }
-    }
 }
 
 #[tonic::async_trait]

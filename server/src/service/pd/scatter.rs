@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 use types::RegionId;
 
-use crate::{service::pd::status_of, state::Running};
+use crate::{service::status::status_of, state::Running};
 
 /// Spreads regions over the stores. After `time` it returns what has been done by then.
 pub(crate) async fn scatter(

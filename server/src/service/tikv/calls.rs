@@ -5,8 +5,8 @@ use proto::{convert, kvrpcpb as wire};
 use types::{Answer, Command, Outcome, Query, Token};
 
 use crate::{
-    operator::Method,
     service::{limits::NO_ROOM_RETRY_AFTER, tikv::region_error::Refusal},
+    stats::requests::Method,
 };
 
 /// A response that can hold an error.

@@ -38,7 +38,7 @@ pub(super) async fn destroy(
     caller.permit_write(NAME, false, Ok(TxnCommand::DeleteRange(range.clone()).into()))?;
     encode_range(&mut range);
     let range = range.intersection(&gate.key_mode.txn_range().unwrap_or_default());
-    let client = state.client().await.map_err(|error| error.to_string())?;
+    let client = state.client.get().await.map_err(|error| error.to_string())?;
     tracing::warn!(caller = ?caller.name(), "a client destroys a range of keys: `sheaf events --audit` names it");
     txn::destroy(client, range).await.map_err(|error| error.to_string())
 }

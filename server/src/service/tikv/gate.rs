@@ -15,12 +15,12 @@ use types::{
     txn::TxnCommand,
 };
 
-use crate::operator::refusals;
 use crate::service::tikv::{
     client_kind::ClientKind,
     key_codec::{PREFIX_BYTES, decode_answer, encode_command, encode_query},
     region_error::Refusal,
 };
+use crate::stats::refusals;
 
 /// The properties of the cluster and of the call against which requests are checked.
 #[derive(Clone, Copy, Debug)]
@@ -108,7 +108,7 @@ impl Gate {
     pub(crate) fn check_cluster(self, meant: ClusterId) -> Result<(), String> {
         match [ClusterId(0), self.cluster_id].contains(&meant) {
             true => Ok(()),
-            false => Err(format!("the request is for cluster {meant}, this is cluster {}", self.cluster_id)),
+            false => Err(types::OtherCluster { meant, own: self.cluster_id }.to_string()),
         }
     }
 

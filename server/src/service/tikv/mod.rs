@@ -10,6 +10,7 @@ pub(super) mod region_error;
 pub(super) mod rollback;
 pub(super) mod scan;
 mod sink;
+mod split;
 
 use std::{sync::Arc, time::Instant};
 
@@ -30,16 +31,14 @@ use self::{
     key_codec::decode_outcome,
     region_error::Refusal,
     scan::follow,
+    split::split_for_client,
 };
 use crate::{
     access::{Caller, Change, audited},
     listener::{Admitted, ConnectionMemory, HeldBytes, PendingRequests},
-    operator::Method,
-    service::{
-        deadline::{responder, timeout_of},
-        split::split_for_client,
-    },
+    service::deadline::{responder, timeout_of},
     state::{Phase, Running, State},
+    stats::requests::Method,
 };
 
 /// The header with which a client asks a store to pass a call on to the store at this address.
@@ -90,7 +89,8 @@ impl Tikv {
         // These clients make only single calls.
         let is_rust = matches!(gate.client, ClientKind::Rust | ClientKind::EarlyRust);
         if let Some(command) = request.command.txn().filter(|command| is_rust && txn::needs_guard(command)) {
-            let client = self.state.client().await.map_err(|error| Status::unavailable(error.to_string()))?;
+            let client =
+                self.state.client.get().await.map_err(|error| Status::unavailable(error.to_string()))?;
             match Box::pin(txn::guard(client, command)).await {
                 Ok(()) => {}
                 Err(TxnError::Request(error)) => return Err(Status::unavailable(error.to_string())),

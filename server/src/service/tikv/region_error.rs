@@ -9,7 +9,7 @@ use store::Error;
 use telemetry::names;
 use types::{RegionId, SessionRefusal};
 
-use crate::operator::refusals;
+use crate::stats::refusals;
 
 /// The reason why a request was refused, as its client gets it.
 #[derive(Debug)]

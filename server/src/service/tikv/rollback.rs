@@ -58,7 +58,7 @@ async fn roll_back(state: &State, store: &Store, proposal: &mut Proposal) -> Txn
     let rollbacks: Vec<_> = fates.extract_if(.., |fate| fate.commit_ts.is_zero()).collect();
     for range in ranges.into_iter().filter(|range| !range.is_empty()) {
         for fate in &rollbacks {
-            end_transaction(state.client().await?, range.clone(), fate.start_ts).await?;
+            end_transaction(state.client.get().await?, range.clone(), fate.start_ts).await?;
         }
     }
     Ok(())

@@ -28,7 +28,7 @@ impl Method {
 }
 
 /// Returns the latencies of the methods that write, or of those that read.
-pub(super) fn latencies(is_write: bool) -> impl Iterator<Item = (&'static str, Samples)> {
+pub(crate) fn latencies(is_write: bool) -> impl Iterator<Item = (&'static str, Samples)> {
     let methods = METHODS.iter().zip(&*LATENCIES).filter(move |((_, writes), _)| *writes == is_write);
     methods.map(|((name, _), latency)| (*name, latency.samples()))
 }

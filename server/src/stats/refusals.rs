@@ -19,7 +19,7 @@ pub(crate) fn count_error(error: &Error, count: u64) {
 }
 
 /// Returns the number of those requests since the start.
-pub(super) fn error_count() -> u64 {
+pub(crate) fn error_count() -> u64 {
     ERROR_COUNT.load(Ordering::Relaxed)
 }
 
@@ -30,7 +30,7 @@ pub(crate) fn count_overload(count: u64) {
 }
 
 /// Returns the number of those refusals since the start.
-pub(super) fn overload_count() -> u64 {
+pub(crate) fn overload_count() -> u64 {
     OVERLOAD_COUNT.load(Ordering::Relaxed)
 }
 
@@ -94,7 +94,7 @@ mod tests {
     use types::{KeyRange, PeerId, RegionId, SessionRefusal, StoreId};
 
     use super::*;
-    use crate::operator::health::tests::documented;
+    use crate::testing::documented;
 
     /// Returns the error after this one, so that no variant can be left out.
     fn next(error: &Error) -> Option<Error> {

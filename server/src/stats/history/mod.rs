@@ -27,7 +27,7 @@ impl Default for History {
 }
 
 /// Returns a period that has just ended as a slot, with the rates of the regions that were used in it.
-pub(super) fn slot_of(period: &Period, loads: impl Iterator<Item = (KeyRange, RegionLoad)>) -> Slot {
+pub(crate) fn slot_of(period: &Period, loads: impl Iterator<Item = (KeyRange, RegionLoad)>) -> Slot {
     let rate = |requests: Option<Requests>| {
         let Requests { per_second, p50_seconds, p99_seconds, .. } = requests?;
         Some(Rate { per_second, p50_seconds, p99_seconds, by_range: Vec::new() })
@@ -46,7 +46,7 @@ pub(super) fn slot_of(period: &Period, loads: impl Iterator<Item = (KeyRange, Re
 }
 
 impl History {
-    pub(super) fn add(&mut self, period: &Slot) {
+    pub(crate) fn add(&mut self, period: &Slot) {
         for StoreHistory { step_millis, slots, .. } in &mut self.0 {
             let start_millis = period.start_millis - period.start_millis % *step_millis;
             match slots.binary_search_by_key(&start_millis, |slot| slot.start_millis) {

@@ -3,36 +3,37 @@
 
 use std::{fs, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use prost::Message;
 use proto::admin::HistoryResponse;
 use tokio::{task::spawn_blocking, time::sleep};
 use types::ClusterVersion;
 
 use super::{History, STEPS_MILLIS};
-use crate::state::State;
+use crate::data_dir::DataDir;
 
 /// A store that is killed loses at most this much of its history.
 const SAVE_INTERVAL: Duration = Duration::from_mins(5);
 
-pub(crate) fn load(state: &State) {
-    if let Some(history) = fs::read(state.data_dir.history()).ok().and_then(|bytes| decode(&bytes)) {
-        *state.history.lock() = history;
+pub(crate) fn load(history: &Mutex<History>, data_dir: &DataDir) {
+    if let Some(saved) = fs::read(data_dir.history()).ok().and_then(|bytes| decode(&bytes)) {
+        *history.lock() = saved;
     }
 }
 
 /// Saves the history for as long as the store runs.
-pub(crate) async fn keep(state: Arc<State>) {
+pub(crate) async fn keep(history: Arc<Mutex<History>>, data_dir: Arc<DataDir>) {
     loop {
         sleep(SAVE_INTERVAL).await;
-        save(&state).await;
+        save(&history, &data_dir).await;
     }
 }
 
-pub(crate) async fn save(state: &State) {
-    if state.data_dir.format() == ClusterVersion::FIRST {
+pub(crate) async fn save(history: &Mutex<History>, data_dir: &DataDir) {
+    if data_dir.format() == ClusterVersion::FIRST {
         return;
     }
-    let (bytes, path) = (encode(&state.history.lock()), state.data_dir.history());
+    let (bytes, path) = (encode(&history.lock()), data_dir.history());
     let draft = path.with_extension("draft");
     let saved = spawn_blocking(move || {
         let saved = fs::write(&draft, bytes).and_then(|()| fs::rename(&draft, path));
