@@ -18,6 +18,8 @@
 //! - The report says so if the generator, and not the cluster, was the limit.
 //! - The verdict names each outage, each store that was absent, reads that found nothing, and work that the stores put off.
 //!
+//! The demo and the process tests start their stores with this crate too: see [`Launch`] and [`Child`].
+//!
 //! Start with [`cli::run`], then `run/mod.rs` and `load/mod.rs`.
 
 mod bank;
@@ -45,4 +47,4 @@ mod verify;
 mod wait;
 mod workload;
 
-pub use spawn::free_addresses;
+pub use spawn::{Child, Launch, Process, free_addresses, log_tail};

@@ -1,15 +1,49 @@
-//! The command lines of each system's processes. All listen on the loopback interface, and sync each write.
+//! The command lines of each system's processes. Those of a run listen on the loopback interface, and sync each write.
 
 use std::{
     fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 use anyhow::{Context, Result};
 use ctl::{Code, Failure};
 
-use super::{Spawn, free_addresses, process::Launch, voter_count};
+use super::{Spawn, free_addresses, voter_count};
 use crate::{host::Host, system::System};
+
+/// A command line, and the places of its process.
+pub struct Launch {
+    pub command: Command,
+    pub(super) address: String,
+    pub(super) data_dir: PathBuf,
+}
+
+impl Launch {
+    /// Adds the arguments of a store to a command that runs `sheaf`. Every release takes them. If `join` is empty, the
+    /// store is a single one.
+    #[must_use]
+    pub fn store(mut command: Command, address: &str, data_dir: &Path, join: &[String]) -> Launch {
+        command.args(["start", "--addr", address]);
+        match join {
+            [] => command.arg("--single"),
+            several => command.args(["--join", &several.join(",")]),
+        };
+        Launch::new(command, &[], address, data_dir)
+    }
+
+    fn new(mut command: Command, words: &[String], address: &str, data_dir: &Path) -> Launch {
+        command.args(words).arg("--data-dir").arg(data_dir);
+        Launch { command, address: address.to_owned(), data_dir: data_dir.to_owned() }
+    }
+
+    /// Lets a store take only its share of the machine.
+    #[must_use]
+    pub fn sharing_machine(mut self, store_count: usize) -> Launch {
+        self.command.args(["--set", &format!("stores_per_machine={store_count}")]);
+        self
+    }
+}
 
 /// The processes of a cluster.
 pub(super) struct Launches {
@@ -51,15 +85,18 @@ pub(super) fn launches(system: System, spawn: &Spawn, dir: &Path) -> Result<Laun
         (&addresses[..count], &addresses[count..2 * count], &addresses[2 * count..]);
     let mut stores = Vec::new();
     for (at, address) in addresses.iter().enumerate() {
-        let data_dir = dir.join(format!("store-{}", at + 1));
-        let mut words = vec![programs[0].clone()];
-        words.extend(match system {
-            System::Sheaf => sheaf(spawn, addresses, at, dir),
-            System::Tikv => tikv(spawn, [address, &seconds[at], &placement[0]], dir)?,
-            System::Etcd => etcd(spawn, address, seconds, at),
+        let name = format!("store-{}", at + 1);
+        let (command, data_dir) = (Command::new(&programs[0]), dir.join(&name));
+        stores.push(match system {
+            System::Sheaf => {
+                sheaf(spawn, Launch::store(command, address, &data_dir, addresses), &certs(dir, &name))
+            }
+            System::Tikv => {
+                let words = tikv(spawn, [address, &seconds[at], &placement[0]], dir)?;
+                Launch::new(command, &words, address, &data_dir)
+            }
+            System::Etcd => Launch::new(command, &etcd(spawn, address, seconds, at), address, &data_dir),
         });
-        words.extend(["--data-dir".to_owned(), text(&data_dir)]);
-        stores.push(Launch { words, address: address.clone(), data_dir });
     }
     let placement = programs.get(1).map(|program| pd(program, count, placement, dir)).transpose()?;
     Ok(Launches { stores, placement })
@@ -70,18 +107,13 @@ pub(super) fn certs(dir: &Path, name: &str) -> PathBuf {
     dir.join("certs").join(name)
 }
 
-fn sheaf(spawn: &Spawn, addresses: &[String], at: usize, dir: &Path) -> Vec<String> {
-    let mut words = words_of(&format!(
-        "start --addr {} --join {} --set stores_per_machine={}",
-        addresses[at],
-        addresses.join(","),
-        spawn.count
-    ));
+fn sheaf(spawn: &Spawn, store: Launch, certs: &Path) -> Launch {
+    let mut launch = store.sharing_machine(spawn.count);
     if spawn.has_tls {
-        words.extend(["--certs".to_owned(), text(&certs(dir, &format!("store-{}", at + 1)))]);
+        launch.command.arg("--certs").arg(certs);
     }
-    words.extend(spawn.settings.iter().flat_map(|setting| ["--set".to_owned(), setting.clone()]));
-    words
+    launch.command.args(spawn.settings.iter().flat_map(|setting| ["--set", setting]));
+    launch
 }
 
 fn tikv(spawn: &Spawn, [address, status, placement]: [&String; 3], dir: &Path) -> Result<Vec<String>> {
@@ -113,7 +145,7 @@ fn tikv(spawn: &Spawn, [address, status, placement]: [&String; 3], dir: &Path) -
 }
 
 fn pd(program: &str, store_count: usize, addresses: &[String], dir: &Path) -> Result<Launch> {
-    let (address, data_dir) = (addresses[0].clone(), dir.join("pd"));
+    let address = &addresses[0];
     // By default PD leaves stores alone whose numbers of leaders differ by ten.
     let keys = format!(
         "replication.max-replicas = {}\nschedule.tolerant-size-ratio = 1.0\n",
@@ -121,8 +153,7 @@ fn pd(program: &str, store_count: usize, addresses: &[String], dir: &Path) -> Re
     );
     let config = write(dir, "pd.toml", &keys)?;
     let listen = words_of(&format!("--client-urls http://{address} --peer-urls http://{}", addresses[1]));
-    let words = [vec![program.to_owned(), "--data-dir".to_owned(), text(&data_dir)], listen, config].concat();
-    Ok(Launch { words, address, data_dir })
+    Ok(Launch::new(Command::new(program), &[listen, config].concat(), address, &dir.join("pd")))
 }
 
 fn etcd(spawn: &Spawn, address: &str, peers: &[String], at: usize) -> Vec<String> {

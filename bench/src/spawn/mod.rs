@@ -1,5 +1,6 @@
 //! A cluster of child processes in a temporary directory, for the length of a run.
 
+mod child;
 mod launch;
 mod process;
 
@@ -14,7 +15,12 @@ use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
 use tokio::{process::Command, time::sleep};
 
-pub(crate) use self::{launch::programs, process::Process};
+pub(crate) use self::launch::programs;
+pub use self::{
+    child::{Child, log_tail},
+    launch::Launch,
+    process::Process,
+};
 use crate::{
     limits::{CLUSTER_POLL, STORE_PORTS},
     system::System,
