@@ -28,27 +28,29 @@ pub(crate) enum Fault {
 }
 
 /// Causes the faults one after the other, and mends each.
-pub(super) async fn cause(faults: &[Fault], cluster: &mut DemoCluster) -> Result<()> {
+pub(super) async fn cause(faults: &[Fault], cluster: &DemoCluster) -> Result<()> {
     let mut asked = cluster.addresses().to_vec();
     for fault in faults {
         sleep(CALM).await;
         let context = Context::new(&asked, &client::Credentials::Loopback)?;
-        let (id, signal, state) = match *fault {
-            Fault::Kill(id) => (id, Signal::KILL, "killed"),
-            Fault::KillLeader => {
-                (context.leader_of(WRITTEN_REGION).await?, Signal::KILL, "killed; it was the leader")
-            }
-            Fault::Pause(id) => (id, Signal::STOP, "frozen"),
+        let (id, state) = match *fault {
+            Fault::Kill(id) => (id, "killed"),
+            Fault::KillLeader => (context.leader_of(WRITTEN_REGION).await?, "killed; it was the leader"),
+            Fault::Pause(id) => (id, "frozen"),
         };
         let address = context.address_of(id).await?;
         // A store that is still starting knows no other, so the next question goes to this one last.
         asked.sort_by_key(|other| *other == address);
-        cluster.signal(&address, signal)?;
+        let store = cluster.store_at(&address)?;
+        match fault {
+            Fault::Kill(_) | Fault::KillLeader => store.stop(Signal::KILL).await?,
+            Fault::Pause(_) => store.set_paused(true)?,
+        }
         print_line(&format!("store {id} is {state}"));
         sleep(FAULT_LENGTH).await;
         match fault {
-            Fault::Kill(_) | Fault::KillLeader => cluster.restart(&address).await?,
-            Fault::Pause(_) => cluster.signal(&address, Signal::CONT)?,
+            Fault::Kill(_) | Fault::KillLeader => store.start()?,
+            Fault::Pause(_) => store.set_paused(false)?,
         }
         print_line(&format!("store {id} runs again, and catches up"));
     }
@@ -56,15 +58,16 @@ pub(super) async fn cause(faults: &[Fault], cluster: &mut DemoCluster) -> Result
 }
 
 /// Starts each store again that the user kills. Returns only if a store fails by itself.
-pub(super) async fn mend(cluster: &mut DemoCluster) -> Result<()> {
+pub(super) async fn mend(cluster: &DemoCluster) -> Result<()> {
     loop {
-        if let Some(address) = cluster.find_killed()? {
+        if let Some(store) = cluster.find_killed()? {
+            let address = store.address();
             print_line(&format!(
                 "the store at {address} has ended, and starts again in {} s",
                 FAULT_LENGTH.as_secs()
             ));
             sleep(FAULT_LENGTH).await;
-            cluster.restart(&address).await?;
+            store.start()?;
             print_line(&format!("the store at {address} runs again, and catches up"));
         }
         sleep(WATCH_INTERVAL).await;

@@ -58,39 +58,32 @@ async fn run(options: &Options) -> Result<()> {
     let failed = |error: &std::io::Error| Failure::new(Code::Failed, "listen for signals").because(error);
     let mut terminate = signal(SignalKind::terminate()).map_err(|error| failed(&error))?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(|error| failed(&error))?;
-    let mut cluster = DemoCluster::start(options.store_count)?;
+    let cluster = DemoCluster::start(options.store_count)?;
     let deadline = options.exit_after.map(|after| tokio::time::Instant::from_std(began + after));
     let result = tokio::select! {
-        result = show(&mut cluster, options, began) => result,
+        result = show(&cluster, options, began) => result,
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
         () = at(deadline) => Ok(()),
     };
-    cluster.stop().await;
+    cluster.stop();
     print_line("stopped, and removed all data");
     result
 }
 
 /// Starts the cluster, prints its state and some commands to try, and then only watches the stores.
-async fn show(cluster: &mut DemoCluster, options: &Options, began: Instant) -> Result<()> {
+async fn show(cluster: &DemoCluster, options: &Options, began: Instant) -> Result<()> {
     print_line(&format!("starting {} stores …", options.store_count));
 
-    let (cluster_id, _) = init(cluster, options.keys).await?;
-    let connecting = Instant::now();
-    let client = loop {
-        cluster.check()?;
-        match client::Client::connect(cluster.addresses()).await {
-            Ok(client) => break client,
-            Err(error) if connecting.elapsed() > STEP_TIMEOUT => {
-                return Err(Failure::new(Code::Failed, "connect to the demo's cluster").because(&error));
-            }
-            Err(_) => sleep(POLL_INTERVAL).await,
-        }
-    };
+    let context = Context::new(&cluster.addresses()[..1], &client::Credentials::Loopback)?;
+    let (cluster_id, _) = retry(cluster, async || ctl::init(&context, options.keys).await).await?;
+    let failed = |error| Failure::new(Code::Failed, "connect to the demo's cluster").because(&error);
+    let client =
+        retry(cluster, async || client::Client::connect(cluster.addresses()).await.map_err(failed)).await?;
     write_first(cluster, &client).await?;
     print_line(&format!("cluster {cluster_id}: first write after {:.2} s", began.elapsed().as_secs_f64()));
     if options.store_count >= 3 {
-        wait_for_voters(cluster, &client).await?;
+        retry(cluster, async || check_voters(&client).await).await?;
         write_first(cluster, &client).await?;
         print_line(&format!("first write on three copies after {:.2} s", began.elapsed().as_secs_f64()));
     }
@@ -136,12 +129,12 @@ fn print_guide(addresses: &[String], keys: Keys, victim: Option<u32>) {
     );
 }
 
-async fn init(cluster: &mut DemoCluster, keys: Keys) -> Result<(u64, bool)> {
-    let context = Context::new(&cluster.addresses()[..1], &client::Credentials::Loopback)?;
+/// Repeats a step of the start until it succeeds, a store ends, or its time is over.
+async fn retry<T>(cluster: &DemoCluster, step: impl AsyncFn() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     loop {
         cluster.check()?;
-        match ctl::init(&context, keys).await {
+        match step().await {
             Ok(answer) => return Ok(answer),
             Err(failure) if began.elapsed() > STEP_TIMEOUT => return Err(failure),
             Err(_) => sleep(POLL_INTERVAL).await,
@@ -149,34 +142,18 @@ async fn init(cluster: &mut DemoCluster, keys: Keys) -> Result<(u64, bool)> {
     }
 }
 
-async fn write_first(cluster: &mut DemoCluster, client: &client::Client) -> Result<()> {
-    let began = Instant::now();
-    loop {
-        cluster.check()?;
-        match client.put("demo/first", "written").await {
-            Ok(()) => return Ok(()),
-            Err(error) if began.elapsed() > STEP_TIMEOUT => {
-                return Err(Failure::new(Code::Failed, "write to the demo's cluster").because(&error));
-            }
-            Err(_) => sleep(POLL_INTERVAL).await,
-        }
-    }
+async fn write_first(cluster: &DemoCluster, client: &client::Client) -> Result<()> {
+    let failed = |error| Failure::new(Code::Failed, "write to the demo's cluster").because(&error);
+    retry(cluster, async || client.put("demo/first", "written").await.map_err(failed)).await
 }
 
-/// Waits until each region of the clients' keys has three voters.
-async fn wait_for_voters(cluster: &mut DemoCluster, client: &client::Client) -> Result<()> {
-    let began = Instant::now();
-    loop {
-        cluster.check()?;
-        let regions = client.regions(KeyRange::ALL).await.unwrap_or_default();
-        if !regions.is_empty() && regions.iter().all(|(region, _)| has_three_voters(region)) {
-            return Ok(());
-        }
-        if began.elapsed() > STEP_TIMEOUT {
-            return Err(Failure::new(Code::Failed, "the region did not get three voters in time"));
-        }
-        sleep(POLL_INTERVAL).await;
+/// Fails unless each region of the clients' keys has three voters.
+async fn check_voters(client: &client::Client) -> Result<()> {
+    let regions = client.regions(KeyRange::ALL).await.unwrap_or_default();
+    if !regions.is_empty() && regions.iter().all(|(region, _)| has_three_voters(region)) {
+        return Ok(());
     }
+    Err(Failure::new(Code::Failed, "the region did not get three voters in time"))
 }
 
 fn has_three_voters(region: &Region) -> bool {
