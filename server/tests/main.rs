@@ -1,6 +1,5 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "I/O shell: sockets and real time")]
-//! The tests of the server's services, of its lanes, and of its log engine under the simulator.
+//! The tests of the server's lanes, and of its log engine under the simulator.
 
 mod lanes;
-mod services;
 mod zeros;

@@ -2,12 +2,11 @@
 
 use std::{
     collections::BTreeSet,
-    env,
-    fs::{self, File},
+    env, fs,
     hash::{BuildHasher, RandomState},
     net::TcpListener,
     path::{Path, PathBuf},
-    process::{Child, Command, ExitStatus, Stdio},
+    process::{Command, ExitStatus},
     sync::{
         Mutex,
         atomic::{AtomicBool, Ordering},
@@ -16,13 +15,14 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use bench::{Child, Launch, log_tail};
 use client::{Client, Credentials, KeyMode, core::RetryPolicy};
 use proto::pdpb::{GetRegionByIdRequest, GetRegionResponse, RequestHeader, pd_client::PdClient};
-use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, waitid};
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::{Fsync, PowerSupply, Tail, wires::Wires};
+use crate::{Fsync, PowerSupply, Tail, Verb, wires::Wires};
 
 const FIRST_REGION: u64 = 2;
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -33,13 +33,15 @@ const LINES_SHOWN: usize = 40;
 #[derive(Clone, Debug)]
 pub struct Options {
     pub stores: usize,
+    /// True if the only store starts with `--single`, and not with `--join`.
+    pub is_single: bool,
     /// True if the disks of the stores can lose power, and the test controls their fsync.
     pub has_power_supply: bool,
     /// True if each store can be cut off from the other stores and from clients.
     pub has_wires: bool,
     /// True if the stores speak TLS. Their names are `store-1` and so on, and the test acts as `operator`.
     pub has_tls: bool,
-    /// True if the cluster's keys have keyspaces (API V2).
+    /// The form of clients' keys.
     pub keys: KeyMode,
     /// Lines for each store's configuration file.
     pub configuration: String,
@@ -58,6 +60,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             stores: 3,
+            is_single: false,
             has_power_supply: false,
             has_wires: false,
             has_tls: false,
@@ -123,7 +126,7 @@ impl Cluster {
     }
 
     /// Makes the directories of stores, and starts none.
-    pub(crate) fn prepare(options: Options) -> Result<Cluster> {
+    pub fn prepare(options: Options) -> Result<Cluster> {
         let directory = TempDir::new()?;
         let power = options.has_power_supply.then(PowerSupply::build).transpose()?;
         let wires = options.has_wires.then(Wires::new);
@@ -267,10 +270,7 @@ impl Cluster {
         let mut command = self.command(at)?;
         let store = &mut self.stores[at];
         ensure!(store.child.is_none(), "store {at} runs already");
-        let log = File::options().create(true).append(true).open(&store.log)?;
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let child = command.spawn().context("start a store")?;
-        let process = store.child.insert(child).id();
+        let process = store.child.insert(Child::start(&mut command, &store.log)?).id();
         if let (Some(wires), Some(own_address)) = (&self.wires, &store.own_address) {
             wires.lay(at, process, &store.address, own_address)?;
         }
@@ -279,12 +279,12 @@ impl Cluster {
 
     fn command(&self, at: usize) -> Result<Command> {
         let store = &self.stores[at];
-        let mut command = launched(&self.options.launcher, &store.binary);
-        command.env("DATA_DIR", &store.data_dir).arg("start").arg("--data-dir").arg(&store.data_dir);
-        command.args(["--addr", store.own_address.as_ref().unwrap_or(&store.address)]);
-        command.args(["--advertise-addr", &store.address, "--join"]);
-        command
-            .arg(self.stores.iter().map(|store| store.first_address.as_str()).collect::<Vec<_>>().join(","));
+        let joined = self.stores.iter().filter(|_| !self.options.is_single);
+        let join: Vec<_> = joined.map(|store| store.first_address.clone()).collect();
+        let address = store.own_address.as_ref().unwrap_or(&store.address);
+        let program = launched(&self.options.launcher, &store.binary);
+        let mut command = Launch::store(program, address, &store.data_dir, &join).command;
+        command.env("DATA_DIR", &store.data_dir).args(["--advertise-addr", &store.address]);
         if self.options.has_tls {
             command.arg("--certs").arg(self.certs(&format!("store-{}", at + 1)));
         }
@@ -305,7 +305,7 @@ impl Cluster {
 
     /// Runs `sheaf` with these arguments.
     pub fn run(arguments: &[&str]) -> Result<std::process::Output> {
-        Ok(Command::new(binary()?).args(arguments).output()?)
+        Ok(Verb::command()?.into_std().args(arguments).output()?)
     }
 
     /// Runs `sheaf` with these arguments. Fails with its output if it fails.
@@ -458,9 +458,9 @@ impl Cluster {
             self.stores[at].is_deaf.store(signal == Signal::STOP, Ordering::Relaxed);
         }
         let child = self.stores[at].child.as_ref().context("the store does not run")?;
-        let pid = Pid::from_raw(i32::try_from(child.id())?).context("a process id")?;
-        kill_process(pid, signal)?;
+        child.signal(signal)?;
         if signal == Signal::STOP {
+            let pid = Pid::from_raw(child.id().cast_signed()).context("a process id")?;
             // The other threads answer requests until the one that gets the signal has had a core.
             waitid(WaitId::Pid(pid), WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)?;
         }
@@ -489,7 +489,6 @@ impl Cluster {
             }
             std::thread::sleep(Duration::from_millis(5));
         }
-        child.kill()?;
         bail!("store {at} did not end in {TIMEOUT:?}")
     }
 
@@ -522,11 +521,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for store in &mut self.stores {
-            if let Some(child) = &mut store.child {
-                // The store may have ended by itself.
-                drop(child.kill());
-                drop(child.wait());
-            }
+            store.child = None;
         }
         // The test runner runs each test in a thread with its name, and shows its output only if it fails.
         let thread = std::thread::current();
@@ -545,11 +540,9 @@ impl Cluster {
         fs::create_dir_all(&folder)?;
         eprintln!("--- the stores' whole logs are kept in {}", folder.display());
         for store in &self.stores {
-            let log = fs::read_to_string(&store.log)?;
-            fs::write(folder.join(store.log.file_name().context("a log has a name")?), &log)?;
-            let lines: Vec<_> = log.lines().rev().take(LINES_SHOWN).collect();
+            fs::copy(&store.log, folder.join(store.log.file_name().context("a log has a name")?))?;
             eprintln!("--- the end of the log of the store at {}", store.address);
-            lines.iter().rev().for_each(|line| eprintln!("{line}"));
+            eprintln!("{}", log_tail(&store.log, LINES_SHOWN));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Runs of `sheaf` that end by themselves.
+//! Runs of the commands of `sheaf`.
 
 use std::{net::SocketAddr, process::Stdio, time::Duration};
 
@@ -47,6 +47,13 @@ impl Cluster {
 }
 
 impl Verb {
+    /// Returns a command that runs `sheaf` without input. Dropping its process kills it.
+    pub fn command() -> Result<Command> {
+        let mut command = Command::new(crate::binary()?);
+        command.stdin(Stdio::null()).kill_on_drop(true);
+        Ok(command)
+    }
+
     /// Runs `sheaf` with these arguments to its end. If it does not end, this kills it and fails.
     pub async fn run(arguments: &[&str]) -> Result<Verb> {
         Verb::run_within(TIMEOUT, arguments).await
@@ -54,9 +61,7 @@ impl Verb {
 
     /// Runs `sheaf` like [`Verb::run`], for at most this time.
     pub async fn run_within(time: Duration, arguments: &[&str]) -> Result<Verb> {
-        let mut command = Command::new(crate::binary()?);
-        command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
-        let output = timeout(time, command.output())
+        let output = timeout(time, Verb::command()?.args(arguments).output())
             .await
             .with_context(|| format!("sheaf {arguments:?} did not end within {time:?}"))??;
         Ok(Verb {

@@ -10,8 +10,8 @@ use std::{
 
 use anyhow::{Result, ensure};
 use rustix::process::Signal;
-use tests::{Cluster, Options, eventually};
-use tokio::{process::Command, time::timeout};
+use tests::{Cluster, Options, Verb, eventually};
+use tokio::time::timeout;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -77,8 +77,8 @@ async fn a_store_that_cannot_start_exits_without_a_reader() -> Result<()> {
         full.set_nonblocking(true)?;
         while full.write(b"\n").is_ok() {}
         full.set_nonblocking(false)?;
-        let mut command = Command::new(tests::binary()?);
-        let mut store = command.args(arguments).stderr(OwnedFd::from(full)).kill_on_drop(true).spawn()?;
+        let mut command = Verb::command()?;
+        let mut store = command.args(arguments).stderr(OwnedFd::from(full)).spawn()?;
         let status = timeout(TIMEOUT, store.wait()).await??;
         ensure!(status.code() == Some(2), "{arguments:?}: {status}");
     }

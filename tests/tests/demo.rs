@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
-use tests::eventually;
+use tests::{Verb, eventually};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,
@@ -23,9 +23,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Starts a demo whose temporary directory is `folder`.
 fn demo(folder: &Path, arguments: &[&str]) -> Result<Child> {
-    let mut command = Command::new(tests::binary()?);
+    let mut command = Verb::command()?;
     command.arg("demo").args(arguments).env("TMPDIR", folder);
-    Ok(command.stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?)
+    Ok(command.stdout(Stdio::piped()).spawn()?)
 }
 
 /// Returns the demo's output up to a line that contains these words.

@@ -26,6 +26,7 @@ mod regions;
 mod released;
 mod restarts;
 mod rust_client;
+mod services;
 mod sizing;
 mod stock_client;
 mod tikv;

@@ -78,14 +78,9 @@ async fn await_chunk(repository: impl AsRef<Path>) -> Result<()> {
 
 /// Starts `sheaf` with no other variables than these.
 fn spawn(line: &str, variables: &[(&str, String)]) -> Result<Child> {
-    let mut command = Command::new(tests::binary()?);
+    let mut command = Verb::command()?;
     command.args(line.split_whitespace()).env_clear().envs(variables.iter().cloned());
-    Ok(command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()?)
+    Ok(command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?)
 }
 
 fn cluster_variable(cluster: &Cluster) -> [(&'static str, String); 1] {

@@ -14,9 +14,10 @@ use std::{process::Stdio, time::Duration};
 use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
+use tests::Verb;
 use tokio::{
     io::{AsyncBufReadExt, BufReader, Lines},
-    process::{Child, ChildStderr, Command},
+    process::{Child, ChildStderr},
     time::timeout,
 };
 
@@ -33,18 +34,13 @@ pub(crate) struct Bench {
 impl Bench {
     /// Starts a run without a warm-up. An underscore in a word of `line` stands for a space.
     pub(crate) fn start(line: &str) -> Result<Bench> {
-        let mut command = Command::new(tests::binary()?);
+        let mut command = Verb::command()?;
         command.arg("bench").args(
             line.split(' ')
                 .map(|word| if word.contains('/') { word.to_owned() } else { word.replace('_', " ") }),
         );
         command.args(["--warmup", "0s", "--allow-debug", "-o", "json"]);
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()?;
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let lines = BufReader::new(child.stderr.take().context("it is piped")?).lines();
         Ok(Bench { child, lines })
     }

@@ -57,11 +57,9 @@ async fn reads_that_find_nothing_fail_a_run_and_a_report_has_the_real_regions_an
     Ok(())
 }
 
-/// Returns the stores whose command line names the folder, without the shells that watch them.
+/// Returns the stores whose command line names the folder.
 fn stores_in(folder: &Path) -> Result<Vec<Pid>> {
-    let is_store = |words: &str| {
-        !words.starts_with("sh\0") && words.contains(&format!("--data-dir\0{}", folder.display()))
-    };
+    let is_store = |words: &str| words.contains(&format!("--data-dir\0{}", folder.display()));
     let processes = fs::read_dir("/proc")?.flatten();
     let stores = processes
         .filter(|it| fs::read_to_string(it.path().join("cmdline")).is_ok_and(|words| is_store(&words)));

@@ -1,9 +1,10 @@
 //! The page of `sheaf bench` in headless Chromium. With `REWRITE=1` the test writes the picture of docs/manual/measure.md.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use anyhow::{Result, ensure};
 use serde_json::json;
+use tests::Verb;
 
 use crate::bench::Bench;
 use crate::console::browser::Browser;
@@ -17,12 +18,13 @@ async fn the_page_shows_runs_faults_and_sweeps_and_keeps_text_as_text() -> Resul
     let write =
         |name: &str, report: &serde_json::Value| fs::write(folder.path().join(name), report.to_string());
     let open = async |files: &[&str]| {
-        let mut command = Command::new(tests::binary()?);
+        let mut command = Verb::command()?;
         let ended = command
             .args(["bench", "report", "--html", "page.html"])
             .args(files)
             .current_dir(&folder)
-            .output()?;
+            .output()
+            .await?;
         ensure!(ended.status.success(), "{ended:?}");
         Browser::open(&format!("file://{}/page.html", folder.path().display())).await
     };

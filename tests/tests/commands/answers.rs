@@ -5,7 +5,7 @@ use std::{process::Stdio, time::Instant};
 use anyhow::{Context, Result, ensure};
 use script::by_tier;
 use serde_json::{Value, json};
-use tests::{Cluster, Fsync, Options, eventually};
+use tests::{Cluster, Fsync, Options, Verb, eventually};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::{Child, Command},
@@ -19,21 +19,14 @@ fn load(cluster: &Cluster, flags: &str) -> Result<Child> {
         "bench {flags} --regions 5 --keys 5k --key-order ordered --duration 600s --quiet --yes --allow-debug --addr {}",
         cluster.addresses().join(",")
     );
-    Ok(Command::new(tests::binary()?)
-        .args(line.split(' '))
-        .stdout(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()?)
+    Ok(Verb::command()?.args(line.split(' ')).stdout(Stdio::null()).spawn()?)
 }
 
 #[tokio::test]
 async fn bench_says_that_no_store_answers_while_it_still_retries() -> Result<()> {
     let nobody = tests::free_address()?;
-    let mut command = Command::new(tests::binary()?);
-    command
-        .args(["bench", "put", "--allow-debug", "--addr", &nobody])
-        .stderr(Stdio::piped())
-        .kill_on_drop(true);
+    let mut command = Verb::command()?;
+    command.args(["bench", "put", "--allow-debug", "--addr", &nobody]).stderr(Stdio::piped());
     let mut bench = command.spawn()?;
     let first = BufReader::new(bench.stderr.take().context("it is piped")?).lines().next_line().await?;
     let expected = format!("no store answers at {nobody} yet; retrying");

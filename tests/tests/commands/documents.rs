@@ -4,11 +4,11 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
 };
 
 use anyhow::{Result, ensure};
-use tests::{Cluster, Options, eventually};
+use bench::Child;
+use tests::{Cluster, Options, Verb, eventually};
 
 use super::{DONE, END_TIMEOUT, run};
 
@@ -48,19 +48,10 @@ pub(crate) struct Started(Vec<Child>);
 impl Started {
     /// Runs `sheaf start` with these arguments in `folder`.
     pub(crate) fn start(&mut self, folder: &Path, arguments: &str) -> Result<()> {
-        let mut command = Command::new(tests::binary()?);
+        let mut command = Verb::command()?.into_std();
         command.arg("start").args(arguments.split_whitespace()).current_dir(folder);
-        self.0.push(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+        self.0.push(Child::start(&mut command, Path::new("/dev/null"))?);
         Ok(())
-    }
-}
-
-impl Drop for Started {
-    fn drop(&mut self) {
-        for child in &mut self.0 {
-            drop(child.kill());
-            drop(child.wait());
-        }
     }
 }
 

@@ -1,18 +1,18 @@
 //! The refusals that dry runs foresee, and the dry runs of the commands that need no `--yes`.
 
-use std::{fs, path::Path, process::Stdio};
+use std::{fs, path::Path};
 
 use anyhow::{Result, ensure};
+use bench::{Launch, Process};
 use tests::{Cluster, Options, Verb, eventually};
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
 use super::{DONE, END_TIMEOUT, REFUSED};
 
 /// Starts a store, which ends when it is dropped.
-pub(super) fn start(folder: &Path, address: &str, flag: &str) -> Result<Child> {
-    let mut command = Command::new(tests::binary()?);
-    command.args(["start", "--addr", address, flag, "--data-dir"]).arg(folder.join(address));
-    Ok(command.stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true).spawn()?)
+pub(super) fn start(folder: &Path, address: &str, join: &[String]) -> Result<Process> {
+    let data_dir = folder.join(address.replace('.', "-"));
+    Process::new(Launch::store(Verb::command()?.into_std(), address, &data_dir, join))
 }
 
 /// Repeats a command until it exits with this code, and prints this text.
@@ -31,7 +31,7 @@ pub(super) async fn prints(line: &str, code: i32, text: &str) -> Result<()> {
 #[tokio::test]
 async fn a_dry_init_checks_the_stores_and_founds_nothing() -> Result<()> {
     let (folder, first, second) = (tempfile::tempdir()?, tests::free_address()?, tests::free_address()?);
-    let join = format!("--join={first},{second}");
+    let join = [first.clone(), second.clone()];
     let _first = start(folder.path(), &first, &join)?;
     prints(&format!("init --addr {first} --dry-run"), 5, &second).await?;
     let _second = start(folder.path(), &second, &join)?;
@@ -65,7 +65,7 @@ async fn a_terminal_asks_before_a_change_and_only_yes_makes_it() -> Result<()> {
 #[tokio::test]
 async fn a_single_store_waits_for_init() -> Result<()> {
     let (folder, address) = (tempfile::tempdir()?, tests::free_address()?);
-    let _store = start(folder.path(), &address, "--single")?;
+    let _store = start(folder.path(), &address, &[])?;
     prints(&format!("init --addr {address} --dry-run"), 0, "begins on 1 store").await?;
     prints(&format!("init --addr {address}"), 0, "is initialized").await?;
     prints(&format!("init --addr {address} --wait-for 2 --timeout 1s"), 7, "before 2 stores had their copies")

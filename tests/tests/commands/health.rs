@@ -477,7 +477,7 @@ async fn one_store_that_waits_for_others_is_degraded() -> Result<()> {
 async fn one_copy_is_healthy_by_choice_but_not_after_a_recovery() -> Result<()> {
     let (folder, first) = (tempfile::tempdir()?, tests::free_address()?);
     let says = async |line: &str, code, text| prints(&format!("{line} --addr {first}"), code, text).await;
-    let _first = start(folder.path(), &first, "--single")?;
+    let _first = start(folder.path(), &first, &[])?;
     says("status", 10, "belongs to no cluster yet").await?;
     says("check", 10, "sheaf init").await?;
     for (path, words) in
@@ -499,13 +499,11 @@ async fn one_copy_is_healthy_by_choice_but_not_after_a_recovery() -> Result<()> 
 
     let mut joined = Vec::new();
     for (count, words) in [(2, "only 1 of its 3 copies, on 2 stores."), (3, "its copies, on 3 stores.")] {
-        joined.push(start(folder.path(), &tests::free_address()?, &format!("--join={first}"))?);
+        joined.push(start(folder.path(), &tests::free_address()?, std::slice::from_ref(&first))?);
         says(&format!("init --wait-for {count}"), 0, words).await?;
     }
 
-    for store in &mut joined {
-        store.kill().await?;
-    }
+    drop(joined);
     let plan = folder.path().join("plan.json").display().to_string();
     says(&format!("recover plan --out {plan}"), 0, "").await?;
     says(&format!("recover apply {plan} --yes"), 0, "").await?;

@@ -8,7 +8,6 @@ use proto::admin::{PlanRequest, recovery_client::RecoveryClient};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tests::{Cluster, Fsync, Options, Verb, eventually};
-use tokio::process::Command;
 
 use super::{DONE, END_TIMEOUT, help::commands, operations::begin, run};
 
@@ -92,10 +91,9 @@ async fn a_stalled_recovery_shows_its_stage_and_resumes_after_ctrl_c() -> Result
     assert_eq!(recovery.advance(plan).await?.into_inner().left_count, 2);
     cluster.set_fsync(0, Fsync::Hangs).await?;
 
-    let (mut command, errors) = (Command::new(tests::binary()?), folder.path().join("errors"));
+    let (mut command, errors) = (Verb::command()?, folder.path().join("errors"));
     command.args(["recover", "apply", "plan.json", "--yes", "--addr", &cluster.addresses()[0]]);
-    let mut child =
-        command.current_dir(&folder).stderr(fs::File::create(&errors)?).kill_on_drop(true).spawn()?;
+    let mut child = command.current_dir(&folder).stderr(fs::File::create(&errors)?).spawn()?;
     eventually("its progress", END_TIMEOUT, async || {
         let text = fs::read_to_string(&errors)?;
         ensure!(text.contains("0 %  the placement group has no leader yet"), "{text}");

@@ -49,10 +49,10 @@ struct Running {
 
 impl Running {
     fn start(cluster: &Cluster, line: &str) -> Result<Running> {
-        let (mut command, printed) = (Command::new(tests::binary()?), NamedTempFile::new()?);
+        let (mut command, printed) = (Verb::command()?, NamedTempFile::new()?);
         command.args(line.split(' ')).env("SHEAF_CLUSTER", cluster.addresses().join(","));
         command.stdout(printed.as_file().try_clone()?).stderr(printed.as_file().try_clone()?);
-        Ok(Running { child: command.stdin(Stdio::null()).kill_on_drop(true).spawn()?, printed })
+        Ok(Running { child: command.spawn()?, printed })
     }
 
     /// Waits until the command has printed such a line.

@@ -1,15 +1,12 @@
 //! The first page of clusters with 50 and with 10,000 regions, healthy and broken.
 
-use std::{
-    process::{Command, Stdio},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use script::by_tier;
 use serde_json::json;
-use tests::{Cluster, Options, eventually};
+use tests::{Cluster, Options, Verb, eventually};
 
 use super::{
     TIMEOUT,
@@ -46,7 +43,7 @@ async fn fifty_regions_show_a_hot_spot_a_split_a_move_and_kills() -> Result<()> 
          --yes --allow-debug --addr {}",
         cluster.addresses()[0]
     );
-    let ended = Command::new(tests::binary()?).args(bench.split(' ')).stdin(Stdio::null()).output()?;
+    let ended = Verb::command()?.args(bench.split(' ')).output().await?;
     ensure!(ended.status.success(), "{ended:?}");
     browser.shows("#map p", "50 regions").await?;
     browser.shows("#heat-cells .heat-6", "").await?;

@@ -68,7 +68,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "bench",
         ],
     ),
-    ("tests", &["types", "proto", "check", "chart", "client"]),
+    ("tests", &["types", "proto", "engine", "kv", "check", "engine_rocks", "chart", "client", "bench"]),
     ("raft_mixed", &["types", "raft"]),
 ];
 

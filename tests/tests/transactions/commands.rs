@@ -69,10 +69,10 @@ async fn the_trash_gives_back_the_newest_values_and_names_the_locks() -> Result<
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_demo_writes_in_transactions() -> Result<()> {
-    let mut command = tokio::process::Command::new(tests::binary()?);
+    let mut command = Verb::command()?;
     command.args("demo --keys txn --stores 1 --load-seconds 600".split(' ')).stdout(Stdio::piped());
     let folder = tempfile::tempdir()?;
-    let mut demo = command.env("TMPDIR", folder.path()).kill_on_drop(true).spawn()?;
+    let mut demo = command.env("TMPDIR", folder.path()).spawn()?;
     ensure!(crate::demo::read_to(&mut demo, "clients write").await?.contains("for transactions"));
     assert_eq!(Verb::run(&["demo", "--keys", "keyspaces"]).await?.code, Some(2));
     Ok(())
@@ -84,12 +84,9 @@ async fn an_export_keeps_its_snapshot_through_a_restart() -> Result<()> {
     let client = cluster.client().await?;
     client.batch_put((0..20).map(|at| (format!("m{at}"), vec![b'x'; 512 << 10]))).await?;
     client.put("z", "old").await?;
-    let mut command = tokio::process::Command::new(tests::binary()?);
-    let mut export = command
-        .args(["key", "export", "--addr", &cluster.addresses()[0]])
-        .stdout(Stdio::piped())
-        .kill_on_drop(true)
-        .spawn()?;
+    let mut command = Verb::command()?;
+    let mut export =
+        command.args(["key", "export", "--addr", &cluster.addresses()[0]]).stdout(Stdio::piped()).spawn()?;
     // The full pipe then holds the export up.
     export.stdout.as_mut().expect("it is piped").read_u8().await?;
     cluster.kill(0)?;

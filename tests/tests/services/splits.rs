@@ -2,19 +2,20 @@
 
 use std::time::{Duration, Instant};
 
+use client::KeyMode;
 use proto::{
-    admin::{SplitRegionRequest, SplitRegionResponse, admin_client::AdminClient},
+    admin::{SplitRegionRequest, SplitRegionResponse},
     kvrpcpb as kv, metapb, pdpb,
-    placement::{AllocateIds, KeysMode},
+    placement::AllocateIds,
     vocabulary::Epoch,
 };
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 use types::memcomparable;
 
 use super::{
-    FIRST_REGION, get,
-    host::{Host, TIMEOUT},
-    put,
+    FIRST_REGION, TIMEOUT,
+    api::{Api, ascending, single, start},
+    get, put,
 };
 
 fn at_keys(region_id: u64, keys: &[&'static str]) -> SplitRegionRequest {
@@ -37,7 +38,7 @@ fn starts_of(done: &SplitRegionResponse) -> Vec<bytes::Bytes> {
 }
 
 /// Writes a pair for each number. All pairs have the same size.
-async fn put_numbers(host: &Host, context: &kv::Context, numbers: std::ops::Range<u32>) {
+async fn put_numbers(api: &Api, context: &kv::Context, numbers: std::ops::Range<u32>) {
     let pair = |number| kv::KvPair {
         key: format!("r\0\0\0{number:04}").into(),
         value: "v".repeat(100).into(),
@@ -45,32 +46,28 @@ async fn put_numbers(host: &Host, context: &kv::Context, numbers: std::ops::Rang
     };
     let pairs = numbers.map(pair).collect();
     let put = kv::RawBatchPutRequest { context: Some(context.clone()), pairs, ..Default::default() };
-    let done = host.tikv().raw_batch_put(put).await.expect("answered").into_inner();
+    let done = api.tikv().raw_batch_put(put).await.expect("answered").into_inner();
     assert_eq!(done, kv::RawBatchPutResponse::default());
 }
 
-async fn split(host: &Host, request: SplitRegionRequest) -> Result<SplitRegionResponse, Status> {
-    admin(host).split_region(request).await.map(tonic::Response::into_inner)
-}
-
-fn admin(host: &Host) -> AdminClient<Channel> {
-    AdminClient::new(host.channel.clone())
+async fn split(api: &Api, request: SplitRegionRequest) -> Result<SplitRegionResponse, Status> {
+    api.admin().split_region(request).await.map(tonic::Response::into_inner)
 }
 
 /// Returns the start keys of all regions in placement's directory.
-async fn starts(host: &Host) -> Vec<String> {
-    let scan = pdpb::ScanRegionsRequest { header: host.header(), limit: 0, ..Default::default() };
-    let scan = host.pd().scan_regions(scan).await.expect("answered").into_inner();
+async fn starts(api: &Api) -> Vec<String> {
+    let scan = pdpb::ScanRegionsRequest { header: api.header(), limit: 0, ..Default::default() };
+    let scan = api.pd().scan_regions(scan).await.expect("answered").into_inner();
     let key = |region: &metapb::Region| String::from_utf8_lossy(&region.start_key).into_owned();
     scan.region_metas.iter().map(key).collect()
 }
 
-async fn context_of(host: &Host, key: &'static str) -> kv::Context {
+async fn context_of(api: &Api, key: &'static str) -> kv::Context {
     let began = Instant::now();
     loop {
         let request =
-            pdpb::GetRegionRequest { header: host.header(), region_key: key.into(), need_buckets: false };
-        let route = host.pd().get_region(request).await.expect("no key is without a region").into_inner();
+            pdpb::GetRegionRequest { header: api.header(), region_key: key.into(), need_buckets: false };
+        let route = api.pd().get_region(request).await.expect("no key is without a region").into_inner();
         let region = route.region.expect("there is a region");
         if let Some(leader) = route.leader {
             return kv::Context {
@@ -87,49 +84,49 @@ async fn context_of(host: &Host, key: &'static str) -> kv::Context {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operators_split_a_region_once_for_one_id() {
-    let host = Host::start(KeysMode::Raw).await;
-    let before = host.context().await;
+    let (_cluster, api) = single(KeyMode::Raw).await;
+    let before = api.context().await;
     for key in ["a", "g", "x"] {
-        let done = host.tikv().raw_put(put(before.clone(), key, key)).await.expect("answered").into_inner();
+        let done = api.tikv().raw_put(put(before.clone(), key, key)).await.expect("answered").into_inner();
         assert_eq!(done, kv::RawPutResponse::default());
     }
-    let ids = admin(&host).allocate_ids(AllocateIds { count: 1 }).await.expect("answered").into_inner();
+    let ids = api.admin().allocate_ids(AllocateIds { count: 1 }).await.expect("answered").into_inner();
     let named = SplitRegionRequest { change_id: ids.first_id, ..at_keys(FIRST_REGION, &["g", "m"]) };
-    let done = split(&host, named.clone()).await.expect("it is split");
+    let done = split(&api, named.clone()).await.expect("it is split");
     assert_eq!(done.change_id, ids.first_id);
     let bounds: Vec<_> = done.regions.iter().map(|region| region.range.clone().unwrap_or_default()).collect();
     let bounds: Vec<_> =
         bounds.iter().map(|range| (range.start_key.as_ref(), range.end_key.as_ref())).collect();
     assert_eq!(bounds, [(&b""[..], &b"g"[..]), (b"g", b"m"), (b"m", b"")]);
-    assert_eq!(starts(&host).await, ["", "g", "m"], "the directory has the split when the call returns");
+    assert_eq!(starts(&api).await, ["", "g", "m"], "the directory has the split when the call returns");
 
     // The same request with the same id returns the same answer. One with a new id and the old epoch is refused.
-    let again = split(&host, named).await.expect("it is the same");
+    let again = split(&api, named).await.expect("it is the same");
     assert_eq!(again, done);
     let old = Some(Epoch { conf_version: 1, version: 1 });
-    let stale = split(&host, SplitRegionRequest { epoch: old, ..at_keys(FIRST_REGION, &["c"]) }).await;
+    let stale = split(&api, SplitRegionRequest { epoch: old, ..at_keys(FIRST_REGION, &["c"]) }).await;
     let stale = stale.expect_err("another epoch");
     let version = done.regions[0].epoch.expect("it has one").version;
     assert_eq!(stale.code(), Code::FailedPrecondition);
     assert!(stale.message().contains(&format!(".{version} now")), "{}", stale.message());
 
     // A read with the old epoch learns of the new regions, which hold the data.
-    let refused = host.tikv().raw_get(get(before, "g")).await.expect("answered").into_inner();
+    let refused = api.tikv().raw_get(get(before, "g")).await.expect("answered").into_inner();
     let reported = refused.region_error.and_then(|error| error.epoch_not_match).expect("another epoch");
     assert_eq!(
         (reported.current_regions[0].id, reported.current_regions[0].end_key.as_ref()),
         (FIRST_REGION, &b"g"[..])
     );
     for key in ["a", "g", "x"] {
-        let found = host.tikv().raw_get(get(Some(context_of(&host, key).await), key)).await;
+        let found = api.tikv().raw_get(get(Some(context_of(&api, key).await), key)).await;
         assert_eq!(found.expect("answered").into_inner().value, key);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn impossible_splits_are_refused_with_the_reason() {
-    let host = Host::start(KeysMode::Raw).await;
-    let done = split(&host, at_keys(FIRST_REGION, &["m"])).await.expect("it is split");
+    let (_cluster, api) = single(KeyMode::Raw).await;
+    let done = split(&api, at_keys(FIRST_REGION, &["m"])).await.expect("it is split");
     let child = done.regions[1].id;
     let cases = [
         (at_keys(child, &["m"]), Code::InvalidArgument, "begins at key \"m\" already"),
@@ -141,51 +138,51 @@ async fn impossible_splits_are_refused_with_the_reason() {
         (at_keys(999_999, &["m"]), Code::NotFound, "no region 999999"),
     ];
     for (request, code, text) in cases {
-        let refused = split(&host, request.clone()).await.expect_err("it cannot be");
+        let refused = split(&api, request.clone()).await.expect_err("it cannot be");
         assert_eq!(refused.code(), code, "{request:?}: {refused:?}");
         assert!(refused.message().contains(text), "{request:?}: {}", refused.message());
     }
-    assert_eq!(starts(&host).await, ["", "m"], "no region was split");
+    assert_eq!(starts(&api).await, ["", "m"], "no region was split");
     let other = SplitRegionRequest { change_id: done.change_id, ..at_keys(child, &["p"]) };
-    let refused = split(&host, other).await.expect_err("the id of another split");
+    let refused = split(&api, other).await.expect_err("the id of another split");
     assert_eq!(refused.code(), Code::InvalidArgument);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operators_split_a_region_evenly() {
-    let host = Host::start(KeysMode::Raw).await;
-    let context = host.context().await.expect("a context");
-    put_numbers(&host, &context, 0..100).await;
-    let ids = admin(&host).allocate_ids(AllocateIds { count: 1 }).await.expect("answered").into_inner();
+    let (_cluster, api) = single(KeyMode::Raw).await;
+    let context = api.context().await.expect("a context");
+    put_numbers(&api, &context, 0..100).await;
+    let ids = api.admin().allocate_ids(AllocateIds { count: 1 }).await.expect("answered").into_inner();
     let named = SplitRegionRequest { change_id: ids.first_id, ..at_middle(FIRST_REGION) };
-    let done = split(&host, named.clone()).await.expect("it is split");
+    let done = split(&api, named.clone()).await.expect("it is split");
     assert_eq!(starts_of(&done), ["", "r\0\0\x000050"]);
     assert_eq!(done.change_id, ids.first_id);
     // A request with the same id returns the same answer, even if it asks for another split.
     for again in [named, SplitRegionRequest { change_id: ids.first_id, ..into_parts(FIRST_REGION, 7) }] {
-        assert_eq!(split(&host, again).await.expect("it is the same"), done);
+        assert_eq!(split(&api, again).await.expect("it is the same"), done);
     }
     let child = done.regions[1].clone();
     let current = SplitRegionRequest { epoch: child.epoch, ..into_parts(child.id, 5) };
-    let done = split(&host, current.clone()).await.expect("it is split");
+    let done = split(&api, current.clone()).await.expect("it is split");
     let keys = ["r\0\0\x000050", "r\0\0\x000060", "r\0\0\x000070", "r\0\0\x000080", "r\0\0\x000090"];
     assert_eq!(starts_of(&done), keys);
-    let stale = split(&host, current).await.expect_err("another epoch");
+    let stale = split(&api, current).await.expect_err("another epoch");
     assert_eq!(stale.code(), Code::FailedPrecondition);
     assert!(stale.message().contains("has epoch"), "{}", stale.message());
-    assert_eq!(starts(&host).await.len(), 6);
+    assert_eq!(starts(&api).await.len(), 6);
     // A region with fewer keys than parts gets one region for each key.
-    let few = split(&host, into_parts(child.id, 256)).await.expect("it is split");
+    let few = split(&api, into_parts(child.id, 256)).await.expect("it is split");
     assert_eq!(few.regions.len(), 10, "one for each key");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn impossible_even_splits_are_refused_with_the_reason() {
-    let host = Host::start(KeysMode::Raw).await;
-    let empty = split(&host, at_middle(FIRST_REGION)).await.expect_err("it holds nothing");
+    let (_cluster, api) = single(KeyMode::Raw).await;
+    let empty = split(&api, at_middle(FIRST_REGION)).await.expect_err("it holds nothing");
     assert!(empty.message().contains("holds no key"), "{}", empty.message());
-    let context = host.context().await.expect("a context");
-    put_numbers(&host, &context, 0..1).await;
+    let context = api.context().await.expect("a context");
+    put_numbers(&api, &context, 0..1).await;
     let both = SplitRegionRequest { is_at_middle: true, ..into_parts(FIRST_REGION, 2) };
     let keys_and_parts = SplitRegionRequest { part_count: Some(2), ..at_keys(FIRST_REGION, &["m"]) };
     let cases = [
@@ -201,25 +198,25 @@ async fn impossible_even_splits_are_refused_with_the_reason() {
         (at_middle(999_999), Code::NotFound, "no region 999999"),
     ];
     for (request, code, text) in cases {
-        let refused = split(&host, request.clone()).await.expect_err("it cannot be");
+        let refused = split(&api, request.clone()).await.expect_err("it cannot be");
         assert_eq!(refused.code(), code, "{request:?}: {refused:?}");
         assert!(refused.message().contains(text), "{request:?}: {}", refused.message());
     }
-    assert_eq!(starts(&host).await, [""], "no region was split");
+    assert_eq!(starts(&api).await, [""], "no region was split");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn even_parts_are_led_by_every_store_whichever_is_asked() {
-    let hosts = Host::cluster(3).await;
-    let context = hosts[0].context().await.expect("a context");
+    let (_cluster, apis) = start(ascending(3)).await;
+    let context = apis[0].context().await.expect("a context");
     let leader = context.peer.as_ref().expect("it is led").store_id;
-    let at = |host: &Host| host.address.clone();
-    let stores = pdpb::GetAllStoresRequest { header: hosts[0].header(), exclude_tombstone_stores: true };
-    let stores = hosts[0].pd().get_all_stores(stores).await.expect("answered").into_inner().stores;
-    let leads = |host: &&Host| stores.iter().any(|store| store.id == leader && store.address == at(host));
-    let leading = hosts.iter().find(leads).expect("its store runs");
+    let at = |api: &Api| api.address.clone();
+    let stores = pdpb::GetAllStoresRequest { header: apis[0].header(), exclude_tombstone_stores: true };
+    let stores = apis[0].pd().get_all_stores(stores).await.expect("answered").into_inner().stores;
+    let leads = |api: &&Api| stores.iter().any(|store| store.id == leader && store.address == at(api));
+    let leading = apis.iter().find(leads).expect("its store runs");
     put_numbers(leading, &context, 0..300).await;
-    let other = hosts.iter().find(|host| !leads(host)).expect("there are three");
+    let other = apis.iter().find(|api| !leads(api)).expect("there are three");
     let done = split(other, into_parts(FIRST_REGION, 30)).await.expect("it is split");
     assert_eq!(done.regions.len(), 30);
     let began = Instant::now();
@@ -238,10 +235,10 @@ async fn even_parts_are_led_by_every_store_whichever_is_asked() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn even_boundaries_of_keyspaces_are_keys_in_their_stored_form() {
-    let host = Host::start(KeysMode::Keyspaces).await;
-    let context = host.context().await.map(|context| kv::Context { api_version: 2, ..context });
-    put_numbers(&host, &context.expect("a context"), 0..64).await;
-    let done = split(&host, into_parts(FIRST_REGION, 4)).await.expect("it is split");
+    let (_cluster, api) = single(KeyMode::Keyspaces).await;
+    let context = api.context().await.map(|context| kv::Context { api_version: 2, ..context });
+    put_numbers(&api, &context.expect("a context"), 0..64).await;
+    let done = split(&api, into_parts(FIRST_REGION, 4)).await.expect("it is split");
     let users: Vec<_> = starts_of(&done)[1..].iter().map(|key| memcomparable::decode_key(key)).collect();
     let expected = ["r\0\0\x000016", "r\0\0\x000032", "r\0\0\x000048"];
     assert_eq!(users, expected.map(|key| Some(bytes::Bytes::from(key))));
@@ -249,23 +246,23 @@ async fn even_boundaries_of_keyspaces_are_keys_in_their_stored_form() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn boundaries_of_keyspaces_are_keys_in_their_stored_form() {
-    let host = Host::start(KeysMode::Keyspaces).await;
-    let refused = split(&host, at_keys(FIRST_REGION, &["plain"])).await.expect_err("no boundary");
+    let (_cluster, api) = single(KeyMode::Keyspaces).await;
+    let refused = split(&api, at_keys(FIRST_REGION, &["plain"])).await.expect_err("no boundary");
     assert_eq!(refused.code(), Code::InvalidArgument);
     assert!(refused.message().contains("memcomparable"), "{}", refused.message());
-    let header = host.header();
+    let header = api.header();
     let request = pdpb::SplitRegionsRequest { header, split_keys: vec!["plain".into()], retry_limit: 0 };
-    let refused = host.pd().split_regions(request).await.expect_err("no boundary");
+    let refused = api.pd().split_regions(request).await.expect_err("no boundary");
     assert_eq!(refused.code(), Code::InvalidArgument);
     // The data service takes keys in the form in which clients send them.
-    let context = host.context().await.map(|context| kv::Context { api_version: 2, ..context });
+    let context = api.context().await.map(|context| kv::Context { api_version: 2, ..context });
     let request = kv::SplitRegionRequest {
         context,
         split_keys: vec!["r\0\0\0k".into()],
         is_raw_kv: true,
         ..kv::SplitRegionRequest::default()
     };
-    let done = host.tikv().split_region(request).await.expect("answered").into_inner();
+    let done = api.tikv().split_region(request).await.expect("answered").into_inner();
     assert_eq!(done.region_error, None);
     let stored = b"r\0\0\0k\0\0\0\xfc";
     assert_eq!(done.right.expect("two regions").start_key.as_ref(), stored);
@@ -273,8 +270,8 @@ async fn boundaries_of_keyspaces_are_keys_in_their_stored_form() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_split_the_region_that_they_know() {
-    let host = Host::start(KeysMode::Raw).await;
-    let context = host.context().await.expect("a context");
+    let (_cluster, api) = single(KeyMode::Raw).await;
+    let context = api.context().await.expect("a context");
     let at_keys = |context: &kv::Context, keys: &[&'static str]| kv::SplitRegionRequest {
         context: Some(context.clone()),
         split_keys: keys.iter().map(|key| (*key).into()).collect(),
@@ -282,33 +279,33 @@ async fn clients_split_the_region_that_they_know() {
         ..kv::SplitRegionRequest::default()
     };
     let done =
-        host.tikv().split_region(at_keys(&context, &["m", "g", "g"])).await.expect("answered").into_inner();
+        api.tikv().split_region(at_keys(&context, &["m", "g", "g"])).await.expect("answered").into_inner();
     assert_eq!(done.region_error, None);
     let keys: Vec<_> = done.regions.iter().map(|region| region.start_key.as_ref()).collect();
     assert_eq!(keys, [&b""[..], b"g", b"m"]);
-    let stale = host.tikv().split_region(at_keys(&context, &["c"])).await.expect("answered").into_inner();
+    let stale = api.tikv().split_region(at_keys(&context, &["c"])).await.expect("answered").into_inner();
     let reported = stale.region_error.and_then(|error| error.epoch_not_match).expect("another epoch");
     assert_eq!(reported.current_regions[0].id, context.region_id);
     let unknown = kv::Context { region_id: 999_999, ..context };
-    let unknown = host.tikv().split_region(at_keys(&unknown, &["c"])).await.expect("answered").into_inner();
+    let unknown = api.tikv().split_region(at_keys(&unknown, &["c"])).await.expect("answered").into_inner();
     assert!(unknown.region_error.is_some_and(|error| error.region_not_found.is_some()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_keys_become_regions_on_three_stores_that_all_lead() {
-    let hosts = Host::cluster(3).await;
+    let (_cluster, apis) = start(ascending(3)).await;
     let keys: Vec<String> = (1..300).map(|at| format!("k{at:04}")).collect();
     let split_keys = keys.iter().map(|key| key.clone().into()).collect();
-    let request = pdpb::SplitRegionsRequest { header: hosts[1].header(), split_keys, retry_limit: 0 };
-    let done = hosts[1].pd().split_regions(request.clone()).await.expect("answered").into_inner();
+    let request = pdpb::SplitRegionsRequest { header: apis[1].header(), split_keys, retry_limit: 0 };
+    let done = apis[1].pd().split_regions(request.clone()).await.expect("answered").into_inner();
     assert_eq!((done.finished_percentage, done.regions_id.len()), (100, 299));
-    let again = hosts[2].pd().split_regions(request).await.expect("answered").into_inner();
+    let again = apis[2].pd().split_regions(request).await.expect("answered").into_inner();
     assert_eq!((again.finished_percentage, again.regions_id.len()), (100, 0), "they are there");
 
     let began = Instant::now();
     loop {
-        let scan = pdpb::ScanRegionsRequest { header: hosts[0].header(), limit: 0, ..Default::default() };
-        let scan = hosts[0].pd().scan_regions(scan).await.expect("answered").into_inner();
+        let scan = pdpb::ScanRegionsRequest { header: apis[0].header(), limit: 0, ..Default::default() };
+        let scan = apis[0].pd().scan_regions(scan).await.expect("answered").into_inner();
         let mut stores: Vec<u64> = scan.leaders.iter().map(|leader| leader.store_id).collect();
         stores.sort_unstable();
         let is_led = scan.regions.len() == 300 && !stores.contains(&0);
@@ -328,27 +325,27 @@ async fn many_keys_become_regions_on_three_stores_that_all_lead() {
 /// Two of three stores are gone, so no region can be split. A client with a timeout of two seconds gets the answer in time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn splits_are_answered_while_the_client_waits() {
-    let mut hosts = Host::cluster(3).await;
-    hosts.truncate(1);
+    let (mut cluster, apis) = start(ascending(3)).await;
+    (1..3).try_for_each(|at| cluster.kill(at)).expect("they run");
     let split_keys = vec!["m".into()];
-    let request = pdpb::SplitRegionsRequest { header: hosts[0].header(), split_keys, retry_limit: 0 };
+    let request = pdpb::SplitRegionsRequest { header: apis[0].header(), split_keys, retry_limit: 0 };
     let mut request = tonic::Request::new(request);
     request.set_timeout(Duration::from_secs(2));
-    let done = hosts[0].pd().split_regions(request).await.expect("it is answered in time").into_inner();
+    let done = apis[0].pd().split_regions(request).await.expect("it is answered in time").into_inner();
     assert_eq!((done.finished_percentage, done.regions_id.len()), (0, 0));
 }
 
 /// Each split looks its region up in placement's directory, which learns of the previous split only after its caller.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_split_behind_another_waits_for_no_clock() {
-    let hosts = Host::cluster(3).await;
+    let (_cluster, apis) = start(ascending(3)).await;
     let mut took = Vec::new();
     for at in (0..60).rev() {
         let split_keys = vec![format!("k{at:02}").into()];
-        let host = &hosts[at % 3];
-        let request = pdpb::SplitRegionsRequest { header: host.header(), split_keys, retry_limit: 0 };
+        let api = &apis[at % 3];
+        let request = pdpb::SplitRegionsRequest { header: api.header(), split_keys, retry_limit: 0 };
         let began = Instant::now();
-        let done = host.pd().split_regions(request).await.expect("answered").into_inner();
+        let done = api.pd().split_regions(request).await.expect("answered").into_inner();
         assert_eq!((done.finished_percentage, done.regions_id.len()), (100, 1));
         took.push(began.elapsed());
     }

@@ -1,6 +1,6 @@
 //! Tests of each method of the public API against a real store.
 
-mod host;
+mod api;
 mod metrics;
 mod rows;
 mod scans;
@@ -9,22 +9,23 @@ mod sizes;
 mod splits;
 mod start;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use client::KeyMode;
 use proto::{
-    admin::{self, admin_client::AdminClient},
+    admin,
     health::{HealthCheckRequest, health_client::HealthClient},
     keyspacepb::{LoadKeyspaceRequest, keyspace_client::KeyspaceClient},
     kvrpcpb as kv, meta_storagepb as meta,
     meta_storagepb::meta_storage_client::MetaStorageClient,
     metapb, pdpb,
-    placement::KeysMode,
     tikvpb::{self, batch_commands_request::request::Cmd, batch_commands_response::response::Cmd as Answer},
 };
 use tonic::{Code, Request};
 
-use self::host::{Host, TIMEOUT};
+use self::api::single;
 
+const TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) const FIRST_REGION: u64 = 2;
 
 pub(crate) fn put(context: Option<kv::Context>, key: &str, value: &str) -> kv::RawPutRequest {
@@ -42,18 +43,18 @@ pub(crate) fn get(context: Option<kv::Context>, key: &str) -> kv::RawGetRequest 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn placement_answers_every_question() {
-    let host = Host::start(KeysMode::Raw).await;
-    let (mut pd, header) = (host.pd(), host.header());
+    let (_cluster, api) = single(KeyMode::Raw).await;
+    let (mut pd, header) = (api.pd(), api.header());
 
     let members = pd.get_members(pdpb::GetMembersRequest::default()).await.expect("answered").into_inner();
-    assert_eq!(members.header.map(|header| (header.cluster_id, header.error)), Some((host.cluster_id, None)));
-    let url = format!("http://{}", host.address);
+    assert_eq!(members.header.map(|header| (header.cluster_id, header.error)), Some((api.cluster_id, None)));
+    let url = format!("http://{}", api.address);
     assert_eq!(members.leader.map(|leader| leader.client_urls), Some(vec![url.clone()]));
     assert!(
         members.members.iter().all(|member| !member.name.is_empty() && member.client_urls == [url.clone()])
     );
 
-    let wrong = Some(pdpb::RequestHeader { cluster_id: host.cluster_id ^ 1, sender_id: 0 });
+    let wrong = Some(pdpb::RequestHeader { cluster_id: api.cluster_id ^ 1, sender_id: 0 });
     let refused =
         pd.get_members(pdpb::GetMembersRequest { header: wrong }).await.expect_err("another cluster");
     assert_eq!(refused.code(), Code::FailedPrecondition);
@@ -61,10 +62,10 @@ async fn placement_answers_every_question() {
     let all = pd.get_all_stores(pdpb::GetAllStoresRequest { header, exclude_tombstone_stores: true }).await;
     let stores = all.expect("answered").into_inner().stores;
     assert_eq!(stores.len(), 1);
-    assert_eq!(stores[0].address, host.address, "without a scheme");
+    assert_eq!(stores[0].address, api.address, "without a scheme");
     let request = pdpb::GetStoreRequest { header, store_id: stores[0].id };
     let store = pd.get_store(request).await.expect("answered").into_inner().store.expect("it is there");
-    assert_eq!((store.version.as_str(), store.status_address), ("8.5.0", host.address.clone()));
+    assert_eq!((store.version.as_str(), store.status_address), ("8.5.0", api.address.clone()));
     let missing =
         pd.get_store(pdpb::GetStoreRequest { header, store_id: 77 }).await.expect("answered").into_inner();
     let error = missing.header.and_then(|header| header.error).expect("it is not there");
@@ -101,8 +102,8 @@ async fn placement_answers_every_question() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streams_of_placement_answer_and_end() {
-    let host = Host::start(KeysMode::Raw).await;
-    let (mut pd, header) = (host.pd(), host.header());
+    let (_cluster, api) = single(KeyMode::Raw).await;
+    let (mut pd, header) = (api.pd(), api.header());
 
     // The client sends two requests and closes its half of the stream. It gets two answers, and then the stream ends.
     let requests = [3, 2].map(|count| pdpb::TsoRequest { header, count, ..Default::default() });
@@ -132,8 +133,8 @@ async fn streams_of_placement_answer_and_end() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_single_data_request_is_answered() {
-    let host = Host::start(KeysMode::Raw).await;
-    let (mut tikv, context) = (host.tikv(), host.context().await);
+    let (_cluster, api) = single(KeyMode::Raw).await;
+    let (mut tikv, context) = (api.tikv(), api.context().await);
     let done = tikv.raw_put(put(context.clone(), "a", "1")).await.expect("answered").into_inner();
     assert_eq!(done, kv::RawPutResponse::default());
     let found = tikv.raw_get(get(context.clone(), "a")).await.expect("answered").into_inner();
@@ -193,8 +194,8 @@ async fn every_single_data_request_is_answered() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_can_act_on_refusals() {
-    let host = Host::start(KeysMode::Raw).await;
-    let (mut tikv, context) = (host.tikv(), host.context().await.expect("a context"));
+    let (_cluster, api) = single(KeyMode::Raw).await;
+    let (mut tikv, context) = (api.tikv(), api.context().await.expect("a context"));
     let mut refusal = async |context: kv::Context| {
         tikv.raw_get(get(Some(context), "a")).await.expect("answered").into_inner()
     };
@@ -214,14 +215,14 @@ async fn clients_can_act_on_refusals() {
     let answer = refusal(kv::Context { cluster_id: 5, ..context.clone() }).await;
     assert!(answer.error.contains("cluster 5"), "{answer:?}");
     // Some clients warm their connections up with an empty key, which must not be stored.
-    let answer = host.tikv().raw_put(put(Some(context), "", "v")).await.expect("answered").into_inner();
+    let answer = api.tikv().raw_put(put(Some(context), "", "v")).await.expect("answered").into_inner();
     assert!(!answer.error.is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_batch_is_answered_request_by_request() {
-    let host = Host::start(KeysMode::Raw).await;
-    let context = host.context().await;
+    let (_cluster, api) = single(KeyMode::Raw).await;
+    let context = api.context().await;
     let ask = |cmd| tikvpb::batch_commands_request::Request { cmd };
     let requests = vec![
         ask(Some(Cmd::RawPut(put(context.clone(), "a", "1")))),
@@ -234,7 +235,7 @@ async fn a_batch_is_answered_request_by_request() {
     let batch =
         tikvpb::BatchCommandsRequest { requests, request_ids: (1..=6).collect(), client_send_time_ns: 0 };
     let mut answers =
-        host.tikv().batch_commands(futures::stream::iter([batch])).await.expect("opened").into_inner();
+        api.tikv().batch_commands(futures::stream::iter([batch])).await.expect("opened").into_inner();
     let mut answers_by_id = std::collections::BTreeMap::new();
     while let Some(answer) = answers.message().await.expect("it ends well, for the client has half-closed") {
         assert_eq!(answer.responses.len(), answer.request_ids.len());
@@ -256,28 +257,29 @@ async fn a_batch_is_answered_request_by_request() {
     let requests = vec![ask(Some(Cmd::RawGet(get(context.clone(), "a"))))];
     let broken = tikvpb::BatchCommandsRequest { requests, request_ids: vec![], client_send_time_ns: 0 };
     let mut answers =
-        host.tikv().batch_commands(futures::stream::iter([broken])).await.expect("opened").into_inner();
+        api.tikv().batch_commands(futures::stream::iter([broken])).await.expect("opened").into_inner();
     assert_eq!(answers.message().await.expect_err("refused").code(), Code::InvalidArgument);
-    let found = host.tikv().raw_get(get(context, "a")).await.expect("answered").into_inner();
+    let found = api.tikv().raw_get(get(context, "a")).await.expect("answered").into_inner();
     assert_eq!(found.value, "1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn health_http_and_operators() {
-    let host = Host::start(KeysMode::Raw).await;
-    let health = HealthClient::new(host.channel.clone()).check(HealthCheckRequest::default()).await;
+    let (cluster, api) = single(KeyMode::Raw).await;
+    let health = HealthClient::new(api.channel.clone()).check(HealthCheckRequest::default()).await;
     assert_eq!(health.expect("answered").into_inner().status, 1);
-    let meta = MetaStorageClient::new(host.channel.clone()).get(meta::GetRequest::default()).await;
+    let meta = MetaStorageClient::new(api.channel.clone()).get(meta::GetRequest::default()).await;
     assert!(meta.expect("answered").into_inner().kvs.is_empty());
-    let load = LoadKeyspaceRequest { header: host.header(), name: "DEFAULT".into() };
+    let load = LoadKeyspaceRequest { header: api.header(), name: "DEFAULT".into() };
     let load =
-        KeyspaceClient::new(host.channel.clone()).load_keyspace(load).await.expect("answered").into_inner();
+        KeyspaceClient::new(api.channel.clone()).load_keyspace(load).await.expect("answered").into_inner();
     assert!(load.header.and_then(|header| header.error).is_some(), "this cluster has no keyspaces");
 
-    assert_eq!(host.http("/livez").await, (200, "ok\n".to_owned()));
-    let (status, text) = host.http("/readyz?verbose").await;
-    assert_eq!((status, text.contains("[+] placement-leader-known")), (200, true), "{text}");
-    let (_, config) = host.http("/config").await;
+    let page = async |path| cluster.get(0, path).await.expect("the status is 200");
+    assert_eq!(page("/livez").await, "ok\n");
+    let text = page("/readyz?verbose").await;
+    assert!(text.contains("[+] placement-leader-known"), "{text}");
+    let config = page("/config").await;
     let config: serde_json::Value = serde_json::from_str(&config).expect("JSON");
     assert_eq!(config["storage"]["api-version"], 1);
     assert_eq!(
@@ -285,15 +287,15 @@ async fn health_http_and_operators() {
         (&"256MiB".into(), &"true".into())
     );
     assert!(config["sheaf"]["memory_limit"].as_str().is_some_and(|size| size.ends_with("MiB")), "{config}");
-    assert_eq!(host.http("/pd/api/v1/regions").await, (200, "{\"count\":1}\n".to_owned()));
-    let (_, metrics) = host.http("/metrics").await;
+    assert_eq!(page("/pd/api/v1/regions").await, "{\"count\":1}\n");
+    let metrics = page("/metrics").await;
     for name in ["sheaf_log_fsyncs_total", "process_cpu_seconds_total", "sheaf_store_regions"] {
         assert!(metrics.contains(&format!("\n{name} ")), "{name} is missing in {metrics}");
     }
 
-    let mut client = AdminClient::new(host.channel.clone());
+    let mut client = api.admin();
     let again = client.init(admin::InitRequest::default()).await.expect("answered").into_inner();
-    assert_eq!((again.cluster_id, again.was_initialized), (host.cluster_id, true));
+    assert_eq!((again.cluster_id, again.was_initialized), (api.cluster_id, true));
     let status =
         client.cluster_status(admin::ClusterStatusRequest::default()).await.expect("answered").into_inner();
     assert_eq!((status.region_count, status.stores.len()), (1, 1));
@@ -314,18 +316,18 @@ async fn health_http_and_operators() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_of_keyspaces_do_not_see_stored_keys() {
-    let host = Host::start(KeysMode::Keyspaces).await;
-    let mut keyspaces = KeyspaceClient::new(host.channel.clone());
-    let load = |name: &str| LoadKeyspaceRequest { header: host.header(), name: name.into() };
+    let (_cluster, api) = single(KeyMode::Keyspaces).await;
+    let mut keyspaces = KeyspaceClient::new(api.channel.clone());
+    let load = |name: &str| LoadKeyspaceRequest { header: api.header(), name: name.into() };
     let default = keyspaces.load_keyspace(load("DEFAULT")).await.expect("answered").into_inner();
     assert_eq!(default.keyspace.map(|keyspace| (keyspace.id, keyspace.state)), Some((0, 0)));
     let other = keyspaces.load_keyspace(load("other")).await.expect("answered").into_inner();
     assert!(other.keyspace.is_none() && other.header.and_then(|header| header.error).is_some());
 
-    let plain = host.context().await;
+    let plain = api.context().await;
     let context = plain.clone().map(|context| kv::Context { api_version: 2, ..context });
     let key = "r\0\0\0key";
-    let mut tikv = host.tikv();
+    let mut tikv = api.tikv();
     assert_eq!(tikv.raw_put(put(context.clone(), key, "v")).await.expect("answered").into_inner().error, "");
     assert!(!tikv.raw_put(put(plain, key, "v")).await.expect("answered").into_inner().error.is_empty());
     assert!(
@@ -346,82 +348,4 @@ async fn clients_of_keyspaces_do_not_see_stored_keys() {
     };
     let scan = tikv.raw_scan(scan).await.expect("answered").into_inner();
     assert_eq!(scan.kvs.iter().map(|pair| pair.key.as_ref()).collect::<Vec<_>>(), [key.as_bytes()]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_stores_found_one_cluster_and_hand_leaders_about() {
-    let addresses = free_addresses(3);
-    let join = addresses.join(",");
-
-    // The store with the first address is not running, and no other store may found the cluster.
-    let last = Host::spawn(&addresses[2], &["--join", &join]).await;
-    let refused = AdminClient::new(last.channel.clone()).init(admin::InitRequest::default()).await;
-    let refused = refused.expect_err("the founder does not run");
-    assert!(refused.message().contains(&addresses[0]), "{}", refused.message());
-
-    let mut hosts = vec![last];
-    for address in &addresses[..2] {
-        hosts.push(Host::spawn(address, &["--join", &join]).await);
-    }
-    let ids = [
-        hosts[0].init(KeysMode::Raw).await,
-        hosts[2].init(KeysMode::Raw).await,
-        hosts[1].init(KeysMode::Raw).await,
-    ];
-    assert_eq!(ids[0], ids[1]);
-    assert_eq!(ids[0], ids[2]);
-    for host in &mut hosts {
-        host.cluster_id = ids[0];
-        host.wait_until_serving().await;
-    }
-
-    let voters = wait_for_voters(&hosts[0]).await;
-    let mut client = AdminClient::new(hosts[0].channel.clone());
-    for to_store_id in voters {
-        let began = Instant::now();
-        // Every store takes the request.
-        loop {
-            let transfer = admin::TransferLeaderRequest { region_id: FIRST_REGION, to_store_id, pin: None };
-            let result = client.transfer_leader(transfer).await;
-            if leader_of(&hosts[0]).await == Some(to_store_id) {
-                println!("store {to_store_id} leads after {:?}", began.elapsed());
-                break;
-            }
-            assert!(began.elapsed() < TIMEOUT, "store {to_store_id} does not lead: {result:?}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    }
-}
-
-/// Returns addresses with free ports, in ascending order.
-pub(crate) fn free_addresses(count: usize) -> Vec<String> {
-    let sockets: Vec<_> =
-        (0..count).map(|_| std::net::TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-    let mut addresses: Vec<String> =
-        sockets.iter().map(|socket| socket.local_addr().expect("it is bound").to_string()).collect();
-    addresses.sort();
-    addresses
-}
-
-async fn region_of(host: &Host) -> pdpb::GetRegionResponse {
-    let request =
-        pdpb::GetRegionByIdRequest { header: host.header(), region_id: FIRST_REGION, need_buckets: false };
-    host.pd().get_region_by_id(request).await.expect("answered").into_inner()
-}
-
-async fn leader_of(host: &Host) -> Option<u64> {
-    region_of(host).await.leader.map(|leader| leader.store_id)
-}
-
-/// Waits until the first region has three voters, and returns their stores.
-pub(crate) async fn wait_for_voters(host: &Host) -> Vec<u64> {
-    let began = Instant::now();
-    loop {
-        let peers = region_of(host).await.region.map(|region| region.peers).unwrap_or_default();
-        if peers.len() == 3 && peers.iter().all(|peer| peer.role == 0) {
-            return peers.iter().map(|peer| peer.store_id).collect();
-        }
-        assert!(began.elapsed() < TIMEOUT, "the region has no three voters: {peers:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
 }

@@ -2,12 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use proto::{
-    placement::KeysMode,
-    tikvpb::{self, batch_commands_request::request::Cmd},
-};
+use client::KeyMode;
+use proto::tikvpb::{self, batch_commands_request::request::Cmd};
 
-use super::{get, host::Host, put};
+use super::{api::single, get, put};
 
 /// A metric with its samples.
 struct Family<'a> {
@@ -73,9 +71,9 @@ fn check(family: &Family<'_>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_metric_is_well_formed_and_there_once() {
-    let host = Host::start(KeysMode::Raw).await;
-    let context = host.context().await;
-    host.tikv().raw_put(put(context.clone(), "a", "1")).await.expect("answered");
+    let (cluster, api) = single(KeyMode::Raw).await;
+    let context = api.context().await;
+    api.tikv().raw_put(put(context.clone(), "a", "1")).await.expect("answered");
     let requests = [
         Cmd::RawPut(put(context.clone(), "b", "2")),
         Cmd::RawGet(get(context.clone(), "b")),
@@ -84,10 +82,9 @@ async fn every_metric_is_well_formed_and_there_once() {
     let ask = |cmd| tikvpb::batch_commands_request::Request { cmd: Some(cmd) };
     let requests = requests.into_iter().map(ask).collect();
     let batch = tikvpb::BatchCommandsRequest { requests, request_ids: vec![1, 2, 3], client_send_time_ns: 0 };
-    let answers = host.tikv().batch_commands(futures::stream::iter([batch])).await.expect("opened");
+    let answers = api.tikv().batch_commands(futures::stream::iter([batch])).await.expect("opened");
     assert!(answers.into_inner().message().await.expect("answered").is_some());
-    let (status, page) = host.http("/metrics").await;
-    assert_eq!(status, 200);
+    let page = cluster.get(0, "/metrics").await.expect("the status is 200");
     let families = families(&page);
     assert!(families.len() > 50, "{} metrics", families.len());
     families.iter().for_each(check);
