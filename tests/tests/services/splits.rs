@@ -9,6 +9,7 @@ use proto::{
     placement::AllocateIds,
     vocabulary::Epoch,
 };
+use tests::Options;
 use tonic::{Code, Status};
 use types::memcomparable;
 
@@ -338,19 +339,18 @@ async fn splits_are_answered_while_the_client_waits() {
 /// Each split looks its region up in placement's directory, which learns of the previous split only after its caller.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_split_behind_another_waits_for_no_clock() {
-    let (_cluster, apis) = start(ascending(3)).await;
-    let mut took = Vec::new();
+    let configuration = "log_filter = 'info,server::service=debug'".to_owned();
+    let (cluster, apis) = start(Options { configuration, ..ascending(3) }).await;
     for at in (0..60).rev() {
         let split_keys = vec![format!("k{at:02}").into()];
         let api = &apis[at % 3];
         let request = pdpb::SplitRegionsRequest { header: api.header(), split_keys, retry_limit: 0 };
-        let began = Instant::now();
         let done = api.pd().split_regions(request).await.expect("answered").into_inner();
         assert_eq!((done.finished_percentage, done.regions_id.len()), (100, 1));
-        took.push(began.elapsed());
     }
-    took.sort_unstable();
-    // A busy machine may delay a few splits. If each waited for a timer, a tenth of them or more would be slow.
-    let slow = took.iter().filter(|took| **took >= Duration::from_millis(100)).count();
-    assert!(slow < 6, "{took:?}");
+    let logs: String = (0..3).map(|at| cluster.log(at)).collect();
+    let waits = ["is retried after a pause", "does not know the region's new epoch yet"];
+    let count: usize = waits.iter().map(|words| logs.matches(words).count()).sum();
+    // A change of the leader may cost a few retries.
+    assert!(count < 6, "{count} waits for a timer");
 }

@@ -50,6 +50,7 @@ async fn carry_out(running: &Running, division: &mut Division) -> placement::Res
                 division.on(Event::Continue)
             }
             Action::Wait(pause) => {
+                tracing::debug!(?pause, "a split has failed, and is retried after a pause");
                 sleep(pause).await;
                 division.on(Event::Continue)
             }
