@@ -9,7 +9,7 @@ use clap::{
     Args, CommandFactory, Parser, Subcommand,
     error::{ContextKind, ContextValue},
 };
-pub(crate) use ctl::{print_error, print_line};
+use ctl::{print_error, print_line};
 use serde_json::json;
 use types::ClusterVersion;
 

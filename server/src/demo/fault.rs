@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use ctl::Context;
+use ctl::print_line;
 use rustix::process::Signal;
 use tokio::time::sleep;
 
 use super::cluster::DemoCluster;
-use crate::{cli::print_line, failure::Result};
+use crate::failure::Result;
 
 /// The time before a fault, in which the load shows its usual speed.
 const CALM: Duration = Duration::from_secs(3);

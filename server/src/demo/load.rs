@@ -8,15 +8,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use ctl::print_line;
 use futures::future::join_all;
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use tokio::{task::JoinHandle, time::interval};
 
-use crate::{
-    cli::print_line,
-    failure::{Code, Failure, Result},
-};
+use crate::failure::{Code, Failure, Result};
 
 /// The number of clients. Each has one write in progress.
 const WRITER_COUNT: u64 = 64;

@@ -7,6 +7,7 @@ mod load;
 
 use std::time::{Duration, Instant};
 
+use ctl::print_line;
 use ctl::{Context, Keys};
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -16,10 +17,7 @@ use types::{KeyRange, PeerRole, Region};
 
 use self::cluster::DemoCluster;
 pub(crate) use self::fault::Fault;
-use crate::{
-    cli::print_line,
-    failure::{Code, Failure, Result},
-};
+use crate::failure::{Code, Failure, Result};
 
 /// The options of `sheaf demo`.
 pub(crate) struct Options {

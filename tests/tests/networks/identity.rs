@@ -42,7 +42,8 @@ async fn no_cluster_carries_out_what_is_meant_for_another() -> Result<()> {
 
     one.kill(0)?;
     let ended = run(&format!("{delete} --expect-cluster {meant}")).await?;
-    let refusal = format!("this is cluster {}, not {meant}", other_client.cluster_id());
+    let refusal =
+        format!("the request is for cluster {meant}, this is cluster {}", other_client.cluster_id());
     ensure!(ended.code == Some(REFUSED) && ended.error.contains(&refusal), "{ended:?}");
     let load = format!("bench put --allow-debug --expect-cluster {meant} --addr {}", addresses[1]);
     let ended = Verb::run(&Vec::from_iter(load.split(' '))).await?;
