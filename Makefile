@@ -11,7 +11,8 @@ PROFILE  ?= release
 SHEAF     = $(abspath $(TARGET))/$(PROFILE)/sheaf
 
 .PHONY: demo build setup install release test test-full lint compile unit mixed processes process-test clients \
-        s3 console deployments ext4 tikv juicefs upgrade seeds scale model mutants fuzz deny power-loss soak bench bench-curve bench-large bench-raft
+        s3 console deployments ext4 tikv juicefs upgrade seeds scale model mutants fuzz deny power-loss \
+        measure soak bench bench-curve bench-large bench-alone bench-raft
 
 # `sheaf version` prints it.
 demo build: export BUILD_COMMIT = $(shell git describe --always --dirty 2>/dev/null)
@@ -154,21 +155,25 @@ mutants:                      ## deliberate faults in a copy of Raft and of tran
 power-loss: needs-power-loss build ## a store on real ext4 and XFS that are shut down under load
 	scripts/power-loss.sh $(SHEAF) 200
 
+MEASURE = cargo build --quiet $(ALL) --example measure && SHEAF_BIN=$(SHEAF) $(TARGET)/debug/examples/measure
+
+measure: build                ## one measurement with real stores (ARGS=--help lists them)
+	$(MEASURE) $(ARGS)
+
 soak: build                   ## an hour of mixed load beside scrubs, backups, moves and kills; 35 GB of disk; plots in sheaf-soak
-	cargo build --quiet $(ALL) --example measure
-	SHEAF_BIN=$(SHEAF) $(TARGET)/debug/examples/measure soak $(ARGS)
+	$(MEASURE) soak $(ARGS)
 
 bench: bench-curve            ## Sheaf beside TiKV and etcd, if they are on the PATH; writes the table of benchmarks.md, and sheaf-bench-table.json
-	cargo build --quiet $(ALL) --example measure
-	SHEAF_BIN=$(SHEAF) $(TARGET)/debug/examples/measure table $(ARGS)
+	$(MEASURE) table $(ARGS)
 
 bench-curve: build            ## the cost of a request over 1 to 100,000 regions; writes its table and picture for benchmarks.md
-	cargo build --quiet $(ALL) --example measure
-	SHEAF_BIN=$(SHEAF) $(TARGET)/debug/examples/measure curve
+	$(MEASURE) curve
 
 bench-large: build            ## the large tier: gigabytes, and 20 minutes of load for each system; two hours and 25 GB of disk
-	cargo build --quiet $(ALL) --example measure
-	SHEAF_BIN=$(SHEAF) $(TARGET)/debug/examples/measure large $(ARGS)
+	$(MEASURE) large $(ARGS)
+
+bench-alone: build            ## faults, transactions, operations and backups; writes their tables of benchmarks.md
+	$(MEASURE) alone $(ARGS)
 
 bench-raft:                   ## the Raft core beside another implementation
 	cargo bench $(MIXED)

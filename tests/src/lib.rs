@@ -31,6 +31,8 @@ mod power;
 #[cfg(feature = "processes")]
 mod restart;
 #[cfg(feature = "processes")]
+pub mod results;
+#[cfg(feature = "processes")]
 mod verb;
 #[cfg(feature = "processes")]
 mod wire;

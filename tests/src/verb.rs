@@ -49,7 +49,7 @@ impl Cluster {
 impl Verb {
     /// Returns a command that runs `sheaf` without input. Dropping its process kills it.
     pub fn command() -> Result<Command> {
-        let mut command = Command::new(crate::binary()?);
+        let mut command = Command::new(std::path::absolute(crate::binary()?)?);
         command.stdin(Stdio::null()).kill_on_drop(true);
         Ok(command)
     }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::NamedTempFile;
-use tests::{Cluster, binary};
+use tests::{Cluster, Verb};
 
 /// Requests in flight in the closed loop that measures the capacity of a cluster.
 const CONCURRENCY: &str = "512";
@@ -24,14 +24,14 @@ pub(crate) struct Background {
 pub(crate) fn capacity(cluster: &Cluster, regions: usize) -> Result<f64> {
     let mut command = command(cluster, regions)?;
     command.args(["--concurrency", CONCURRENCY, "--warmup", "3s", "--duration", "8s", "--output", "json"]);
-    let output = command.stdin(Stdio::null()).output()?;
+    let output = command.output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let report: Value = serde_json::from_slice(&output.stdout)?;
     report["ops"]["put"]["per_second"].as_f64().context("no throughput in the report")
 }
 
 fn command(cluster: &Cluster, regions: usize) -> Result<Command> {
-    let mut command = Command::new(binary()?);
+    let mut command = Verb::command()?.into_std();
     command.args(["bench", "put", "--quiet", "--endpoints", &cluster.addresses().join(",")]);
     // The regions stay as they are, although some may have been split further.
     command.args(["--regions", &regions.to_string(), "--no-split", "--prefix="]);
@@ -53,7 +53,7 @@ impl Background {
             "--errors-max",
             "1",
         ]);
-        command.arg("--report").arg(report.path()).stdin(Stdio::null()).stdout(Stdio::null());
+        command.arg("--report").arg(report.path()).stdout(Stdio::null());
         Ok(Background { child: command.spawn()?, report })
     }
 

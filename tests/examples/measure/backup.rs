@@ -8,12 +8,12 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use client::KeyRange;
-use tests::{Cluster, Options as Stores, binary};
-use tokio::{process::Command, time::timeout};
+use tests::{Cluster, Options as Stores, Verb};
+use tokio::time::timeout;
 
 use crate::{
     background::{Background, capacity},
-    figures::Figures,
+    figures::{Figures, Summary},
     testbed::Testbed,
 };
 
@@ -43,7 +43,7 @@ pub(crate) struct SizeOptions {
     keys: u32,
 }
 
-pub(crate) async fn measure_cuts(options: &CutOptions) -> Result<()> {
+pub(crate) async fn measure_cuts(options: &CutOptions, summary: &mut Summary) -> Result<()> {
     let testbed = Testbed::start(Stores::default(), options.regions).await?;
     testbed.describe();
     let (cluster, most) = (&testbed.cluster, capacity(&testbed.cluster, options.regions)?);
@@ -56,40 +56,49 @@ pub(crate) async fn measure_cuts(options: &CutOptions) -> Result<()> {
             let seconds = newest(cluster)?["writes_waited_seconds"].as_f64().context("no wait")?;
             waits.push(Duration::from_secs_f64(seconds));
         }
-        println!("at {percent} %: {} valid cuts in {} attempts", options.runs, holds().await? - before);
-        println!("  their holds {}\n  {}", Figures::from_iter(waits), load.finish()?);
+        let (attempts, waits) = (holds().await? - before, Figures::from_iter(waits));
+        summary.add(
+            format!("cuts of {} regions at {percent} % of the capacity", options.regions),
+            format!("{} of {attempts} are valid; writes wait {waits}", options.runs),
+        );
+        println!("  {}", load.finish()?);
     }
     Ok(())
 }
 
-pub(crate) async fn measure_size(options: &SizeOptions) -> Result<()> {
+pub(crate) async fn measure_size(options: &SizeOptions, summary: &mut Summary) -> Result<()> {
     let cluster = Cluster::start(Stores::default()).await?;
     cluster.whole(3).await?;
     let keys = format!("--keys {} --value-size 1024", options.keys);
     run(&cluster, &format!("bench load --quiet {keys}")).await?;
     for line in ["backup create --rate 0 vault", "backup verify vault"] {
-        println!("{line}: {}", run(&cluster, line).await?);
+        summary.add(format!("`{line}`"), run(&cluster, line).await?);
     }
     change(&cluster, options.keys / 100).await?;
     let cost = run(&cluster, "backup create --rate 0 vault").await?;
     let backup = newest(&cluster)?;
     let [new, all] = ["new_bytes", "stored_bytes"].map(|name| backup[name].as_f64().unwrap_or(f64::NAN));
-    println!("after a change of 1 %: {cost}; uploads {:.1} % of {:.0} MB", 100.0 * new / all, all / 1e6);
+    summary.add(
+        "the next backup, after a change of a contiguous 1 %",
+        format!("{cost}; uploads {:.1} % of {:.0} MB", 100.0 * new / all, all / 1e6),
+    );
 
     let puts = async || {
         let line = format!("bench put --quiet {keys} --concurrency 256 --warmup 1s --duration 7s");
         cluster.json(&line, 0).await?["ops"]["put"]["per_second"].as_f64().context("no throughput")
     };
+    let mut ratios = Vec::new();
     for _ in 0..3 {
         let without = puts().await?;
         let with = tokio::select! {
             with = puts() => with?,
             ended = async { loop { run(&cluster, "backup create --full other").await?; } } => return ended,
         };
-        println!("puts a second: {without:.0} alone, {with:.0} beside a backup: {:.2}", with / without);
+        ratios.push(format!("{:.2}", with / without));
     }
+    summary.add("puts beside a backup ÷ puts alone, in three turns", ratios.join(", "));
     let line = "backup restore vault --replace --yes";
-    println!("{line}: {}", run(&cluster, line).await?);
+    summary.add(format!("`{line}`"), run(&cluster, line).await?);
     Ok(())
 }
 
@@ -111,15 +120,15 @@ fn newest(cluster: &Cluster) -> Result<serde_json::Value> {
 
 /// Runs a command in the cluster's folder, and describes its time and its peak memory.
 async fn run(cluster: &Cluster, line: &str) -> Result<String> {
-    let mut command = Command::new(binary()?);
-    command.args(line.split(' ')).current_dir(cluster.folder()).kill_on_drop(true);
+    let mut command = Verb::command()?;
+    command.args(line.split(' ')).current_dir(cluster.folder());
     command.env("SHEAF_CLUSTER", cluster.addresses().join(",")).stdout(Stdio::null());
     let (began, mut child, mut peak) = (Instant::now(), command.spawn()?, String::new());
     let path = format!("/proc/{}/status", child.id().context("no process id")?);
     loop {
         if let Ok(status) = timeout(LOOK_INTERVAL, child.wait()).await {
             ensure!(status?.success(), "sheaf {line} has failed");
-            return Ok(format!("{:.1} s, at most {peak}", began.elapsed().as_secs_f64()));
+            return Ok(format!("{:.1} s, at most {peak} of memory", began.elapsed().as_secs_f64()));
         }
         if let Some(size) = fs::read_to_string(&path)?.lines().find_map(|line| line.strip_prefix("VmHWM:")) {
             size.trim().clone_into(&mut peak);

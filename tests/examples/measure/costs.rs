@@ -10,6 +10,8 @@ use futures::future::try_join_all;
 use tests::Cluster;
 use types::Random;
 
+use crate::figures::Summary;
+
 const KEY_COUNT: u64 = 20_000;
 const IN_FLIGHT: usize = 512;
 const TURN: Duration = Duration::from_millis(100);
@@ -25,27 +27,28 @@ pub(crate) struct Options {
     no_tls: bool,
 }
 
-pub(crate) async fn measure(options: &Options) -> Result<()> {
+pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<()> {
     let plain = Cluster::start(tests::Options::default()).await?;
     if !options.no_tls {
         let secure = Cluster::start(tests::Options { has_tls: true, ..tests::Options::default() }).await?;
         let sides = [plain.client().await?, secure.client().await?];
-        compare("TLS, puts", &sides, true, options.turns).await?;
-        compare("TLS, gets", &sides, false, options.turns).await?;
+        summary.add("TLS, puts", compare(&sides, true, options.turns).await?);
+        summary.add("TLS, gets", compare(&sides, false, options.turns).await?);
     }
 
     let mut without = client::Options::default();
     without.retry.has_sessions = false;
     let sides = [Client::connect_with(&plain.addresses(), without).await?, plain.client().await?];
-    compare("sessions, puts", &sides, true, options.turns).await?;
+    summary.add("sessions, puts", compare(&sides, true, options.turns).await?);
     sides[0].split((1..1_000).map(|part| key(part * KEY_COUNT / 1_000))).await?;
     plain.whole(3).await?;
-    compare("sessions, puts over 1,000 regions", &sides, true, options.turns).await
+    summary.add("sessions, puts over 1,000 regions", compare(&sides, true, options.turns).await?);
+    Ok(())
 }
 
-/// Prints the medians of both throughputs, and the median ratio with its 95 % confidence interval. A mean would depend on
+/// Returns the medians of both throughputs, and the median ratio with its 95 % confidence interval. A mean would depend on
 /// the few turns that meet a flush.
-async fn compare(name: &str, sides: &[Client; 2], is_put: bool, turns: u32) -> Result<()> {
+async fn compare(sides: &[Client; 2], is_put: bool, turns: u32) -> Result<String> {
     for side in sides {
         drive(side, is_put, WARM_UP, 0).await?;
     }
@@ -70,11 +73,10 @@ async fn compare(name: &str, sides: &[Client; 2], is_put: bool, turns: u32) -> R
     // The number of ratios below the true median is binomial, with a standard deviation of half the root.
     let (middle, margin) = (ratios.len() / 2, ratios.len().isqrt() + 1);
     let [low, ratio, high] = [middle - margin, middle, middle + margin].map(|at| ratios[at]);
-    println!(
-        "{name}: {:.0}/s without, {:.0}/s with, ratio {ratio:.3} ({low:.3} to {high:.3})",
+    Ok(format!(
+        "{:.0}/s without, {:.0}/s with, ratio {ratio:.2} ({low:.2} to {high:.2})",
         without[middle], with[middle]
-    );
-    Ok(())
+    ))
 }
 
 /// Keeps calls under way for a time, and returns their number.

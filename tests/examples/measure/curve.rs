@@ -4,11 +4,11 @@ use std::{fs, path::PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use tokio::process::Command;
+use tests::results;
 
-use crate::systems::{self, grouped, number, write_page};
+use crate::systems::{self, PAGE, grouped, header, number};
 
-const COMMAND: &str = "make bench-curve";
+const TABLE: &str = "regions";
 
 /// The name and the flags of each load.
 const LOADS: [(&str, &str); 4] = [
@@ -26,44 +26,37 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 10)]
     seconds: u64,
     /// The page whose table is replaced. The picture `regions.svg` lies beside it.
-    #[arg(long, default_value = "docs/reference/benchmarks.md")]
+    #[arg(long, default_value = PAGE)]
     page: PathBuf,
 }
 
 pub(crate) async fn measure(Options { regions, seconds, page }: &Options) -> Result<()> {
-    write_page(page, COMMAND, None)?;
+    results::check_place(page, TABLE)?;
     let line = format!(
         "sweep --spawn 3 --keys 100k --over regions --values {regions} --warmup 5s --duration {seconds}s"
     );
-    let (folder, mut rows, mut setting) = (tempfile::tempdir()?, String::new(), String::new());
+    let folder = tempfile::tempdir()?;
+    let mut table =
+        header("load | regions | per second | p99 | CPU per request | messages per request | warnings");
     for (name, flags) in LOADS {
         let sweep = systems::report("Sheaf", &format!("{line} {flags}")).await?;
         fs::write(folder.path().join(name), sweep.to_string())?;
         let points = sweep["points"].as_array().context("a sweep has points")?;
-        setting = systems::setting(&[("Sheaf", &points[0]["runs"][0])]);
-        let own: String = points
-            .iter()
-            .enumerate()
-            .map(|(at, point)| row(if at == 0 { name } else { "" }, point))
-            .collect();
-        print!("{own}");
-        rows += &own;
+        table
+            .extend(points.iter().enumerate().map(|(at, point)| row(if at == 0 { name } else { "" }, point)));
+        println!("measured: {name}");
     }
-    let mut report = Command::new(fs::canonicalize(tests::binary()?)?);
+    let mut report = tests::Verb::command()?;
     report.current_dir(&folder).args(["bench", "report"]).args(LOADS.map(|(name, _)| name));
     let drawn =
         report.arg("--svg").arg(std::path::absolute(page.with_file_name("regions.svg"))?).output().await?;
     ensure!(drawn.status.success(), "{}", String::from_utf8_lossy(&drawn.stderr));
-    let table = format!(
-        "\n{setting} One run each of\n`sheaf bench {line} --workload put|get`.\n\n\
-         | load | regions | per second | p99 | CPU per request | messages per request | warnings |\n\
-         | --- | ---: | ---: | ---: | ---: | ---: | --- |\n{rows}\n"
-    );
-    write_page(page, COMMAND, Some(&table))
+    let origin = systems::own_origin(format!("sheaf bench {line} --workload put|get")).await?;
+    systems::publish(page, TABLE, &origin, &table)
 }
 
-fn row(name: &str, point: &Value) -> String {
-    systems::table_line(&[
+fn row(name: &str, point: &Value) -> Vec<String> {
+    vec![
         name.to_owned(),
         grouped(number(point, "/value")),
         grouped(number(point, "/per_second/median")),
@@ -71,5 +64,5 @@ fn row(name: &str, point: &Value) -> String {
         format!("{} µs", grouped(number(point, "/cpu_micros_per_op/median"))),
         format!("{:.2}", number(point, "/messages_per_op/median")),
         systems::warnings(point["runs"].as_array().map_or(&[], Vec::as_slice)),
-    ])
+    ]
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use tests::Options as Stores;
 
-use crate::testbed::Testbed;
+use crate::{figures::Summary, testbed::Testbed};
 
 /// The time after which placement's reports, flushes and comparisons from the beginning have ended.
 const SETTLING: Duration = Duration::from_secs(65);
@@ -33,7 +33,7 @@ pub(crate) struct Options {
     seconds: u64,
 }
 
-pub(crate) async fn measure(options: &Options) -> Result<()> {
+pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<()> {
     let mut testbed = Testbed::start(Stores::default(), options.regions).await?;
     testbed.describe();
     if options.restarted {
@@ -53,16 +53,24 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     let (started, used) = (Instant::now(), testbed.cpu_times()?);
     tokio::time::sleep(Duration::from_secs(options.seconds)).await;
     let (after, elapsed) = (testbed.cpu_times()?, started.elapsed().as_secs_f64());
-    let mut cores = 0.0;
+    let (mut cores, mut memory_bytes) = (0.0, 0);
     for (at, counted) in before.into_iter().enumerate() {
         let own = (after[at] - used[at]).as_secs_f64() / elapsed;
         cores += own;
-        println!("store {at}: {:.2} % of a core, {} bytes of memory", own * 100.0, cluster.memory_bytes(at)?);
+        memory_bytes = cluster.memory_bytes(at)?.max(memory_bytes);
+        println!("store {at}: {:.2} % of a core", own * 100.0);
         let after = cluster.metrics(at, COUNTED).await?;
         for ((name, before), after) in COUNTED.iter().zip(counted).zip(after) {
             println!("  {name}: {:.1} a second", (after - before) / elapsed);
         }
     }
-    println!("all stores: {:.2} % of a core, over {elapsed:.0} s", cores * 100.0);
+    summary.add(
+        format!("{} idle regions", options.regions),
+        format!(
+            "{:.1} % of a core for all stores; at most {} MiB a store",
+            cores * 100.0,
+            memory_bytes >> 20
+        ),
+    );
     Ok(())
 }

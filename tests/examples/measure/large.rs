@@ -8,11 +8,14 @@ use std::{
 
 use anyhow::Result;
 use serde_json::Value;
-use tests::{Cluster, items};
+use tests::{
+    Cluster, items,
+    results::{self, Table},
+};
 
-use crate::systems::{self, SYSTEMS, grouped, millis, number, table_line, write_page};
+use crate::systems::{self, PAGE, SYSTEMS, grouped, header, millis, number};
 
-const COMMAND: &str = "make bench-large";
+const TABLE: &str = "large";
 
 /// The flags of all runs. An overloaded system may fail a few requests, which the table shows as a warning.
 const FLAGS: &str = "--preload --warmup 3s --errors-max 5%";
@@ -59,7 +62,7 @@ pub(crate) struct Options {
     #[arg(long, default_value = "sheaf-bench-large")]
     reports: PathBuf,
     /// The page whose tables are replaced.
-    #[arg(long, default_value = "docs/reference/benchmarks.md")]
+    #[arg(long, default_value = PAGE)]
     page: PathBuf,
 }
 
@@ -67,7 +70,7 @@ pub(crate) struct Options {
 type Reports = BTreeMap<(usize, usize), Value>;
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    write_page(&options.page, COMMAND, None)?;
+    results::check_place(&options.page, TABLE)?;
     fs::create_dir_all(&options.reports)?;
     let (systems, mut reports, mut steady) = (systems::installed().await?, Reports::new(), Vec::new());
     for (place, (name, verb, flags)) in LOADS.into_iter().enumerate() {
@@ -91,12 +94,18 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     let plots = options.reports.join("steady.html").display().to_string();
     let words = ["bench", "report", "--html", &plots].into_iter().chain(steady.iter().map(String::as_str));
     Cluster::run_well(&words.collect::<Vec<_>>())?;
-    let tables = loads_table(options, &reports)
-        + &steady_table(&reports)
-        + &sources_table(&reports)
-        + &ceilings_table(options).await?;
-    println!("{tables}The plots of the steady load: {plots}");
-    write_page(&options.page, COMMAND, Some(&tables))
+    let firsts: Vec<_> = reports.range(..(1, 0)).map(|((_, at), report)| (SYSTEMS[*at], report)).collect();
+    let origin = systems::origin(systems::own_command(), 1, &firsts);
+    for (name, table) in [
+        (TABLE, loads_table(options, &reports)),
+        ("steady", steady_table(&reports)),
+        ("sources", sources_table(&reports)),
+        ("ceilings", ceilings_table(options).await?),
+    ] {
+        systems::publish(&options.page, name, &origin, &table)?;
+    }
+    println!("The plots of the steady load: {plots}");
+    Ok(())
 }
 
 impl Options {
@@ -122,18 +131,15 @@ fn rate(report: &Value, verb: &str) -> f64 {
     number(report, &format!("/ops/{verb}/per_second"))
 }
 
-fn loads_table(options: &Options, reports: &Reports) -> String {
-    let firsts: Vec<_> = reports.range(..(1, 0)).map(|((_, at), report)| (SYSTEMS[*at], report)).collect();
-    let mut table = format!(
-        "\n{} One run of each load.\n\n\
-         | load | system | seconds | per second | Sheaf ÷ system | p99 | CPU per request | bytes written per byte | one store's disk | warnings |\n\
-         | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | --- |\n",
-        systems::setting(&firsts)
+fn loads_table(options: &Options, reports: &Reports) -> Table {
+    let mut table = header(
+        "load | system | seconds | per second | Sheaf ÷ system | p99 | CPU per request | bytes written per byte | \
+         one store's disk | warnings",
     );
     for (&(place, at), report) in reports {
         let (name, verb, _) = LOADS[place];
         let only_if = |is_shown: bool, text: String| if is_shown { text } else { String::new() };
-        table += &table_line(&[
+        table.push(vec![
             only_if(at == 0, name.to_owned()),
             SYSTEMS[at].to_owned(),
             grouped(options.seconds_of(place, at) as f64),
@@ -150,10 +156,10 @@ fn loads_table(options: &Options, reports: &Reports) -> String {
 }
 
 /// Returns the evenness of the steady load.
-fn steady_table(reports: &Reports) -> String {
-    let mut table = "\n| steady load | first 40 s, per second | last quarter ÷ first | slowest 10 s ÷ median | most disk per byte |\n\
-                     | --- | ---: | ---: | ---: | ---: |\n"
-        .to_owned();
+fn steady_table(reports: &Reports) -> Table {
+    let mut table = header(
+        "steady load | first 40 s, per second | last quarter ÷ first | slowest 10 s ÷ median | most disk per byte",
+    );
     let rate = |seconds: &[&Value]| {
         let sum = |name| seconds.iter().map(|second| number(second, name)).sum::<f64>();
         sum("/done_count") / sum("/length_seconds")
@@ -162,7 +168,7 @@ fn steady_table(reports: &Reports) -> String {
         let series: Vec<_> = items(&report["series"]).iter().filter(|it| it["is_warmup"] == false).collect();
         let (mut tens, quarter) = (Vec::from_iter(series.windows(10).map(rate)), series.len() / 4);
         tens.sort_by(f64::total_cmp);
-        table += &table_line(&[
+        table.push(vec![
             SYSTEMS[*at].to_owned(),
             grouped(rate(&series[..series.len().min(40)])),
             format!("{:.2}", rate(&series[series.len() - quarter..]) / rate(&series[..quarter])),
@@ -174,12 +180,9 @@ fn steady_table(reports: &Reports) -> String {
 }
 
 /// Returns the bytes that Sheaf writes for each byte of a load, by their source.
-fn sources_table(reports: &Reports) -> String {
+fn sources_table(reports: &Reports) -> Table {
     let names = SOURCES.map(|source| source.replace('_', " ")).join(" | ");
-    let mut table = format!(
-        "\n| bytes written per byte | {names} | the rest |\n| --- |{}\n",
-        " ---: |".repeat(SOURCES.len() + 1)
-    );
+    let mut table = header(&format!("bytes written per byte | {names} | the rest"));
     for ((place, _), report) in reports.iter().filter(|((place, at), _)| *at == 0 && LOADS[*place].1 == "put")
     {
         let parts = SOURCES.map(|it| {
@@ -187,17 +190,15 @@ fn sources_table(reports: &Reports) -> String {
         });
         let rest = number(report, "/costs/written_per_user_byte") - parts.iter().sum::<f64>();
         let cells = parts.into_iter().chain([rest]).map(|part| format!("{part:.2}"));
-        table += &table_line(&Vec::from_iter([LOADS[*place].0.to_owned()].into_iter().chain(cells)));
+        table.push(Vec::from_iter([LOADS[*place].0.to_owned()].into_iter().chain(cells)));
     }
     table
 }
 
 /// Returns the time of Sheaf's single threads for each put, and the puts that the slowest one allows in a second.
-async fn ceilings_table(options: &Options) -> Result<String> {
+async fn ceilings_table(options: &Options) -> Result<Table> {
     let mut table =
-        "\n| one store, 4,096 in flight | log writer | inserter | flush | ceiling, puts a second |\n\
-                     | --- | ---: | ---: | ---: | ---: |\n"
-            .to_owned();
+        header("one store, 4,096 in flight | log writer | inserter | flush | ceiling, puts a second");
     for (place, (name, flags)) in CEILING_LOADS.into_iter().enumerate() {
         let line = format!("put --spawn 1 --concurrency 4096 {flags} --duration {}s", options.seconds / 2);
         let report =
@@ -206,8 +207,7 @@ async fn ceilings_table(options: &Options) -> Result<String> {
             SINGLE_THREADS.map(|name| number(&report, &format!("/costs/thread_micros_per_op/{name}")));
         let [log, inserter, flush] = micros.map(|micros| format!("{micros:.1} µs"));
         let ceiling = 1e6 / micros.into_iter().fold(0.0, f64::max);
-        table +=
-            &table_line(&[name.to_owned(), log, inserter, flush, grouped((ceiling / 1e3).round() * 1e3)]);
+        table.push(vec![name.to_owned(), log, inserter, flush, grouped((ceiling / 1e3).round() * 1e3)]);
     }
-    Ok(table + "\n")
+    Ok(table)
 }

@@ -7,7 +7,10 @@ use futures::{StreamExt, TryStreamExt, stream};
 use proto::placement::OperationState;
 use tests::Options as Stores;
 
-use crate::testbed::{Testbed, first_key, spell};
+use crate::{
+    figures::Summary,
+    testbed::{Testbed, first_key, spell},
+};
 
 /// Bytes of keys and values in one batch of writes.
 const BATCH_BYTES: usize = 256 << 10;
@@ -27,7 +30,7 @@ pub(crate) struct Options {
     value_size: usize,
 }
 
-pub(crate) async fn measure(options: &Options) -> Result<()> {
+pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<()> {
     // The stores must not split the regions.
     let configuration = "region_split_size = \"0B\"\nregion_split_keys = 0\n".to_owned();
     let mut testbed = Testbed::start(Stores { configuration, ..Stores::default() }, options.regions).await?;
@@ -44,7 +47,7 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     let new_id = testbed.cluster.store_id(new).await?;
     let regions = testbed.regions().await?;
     let (one, rest) = regions.split_first().context("no region")?;
-    for (what, regions) in [("one alone", std::slice::from_ref(one)), ("the others at once", rest)] {
+    for regions in [std::slice::from_ref(one), rest] {
         let used = testbed.cpu_times()?;
         let started = Instant::now();
         let mut operations = Vec::new();
@@ -60,10 +63,9 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             ensure!(row.state() == OperationState::Done, "{row:?}");
         }
         let seconds = started.elapsed().as_secs_f64();
-        println!(
-            "{what}: {} regions in {seconds:.2} s: {:.0} MB/s",
-            regions.len(),
-            rate(regions.len(), seconds)
+        summary.add(
+            format!("move regions of {} MiB, {} at once", options.mebibytes, regions.len()),
+            format!("{:.0} MB/s", rate(regions.len(), seconds)),
         );
         let used =
             testbed.cpu_times()?.into_iter().zip(used).map(|(after, before)| (after - before).as_secs_f64());

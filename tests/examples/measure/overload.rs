@@ -35,7 +35,7 @@ use tokio::{
 };
 use tonic::transport::Channel;
 
-use crate::figures::Figures;
+use crate::figures::{Figures, Summary};
 
 /// The interval at which a stream sends its requests, together as those of a client with many callers.
 const SEND_INTERVAL: Duration = Duration::from_millis(2);
@@ -107,7 +107,7 @@ struct Answers {
     first_error: Option<String>,
 }
 
-pub(crate) async fn measure(options: &Options) -> Result<()> {
+pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<()> {
     let stores =
         if options.little_memory { tests::Options::with_little_memory() } else { tests::Options::default() };
     let cluster = Cluster::start(stores).await?;
@@ -143,8 +143,8 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
             done_rates.entry(*times).or_default().push(answers.rate(options.seconds));
         }
     }
-    print_means(&done_rates);
-    println!("peak memory of a store: {} MiB", target.cluster.peak_memory_bytes()? >> 20);
+    add_means(&done_rates, summary);
+    summary.add("peak memory of a store", format!("{} MiB", target.cluster.peak_memory_bytes()? >> 20));
     Ok(())
 }
 
@@ -175,15 +175,15 @@ impl Target {
     }
 }
 
-/// Prints means and not medians, because the runs that pay for a compaction count too.
-fn print_means(done_rates: &BTreeMap<u64, Vec<u64>>) {
+/// Adds means and not medians, because the runs that pay for a compaction count too.
+fn add_means(done_rates: &BTreeMap<u64, Vec<u64>>, summary: &mut Summary) {
     let mean = |rates: &Vec<u64>| rates.iter().sum::<u64>() / rates.len() as u64;
     let best = done_rates.values().map(mean).fold(1, u64::max);
     for (times, rates) in done_rates {
         let done = mean(rates);
-        println!(
-            "{times} times the sustained rate: {done}/s done in time, {} % of the best",
-            100 * done / best
+        summary.add(
+            format!("{times} × the sustained rate"),
+            format!("{done}/s done in time, {} % of the best", 100 * done / best),
         );
     }
 }
@@ -316,6 +316,10 @@ impl Answers {
             (self.done.iter().copied().collect::<Figures>(), self.busy.iter().copied().collect::<Figures>());
         let error =
             self.first_error.as_ref().map(|error| format!(", first error {error}")).unwrap_or_default();
-        format!("{rate} done in time ({done}), busy ({busy}), {} late{error}", self.late_count)
+        format!(
+            "{rate} done in time ({done}), {} busy ({busy}), {} late{error}",
+            self.busy.len(),
+            self.late_count
+        )
     }
 }

@@ -1,16 +1,10 @@
 //! Writes that measure from which time on keys can be written.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use client::Client;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 
 use crate::figures::Figures;
 
@@ -34,51 +28,4 @@ pub(crate) async fn first_successes(client: &Client, keys: Vec<String>, since: I
         });
     }
     tasks.join_all().await.into_iter().collect()
-}
-
-/// Writers that never pause, one for each of a few keys.
-pub(crate) struct Probe {
-    is_stopping: Arc<AtomicBool>,
-    errors: Arc<AtomicU64>,
-    writers: Vec<JoinHandle<Duration>>,
-}
-
-impl Probe {
-    pub(crate) fn start(client: &Client, keys: &[String]) -> Probe {
-        let (is_stopping, errors) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let write = |key: &String| {
-            let (client, key) = (client.clone(), key.clone());
-            let (is_stopping, errors) = (is_stopping.clone(), errors.clone());
-            tokio::spawn(async move {
-                let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
-                while !is_stopping.load(Ordering::Relaxed) && last.elapsed() < NEVER {
-                    match client.put(key.clone(), "value").await {
-                        Ok(()) => {
-                            longest = longest.max(last.elapsed());
-                            last = Instant::now();
-                        }
-                        Err(_) => {
-                            errors.fetch_add(1, Ordering::Relaxed);
-                        }
-                    }
-                }
-                longest.max(last.elapsed())
-            })
-        };
-        let writers = keys.iter().map(write).collect();
-        Probe { is_stopping, errors, writers }
-    }
-
-    /// Stops the writers. Returns the longest time without a success of one key, and the number of failed writes.
-    pub(crate) async fn finish(self) -> Result<(Duration, u64)> {
-        self.is_stopping.store(true, Ordering::Relaxed);
-        let mut longest = Duration::ZERO;
-        for writer in self.writers {
-            longest = longest.max(writer.await.context("a writer panicked")?);
-        }
-        if longest >= NEVER {
-            bail!("a key could not be written for {NEVER:?}");
-        }
-        Ok((longest, self.errors.load(Ordering::Relaxed)))
-    }
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use rustix::process::Signal;
 use tests::{Options as Stores, own_cpu_time};
 
-use crate::{probe::first_successes, testbed::Testbed};
+use crate::{figures::Summary, probe::first_successes, testbed::Testbed};
 
 /// The counters that are printed. Without disturbance, a region needs one election.
 const COUNTED: [&str; 9] = [
@@ -37,7 +37,7 @@ pub(crate) struct Options {
     runs: usize,
 }
 
-pub(crate) async fn measure(options: &Options) -> Result<()> {
+pub(crate) async fn measure(options: &Options, summary: &mut Summary) -> Result<()> {
     let mut testbed = Testbed::start(Stores::default(), options.regions).await?;
     testbed.describe();
     for _ in 0..options.runs {
@@ -63,7 +63,10 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         let connected = since.elapsed();
         let figures = first_successes(&client, testbed.keys().collect(), since).await?;
         println!("from the start of the processes: a client after {:.2} s", connected.as_secs_f64());
-        println!("  the first write to each region {figures}");
+        summary.add(
+            format!("all stores restart: the first write to each of {} regions", options.regions),
+            figures,
+        );
         let cpu_seconds: Vec<_> = testbed.cpu_times()?.iter().map(Duration::as_secs_f64).collect();
         let own = (own_cpu_time()? - own).as_secs_f64();
         println!("  CPU until then, in s: stores {cpu_seconds:.2?}, client {own:.2}");

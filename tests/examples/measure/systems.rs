@@ -1,10 +1,12 @@
 //! Runs of `sheaf bench` against Sheaf, TiKV and etcd, and the page that gets their tables.
 
-use std::{fs, path::Path, process::Output};
+use std::{path::Path, process::Output};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value;
-use tokio::process::Command;
+use tests::results::{self, Origin, Table};
+
+pub(crate) const PAGE: &str = "docs/reference/benchmarks.md";
 
 /// The names of the systems. In lower case they are the words of `--system`.
 pub(crate) const SYSTEMS: [&str; 3] = ["Sheaf", "TiKV", "etcd"];
@@ -23,7 +25,11 @@ pub(crate) async fn installed() -> Result<Vec<usize>> {
 
 async fn bench(system: &str, line: &str) -> Result<Output> {
     let line = format!("bench {line} --system {system} --quiet -o json");
-    Ok(Command::new(tests::binary()?).args(line.split(' ')).kill_on_drop(true).output().await?)
+    // Every second part lies between quotes, and is one word.
+    let parts = line.split('\'').enumerate();
+    let words =
+        parts.flat_map(|(at, part)| if at % 2 == 0 { part.split_whitespace().collect() } else { vec![part] });
+    Ok(tests::Verb::command()?.args(words).output().await?)
 }
 
 /// Returns the report of a run on stores of its own.
@@ -39,33 +45,37 @@ pub(crate) async fn report(system: &str, line: &str) -> Result<Value> {
     Ok(report)
 }
 
-/// Replaces the part of a page that a command writes. `None` only checks that the page has such a part.
-pub(crate) fn write_page(path: &Path, command: &str, text: Option<&str>) -> Result<()> {
-    let page = fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-    let (start, end) = (
-        format!("<!-- `{command}` writes from here. -->\n"),
-        format!("<!-- `{command}` writes up to here. -->"),
-    );
-    let parts = page.split_once(&start).and_then(|(head, rest)| Some((head, rest.split_once(&end)?.1)));
-    let (head, tail) = parts.context("the page has no place for the table")?;
-    text.map_or(Ok(()), |text| Ok(fs::write(path, [head, &start, text, &end, tail].concat())?))
+/// Prints a table, and puts it into its result file and its page.
+pub(crate) fn publish(page: &Path, name: &str, origin: &Origin, table: &Table) -> Result<()> {
+    println!("{}", results::markdown(table));
+    results::publish(page, name, origin, table)
 }
 
-/// Returns the versions of the systems, the date and the machine, from one report of each system.
-pub(crate) fn setting(firsts: &[(&str, &Value)]) -> String {
+/// Returns the command line of this program.
+pub(crate) fn own_command() -> String {
+    format!("measure {}", Vec::from_iter(std::env::args().skip(1)).join(" "))
+}
+
+/// Returns the origin of one run of Sheaf on this machine, as a short load reports it.
+pub(crate) async fn own_origin(command: String) -> Result<Origin> {
+    Ok(origin(command, 1, &[("Sheaf", &report("Sheaf", "put --spawn 1 --warmup 0s --duration 1s").await?)]))
+}
+
+/// Returns the origin of a table, from one report of each system.
+pub(crate) fn origin(command: String, run_count: u32, firsts: &[(&str, &Value)]) -> Origin {
     let version = |(system, report): &(&str, &Value)| {
         format!("{system} {}", text(report, "/meta/store_builds/0").split(' ').next().unwrap_or_default())
     };
     let first = firsts[0].1;
-    format!(
-        "{}, on {:.10}: {} cores ({}), {:.0} GiB, fsync {:.0} µs at p50.",
-        firsts.iter().map(version).collect::<Vec<_>>().join(", "),
-        text(first, "/meta/date"),
+    let machine = format!(
+        "{} cores ({}), {:.0} GiB, fsync {:.0} µs at p50",
         number(first, "/meta/host/cores"),
         text(first, "/meta/host/cpu_model"),
         number(first, "/meta/host/memory_bytes") / f64::from(1 << 30),
         number(first, "/meta/fsync/p50_seconds") * 1e6,
-    )
+    );
+    let versions = firsts.iter().map(version).collect::<Vec<_>>().join(", ");
+    Origin { command, versions, date: format!("{:.10}", text(first, "/meta/date")), machine, run_count }
 }
 
 /// Returns the kinds of the findings that are not in order.
@@ -86,8 +96,9 @@ pub(crate) fn millis(millis: f64) -> String {
     }
 }
 
-pub(crate) fn table_line(cells: &[String]) -> String {
-    format!("| {} |\n", cells.join(" | ")).replace("  |", " |")
+/// Returns a table without rows. Bars divide the names of its columns.
+pub(crate) fn header(columns: &str) -> Table {
+    vec![columns.split(" | ").map(str::to_owned).collect()]
 }
 
 /// Returns a figure of a report. It is not a number if the report lacks it.

@@ -5,10 +5,11 @@ use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use anyhow::Result;
 use serde_json::{Value, json};
+use tests::results;
 
-use crate::systems::{self, SYSTEMS, grouped, millis, number, write_page};
+use crate::systems::{self, PAGE, SYSTEMS, grouped, header, millis, number};
 
-const COMMAND: &str = "make bench";
+const TABLE: &str = "systems";
 
 /// The verb, the requests in flight and the regions of each load.
 type Load = (&'static str, u32, u32);
@@ -31,7 +32,7 @@ pub(crate) struct Options {
     #[arg(long, default_value = "sheaf-bench-table.json")]
     report: PathBuf,
     /// The page whose table is replaced.
-    #[arg(long, default_value = "docs/reference/benchmarks.md")]
+    #[arg(long, default_value = PAGE)]
     page: PathBuf,
 }
 
@@ -39,7 +40,7 @@ pub(crate) struct Options {
 struct Runs(Vec<Value>);
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
-    write_page(&options.page, COMMAND, None)?;
+    results::check_place(&options.page, TABLE)?;
     let systems = systems::installed().await?;
     // The keys are the places of load and system.
     let mut results: BTreeMap<(usize, usize), Runs> = BTreeMap::new();
@@ -68,40 +69,37 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
     let core_percent = 100.0 * number(&idle, "/costs/total/cpu_seconds") / options.seconds as f64;
     rows.push(json!({ "system": "sheaf", "load": "idle", "core_percent": core_percent }));
     fs::write(&options.report, format!("{:#}\n", json!({ "schema": "sheaf.bench.table/v1", "rows": rows })))?;
-    let table = table(options, &results);
-    print!("{table}");
-    let page = fs::read_to_string(&options.page)?;
-    if let Some(lost) =
-        SYSTEMS.iter().find(|system| page.contains(&format!("| {system} |")) && !table.contains(**system))
-    {
-        println!("The page keeps its table, which has {lost}.");
-        return Ok(());
-    }
-    write_page(&options.page, COMMAND, Some(&table))
+    publish(options, &results)
 }
 
 async fn report(options: &Options, system: &str, line: &str) -> Result<Value> {
     systems::report(system, &format!("{line} --spawn 3 {FLAGS} --duration {}s", options.seconds)).await
 }
 
-fn table(options: &Options, results: &BTreeMap<(usize, usize), Runs>) -> String {
+fn publish(options: &Options, results: &BTreeMap<(usize, usize), Runs>) -> Result<()> {
     let firsts = results
         .iter()
         .filter(|((place, _), _)| *place == 0)
         .map(|((_, at), runs)| (SYSTEMS[*at], &runs.0[0]));
-    let mut table = format!(
-        "\n{} Medians of {} runs of\n\
-         `sheaf bench put|get --spawn 3 {FLAGS} --duration {}s --concurrency N --regions N --system NAME`.\n\n\
-         | load | system | per second | least to most | Sheaf ÷ system | p50 | p99 | CPU per request | bytes written per byte | warnings |\n\
-         | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | --- |\n",
-        systems::setting(&firsts.collect::<Vec<_>>()),
-        options.runs,
-        options.seconds,
+    let command = format!(
+        "sheaf bench put|get --spawn 3 {FLAGS} --duration {}s --concurrency N --regions N --system NAME",
+        options.seconds
     );
-    for ((place, at), runs) in results {
-        table += &runs.line(LOADS[*place], *at, &results[&(*place, 0)]);
+    let origin = systems::origin(command, options.runs, &firsts.collect::<Vec<_>>());
+    let mut table = header(
+        "load | system | per second | least to most | Sheaf ÷ system | p50 | p99 | CPU per request | \
+         bytes written per byte | warnings",
+    );
+    table.extend(
+        results.iter().map(|((place, at), runs)| runs.line(LOADS[*place], *at, &results[&(*place, 0)])),
+    );
+    let (old, _) = results::load(&options.page, TABLE)?;
+    if let Some(lost) = SYSTEMS.iter().find(|it| old.versions.contains(*it) && !origin.versions.contains(*it))
+    {
+        println!("{}The page keeps its table, which has {lost}.", results::markdown(&table));
+        return Ok(());
     }
-    table + "\n"
+    systems::publish(&options.page, TABLE, &origin, &table)
 }
 
 impl Runs {
@@ -137,10 +135,10 @@ impl Runs {
     }
 
     /// Returns the line of the table. `ours` has Sheaf's runs of the same load.
-    fn line(&self, load: Load, at: usize, ours: &Runs) -> String {
+    fn line(&self, load: Load, at: usize, ours: &Runs) -> Vec<String> {
         let (row, rate) = (self.row(load, SYSTEMS[at]), format!("/ops/{}/per_second", load.0));
         let rates = self.sorted(|report| number(report, &rate));
-        let cells = [
+        vec![
             if at == 0 { name(load) } else { String::new() },
             SYSTEMS[at].to_owned(),
             grouped(self.median(&rate)),
@@ -159,8 +157,7 @@ impl Runs {
                 String::new()
             },
             systems::warnings(&self.0),
-        ];
-        systems::table_line(&cells)
+        ]
     }
 }
 

@@ -7,16 +7,18 @@ mod record;
 use std::{
     fs,
     path::PathBuf,
-    process::Stdio,
     sync::atomic::Ordering::SeqCst,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::json;
-use tests::{Cluster, binary};
+use tests::{
+    Cluster, Verb,
+    results::{self, Table},
+};
 use tokio::{
-    process::{Child, Command},
+    process::Child,
     time::{MissedTickBehavior, interval},
 };
 use types::Random;
@@ -25,7 +27,10 @@ use self::{
     load::{Load, PAIR_BYTES},
     record::{Point, Usage},
 };
-use crate::testbed::first_key;
+use crate::{
+    systems::{self, PAGE, grouped, header},
+    testbed::first_key,
+};
 
 /// The time between two points. Everything else happens at multiples of it.
 const STEP: Duration = Duration::from_secs(10);
@@ -60,6 +65,10 @@ pub(crate) struct Options {
     #[arg(long, default_value = "sheaf-soak")]
     #[serde(skip)]
     out: PathBuf,
+    /// The page whose table a soak that passes replaces.
+    #[arg(long, default_value = PAGE)]
+    #[serde(skip)]
+    page: PathBuf,
 }
 
 struct Soak<'a> {
@@ -82,6 +91,7 @@ struct Counts {
 }
 
 pub(crate) async fn measure(options: &Options) -> Result<()> {
+    results::check_place(&options.page, "soak")?;
     fs::create_dir_all(&options.out)?;
     let (stores, configuration) = (options.stores, CONFIGURATION.to_owned());
     let cluster =
@@ -103,7 +113,13 @@ pub(crate) async fn measure(options: &Options) -> Result<()> {
         fs::write(options.out.join(format!("store-{}.log", at + 1)), soak.cluster.log(at))?;
     }
     soak.report().await.and(ended)?;
-    record::check(&soak.points, MEMORY_BYTES_MAX.into(), options.data_bytes())
+    record::check(&soak.points, MEMORY_BYTES_MAX.into(), options.data_bytes())?;
+    systems::publish(
+        &options.page,
+        "soak",
+        &systems::own_origin(systems::own_command()).await?,
+        &soak.table(),
+    )
 }
 
 async fn await_balance(cluster: &Cluster, options: &Options) -> Result<()> {
@@ -253,9 +269,30 @@ impl Soak<'_> {
     }
 
     fn command(&self, line: &str) -> Result<Child> {
-        let mut command = Command::new(fs::canonicalize(binary()?)?);
+        let mut command = Verb::command()?;
         command.args(line.split(' ')).env("SHEAF_CLUSTER", self.cluster.addresses().join(","));
-        Ok(command.current_dir(self.cluster.folder()).stdin(Stdio::null()).kill_on_drop(true).spawn()?)
+        Ok(command.current_dir(self.cluster.folder()).spawn()?)
+    }
+
+    fn table(&self) -> Table {
+        let (points, counts) = (&self.points, &self.counts);
+        let mut table = header(
+            "checked answers | failed | kills | moves | backups | most memory, MB | sum of its limits, MB | \
+             most open files | most disk per byte",
+        );
+        let whole = [
+            counts.answers as f64,
+            self.load.failed_count.load(SeqCst) as f64,
+            counts.kills as f64,
+            counts.moves as f64,
+            counts.backups as f64,
+            record::peak(points, |it| it.memory_bytes) / 1e6,
+            f64::from(MEMORY_BYTES_MAX) / 1e6,
+            record::peak(points, |it| it.open_files),
+        ];
+        let disk = record::peak(points, |it| it.disk_bytes) / self.options.data_bytes();
+        table.push(whole.map(grouped).into_iter().chain([format!("{disk:.2}")]).collect());
+        table
     }
 
     async fn report(&self) -> Result<()> {

@@ -1,0 +1,43 @@
+//! The measurements of single operations.
+
+use anyhow::Result;
+
+use crate::{backup, costs, figures::Summary, idle, moving, overload, presplit, restart};
+
+#[derive(clap::Parser)]
+pub(crate) enum Operation {
+    /// Loads with and without sessions or TLS, in many short turns: ratio of their throughputs.
+    Costs(costs::Options),
+    /// Split an empty keyspace: time until it is split, until the leaders are spread, and until every region accepts a
+    /// write.
+    Presplit(presplit::Options),
+    /// Many regions without load: CPU and memory.
+    Idle(idle::Options),
+    /// Restart all stores at once: time until every region accepts a write.
+    Restart(restart::Options),
+    /// Move regions to an empty store: bytes per second.
+    Moving(moving::Options),
+    /// Back up many busy regions: the attempts at a valid cut, and the time for which writes wait.
+    Cuts(backup::CutOptions),
+    /// Back up and restore much data: time, memory, the upload after a change, and the cost to clients.
+    Backup(backup::SizeOptions),
+    /// Send more requests than the stores can take: number of answers in time.
+    Overload(overload::Options),
+}
+
+impl Operation {
+    pub(crate) async fn measure(&self) -> Result<Summary> {
+        let mut summary = Summary::default();
+        match self {
+            Operation::Costs(options) => costs::measure(options, &mut summary).await?,
+            Operation::Presplit(options) => presplit::measure(options, &mut summary).await?,
+            Operation::Idle(options) => idle::measure(options, &mut summary).await?,
+            Operation::Restart(options) => restart::measure(options, &mut summary).await?,
+            Operation::Moving(options) => moving::measure(options, &mut summary).await?,
+            Operation::Cuts(options) => backup::measure_cuts(options, &mut summary).await?,
+            Operation::Backup(options) => backup::measure_size(options, &mut summary).await?,
+            Operation::Overload(options) => overload::measure(options, &mut summary).await?,
+        }
+        Ok(summary)
+    }
+}
