@@ -79,6 +79,7 @@ pub(crate) fn digest_of(entry: &Entry) -> Option<DigestCommand> {
 impl Applier {
     /// Hands the region's rows to the scrubber. The engine has all that is applied, which ends with the command.
     pub(crate) fn begin_digest(&self, DigestCommand { began, is_urgent }: DigestCommand, shared: &Shared) {
+        assert!(!self.is_halted && !self.is_paused(), "a digest covers every entry up to its command");
         let (region_id, peer_id) = (self.region.id, self.view.read(|view| view.peer.id));
         let (index, own_since) = (self.state.position.index, self.state.own_since);
         // A snapshot leaves out no row that is live at this time, so all peers have the same ones.
@@ -141,7 +142,14 @@ impl Scrubber {
         match read {
             _ if !is_same_peer(digest.peer_id) => {}
             Ok(false) => return false,
-            Ok(true) => self.parts.placement.report_digest(Digest { hash: hasher.digest(), ..*digest }),
+            Ok(true) => {
+                assert!(hashing.walk.is_done(), "a digest covers every row");
+                assert!(
+                    hashing.files.is_none() || hashing.unread.is_empty(),
+                    "a digest follows the check of the files"
+                );
+                self.parts.placement.report_digest(Digest { hash: hasher.digest(), ..*digest });
+            }
             Err(error) if self.parts.damage.note(digest.region_id, &error) => {}
             Err(error) => {
                 tracing::error!(region = digest.region_id.0, %error, "the files of a copy cannot be checked")
@@ -161,6 +169,7 @@ impl Worker for Scrubber {
             self.waiting.drain(..self.waiting.len().saturating_sub(DIGESTS_WAITING_MAX - 1));
             self.waiting.push_back(hashing);
         }
+        assert!(self.waiting.len() <= DIGESTS_WAITING_MAX, "few digests hold an engine snapshot");
         let urgent = self.waiting.iter().position(|hashing| hashing.is_urgent);
         let Some(at) = urgent.or_else(|| (self.next_slice <= now.monotonic).then_some(0)) else { return };
         let Some(mut hashing) = self.waiting.remove(at) else { return };

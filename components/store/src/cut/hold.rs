@@ -69,5 +69,6 @@ impl RaftWorker {
             }
             (None, None) | (Some(_), Some(_)) => {}
         }
+        assert!(until.is_some() || self.held.regions.is_empty(), "no write waits for a hold that has ended");
     }
 }

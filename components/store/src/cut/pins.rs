@@ -25,6 +25,8 @@ impl Pins {
         let oldest = pins.iter().min_by_key(|(_, (_, used_at))| *used_at).map(|(id, _)| *id);
         pins.entry(pin_id).or_insert_with(|| (Arc::clone(&pin), now));
         let _evicted = oldest.filter(|_| pins.len() > PINS_MAX).and_then(|id| pins.remove(&id));
+        assert!(pins.len() <= PINS_MAX, "few pins hold an engine snapshot");
+        assert!(pins.contains_key(&pin_id), "a new pin evicts only an older one");
         drop(pins);
     }
 

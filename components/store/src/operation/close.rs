@@ -59,6 +59,10 @@ impl RaftWorker {
 
     /// Lets a peer leave: it has applied everything that its successor needs.
     pub(super) fn close(&mut self, mut peer: Box<Peer>, closing: &Closing) {
+        assert!(
+            !peer.is_quarantined || closing.behind.is_none(),
+            "no merge takes the data of a peer in quarantine"
+        );
         let region_id = peer.region_id;
         tracing::info!(
             region = region_id.0,

@@ -285,6 +285,7 @@ impl Peer {
     }
 
     fn propose(&mut self, now: actor::Now, joined: Joined, shared: &Shared) {
+        assert!(!self.is_quarantined, "a peer in quarantine proposes no write");
         let Joined { requests, responders, mut reservation, arrived } = joined;
         let index = self.group.last().index.next();
         let needs_floor =

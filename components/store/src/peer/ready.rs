@@ -324,6 +324,13 @@ impl Peer {
                 view.supporters = supporters.cloned();
             }
             view.lease_blocked_to = view.lease_blocked_to.max(blocked.unwrap_or(Index(0)));
+            if self.is_quarantined {
+                assert!(view.is_quarantined, "read workers know of a quarantine");
+                assert!(
+                    view.lease.is_none() && view.supporters.is_none(),
+                    "a peer in quarantine has no lease"
+                );
+            }
         });
     }
 

@@ -164,6 +164,10 @@ impl Collector {
     fn look(&mut self, now: Instant) {
         self.next_look = Some(now + COLLECT_LOOK_INTERVAL);
         let (safe_point, searched) = (self.parts.txns.gc_safe_point(), std::mem::take(&mut self.searched));
+        debug_assert!(
+            searched.values().all(|(earlier, _)| *earlier <= safe_point),
+            "T24: a safe point never falls"
+        );
         for view in self.parts.views.all() {
             let Some((tenure, region)) = view.read(|state| Tenure::of(state).zip(state.region.clone()))
             else {

@@ -138,6 +138,7 @@ impl Entry {
 impl Drop for Claim {
     fn drop(&mut self) {
         let entry = self.floor.lock().entries.remove(&self.place);
+        assert!(entry.is_some(), "T16: an entry keeps its waiting reads until its claim ends");
         let reads = entry.into_iter().flat_map(|entry| entry.reads);
         self.reader
             .send_all(reads.map(|read| ReadMail::Read { reads: vec![read.request], arrived: read.arrived }));

@@ -194,7 +194,8 @@ impl Waits {
 
     fn keep(&mut self, now: Instant, region_id: RegionId, key: Bytes, start_ts: Timestamp, shared: &Shared) {
         let place = self.insert((region_id, key, start_ts), now + PLACE_KEPT_FOR, None, shared);
-        self.kept.insert((region_id, start_ts, place.1.clone()), place);
+        let earlier = self.kept.insert((region_id, start_ts, place.1.clone()), place);
+        assert!(earlier.is_none(), "a key keeps one place for a transaction");
     }
 
     fn release(&mut self, region_id: RegionId, start_ts: Timestamp, shared: &Shared) {
