@@ -81,6 +81,24 @@ pub enum Error {
 /// A result of the store.
 pub type Result<T> = std::result::Result<T, Error>;
 
+/// The reason for which a store does not open.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The disk failed, or its data is damaged.
+    #[error(transparent)]
+    Engine(#[from] engine::Error),
+    /// The disk has lost or altered something of a region that was synced.
+    #[error(
+        "region {region_id}: {message}; writes that this store acknowledged may be lost, so it must not vote again"
+    )]
+    Corrupt { region_id: RegionId, message: String },
+    /// Another store knows of durable writes that the directory lacks.
+    #[error(
+        "the data directory is an older copy: store {0} knows of later writes of this store, so it must not vote again"
+    )]
+    Outdated(types::StoreId),
+}
+
 impl Error {
     /// Returns the error of a request that exceeds a limit of this store.
     pub(crate) fn busy(reason: &'static str) -> Error {
@@ -97,5 +115,34 @@ impl Error {
     #[must_use]
     pub fn is_undetermined(&self) -> bool {
         matches!(self, Error::Undetermined(_))
+    }
+}
+
+/// Translates an error of the state machine for clients.
+pub(crate) fn from_kv(error: kv::Error, region: &Region) -> Error {
+    match error {
+        kv::Error::NotInRegion { key, region_id, range } => Error::KeyNotInRegion { region_id, key, range },
+        kv::Error::WrongGroup { .. }
+        | kv::Error::AnswerTooLarge { .. }
+        | kv::Error::TooManyAsked { .. }
+        | kv::Error::Fenced
+        | kv::Error::BelowSafePoint { .. } => Error::Invalid(error.to_string()),
+        kv::Error::Session(refusal) => Error::Session(refusal),
+        kv::Error::Corruption { .. } | kv::Error::Engine(_) => {
+            Error::Refused(format!("region {} cannot be read: {error}", region.id))
+        }
+    }
+}
+
+pub(crate) fn from_invalid(invalid: &kv::Invalid, region_id: RegionId) -> Error {
+    match *invalid {
+        kv::Invalid::TooLarge { size_bytes } => Error::EntryTooLarge {
+            region_id,
+            size_bytes: size_bytes as u64,
+            limit_bytes: kv::limits::COMMAND_BYTES_MAX as u64,
+        },
+        kv::Invalid::EmptyKey | kv::Invalid::KeyTooLong { .. } | kv::Invalid::Txn(_) => {
+            Error::Invalid(invalid.to_string())
+        }
     }
 }

@@ -19,9 +19,26 @@
 //!
 //! It must not know the number of threads, nor that gRPC, RocksDB or tokio's runtime exist: the ports hide them.
 //!
-//! Start reading at `round/mod.rs`, then `peer/ready.rs`, `disk/log_writer.rs`, `apply/mod.rs`, `read/mod.rs`. These know
+//! Start reading at `round/mod.rs`, then `peer/ready.rs`, `log_writer.rs`, `apply/mod.rs`, `read/mod.rs`. These know
 //! no operation on regions by name: splits, changes of peers, snapshots and the end of peers are in `operation/`.
-//! `support/` makes idle regions free, and `sleep/` does below version 3. `txn/` has all that transactions need beside the log.
+//! `round/support/` makes idle regions free. `txn/mod.rs` lists all that transactions need beside the log.
+//!
+//! # Layers
+//!
+//! A module imports only from its own layer and from those below it, and never in a circle.
+//!
+//! | layer | modules |
+//! | --- | --- |
+//! | start | `open` |
+//! | background jobs | `job` |
+//! | operations on regions | `operation`, `past` |
+//! | workers and handle | `round`, `apply`, `read`, `log_writer`, `liveness`, `handle` |
+//! | one peer | `peer` |
+//! | all that actors share | `shared`, `router`, `mail` |
+//! | its parts | `view`, `directory`, `health`, `disk`, `txn`, `cut`, `admission`, and the other modules |
+//! | vocabulary | `ports`, `message`, `request`, `ledger`, `error`, `config`, `limits` |
+//!
+//! Calls also go up to `operation`: it adds methods to peers, appliers and workers, and their rounds call these at fixed points.
 
 mod admission;
 mod apply;
@@ -31,37 +48,36 @@ mod cut;
 mod directory;
 mod disk;
 mod error;
-mod expiry;
 mod handle;
 mod health;
+mod job;
 mod lease;
+mod ledger;
 mod limits;
+mod liveness;
 mod load;
+mod log_writer;
+mod mail;
 mod merge_part;
 mod message;
 mod open;
 mod operation;
+mod outbox;
 mod past;
 mod peer;
 mod ports;
 mod read;
-mod restore;
+mod request;
 mod round;
 mod router;
-mod scrub;
-mod session;
+mod session_life;
 mod shared;
 mod size;
-mod sleep;
-mod support;
-mod time;
+mod stages;
 mod txn;
 mod view;
 
-pub use admission::{
-    ledger::{Account, Ledger, Reservation},
-    policy::is_light_client,
-};
+pub use admission::policy::is_light_client;
 pub use config::Config;
 pub use disk::{
     bootstrap,
@@ -70,31 +86,30 @@ pub use disk::{
     version,
 };
 pub use engine::StoreIdent;
-pub use error::{Error, Result};
-pub use handle::{
-    Store,
-    admin::{AdminAction, AdminRequest, LastSplit, SplitKeys},
-    report::{LeadChanges, OversizedRegion},
-    request::{Proposal, ReadRequest, RequestContext, Responder},
-    time::ClockLeads,
-};
+pub use error::{Error, OpenError, Result};
+pub use handle::{Store, time::ClockLeads};
 pub use health::{
+    damage::Fatal,
     fitness::{LeaderPreference, Reason, Unfitness},
-    liveness::Unreachable,
     own::{LaneDelay, StoreCondition},
     witness::accept_lost_writes,
 };
+pub use ledger::{Account, Ledger, Reservation};
 pub use load::{LoadMeter, RegionLoad};
+pub use mail::Unreachable;
 pub use message::{
-    Follower, LinkReport, MembershipMessage, PlacementMessage, Probe, RaftEnvelope, ReleaseStep, Section,
-    SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList, SnapshotAck, SnapshotChunk, SnapshotHeader,
-    SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SupportEpoch, SupportMessage,
-    SupportRequest, SyncMark,
+    Follower, Lane, LinkReport, MembershipMessage, PlacementMessage, Probe, RaftEnvelope, ReleaseStep,
+    Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList, SnapshotAck, SnapshotChunk,
+    SnapshotHeader, SnapshotMessage, SnapshotStatus, StoreHeartbeat, StoreMessage, SupportEpoch,
+    SupportMessage, SupportRequest, SyncMark,
 };
-pub use open::{OpenError, Ports};
+pub use open::Ports;
 pub use past::scan as past_scan;
-pub use ports::{Lane, PlacementClient, Transport};
-pub use round::stages::Stages;
-pub use shared::Fatal;
+pub use ports::{LeadChanges, OversizedRegion, PlacementClient, Transport};
+pub use request::{
+    Proposal, ReadRequest, RequestContext, Responder,
+    admin::{AdminAction, AdminRequest, LastSplit, SplitKeys},
+};
+pub use stages::Stages;
 pub use txn::{Contention, LockWait};
 pub use view::RegionStatus;

@@ -13,10 +13,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use types::{Answer, RegionId};
 
-use crate::{
-    Store,
-    limits::{SAMPLE_STRIDE, SAMPLES_MAX},
-};
+use crate::limits::{SAMPLE_STRIDE, SAMPLES_MAX};
 
 /// The requests to one region on one store. A write counts on its leader, and a read where it is answered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,11 +49,9 @@ pub(crate) struct Tally {
     passed_count: u32,
 }
 
-impl Store {
-    /// Returns the keys of some of the requests to each region since the last call.
-    #[must_use]
-    pub fn take_sampled_keys(&self) -> BTreeMap<RegionId, VecDeque<Bytes>> {
-        std::mem::take(&mut self.inner.loads.samples.lock())
+impl Loads {
+    pub(crate) fn take_samples(&self) -> BTreeMap<RegionId, VecDeque<Bytes>> {
+        std::mem::take(&mut self.samples.lock())
     }
 }
 

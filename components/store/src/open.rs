@@ -14,33 +14,38 @@ use raft::{InitialState, RaftGroup};
 use types::{PeerId, PeerIdentity, PeerRole, RegionId};
 
 use crate::{
-    Config, Store,
-    admission::ledger::Ledger,
-    apply::{ApplyMail, ApplyWorker},
+    apply::ApplyWorker,
     background::Background,
+    config::Config,
     directory::Meta,
     disk::{
         codec::{ApplyState, RegionRow},
-        log_writer::LogWriter,
-        upkeep::Upkeep,
         version::ActiveVersion,
     },
-    expiry::Remover,
-    health::{damage::Damage, fence::Fence, liveness::Liveness, own::OwnHealth},
+    error::OpenError,
+    handle::Store,
+    health::{
+        damage::{Damage, Fatal},
+        fence::Fence,
+        own::OwnHealth,
+    },
+    job::{collector::Collector, expiry::Remover, scrub::Scrubber, sizer::Sizer, upkeep::Upkeep},
+    ledger::Ledger,
+    liveness::Liveness,
+    log_writer::LogWriter,
+    mail::ApplyMail,
     merge_part::MergePart,
+    message::SyncMark,
     operation::{
         Trash, delete_stray_files, ending_peers, last_sequence, quarantine, replay, snapshot::SnapshotWorker,
     },
     peer::{Peer, PeerStart, behaviour, options},
     ports::{PlacementClient, Transport},
-    read::{DiskReader, DiskReaders, ReadWorker},
+    read::{DiskReader, ReadWorker},
     round::RaftWorker,
-    router::Router,
-    scrub::Scrubber,
-    session::life::SessionLife,
-    shared::{Fatal, Shared},
-    size::Sizer,
-    txn::collector::Collector,
+    router::{DiskReaders, Router},
+    session_life::SessionLife,
+    shared::Shared,
     view::{RegionView, ViewState, Views},
 };
 
@@ -54,24 +59,6 @@ pub struct Ports {
     pub scheduler: Arc<dyn Scheduler>,
     /// Called once when the store has to stop.
     pub fatal: Fatal,
-}
-
-/// The reason for which a store does not open.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// The disk failed, or its data is damaged.
-    #[error(transparent)]
-    Engine(#[from] engine::Error),
-    /// The disk has lost or altered something of a region that was synced.
-    #[error(
-        "region {region_id}: {message}; writes that this store acknowledged may be lost, so it must not vote again"
-    )]
-    Corrupt { region_id: RegionId, message: String },
-    /// Another store knows of durable writes that the directory lacks.
-    #[error(
-        "the data directory is an older copy: store {0} knows of later writes of this store, so it must not vote again"
-    )]
-    Outdated(types::StoreId),
 }
 
 impl Store {
@@ -121,7 +108,7 @@ fn await_witnesses(shared: &Shared, peers: &[Peer]) -> Result<(), OpenError> {
     awaited.retain(|id| {
         shared.witnesses().is_some() && *id != shared.ident.store_id && !shared.fence.is_lost(*id)
     });
-    let own = crate::SyncMark { incarnation: shared.ident.incarnation, count: 0, nonce: shared.config.seed };
+    let own = SyncMark { incarnation: shared.ident.incarnation, count: 0, nonce: shared.config.seed };
     shared.witnesses.start(&*shared.log, shared.clock.monotonic(), own, awaited)
 }
 

@@ -1,34 +1,12 @@
 //! The ports of the store beside engines and clocks.
 
-use types::{Digest, StoreId, Term, txn::Wait};
+use bytes::Bytes;
+use types::{Digest, Epoch, LeaderReport, RegionId, StoreId, Term, txn::Wait};
 
-use crate::{LeadChanges, OversizedRegion, PlacementMessage, Responder, StoreMessage};
-
-/// The stream that a message takes. One lane never waits for another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Lane {
-    /// Heartbeats of stores and of leaders, votes, read indexes, placement: small, and must not wait.
-    Liveness,
-    /// Appends and their answers.
-    Append,
-    /// Snapshots.
-    Snapshot,
-}
-
-impl Lane {
-    /// Every lane.
-    pub const ALL: [Lane; 3] = [Lane::Liveness, Lane::Append, Lane::Snapshot];
-
-    /// Returns the lane's word in metrics and messages.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Lane::Liveness => "liveness",
-            Lane::Append => "append",
-            Lane::Snapshot => "snapshot",
-        }
-    }
-}
+use crate::{
+    message::{Lane, PlacementMessage, StoreMessage},
+    request::Responder,
+};
 
 /// Carries messages to other stores. It may lose, delay and reorder them, and never blocks; per pair of stores and lane
 /// it usually keeps their order.
@@ -66,4 +44,23 @@ pub trait PlacementClient: Send + Sync {
 
     /// Takes a message of placement's protocol from another store.
     fn receive(&self, from: StoreId, message: PlacementMessage);
+}
+
+/// The changes to the regions that this store leads. A batch names each region at most once, with its newest state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeadChanges {
+    /// Regions that this store has begun to lead, or whose report has changed.
+    pub leads: Vec<LeaderReport>,
+    /// Regions that this store reported, and no longer leads.
+    pub leads_no_longer: Vec<RegionId>,
+}
+
+/// A region that this store leads and that is too large. Placement assigns ids and requests the split. The leader
+/// repeats the report until the region is split.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OversizedRegion {
+    pub region_id: RegionId,
+    pub epoch: Epoch,
+    /// Keys at which to divide the region, as they are stored; never empty.
+    pub keys: Vec<Bytes>,
 }

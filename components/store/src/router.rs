@@ -1,23 +1,23 @@
 //! The mailboxes of a store's actors. A region has one raft worker, one apply worker and one read worker, by its id. So
 //! the router needs no table, and a sleeping peer costs it nothing; only the worker knows whether the peer exists.
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64},
+};
 
 use actor::Mailbox;
 use types::{RegionId, StoreId};
 
 use crate::{
-    apply::ApplyMail,
-    disk::{log_writer::LogTask, upkeep::UpkeepMail},
-    expiry::RemoverMail,
-    health::liveness::LivenessMail,
+    error::Error,
+    limits::LONG_READS_MAX,
+    mail::{
+        ApplyMail, Assigned, CollectorMail, Hashing, LivenessMail, LogTask, LongRead, OperationMail,
+        RaftMail, RemoverMail, SizeMail, SnapshotMail, UpkeepMail,
+    },
     message::{SleepMessage, SleepOffer, Sleeper, SupportMessage},
-    operation::snapshot::SnapshotMail,
-    read::{ConfirmedRead, DiskReaders, ReadMail},
-    round::RaftMail,
-    scrub::Hashing,
-    size::SizeMail,
-    txn::collector::CollectorMail,
+    request::read::{ConfirmedRead, ReadMail},
 };
 
 /// The mailboxes of a store's actors.
@@ -142,9 +142,69 @@ impl Router {
         }
         groups.into_iter().enumerate().filter(|(_, group)| !group.is_empty()).collect()
     }
+
+    pub(crate) fn send_operation(&self, region_id: RegionId, mail: OperationMail) {
+        self.send_raft(region_id, RaftMail::Operation(region_id, mail));
+    }
 }
 
 /// Returns the place of a region's worker. Consecutive region ids have different workers.
 fn spread(region_id: RegionId, count: usize) -> usize {
     usize::try_from(region_id.0 % count as u64).unwrap_or(0)
+}
+
+/// The mail that operations send at the end of a raft worker's round.
+#[derive(Default)]
+pub(crate) struct OperationOutbox {
+    pub(crate) snapshots: Vec<SnapshotMail>,
+    /// Mail about other regions of this store.
+    pub(crate) regions: Vec<(RegionId, OperationMail)>,
+}
+
+impl OperationOutbox {
+    pub(crate) fn send(&mut self, router: &Router) {
+        router.snapshot.send_all(self.snapshots.drain(..));
+        for (region_id, mail) in self.regions.drain(..) {
+            router.send_operation(region_id, mail);
+        }
+    }
+}
+
+/// The way to the disk readers.
+pub(crate) struct DiskReaders {
+    pub(crate) mailboxes: Vec<Arc<Mailbox<Assigned>>>,
+    /// Each read holds a clone of its reader's, so the count of references is that reader's load.
+    loads: Vec<Arc<()>>,
+    /// Each reader's reads of the engine so far. On a slow disk one round takes many seconds.
+    pub(crate) step_counts: Vec<Arc<AtomicU64>>,
+    /// The reads that memory could not answer, in all.
+    pub(crate) missed_count: AtomicU64,
+}
+
+impl DiskReaders {
+    pub(crate) fn new(mailboxes: Vec<Arc<Mailbox<Assigned>>>) -> DiskReaders {
+        DiskReaders {
+            loads: mailboxes.iter().map(|_| Arc::default()).collect(),
+            step_counts: mailboxes.iter().map(|_| Arc::default()).collect(),
+            mailboxes,
+            missed_count: AtomicU64::new(0),
+        }
+    }
+
+    /// Gives each read to the reader of its kind with the fewest reads.
+    pub(crate) fn send(&self, reads: Vec<LongRead>) {
+        let mut batches: Vec<Vec<Assigned>> = self.loads.iter().map(|_| Vec::new()).collect();
+        let half = self.loads.len() / 2;
+        for read in reads {
+            let places = if read.reading.is_short() { 0..half } else { half..self.loads.len() };
+            let least = places.map(|at| (Arc::strong_count(&self.loads[at]), at)).min();
+            match least.filter(|(count, _)| *count <= LONG_READS_MAX) {
+                Some((_, at)) => batches[at].push(Assigned { read, _load: Arc::clone(&self.loads[at]) }),
+                None => {
+                    read.responder.reply(Err(Error::late("too many long reads are under way on this store")))
+                }
+            }
+        }
+        self.mailboxes.iter().zip(batches).for_each(|(mailbox, batch)| mailbox.send_all(batch));
+    }
 }

@@ -13,24 +13,22 @@ use raft::Behaviour;
 use types::Instant;
 
 use crate::{
-    Config, Stages,
-    admission::ledger::Ledger,
     background::Background,
+    config::Config,
     cut::{Hold, Pins},
     directory::Meta,
     disk::{reclaim::Reclaiming, version::ActiveVersion},
     health::{damage::Damage, fence::Fence, own::OwnHealth, witness::Witnesses},
+    ledger::Ledger,
     load::Loads,
     message::SupportEpoch,
     ports::PlacementClient,
     router::Router,
-    session::life::SessionLife,
+    session_life::SessionLife,
+    stages::Stages,
     txn::Txns,
     view::Views,
 };
-
-/// Called once when the store has to stop; the process ends.
-pub type Fatal = Arc<dyn Fn(&str) + Send + Sync>;
 
 pub(crate) struct Shared {
     pub(crate) config: Arc<Config>,

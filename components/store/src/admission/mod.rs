@@ -1,9 +1,8 @@
 //! Admission: which requests may wait in this store, for how long, and with how much memory.
 //!
 //! [`policy`] has every rule about overload. The two queues hold requests, report facts about them to the policy, and do
-//! what it answers. [`ledger`] counts memory.
+//! what it answers. [`crate::ledger`] counts memory.
 
-pub(crate) mod ledger;
 pub(crate) mod policy;
 pub(crate) mod read_queue;
 #[cfg(test)]

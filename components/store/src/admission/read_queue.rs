@@ -7,13 +7,12 @@ use std::{collections::VecDeque, vec};
 use types::Instant;
 
 use crate::{
-    Error, ReadRequest,
     admission::{
         policy::{Bounds, Order, Overload, Policy, Waiting, is_exempt},
         waiting::refuse_late,
     },
-    handle::request::PendingRead,
-    read::ConfirmedRead,
+    error::Error,
+    request::{PendingRead, ReadRequest, read::ConfirmedRead},
 };
 
 /// The reads of one worker that wait for their turn.

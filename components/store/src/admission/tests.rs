@@ -22,12 +22,15 @@ use bytes::Bytes;
 use types::{Command, Index, Instant, Query, RegionId, Request};
 
 use super::{
-    ledger::{Account, Ledger},
     policy::{Overload, is_light_client, refuses_unseen},
     read_queue::ReadQueue,
     write_queue::{Turn, WriteQueue},
 };
-use crate::{Error, Proposal, ReadRequest, RequestContext, Responder, handle::request::Admitted};
+use crate::{
+    error::Error,
+    ledger::{Account, Ledger},
+    request::{Admitted, Proposal, ReadRequest, RequestContext, Responder},
+};
 
 #[test]
 fn scripts_answer_as_written() {

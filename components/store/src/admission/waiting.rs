@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use types::Instant;
 
-use crate::{Error, Responder, admission::policy::awaited_until};
+use crate::{admission::policy::awaited_until, error::Error, request::Responder};
 
 /// Returns whether the client of a request that came at `arrived` still waits at `now`.
 pub(crate) fn is_awaited<T>(

@@ -7,13 +7,13 @@ use std::{collections::VecDeque, time::Duration};
 use types::{Index, Instant, Outcome, RegionId, Request};
 
 use crate::{
-    Error,
     admission::{
-        ledger::Reservation,
         policy::{Bounds, NextTurn, Order, Overload, Passing, Policy, UnderWay, Waiting, is_exempt},
         waiting::{drop_request, is_awaited, refuse_late},
     },
-    handle::request::{Admitted, Proposal, RequestContext, Responder},
+    error::Error,
+    ledger::Reservation,
+    request::{Admitted, Proposal, RequestContext, Responder},
 };
 
 /// A write that is not in the log yet.

@@ -14,16 +14,20 @@ use types::{
     Region, RegionId, RegionSize, Token, WallTime,
 };
 
-use super::{CommittedEntries, InFlight, effects::Effects, sessions::OpenSessions, size::Sizing};
+use super::{
+    effects::Effects,
+    operations::{AppliedOperations, successors},
+    sessions::OpenSessions,
+    size::Sizing,
+};
 use crate::{
-    Error, Result,
     directory::Meta,
-    disk::codec::{self, ApplyState, RegionRow},
+    disk::codec::{self, ApplyState, RegionRow, digest_of},
+    error::{Error, Result, from_kv},
     health::damage,
     limits::TOKEN_WAIT_MAX,
-    operation::{self, AppliedOperations, ReachedCommand},
-    read::{ConfirmedRead, ReadProof},
-    scrub::digest_of,
+    mail::{CommittedEntries, InFlight, ReachedCommand},
+    request::read::{ConfirmedRead, ReadProof},
     size::{Expiring, SizeEstimate},
     view::RegionView,
 };
@@ -284,7 +288,7 @@ impl Applier {
             Ok(outcome) => Ok(Ok(outcome)),
             // Its keys were the region's when it was proposed.
             Err(kv::Error::NotInRegion { .. }) => {
-                let current = operation::successors(self.read_row(engine, round)?);
+                let current = successors(self.read_row(engine, round)?);
                 Ok(Err(Error::EpochNotMatch { current }))
             }
             Err(error) if error.is_deterministic() => Ok(Err(from_kv(error, &self.region))),
@@ -420,21 +424,5 @@ impl Applier {
 
     fn drop_empty(&mut self) {
         self.waiting.take_if(|waiting| waiting.paused.is_none() && waiting.reads.is_empty());
-    }
-}
-
-/// Translates an error of the state machine for clients.
-pub(crate) fn from_kv(error: kv::Error, region: &Region) -> Error {
-    match error {
-        kv::Error::NotInRegion { key, region_id, range } => Error::KeyNotInRegion { region_id, key, range },
-        kv::Error::WrongGroup { .. }
-        | kv::Error::AnswerTooLarge { .. }
-        | kv::Error::TooManyAsked { .. }
-        | kv::Error::Fenced
-        | kv::Error::BelowSafePoint { .. } => Error::Invalid(error.to_string()),
-        kv::Error::Session(refusal) => Error::Session(refusal),
-        kv::Error::Corruption { .. } | kv::Error::Engine(_) => {
-            Error::Refused(format!("region {} cannot be read: {error}", region.id))
-        }
     }
 }

@@ -8,8 +8,8 @@ use super::{
     effects::Effects,
 };
 use crate::{
-    apply::CommittedEntries,
     limits::APPLY_BATCH_BYTES_MAX,
+    mail::CommittedEntries,
     view::{RegionView, ViewState},
 };
 

@@ -7,15 +7,15 @@ use types::{
     txn::{KeyError, Timestamp, TxnCommand, TxnOutcome},
 };
 
-use super::sessions::SessionWatch;
+use super::{lock_waits::Attempt, sessions::SessionWatch};
 use crate::{
-    Error, Proposal, Responder, Result,
+    error::{Error, Result},
     limits::APPLY_BATCH_BYTES_MAX,
     load::Tally,
-    operation::ReachedCommand,
-    read::ConfirmedRead,
-    round::stages::StageTimes,
-    txn::{Contention, floors::Claim, unfinished, waits::Attempt},
+    mail::ReachedCommand,
+    request::{Proposal, Responder, read::ConfirmedRead},
+    stages::StageTimes,
+    txn::{Contention, floors::Claim, unfinished},
 };
 
 #[derive(Default)]

@@ -7,9 +7,10 @@ use types::{Instant, RegionId, WallTime};
 
 use super::ApplyWorker;
 use crate::{
-    Result,
-    expiry::{RemoverMail, removal_time},
+    error::Result,
+    health::own::removal_time,
     limits::{EXPIRY_LOOK_INTERVAL, EXPIRY_LOOK_REGIONS_MAX},
+    mail::RemoverMail,
     size::{Expiring, SizeEstimate},
     txn::Tenure,
 };

@@ -1,9 +1,12 @@
 //! The apply worker: one write batch for all regions of a round.
 
 mod applier;
-mod catch_up;
+pub(crate) mod catch_up;
+mod digest;
 mod effects;
 mod expiry;
+mod lock_waits;
+mod operations;
 mod sessions;
 mod size;
 mod token_waits;
@@ -11,94 +14,20 @@ mod token_waits;
 use std::{collections::BTreeMap, sync::Arc};
 
 use actor::{Now, Worker, give_back};
-use bytes::Bytes;
-use types::{Entry, Index, Instant, LogPosition, Outcome, Region, RegionId, Term, WallTime};
+use types::{Instant, RegionId};
 
 pub(crate) use self::{
-    applier::{Applier, ApplyError, from_kv},
+    applier::{Applier, ApplyError},
     catch_up::catch_up,
 };
-use self::{effects::Effects, token_waits::TokenWaits};
+use self::{effects::Effects, lock_waits::Waits, token_waits::TokenWaits};
 use crate::{
-    Error,
-    handle::request::{Admitted, Responder},
+    error::Error,
     health::damage::Cause,
-    operation::{Effect, OperationMail, RemovedPeer},
-    read::{ConfirmedRead, ReadProof},
-    round::{RaftMail, stages::StageTimes},
+    mail::{AppliedNotice, ApplyMail, CommittedEntries, OperationMail, RaftMail},
+    request::read::ReadProof,
     shared::Shared,
-    size::Measured,
-    txn::{
-        floors::Claim,
-        waits::{Place, Waits},
-    },
 };
-
-/// Mail of an apply worker.
-pub(crate) enum ApplyMail {
-    /// Committed and locally durable entries.
-    Commit(CommittedEntries),
-    /// The effect of an operation whose record is durable.
-    Effect(Box<Effect>),
-    /// The region's peer has left: the applier ends behind everything that came before, and the worker tells the region
-    /// that takes the place.
-    Close { region_id: RegionId, closed_by: RegionId },
-    /// The region's peer was removed, and sends no further entries.
-    Removed(Box<RemovedPeer>),
-    /// A region begins on this store, at the state that the KV engine holds.
-    Open(RegionId),
-    /// A region was counted; `None`: the count failed.
-    Measured { region_id: RegionId, measured: Option<Box<Measured>> },
-    /// A search for expired values has ended. The result is the time of the next one, if one is needed.
-    Searched { region_id: RegionId, result: crate::Result<Option<WallTime>> },
-    /// A request for locks queues behind an older transaction that waits for this key.
-    Queue(Box<(Bytes, Admitted)>),
-    /// Placement has found that a request's wait for a lock is a deadlock.
-    Deadlock(Box<Place>),
-    /// The worker hands the read back to a read worker once the region has applied `index`. A read whose client has
-    /// named the index is refused after a while: the index may never come.
-    Await { region_id: RegionId, index: Index, read: Box<ConfirmedRead> },
-}
-
-/// The progress of one region in a round.
-#[derive(Clone, Debug)]
-pub(crate) struct AppliedNotice {
-    pub(crate) region_id: RegionId,
-    /// The last applied position.
-    pub(crate) position: LogPosition,
-    /// The descriptor, if it changed.
-    pub(crate) region: Option<Arc<Region>>,
-    /// The name of the last region command that was applied.
-    pub(crate) last_command: Option<u64>,
-}
-
-/// Entries to apply, with the answers that wait for them.
-pub(crate) struct CommittedEntries {
-    pub(crate) region_id: RegionId,
-    /// In order, without a gap behind the entries that were handed over before.
-    pub(crate) entries: Vec<Entry>,
-    /// Proposals of this store among them, ascending.
-    pub(crate) proposals: Vec<InFlight>,
-}
-
-/// A proposal that has a place in the log.
-pub(crate) struct InFlight {
-    pub(crate) index: Index,
-    /// The term in which it was proposed. If the entry at `index` has another term, it is another one.
-    pub(crate) term: Term,
-    /// Answers to its requests, in their order.
-    pub(crate) responders: Vec<Responder<Outcome>>,
-    pub(crate) times: StageTimes,
-    /// Keeps reads waiting for the keys that the entry may commit.
-    pub(crate) claim: Option<Claim>,
-}
-
-impl InFlight {
-    /// Gives the same answer to each of its requests.
-    pub(crate) fn answer(self, error: &Error) {
-        self.responders.into_iter().for_each(|responder| responder.reply(Err(error.clone())));
-    }
-}
 
 /// The actor that applies the entries of every n-th region.
 pub(crate) struct ApplyWorker {
@@ -194,7 +123,7 @@ impl ApplyWorker {
                     }
                     applier.wait(index, *read, &mut self.effects);
                 }
-                None => read.request.responder.reply(Err(crate::Error::NotInitialized(region_id))),
+                None => read.request.responder.reply(Err(Error::NotInitialized(region_id))),
             },
         }
     }

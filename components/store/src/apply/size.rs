@@ -6,12 +6,12 @@ use types::{Index, Instant, LogPosition, Region, RegionId, RegionSize};
 
 use super::{ApplyWorker, applier::Applier};
 use crate::{
-    Config,
+    config::Config,
     limits::COUNT_RETRY_INTERVAL,
-    operation::OperationMail,
+    mail::{Measured, OperationMail, SizeMail},
     shared::Shared,
     size::{
-        Cut, Measured, SizeEstimate, SizeMail,
+        Cut, SizeEstimate,
         policy::{self, Counting},
     },
 };

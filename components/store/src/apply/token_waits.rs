@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use types::{Instant, RegionId};
 
 use super::ApplyWorker;
-use crate::{Error, limits::TOKEN_LOOK_INTERVAL};
+use crate::{error::Error, limits::TOKEN_LOOK_INTERVAL};
 
 /// The regions in which reads wait for an index that a client has named.
 #[derive(Default)]

@@ -8,10 +8,10 @@ use types::{Instant, WallTime};
 
 use crate::limits::{PIN_LEASE, PINS_MAX};
 
-pub(super) struct Pin {
-    pub(super) snapshot: Box<dyn KvSnapshot>,
+pub(crate) struct Pin {
+    pub(crate) snapshot: Box<dyn KvSnapshot>,
     /// The store's time at the snapshot.
-    pub(super) wall: WallTime,
+    pub(crate) wall: WallTime,
 }
 
 /// The pins by their ids, each with the time of its last use. Dropping one calls the engine, and so happens after the lock.
@@ -20,7 +20,7 @@ pub(crate) struct Pins(Mutex<BTreeMap<u64, (Arc<Pin>, Instant)>>);
 
 impl Pins {
     /// Keeps a pin, if need be in place of the one that was unused for longest. An id keeps its first pin.
-    pub(super) fn insert(&self, now: Instant, pin_id: u64, pin: Pin) {
+    pub(crate) fn insert(&self, now: Instant, pin_id: u64, pin: Pin) {
         let (pin, mut pins) = (Arc::new(pin), self.0.lock());
         let oldest = pins.iter().min_by_key(|(_, (_, used_at))| *used_at).map(|(id, _)| *id);
         pins.entry(pin_id).or_insert_with(|| (Arc::clone(&pin), now));
@@ -30,14 +30,14 @@ impl Pins {
         drop(pins);
     }
 
-    pub(super) fn renew(&self, now: Instant, pin_id: u64) -> Option<Arc<Pin>> {
+    pub(crate) fn renew(&self, now: Instant, pin_id: u64) -> Option<Arc<Pin>> {
         self.0.lock().get_mut(&pin_id).map(|(pin, used_at)| {
             *used_at = now;
             Arc::clone(pin)
         })
     }
 
-    pub(super) fn remove(&self, pin_id: u64) {
+    pub(crate) fn remove(&self, pin_id: u64) {
         let _removed = self.0.lock().remove(&pin_id);
     }
 

@@ -8,7 +8,10 @@ pub(crate) use proto::convert::{
     Error as Malformed, decode_command, decode_region_command, encode_command, encode_region_command,
 };
 use proto::{Message, disk};
-use types::{LogPosition, Region, RegionId, RegionSize, SplitTrace, WallTime};
+use types::{
+    DigestCommand, Entry, EntryKind, LogPosition, Region, RegionCommand, RegionId, RegionSize, SplitTrace,
+    WallTime,
+};
 
 use crate::{
     merge_part::MergePart,
@@ -168,4 +171,10 @@ fn text(error: impl std::fmt::Display) -> String {
 pub(crate) fn damaged(region_id: RegionId, row: &str, error: &str) -> engine::Error {
     let message = format!("the {row} row cannot be read: {error}");
     engine::Error::Corruption { action: DiskAction::Read, region: Some(region_id), message }
+}
+
+/// Returns the command of an entry at which peers hash their rows.
+pub(crate) fn digest_of(entry: &Entry) -> Option<DigestCommand> {
+    let command = (entry.kind == EntryKind::Region).then(|| decode_region_command(entry.payload.clone()));
+    if let Some(Ok(RegionCommand::Digest(command))) = command { Some(command) } else { None }
 }

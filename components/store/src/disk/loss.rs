@@ -6,7 +6,9 @@ use kv::{keys, rows::RegionRows};
 use types::{Feature, PeerId, PeerRole, Region};
 
 use super::{codec::RegionRow, version};
-use crate::operation::quarantine::LOSS_PREFIX;
+
+/// The local rows of lost engine keys. The first key and the end follow, and the value is the length of the first key.
+pub(crate) const LOSS_PREFIX: &[u8] = b"quarantine-keys:";
 
 /// The peers of a store that is not open, each with its region.
 pub struct Holdings(Vec<(PeerId, Region)>);

@@ -6,11 +6,8 @@ use bytes::Bytes;
 use engine::{DiskAction, LogBatch, LogEngine};
 use types::{ClusterVersion, Entry, EntryKind, Feature};
 
-use crate::{
-    Store,
-    disk::{codec, upkeep::UpkeepMail},
-    scrub::digest_of,
-};
+use super::codec::digest_of;
+use crate::disk::codec;
 
 /// The row in the log engine, with a number of 4 bytes. A store without it uses the first version.
 const ROW: &[u8] = b"cluster-version";
@@ -34,22 +31,6 @@ impl ActiveVersion {
             self.0.store(version.0, Ordering::Relaxed);
         }
         Ok(())
-    }
-}
-
-impl Store {
-    /// Returns the version up to which this store may write and send features.
-    #[must_use]
-    pub fn cluster_version(&self) -> ClusterVersion {
-        self.inner.version.get()
-    }
-
-    /// Lets the store use a version that placement has made active. A lower one has no effect.
-    pub fn raise_version(&self, version: ClusterVersion) {
-        assert!(version.is_known(), "a store uses no version that its binary does not know");
-        if version > self.cluster_version() {
-            self.inner.router.upkeep.send(UpkeepMail::RaiseVersion(version));
-        }
     }
 }
 

@@ -1,41 +1,48 @@
 //! The store as the rest of the process sees it: a call enqueues, runs at most one short round, and returns.
 
-pub(crate) mod admin;
-pub(crate) mod report;
-pub(crate) mod request;
+mod cut;
+mod disk;
+mod health;
+mod restore;
 pub(crate) mod time;
+mod txn;
 
 use std::{
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use actor::Now;
+use bytes::Bytes;
 use engine::StoreIdent;
 use raft::MessageBody;
-use types::{Entry, EntryKind, Outcome, Query, Region, RegionId, SizeEffect, StoreId, txn::TxnQuery};
+use types::{
+    ClusterVersion, Entry, EntryKind, Outcome, Query, Region, RegionId, SizeEffect, StoreId, txn::TxnQuery,
+};
 
 use crate::{
-    Error, LeaderPreference, Stages, StoreCondition,
     admission::{
-        ledger::{Account, Ledger},
         policy::{Overload, refuses_unseen},
         waiting::refuse_late,
     },
-    disk::{codec, upkeep::UpkeepMail},
-    handle::{
-        admin::{AdminRequest, Compaction, SplitKeys},
-        request::{Proposal, ReadRequest, Responder},
-    },
-    health::liveness::{LivenessMail, Unreachable},
+    disk::codec,
+    error::Error,
+    health::{fitness::LeaderPreference, own::StoreCondition},
+    ledger::{Account, Ledger},
     load::LoadMeter,
+    mail::{
+        DestroyStage, LivenessMail, OperationMail, RaftMail, SizeMail, SnapshotMail, Unreachable, UpkeepMail,
+    },
     message::{RaftEnvelope, SnapshotChunk, SnapshotMessage, StoreMessage},
-    operation::{DestroyStage, OperationMail, snapshot::SnapshotMail},
-    read::ReadMail,
-    round::RaftMail,
+    request::{
+        Proposal, ReadRequest, Responder,
+        admin::{AdminRequest, Compaction, SplitKeys},
+        read::ReadMail,
+    },
     router::Router,
     shared::Shared,
-    size::SizeMail,
+    stages::Stages,
     view::RegionStatus,
 };
 
@@ -174,8 +181,8 @@ impl Store {
             return refused.increment(messages.len() as u64);
         }
         let router = &self.inner.router;
-        let (part, mut envelopes) =
-            (self.hear_witness(now, from, &messages), Vec::with_capacity(messages.len()));
+        let part = self.inner.witnesses.hear(now, from, &messages, &*self.inner.log, &self.inner.damage);
+        let mut envelopes = Vec::with_capacity(messages.len());
         for message in messages {
             if message.sender().is_some_and(|sender| sender != from) {
                 metrics::counter!(telemetry::names::RAFT_MESSAGES_REFUSED, "reason" => "sender").increment(1);
@@ -413,6 +420,26 @@ impl Store {
     /// Makes all data durable, so that a restart replays nothing. Blocks.
     pub fn flush(&self) -> engine::Result<()> {
         self.inner.kv.flush()
+    }
+
+    /// Returns the keys of some of the requests to each region since the last call.
+    #[must_use]
+    pub fn take_sampled_keys(&self) -> BTreeMap<RegionId, VecDeque<Bytes>> {
+        self.inner.loads.take_samples()
+    }
+
+    /// Returns the version up to which this store may write and send features.
+    #[must_use]
+    pub fn cluster_version(&self) -> ClusterVersion {
+        self.inner.version.get()
+    }
+
+    /// Lets the store use a version that placement has made active. A lower one has no effect.
+    pub fn raise_version(&self, version: ClusterVersion) {
+        assert!(version.is_known(), "a store uses no version that its binary does not know");
+        if version > self.cluster_version() {
+            self.inner.router.upkeep.send(UpkeepMail::RaiseVersion(version));
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use types::{Instant, RegionId, SessionStamp, WallTime};
 
-use crate::{Result, Store, limits::CLOCK_LEAD_REPORTED_MIN_MS};
+use crate::{error::Result, handle::Store, limits::CLOCK_LEAD_REPORTED_MIN_MS};
 
 /// The times in the cluster's state that are ahead of a store's time, each by its lead in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

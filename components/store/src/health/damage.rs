@@ -13,6 +13,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     fmt::Display,
+    sync::Arc,
 };
 
 use engine::DiskAction;
@@ -20,7 +21,10 @@ use parking_lot::Mutex;
 use telemetry::names;
 use types::{DamagedPeer, PeerId, RegionId};
 
-use crate::{Store, limits::DAMAGE_ERRORS_MAX, shared::Fatal};
+use crate::limits::DAMAGE_ERRORS_MAX;
+
+/// Called once when the store has to stop; the process ends.
+pub type Fatal = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// The damage that this run of the store has met.
 pub(crate) struct Damage {
@@ -104,7 +108,7 @@ impl Damage {
 
     /// Ends a store whose directory went back in time.
     pub(crate) fn on_outdated(&self, witness: types::StoreId) {
-        (self.fatal)(&crate::OpenError::Outdated(witness).to_string());
+        (self.fatal)(&crate::error::OpenError::Outdated(witness).to_string());
     }
 
     pub(crate) fn keep_error(&self, error: &dyn Display) {
@@ -112,6 +116,26 @@ impl Damage {
         if errors.len() < DAMAGE_ERRORS_MAX {
             errors.insert(error.to_string());
         }
+    }
+
+    pub(crate) fn errors(&self) -> Vec<String> {
+        self.errors.lock().iter().cloned().collect()
+    }
+
+    pub(crate) fn peers(&self, peer_of: impl Fn(RegionId) -> Option<PeerId>) -> Vec<DamagedPeer> {
+        let [mut regions, diverged] = [&self.regions, &self.diverged].map(|regions| {
+            let mut regions = regions.lock();
+            // A long read may fail after its peer has ended.
+            regions.retain(|region_id, _| peer_of(*region_id).is_some());
+            regions.clone()
+        });
+        for (region_id, _) in diverged.into_iter().filter(|(_, is_kept)| !is_kept) {
+            regions.entry(region_id).or_insert(false);
+        }
+        let describe = |(region_id, is_quarantined)| {
+            Some(DamagedPeer { region_id, peer_id: peer_of(region_id)?, is_quarantined })
+        };
+        regions.into_iter().filter_map(describe).collect()
     }
 
     pub(crate) fn on_quarantine(&self, region_id: RegionId) {
@@ -159,33 +183,6 @@ impl Damage {
     /// Ends the store, which no longer knows the state of its disk.
     pub(crate) fn end_store(&self, doing: &str, error: &engine::Error) {
         (self.fatal)(&format!("{doing}: {error}"));
-    }
-}
-
-impl Store {
-    /// Returns the errors that have shown damage in this run. They may name files.
-    #[must_use]
-    pub fn damage_errors(&self) -> Vec<String> {
-        self.inner.damage.errors.lock().iter().cloned().collect()
-    }
-
-    #[must_use]
-    pub fn damaged_peers(&self) -> Vec<DamagedPeer> {
-        let peer_of = |region_id| self.inner.views.find(region_id).map(|view| view.read(|view| view.peer.id));
-        let [mut regions, diverged] =
-            [&self.inner.damage.regions, &self.inner.damage.diverged].map(|regions| {
-                let mut regions = regions.lock();
-                // A long read may fail after its peer has ended.
-                regions.retain(|region_id, _| peer_of(*region_id).is_some());
-                regions.clone()
-            });
-        for (region_id, _) in diverged.into_iter().filter(|(_, is_kept)| !is_kept) {
-            regions.entry(region_id).or_insert(false);
-        }
-        let describe = |(region_id, is_quarantined)| {
-            Some(DamagedPeer { region_id, peer_id: peer_of(region_id)?, is_quarantined })
-        };
-        regions.into_iter().filter_map(describe).collect()
     }
 }
 

@@ -13,7 +13,10 @@ use engine::{LogBatch, LogEngine};
 use parking_lot::Mutex;
 use types::{Instant, StoreId};
 
-use crate::{Error, Result, Store, limits::LOST_AFTER};
+use crate::{
+    error::{Error, Result},
+    limits::LOST_AFTER,
+};
 
 /// The prefix of the fence's rows in the log engine. The id follows, in 8 bytes.
 const ROW_PREFIX: &[u8] = b"lost:";
@@ -65,7 +68,7 @@ impl Fence {
         self.lost_stores().into_iter().find(|store| !self.is_silent(now, *store))
     }
 
-    fn is_silent(&self, now: Instant, store: StoreId) -> bool {
+    pub(crate) fn is_silent(&self, now: Instant, store: StoreId) -> bool {
         let heard_at = self.stores.lock().get(&store).and_then(|known| known.heard_at);
         now.since(heard_at.unwrap_or(self.opened_at)) >= LOST_AFTER
     }
@@ -74,6 +77,16 @@ impl Fence {
         let mut stores = self.stores.lock();
         lost.iter().for_each(|id| stores.entry(*id).or_default().is_lost = true);
     }
+
+    /// Shuts stores out, durably. Blocks.
+    pub(crate) fn save(&self, lost: &[StoreId], log: &dyn LogEngine) -> Result<()> {
+        let row = |id: &StoreId| ([ROW_PREFIX, &id.0.to_be_bytes()].concat().into(), Some(Bytes::new()));
+        let batch = LogBatch { local_rows: lost.iter().map(row).collect(), ..LogBatch::default() };
+        let written = log.write(&batch, true);
+        written.map_err(|error| Error::Refused(format!("the fence cannot be written: {error}")))?;
+        self.close(lost);
+        Ok(())
+    }
 }
 
 /// Returns the lost stores that a log engine remembers.
@@ -81,41 +94,4 @@ fn fenced_stores(log: &dyn LogEngine) -> engine::Result<Vec<StoreId>> {
     let rows = log.local_rows()?;
     let ids = rows.iter().filter_map(|(key, _)| key.strip_prefix(ROW_PREFIX)?.try_into().ok());
     Ok(ids.map(u64::from_be_bytes).map(StoreId).collect())
-}
-
-impl Store {
-    /// Declares stores lost for good, durably. Refused for this store, and for one that was heard a short while ago.
-    /// Blocks.
-    pub(crate) fn fence(&self, lost: &[StoreId]) -> Result<()> {
-        let now = self.inner.clock.monotonic();
-        let fence = &self.inner.fence;
-        let news: Vec<_> = lost.iter().copied().filter(|store| !fence.is_lost(*store)).collect();
-        if lost.contains(&self.inner.ident.store_id) {
-            return Err(Error::Refused("a store cannot declare itself lost".to_owned()));
-        }
-        if let Some(living) = news.iter().find(|store| !fence.is_silent(now, **store)) {
-            return Err(Error::Refused(format!("store {living} was heard a moment ago, or may have been")));
-        }
-        if news.is_empty() {
-            return Ok(());
-        }
-        let row = |id: &StoreId| ([ROW_PREFIX, &id.0.to_be_bytes()].concat().into(), Some(Bytes::new()));
-        let batch = LogBatch { local_rows: news.iter().map(row).collect(), ..LogBatch::default() };
-        let written = self.inner.log.write(&batch, true);
-        written.map_err(|error| Error::Refused(format!("the fence cannot be written: {error}")))?;
-        fence.close(&news);
-        tracing::warn!(stores = ?news, "these stores are lost for good: nothing is taken from them any more");
-        Ok(())
-    }
-
-    /// Returns the stores that were declared lost for good.
-    #[must_use]
-    pub fn lost_stores(&self) -> Vec<StoreId> {
-        self.inner.fence.lost_stores()
-    }
-
-    /// Returns whether a store was heard a short while ago, or may have been before this one was started.
-    pub(crate) fn may_live(&self, store: StoreId) -> bool {
-        !self.inner.fence.is_silent(self.inner.clock.monotonic(), store)
-    }
 }

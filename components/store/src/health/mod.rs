@@ -5,6 +5,7 @@ pub(crate) mod damage;
 pub(crate) mod fence;
 pub(crate) mod fitness;
 pub(crate) mod lease_clock;
-pub(crate) mod liveness;
+pub(crate) mod other;
 pub(crate) mod own;
+pub(crate) mod waits;
 pub(crate) mod witness;

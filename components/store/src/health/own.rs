@@ -9,13 +9,16 @@ use std::{
 
 use actor::Now;
 use parking_lot::Mutex;
-use types::{Instant, PeerRole, Region, RegionId, StoreId, WallTime};
+use types::{Feature, Instant, PeerRole, Region, RegionId, StoreId, WallTime};
 
+use super::waits::Waits;
 use crate::{
-    Error, Lane, Result, Unfitness,
-    health::liveness::Waits,
+    disk::version::ActiveVersion,
+    error::{Error, Result},
+    health::fitness::Unfitness,
     lease::ReceivedSupport,
     limits::{TIMESTAMP_FAILURE_KEPT, TIMESTAMPS_LACK_AFTER},
+    message::Lane,
 };
 
 /// The health of a store. Its liveness worker changes all but the timestamp, the acknowledgements and the findings of the raft workers.
@@ -209,4 +212,9 @@ impl OwnHealth {
     pub(crate) fn take_unconfirmed_removal(&self) -> bool {
         self.has_unconfirmed_removal.swap(false, Ordering::Relaxed)
     }
+}
+
+/// Returns the time by which values may be removed for good; `None`: none may.
+pub(crate) fn removal_time(now: Instant, health: &OwnHealth, version: &ActiveVersion) -> Option<WallTime> {
+    health.settled_time(now).filter(|_| version.get().has(Feature::RemoveExpired))
 }

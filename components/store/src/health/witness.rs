@@ -15,8 +15,9 @@ use parking_lot::Mutex;
 use raft::MessageBody;
 use types::{Incarnation, Instant, StoreId};
 
+use super::damage::Damage;
 use crate::{
-    OpenError, Store,
+    error::OpenError,
     limits::{MARKS_SAVE_INTERVAL, RUNS_KEPT, WITNESS_WAIT, WITNESS_WAIT_TO_VOTE},
     message::{StoreMessage, SyncMark},
 };
@@ -160,6 +161,38 @@ impl Witnesses {
     pub(crate) fn excuse(&self, is_gone: impl Fn(StoreId) -> bool) {
         self.0.lock().awaited.retain(|id| !is_gone(*id));
     }
+
+    /// Takes the marks in another store's messages. Returns the part that its peers may take in their regions.
+    pub(crate) fn hear(
+        &self,
+        now: Instant,
+        from: StoreId,
+        messages: &[StoreMessage],
+        log: &dyn LogEngine,
+        damage: &Damage,
+    ) -> Part {
+        let mut marks = self.0.lock();
+        if marks.is_outdated {
+            return Part::None;
+        }
+        messages.iter().for_each(|message| marks.take(from, message));
+        if !marks.is_outdated {
+            return match now.since(marks.started_at) {
+                waited if marks.awaited.is_empty() || waited >= WITNESS_WAIT_TO_VOTE => Part::Full,
+                waited if waited >= WITNESS_WAIT => Part::Follower,
+                _ => Part::None,
+            };
+        }
+        marks.checked.clear();
+        drop(marks);
+        // The witness may be gone at the next start.
+        let local_rows = vec![(OUTDATED_ROW.into(), Some(encode(&[from.0])))];
+        if let Err(error) = log.write(&LogBatch { local_rows, ..LogBatch::default() }, true) {
+            tracing::error!(%error, "the directory cannot be marked as outdated");
+        }
+        damage.on_outdated(from);
+        Part::None
+    }
 }
 
 impl Marks {
@@ -192,33 +225,6 @@ impl Marks {
         let last = self.earlier.get(&mark.incarnation);
         mark.incarnation <= self.forgotten
             || last.is_some_and(|last| last.nonce == mark.nonce && last.count >= mark.count)
-    }
-}
-
-impl Store {
-    /// Takes the marks in another store's messages. Returns the part that its peers may take in their regions.
-    pub(crate) fn hear_witness(&self, now: Instant, from: StoreId, messages: &[StoreMessage]) -> Part {
-        let mut marks = self.inner.witnesses.0.lock();
-        if marks.is_outdated {
-            return Part::None;
-        }
-        messages.iter().for_each(|message| marks.take(from, message));
-        if !marks.is_outdated {
-            return match now.since(marks.started_at) {
-                waited if marks.awaited.is_empty() || waited >= WITNESS_WAIT_TO_VOTE => Part::Full,
-                waited if waited >= WITNESS_WAIT => Part::Follower,
-                _ => Part::None,
-            };
-        }
-        marks.checked.clear();
-        drop(marks);
-        // The witness may be gone at the next start.
-        let local_rows = vec![(OUTDATED_ROW.into(), Some(encode(&[from.0])))];
-        if let Err(error) = self.inner.log.write(&LogBatch { local_rows, ..LogBatch::default() }, true) {
-            tracing::error!(%error, "the directory cannot be marked as outdated");
-        }
-        self.inner.damage.on_outdated(from);
-        Part::None
     }
 }
 

@@ -2,7 +2,31 @@
 
 use types::{Incarnation, Instant};
 
-use crate::Lane;
+/// The stream that a message takes. One lane never waits for another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Lane {
+    /// Heartbeats of stores and of leaders, votes, read indexes, placement: small, and must not wait.
+    Liveness,
+    /// Appends and their answers.
+    Append,
+    /// Snapshots.
+    Snapshot,
+}
+
+impl Lane {
+    /// Every lane.
+    pub const ALL: [Lane; 3] = [Lane::Liveness, Lane::Append, Lane::Snapshot];
+
+    /// Returns the lane's word in metrics and messages.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Lane::Liveness => "liveness",
+            Lane::Append => "append",
+            Lane::Snapshot => "snapshot",
+        }
+    }
+}
 
 /// A message that waits in a lane like any other. The receiver's next store heartbeat acknowledges it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

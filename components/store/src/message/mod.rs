@@ -1,22 +1,23 @@
 //! The messages between stores.
 //!
-//! This room is vocabulary: it knows no actor. The mail of an actor of this store is declared beside that actor.
+//! This room is vocabulary: it knows no actor. [`crate::mail`] has the messages within a store.
 
 mod link;
-mod sleep;
+pub(crate) mod sleep;
 mod snapshot;
 mod support;
 
 use bytes::Bytes;
-use types::{Epoch, Incarnation, Index, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, WallTime};
+use types::{
+    Epoch, Incarnation, Index, KeyRange, PeerId, PeerIdentity, Region, RegionId, StoreId, Unfitness, WallTime,
+};
 
 pub use self::{
-    link::{LinkReport, Probe},
+    link::{Lane, LinkReport, Probe},
     sleep::{Section, SleepDigest, SleepMessage, SleepOffer, Sleeper, SleeperList},
     snapshot::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
     support::{Follower, ReleaseStep, SupportEpoch, SupportMessage, SupportRequest},
 };
-use crate::health::fitness::Unfitness;
 
 /// A message from one store to another.
 #[derive(Clone, Debug, PartialEq)]

@@ -11,28 +11,15 @@
 
 use engine::KvEngine;
 use raft::confchange::Changer;
-use types::{
-    ConfigurationChange, Copies, Entry, Epoch, Index, Instant, PeerId, PeerIdentity, PeerRole, StoreId,
-};
+use types::{ConfigurationChange, Copies, Entry, Epoch, Instant, PeerId, PeerIdentity, PeerRole, StoreId};
 
 use crate::{
-    Error, Result,
     apply::{Applier, ApplyError},
+    error::{Error, Result},
     limits::CHANGE_INTERVAL,
     operation::merge::changing,
-    peer::Peer,
+    peer::{Peer, operations::PeersChange},
 };
-
-/// A change that this leader drives.
-#[derive(Clone, Debug)]
-pub(super) struct PeersChange {
-    goal: Vec<PeerIdentity>,
-    change_id: u64,
-    /// The commit index when this leader got the goal.
-    asked_at: Index,
-    /// True if this leader has proposed a step.
-    has_begun: bool,
-}
 
 /// The next step towards a goal.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,33 +10,21 @@
 //!
 //! Nothing of the peer is deleted before the record: a store that crashes in between starts it again.
 
-use std::sync::Arc;
-
 use engine::{EndedPeer, KvBatch};
 use kv::keys;
-use types::{Index, Instant, Region, RegionId};
+use types::{Instant, Region, RegionId};
 
-use super::{MergeStage, OperationMail, ReachedCommand, SnapshotStage, replay::delete_rows};
+use super::rows::delete_rows;
 use crate::{
-    Error,
-    apply::{ApplyMail, ApplyWorker},
+    apply::ApplyWorker,
+    error::Error,
     health::damage::Cause,
+    mail::{ApplyMail, Closing, MergeStage, OperationMail, ReachedCommand, SnapshotStage},
     past,
     peer::{Peer, RoundOutput},
     round::RaftWorker,
     shared::Shared,
 };
-
-/// A request to close a peer.
-#[derive(Clone, Debug)]
-pub(crate) struct Closing {
-    /// The region whose peer on this store takes the place.
-    pub(in crate::operation) closed_by: RegionId,
-    /// The peer applies its log up to here first; `None`: its data is not needed.
-    pub(in crate::operation) behind: Option<Index>,
-    /// The region that has the keys afterwards, for callers that wait.
-    pub(in crate::operation) successor: Option<Arc<Region>>,
-}
 
 impl RaftWorker {
     /// Asks the worker of a region to close its peer.

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use engine::KvBatch;
+use engine::{KvBatch, LifecycleChange};
 use raft::{InitialState, RaftGroup};
-use types::{ClusterId, Epoch, Feature, Instant, KeyRange, PeerId, PeerIdentity, Region, RegionId, Term};
+use types::{ClusterId, Epoch, Feature, Instant, KeyRange, PeerId, PeerIdentity, RegionId, Term};
 
-use super::replay::put_rows;
+use super::rows::put_rows;
 use crate::{
     disk::{bootstrap::first_position, codec::ApplyState},
     limits::{PEERS_WITHOUT_DATA_MAX, UNREQUESTED_RANGE_BYTES_MAX},
-    message::{MembershipMessage, RaftEnvelope, StoreMessage},
+    message::{Lane, MembershipMessage, RaftEnvelope, StoreMessage},
     peer::{Peer, PeerStart, options},
-    ports::Lane,
     round::RaftWorker,
     shared::Shared,
     size::SizeEstimate,
@@ -129,7 +128,8 @@ impl Peer {
 }
 
 /// Adds the rows of a new cluster's regions to `rows`.
-pub(super) fn write_effect(cluster_id: ClusterId, regions: &[Region], rows: &mut KvBatch) {
+pub(super) fn write_effect(cluster_id: ClusterId, change: &LifecycleChange, rows: &mut KvBatch) {
+    let LifecycleChange::Create { regions } = change else { return };
     for region in regions {
         let position = first_position(cluster_id, region.id);
         let state = ApplyState { position, size: SizeEstimate::EMPTY, ..ApplyState::default() };

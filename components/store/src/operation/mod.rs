@@ -35,10 +35,11 @@
 //! [`RaftWorker::advance_merge`], [`RaftWorker::advance_snapshot`], [`RaftWorker::advance_destroy`], and `SafeStep::towards`
 //! in [`change_peers`].
 //!
+//! The stages of an operation are [mail](crate::mail), and `peer/operations.rs` has the state that a peer keeps for it.
+//!
 //! A further operation is a room and a variant of [`RegionCommand`], [`ReachedCommand`], [`Effect`] and
 //! `LifecycleChange`. The compiler then names every `match` that needs an arm.
 
-mod applier;
 mod change_peers;
 mod close;
 mod create;
@@ -48,112 +49,37 @@ mod peer;
 mod propose;
 pub(crate) mod quarantine;
 mod recovery;
-mod replay;
+pub(crate) mod replay;
+mod rows;
 pub(crate) mod snapshot;
 mod split;
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use actor::Now;
 use bytes::Bytes;
-use engine::{KvEngine, LifecycleChange, LifecycleRecord, LogBatch, LogWrite};
+use engine::{KvEngine, LifecycleChange, LifecycleRecord, LogBatch};
 use types::{
-    Entry, EntryKind, Goal, Index, LogPosition, MergeCommand, MergeStep, PeerId, Region, RegionCommand,
-    RegionId,
+    Entry, EntryKind, Goal, Index, LogPosition, MergeCommand, MergeStep, Region, RegionCommand, RegionId,
 };
 
+use self::rows::clearing;
 pub(crate) use self::{
-    applier::AppliedOperations,
-    destroy::{DestroyStage, LastHeard, RemovedPeer, Trash, ending_peers},
-    peer::Operations,
+    destroy::{Trash, ending_peers},
     replay::{last_sequence, replay},
     snapshot::delete_stray_files,
 };
-use self::{
-    close::Closing,
-    merge::{AbsorbDraft, Merge, MergeStage},
-    quarantine::Isolation,
-    snapshot::{SnapshotInstall, SnapshotMail, SnapshotStage},
-    split::{Birth, SplitDraft, SplitStage},
-};
 use crate::{
-    Error, Result,
-    apply::{Applier, ApplyError, ApplyMail, ApplyWorker},
-    disk::codec::{self, RegionRow},
-    handle::admin::{AdminAction, AdminRequest},
+    apply::{Applier, ApplyError, ApplyWorker},
+    disk::codec,
+    error::{Error, Result},
+    mail::{
+        AbsorbDraft, ApplyMail, DestroyStage, Effect, Merge, MergeStage, OperationMail, ReachedCommand,
+        SnapshotMail, SplitDraft, SplitStage,
+    },
     merge_part::MergePart,
-    round::{RaftMail, RaftWorker},
+    request::admin::{AdminAction, AdminRequest},
+    round::RaftWorker,
     router::Router,
 };
-
-/// A command that an applier has reached. Its region applies nothing until the command has taken effect.
-pub(crate) enum ReachedCommand {
-    Split(SplitDraft),
-    /// The end of a merge. The peer of the region that ends may have to apply more first.
-    Absorb(AbsorbDraft),
-    /// The record is on its way to the disk, or the applier writes the effect.
-    Recorded,
-}
-
-/// The effect of a durable record on the data of a region.
-pub(crate) enum Effect {
-    Snapshot(SnapshotInstall),
-    Split {
-        record: LifecycleRecord,
-        /// The peers that begin on this store.
-        births: Vec<Birth>,
-    },
-    Merge(LifecycleRecord),
-    Destroy(LifecycleRecord),
-    Found {
-        record: LifecycleRecord,
-        birth: Birth,
-    },
-}
-
-/// Mail of a raft worker about an operation on one of its regions.
-pub(crate) enum OperationMail {
-    /// A request of an operator or of placement.
-    Admin(AdminRequest),
-    /// An applier has reached a command of its region at this position, and has stopped there.
-    Reached {
-        position: LogPosition,
-        command: Box<ReachedCommand>,
-    },
-    Split(SplitStage),
-    Merge(MergeStage),
-    Snapshot(SnapshotStage),
-    Destroy(DestroyStage),
-    /// The region's peer here ends, and its neighbour's record says so.
-    Close(Box<Closing>),
-    /// A peer that a change of this region ends has left its actors.
-    Closed {
-        closed: RegionId,
-    },
-    /// The peer of a region leads without a quorum.
-    Force {
-        /// Peers that count as lost although their stores live.
-        absent: Vec<PeerId>,
-    },
-    /// A region begins empty, with its only voter here.
-    Found(Box<Region>),
-    Isolate(Isolation),
-}
-
-/// The beginnings and ends of the peers of one raft worker.
-#[derive(Default)]
-pub(crate) struct Lifecycle {
-    /// Regions whose peers here have no data yet.
-    without_data: BTreeSet<RegionId>,
-    /// Children of splits whose peers are about to begin: nothing else may create them.
-    expected: BTreeSet<RegionId>,
-    /// Peers that are ending. Their regions have no other peer here until they are gone.
-    endings: BTreeMap<RegionId, PeerId>,
-    /// Claims of splits that wait for the end of another peer: the parent, the child and its peer.
-    waiting_claims: Vec<(RegionId, RegionId, PeerId)>,
-    /// Effects that follow once their records are durable, by the records' sequences.
-    effects: BTreeMap<u64, (RegionId, Effect)>,
-}
 
 /// Returns the name of a command: a caller that repeats it gets the same answer.
 fn change_id_of(command: &RegionCommand) -> u64 {
@@ -279,15 +205,6 @@ impl Applier {
             }
         }
     }
-}
-
-/// Returns the regions that have the keys of a region from before its last command. A client that knows the region as it
-/// was then finds its keys in one of them.
-pub(crate) fn successors(row: RegionRow) -> Vec<Region> {
-    let RegionRow { region, last_split } = row;
-    let parts = last_split.into_iter().flat_map(|split| split.regions);
-    let others: Vec<_> = parts.filter(|part| part.id != region.id).collect();
-    std::iter::once(region).chain(others).collect()
 }
 
 // Stage 3: the raft worker records the change, and waits until the record is durable.
@@ -416,40 +333,5 @@ pub(crate) fn finish_record(record: LifecycleRecord, router: &Router) {
         LifecycleChange::Destroy { region_id, peer_id, .. } => end(region_id, peer_id),
         LifecycleChange::Merge { source, .. } => end(source.region_id, source.peer_id),
         LifecycleChange::Create { .. } | LifecycleChange::Split { .. } => {}
-    }
-}
-
-/// Returns the write that deletes the log of a peer that has ended.
-fn clearing(region_id: RegionId) -> LogWrite {
-    LogWrite { region_id, is_cleared: true, ..LogWrite::default() }
-}
-
-/// The mail that operations send at the end of a raft worker's round.
-#[derive(Default)]
-pub(crate) struct OperationOutbox {
-    snapshots: Vec<SnapshotMail>,
-    /// Mail about other regions of this store.
-    regions: Vec<(RegionId, OperationMail)>,
-}
-
-impl OperationOutbox {
-    pub(crate) fn send(&mut self, router: &Router) {
-        router.snapshot.send_all(self.snapshots.drain(..));
-        for (region_id, mail) in self.regions.drain(..) {
-            router.send_operation(region_id, mail);
-        }
-    }
-}
-
-impl OperationMail {
-    /// Returns the mail about a region that a count at this version has found too large.
-    pub(crate) fn oversized(version: u64, keys: Vec<Bytes>) -> OperationMail {
-        OperationMail::Split(SplitStage::Oversized { version, keys })
-    }
-}
-
-impl Router {
-    pub(crate) fn send_operation(&self, region_id: RegionId, mail: OperationMail) {
-        self.send_raft(region_id, RaftMail::Operation(region_id, mail));
     }
 }

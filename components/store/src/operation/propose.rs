@@ -2,19 +2,19 @@
 
 use std::num::NonZeroU64;
 
-use types::{Entry, EntryKind, Index, Instant, MergeCommand, MergeStep, RegionCommand};
+use types::{
+    DigestCommand, Entry, EntryKind, Feature, Index, Instant, MergeCommand, MergeStep, RegionCommand,
+};
 
 use super::{change_id_of, check};
-use crate::{Error, Result, apply::AppliedNotice, disk::codec, handle::request::Responder, peer::Peer};
-
-/// A command that this leader has proposed.
-pub(super) struct ProposedCommand {
-    index: Index,
-    change_id: u64,
-    /// True if writes behind the command have no effect.
-    is_freeze: bool,
-    responders: Vec<Responder<()>>,
-}
+use crate::{
+    disk::codec,
+    error::{Error, Result},
+    mail::AppliedNotice,
+    peer::{Peer, operations::ProposedCommand},
+    request::Responder,
+    shared::Shared,
+};
 
 impl Peer {
     /// Proposes a command. A command of a name that the region has carried out last is answered at once, and one that
@@ -99,25 +99,17 @@ impl Peer {
         *known = known.split_off(&self.group.applied_index().next());
         known.range(..=self.group.commit_index()).next_back().copied()
     }
-}
 
-impl ProposedCommand {
-    /// Returns whether writes behind the command have no effect.
-    pub(super) fn is_freeze(&self) -> bool {
-        self.is_freeze
-    }
-
-    /// Returns the answer to another change that comes before this command is applied.
-    pub(super) fn refusal(&self, region_id: types::RegionId) -> Error {
-        let stage = "an entry that changes its range is not applied yet";
-        Error::Changing { region_id, change_id: self.change_id, stage }
-    }
-
-    /// Answers the callers when the leadership is lost: this peer may never see whether the command is applied.
-    pub(super) fn abandon(self) {
-        for responder in self.responders {
-            let error = "the leadership was lost before the command was applied: read the region to see whether it has changed";
-            responder.reply(Err(Error::Undetermined(error)));
+    pub(crate) fn propose_digest(
+        &mut self,
+        now: Instant,
+        command: DigestCommand,
+        shared: &Shared,
+    ) -> Result<()> {
+        if !shared.version.get().has(Feature::Scrub) {
+            return Err(Error::Refused("a digest needs cluster version 2".to_owned()));
         }
+        let payload = codec::encode_region_command(RegionCommand::Digest(command));
+        self.group.propose_region(now, payload).map(drop).map_err(|error| Error::Refused(error.to_string()))
     }
 }

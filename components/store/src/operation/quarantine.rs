@@ -19,26 +19,21 @@ use kv::{keys::EngineRange, rows::RegionRows};
 use telemetry::names;
 use types::{Feature, Instant, PeerId, PeerRole, RegionId};
 
-use super::{OperationMail, ReachedCommand};
 use crate::{
-    Error, Result, health::damage::is_damage, limits::QUARANTINE_LOG_BYTES_MAX, peer::Peer,
-    round::RaftWorker, shared::Shared, view::ViewState,
+    disk::loss::LOSS_PREFIX,
+    error::{Error, Result},
+    health::damage::is_damage,
+    limits::QUARANTINE_LOG_BYTES_MAX,
+    mail::{Isolation, OperationMail, ReachedCommand},
+    peer::Peer,
+    round::RaftWorker,
+    shared::Shared,
+    view::ViewState,
 };
 
 /// The local rows of peers in quarantine. The region's id follows, and the value is the peer's id. A start deletes those of
 /// peers that have ended.
 const ROW_PREFIX: &[u8] = b"quarantine:";
-
-/// The local rows of lost engine keys. The first key and the end follow, and the value is the length of the first key.
-pub(crate) const LOSS_PREFIX: &[u8] = b"quarantine-keys:";
-
-/// The reason for which a peer goes into quarantine without an order.
-pub(crate) enum Isolation {
-    /// It cannot go on.
-    Failed(PeerId),
-    /// It is about to absorb a peer in quarantine.
-    Absorbs,
-}
 
 /// Puts the peers of a store that starts into the quarantines that its rows name.
 pub(crate) fn resume(shared: &Shared, peers: &mut [Peer]) -> engine::Result<()> {

@@ -1,23 +1,14 @@
-//! The effects of lifecycle records on the data, and their replay when a store starts. The record is durable already,
-//! so a crash may cut every step short: the replay repeats it.
+//! The replay of lifecycle records when a store starts. A crash may cut the effect of a durable record short, so the replay
+//! repeats it.
 
 use std::ops::ControlFlow;
 
 use engine::{KvBatch, KvEngine, LifecycleChange, LifecycleRecord, LogEngine};
-use kv::{keys, rows::RegionRows};
-use types::{ClusterId, Index, KeyRange, PastEnd, Region, RegionId, SplitTrace};
+use kv::keys;
+use types::{ClusterId, Index, RegionId};
 
-use super::{create, destroy, merge, snapshot, split};
-use crate::{
-    OpenError,
-    apply::catch_up,
-    disk::{
-        codec::{self, ApplyState},
-        version,
-    },
-    limits::{PAST_ENDS_BYTES_MAX, PAST_ENDS_MAX},
-    past,
-};
+use super::{create, destroy, merge, rows::write_record, snapshot, split};
+use crate::{apply::catch_up, disk::version, error::OpenError, past};
 
 /// Repeats the records whose effects the flushed data lacks, in order. It needs no quorum.
 pub(crate) fn replay(
@@ -48,64 +39,25 @@ pub(crate) fn replay(
                 .try_for_each(|ended| past::ranges::keep(kv, version::saved(log)?, ended.region_id))?;
         }
         snapshot::check_files(kv, &record.change)?;
-        write_record(kv, cluster_id, record)?;
+        write_record(kv, record, |rows| write_effect(kv, cluster_id, &record.change, rows))?;
     }
     Ok(())
 }
 
-/// Writes the effect of a record into the KV engine, with the record's mark.
-pub(super) fn write_record(
+fn write_effect(
     kv: &dyn KvEngine,
     cluster_id: ClusterId,
-    record: &LifecycleRecord,
-) -> engine::Result<()> {
-    let mut rows = KvBatch::new();
-    match &record.change {
-        LifecycleChange::Create { regions } => create::write_effect(cluster_id, regions, &mut rows),
-        LifecycleChange::Snapshot { .. } => snapshot::write_effect(kv, &record.change, &mut rows)?,
-        LifecycleChange::Split { .. } => split::write_effect(kv, &record.change, &mut rows)?,
-        LifecycleChange::Merge { .. } => merge::write_effect(kv, &record.change, &mut rows)?,
-        LifecycleChange::Destroy { region_id, peer_id, range } => {
-            destroy::write_effect(*region_id, *peer_id, range.as_ref(), &mut rows);
-        }
-    }
-    rows.put(&[&keys::lifecycle_mark_key(record.sequence)], &[&[1]]);
-    kv.write(&rows)
-}
-
-/// Adds the rows of a region: its descriptor with the result of its last split, and how far it is applied.
-pub(super) fn put_rows(
+    change: &LifecycleChange,
     rows: &mut KvBatch,
-    region: &Region,
-    last_split: Option<&SplitTrace>,
-    state: &ApplyState,
-) {
-    rows.put(&[&keys::region_state_key(region.id)], &[&codec::encode_region(region, last_split)]);
-    rows.put(&[&keys::apply_state_key(region.id)], &[&codec::encode_apply_state(state)]);
-}
-
-/// Drops the oldest of a region's past ends where there are too many.
-pub(super) fn keep_past_ends(ends: &mut Vec<PastEnd>) {
-    let is_small = |ends: &[PastEnd]| {
-        let bytes: usize = ends.iter().map(|past| past.end_key.len()).sum();
-        ends.len() <= PAST_ENDS_MAX && bytes <= PAST_ENDS_BYTES_MAX
-    };
-    while !is_small(ends) {
-        ends.remove(0);
+) -> engine::Result<()> {
+    match change {
+        LifecycleChange::Create { .. } => create::write_effect(cluster_id, change, rows),
+        LifecycleChange::Snapshot { .. } => snapshot::write_effect(kv, change, rows)?,
+        LifecycleChange::Split { .. } => split::write_effect(kv, change, rows)?,
+        LifecycleChange::Merge { .. } => merge::write_effect(kv, change, rows)?,
+        LifecycleChange::Destroy { .. } => destroy::write_effect(change, rows),
     }
-}
-
-/// Deletes the rows of a region.
-pub(super) fn delete_rows(rows: &mut KvBatch, region_id: RegionId) {
-    rows.delete(&[&keys::region_state_key(region_id)]);
-    rows.delete(&[&keys::apply_state_key(region_id)]);
-}
-
-/// Deletes everything that a region replicates in a range.
-pub(super) fn delete_data(rows: &mut KvBatch, region_id: RegionId, range: &KeyRange) {
-    for replicated in RegionRows::new(region_id, range).ranges() {
-        rows.delete_range(&[&replicated.start_key], &[&replicated.end_key]);
-    }
+    Ok(())
 }
 
 /// Returns the highest sequence ever given out. Records go once their effect is flushed, but their marks stay: a
@@ -128,6 +80,7 @@ mod tests {
     use types::{ConfigurationChange, Epoch, LogPosition, PeerId, WallTime};
 
     use super::*;
+    use types::{KeyRange, Region};
 
     #[test]
     fn a_snapshot_whose_file_is_gone_is_a_loss_and_changes_nothing() {

@@ -8,8 +8,8 @@ use kv::keys;
 use types::{ClusterVersion, Feature, KeyRange, RegionId, SplitTrace};
 
 use crate::{
-    Store,
     disk::codec::{self, RegionRow},
+    handle::Store,
     health::damage::{Cause, is_damage},
 };
 

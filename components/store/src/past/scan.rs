@@ -13,7 +13,11 @@ use bytes::Bytes;
 use kv::limits::ANSWER_BYTES_MAX;
 use types::{Answer, Instant, KeyRange, Query, Region, RegionId, ReplicaRead, Scan};
 
-use crate::{Error, ReadRequest, RequestContext, Responder, Result, Store};
+use crate::{
+    error::{Error, Result},
+    handle::Store,
+    request::{ReadRequest, RequestContext, Responder},
+};
 
 /// Regions that answer one scan together.
 const PARTS_MAX: usize = 1_024;

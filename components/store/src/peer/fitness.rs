@@ -5,10 +5,10 @@ use types::{Command, Instant, RegionId, SizeEffect, StoreId};
 
 use super::Peer;
 use crate::{
-    disk::upkeep::Space,
+    disk::space::Space,
     health::{
         fitness::{Reason, Unfitness},
-        liveness::OtherHealth,
+        other::OtherHealth,
     },
     limits::SILENT_AFTER,
 };

@@ -1,17 +1,23 @@
 //! One peer: a region's replica on this store, as its raft worker sees it.
 //!
 //! `proposals.rs` takes writes, `reads.rs` takes reads, and `ready.rs` carries out what Raft
-//! decides. Operations on the region have a room of their own (`operation/`), and so has support (`support/`).
+//! decides. Operations on the region have a room of their own (`operation/`), and so has support (`round/support/`).
 
 mod compaction;
+pub(crate) mod contact;
 mod copies;
 mod divergence;
 mod fitness;
 mod log_age;
+pub(crate) mod operations;
+pub(crate) mod other_stores;
 mod proposals;
 mod reads;
 mod ready;
 mod report;
+pub(crate) mod rest;
+pub(crate) mod sleep;
+pub(crate) mod standing;
 mod start;
 mod strangers;
 mod transfer;
@@ -29,21 +35,30 @@ use types::{Epoch, Index, Instant, KeyRange, PeerId, PeerIdentity, Region, Regio
 pub(crate) use self::{
     compaction::LogRoom,
     proposals::ProposedCounts,
-    proposals::from_invalid,
     ready::RoundOutput,
     start::{PeerStart, behaviour, options},
     transfer::AvoidedStores,
 };
-use self::{log_age::LogAge, proposals::Proposals, reads::WaitingReads, report::Reported};
-use crate::{
-    Error, Result,
-    apply::AppliedNotice,
-    handle::request::RequestContext,
-    limits::CONTACTS_MAX,
-    message::RaftEnvelope,
-    operation::{LastHeard, Operations},
+use self::{
+    contact::LastHeard,
+    log_age::LogAge,
+    operations::Operations,
+    proposals::Proposals,
+    reads::WaitingReads,
+    report::Reported,
+    rest::Rest,
     sleep::{AwakeTimes, Sleep},
-    support::{Rest, Standing},
+    standing::Standing,
+};
+use crate::{
+    error::{Error, Result},
+    limits::CONTACTS_MAX,
+    mail::AppliedNotice,
+    message::RaftEnvelope,
+    request::{
+        RequestContext,
+        check::{check_peer, check_term_and_epoch},
+    },
     view::RegionView,
 };
 
@@ -410,44 +425,4 @@ impl Peer {
             assert_eq!(region.id, self.region_id, "a peer keeps its region");
         }
     }
-}
-
-/// Returns the error of a request that finds no peer here. It was meant for another store, or the region is not on this
-/// one. The first error goes before the second: a client with a wrong address of a store must not take the region for
-/// lost.
-pub(crate) fn no_peer(store_id: StoreId, context: &RequestContext) -> Error {
-    check_store(store_id, context).err().unwrap_or(Error::RegionNotFound(context.region_id))
-}
-
-/// Checks that a request is for this store and this peer.
-pub(crate) fn check_peer(store_id: StoreId, me: PeerIdentity, context: &RequestContext) -> Result<()> {
-    check_store(store_id, context)?;
-    let Some((requested_peer, _)) = context.peer else { return Ok(()) };
-    if requested_peer != me.id {
-        return Err(Error::PeerMismatch { requested: requested_peer, actual: me.id });
-    }
-    Ok(())
-}
-
-fn check_store(store_id: StoreId, context: &RequestContext) -> Result<()> {
-    match context.peer {
-        Some((_, requested)) if requested != store_id => {
-            Err(Error::StoreNotMatch { requested, actual: store_id })
-        }
-        Some(_) | None => Ok(()),
-    }
-}
-
-/// Checks a request against an applied descriptor.
-pub(crate) fn check_term_and_epoch(term: Term, region: &Arc<Region>, context: &RequestContext) -> Result<()> {
-    // A client names the term in which it learned the leader; only a newer one makes that knowledge stale.
-    if context.term.is_some_and(|requested| requested < term) {
-        return Err(Error::StaleTerm);
-    }
-    // The peers of a region may change during a request: only its range decides whether the keys are in the right
-    // place.
-    if context.epoch.is_some_and(|epoch| epoch.version != region.epoch.version) {
-        return Err(Error::EpochNotMatch { current: vec![(**region).clone()] });
-    }
-    Ok(())
 }

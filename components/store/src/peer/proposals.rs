@@ -14,18 +14,18 @@ use types::{
 
 use super::{Peer, Requests};
 use crate::{
-    Error, Result,
     admission::{
-        ledger::{Account, Reservation},
         policy::Overload,
         write_queue::{QueuedWrite, Turn, WriteQueue},
     },
-    apply::{InFlight, from_kv},
     disk::codec,
-    handle::request::{Admitted, Responder},
+    error::{Error, Result, from_invalid, from_kv},
+    ledger::{Account, Reservation},
     limits::{ENTRY_JOINED_BYTES_MAX, LEDGER_PART, SETTLE_TIMEOUT},
-    round::stages::StageTimes,
+    mail::InFlight,
+    request::{Admitted, Responder},
     shared::Shared,
+    stages::StageTimes,
     txn::Tenure,
 };
 
@@ -409,19 +409,6 @@ fn join(first: QueuedWrite, others: &mut Peekable<vec::IntoIter<QueuedWrite>>, b
         responders.push(other.responder);
     }
     Joined { requests, responders, reservation, arrived }
-}
-
-pub(crate) fn from_invalid(invalid: &kv::Invalid, region_id: RegionId) -> Error {
-    match *invalid {
-        kv::Invalid::TooLarge { size_bytes } => Error::EntryTooLarge {
-            region_id,
-            size_bytes: size_bytes as u64,
-            limit_bytes: kv::limits::COMMAND_BYTES_MAX as u64,
-        },
-        kv::Invalid::EmptyKey | kv::Invalid::KeyTooLong { .. } | kv::Invalid::Txn(_) => {
-            Error::Invalid(invalid.to_string())
-        }
-    }
 }
 
 #[cfg(test)]

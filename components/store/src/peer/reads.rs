@@ -7,10 +7,12 @@ use types::{Index, Instant, RegionId};
 
 use super::Peer;
 use crate::{
-    Error,
-    handle::request::PendingRead,
+    error::Error,
     limits::{READ_INDEX_TIMEOUT, WAITING_READS_MAX},
-    read::{ConfirmedRead, ReadProof},
+    request::{
+        PendingRead,
+        read::{ConfirmedRead, ReadProof},
+    },
     view::ConfirmedIndex,
 };
 

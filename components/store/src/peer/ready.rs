@@ -7,15 +7,15 @@ use engine::{LogBatch, LogWrite, RaftState};
 use raft::{LogReader, NotInMemory, Ready, RoleChange};
 use types::{Entry, Feature, Index, Instant, LogPosition, RegionId};
 
-use super::Peer;
+use super::{Peer, other_stores::OtherStores};
 use crate::{
-    admission::ledger::Account,
-    apply::{ApplyMail, CommittedEntries},
     lease::LeaseView,
+    ledger::Account,
     limits::{READIES_PER_ROUND_MAX, REREAD_BYTES_MAX},
+    mail::{ApplyMail, CommittedEntries},
     message::RaftEnvelope,
-    operation::OperationOutbox,
-    round::{OtherStores, outbox::Outbox},
+    outbox::Outbox,
+    router::OperationOutbox,
     shared::Shared,
 };
 

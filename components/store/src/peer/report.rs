@@ -11,8 +11,8 @@ use types::{Epoch, Index, Instant, LeaderReport, PeerId, Region, RegionSize, Ter
 
 use super::Peer;
 use crate::{
-    handle::report::LeadChanges,
     limits::{PEER_DOWN_AFTER, REPORT_LOOK_INTERVAL},
+    ports::LeadChanges,
 };
 
 /// The last report of a leadership.

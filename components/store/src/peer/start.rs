@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raft::{Behaviour, Options, RaftGroup};
 use types::{KeyRange, PeerIdentity, Region, RegionId, Term};
 
-use crate::{Config, limits::LEDGER_PART, shared::Shared, view::RegionView};
+use crate::{config::Config, limits::LEDGER_PART, shared::Shared, view::RegionView};
 
 /// The state with which a peer starts.
 pub(crate) struct PeerStart {

@@ -7,25 +7,12 @@ use telemetry::names;
 use types::{Instant, PeerId, StoreId};
 
 use super::Peer;
-use crate::health::liveness::OtherHealth;
 
 /// The stores that should get no leadership now. All peers of a raft worker share the lists.
 #[derive(Default)]
 pub(crate) struct AvoidedStores {
     pub(crate) unreachable: Vec<StoreId>,
     pub(crate) unfit: Vec<StoreId>,
-}
-
-impl OtherHealth {
-    /// Returns whether this store and the other one hear each other.
-    pub(crate) fn confirms(self) -> bool {
-        self.is_live && self.is_confirming
-    }
-
-    /// Returns whether there is evidence that a message to the store would get no answer.
-    pub(crate) fn is_unreachable(self) -> bool {
-        self.is_suspected || (self.is_live && !self.is_confirming)
-    }
 }
 
 impl Peer {

@@ -2,7 +2,10 @@
 
 use types::{PeerRole, Region};
 
-use crate::{Error, apply::from_kv, health::damage::Damage};
+use crate::{
+    error::{Error, from_kv},
+    health::damage::Damage,
+};
 
 impl Damage {
     /// Notes the failure of a client's read, and returns its answer. The client retries if another copy can take over.

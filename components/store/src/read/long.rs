@@ -9,37 +9,20 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
-use actor::{Mailbox, Now, Worker};
-use engine::KvSnapshot;
-use kv::read::{Budget, ReadScope, Reading};
-use types::{Answer, Instant, Region, Token};
+use actor::{Now, Worker};
+use kv::read::{Budget, ReadScope};
+use types::{Answer, Instant};
 
+use super::deletions::report_deletions;
 use crate::{
-    Error, Reservation, Responder, Result,
     admission::waiting::drop_request,
+    error::{Error, Result},
     health::damage::Damage,
-    limits::{LONG_READ_TIME_MAX, LONG_READS_MAX, READ_SLICE_BYTES},
+    limits::{LONG_READ_TIME_MAX, READ_SLICE_BYTES},
     load::Tally,
+    mail::{Assigned, LongRead},
     shared::Shared,
-    txn::collector::report_deletions,
 };
-
-/// The way to the disk readers.
-pub(crate) struct DiskReaders {
-    pub(crate) mailboxes: Vec<Arc<Mailbox<Assigned>>>,
-    /// Each read holds a clone of its reader's, so the count of references is that reader's load.
-    loads: Vec<Arc<()>>,
-    /// Each reader's reads of the engine so far. On a slow disk one round takes many seconds.
-    pub(crate) step_counts: Vec<Arc<AtomicU64>>,
-    /// The reads that memory could not answer, in all.
-    pub(crate) missed_count: AtomicU64,
-}
-
-/// A read that counts towards its reader's load.
-pub(crate) struct Assigned {
-    read: LongRead,
-    _load: Arc<()>,
-}
 
 /// The actor that may wait for the disk.
 pub(crate) struct DiskReader {
@@ -48,53 +31,6 @@ pub(crate) struct DiskReader {
     /// In the order of their turns.
     reads: VecDeque<Assigned>,
     load: Tally,
-}
-
-/// A read that has begun. Its proof was checked for its snapshot, and is not needed again.
-pub(super) struct LongRead {
-    pub(super) reading: Reading,
-    pub(super) responder: Responder<Answer>,
-    /// Memory for the part of the answer that it has, until the service reserves memory for the whole answer.
-    pub(super) room: Reservation,
-    pub(super) snapshot: Arc<dyn KvSnapshot>,
-    /// The region in the snapshot.
-    pub(super) region: Arc<Region>,
-    /// Its state in the snapshot.
-    pub(super) token: Option<Token>,
-    /// The time at which it began.
-    pub(super) time: kv::RegionTime,
-    /// The end of its client's time limit.
-    pub(super) awaited_until: Instant,
-    /// The time at which the snapshot is released, finished or not.
-    pub(super) ends_by: Instant,
-}
-
-impl DiskReaders {
-    pub(crate) fn new(mailboxes: Vec<Arc<Mailbox<Assigned>>>) -> DiskReaders {
-        DiskReaders {
-            loads: mailboxes.iter().map(|_| Arc::default()).collect(),
-            step_counts: mailboxes.iter().map(|_| Arc::default()).collect(),
-            mailboxes,
-            missed_count: AtomicU64::new(0),
-        }
-    }
-
-    /// Gives each read to the reader of its kind with the fewest reads.
-    pub(super) fn send(&self, reads: Vec<LongRead>) {
-        let mut batches: Vec<Vec<Assigned>> = self.loads.iter().map(|_| Vec::new()).collect();
-        let half = self.loads.len() / 2;
-        for read in reads {
-            let places = if read.reading.is_short() { 0..half } else { half..self.loads.len() };
-            let least = places.map(|at| (Arc::strong_count(&self.loads[at]), at)).min();
-            match least.filter(|(count, _)| *count <= LONG_READS_MAX) {
-                Some((_, at)) => batches[at].push(Assigned { read, _load: Arc::clone(&self.loads[at]) }),
-                None => {
-                    read.responder.reply(Err(Error::late("too many long reads are under way on this store")))
-                }
-            }
-        }
-        self.mailboxes.iter().zip(batches).for_each(|(mailbox, batch)| mailbox.send_all(batch));
-    }
 }
 
 impl Worker for DiskReader {

@@ -22,6 +22,7 @@
 //! same reason the range of the region and the time by which values expire stay those of the first slice.
 
 mod damage;
+mod deletions;
 mod long;
 mod replica;
 mod shown;
@@ -36,58 +37,33 @@ use kv::{
 };
 use metrics::{Counter, counter};
 use telemetry::names;
-use types::{Index, Instant, Region, Term, Token, txn::TxnQuery};
+use types::{Index, Instant, Region, Token, txn::TxnQuery};
 
-pub(crate) use self::long::{DiskReader, DiskReaders};
-use self::{long::LongRead, replica::find_own_route, shown::Shown};
+pub(crate) use self::long::DiskReader;
+use self::{deletions::report_deletions, replica::find_own_route, shown::Shown};
 use crate::{
-    Error, Result,
     admission::{
-        ledger::Account,
         policy::awaited_until,
         read_queue::ReadQueue,
         waiting::{drop_request, is_awaited},
     },
-    apply::ApplyMail,
-    handle::request::{PendingRead, ReadRequest, RequestContext},
+    error::{Error, Result},
     health::own::{OwnHealth, wall_lead_ms},
     lease::LeaseView,
+    ledger::Account,
     limits::{
         LEASE_WALL_GAIN_MAX_MS, LONG_READ_TIME_MAX, READ_SLICE_BYTES, READS_PER_ROUND_MAX, SHORT_READ_BYTES,
     },
     load::Tally,
-    peer::{check_peer, check_term_and_epoch, no_peer},
-    round::RaftMail,
+    mail::{ApplyMail, LongRead, RaftMail},
+    request::{
+        PendingRead, ReadRequest, RequestContext,
+        check::{check_peer, check_term_and_epoch, no_peer},
+        read::{ConfirmedRead, ReadMail, ReadProof},
+    },
     shared::Shared,
-    txn::collector::report_deletions,
     view::{RegionView, ViewState},
 };
-
-/// Mail of a read worker.
-pub(crate) enum ReadMail {
-    /// Reads of clients that came together.
-    Read { reads: Vec<ReadRequest>, arrived: Instant },
-    /// Reads whose index has been applied.
-    Applied(Vec<ConfirmedRead>),
-}
-
-/// A read whose read index is confirmed.
-pub(crate) struct ConfirmedRead {
-    pub(crate) request: ReadRequest,
-    pub(crate) arrived: Instant,
-    pub(crate) proof: ReadProof,
-}
-
-/// The proof that an answer to a read is as new as its client demands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReadProof {
-    /// The lease of this term must still hold after the engine snapshot was taken.
-    Lease(Term),
-    /// A quorum has confirmed the index after the read came.
-    ReadIndex,
-    /// This replica has applied the state that the client names. It is checked before the engine snapshot is taken.
-    Applied,
-}
 
 pub(crate) struct ReadWorker {
     at: usize,
@@ -425,6 +401,7 @@ mod tests {
     use types::{LogPosition, PeerId, PeerIdentity, PeerRole, RegionId, StoreId, WallTime};
 
     use super::*;
+    use types::Term;
 
     fn at(monotonic_ms: u64, wall_ms: u64) -> Now {
         Now { monotonic: Instant::from_millis(monotonic_ms), wall: WallTime(wall_ms) }
@@ -483,7 +460,7 @@ mod tests {
     fn confirmed() -> ConfirmedRead {
         let context = RequestContext { region_id: RegionId(2), ..RequestContext::default() };
         let query = types::Query::Get { key: bytes::Bytes::from_static(b"a") };
-        let responder = crate::Responder::new(drop);
+        let responder = crate::request::Responder::new(drop);
         let request = ReadRequest { context, query, responder };
         ConfirmedRead { request, arrived: Instant::ZERO, proof: ReadProof::ReadIndex }
     }

@@ -13,8 +13,12 @@
 
 use types::{Index, Instant, ReplicaRead, Token};
 
-use super::{ReadProof, Route};
-use crate::{Error, Result, handle::request::RequestContext, peer::check_term_and_epoch, view::ViewState};
+use super::Route;
+use crate::{
+    error::{Error, Result},
+    request::{RequestContext, check::check_term_and_epoch, read::ReadProof},
+    view::ViewState,
+};
 
 /// Returns the way of a read that this replica can answer by itself. `None`: its leader has to confirm an index.
 pub(super) fn find_own_route(

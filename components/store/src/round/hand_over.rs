@@ -3,8 +3,7 @@
 use types::Instant;
 
 use crate::{
-    LeaderPreference,
-    health::fitness::{Reason, Unfitness},
+    health::fitness::{LeaderPreference, Reason, Unfitness},
     limits::{DRAIN_INTERVAL, HAND_OVER_INTERVAL},
     round::RaftWorker,
 };

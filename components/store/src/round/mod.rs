@@ -1,9 +1,12 @@
 //! The raft worker: one round handles every region that has mail, and hands one batch to each of the next stages.
 
+mod client_ids;
 mod hand_over;
+mod hold;
+mod lifecycle;
 mod other_stores;
-pub(crate) mod outbox;
-pub(crate) mod stages;
+mod sleep;
+mod support;
 mod timestamps;
 mod truncation;
 
@@ -17,80 +20,24 @@ use raft::MessageBody;
 use telemetry::names;
 use types::{Feature, Instant, RegionId, StoreId, Term};
 
-pub(crate) use self::other_stores::OtherStores;
+use self::{hold::HeldRegions, lifecycle::Lifecycle, sleep::Sleepers, support::Support};
 use crate::{
-    Error, LeaderPreference, Transport,
     admission::waiting::{drop_request, is_awaited},
-    apply::AppliedNotice,
-    cut::HeldRegions,
-    disk::{log_writer::LogTask, upkeep::Space},
-    handle::{
-        admin::Compaction,
-        report::LeadChanges,
-        request::{Admitted, PendingRead},
-    },
+    disk::space::Space,
+    error::Error,
     health::{
-        fitness::Unfitness,
+        fitness::{LeaderPreference, Unfitness},
         lease_clock::LeaseClock,
-        liveness::{LivenessMail, OtherHealth},
         own::StoreTime,
     },
     limits::TERM_WARNING_INTERVAL,
-    message::{Follower, RaftEnvelope, ReleaseStep, SleepMessage},
-    operation::{Lifecycle, OperationMail},
-    peer::{Peer, ProposedCounts, RoundOutput, no_peer},
+    mail::{AppliedNotice, LivenessMail, LogTask, RaftMail},
+    message::RaftEnvelope,
+    peer::{Peer, ProposedCounts, RoundOutput, other_stores::OtherStores, sleep::AwakeTimes},
+    ports::{LeadChanges, Transport},
+    request::{Admitted, PendingRead, admin::Compaction, check::no_peer},
     shared::Shared,
-    sleep::{AwakeTimes, Sleepers},
-    support::Support,
 };
-
-/// Mail of a raft worker.
-pub(crate) enum RaftMail {
-    /// Writes of clients, for any of the worker's regions.
-    Propose(Vec<Admitted>),
-    /// The answer of placement for the writes that wait for a timestamp.
-    Timestamp(Option<u64>),
-    /// Messages from other stores, for any of the worker's regions.
-    Messages(Vec<RaftEnvelope>),
-    /// Log batches are durable: the newest Ready of each region in them.
-    Persisted(Vec<(RegionId, u64)>),
-    /// The lifecycle records with these sequences are durable.
-    Recorded(Vec<u64>),
-    /// The results of an apply worker's round.
-    Applied(Vec<AppliedNotice>),
-    /// A read that the lease did not cover.
-    ReadIndex(PendingRead),
-    /// A step of an operation.
-    Operation(RegionId, OperationMail),
-    /// Another store has become live, suspected, fit or unfit.
-    OtherHealth(StoreId, OtherHealth),
-    /// This store has become fit or unfit to lead.
-    OwnFitness(Unfitness),
-    /// The zones that should lead have changed.
-    Preference(LeaderPreference),
-    /// Liveness asks whether the worker is at work. The worker answers with the same number.
-    Pulse(u64),
-    /// From another store, about regions that sleep.
-    Sleep(StoreId, SleepMessage),
-    /// From another store, about followers that fortify a leader.
-    Release(StoreId, ReleaseStep, Vec<Follower>),
-    /// A client has taken this region's follower for its leader.
-    Misdirected(RegionId),
-    /// Another store asks for the regions that are led here, and whose followers there have no timer.
-    ListSleepers(StoreId),
-    /// Messages to a store could not be delivered.
-    StoreUnreachable(StoreId),
-    /// The KV engine was flushed: logs may be truncated.
-    Flushed,
-    /// The KV engine was flushed for this request.
-    Compact(Compaction),
-    /// The disk has more or less room than before.
-    Space(Space),
-    /// The ledger needs the memory of entries that can be read back from the disk.
-    Relieve,
-    /// The hold of a backup has begun or ended.
-    Hold,
-}
 
 /// The actor that owns the peers of every n-th region.
 pub(crate) struct RaftWorker {

@@ -7,10 +7,15 @@ use types::{
     txn::{Timestamp, TxnCommand},
 };
 
-use super::{RaftMail, RaftWorker};
+use super::{RaftWorker, client_ids::IdCheck};
 use crate::{
-    Error, Responder, handle::request::Admitted, limits::TIMESTAMP_WAITS_MAX, peer::Peer,
-    session::client_ids::IdCheck, shared::Shared, txn::Tenure,
+    error::Error,
+    limits::TIMESTAMP_WAITS_MAX,
+    mail::RaftMail,
+    peer::Peer,
+    request::{Admitted, Responder},
+    shared::Shared,
+    txn::Tenure,
 };
 
 #[derive(Default)]

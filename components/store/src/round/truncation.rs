@@ -3,8 +3,8 @@
 use types::{Index, Instant, LogPosition, RegionId};
 
 use crate::{
-    Error,
-    disk::{codec::ApplyState, upkeep::Space},
+    disk::{codec::ApplyState, space::Space},
+    error::Error,
     limits::{LOG_STORE_KEPT_BYTES_MAX, LOG_STORE_LAG_BYTES_MAX},
     peer::LogRoom,
     round::RaftWorker,

@@ -11,15 +11,13 @@
 //! The estimate ([`SizeEstimate`]) costs nothing. A count reads the whole region, so a worker of its own does it, in
 //! slices and with pauses, and [`policy`] decides when.
 
-mod cut;
+pub(crate) mod cut;
 mod estimate;
 mod expiring;
 pub(crate) mod policy;
-mod sizer;
 
 pub(crate) use self::{
     cut::{Counted, Cut},
     estimate::SizeEstimate,
     expiring::Expiring,
-    sizer::{Measured, SizeMail, Sizer},
 };

@@ -4,7 +4,7 @@ use types::{Instant, Region, RegionId, RegionSize, Term};
 
 use super::SizeEstimate;
 use crate::{
-    Config,
+    config::Config,
     limits::{RECOUNT_INTERVAL, SPLIT_PARTS_MAX},
 };
 

@@ -18,7 +18,11 @@ use types::{
     txn::{LockScan, Timestamp, TxnCommand, TxnQuery, TxnScan},
 };
 
-use crate::{Error, handle::request::PendingRead, limits::WAITING_READS_MAX, read::ReadMail};
+use crate::{
+    error::Error,
+    limits::WAITING_READS_MAX,
+    request::{PendingRead, read::ReadMail},
+};
 
 /// The number of floors. Workers of different regions then seldom wait for one another.
 const FLOOR_COUNT: usize = 32;

@@ -2,19 +2,16 @@
 //!
 //! | file | job |
 //! | --- | --- |
-//! | `admit.rs` | checks requests, and looks up the keys of those that name none |
-//! | `confirm.rs` | holds requests until placement has confirmed their timestamps |
+//! | `../handle/txn/admit.rs` | checks requests, and looks up the keys of those that name none |
+//! | `../handle/txn/confirm.rs` | holds requests until placement has confirmed their timestamps |
 //! | `floors.rs` | chooses commit timestamps that no read has passed |
-//! | `waits.rs` | lets requests wait for locks, the oldest first |
+//! | `../apply/lock_waits.rs` | lets requests wait for locks, the oldest first |
 //! | `unfinished.rs` | goes on with steps that take several entries |
-//! | `collector.rs` | removes old versions, and archives deletions |
+//! | `../job/collector.rs` | removes old versions, and archives deletions |
 
-mod admit;
-pub(crate) mod collector;
-mod confirm;
 pub(crate) mod floors;
+pub(crate) mod unconfirmed;
 pub(crate) mod unfinished;
-pub(crate) mod waits;
 
 use std::{
     collections::BTreeMap,
@@ -22,16 +19,18 @@ use std::{
 };
 
 use bytes::Bytes;
-use kv::read::Budget;
 use parking_lot::Mutex;
 use telemetry::names;
 use types::{
-    Instant, KeyRange, RegionId, Term,
-    txn::{KeyError, Lock, SafePoints, Timestamp, TxnCommand, TxnOutcome, Wait},
+    Instant, RegionId, Term,
+    txn::{KeyError, SafePoints, Timestamp, TxnCommand, TxnOutcome, Wait},
 };
 
-use self::{collector::CollectorMail, confirm::Unconfirmed, floors::Floors, waits::Place};
-use crate::{Error, Result, Store, limits::COUNT_SLICE_BYTES, view::ViewState};
+use self::{floors::Floors, unconfirmed::Unconfirmed};
+use crate::view::ViewState;
+
+/// The place of a request in the queues: region, key, start timestamp, and a number of its own.
+pub(crate) type Place = (RegionId, Bytes, Timestamp, u64);
 
 /// The state that the actors of a store share for transactions.
 #[derive(Default)]
@@ -40,10 +39,10 @@ pub(crate) struct Txns {
     /// As placement has sent them last. A region's own row decides what is safe, so they may be stale.
     txn_safe_point: AtomicU64,
     gc_safe_point: AtomicU64,
-    unconfirmed: Mutex<Unconfirmed>,
+    pub(crate) unconfirmed: Mutex<Unconfirmed>,
     /// The queues of all apply workers. `None`: the place is kept for a request that is on its way.
-    waits: Mutex<BTreeMap<Place, Option<LockWait>>>,
-    contention: Mutex<Contention>,
+    pub(crate) waits: Mutex<BTreeMap<Place, Option<LockWait>>>,
+    pub(crate) contention: Mutex<Contention>,
 }
 
 /// The prewrites and requests for pessimistic locks that a leader has decided.
@@ -75,40 +74,6 @@ impl Tenure {
     }
 }
 
-impl Store {
-    pub fn set_safe_points(&self, points: &SafePoints) {
-        let txns = &self.inner.txns;
-        txns.txn_safe_point.fetch_max(points.txn.0, Ordering::Relaxed);
-        if txns.gc_safe_point.fetch_max(points.gc.0, Ordering::Relaxed) < points.gc.0 {
-            self.inner.router.collector.send(CollectorMail::Look);
-        }
-    }
-
-    /// Returns the first locks of a range in the regions that this store leads, and the rest of the range. It wakes no region,
-    /// and may miss the newest locks. Blocks.
-    pub fn find_locks(&self, range: &KeyRange) -> Result<(Vec<Lock>, Option<KeyRange>)> {
-        let found =
-            kv::txn::find_locks(range, &*self.inner.kv.snapshot(), &mut Budget::new(COUNT_SLICE_BYTES));
-        let (mut locks, rest) =
-            found.map_err(|error| Error::Refused(format!("the locks cannot be read: {error}")))?;
-        let view_of = |lock: &Lock| self.inner.views.find(self.inner.meta.find(&lock.key)?);
-        locks.retain(|lock| view_of(lock).is_some_and(|view| view.is_leader()));
-        Ok((locks, rest))
-    }
-
-    /// Returns the counts since the store has started.
-    #[must_use]
-    pub fn contention(&self) -> Contention {
-        *self.inner.txns.contention.lock()
-    }
-
-    /// Returns the requests that wait for locks here.
-    #[must_use]
-    pub fn lock_waits(&self) -> Vec<LockWait> {
-        self.inner.txns.waits.lock().values().flatten().cloned().collect()
-    }
-}
-
 impl Contention {
     pub(crate) fn count(&mut self, command: &TxnCommand, outcome: &TxnOutcome) {
         if command.locking_ts().is_some() && !matches!(outcome, TxnOutcome::Unfinished(_)) {
@@ -133,7 +98,7 @@ impl Contention {
 
 impl Txns {
     /// Returns a key that a request wants to lock while an older transaction waits for it, if the request can wait too.
-    fn find_awaited_key(&self, region_id: RegionId, command: &TxnCommand) -> Option<Bytes> {
+    pub(crate) fn find_awaited_key(&self, region_id: RegionId, command: &TxnCommand) -> Option<Bytes> {
         let start_ts = command
             .locking_ts()
             .filter(|_| !matches!(command, TxnCommand::LockKeys(ask) if ask.wait.is_zero()))?;
@@ -145,11 +110,17 @@ impl Txns {
             .cloned()
     }
 
-    fn txn_safe_point(&self) -> Timestamp {
+    /// Lets no safe point fall (T24). Returns whether `gc` has moved.
+    pub(crate) fn raise_safe_points(&self, points: &SafePoints) -> bool {
+        self.txn_safe_point.fetch_max(points.txn.0, Ordering::Relaxed);
+        self.gc_safe_point.fetch_max(points.gc.0, Ordering::Relaxed) < points.gc.0
+    }
+
+    pub(crate) fn txn_safe_point(&self) -> Timestamp {
         Timestamp(self.txn_safe_point.load(Ordering::Relaxed))
     }
 
-    fn gc_safe_point(&self) -> Timestamp {
+    pub(crate) fn gc_safe_point(&self) -> Timestamp {
         Timestamp(self.gc_safe_point.load(Ordering::Relaxed))
     }
 }

@@ -5,7 +5,10 @@ use types::{
     txn::{Timestamp, TxnCommand, TxnOutcome},
 };
 
-use crate::{Error, Proposal, RequestContext, Responder, Result};
+use crate::{
+    error::{Error, Result},
+    request::{Proposal, RequestContext, Responder},
+};
 
 /// Returns the proposal of the rest of a command.
 pub(crate) fn rest_of(

@@ -26,47 +26,16 @@ use types::{Epoch, Index, Instant, PeerId, Region, RegionId, StoreId};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::{
-    Error, Result,
+    error::{Error, Result},
     health::fence::Fence,
     limits::{CONTACTS_MAX, MEMBERSHIP_ASK_INTERVAL, OTHER_STORES_ASKED_MAX},
     merge_part::MergePart,
-    message::{MembershipMessage, StoreMessage},
+    message::{Lane, MembershipMessage, StoreMessage},
     operation::close::parse_successor,
-    peer::{Peer, RoundOutput},
-    ports::Lane,
+    peer::{Peer, RoundOutput, contact::LastHeard},
     round::RaftWorker,
     view::ViewState,
 };
-
-/// The last sign that the region still has this peer.
-pub(crate) struct LastHeard {
-    /// The time at which a leader was heard, or the other peers were asked.
-    at: Instant,
-    /// The last time at which a leader was heard, or none was expected.
-    led_at: Instant,
-    /// True after the peer had to ask: no leader has been heard since.
-    is_leaderless: bool,
-}
-
-impl LastHeard {
-    pub(crate) fn new(now: Instant) -> LastHeard {
-        LastHeard { at: now, led_at: now, is_leaderless: false }
-    }
-
-    /// Returns whether the peer has heard no leader for long.
-    pub(crate) fn is_leaderless(&self) -> bool {
-        self.is_leaderless
-    }
-
-    fn renew(&mut self, now: Instant) {
-        *self = LastHeard::new(now);
-    }
-
-    /// Lets the peer ask in the next round, unless the answers to the last question may still be on their way.
-    pub(crate) fn hasten_question(&mut self, now: Instant) {
-        self.at = self.at.min(now - MEMBERSHIP_ASK_INTERVAL * 9 / 10);
-    }
-}
 
 impl RaftWorker {
     pub(in crate::operation) fn on_membership(

@@ -17,41 +17,17 @@ use std::collections::BTreeMap;
 
 use engine::{KvBatch, LifecycleChange, LifecycleRecord};
 use kv::keys;
-use types::{Instant, KeyRange, PeerId, Region, RegionId, StoreId};
+use types::{Instant, KeyRange, PeerId, RegionId};
 
+pub(crate) use self::trash::Trash;
 pub(super) use self::trash::is_trash;
-pub(crate) use self::{
-    membership::LastHeard,
-    trash::{RemovedPeer, Trash},
-};
-use super::{
-    Effect, clearing,
-    replay::{delete_data, delete_rows, write_record},
-};
+use super::rows::{clearing, delete_data, delete_rows, write_record};
 use crate::{
-    Error,
-    apply::{ApplyMail, ApplyWorker},
-    disk::upkeep::UpkeepMail,
-    handle::request::Responder,
-    message::MembershipMessage,
+    apply::ApplyWorker,
+    error::Error,
+    mail::{ApplyMail, DestroyStage, Effect, RemovedPeer, UpkeepMail},
     round::RaftWorker,
 };
-
-/// The events that take the end of a peer on, in their order.
-pub(crate) enum DestroyStage {
-    /// Another store asks or tells whether a peer still belongs to the region.
-    Heard(StoreId, MembershipMessage),
-    /// Placement shows a descriptor without the peer.
-    Ordered(Box<Region>, Responder<()>),
-    /// Placement confirms that the region has ended in a merge.
-    Absorbed(Responder<()>),
-    /// The removed peer has nothing under way.
-    Idle,
-    /// The trash has a durable copy of the peer's data, or has no room for one.
-    Copied(RemovedPeer),
-    /// The end of this peer is durable, and its log is gone.
-    Flushed(PeerId),
-}
 
 impl RaftWorker {
     /// Takes the end of a peer from one stage to the next. Each comment names the work of others up to the next arm.
@@ -171,7 +147,10 @@ impl ApplyWorker {
             view.update(|state| state.region = None);
         }
         self.shared.views.remove(region_id);
-        let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
+        let written = write_record(&*self.shared.kv, &record, |rows| {
+            write_effect(&record.change, rows);
+            Ok(())
+        });
         if self.shared.damage.or_damage(region_id, "end a peer", written).is_none() {
             return;
         }
@@ -183,12 +162,8 @@ impl ApplyWorker {
 }
 
 /// Adds the effect of a peer's end to `rows`.
-pub(super) fn write_effect(
-    region_id: RegionId,
-    peer_id: PeerId,
-    range: Option<&KeyRange>,
-    rows: &mut KvBatch,
-) {
+pub(super) fn write_effect(change: &LifecycleChange, rows: &mut KvBatch) {
+    let LifecycleChange::Destroy { region_id, peer_id, ref range } = *change else { return };
     if let Some(range) = range {
         delete_data(rows, region_id, range);
     }

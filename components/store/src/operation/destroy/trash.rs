@@ -13,14 +13,13 @@ use std::collections::VecDeque;
 
 use engine::{KvEngine, KvSnapshot};
 use kv::rows::{RegionRows, Walk};
-use types::{Instant, KeyRange, PeerId, RegionId};
+use types::Instant;
 
-use super::DestroyStage;
 use crate::{
     disk::codec::ApplyState,
     health::damage::{Cause, Damage, is_kv_damage},
     limits::{TRASH_DELETIONS_MAX, TRASH_KEPT, TRASH_ROOM_PART, TRASH_SLICE_BYTES},
-    operation::OperationMail,
+    mail::{DestroyStage, OperationMail, RemovedPeer},
     router::Router,
     shared::{Shared, parts},
 };
@@ -32,13 +31,6 @@ parts! {
 }
 
 const FILE_PREFIX: &str = "trash-";
-
-/// A peer that has left its raft worker, and whose data is still in place.
-pub(crate) struct RemovedPeer {
-    pub(super) region_id: RegionId,
-    pub(super) peer_id: PeerId,
-    pub(super) range: KeyRange,
-}
 
 /// The copies of removed peers, and the peers that wait for theirs. Upkeep owns it.
 pub(crate) struct Trash {

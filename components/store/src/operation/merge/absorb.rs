@@ -11,31 +11,16 @@ use kv::keys;
 use types::{LogPosition, PastEnd, Region, RegionId, SplitTrace};
 
 use crate::{
-    apply::{ApplyMail, ApplyWorker},
-    disk::{
-        codec::{self, ApplyState, RegionRow},
-        upkeep::UpkeepMail,
-    },
+    apply::ApplyWorker,
+    disk::codec::{self, ApplyState, RegionRow},
     health::damage::Cause,
+    mail::{AbsorbDraft, ApplyMail, Closing, Effect, ReachedCommand, UpkeepMail},
     operation::{
-        Effect, ReachedCommand,
-        close::{Closing, bury},
-        replay::{keep_past_ends, put_rows, write_record},
+        close::bury,
+        rows::{keep_past_ends, put_rows, write_record},
     },
     round::RaftWorker,
 };
-
-/// A merge whose last command the target's applier has reached.
-pub(crate) struct AbsorbDraft {
-    /// The target's descriptor after the merge.
-    region: Region,
-    /// The position of the command in the target's log.
-    position: LogPosition,
-    change_id: u64,
-    source: Region,
-    /// The position at which the source was frozen.
-    frozen: LogPosition,
-}
 
 impl AbsorbDraft {
     pub(in crate::operation) fn new(
@@ -107,7 +92,8 @@ impl ApplyWorker {
     pub(in crate::operation) fn absorb(&mut self, record: LifecycleRecord) {
         let LifecycleChange::Merge { region, source, .. } = &record.change else { return };
         let (target_id, source_id) = (region.id, source.region_id);
-        let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
+        let kv = &*self.shared.kv;
+        let written = write_record(kv, &record, |rows| write_effect(kv, &record.change, rows));
         if self.shared.damage.or_damage(target_id, "merge two regions", written).is_none() {
             return;
         }

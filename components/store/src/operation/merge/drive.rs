@@ -3,68 +3,20 @@
 
 use std::sync::Arc;
 
-use types::{Epoch, Index, Instant, MergeCommand, MergeStep, Region, RegionCommand, RegionId};
+use types::{Index, Instant, MergeCommand, MergeStep, Region, RegionCommand};
 
-use super::{Merge, MergeStage};
 use crate::{
-    Error,
-    apply::AppliedNotice,
-    handle::request::Responder,
+    error::Error,
     limits::{MERGE_FROZEN_MAX, MERGE_INTERVAL, MERGE_WAIT_MAX, SILENT_AFTER},
+    mail::{AppliedNotice, FreezeRequest, Merge, MergeStage, OperationMail},
     merge_part::MergePart,
-    operation::OperationMail,
-    peer::{Peer, RoundOutput},
+    peer::{
+        Peer, RoundOutput,
+        operations::{MergeDrive, WaitingMerge},
+    },
+    request::Responder,
     shared::Shared,
 };
-
-/// A merge as a peer of one of its regions knows it.
-pub(crate) struct MergeDrive {
-    part: Arc<MergePart>,
-    /// The time at which this peer learned of the part, or lost its leader.
-    since: Instant,
-    /// The time of the next look at the other region.
-    look_at: Instant,
-    /// Callers that wait for the end of the merge.
-    pub(in crate::operation) responders: Vec<Responder<()>>,
-}
-
-/// The first step of a merge, while the target's leader waits for the answers to its heartbeats.
-pub(crate) struct WaitingMerge {
-    command: MergeCommand,
-    pub(in crate::operation) responder: Responder<()>,
-    until: Instant,
-}
-
-/// The request of a target that its source is frozen.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct FreezeRequest {
-    change_id: u64,
-    target_id: RegionId,
-    /// The epoch in which the source takes part.
-    epoch: Epoch,
-    /// True if the target has waited for too long: the source should decline.
-    is_late: bool,
-}
-
-impl MergeDrive {
-    pub(in crate::operation) fn deadline(&self) -> Instant {
-        self.look_at
-    }
-
-    pub(in crate::operation) fn part(&self) -> &MergePart {
-        &self.part
-    }
-
-    /// Looks at the other region in this round.
-    pub(in crate::operation) fn hasten(&mut self, now: Instant) {
-        self.look_at = now;
-    }
-
-    /// Gives the merge as much time as if it had just begun: the next leader goes on with it.
-    pub(in crate::operation) fn begin_again(&mut self, now: Instant) {
-        self.since = now;
-    }
-}
 
 impl Peer {
     /// Proposes the merge that a caller requests. `source` is the region that ends, as this store knows it.

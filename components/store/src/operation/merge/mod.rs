@@ -17,7 +17,7 @@
 //! No message passes between the two groups. Both have their peers on the same stores, so each log carries the news to
 //! every store, and each leader sees the other region's applied state on its own store.
 //!
-//! 1. [`part`]: the part that a region has in a merge. It is a replicated row, so it survives crashes and is in every
+//! 1. [`crate::merge_part`]: the part that a region has in a merge. It is a replicated row, so it survives crashes and is in every
 //!    snapshot.
 //! 2. [`step`]: the checks of the steps, and their effects on appliers. Every peer comes to the same result.
 //! 3. [`drive`]: the leaders propose the next step. A new leader goes on where the old one stopped.
@@ -52,35 +52,13 @@ mod absorb;
 mod drive;
 mod step;
 
-use types::{Epoch, Instant, RegionId};
+use types::{Instant, RegionId};
 
-use self::drive::FreezeRequest;
 pub(super) use self::{
-    absorb::{AbsorbDraft, merged, write_effect},
-    drive::{MergeDrive, WaitingMerge},
+    absorb::{merged, write_effect},
     step::{changing, check},
 };
-use crate::{handle::request::Responder, round::RaftWorker};
-
-/// A request for a merge, for the leader of the target. If either region has another epoch by then, nothing happens.
-pub(crate) struct Merge {
-    pub(super) change_id: u64,
-    pub(super) epoch: Epoch,
-    pub(super) source_id: RegionId,
-    pub(super) source_epoch: Epoch,
-}
-
-/// The events that take a merge on, in their order. Only `FreezeWanted` goes to the source.
-pub(crate) enum MergeStage {
-    Requested(Box<Merge>, Responder<()>),
-    FreezeWanted(FreezeRequest),
-    /// The source's peer on this store has applied a step.
-    SourceMoved,
-    /// The applier has stopped at `Absorb`.
-    Reached(Box<AbsorbDraft>),
-    /// The source's peer on this store has left its actors.
-    SourceClosed,
-}
+use crate::{mail::MergeStage, round::RaftWorker};
 
 impl RaftWorker {
     /// Takes a merge from one stage to the next. Each comment names the work of others up to the next arm.

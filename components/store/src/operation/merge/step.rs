@@ -7,8 +7,8 @@ use engine::KvEngine;
 use types::{Epoch, LogPosition, MergeCommand, MergeStep, Region, RegionId};
 
 use crate::{
-    Error, Result,
     apply::{Applier, ApplyError},
+    error::{Error, Result},
     merge_part::MergePart,
 };
 

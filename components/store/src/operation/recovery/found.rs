@@ -7,13 +7,9 @@ use engine::{LifecycleChange, LifecycleRecord, LogWrite};
 use types::Region;
 
 use crate::{
-    apply::{ApplyMail, ApplyWorker},
-    disk::upkeep::UpkeepMail,
-    operation::{
-        Effect, OperationMail,
-        replay::write_record,
-        split::{Birth, SplitStage},
-    },
+    apply::ApplyWorker,
+    mail::{ApplyMail, Birth, Effect, OperationMail, SplitStage, UpkeepMail},
+    operation::{create, rows::write_record},
     round::RaftWorker,
     view::{RegionView, ViewState},
 };
@@ -40,7 +36,10 @@ impl RaftWorker {
 impl ApplyWorker {
     /// Writes the rows of the region, shows it to everyone, and lets its peer begin.
     pub(in crate::operation) fn found(&mut self, record: LifecycleRecord, birth: Birth) {
-        let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
+        let written = write_record(&*self.shared.kv, &record, |rows| {
+            create::write_effect(self.shared.ident.cluster_id, &record.change, rows);
+            Ok(())
+        });
         if self.shared.damage.or_damage(birth.region().id, "found a region", written).is_none() {
             return;
         }

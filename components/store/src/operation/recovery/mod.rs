@@ -7,8 +7,15 @@ mod survey;
 
 use types::{RecoveryOrder, Region, RegionId};
 
-use super::OperationMail;
-use crate::{AdminAction, AdminRequest, Error, Responder, Result, Store};
+use crate::{
+    error::{Error, Result},
+    handle::Store,
+    mail::OperationMail,
+    request::{
+        Responder,
+        admin::{AdminAction, AdminRequest},
+    },
+};
 
 impl Store {
     /// Carries out a step of a recovery. Only the fence blocks, and is durable on return. The next [`Store::survey`] shows

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{EntryKind, Index, MergeStep, PeerSurvey, Region, RegionCommand, StoreRecord, StoreSurvey};
 
 use crate::{
-    Store,
     disk::codec::{self, ApplyState, RegionRow},
+    handle::Store,
     limits::APPLY_BATCH_BYTES_MAX,
     merge_part::MergePart,
     operation::merge::merged,

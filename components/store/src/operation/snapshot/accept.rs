@@ -6,24 +6,14 @@ use engine::{EndedPeer, LifecycleChange, LifecycleRecord};
 use raft::MessageBody;
 use types::{Instant, PeerId, Region, RegionId};
 
-use super::{ReceivedSnapshot, SnapshotInstall, SnapshotMail};
 use crate::{
-    apply::ApplyMail,
-    operation::{Effect, OperationMail, close::Closing},
-    peer::{Peer, RoundOutput},
+    mail::{
+        ApplyMail, Closing, Effect, OperationMail, ReceivedSnapshot, SnapshotInstall, SnapshotMail, Wanted,
+    },
+    peer::{Peer, RoundOutput, operations::InstallStage},
     round::RaftWorker,
     shared::Shared,
 };
-
-/// The stage of a snapshot that Raft has accepted.
-pub(in crate::operation) enum InstallStage {
-    /// The record becomes durable with the Ready of this number.
-    Recording(u64, Box<SnapshotInstall>),
-    /// The peers that end with the snapshot leave their actors. Those of these regions have not left yet.
-    Closing(Vec<RegionId>, Box<SnapshotInstall>),
-    /// The applier puts the data in place.
-    Applying,
-}
 
 impl RaftWorker {
     /// Offers a snapshot to the peer that it is for, which may have to be created.
@@ -65,7 +55,7 @@ impl Peer {
         } else if let Some(to) = self.find_identity(to) {
             let (from, term) = (self.me, self.group.term());
             let is_repair = self.lacks_copies(now);
-            let wanted = super::send::Wanted { region_id: self.region_id, from, to, term, is_repair };
+            let wanted = Wanted { region_id: self.region_id, from, to, term, is_repair };
             out.operations.snapshots.push(SnapshotMail::Send(wanted));
         }
     }

@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use engine::{EndedPeer, KvBatch, KvEngine, LifecycleChange, LifecycleRecord};
 
-use super::SnapshotInstall;
 use crate::{
-    OpenError,
     apply::ApplyWorker,
-    disk::{codec::ApplyState, upkeep::UpkeepMail},
+    disk::codec::ApplyState,
+    error::OpenError,
+    mail::{SnapshotInstall, UpkeepMail},
     operation::{
         close::bury,
         destroy::is_trash,
-        replay::{delete_data, delete_rows, put_rows, write_record},
+        rows::{delete_data, delete_rows, put_rows, write_record},
     },
     size::SizeEstimate,
 };
@@ -34,7 +34,8 @@ impl ApplyWorker {
             }
             self.shared.views.remove(*region_id);
         }
-        let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
+        let kv = &*self.shared.kv;
+        let written = write_record(kv, &record, |rows| write_effect(kv, &record.change, rows));
         if self.shared.damage.or_damage(region_id, "install a snapshot", written).is_none() {
             return;
         }

@@ -26,24 +26,22 @@ use std::{
 };
 
 use actor::{Clock, Now, Worker};
-use engine::{EndedPeer, KvEngine};
-use types::{Instant, Pacer, PeerId, RegionId, RegionSize, StoreId};
+use engine::KvEngine;
+use types::{Instant, Pacer, RegionId, StoreId};
 
 pub(crate) use self::install::delete_stray_files;
-pub(super) use self::{
-    accept::InstallStage,
-    install::{check_files, write_effect},
-};
+pub(super) use self::install::{check_files, write_effect};
 use self::{receive::Receiving, send::Sending};
 use crate::{
-    Ledger, Transport,
-    admission::ledger::Reservation,
     background::Background,
     directory::Meta,
     health::{damage::Damage, own::OwnHealth},
-    message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, StoreMessage},
-    ports::Lane,
-    round::{RaftWorker, outbox::Outbox},
+    ledger::Ledger,
+    mail::{SnapshotMail, SnapshotStage, Wanted},
+    message::{Lane, SnapshotMessage, StoreMessage},
+    outbox::Outbox,
+    ports::Transport,
+    round::RaftWorker,
     router::Router,
     shared::{Shared, parts},
     view::Views,
@@ -59,16 +57,6 @@ parts! {
     meta: Meta,
     router: Router,
     views: Views,
-}
-
-/// The events that take a snapshot on, in their order.
-pub(crate) enum SnapshotStage {
-    /// At the leader: the transfer to this peer has ended.
-    Sent(PeerId, raft::SnapshotOutcome),
-    /// At the receiver: all data is staged.
-    Received(Box<ReceivedSnapshot>),
-    /// At the receiver: the peer of this absorbed region has left its actors.
-    Closed(RegionId),
 }
 
 impl RaftWorker {
@@ -88,42 +76,6 @@ impl RaftWorker {
     }
 }
 
-/// Mail of the snapshot worker.
-pub(crate) enum SnapshotMail {
-    /// A leader wants a peer to have a snapshot of the region.
-    Send(send::Wanted),
-    /// Another store announces a snapshot.
-    Header(StoreId, Box<SnapshotHeader>),
-    /// Another store sends a part of a snapshot, for which the ledger has room.
-    Chunk(StoreId, SnapshotChunk, Reservation),
-    /// Another store answers a header or a chunk.
-    Ack(StoreId, SnapshotAck),
-    /// A received snapshot was put in place, or refused by its peer: its staged files are not needed any more.
-    Finished { files: Vec<String> },
-    /// The disk has become full (`true`), or has room again.
-    DiskFull(bool),
-}
-
-/// A snapshot whose data is staged.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ReceivedSnapshot {
-    pub(crate) header: SnapshotHeader,
-    /// The staged files with the data.
-    pub(crate) files: Vec<String>,
-    /// The size that was counted while the data came.
-    pub(crate) size: RegionSize,
-    /// Peers that end with the snapshot: its region has absorbed theirs.
-    pub(crate) ended: Vec<EndedPeer>,
-}
-
-/// A snapshot to be put in place.
-pub(crate) struct SnapshotInstall {
-    /// The durable record.
-    pub(crate) record: engine::LifecycleRecord,
-    /// The size that was counted while the data came.
-    pub(crate) size: RegionSize,
-}
-
 /// The actor that transfers snapshots.
 pub(crate) struct SnapshotWorker {
     parts: Parts,
@@ -133,7 +85,7 @@ pub(crate) struct SnapshotWorker {
     next_id: u64,
     sending: BTreeMap<u64, Sending>,
     /// Transfers that wait until fewer are being sent.
-    queued: VecDeque<send::Wanted>,
+    queued: VecDeque<Wanted>,
     receiving: BTreeMap<(StoreId, u64), Receiving>,
     /// The last transfers that other stores have begun: a header that arrives twice must not begin one again.
     begun: VecDeque<(StoreId, u64)>,

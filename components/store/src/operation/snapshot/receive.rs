@@ -5,12 +5,11 @@ use bytes::Bytes;
 use kv::rows::RegionRows;
 use types::{Instant, RegionId, RegionSize, StoreId};
 
-use super::{SnapshotStage, SnapshotWorker, install::WITH_PAIRS};
+use super::{SnapshotWorker, install::WITH_PAIRS};
 use crate::{
     limits::{SNAPSHOT_STALL_MAX, SNAPSHOTS_MAX, SNAPSHOTS_REMEMBERED_MAX, SNAPSHOTS_WAITING_MAX},
+    mail::{OperationMail, ReceivedSnapshot, SnapshotStage},
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
-    operation::OperationMail,
-    operation::snapshot::ReceivedSnapshot,
 };
 
 /// An incoming transfer.

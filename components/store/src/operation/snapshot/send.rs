@@ -6,29 +6,20 @@ use std::collections::VecDeque;
 use engine::KvSnapshot;
 use kv::rows::{RegionRows, Slice, Walk};
 use raft::SnapshotOutcome;
-use types::{ConfigurationChange, Index, Instant, PeerIdentity, RegionId, StoreId, Term};
+use types::{ConfigurationChange, Index, Instant, PeerIdentity, RegionId, StoreId};
 
-use super::{SnapshotStage, SnapshotWorker};
+use super::SnapshotWorker;
 use crate::{
-    admission::ledger::{Account, Reservation},
     background::{Job, Priority},
     disk::codec::{ApplyState, RegionRow},
+    ledger::{Account, Reservation},
     limits::{
         SNAPSHOT_BURST, SNAPSHOT_BYTES_PER_SECOND, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_RESEND_AFTER,
         SNAPSHOT_STALL_MAX, SNAPSHOT_WINDOW_CHUNKS, SNAPSHOTS_MAX,
     },
+    mail::{OperationMail, SnapshotStage, Wanted},
     message::{SnapshotAck, SnapshotChunk, SnapshotHeader, SnapshotMessage, SnapshotStatus},
-    operation::OperationMail,
 };
-
-/// A transfer that a leader has requested.
-pub(crate) struct Wanted {
-    pub(super) region_id: RegionId,
-    pub(super) from: PeerIdentity,
-    pub(super) to: PeerIdentity,
-    pub(super) term: Term,
-    pub(super) is_repair: bool,
-}
 
 /// An outgoing transfer.
 pub(super) struct Sending {

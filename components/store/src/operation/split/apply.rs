@@ -6,17 +6,12 @@ use engine::{BornRegion, KvBatch, KvEngine, LifecycleChange, LifecycleRecord};
 use kv::keys;
 use types::{PastEnd, Region, SplitTrace};
 
-use super::{Birth, SplitStage, birth::first_position, sessions::copy_sessions};
+use super::{birth::first_position, sessions::copy_sessions};
 use crate::{
-    apply::{ApplyMail, ApplyWorker},
-    disk::{
-        codec::{self, ApplyState, RegionRow},
-        upkeep::UpkeepMail,
-    },
-    operation::{
-        OperationMail,
-        replay::{delete_data, keep_past_ends, put_rows, write_record},
-    },
+    apply::ApplyWorker,
+    disk::codec::{self, ApplyState, RegionRow},
+    mail::{ApplyMail, Birth, OperationMail, SplitStage, UpkeepMail},
+    operation::rows::{delete_data, keep_past_ends, put_rows, write_record},
     size::SizeEstimate,
     view::{RegionView, ViewState},
 };
@@ -38,7 +33,8 @@ impl ApplyWorker {
             // again.
             applier.view.update(|view| view.installing_to = position.index);
         }
-        let written = write_record(&*self.shared.kv, self.shared.ident.cluster_id, &record);
+        let kv = &*self.shared.kv;
+        let written = write_record(kv, &record, |rows| write_effect(kv, &record.change, rows));
         if self.shared.damage.or_damage(parent, "split a region", written).is_none() {
             return;
         }

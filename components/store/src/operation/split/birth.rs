@@ -11,24 +11,11 @@ use types::{
     Term,
 };
 
-use super::{Claim, plan::ChildDraft};
 use crate::{
+    mail::{Birth, ChildDraft, Claim},
     peer::{Peer, PeerStart, options},
     round::RaftWorker,
 };
-
-/// A peer that begins with its region.
-#[derive(Debug)]
-pub(crate) struct Birth {
-    region: Arc<Region>,
-    me: PeerIdentity,
-    hard_state: HardState,
-    /// A peer that an early message had created may have promised not to vote before this.
-    vote_not_before: Instant,
-    first: LogPosition,
-    /// True if the peer leads the first term. This holds in the run that first applies the split, and not in a replay.
-    leads: bool,
-}
 
 impl Birth {
     /// Returns the birth of the peer `me`, unless its place is taken.

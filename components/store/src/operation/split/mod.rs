@@ -32,40 +32,10 @@ mod record;
 mod sessions;
 
 use actor::Now;
-use bytes::Bytes;
-use types::{PeerId, RegionCommand, RegionId, Split};
+use types::{RegionCommand, RegionId};
 
-use self::record::Claim;
-pub(super) use self::{
-    apply::write_effect,
-    birth::Birth,
-    oversized::Oversized,
-    plan::{SplitDraft, check},
-};
-use crate::{handle::request::Responder, round::RaftWorker};
-
-/// The events that take a split on, in their order.
-pub(crate) enum SplitStage {
-    /// A count at this version of the region has found it too large, and keys that divide it.
-    Oversized {
-        version: u64,
-        keys: Vec<Bytes>,
-    },
-    Requested(Box<Split>, Responder<()>),
-    /// The applier has stopped at the command.
-    Reached(Box<SplitDraft>),
-    /// The parent's worker asks for the place of this child's peer.
-    Claim {
-        parent: RegionId,
-        peer_id: PeerId,
-    },
-    Claimed {
-        child: RegionId,
-        claim: Claim,
-    },
-    /// The rows of this child are written.
-    Born(Box<Birth>),
-}
+pub(super) use self::{apply::write_effect, plan::check};
+use crate::{mail::SplitStage, round::RaftWorker};
 
 impl RaftWorker {
     /// Takes a split from one stage to the next. Each comment names the work of other actors up to the next arm.

@@ -4,26 +4,10 @@ use bytes::Bytes;
 use types::Instant;
 
 use crate::{
-    handle::report::OversizedRegion,
     limits::{SPLIT_REPORT_COUNT_MAX, SPLIT_REPORT_INTERVAL},
-    peer::Peer,
-    ports::PlacementClient,
+    peer::{Peer, operations::Oversized},
+    ports::{OversizedRegion, PlacementClient},
 };
-
-/// The keys at which a region should be divided, and the reports of them.
-pub(crate) struct Oversized {
-    /// The version of the region in which the keys were found.
-    version: u64,
-    keys: Vec<Bytes>,
-    report_count: u32,
-    report_at: Instant,
-}
-
-impl Oversized {
-    pub(crate) fn report_at(&self) -> Instant {
-        self.report_at
-    }
-}
 
 impl Peer {
     /// Takes the result of a count that has found the region too large.

@@ -3,31 +3,11 @@
 use bytes::Bytes;
 use types::{KeyRange, LogPosition, PeerIdentity, PeerRole, Region, RegionId, Split, StoreId, WallTime};
 
-use super::Claim;
 use crate::{
-    Error, Result,
+    error::{Error, Result},
     limits::{SPLIT_CHILDREN_MAX, SPLIT_KEYS_BYTES_MAX},
+    mail::{ChildDraft, SplitDraft},
 };
-
-/// A split that an applier has reached and accepted.
-pub(crate) struct SplitDraft {
-    /// The parent's descriptor after the split.
-    pub(super) region: Region,
-    /// The position of the command in the parent's log.
-    pub(super) position: LogPosition,
-    pub(super) region_clock: WallTime,
-    pub(super) change_id: u64,
-    pub(super) children: Vec<ChildDraft>,
-}
-
-/// A region that a split creates.
-pub(crate) struct ChildDraft {
-    pub(super) region: Region,
-    /// The store whose peer leads the first term.
-    pub(super) leader_store: StoreId,
-    /// `None` until the worker of the child's region has answered.
-    pub(super) claim: Option<Claim>,
-}
 
 impl SplitDraft {
     /// Derives the descriptors of a split that has passed [`check`].

@@ -3,21 +3,10 @@
 use engine::{BornRegion, LifecycleChange, LogWrite};
 use types::{HardState, Instant, PeerId, RegionId};
 
-use super::{Birth, SplitDraft, SplitStage, plan::ChildDraft};
 use crate::{
-    operation::{Effect, OperationMail, ReachedCommand},
+    mail::{Birth, ChildDraft, Claim, Effect, OperationMail, ReachedCommand, SplitDraft, SplitStage},
     round::RaftWorker,
 };
-
-/// The place of a child's peer on this store, as the worker of its region has found it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Claim {
-    /// The peer can begin. An early message may have created it before: then it keeps that one's term and vote, and its
-    /// promise not to vote for another leader before some time.
-    Free(HardState, Instant),
-    /// No peer begins: it was destroyed before it was born, a later one is there, or the split gives this store none.
-    Dropped,
-}
 
 impl RaftWorker {
     /// Claims the places of the children's peers. The record follows with the last answer.

@@ -1,0 +1,53 @@
+//! The damaged peers of this store, and the stores that are lost for good.
+
+use types::{DamagedPeer, StoreId};
+
+use crate::{
+    error::{Error, Result},
+    handle::Store,
+};
+
+impl Store {
+    /// Returns the errors that have shown damage in this run. They may name files.
+    #[must_use]
+    pub fn damage_errors(&self) -> Vec<String> {
+        self.inner.damage.errors()
+    }
+
+    #[must_use]
+    pub fn damaged_peers(&self) -> Vec<DamagedPeer> {
+        let peer_of = |region_id| self.inner.views.find(region_id).map(|view| view.read(|view| view.peer.id));
+        self.inner.damage.peers(peer_of)
+    }
+
+    /// Declares stores lost for good, durably. Refused for this store, and for one that was heard a short while ago.
+    /// Blocks.
+    pub(crate) fn fence(&self, lost: &[StoreId]) -> Result<()> {
+        let now = self.inner.clock.monotonic();
+        let fence = &self.inner.fence;
+        let news: Vec<_> = lost.iter().copied().filter(|store| !fence.is_lost(*store)).collect();
+        if lost.contains(&self.inner.ident.store_id) {
+            return Err(Error::Refused("a store cannot declare itself lost".to_owned()));
+        }
+        if let Some(living) = news.iter().find(|store| !fence.is_silent(now, **store)) {
+            return Err(Error::Refused(format!("store {living} was heard a moment ago, or may have been")));
+        }
+        if news.is_empty() {
+            return Ok(());
+        }
+        fence.save(&news, &*self.inner.log)?;
+        tracing::warn!(stores = ?news, "these stores are lost for good: nothing is taken from them any more");
+        Ok(())
+    }
+
+    /// Returns the stores that were declared lost for good.
+    #[must_use]
+    pub fn lost_stores(&self) -> Vec<StoreId> {
+        self.inner.fence.lost_stores()
+    }
+
+    /// Returns whether a store was heard a short while ago, or may have been before this one was started.
+    pub(crate) fn may_live(&self, store: StoreId) -> bool {
+        !self.inner.fence.is_silent(self.inner.clock.monotonic(), store)
+    }
+}

@@ -1,0 +1,43 @@
+//! A store's part in a restore: it fences the regions that it leads. The crate `backup` has the procedure.
+
+use types::{Command, Feature, KeyRange, RegionId, size::COMMAND_BYTES_MAX};
+
+use crate::{
+    error::{Error, from_invalid},
+    handle::Store,
+    request::Proposal,
+};
+
+impl Store {
+    /// Returns the parts of a range that this store leads, each with its region.
+    #[must_use]
+    pub fn led_parts(&self, range: &KeyRange) -> Vec<(RegionId, KeyRange)> {
+        let led = self
+            .inner
+            .views
+            .all()
+            .into_iter()
+            .filter(|view| view.is_leader())
+            .filter_map(|view| view.region());
+        let inside = led.filter(|region| region.id != RegionId::PLACEMENT && region.range.overlaps(range));
+        inside.map(|region| (region.id, region.range.intersection(range))).collect()
+    }
+
+    /// Returns a proposal, unless it has a fence, an owner or a size that some peer might not know.
+    pub(crate) fn admit_for_version(&self, proposal: Proposal) -> Option<Proposal> {
+        let (version, command) = (self.inner.version.get(), &proposal.request.command);
+        let has_owner = proposal.request.owner > 0 || matches!(command, Command::Fence { .. });
+        let error = if has_owner && !version.has(Feature::RestoreOwners) {
+            Error::busy("the store has not heard of cluster version 3")
+        } else if !version.has(Feature::LargePrewrites) && command.expanded_bytes() > COMMAND_BYTES_MAX {
+            from_invalid(
+                &kv::Invalid::TooLarge { size_bytes: command.expanded_bytes() },
+                proposal.context.region_id,
+            )
+        } else {
+            return Some(proposal);
+        };
+        proposal.responder.reply(Err(error));
+        None
+    }
+}

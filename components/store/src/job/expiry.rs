@@ -1,0 +1,194 @@
+//! The removal of expired values (decision 0044).
+//!
+//! ```text
+//!  apply worker                 remover                        every peer
+//!   a search is due ──────────▶ reads a slice of the region
+//!                               proposes `RemoveExpired` ─────▶ deletes the same keys at the same index
+//!   ◀── time of the next one ── … until the region ends
+//! ```
+//!
+//! No peer drops a value by its own judgement, so replicas cannot disagree.
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::Ordering},
+};
+
+use actor::{Now, Worker};
+use engine::KvEngine;
+use kv::{expiry::Search, read::Budget};
+use telemetry::names;
+use types::{Epoch, Instant, RegionId, Request, WallTime};
+
+use crate::{
+    background::{Background, Job, Priority},
+    disk::{reclaim::Reclaiming, version::ActiveVersion},
+    error::{Error, Result},
+    health::{
+        damage::Damage,
+        own::{OwnHealth, removal_time},
+    },
+    ledger::Ledger,
+    limits::COUNT_SLICE_BYTES,
+    mail::{ApplyMail, RaftMail, RemoverMail},
+    request::{Proposal, RequestContext, Responder},
+    router::Router,
+    shared::{Shared, parts},
+    view::Views,
+};
+
+parts! {
+    background: Background,
+    damage: Damage,
+    health: OwnHealth,
+    kv: dyn KvEngine,
+    ledger: Ledger,
+    reclaiming: Reclaiming,
+    router: Router,
+    version: ActiveVersion,
+    views: Views,
+}
+
+/// The actor that searches one region at a time.
+pub(crate) struct Remover {
+    parts: Parts,
+    asked: VecDeque<RegionId>,
+    /// An apply worker asks once for each region, so there are no more than regions.
+    due: VecDeque<RegionId>,
+    running: Option<Running>,
+    /// The earliest time of the next slice.
+    next_slice: Instant,
+}
+
+/// A search that is under way.
+struct Running {
+    region_id: RegionId,
+    epoch: Epoch,
+    is_asked: bool,
+    search: Search,
+    /// True until the last slice's removal is applied.
+    is_removing: bool,
+}
+
+impl Worker for Remover {
+    type Mail = RemoverMail;
+
+    fn round(&mut self, now: Now, mail: &mut Vec<RemoverMail>) {
+        for mail in mail.drain(..) {
+            match mail {
+                RemoverMail::Due(region_id) => self.due.push_back(region_id),
+                RemoverMail::Asked(region_ids) => self.asked.extend(region_ids),
+                RemoverMail::Removed(result) => self.on_removed(result),
+            }
+        }
+        if self.deadline().is_some_and(|deadline| deadline <= now.monotonic) {
+            self.take_step(now.monotonic);
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let is_asked =
+            !self.asked.is_empty() || self.running.as_ref().is_some_and(|running| running.is_asked);
+        let has_work =
+            self.running.as_ref().map_or(is_asked || !self.due.is_empty(), |running| !running.is_removing);
+        has_work.then_some(if is_asked { Instant::ZERO } else { self.next_slice })
+    }
+}
+
+impl Remover {
+    pub(crate) fn new(shared: &Shared) -> Remover {
+        Remover {
+            parts: Parts::of(shared),
+            asked: VecDeque::new(),
+            due: VecDeque::new(),
+            running: None,
+            next_slice: Instant::ZERO,
+        }
+    }
+
+    fn take_step(&mut self, began: Instant) {
+        let Some(mut running) = self.running.take().or_else(|| self.begin_next(began)) else { return };
+        let priority = Priority::urgent_if(running.is_asked || !self.asked.is_empty());
+        match self.run_slice(began, &mut running) {
+            Ok(()) if running.is_removing || !running.search.is_done() => self.running = Some(running),
+            result => {
+                self.end(running.region_id, running.is_asked, result.map(|()| running.search.next_due()))
+            }
+        }
+        self.next_slice = self.parts.background.charge(Job::Expiry, priority, began);
+    }
+
+    fn begin_next(&mut self, now: Instant) -> Option<Running> {
+        let is_asked = !self.asked.is_empty();
+        let region_id = self.asked.pop_front().or_else(|| self.due.pop_front())?;
+        let led = self.parts.views.find(region_id).filter(|view| view.is_leader());
+        let Some((region, expired_by)) = led.and_then(|view| view.region()).zip(removal_time(
+            now,
+            &self.parts.health,
+            &self.parts.version,
+        )) else {
+            self.end(region_id, is_asked, Err(Error::NotLeader { region_id, leader: None }));
+            return None;
+        };
+        metrics::counter!(names::EXPIRY_SEARCHES).increment(1);
+        let search = Search::new(region_id, &region.range, expired_by);
+        Some(Running { region_id, epoch: region.epoch, is_asked, search, is_removing: false })
+    }
+
+    /// Reads a slice, and proposes the removal of its expired values. Each slice has a snapshot of its own, which then keeps no
+    /// removed value on the disk.
+    fn run_slice(&self, now: Instant, running: &mut Running) -> Result<()> {
+        let (parts, region_id) = (&self.parts, running.region_id);
+        let found = running
+            .search
+            .advance(&*parts.kv.snapshot(), &mut Budget::new(COUNT_SLICE_BYTES))
+            .map_err(|error| {
+                parts.damage.note(region_id, &error);
+                Error::Refused(format!("region {region_id} cannot be read: {error}"))
+            })?;
+        let Some(removal) = found else { return Ok(()) };
+        running.is_removing = true;
+        let (mailbox, size_bytes) = (Arc::clone(&parts.router.remover), removal.size_bytes);
+        let proposal = Proposal {
+            // It has one request at a time, so an overload does not starve it.
+            context: RequestContext {
+                region_id,
+                epoch: Some(running.epoch),
+                is_light: true,
+                ..RequestContext::default()
+            },
+            request: Request::from(removal.command),
+            responder: Responder::new(move |result| {
+                mailbox.send(RemoverMail::Removed(result.map(|_| size_bytes)))
+            }),
+        };
+        if let Some(admitted) = proposal.admit(now, &parts.ledger) {
+            parts.router.send_raft(region_id, RaftMail::Propose(vec![admitted]));
+        }
+        Ok(())
+    }
+
+    fn on_removed(&mut self, result: Result<u64>) {
+        let Some(running) = self.running.take() else { return };
+        match result {
+            Ok(size_bytes) => {
+                metrics::counter!(names::EXPIRY_REMOVED_BYTES).increment(size_bytes);
+                self.running = Some(Running { is_removing: false, ..running });
+            }
+            Err(error) => self.end(running.region_id, running.is_asked, Err(error)),
+        }
+    }
+
+    fn end(&self, region_id: RegionId, is_asked: bool, result: Result<Option<WallTime>>) {
+        if let Err(error) = &result {
+            tracing::debug!(region = region_id.0, %error, "the search for expired values ends early");
+        }
+        if is_asked {
+            let reclaiming = &self.parts.reclaiming;
+            reclaiming.regions_failed.fetch_add(result.is_err().into(), Ordering::SeqCst);
+            reclaiming.regions_left.fetch_sub(1, Ordering::SeqCst);
+        } else {
+            self.parts.router.send_apply(region_id, ApplyMail::Searched { region_id, result });
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! The mail of the background jobs.
+
+use engine::{FileReader, KvSnapshot, LifecycleRecord};
+use kv::{keys::EngineRange, rows::Walk, txn::Deletions};
+use types::{ClusterVersion, Digest, RegionId};
+use xxhash_rust::xxh3::Xxh3;
+
+use super::operation::RemovedPeer;
+use crate::{
+    error::Result,
+    request::{
+        Responder,
+        admin::{Compaction, SplitKeys},
+    },
+};
+
+/// Mail of the upkeep worker.
+pub(crate) enum UpkeepMail {
+    /// A lifecycle record has taken effect, un-flushed.
+    RecordApplied(Box<LifecycleRecord>),
+    Compact(Compaction),
+    /// An operator wants all space back.
+    Reclaim {
+        empties_trash: bool,
+    },
+    /// The data of this peer no longer changes, and goes to the trash.
+    Removed(Box<RemovedPeer>),
+    /// Placement has made this version active.
+    RaiseVersion(ClusterVersion),
+}
+
+/// Mail of the sizer.
+pub(crate) enum SizeMail {
+    /// A caller waits for the keys that divide a region into this many parts.
+    Find { region_id: RegionId, part_count: u64, responder: Responder<SplitKeys> },
+    /// The region's applier wants a count, whenever there is time.
+    Measure(RegionId),
+}
+
+/// Mail of the remover.
+pub(crate) enum RemoverMail {
+    /// The region's apply worker wants a search, whenever there is time.
+    Due(RegionId),
+    /// An operator waits for searches of these regions.
+    Asked(Vec<RegionId>),
+    /// The answer to a removal, with the bytes that it has removed.
+    Removed(Result<u64>),
+}
+
+/// Mail of the collector.
+pub(crate) enum CollectorMail {
+    /// The safe point has moved.
+    Look,
+    /// A scan has passed many deletions.
+    Passed(RegionId, Deletions),
+    /// The number of marks that a removal has named; `None`: it has failed.
+    Removed(Option<usize>),
+}
+
+/// The rows of a peer at a digest's command, and the hash of those that have been read.
+pub(crate) struct Hashing {
+    pub(crate) digest: Digest,
+    pub(crate) is_urgent: bool,
+    pub(crate) snapshot: Box<dyn KvSnapshot>,
+    pub(crate) walk: Walk,
+    pub(crate) hasher: Xxh3,
+    /// The snapshot may answer from caches, so a digest is sent only after the device has been read too.
+    pub(crate) files: Option<Box<dyn FileReader>>,
+    pub(crate) unread: Vec<EngineRange>,
+}

@@ -1,0 +1,122 @@
+//! The release of followers. A fortification has no timeout, so a region whose release is lost has no leader for ever.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::{Instant, RegionId, StoreId};
+
+use super::Support;
+use crate::{
+    limits::{LEADER_ASK_AFTER, RELEASE_REPEAT_INTERVAL, SLEEP_ITEMS_MAX},
+    message::{Follower, Lane, ReleaseStep, StoreMessage, SupportMessage},
+    outbox::Outbox,
+    peer::{Peer, other_stores::OtherStores, standing::Standing},
+    round::RaftWorker,
+};
+
+#[derive(Default)]
+pub(super) struct Releases {
+    /// The lists of this round.
+    unsent: BTreeMap<(StoreId, ReleaseStep), Vec<Follower>>,
+    /// The releases without an answer, and whether each has waited for a whole interval.
+    unacknowledged: BTreeMap<(StoreId, RegionId), (Follower, bool)>,
+    repeat_at: Instant,
+    /// The regions whose followers have asked since `asked_since`, so that a flood of requests causes one question.
+    asked: BTreeSet<RegionId>,
+    asked_since: Instant,
+}
+
+impl Releases {
+    pub(super) fn grant(&mut self, store: StoreId, follower: Follower) {
+        self.unacknowledged.insert((store, follower.region_id), (follower, false));
+        self.push(store, ReleaseStep::Granted, follower);
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        (!self.unacknowledged.is_empty()).then_some(self.repeat_at)
+    }
+
+    /// Lets every follower ask again, if it is time.
+    pub(super) fn forget_questions(&mut self, now: Instant) {
+        if self.asked.is_empty() || now.since(self.asked_since) >= LEADER_ASK_AFTER {
+            (self.asked, self.asked_since) = (BTreeSet::new(), now);
+        }
+    }
+
+    pub(super) fn send(&mut self, now: Instant, others: &OtherStores, outbox: &mut Outbox) {
+        if self.deadline().is_some_and(|at| at <= now) {
+            self.repeat_at = now + RELEASE_REPEAT_INTERVAL;
+            // A store that stays silent is not asked for support, and withdraws it. The comparison covers one that returns sooner.
+            self.unacknowledged.retain(|(store, _), (follower, is_overdue)| {
+                let is_live = others.health_of(*store).is_live;
+                if std::mem::replace(is_overdue, true) {
+                    self.unsent.entry((*store, ReleaseStep::Granted)).or_default().push(*follower);
+                    return is_live;
+                }
+                true
+            });
+        }
+        for ((store, step), followers) in std::mem::take(&mut self.unsent) {
+            for followers in followers.chunks(SLEEP_ITEMS_MAX) {
+                outbox.push(
+                    store,
+                    Lane::Liveness,
+                    StoreMessage::Support(SupportMessage::Release(step, followers.to_vec())),
+                );
+            }
+        }
+    }
+
+    fn push(&mut self, store: StoreId, step: ReleaseStep, follower: Follower) {
+        self.unsent.entry((store, step)).or_default().push(follower);
+    }
+}
+
+impl Support {
+    /// Asks the leader that a peer fortifies whether it still leads. Only its answer releases the peer.
+    pub(crate) fn ask_leader(&mut self, peer: &Peer) {
+        if let Standing::Following(following) = &peer.standing
+            && self.releases.asked.insert(peer.region_id)
+        {
+            let follower = Follower { region_id: peer.region_id, peer_id: peer.me.id, term: following.term };
+            self.releases.push(following.leader_store, ReleaseStep::Asked, follower);
+        }
+    }
+}
+
+impl RaftWorker {
+    /// Takes another store's step of a follower's release.
+    pub(crate) fn on_release(&mut self, now: Instant, from: StoreId, step: ReleaseStep, follower: Follower) {
+        let Follower { region_id, peer_id, term } = follower;
+        let (peer, releases) = (self.peers.get_mut(&region_id), &mut self.support.releases);
+        match step {
+            ReleaseStep::Asked => {
+                if !peer.is_some_and(|peer| peer.group.reassure(peer_id, term)) {
+                    releases.grant(from, follower);
+                }
+                self.touch(region_id);
+            }
+            ReleaseStep::Granted => {
+                releases.push(from, ReleaseStep::Acknowledged, follower);
+                let Some(peer) = peer.filter(|peer| peer.me.id == peer_id) else { return };
+                let is_believed = match &peer.standing {
+                    Standing::Following(following) if following.term == term => {
+                        following.leader_store == from
+                    }
+                    Standing::Following(_) | Standing::Leading(_) | Standing::Free => {
+                        peer.believes(now, from)
+                    }
+                };
+                if is_believed {
+                    peer.group.release(now, term);
+                    self.touch(region_id);
+                }
+            }
+            ReleaseStep::Acknowledged => {
+                if releases.unacknowledged.get(&(from, region_id)).is_some_and(|(sent, _)| *sent == follower)
+                {
+                    releases.unacknowledged.remove(&(from, region_id));
+                }
+            }
+        }
+    }
+}
