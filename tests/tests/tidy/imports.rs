@@ -1,91 +1,99 @@
-//! Imports between the top-level modules of one crate.
+//! Imports between sibling modules of one crate, at every depth.
 //!
 //! # Caveats
 //!
 //! The reader follows paths that begin with `crate` or `super`. It does not see a call of a method that another module adds to
-//! a type, and it leaves out the items that `lib.rs` itself defines.
+//! a type, and it leaves out the imports between a module and its own submodules.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{assert_none, sources::sources};
 
-/// The source folders of the crates whose modules import each other in no circle.
-const WITHOUT_CIRCLES: &[&str] = &["bench/src", "components/ctl/src"];
+/// The source folders of the crates in which only files of one subfolder may import each other in a circle.
+const WITHOUT_CIRCLES: &[&str] =
+    &["bench/src", "components/ctl/src", "components/placement/src", "components/store/src", "server/src"];
 
-/// The files at the bottom of `store`, each with the modules that it imports besides `limits`. The view and the codec reach no
-/// operation as long as every item that they take from these modules is in a file of this table.
-const BELOW_OPERATIONS: &[(&str, &[&str])] = &[
-    ("view.rs", &["admission", "lease", "merge_part", "time"]),
-    ("disk/codec.rs", &["merge_part", "size"]),
-    ("admission/policy.rs", &[]),
-    ("merge_part.rs", &[]),
-    ("size/estimate.rs", &[]),
-    ("time.rs", &["view"]),
-];
-
-/// The use of a top-level module by a file of another one.
+/// The use of a module by a file of its sibling.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Import {
+struct Import {
     /// The path below the source folder.
-    pub(crate) file: String,
-    pub(crate) from: String,
-    pub(crate) to: String,
+    file: String,
+    from: String,
+    to: String,
+    /// True if both modules are files of one subfolder.
+    is_local: bool,
 }
 
-/// Returns the imports of the crate with this source folder, without those of its tests. A name that `lib.rs` re-exports
+/// Returns the imports of the crate with this source folder, without those of its tests. A name that a parent re-exports
 /// counts for the module that it comes from.
-pub(crate) fn imports(folder: &str) -> BTreeSet<Import> {
+fn imports(folder: &str) -> BTreeSet<Import> {
     let prefix = format!("{folder}/");
     let own = sources().filter_map(|(name, text)| Some((name.strip_prefix(&prefix)?.to_owned(), text)));
     imports_of(&own.collect())
 }
 
 fn imports_of(texts: &BTreeMap<String, String>) -> BTreeSet<Import> {
-    let modules: BTreeSet<_> = texts.keys().map(|file| module_path(file)[0]).collect();
-    let mut origins: BTreeMap<_, _> = modules.iter().map(|module| (*module, *module)).collect();
-    let root = tokens(&texts["lib.rs"]);
-    for at in (0..root.len()).filter(|at| root[*at] == "use") {
-        for (path, name) in read_tree(&mut &root[at + 1..]) {
-            let first = path.into_iter().find(|part| !["self", "crate"].contains(part));
-            if let Some(module) = first.filter(|first| modules.contains(first)) {
-                origins.entry(name).or_insert(module);
-            }
+    let files = texts.iter().map(|(file, text)| (module_path(file), (file, tokens(text))));
+    let modules: BTreeMap<_, _> = files.filter(|(own, _)| !own.contains(&"tests")).collect();
+    let folders: BTreeSet<_> = modules.keys().filter_map(|own| Some(own.split_last()?.1)).collect();
+    let mut origins = BTreeMap::new();
+    for (own, (_, tokens)) in &modules {
+        let uses = (0..tokens.len()).filter(|at| tokens[*at] == "use");
+        for (path, name) in uses.flat_map(|at| read_tree(&mut &tokens[at + 1..])) {
+            origins.insert(absolute(own, &[name]), absolute(own, &path));
         }
     }
     let mut imports = BTreeSet::new();
-    for (file, text) in texts {
-        let own = module_path(file);
-        if file == "lib.rs" || own.contains(&"tests") {
-            continue;
-        }
-        let used = names_in_root(text, own.len()).into_iter().filter_map(|name| origins.get(name));
-        imports.extend(used.filter(|to| **to != own[0]).map(|to| Import {
-            file: file.clone(),
-            from: own[0].to_owned(),
-            to: (*to).to_owned(),
+    for (own, (file, tokens)) in &modules {
+        imports.extend(outward_paths(tokens).iter().filter_map(|path| {
+            let mut path = &absolute(own, path);
+            for depth in 0..own.len() {
+                if !modules.contains_key(path.get(..=depth)?) {
+                    path = origins.get(&path[..=depth]).filter(|origin| origin.starts_with(&own[..depth]))?;
+                }
+                let (from, to) = (&own[..=depth], path.get(..=depth)?);
+                if from != to {
+                    let is_local = depth > 0 && !folders.contains(from) && !folders.contains(to);
+                    return Some(Import {
+                        file: (*file).clone(),
+                        from: from.join("/"),
+                        to: to.join("/"),
+                        is_local,
+                    });
+                }
+            }
+            None
         }));
     }
     imports
 }
 
 fn module_path(file: &str) -> Vec<&str> {
-    file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect()
+    file.trim_end_matches(".rs").split('/').filter(|part| !["lib", "mod"].contains(part)).collect()
 }
 
-/// Returns the names of the crate's root that a module at this depth uses.
-fn names_in_root(text: &str, depth: usize) -> Vec<&str> {
-    let tokens = tokens(text);
-    let (mut rest, mut names) = (tokens.as_slice(), Vec::new());
-    while let Some(at) = rest.windows(2).position(|pair| matches!(pair, ["crate" | "super", ":"])) {
-        rest = &rest[at..];
-        for (path, _) in read_tree(&mut rest) {
-            let climbed = path.iter().take_while(|part| ["crate", "super"].contains(part)).count();
-            if path[0] == "crate" || climbed == depth {
-                names.extend(path.get(climbed));
-            }
+/// Returns the path from the crate's root for one that the module `own` names.
+fn absolute<'a>(own: &[&'a str], path: &[&'a str]) -> Vec<&'a str> {
+    let mut parts = own.to_vec();
+    for part in path {
+        match *part {
+            "crate" => parts.clear(),
+            "super" => _ = parts.pop(),
+            "self" => {}
+            name => parts.push(name),
         }
     }
-    names
+    parts
+}
+
+/// Returns the paths that begin with `crate` or `super`.
+fn outward_paths<'a>(mut rest: &[&'a str]) -> Vec<Vec<&'a str>> {
+    let mut paths = Vec::new();
+    while let Some(at) = rest.windows(2).position(|pair| matches!(pair, ["crate" | "super", ":"])) {
+        rest = &rest[at..];
+        paths.extend(read_tree(&mut rest).into_iter().map(|(path, _)| path));
+    }
+    paths
 }
 
 /// Takes a path, or a tree such as `a::{b, c as d}`, from the tokens. Returns each path with the name that it binds.
@@ -128,7 +136,7 @@ fn tokens(text: &str) -> Vec<&str> {
     tokens.filter(|token| !token.trim().is_empty()).collect()
 }
 
-/// Returns the imports from which other imports lead back to their module.
+/// Returns the imports from which other imports lead back to their module, without the local ones.
 fn in_circles(imports: &BTreeSet<Import>) -> Vec<String> {
     let leads_back = |import: &&Import| {
         let (mut reached, mut pending) = (BTreeSet::new(), vec![&import.to]);
@@ -137,7 +145,7 @@ fn in_circles(imports: &BTreeSet<Import>) -> Vec<String> {
                 pending.extend(imports.iter().filter(|next| next.from == *module).map(|next| &next.to));
             }
         }
-        reached.contains(&import.from)
+        !import.is_local && reached.contains(&import.from)
     };
     imports.iter().filter(leads_back).map(|import| format!("{} imports {}", import.file, import.to)).collect()
 }
@@ -150,13 +158,17 @@ fn modules_import_each_other_in_no_circle() {
 }
 
 #[test]
-fn the_view_and_the_codec_of_a_store_import_no_operation() {
-    let imports = imports("components/store/src");
-    for (file, listed) in BELOW_OPERATIONS {
-        let of_file = imports.iter().filter(|import| import.file == *file && import.to != "limits");
-        let found: Vec<_> = of_file.map(|import| import.to.as_str()).collect();
-        assert_eq!(found, *listed, "the imports of {file}");
-    }
+fn a_circle_in_a_subfolder_counts_only_if_it_crosses_a_folder() {
+    let texts = [
+        ("lib.rs", "pub use a::One;"),
+        ("a/mod.rs", "pub use self::b::One;"),
+        ("a/b.rs", "use super::{c::inner, d};"),
+        ("a/c/mod.rs", ""),
+        ("a/c/inner.rs", "use crate::One;"),
+        ("a/d.rs", "use super::One;"),
+    ];
+    let imports = imports_of(&texts.map(|(file, text)| (file.to_owned(), text.to_owned())).into());
+    assert_eq!(in_circles(&imports), ["a/b.rs imports a/c", "a/c/inner.rs imports a/b"]);
 }
 
 #[test]
