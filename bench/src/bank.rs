@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use crate::{
     limits::{AUDIT_INTERVAL, CLUSTER_WAIT_MAX},
-    record::Fate,
+    record::RequestOutcome,
     wait::poll_for,
     workload::Workload,
 };
@@ -47,7 +47,11 @@ struct Account {
 }
 
 /// Moves money from the first key to the second. The pairs' values fill the accounts to their size.
-pub(crate) async fn transfer(client: &Client, pairs: &[Pair], is_locking: bool) -> client::Result<Fate> {
+pub(crate) async fn transfer(
+    client: &Client,
+    pairs: &[Pair],
+    is_locking: bool,
+) -> client::Result<RequestOutcome> {
     let (mut attempt_count, mut read_bytes) = (0, 0);
     let mut changes: Vec<_> = pairs.iter().zip([-1, 1]).collect();
     // Locks in one order make no deadlock.
@@ -67,7 +71,7 @@ pub(crate) async fn transfer(client: &Client, pairs: &[Pair], is_locking: bool) 
         Ok(())
     };
     client.transact(TxnOptions::default(), body).await?;
-    Ok(if attempt_count > 1 { Fate::Conflict } else { Fate::Done { read_bytes } })
+    Ok(if attempt_count > 1 { RequestOutcome::Conflict } else { RequestOutcome::Done { read_bytes } })
 }
 
 impl Auditor {

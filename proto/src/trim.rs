@@ -23,7 +23,7 @@ pub const SPARE_BYTES: usize = 16 << 10;
 /// A filter for the bytes of one message.
 #[derive(Debug, Default)]
 pub struct Trimmer {
-    /// The first bytes of a field whose fate is open.
+    /// The first bytes of a field that may yet be kept or dropped.
     head: Vec<u8>,
     /// The bytes of the present field that have not come ...
     missing_bytes: usize,
@@ -73,7 +73,7 @@ impl Trimmer {
         if self.head.is_empty() && self.missing_bytes == 0 { Ok(()) } else { Err(Unreadable::Malformed) }
     }
 
-    /// Decides the fate of a field whose head is complete.
+    /// Decides whether to keep a field whose head is complete.
     fn begin(
         &mut self,
         field: &Field,

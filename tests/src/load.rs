@@ -103,7 +103,7 @@ impl Load {
         .await
     }
 
-    /// Sets whether the clients only read, so that no new write hides the fate of the earlier ones.
+    /// Sets whether the clients only read, so that no new write hides the outcome of the earlier ones.
     pub fn set_read_only(&self, is_read_only: bool) {
         self.shared.is_read_only.store(is_read_only, Ordering::Relaxed);
     }

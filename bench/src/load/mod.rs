@@ -211,14 +211,14 @@ impl<T: Target> Run<T> {
         let result = request::perform(&self.target, request).await;
         let ended = self.now();
         let mut recorder = self.recorder.borrow_mut();
-        let fate = result.unwrap_or_else(|error| {
+        let outcome = result.unwrap_or_else(|error| {
             if recorder.is_measured(due, ended) {
                 recorder.first_error.get_or_insert_with(|| error.to_string());
             }
-            request::fate_of(kind, &error)
+            request::outcome_of(kind, &error)
         });
         self.backlog.iter().for_each(|backlog| backlog.on_ended(ended));
-        recorder.on_ended(Ended { kind, size_bytes, part, due, sent, ended, fate });
+        recorder.on_ended(Ended { kind, size_bytes, part, due, sent, ended, outcome });
         ended
     }
 

@@ -1,4 +1,4 @@
-//! The calls of one request, and the fate that their answers give it.
+//! The calls of one request, and the outcome that their answers give it.
 
 use client::{
     Cause, Error, Result,
@@ -8,13 +8,13 @@ use types::{Answer, CompareAndSwap, Outcome, Pair};
 
 use crate::{
     bank,
-    record::Fate,
+    record::RequestOutcome,
     target::Target,
     workload::{Kind, Request},
 };
 
 /// Carries out a request, with the read that goes before it.
-pub(super) async fn perform(target: &impl Target, request: Request) -> Result<Fate> {
+pub(super) async fn perform(target: &impl Target, request: Request) -> Result<RequestOutcome> {
     let Request { kind, read, mut work, .. } = request;
     if let (true, Work::BatchPut { pairs }, Some(client)) = (kind.is_transfer(), &work, target.client()) {
         return Box::pin(bank::transfer(client, pairs, kind == Kind::LockingTransfer)).await;
@@ -28,30 +28,30 @@ pub(super) async fn perform(target: &impl Target, request: Request) -> Result<Fa
         }
     }
     Ok(match target.execute(work).await? {
-        Reply::Read(Answer::Value(None)) => Fate::Missing,
-        Reply::Read(Answer::Value(Some(value))) => Fate::Done { read_bytes: value.len() as u64 },
-        Reply::Read(Answer::Pairs(pairs)) if pairs.is_empty() => Fate::Missing,
+        Reply::Read(Answer::Value(None)) => RequestOutcome::Missing,
+        Reply::Read(Answer::Value(Some(value))) => RequestOutcome::Done { read_bytes: value.len() as u64 },
+        Reply::Read(Answer::Pairs(pairs)) if pairs.is_empty() => RequestOutcome::Missing,
         Reply::Read(Answer::Pairs(pairs)) => {
-            Fate::Done { read_bytes: pairs.iter().map(|(_, value)| value.len() as u64).sum() }
+            RequestOutcome::Done { read_bytes: pairs.iter().map(|(_, value)| value.len() as u64).sum() }
         }
-        Reply::Written(Outcome::Swapped { is_swapped: false, .. }) => Fate::Conflict,
-        Reply::Read(_) | Reply::Written(_) | Reply::Parts(_) => Fate::Done { read_bytes: 0 },
+        Reply::Written(Outcome::Swapped { is_swapped: false, .. }) => RequestOutcome::Conflict,
+        Reply::Read(_) | Reply::Written(_) | Reply::Parts(_) => RequestOutcome::Done { read_bytes: 0 },
     })
 }
 
-/// Returns the fate of a request that has ended with an error.
-pub(super) fn fate_of(kind: Kind, error: &Error) -> Fate {
+/// Returns the outcome of a request that has ended with an error.
+pub(super) fn outcome_of(kind: Kind, error: &Error) -> RequestOutcome {
     match error {
-        Error::Failed(cause) => Fate::Failed(name(cause)),
-        Error::TimedOutBeforeSending(_) => Fate::Failed("timed_out_before_sending"),
+        Error::Failed(cause) => RequestOutcome::Failed(name(cause)),
+        Error::TimedOutBeforeSending(_) => RequestOutcome::Failed("timed_out_before_sending"),
         Error::Undetermined(
             cause @ (Cause::Unanswered(_)
             | Cause::Malformed(_)
             | Cause::Region(RegionError::Undetermined(_) | RegionError::Session(_))),
-        ) => Fate::Undetermined(name(cause)),
+        ) => RequestOutcome::Undetermined(name(cause)),
         // The cause is that of the last attempt, which has changed nothing. The doubt comes from another call.
-        Error::Undetermined(_) if kind == Kind::BatchPut => Fate::Undetermined("partial"),
-        Error::Undetermined(_) => Fate::Undetermined("unanswered"),
+        Error::Undetermined(_) if kind == Kind::BatchPut => RequestOutcome::Undetermined("partial"),
+        Error::Undetermined(_) => RequestOutcome::Undetermined("unanswered"),
     }
 }
 
@@ -90,7 +90,10 @@ mod tests {
     #[test]
     fn a_write_is_not_undetermined_for_a_cause_that_applies_nothing() {
         let not_sent = || Cause::NotSent(String::new());
-        assert_eq!(fate_of(Kind::Put, &Error::Failed(not_sent())), Fate::Failed("not_sent"));
-        assert_eq!(fate_of(Kind::Put, &Error::Undetermined(not_sent())), Fate::Undetermined("unanswered"));
+        assert_eq!(outcome_of(Kind::Put, &Error::Failed(not_sent())), RequestOutcome::Failed("not_sent"));
+        assert_eq!(
+            outcome_of(Kind::Put, &Error::Undetermined(not_sent())),
+            RequestOutcome::Undetermined("unanswered")
+        );
     }
 }

@@ -16,7 +16,7 @@ use crate::{figures::float, workload::Kind};
 
 /// The end of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum RequestOutcome {
     Done {
         /// Length of the values that were read.
         read_bytes: u64,
@@ -127,7 +127,7 @@ pub(crate) struct Ended {
     pub(crate) due: Duration,
     pub(crate) sent: Duration,
     pub(crate) ended: Duration,
-    pub(crate) fate: Fate,
+    pub(crate) outcome: RequestOutcome,
 }
 
 /// The counts of all requests of a run.
@@ -224,18 +224,19 @@ impl Recorder {
         let service = end.ended.saturating_sub(end.sent);
         let tally = is_measured.then(|| self.tallies.entry(end.kind).or_insert_with(Tally::new));
         let second = &mut self.second;
-        match end.fate {
-            Fate::Done { .. } | Fate::Missing | Fate::Conflict => {
+        match end.outcome {
+            RequestOutcome::Done { .. } | RequestOutcome::Missing | RequestOutcome::Conflict => {
                 self.gaps.on_success(end.part, end.ended);
-                let read_bytes = if let Fate::Done { read_bytes } = end.fate { read_bytes } else { 0 };
+                let read_bytes =
+                    if let RequestOutcome::Done { read_bytes } = end.outcome { read_bytes } else { 0 };
                 let bytes = end.size_bytes + read_bytes;
                 second.done_count += 1;
                 second.bytes += bytes;
                 second.response.record(response);
                 if let Some(tally) = tally {
                     tally.done_count += 1;
-                    tally.missing_count += u64::from(end.fate == Fate::Missing);
-                    tally.conflict_count += u64::from(end.fate == Fate::Conflict);
+                    tally.missing_count += u64::from(end.outcome == RequestOutcome::Missing);
+                    tally.conflict_count += u64::from(end.outcome == RequestOutcome::Conflict);
                     tally.bytes += bytes;
                     tally.response.record(response);
                     tally.service.record(service);
@@ -249,14 +250,14 @@ impl Recorder {
                         u64::from(is_timely);
                 }
             }
-            Fate::Failed(name) => {
+            RequestOutcome::Failed(name) => {
                 self.gaps.on_failure(end.part, end.ended);
                 second.failed_count += 1;
                 if let Some(tally) = tally {
                     *tally.failed.entry(name).or_default() += 1;
                 }
             }
-            Fate::Undetermined(name) => {
+            RequestOutcome::Undetermined(name) => {
                 self.gaps.on_failure(end.part, end.ended);
                 second.undetermined_count += 1;
                 if let Some(tally) = tally {
@@ -309,7 +310,7 @@ mod tests {
 
     const MILLI: Duration = Duration::from_millis(1);
 
-    fn end(due: u32, sent: u32, ended: u32, fate: Fate) -> Ended {
+    fn end(due: u32, sent: u32, ended: u32, outcome: RequestOutcome) -> Ended {
         Ended {
             kind: Kind::Put,
             size_bytes: 10,
@@ -317,7 +318,7 @@ mod tests {
             due: due * MILLI,
             sent: sent * MILLI,
             ended: ended * MILLI,
-            fate,
+            outcome,
         }
     }
 
@@ -325,11 +326,11 @@ mod tests {
     fn errors_and_the_warm_up_are_in_no_latency() {
         let mut recorder = Recorder::new(100 * MILLI, None);
         for end in [
-            end(99, 99, 500, Fate::Done { read_bytes: 0 }),
-            end(100, 120, 150, Fate::Done { read_bytes: 5 }),
-            end(110, 110, 120, Fate::Missing),
-            end(200, 200, 9_000, Fate::Failed("busy")),
-            end(200, 200, 9_000, Fate::Undetermined("unanswered")),
+            end(99, 99, 500, RequestOutcome::Done { read_bytes: 0 }),
+            end(100, 120, 150, RequestOutcome::Done { read_bytes: 5 }),
+            end(110, 110, 120, RequestOutcome::Missing),
+            end(200, 200, 9_000, RequestOutcome::Failed("busy")),
+            end(200, 200, 9_000, RequestOutcome::Undetermined("unanswered")),
         ] {
             recorder.on_sent(end.part, end.sent);
             recorder.on_ended(end);

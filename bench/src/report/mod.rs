@@ -240,12 +240,12 @@ impl Report {
 impl Report {
     /// Returns the report of puts in a closed loop. Each second has a number of successes, all with one latency in milliseconds.
     pub(crate) fn of_seconds(seconds: &[(u32, u64)]) -> Report {
-        use crate::record::{Ended, Fate, Recorder};
+        use crate::record::{Ended, Recorder, RequestOutcome};
         let mut recorder = Recorder::new(Duration::ZERO, None);
         for (at, (count, millis)) in (1..).zip(seconds) {
             let ended = Duration::from_secs(at) + Duration::from_millis(*millis);
             for _ in 0..*count {
-                let (due, fate) = (Duration::from_secs(at), Fate::Done { read_bytes: 0 });
+                let (due, outcome) = (Duration::from_secs(at), RequestOutcome::Done { read_bytes: 0 });
                 recorder.on_sent(0, ended);
                 recorder.on_ended(Ended {
                     kind: Kind::Put,
@@ -254,7 +254,7 @@ impl Report {
                     due,
                     sent: due,
                     ended,
-                    fate,
+                    outcome,
                 });
             }
             recorder.on_second(Duration::from_secs(at));

@@ -30,7 +30,7 @@ pub use self::{
     error::{Error, Result},
     ports::{Objects, Stores, Target},
     progress::Progress,
-    prune::{Fate, Pruned, Pruning, Retention},
+    prune::{Disposition, Pruned, Pruning, Retention},
     repository::{
         Listing, Repository,
         catalog::{Entry, State, Summary},

@@ -42,7 +42,7 @@ pub struct Retention {
 #[derive(Debug, Default)]
 pub struct Pruning {
     /// The oldest first.
-    pub backups: Vec<(Entry, Fate)>,
+    pub backups: Vec<(Entry, Disposition)>,
     /// The ids of those with a manifest that stay.
     pub kept: Vec<BackupId>,
     /// The backups with a manifest to remove.
@@ -53,7 +53,7 @@ pub struct Pruning {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Disposition {
     /// It stays as the newest sound backup. The plan has read it whole.
     Verified,
     Kept,
@@ -78,8 +78,8 @@ pub struct Pruned {
 }
 
 impl Pruning {
-    pub fn with_fate(&self, fate: Fate) -> impl Iterator<Item = &Entry> {
-        self.backups.iter().filter(move |(_, own)| *own == fate).map(|(entry, _)| entry)
+    pub fn with_disposition(&self, disposition: Disposition) -> impl Iterator<Item = &Entry> {
+        self.backups.iter().filter(move |(_, own)| *own == disposition).map(|(entry, _)| entry)
     }
 }
 
@@ -96,8 +96,8 @@ impl<O: Objects> Repository<O> {
         let sound = self.newest_sound(&mut entries, progress).await?;
         let (mut pruning, mut newer_count) = (Pruning { forgotten, ..Pruning::default() }, 0);
         for entry in entries.into_iter().rev() {
-            let fate = retention.fate(&entry, sound.as_ref(), newer_count)?;
-            if entry.state == State::Complete && fate == Fate::Removed {
+            let disposition = retention.disposition(&entry, sound.as_ref(), newer_count)?;
+            if entry.state == State::Complete && disposition == Disposition::Removed {
                 assert!(
                     sound.as_ref().is_some_and(|it| it.id > entry.id),
                     "B5: a newer backup was read whole"
@@ -107,14 +107,14 @@ impl<O: Objects> Repository<O> {
                     "a restore keeps its backup"
                 );
             }
-            newer_count += usize::from(entry.state == State::Complete && fate != Fate::Removed);
-            match (entry.state, fate) {
-                (State::Unfinished, Fate::Removed) => pruning.dropped.insert(0, entry.id),
+            newer_count += usize::from(entry.state == State::Complete && disposition != Disposition::Removed);
+            match (entry.state, disposition) {
+                (State::Unfinished, Disposition::Removed) => pruning.dropped.insert(0, entry.id),
                 (State::Unfinished, _) => {}
-                (_, Fate::Removed) => pruning.removed.insert(0, entry.id),
+                (_, Disposition::Removed) => pruning.removed.insert(0, entry.id),
                 _ => pruning.kept.insert(0, entry.id),
             }
-            pruning.backups.insert(0, (entry, fate));
+            pruning.backups.insert(0, (entry, disposition));
         }
         Ok(pruning)
     }
@@ -137,7 +137,8 @@ impl<O: Objects> Repository<O> {
                 self.objects.delete(&name_of(*id, part)).await?;
             }
         }
-        self.drop_late_claims(pruning.with_fate(Fate::Verified).next().map(|sound| sound.id)).await?;
+        self.drop_late_claims(pruning.with_disposition(Disposition::Verified).next().map(|sound| sound.id))
+            .await?;
         let unused = self.unused_chunks(&mut pruned).await?;
         let deletions = stream::iter(unused.keys()).map(|name| self.objects.delete(name));
         deletions.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
@@ -211,23 +212,28 @@ impl<O: Objects> Repository<O> {
 
 impl Retention {
     /// Decides on a backup, of which `newer_count` complete ones stay. Fails if the caller has named one that must stay.
-    fn fate(self, entry: &Entry, sound: Option<&Entry>, newer_count: usize) -> Result<Fate> {
+    fn disposition(self, entry: &Entry, sound: Option<&Entry>, newer_count: usize) -> Result<Disposition> {
         let is_named = self.removed == Some(entry.id);
-        let needed =
-            |fate, reason| if is_named { Err(Error::Needed { id: entry.id, reason }) } else { Ok(fate) };
+        let needed = |disposition, reason| {
+            if is_named { Err(Error::Needed { id: entry.id, reason }) } else { Ok(disposition) }
+        };
         let Some(sound) = sound.filter(|_| entry.state != State::Unfinished) else {
-            return Ok(if is_named || self.drops_unfinished { Fate::Removed } else { Fate::Kept });
+            return Ok(if is_named || self.drops_unfinished {
+                Disposition::Removed
+            } else {
+                Disposition::Kept
+            });
         };
         let is_foreign =
             entry.summary.iter().zip(&sound.summary).any(|(own, other)| own.cluster_id != other.cluster_id);
         if entry.id == sound.id {
-            needed(Fate::Verified, "it is the newest sound one")
+            needed(Disposition::Verified, "it is the newest sound one")
         } else if !is_named && (entry.id > sound.id || self.keeps(entry, sound, newer_count)) {
-            Ok(Fate::Kept)
+            Ok(Disposition::Kept)
         } else if let Some(cluster_id) = entry.restored_into.filter(|_| !self.forgets_restores) {
-            needed(Fate::Restoring(cluster_id), "a restore of it has not ended")
+            needed(Disposition::Restoring(cluster_id), "a restore of it has not ended")
         } else {
-            Ok(if is_foreign && !is_named { Fate::Foreign } else { Fate::Removed })
+            Ok(if is_foreign && !is_named { Disposition::Foreign } else { Disposition::Removed })
         }
     }
 

@@ -192,7 +192,7 @@ async fn a_write_that_runs_again_tells_whether_it_has_happened() {
 }
 
 #[tokio::test]
-async fn the_fate_of_a_write_is_told_as_it_is() {
+async fn the_outcome_of_a_write_is_told_as_it_is() {
     let cluster = Cluster::start(1, &[""]).await;
     let client = connect_without_sessions(&cluster).await;
     client.put("k", "0").await.expect("the fake cluster answers");

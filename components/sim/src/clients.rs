@@ -1,7 +1,7 @@
 //! Clients, with the production code for routing and retries ([`client::core`]) over the simulated network.
 //!
 //! Each client has one request in flight. Values are unique, so that a read shows which write it has seen. If the
-//! client does not learn the fate of a request, it goes on under a new name in the history, because the old
+//! client does not learn the outcome of a request, it goes on under a new name in the history, because the old
 //! request may still take effect. Clients with sessions instead run it again until they know.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -484,7 +484,7 @@ pub(crate) fn learn(cache: &mut RegionCache, body: AnswerBody) -> Result<(), Str
     }
 }
 
-/// Returns whether a write of unknown fate may run again. After its session has expired that would not help.
+/// Returns whether a write of unknown outcome may run again. After its session has expired that would not help.
 fn can_learn_more(error: &client::Error) -> bool {
     error.is_undetermined() && !matches!(error.cause(), Cause::Region(RegionError::Session(_)))
 }

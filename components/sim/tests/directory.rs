@@ -294,7 +294,7 @@ impl Asker {
         self.ask(host, FindRegion::ByKey(key.clone()), Question::Key(key));
     }
 
-    /// Continues with the splits: begins some, repeats those whose fate is unknown, and checks whether finished ones
+    /// Continues with the splits: begins some, repeats those whose outcome is unknown, and checks whether finished ones
     /// are visible.
     fn split(&mut self) {
         self.remind(reminder::SPLIT, Duration::from_millis(2));

@@ -58,10 +58,10 @@ impl Flood {
         let repeat = async |stores: &[Store]| {
             let mut at = leader;
             loop {
-                let fate = fate_of(ask(stores[at].clone()).await)?;
-                at = (at + usize::from(fate == NOT_LEADER)) % stores.len();
+                let outcome = outcome_of(ask(stores[at].clone()).await)?;
+                at = (at + usize::from(outcome == NOT_LEADER)) % stores.len();
                 let mut counts = counts.borrow_mut();
-                *counts.entry(fate).or_default() += 1;
+                *counts.entry(outcome).or_default() += 1;
                 if counts.contains_key(SERVED) && began.elapsed() >= self.time {
                     return Ok(());
                 }
@@ -75,7 +75,7 @@ impl Flood {
     }
 }
 
-fn fate_of(answer: Answer) -> Result<&'static str> {
+fn outcome_of(answer: Answer) -> Result<&'static str> {
     Ok(match answer {
         Ok(None) => SERVED,
         Ok(Some(error)) if error.server_is_busy.is_some() => "busy",

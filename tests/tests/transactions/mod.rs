@@ -7,7 +7,7 @@ mod locks;
 mod own_client;
 mod refusals;
 mod stock_client;
-mod unknown_fate;
+mod unknown_outcome;
 mod versions;
 
 use std::time::Duration;

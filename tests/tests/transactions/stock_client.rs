@@ -104,7 +104,7 @@ async fn a_commit_with_a_key_that_was_inserted_and_deleted_stays_whole() -> Resu
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_cleanup_of_locks_gives_each_asynchronous_commit_its_fate() -> Result<()> {
+async fn the_cleanup_of_locks_gives_each_asynchronous_commit_its_status() -> Result<()> {
     let (cluster, own) = divided(1).await?;
     let client = TransactionClient::new(cluster.addresses()).await?;
     // The primary has the latest timestamp; there is no secondary; a secondary has no lock.

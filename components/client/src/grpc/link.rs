@@ -50,7 +50,7 @@ pub(super) struct Link {
 struct Inner {
     state: LinkState,
     batched: CallQueue<Cmd, Waiter>,
-    /// The calls beside the stream. Its end says nothing about their fate.
+    /// The calls beside the stream. Its end says nothing about their outcome.
     alone: CallQueue<Unary, Waiter>,
     /// Wakes the task that drains `batched`.
     drain: Option<Waker>,
@@ -230,11 +230,11 @@ impl Link {
     fn go_down(self: &Arc<Link>, End { reason, is_any_begun }: &End) {
         tracing::debug!(store = %self.store_id, reason, "connection lost");
         let reason = format!("store {}: {reason}", self.store_id);
-        let fate = if *is_any_begun { CallError::Unanswered } else { CallError::NotSent };
+        let error_of = if *is_any_begun { CallError::Unanswered } else { CallError::NotSent };
         self.change(|inner, _| {
             inner.state = LinkState::Down;
             inner.generation += 1;
-            inner.batched.end_sent(&fate(reason.clone()));
+            inner.batched.end_sent(&error_of(reason.clone()));
             inner.batched.end_unsent(&reason);
             inner.alone.end_unsent(&reason);
             self.has_backlog.store(false, Ordering::Relaxed);

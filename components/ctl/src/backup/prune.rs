@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use backup::{BackupId, Entry, Fate, Progress, Pruned, Pruning, Retention, State};
+use backup::{BackupId, Disposition, Entry, Progress, Pruned, Pruning, Retention, State};
 
 use super::{
     ask,
@@ -61,18 +61,18 @@ pub(super) async fn run(args: Args) -> Result<Code> {
 }
 
 fn consequences(pruning: &Pruning) -> String {
-    let line = |(entry, fate): &(Entry, Fate)| {
-        let verb = if *fate == Fate::Removed { "remove" } else { "keep" };
+    let line = |(entry, disposition): &(Entry, Disposition)| {
+        let verb = if *disposition == Disposition::Removed { "remove" } else { "keep" };
         let keys = entry.summary.as_ref().map(|it| {
             format!(", {}, {}", units::counted(it.totals.keys, "key"), units::size(it.totals.bytes))
         });
-        let reason = match fate {
-            Fate::Verified => ": it was read, and is sound".to_owned(),
-            Fate::Restoring(id) => format!(
+        let reason = match disposition {
+            Disposition::Verified => ": it was read, and is sound".to_owned(),
+            Disposition::Restoring(id) => format!(
                 ": its restore into cluster {id} has not ended. If that is over, say --forget-restores"
             ),
-            Fate::Foreign => ": it belongs to another cluster, and only --id removes it".to_owned(),
-            Fate::Kept | Fate::Removed => String::new(),
+            Disposition::Foreign => ": it belongs to another cluster, and only --id removes it".to_owned(),
+            Disposition::Kept | Disposition::Removed => String::new(),
         };
         format!(
             "\n  {verb:6}  {}  {}{}{reason}",
@@ -81,7 +81,7 @@ fn consequences(pruning: &Pruning) -> String {
             keys.unwrap_or_default()
         )
     };
-    let removed_count = pruning.with_fate(Fate::Removed).count();
+    let removed_count = pruning.with_disposition(Disposition::Removed).count();
     format!(
         "This keeps {} and removes {}, and the chunks that no kept backup needs{}",
         pruning.backups.len() - removed_count,
@@ -92,7 +92,10 @@ fn consequences(pruning: &Pruning) -> String {
 
 fn report(place: &Place, pruning: &Pruning, pruned: Pruned) -> Code {
     let Pruned { spared, chunk_count, freed_bytes, waits_for, unreadable } = pruned;
-    let removed = units::counted((pruning.with_fate(Fate::Removed).count() - spared.len()) as u64, "backup");
+    let removed = units::counted(
+        (pruning.with_disposition(Disposition::Removed).count() - spared.len()) as u64,
+        "backup",
+    );
     print_line(&format!(
         "Removed {removed} and {}, {}.",
         units::counted(chunk_count, "chunk"),
@@ -102,7 +105,9 @@ fn report(place: &Place, pruning: &Pruning, pruned: Pruned) -> Code {
         .iter()
         .for_each(|id| print_line(&format!("Backup {id} stays, because a restore of it has begun.")));
     let mut code = Code::Done;
-    for Entry { id, .. } in pruning.with_fate(Fate::Kept).filter(|entry| entry.state == State::Damaged) {
+    for Entry { id, .. } in
+        pruning.with_disposition(Disposition::Kept).filter(|entry| entry.state == State::Damaged)
+    {
         let chunks = if unreadable == Some(*id) { ", and all chunks stay that it may name" } else { "" };
         print_line(&format!(
             "Backup {id} is DAMAGED{chunks}. To remove it: {} --id {id}",

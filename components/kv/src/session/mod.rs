@@ -25,7 +25,7 @@
 //! [`Sessions`] holds the rows of one region in memory. It depends on nothing but the rows, so it may be dropped after any
 //! round, and every peer decides alike.
 //!
-//! A split may divide a batch whose fate is unknown. Its parts keep the number, so each finds the bit if the whole took
+//! A split may divide a batch whose outcome is unknown. Its parts keep the number, so each finds the bit if the whole took
 //! effect. A part that takes effect sets no bit, but keeps its keys in a row: a bit always speaks of the whole write. So the
 //! answers of two regions stay true when a merge [joins](join) them.
 

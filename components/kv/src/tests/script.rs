@@ -362,6 +362,6 @@ fn show_value(value: Option<&Bytes>) -> String {
 }
 
 fn show_error(error: &Error) -> String {
-    let fate = if error.is_deterministic() { "refused" } else { "failed" };
-    format!("{fate}: {error}")
+    let outcome = if error.is_deterministic() { "refused" } else { "failed" };
+    format!("{outcome}: {error}")
 }

@@ -11,9 +11,9 @@ use types::{
     KeyRange, RegionId, WallTime,
     memcomparable::{decode_key, encode_key, encode_range},
     txn::{
-        Archive, Assertion, CheckSecondaries, CheckStatus, Commit, Fate, Found, Guard, Heartbeat, KeyError,
-        Lock, LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite, ReadAt, Resolve, Rollback,
-        Status, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnScan, Unlock,
+        Archive, Assertion, CheckSecondaries, CheckStatus, Commit, Found, Guard, Heartbeat, KeyError, Lock,
+        LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite, ReadAt, Resolve, Rollback, Status,
+        Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnScan, TxnStatus, Unlock,
     },
 };
 
@@ -80,7 +80,7 @@ pub(super) fn parse_command(words: &Words<'_>) -> Option<TxnCommand> {
         "secondaries" => TxnCommand::CheckSecondaries(CheckSecondaries { keys, start_ts }),
         "resolve" => TxnCommand::Resolve(Resolve {
             targets: Targets::Keys(keys),
-            fates: vec![Fate { start_ts, commit_ts }],
+            fates: vec![TxnStatus { start_ts, commit_ts }],
         }),
         "delete-range" => TxnCommand::DeleteRange(ranges(words).remove(0)),
         _ => return None,

@@ -65,7 +65,7 @@ pub struct LockRow {
     pub is_committed: bool,
 }
 
-/// The fate of a transaction on one key. Every fate has a mark, except that of a newest version with a value. So the marks are
+/// The final status of a transaction on one key. Only a newest version with a value has no such record. So the records are
 /// also the index of all that can be collected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MarkRow {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use types::txn::{
-    Commit, Fate, KeyError, LockKind, Resolve, Rollback, Targets, Timestamp, TxnCommand, TxnOutcome,
+    Commit, KeyError, LockKind, Resolve, Rollback, Targets, Timestamp, TxnCommand, TxnOutcome, TxnStatus,
 };
 
 use super::{
@@ -74,10 +74,10 @@ pub(super) fn resolve(ask: &Resolve, rows: &mut Rows<'_>) -> Result<TxnOutcome> 
             return Ok(TxnOutcome::Unfinished(TxnCommand::Resolve(rest)));
         }
         let Some(row) = rows.lock(key)? else { continue };
-        match ask.fates.iter().find(|fate| fate.start_ts == row.lock.start_ts) {
-            Some(Fate { commit_ts: Timestamp::ZERO, .. }) if !row.is_committed => rows.roll_back(&row),
-            Some(fate) => {
-                if let Some(error) = commit_lock(row, fate.commit_ts, rows)? {
+        match ask.fates.iter().find(|status| status.start_ts == row.lock.start_ts) {
+            Some(TxnStatus { commit_ts: Timestamp::ZERO, .. }) if !row.is_committed => rows.roll_back(&row),
+            Some(status) => {
+                if let Some(error) = commit_lock(row, status.commit_ts, rows)? {
                     return Ok(error.into());
                 }
             }

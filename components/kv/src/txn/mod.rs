@@ -51,7 +51,10 @@ impl<'a> Handler<'a> for Step<'a> {
         match self.0 {
             TxnCommand::Commit(commit) => require(commit.commit_ts > commit.start_ts, too_early),
             TxnCommand::Resolve(resolve) => require(
-                resolve.fates.iter().all(|fate| fate.commit_ts.is_zero() || fate.commit_ts > fate.start_ts),
+                resolve
+                    .fates
+                    .iter()
+                    .all(|status| status.commit_ts.is_zero() || status.commit_ts > status.start_ts),
                 too_early,
             ),
             TxnCommand::LockKeys(ask) => {

@@ -156,7 +156,7 @@ impl<'a> Rows<'a> {
     }
 
     pub(super) fn roll_back(&mut self, row: &LockRow) {
-        assert!(!row.is_committed, "T2: a transaction has one fate");
+        assert!(!row.is_committed, "T2: a transaction has one final status");
         self.unlock(&row.lock.key);
         self.delete_value(&row.lock.key, row.value.row_ts());
         self.mark_rolled_back(&row.lock.key, row.lock.start_ts);

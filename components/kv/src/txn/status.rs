@@ -1,4 +1,4 @@
-//! The commands by which others learn the fate of a transaction, and by which its client keeps it alive.
+//! The commands by which others learn the status of a transaction, and by which its client keeps it alive.
 
 use types::txn::{
     CheckSecondaries, CheckStatus, Heartbeat, KeyError, Lock, LockKind, Status, Timestamp, TxnOutcome,

@@ -14,9 +14,9 @@ use client::core::txn::Cluster;
 use types::{
     memcomparable::encode_key,
     txn::{
-        Archive, CheckSecondaries, CheckStatus, Commit, Fate, Found, Guard, Heartbeat, LockKeys, Mutation,
+        Archive, CheckSecondaries, CheckStatus, Commit, Found, Guard, Heartbeat, LockKeys, Mutation,
         MutationKind, Prewrite, ReadAt, Resolve, Rollback, Targets, Timestamp, TxnAnswer, TxnCommand,
-        TxnQuery, Unlock,
+        TxnQuery, TxnStatus, Unlock,
     },
 };
 
@@ -150,7 +150,7 @@ impl Faulty<'_> {
             12 => TxnCommand::CheckSecondaries(CheckSecondaries { keys, start_ts: asked_ts }),
             13 => TxnCommand::Resolve(Resolve {
                 targets: Targets::Keys(keys),
-                fates: vec![Fate { start_ts, commit_ts: self.ts() }],
+                fates: vec![TxnStatus { start_ts, commit_ts: self.ts() }],
             }),
             // This is a step of stores, for which no run has enough deletions.
             _ => TxnCommand::Archive(Archive { keys: vec![self.keys[2].clone()], up_to: self.now }),

@@ -94,7 +94,7 @@ impl Watch {
         for (start_ts, commit_ts) in commits.chain(marks) {
             // A question leaves such a mark also on a key that the transaction does not lock.
             if !commit_ts.is_zero() || book.locked.contains(&(start_ts, key.clone())) {
-                book.on_fate(start_ts, commit_ts);
+                book.on_status(start_ts, commit_ts);
             }
             if rows.lock.as_ref().is_some_and(|lock| lock.start_ts == start_ts) {
                 return Some("T3");
@@ -213,7 +213,7 @@ impl Answers {
             self.declined.entry(ask.start_ts).or_default().insert(keys.clone());
         } else if !commit_ts.is_zero() || (*was_declined && !chosen_ts.is_zero()) {
             // Locks of two phases stay so: only a commit can have given them a timestamp.
-            book.on_fate(ask.start_ts, chosen_ts);
+            book.on_status(ask.start_ts, chosen_ts);
         }
     }
 }

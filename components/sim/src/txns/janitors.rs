@@ -1,6 +1,6 @@
 //! The janitor of each simulated process. It begins and ends with its process, and does not run while that is paused.
 //!
-//! Before versions may go, the simulator asks the primaries for all fates, which must be those that clients were told.
+//! Before versions may go, the simulator asks the primaries for all statuses, which must be those that clients were told.
 
 use std::{
     cell::{Cell, RefCell},
@@ -85,7 +85,7 @@ impl Process {
         switch
     }
 
-    async fn record_fates(&self, up_to: Timestamp) -> Option<()> {
+    async fn record_statuses(&self, up_to: Timestamp) -> Option<()> {
         loop {
             let Some((start_ts, primary)) = self.shared.book.borrow().find_open(up_to) else {
                 return Some(());
@@ -149,7 +149,7 @@ impl OwnStore for Process {
     }
 
     async fn move_safe_points(&self, txn: Timestamp, gc: Timestamp) -> Result<SafePoints, Failure> {
-        self.record_fates(gc).await.ok_or("a fate is not known")?;
+        self.record_statuses(gc).await.ok_or("a status is not known")?;
         let new = self
             .client
             .ask(MoveSafePoints { txn, gc, ..MoveSafePoints::default() })

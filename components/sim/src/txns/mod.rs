@@ -77,7 +77,7 @@ struct Shared {
     is_stopping: Cell<bool>,
     /// True once a store has had transactions without the rules that keep a faulty client in bounds.
     was_version_2: Cell<bool>,
-    /// True when every fate is known, and every old version may go.
+    /// True when every status is known, and every old version may go.
     is_swept: Cell<bool>,
     /// True if a backup has an answer that it has not seen.
     has_settled: Cell<bool>,

@@ -1,5 +1,5 @@
 //! The commit of client-go and of the crate `tikv-client`, and the crate's garbage collection. They send what those clients send,
-//! and believe what those believe. Unlike Sheaf's client they never ask for the fate of a prewrite.
+//! and believe what those believe. Unlike Sheaf's client they never ask for the outcome of a prewrite.
 
 use bytes::Bytes;
 use client::core::txn::{Cluster, guard};
@@ -7,8 +7,9 @@ use types::{
     KeyRange, WallTime,
     memcomparable::encode_key,
     txn::{
-        CheckSecondaries, CheckStatus, Commit, Fate, KeyError, LockKind, LockScan, Mutation, MutationKind,
+        CheckSecondaries, CheckStatus, Commit, KeyError, LockKind, LockScan, Mutation, MutationKind,
         Prewrite, Resolve, Rollback, Status, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery,
+        TxnStatus,
     },
 };
 
@@ -20,7 +21,7 @@ pub(super) async fn commit(client: &SimClient, shared: &Shared, place: usize) ->
     let (ask, keys) = prewrite_of(client, shared, place).await?;
     let start_ts = ask.start_ts;
     match decide(client, ask).await.filter(|_| !shared.happens(50)) {
-        Some(Timestamp::ZERO) => shared.book.borrow_mut().on_fate(start_ts, Timestamp::ZERO),
+        Some(Timestamp::ZERO) => shared.book.borrow_mut().on_status(start_ts, Timestamp::ZERO),
         Some(commit_ts) => {
             shared.book.borrow_mut().on_acknowledged(place, commit_ts);
             // A program may end as soon as it has its answer.
@@ -28,7 +29,7 @@ pub(super) async fn commit(client: &SimClient, shared: &Shared, place: usize) ->
                 .happens(800)
                 .then(|| client.detach(TxnCommand::Commit(Commit { keys, start_ts, commit_ts })));
         }
-        // The crate knows no unknown fate, so its application rolls back.
+        // The crate knows no unknown outcome, so its application rolls back.
         None if client.is_like_rust() => {}
         None => return None,
     }
@@ -77,7 +78,7 @@ pub(super) async fn collect_like_the_crate(client: &SimClient, shared: &Shared) 
             client,
             TxnCommand::Resolve(Resolve {
                 targets: Targets::Keys(vec![met.key]),
-                fates: vec![Fate { start_ts, commit_ts }],
+                fates: vec![TxnStatus { start_ts, commit_ts }],
             }),
         )
         .await?;

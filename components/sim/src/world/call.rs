@@ -50,7 +50,7 @@ pub enum AnswerBody {
     Page(store::Result<Page>),
     /// No process listened, so the call was not carried out.
     Refused,
-    /// The connection broke, and the fate of the call is unknown.
+    /// The connection broke, and the outcome of the call is unknown.
     Broken,
 }
 

@@ -54,7 +54,7 @@ use self::{
     agenda::{Agenda, Event, HostEvent},
     clock::MachineClock,
     host::Host,
-    network::{Fate, Network, Rates, Site},
+    network::{Delivery, Network, Rates, Site},
     pool::{Next, Ticket, draw_mail_max, draw_wake_delay},
     process::{Birth, Process},
     stall::StallingKv,
@@ -299,11 +299,11 @@ impl World {
         self.trace.line(self.now, format_args!("call {} from {from:?} to {}: {body:?}", id.0, to.0));
         match self.network.send(self.now, from, Site::Host(to), Lane::Append) {
             // The network never repeats a call, because a broken connection ends it.
-            Fate::Arrives(arrivals) => {
+            Delivery::Arrives(arrivals) => {
                 let call = Call { id, from, body };
                 self.agenda.add(arrivals[0], Event::Host(to, HostEvent::Call(Box::new(call))));
             }
-            Fate::Lost | Fate::Cut => {}
+            Delivery::Lost | Delivery::Cut => {}
         }
         id
     }
@@ -313,7 +313,7 @@ impl World {
         [(from, to), (to, from)].into_iter().all(|(from, to)| {
             matches!(
                 self.network.send(self.now, Site::Host(from), Site::Host(to), Lane::Liveness),
-                Fate::Arrives(_)
+                Delivery::Arrives(_)
             )
         })
     }
@@ -526,7 +526,7 @@ impl World {
         self.counters.chunk_bytes +=
             messages.iter().filter(is_chunk).map(summary::size_bytes).sum::<usize>() as u64;
         match self.network.send_bytes(self.now, (Site::Host(id), Site::Host(target), lane), bytes) {
-            Fate::Arrives(arrivals) => {
+            Delivery::Arrives(arrivals) => {
                 for at in arrivals {
                     let event = HostEvent::Frame {
                         generation,
@@ -536,12 +536,12 @@ impl World {
                     self.agenda.add(at, Event::Host(target, event));
                 }
             }
-            Fate::Lost => {}
+            Delivery::Lost => {}
             // Keep-alives notice a cut link after a while. For the simulation it suffices that one frame in many does.
-            Fate::Cut if self.rng.happens(20) => {
+            Delivery::Cut if self.rng.happens(20) => {
                 self.tell_unreachable(id, to, Unreachable::Broken, Duration::from_secs(2));
             }
-            Fate::Cut => {}
+            Delivery::Cut => {}
         }
     }
 
@@ -552,7 +552,7 @@ impl World {
     }
 
     fn answer(&mut self, from: HostId, id: CallId, to: Site, body: AnswerBody, token: Option<Token>) {
-        if let Fate::Arrives(arrivals) = self.network.send(self.now, Site::Host(from), to, Lane::Append) {
+        if let Delivery::Arrives(arrivals) = self.network.send(self.now, Site::Host(from), to, Lane::Append) {
             self.agenda.add(arrivals[0], Event::Answer(Box::new(Answered { id, to, from, body, token })));
         }
     }
@@ -635,3 +635,6 @@ fn carried(message: &StoreMessage) -> StoreMessage {
 fn is_snapshot_end(message: &StoreMessage) -> bool {
     matches!(message, StoreMessage::Snapshot(SnapshotMessage::Ack(ack)) if ack.status == SnapshotStatus::Done)
 }
+
+#[deprecated = "use `Delivery`"]
+pub type Fate = Delivery;

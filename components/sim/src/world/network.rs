@@ -30,9 +30,9 @@ pub enum Site {
     Txns,
 }
 
-/// The fate of a batch of messages.
+/// The delivery of a batch of messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum Delivery {
     /// The batch arrives at each of these moments.
     Arrives(Vec<Moment>),
     /// The batch is lost without notice.
@@ -149,8 +149,8 @@ impl Network {
         self.cuts.contains(&(from, to))
     }
 
-    /// Decides the fate of a small batch that is sent now.
-    pub fn send(&mut self, now: Moment, from: Site, to: Site, lane: Lane) -> Fate {
+    /// Decides the delivery of a small batch that is sent now.
+    pub fn send(&mut self, now: Moment, from: Site, to: Site, lane: Lane) -> Delivery {
         self.send_bytes(now, (from, to, lane), 0)
     }
 
@@ -159,19 +159,19 @@ impl Network {
         now: Moment,
         (from, to, lane): (Site, Site, Lane),
         bytes: u64,
-    ) -> Fate {
+    ) -> Delivery {
         if self.is_cut(from, to) {
-            return Fate::Cut;
+            return Delivery::Cut;
         }
-        let Some(now) = self.flaws.departure(now, (from, to, lane), bytes) else { return Fate::Lost };
+        let Some(now) = self.flaws.departure(now, (from, to, lane), bytes) else { return Delivery::Lost };
         if !self.is_calm && self.rng.happens(self.rates.loss_permille) {
-            return Fate::Lost;
+            return Delivery::Lost;
         }
         let mut arrivals = vec![self.arrival(now, from, to, lane)];
         if !self.is_calm && self.rng.happens(self.rates.repeat_permille) {
             arrivals.push(arrivals[0] + self.rng.skewed(self.rates.delay_min, Duration::from_millis(500)));
         }
-        Fate::Arrives(arrivals)
+        Delivery::Arrives(arrivals)
     }
 
     fn arrival(&mut self, now: Moment, from: Site, to: Site, lane: Lane) -> Moment {
@@ -203,14 +203,14 @@ mod tests {
         Network::new(Rng::new(1, "network"), rates)
     }
 
-    fn arrivals(network: &mut Network, count: u64) -> Vec<Fate> {
+    fn arrivals(network: &mut Network, count: u64) -> Vec<Delivery> {
         (0..count).map(|at| network.send(Moment(at * 1_000), ONE, TWO, Lane::Append)).collect()
     }
 
-    fn first(fate: &Fate) -> Moment {
-        match fate {
-            Fate::Arrives(moments) => moments[0],
-            Fate::Lost | Fate::Cut => panic!("the message was to arrive"),
+    fn first(delivery: &Delivery) -> Moment {
+        match delivery {
+            Delivery::Arrives(moments) => moments[0],
+            Delivery::Lost | Delivery::Cut => panic!("the message was to arrive"),
         }
     }
 
@@ -228,9 +228,9 @@ mod tests {
         network.set_rates(Rates { stall_permille: 20, ..network.rates.clone() });
         let sent_at = |at: u64| Moment(at * 1_000);
         let mut longest = |lane| {
-            let fates: Vec<_> = (0..500).map(|at| network.send(sent_at(at), ONE, TWO, lane)).collect();
-            assert!(fates.windows(2).all(|pair| first(&pair[0]) < first(&pair[1])));
-            let waits = (0..).zip(&fates).map(|(at, fate)| first(fate).since(sent_at(at)));
+            let deliveries: Vec<_> = (0..500).map(|at| network.send(sent_at(at), ONE, TWO, lane)).collect();
+            assert!(deliveries.windows(2).all(|pair| first(&pair[0]) < first(&pair[1])));
+            let waits = (0..).zip(&deliveries).map(|(at, delivery)| first(delivery).since(sent_at(at)));
             waits.max().expect("some were sent")
         };
         assert!(longest(Lane::Append) > Duration::from_millis(50));
@@ -240,21 +240,29 @@ mod tests {
     #[test]
     fn loss_and_repetition_happen_until_the_network_is_calm() {
         let mut network = network(300, 300, 300);
-        let fates = arrivals(&mut network, 200);
-        assert!(fates.contains(&Fate::Lost));
-        assert!(fates.iter().any(|fate| matches!(fate, Fate::Arrives(moments) if moments.len() == 2)));
+        let deliveries = arrivals(&mut network, 200);
+        assert!(deliveries.contains(&Delivery::Lost));
+        assert!(
+            deliveries
+                .iter()
+                .any(|delivery| matches!(delivery, Delivery::Arrives(moments) if moments.len() == 2))
+        );
         network.calm();
-        let fates = arrivals(&mut network, 200);
-        assert!(fates.iter().all(|fate| matches!(fate, Fate::Arrives(moments) if moments.len() == 1)));
+        let deliveries = arrivals(&mut network, 200);
+        assert!(
+            deliveries
+                .iter()
+                .all(|delivery| matches!(delivery, Delivery::Arrives(moments) if moments.len() == 1))
+        );
     }
 
     #[test]
     fn a_cut_has_a_direction() {
         let mut network = network(0, 0, 0);
         network.cut(ONE, TWO);
-        assert_eq!(network.send(Moment::ZERO, ONE, TWO, Lane::Liveness), Fate::Cut);
-        assert!(matches!(network.send(Moment::ZERO, TWO, ONE, Lane::Liveness), Fate::Arrives(_)));
+        assert_eq!(network.send(Moment::ZERO, ONE, TWO, Lane::Liveness), Delivery::Cut);
+        assert!(matches!(network.send(Moment::ZERO, TWO, ONE, Lane::Liveness), Delivery::Arrives(_)));
         network.mend(ONE, TWO);
-        assert!(matches!(network.send(Moment::ZERO, ONE, TWO, Lane::Liveness), Fate::Arrives(_)));
+        assert!(matches!(network.send(Moment::ZERO, ONE, TWO, Lane::Liveness), Delivery::Arrives(_)));
     }
 }

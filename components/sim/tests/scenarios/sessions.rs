@@ -33,7 +33,7 @@ fn is_exact(counter: &Counter) -> bool {
     counter.value == counter.increment_count
 }
 
-/// Runs the clients under random faults, and then without faults until all know the fates of their writes.
+/// Runs the clients under random faults, and then without faults until all know the outcomes of their writes.
 fn count(seed: u64, has_sessions: bool) -> (Vec<Counter>, u64) {
     let config = store::Config { region_split_bytes: 512, ..short_logs() };
     let mut scene = scene_of(machines(seed, HOST_COUNT, config), seed, WORKLOAD, 1);

@@ -46,8 +46,8 @@ struct Queues {
     applied: Index,
     reads: ReadQueue,
     are_reads_full: bool,
-    /// The name and the fate of each request that has left, in order.
-    fates: Arc<Mutex<Vec<(String, &'static str)>>>,
+    /// The name and the outcome of each request that has left, in order.
+    outcomes: Arc<Mutex<Vec<(String, &'static str)>>>,
 }
 
 impl Queues {
@@ -61,7 +61,7 @@ impl Queues {
             applied: Index(0),
             reads: ReadQueue::default(),
             are_reads_full: false,
-            fates: Arc::default(),
+            outcomes: Arc::default(),
         }
     }
 
@@ -72,8 +72,8 @@ impl Queues {
         let mut output = String::new();
         for line in block.commands() {
             let answer = self.run_line(&line.split_whitespace().collect::<Vec<_>>());
-            let fates = std::mem::take(&mut *self.fates.lock().unwrap());
-            for run in fates.chunk_by(PartialEq::eq) {
+            let outcomes = std::mem::take(&mut *self.outcomes.lock().unwrap());
+            for run in outcomes.chunk_by(PartialEq::eq) {
                 writeln!(output, "{} {}: {}", run.len(), run[0].0, run[0].1).unwrap();
             }
             if let Some(answer) = answer {
@@ -172,18 +172,18 @@ impl Queues {
     }
 
     fn responder<T>(&self, name: &str) -> Responder<T> {
-        let (fates, name) = (Arc::clone(&self.fates), name.to_owned());
+        let (outcomes, name) = (Arc::clone(&self.outcomes), name.to_owned());
         Responder::new(move |result| {
             if let Err(Error::Busy { reason, .. }) = result {
-                fates.lock().unwrap().push((name, reason));
+                outcomes.lock().unwrap().push((name, reason));
             }
         })
     }
 }
 
-/// Notes the fate of a request in the way in which a queue notes a refusal.
-fn tell<T>(responder: Responder<T>, fate: &'static str) {
-    responder.reply(Err(Error::busy(fate)));
+/// Notes the outcome of a request in the way in which a queue notes a refusal.
+fn tell<T>(responder: Responder<T>, outcome: &'static str) {
+    responder.reply(Err(Error::busy(outcome)));
 }
 
 fn option(options: &[&str], prefix: &str) -> Option<usize> {

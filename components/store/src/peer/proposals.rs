@@ -29,9 +29,9 @@ use crate::{
     txn::Tenure,
 };
 
-/// The fates of proposals, as committed entries decide them.
+/// The outcomes of proposals, as committed entries decide them.
 #[derive(Default)]
-struct Fates {
+struct Outcomes {
     /// Proposals whose entries they are, by index.
     committed: Vec<InFlight>,
     /// Proposals that will never happen.
@@ -88,8 +88,8 @@ impl Proposals {
     /// Takes the proposals that these committed entries decide. Only a committed entry in its place proves that a proposal
     /// will never happen. If the proposal's entry is merely gone from this log, another peer may still have it, be elected
     /// by peers that have neither, and commit it.
-    fn take_committed(&mut self, entries: &[Entry]) -> Fates {
-        let Some((first, last)) = entries.first().zip(entries.last()) else { return Fates::default() };
+    fn take_committed(&mut self, entries: &[Entry]) -> Outcomes {
+        let Some((first, last)) = entries.first().zip(entries.last()) else { return Outcomes::default() };
         let mut decided: Vec<_> =
             self.stale.extract_if(.., |proposal| proposal.index <= last.index).collect();
         decided.sort_by_key(|proposal| proposal.index);
@@ -102,7 +102,7 @@ impl Proposals {
         // An earlier leadership's entries lie below this one's.
         let count = self.in_flight.partition_point(|proposal| proposal.index <= last.index);
         committed.extend(self.in_flight.drain(..count));
-        Fates { committed, replaced }
+        Outcomes { committed, replaced }
     }
 
     /// Notes the time at which the entries up to `index` have become durable.
@@ -112,7 +112,7 @@ impl Proposals {
         }
     }
 
-    /// Refuses the proposals that are not in the log, and lets those that are wait for their fate, for a while.
+    /// Refuses the proposals that are not in the log, and lets those that are wait for their outcome, for a while.
     pub(crate) fn on_leadership_lost(&mut self, now: Instant, not_leader: &Error) {
         self.waiting.fail_all(not_leader);
         if !self.in_flight.is_empty() {
@@ -135,19 +135,19 @@ impl Proposals {
         self.in_flight.drain(..).chain(self.stale.drain(..)).for_each(|proposal| proposal.answer(error));
     }
 
-    /// Returns the time at which a write has waited for too long, or the wait for the stale proposals' fate ends.
+    /// Returns the time at which a write has waited for too long, or the wait for the stale proposals' outcome ends.
     pub(crate) fn deadline(&self, region_id: RegionId) -> Instant {
         self.waiting.deadline(region_id).min(self.settles_by.unwrap_or(Instant::MAX))
     }
 
-    /// Ends the wait for the fate of the stale proposals, if it is time.
+    /// Ends the wait for the outcome of the stale proposals, if it is time.
     pub(crate) fn expire(&mut self, now: Instant) {
         if self.settles_by.is_some_and(|settles_by| settles_by <= now) {
             self.abandon_stale();
         }
     }
 
-    /// Answers the clients of the stale proposals that the fate of their writes is unknown.
+    /// Answers the clients of the stale proposals that the outcome of their writes is unknown.
     pub(crate) fn abandon_stale(&mut self) {
         self.settles_by = None;
         for proposal in self.stale.drain(..) {
@@ -278,7 +278,7 @@ impl Peer {
     /// proposal did not happen, and its clients get an error.
     pub(crate) fn take_committed(&mut self, now: Instant, entries: &[Entry]) -> Vec<InFlight> {
         let Some(requests) = self.requests.as_deref_mut() else { return Vec::new() };
-        let Fates { mut committed, replaced } = requests.proposals.take_committed(entries);
+        let Outcomes { mut committed, replaced } = requests.proposals.take_committed(entries);
         committed.iter_mut().for_each(|proposal| proposal.times.committed = now);
         replaced.into_iter().for_each(|proposal| proposal.answer(&self.not_leader()));
         committed
@@ -464,11 +464,11 @@ mod tests {
     #[test]
     fn only_what_is_committed_decides() {
         let (mut proposals, _) = led_twice();
-        let fates = proposals.take_committed(&entries(&[(3, 1), (4, 2), (5, 2)]));
-        assert_eq!((places(&fates.committed), fates.replaced.len()), (vec![(5, 2)], 0));
-        let fates = proposals.take_committed(&entries(&[(6, 4), (7, 4)]));
-        assert_eq!(places(&fates.committed), [(7, 4)]);
-        assert_eq!(places(&fates.replaced), [(6, 2), (7, 2)]);
+        let outcomes = proposals.take_committed(&entries(&[(3, 1), (4, 2), (5, 2)]));
+        assert_eq!((places(&outcomes.committed), outcomes.replaced.len()), (vec![(5, 2)], 0));
+        let outcomes = proposals.take_committed(&entries(&[(6, 4), (7, 4)]));
+        assert_eq!(places(&outcomes.committed), [(7, 4)]);
+        assert_eq!(places(&outcomes.replaced), [(6, 2), (7, 2)]);
         assert!(!proposals.has_any());
     }
 

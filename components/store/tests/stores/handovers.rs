@@ -104,7 +104,7 @@ fn a_write_that_is_gone_from_the_old_leaders_log_may_still_happen() {
 }
 
 #[test]
-fn a_write_whose_fate_stays_unknown_times_out_soon() {
+fn a_write_whose_outcome_stays_unknown_times_out_soon() {
     let (mut cluster, write) = deposed_leader(false);
     let lost_at = cluster.now();
     assert!(matches!(cluster.finish(write), Err(Error::Undetermined(_))));

@@ -190,7 +190,7 @@ fn a_split_that_is_replayed_keeps_the_answers() {
 
 /// The leader never learns that its entry is committed, and says so. The next leader has the entry.
 #[test]
-fn a_write_of_unknown_fate_is_settled_by_its_repetition() {
+fn a_write_of_unknown_outcome_is_settled_by_its_repetition() {
     let mut cluster = Cluster::with_stores(3);
     cluster.grow_to_three_voters();
     assert_eq!(cluster.put(FIRST, "z", "0"), Ok(Outcome::Done));

@@ -144,7 +144,7 @@ pub struct Heartbeat {
     pub ttl_ms: u64,
 }
 
-/// Asks for the fate of a transaction, and rolls it back if it has expired.
+/// Asks for the status of a transaction, and rolls it back if it has expired.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckStatus {
     pub primary: Bytes,
@@ -170,16 +170,16 @@ pub struct CheckSecondaries {
     pub start_ts: Timestamp,
 }
 
-/// Ends the locks of transactions whose fates are known. Other keys stay as they are.
+/// Ends the locks of transactions whose statuses are known. Other keys stay as they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resolve {
     pub targets: Targets,
-    pub fates: Vec<Fate>,
+    pub fates: Vec<TxnStatus>,
 }
 
-/// The end of a transaction.
+/// The final status of a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fate {
+pub struct TxnStatus {
     pub start_ts: Timestamp,
     /// Zero: it is rolled back.
     pub commit_ts: Timestamp,
@@ -207,7 +207,7 @@ pub struct Archive {
     pub up_to: Timestamp,
 }
 
-/// The name of the row that keeps the fate of a transaction on one key.
+/// The name of the row that keeps the status of a transaction on one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
     pub key: Bytes,
@@ -291,7 +291,7 @@ impl TxnCommand {
                 check.start_ts.max(Timestamp::latest([check.reader_ts, check.current_ts]))
             }
             TxnCommand::Resolve(resolve) => {
-                resolve.fates.iter().map(|fate| fate.commit_ts.previous()).max().unwrap_or_default()
+                resolve.fates.iter().map(|status| status.commit_ts.previous()).max().unwrap_or_default()
             }
             TxnCommand::Unlock(_)
             | TxnCommand::Heartbeat(_)
@@ -332,7 +332,7 @@ impl TxnCommand {
         matches!(self, TxnCommand::Prewrite(_))
     }
 
-    /// Returns whether the command may commit its transaction, so that its client must not take an unknown fate for a failure.
+    /// Returns whether the command may commit its transaction, so that its client must not take an unknown outcome for a failure.
     #[must_use]
     pub fn may_commit(&self) -> bool {
         self.needs_commit_ts() || matches!(self, TxnCommand::Commit(_))

@@ -1,7 +1,7 @@
 //! The vocabulary of transactions (docs/internals/transactions.md).
 //!
 //! A transaction reads at its start timestamp. To commit, it locks every key that it writes ([`Prewrite`]). One key is its
-//! *primary*, and the fate of that key is the fate of the transaction. Any client that meets a [`Lock`] can therefore end it.
+//! *primary*, and the status of that key is the status of the transaction. Any client that meets a [`Lock`] can therefore end it.
 
 mod command;
 mod corrections;
@@ -15,8 +15,8 @@ use bytes::Bytes;
 
 pub use self::{
     command::{
-        Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Fate, Guard, Heartbeat, LockKeys,
-        Mark, Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, Unlock,
+        Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Guard, Heartbeat, LockKeys, Mark,
+        Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, TxnStatus, Unlock,
     },
     outcome::{Conflict, ConflictReason, KeyError, Locking, Status, TxnOutcome},
     query::{Found, LockScan, ReadAt, TxnAnswer, TxnQuery, TxnScan},
@@ -139,3 +139,6 @@ impl Lock {
         [&mut self.key, &mut self.primary].into_iter().chain(&mut self.secondaries).for_each(on_key);
     }
 }
+
+#[deprecated = "use `TxnStatus`"]
+pub type Fate = TxnStatus;

@@ -65,7 +65,7 @@ pub enum Found {
         /// Zero unless the read wants it.
         commit_ts: Timestamp,
     },
-    /// The value depends on the fate of this lock's transaction.
+    /// The value depends on the status of this lock's transaction.
     Locked(Box<Lock>),
 }
 

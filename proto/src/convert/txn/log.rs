@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use types::txn::{
-    Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Fate, Guard, Heartbeat, LockKeys,
-    Mark, Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, Unlock,
+    Archive, Assertion, CheckSecondaries, CheckStatus, Collect, Commit, Guard, Heartbeat, LockKeys, Mark,
+    Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, TxnStatus, Unlock,
 };
 
 use crate::{
@@ -30,7 +30,7 @@ messages! {
     }
     CheckSecondaries => wire::CheckSecondaries { keys, start_ts }
     Resolve => wire::Resolve { targets as keys, fates }
-    Fate => wire::Fate { start_ts, commit_ts }
+    TxnStatus => wire::Fate { start_ts, commit_ts }
     Collect => wire::Collect { marks, safe_point }
     Archive => wire::Archive { keys, up_to }
     Mark => wire::Mark { key, start_ts }

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use types::{
     Command, KeyRange, Query,
     txn::{
-        Assertion, CheckSecondaries, CheckStatus, Commit, Fate, Guard, Heartbeat, LockKeys, LockScan,
-        Mutation, MutationKind, Prewrite, ReadAt, Resolve, Rollback, Targets, Timestamp, TxnCommand,
-        TxnQuery, TxnScan, Unlock,
+        Assertion, CheckSecondaries, CheckStatus, Commit, Guard, Heartbeat, LockKeys, LockScan, Mutation,
+        MutationKind, Prewrite, ReadAt, Resolve, Rollback, Targets, Timestamp, TxnCommand, TxnQuery, TxnScan,
+        TxnStatus, Unlock,
     },
 };
 
@@ -48,7 +48,7 @@ messages! {
         has_met_pessimistic as resolving_pessimistic_lock, verifies_primary as verify_is_primary,
     }
     CheckSecondaries => wire::CheckSecondaryLocksRequest { keys, start_ts as start_version }
-    Fate => wire::TxnInfo { start_ts as txn, commit_ts as status }
+    TxnStatus => wire::TxnInfo { start_ts as txn, commit_ts as status }
 }
 
 /// Implements the conversions of requests: `Request => Domain: |request| expression`.

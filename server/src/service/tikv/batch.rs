@@ -80,7 +80,7 @@ enum StreamState {
     Open,
     /// The client sends no further requests; some answers are still to come.
     HalfClosed,
-    /// The store stops, a commit has an unknown fate, or a message cannot be read. The client gets the status after every answer.
+    /// The store stops, a commit has an unknown outcome, or a message cannot be read. The client gets the status after every answer.
     Ending(Option<Status>),
 }
 

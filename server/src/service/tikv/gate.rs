@@ -73,7 +73,7 @@ impl Gate {
 
     /// Returns the function that tells whether the result of a write must fail its call.
     ///
-    /// Stock clients take every region error for "not committed". Only a failed call tells them that the fate is unknown.
+    /// Stock clients take every region error for "not committed". Only a failed call tells them that the outcome is unknown.
     pub(crate) fn failure_of(
         self,
         command: &Command,

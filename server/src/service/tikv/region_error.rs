@@ -1,4 +1,4 @@
-//! Converts the store's errors into TiKV's. A write of unknown fate is answered as such, never with "not
+//! Converts the store's errors into TiKV's. A write of unknown outcome is answered as such, never with "not
 //! leader" (decision 0022).
 
 use std::time::Duration;
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_fate_is_never_not_leader() {
+    fn an_unknown_outcome_is_never_not_leader() {
         let error = reported(Error::Undetermined("the entry was replaced"));
         assert!(error.undetermined_result.is_some());
         assert!(error.not_leader.is_none() && error.stale_command.is_none());

@@ -1,4 +1,4 @@
-//! The rollback of a transaction in a whole region. Stock clients order it by the fate of one lock's primary. A pessimistic lock may
+//! The rollback of a transaction in a whole region. Stock clients order it by the status of one lock's primary. A pessimistic lock may
 //! name a primary that its transaction has replaced, so the store lets each lock's own primary decide.
 
 use std::{sync::Arc, time::Duration};
@@ -25,7 +25,7 @@ pub(super) fn pass(
     let is_meant = matches!(
         proposal.request.command.txn(),
         Some(TxnCommand::Resolve(Resolve { targets: Targets::Ranges(_), fates }))
-            if client != ClientKind::Sheaf && fates.iter().any(|fate| fate.commit_ts.is_zero())
+            if client != ClientKind::Sheaf && fates.iter().any(|status| status.commit_ts.is_zero())
     );
     if !is_meant {
         return Some(proposal);
@@ -55,10 +55,10 @@ async fn roll_back(state: &State, store: &Store, proposal: &mut Proposal) -> Txn
     let region = store.region(proposal.context.region_id).and_then(|here| here.region);
     let ranges: Vec<_> =
         region.iter().flat_map(|it| ranges.iter().map(|range| range.intersection(&it.range))).collect();
-    let rollbacks: Vec<_> = fates.extract_if(.., |fate| fate.commit_ts.is_zero()).collect();
+    let rollbacks: Vec<_> = fates.extract_if(.., |status| status.commit_ts.is_zero()).collect();
     for range in ranges.into_iter().filter(|range| !range.is_empty()) {
-        for fate in &rollbacks {
-            end_transaction(state.client.get().await?, range.clone(), fate.start_ts).await?;
+        for status in &rollbacks {
+            end_transaction(state.client.get().await?, range.clone(), status.start_ts).await?;
         }
     }
     Ok(())

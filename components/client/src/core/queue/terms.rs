@@ -97,7 +97,7 @@ fn is_urgent(work: &Work) -> bool {
     let Work::Txn(work) = work else { return false };
     match work {
         TxnWork::Write(command) => !matches!(**command, TxnCommand::Prewrite(_) | TxnCommand::LockKeys(_)),
-        // Such a read settles the fate of a prewrite.
+        // Such a read settles the outcome of a prewrite.
         TxnWork::Read(query) => matches!(&**query, TxnQuery::Get { at, .. } if at.ignores_locks),
     }
 }

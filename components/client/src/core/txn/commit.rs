@@ -4,7 +4,8 @@ use bytes::Bytes;
 use types::{
     WallTime,
     txn::{
-        Commit, Fate, KeyError, Lock, Prewrite, ReadAt, Rollback, Timestamp, TxnCommand, TxnOutcome, TxnQuery,
+        Commit, KeyError, Lock, Prewrite, ReadAt, Rollback, Timestamp, TxnCommand, TxnOutcome, TxnQuery,
+        TxnStatus,
     },
 };
 
@@ -65,7 +66,7 @@ impl<C: Cluster> Transaction<C> {
             Err(_) => TxnCommand::Rollback(Rollback { keys, start_ts }),
         };
         if self.options.awaits_cleanup {
-            // The fate is decided, and others can finish it.
+            // The status is decided, and others can finish it.
             drop(write_all(&self.cluster, cleanup).await);
         } else if cleanup.keys().next().is_some() {
             self.cluster.detach(cleanup);
@@ -144,7 +145,7 @@ impl<C: Cluster> Transaction<C> {
         }
     }
 
-    /// Returns the fate after a prewrite that has failed with `error`. An attempt of unknown fate may still commit the transaction.
+    /// Returns the transaction's status after a prewrite that has failed with `error`. An attempt of unknown outcome may still commit the transaction.
     async fn settle_prewrite(
         &mut self,
         ask: &Prewrite,
@@ -156,7 +157,7 @@ impl<C: Cluster> Transaction<C> {
             return Err(error);
         }
         match decide_by_locks(&self.cluster, ask.start_ts, keys.clone(), Timestamp::ZERO).await {
-            Ok(Some(Fate { commit_ts, .. })) if !commit_ts.is_zero() => Ok(commit_ts),
+            Ok(Some(TxnStatus { commit_ts, .. })) if !commit_ts.is_zero() => Ok(commit_ts),
             // A region forgets commits below its safe point, and then refuses this read.
             Ok(_) => {
                 let at = ReadAt { ts: ask.start_ts, ignores_locks: true, ..ReadAt::default() };

@@ -11,8 +11,8 @@ use types::{
     KeyRange,
     memcomparable::next_key,
     txn::{
-        CheckSecondaries, CheckStatus, Fate, KeyError, Lock, LockKind, LockScan, Resolve, Rollback, Status,
-        Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, Unlock,
+        CheckSecondaries, CheckStatus, KeyError, Lock, LockKind, LockScan, Resolve, Rollback, Status,
+        Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnStatus, Unlock,
     },
 };
 
@@ -39,7 +39,7 @@ pub(super) struct Resolved {
 }
 
 enum State {
-    Ended(Fate),
+    Ended(TxnStatus),
     Passable,
     Alive,
 }
@@ -139,14 +139,14 @@ pub(super) async fn resolve(
     resolve_at(cluster, locks, Times { reader_ts, current_ts: cluster.timestamp().await? }).await
 }
 
-/// Returns the fate of a transaction that is committed as soon as these keys are locked, and rolls it back if one is not.
+/// Returns the status of a transaction that is committed as soon as these keys are locked, and rolls it back if one is not.
 /// `None`: it has fallen back to two phases.
 pub(super) async fn decide_by_locks(
     cluster: &impl Cluster,
     start_ts: Timestamp,
     keys: Vec<Bytes>,
     mut commit_ts: Timestamp,
-) -> TxnResult<Option<Fate>> {
+) -> TxnResult<Option<TxnStatus>> {
     let (mut is_async, mut ended) = (true, None);
     // Each lock in an answer has the primary, so the answers for all keys may take a thousand times their bytes.
     for keys in keys.chunks(PAIRS_MAX as usize).map(<[Bytes]>::to_vec) {
@@ -162,7 +162,7 @@ pub(super) async fn decide_by_locks(
             commit_ts = locks.iter().map(|lock| lock.min_commit_ts).fold(commit_ts, Timestamp::max);
         }
     }
-    Ok(ended.or_else(|| is_async.then_some(commit_ts)).map(|commit_ts| Fate { start_ts, commit_ts }))
+    Ok(ended.or_else(|| is_async.then_some(commit_ts)).map(|commit_ts| TxnStatus { start_ts, commit_ts }))
 }
 
 async fn resolve_at(cluster: &impl Cluster, locks: Vec<Lock>, times: Times) -> TxnResult<Resolved> {
@@ -195,7 +195,7 @@ async fn resolve_group(
     times: Times,
 ) -> TxnResult<(State, Vec<Lock>)> {
     let state = find_state(cluster, &group[0], times).await?;
-    if let State::Ended(fate) = state {
+    if let State::Ended(status) = state {
         let keys = group.iter().map(|lock| lock.key.clone()).collect();
         // The transaction may have prewritten the key since, with another primary.
         if group[0].kind == LockKind::Pessimistic {
@@ -204,33 +204,33 @@ async fn resolve_group(
                 cluster,
                 TxnCommand::Unlock(Unlock {
                     targets: Targets::Keys(keys),
-                    start_ts: fate.start_ts,
+                    start_ts: status.start_ts,
                     for_update_ts,
                 }),
             )
             .await?;
         } else {
-            end_keys(cluster, keys, fate).await?;
+            end_keys(cluster, keys, status).await?;
         }
     }
     Ok((state, group))
 }
 
-/// Gives keys the fate of their transaction. A faulty client may have committed it too early for one of them. That key is committed
+/// Gives keys the status of their transaction. A faulty client may have committed it too early for one of them. That key is committed
 /// as early as it can be, so that no read of it changes.
-async fn end_keys(cluster: &impl Cluster, keys: Vec<Bytes>, fate: Fate) -> TxnResult<()> {
-    let mut parts = vec![(keys, fate)];
-    while let Some((mut keys, fate)) = parts.pop() {
+async fn end_keys(cluster: &impl Cluster, keys: Vec<Bytes>, status: TxnStatus) -> TxnResult<()> {
+    let mut parts = vec![(keys, status)];
+    while let Some((mut keys, status)) = parts.pop() {
         let command =
-            TxnCommand::Resolve(Resolve { targets: Targets::Keys(keys.clone()), fates: vec![fate] });
+            TxnCommand::Resolve(Resolve { targets: Targets::Keys(keys.clone()), fates: vec![status] });
         match write_all(cluster, command).await {
             Err(TxnError::Refused(KeyError::CommitTsExpired { .. })) if keys.len() > 1 => {
-                parts.extend([(keys.split_off(keys.len() / 2), fate), (keys, fate)])
+                parts.extend([(keys.split_off(keys.len() / 2), status), (keys, status)])
             }
             Err(TxnError::Refused(KeyError::CommitTsExpired { min_commit_ts, .. }))
-                if fate.commit_ts < min_commit_ts =>
+                if status.commit_ts < min_commit_ts =>
             {
-                parts.push((keys, Fate { commit_ts: min_commit_ts, ..fate }))
+                parts.push((keys, TxnStatus { commit_ts: min_commit_ts, ..status }))
             }
             ended => ended?,
         }
@@ -244,7 +244,7 @@ async fn find_state(
     Times { reader_ts, current_ts }: Times,
 ) -> TxnResult<State> {
     let (start_ts, is_pessimistic) = (met.start_ts, met.kind == LockKind::Pessimistic);
-    let ended = |commit_ts| Ok(State::Ended(Fate { start_ts, commit_ts }));
+    let ended = |commit_ts| Ok(State::Ended(TxnStatus { start_ts, commit_ts }));
     let mut ask = CheckStatus {
         primary: met.primary.clone(),
         start_ts,
@@ -292,8 +292,8 @@ async fn find_state(
                 if lock.is_async && !ask.is_not_async && lock.has_expired(current_ts) =>
             {
                 match decide_by_locks(cluster, start_ts, lock.secondaries, lock.min_commit_ts).await? {
-                    // The primary takes the fate first, and the next answer shows whether a rival was faster.
-                    Some(fate) => end_keys(cluster, vec![lock.key], fate).await?,
+                    // The primary takes the status first, and the next answer shows whether a rival was faster.
+                    Some(status) => end_keys(cluster, vec![lock.key], status).await?,
                     None => ask.is_not_async = true,
                 }
             }

@@ -2,7 +2,7 @@
 //!
 //! - Its garbage collection judges an asynchronous commit by the secondaries alone, and overlooks a missing one.
 //! - It takes the end of a pessimistic lock for a rollback, although that transaction may go on and commit.
-//! - Its rollback goes to all regions at once, also after a request of unknown fate, while others may commit the keys.
+//! - Its rollback goes to all regions at once, also after a request of unknown outcome, while others may commit the keys.
 
 use types::txn::{CheckSecondaries, CheckStatus, Rollback, Status, Timestamp, TxnCommand, TxnOutcome};
 
@@ -21,7 +21,7 @@ pub fn needs_guard(command: &TxnCommand) -> bool {
     )
 }
 
-/// Gives a primary the fate that the command takes for granted. After an error the command must not run.
+/// Gives a primary the status that the command takes for granted. After an error the command must not run.
 pub async fn guard(cluster: &impl Cluster, command: &TxnCommand) -> TxnResult<()> {
     if let TxnCommand::Rollback(Rollback { keys, start_ts }) = command {
         let start_ts = *start_ts;

@@ -30,7 +30,7 @@ pub(super) struct SplitJob {
     pub(super) request: SplitRequest,
     /// True if the caller named the epoch, and not the placement leader.
     pub(super) is_epoch_asked: bool,
-    /// True if the fate of an attempt is unknown.
+    /// True if the outcome of an attempt is unknown.
     pub(super) is_uncertain: bool,
     /// The store that leads the region according to another store.
     pub(super) hint: Option<StoreId>,

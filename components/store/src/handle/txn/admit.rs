@@ -136,7 +136,7 @@ impl Sweep {
 
     fn means(&self, lock: &Lock) -> bool {
         if let TxnCommand::Resolve(ask) = &self.command {
-            return ask.fates.iter().any(|fate| fate.start_ts == lock.start_ts);
+            return ask.fates.iter().any(|status| status.start_ts == lock.start_ts);
         }
         matches!(&self.command, TxnCommand::Unlock(ask) if ask.start_ts == lock.start_ts && lock.kind == LockKind::Pessimistic)
     }

@@ -10,8 +10,8 @@ use types::{
     Answer, ClusterVersion, KeyRange, Outcome, Query, RegionId, StoreId,
     memcomparable::encode_key,
     txn::{
-        CheckStatus, Commit, Fate, KeyError, LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite,
-        ReadAt, Resolve, Status, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, Unlock,
+        CheckStatus, Commit, KeyError, LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite, ReadAt,
+        Resolve, Status, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnStatus, Unlock,
     },
 };
 
@@ -440,7 +440,7 @@ fn a_resolve_without_keys_ends_exactly_the_locks_of_its_transaction() {
         let names: Vec<_> = names.iter().map(String::as_str).collect();
         run(&mut cluster, TxnCommand::Prewrite(prewrite(start_ts, &names))).unwrap();
     }
-    let fates = vec![Fate { start_ts: Timestamp(21), commit_ts: Timestamp(30) }];
+    let fates = vec![TxnStatus { start_ts: Timestamp(21), commit_ts: Timestamp(30) }];
     let resolve = TxnCommand::Resolve(Resolve { targets: Targets::of(Vec::new()), fates });
     assert_eq!(run(&mut cluster, resolve), Ok(TxnOutcome::Done.into()));
     let found = [locks(Timestamp(20)), locks(Timestamp::MAX), get("1499/21", 30)]

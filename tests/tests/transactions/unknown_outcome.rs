@@ -19,7 +19,7 @@ use super::{get_at, prewrite, start, step};
 use crate::bad_input::requests::context;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_commit_of_unknown_fate_fails_its_call() -> Result<()> {
+async fn a_commit_of_unknown_outcome_fails_its_call() -> Result<()> {
     let cluster = start(3).await?;
     cluster.set_balancing(false).await?;
     cluster.whole(3).await?;
