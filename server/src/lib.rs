@@ -10,7 +10,7 @@
 //! ```
 //!
 //! It converts, and does I/O. Decisions about a cluster belong to `store` and `placement`, where tests play them with faults and
-//! without a clock. A call that takes several steps has a driver there (`placement::core::{founding, contact, division,
+//! without a clock. A call that takes several steps has a driver there (`placement::core::{bootstrapping, contact, division,
 //! scattering}`, `store::past_scan`): the driver returns the next action, and the server carries it out.
 //!
 //! Start with [`cli::run`], then `start/mod.rs`, then `service/tikv/batch.rs`, by which nearly every request comes.

@@ -10,7 +10,7 @@ use client::Client;
 use engine::StoreIdent;
 use net::Certificate;
 use parking_lot::Mutex;
-use placement::{Ask, Founding};
+use placement::{Ask, Bootstrapping};
 use proto::raft::{Hello, StoreAddress};
 use store::{Ledger, Store};
 use telemetry::{Exporter, Journal};
@@ -232,8 +232,8 @@ impl State {
     }
 
     /// The decisions of this process while it belongs to no cluster.
-    pub(crate) fn founding(&self) -> Founding {
-        Founding::new(&self.address, &self.settings.join, ClusterVersion::LATEST)
+    pub(crate) fn bootstrapping(&self) -> Bootstrapping {
+        Bootstrapping::new(&self.address, &self.settings.join, ClusterVersion::LATEST)
     }
 
     /// Sets the nonce under which this process asks for an id. The store that it asks says hello to it, and expects this nonce. Only the
@@ -262,7 +262,7 @@ impl State {
         }
     }
 
-    /// Asks the founding task for a cluster. Returns its id, and whether it existed before. Fails if it has keys of another form.
+    /// Asks the bootstrap task for a cluster. Returns its id, and whether it existed before. Fails if it has keys of another form.
     pub(crate) async fn init(
         &self,
         key_mode: KeyMode,
@@ -274,7 +274,7 @@ impl State {
         if let Some((cluster_id, false)) = answer {
             return Ok((cluster_id, false));
         }
-        // The founding task ends when the store belongs to a cluster. Then the store is being opened.
+        // The bootstrap task ends when the store belongs to a cluster. Then the store is being opened.
         drop(timeout(OPEN_TIMEOUT, self.reached(Phase::Serving)).await);
         if let Some(running) = self.running()
             && running.key_mode != key_mode
@@ -373,7 +373,7 @@ impl State {
             address_book: if ident.is_some() { address_book.collect() } else { Vec::new() },
             registration_nonce: if ident.is_some() { 0 } else { nonce.unwrap_or_default() },
             founder: if self.phase() == Phase::WaitingForInit {
-                self.founding().founder().to_owned()
+                self.bootstrapping().bootstrap_store().to_owned()
             } else {
                 String::new()
             },

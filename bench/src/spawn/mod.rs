@@ -132,7 +132,7 @@ async fn run(command: &mut Command) -> Result<()> {
     Ok(())
 }
 
-/// Returns free addresses on the loopback interface for child stores. They ascend, so the first store founds the cluster.
+/// Returns free addresses on the loopback interface for child stores. They ascend, so the first store bootstraps the cluster.
 pub fn free_addresses(count: usize) -> Result<Vec<String>> {
     let mut ports: Vec<u16> = STORE_PORTS.collect();
     // Two processes that look at the same moment would otherwise find the same ports.

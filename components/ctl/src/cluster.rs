@@ -83,7 +83,7 @@ pub(crate) struct Pace {
 
 /// A region with its problems, the worst one first.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Found {
+pub(crate) struct ListedRegion {
     pub(crate) view: RegionView,
     pub(crate) problems: Vec<RegionProblem>,
     /// The number of its copies that count. Absent: it has no problem, or the store does not say.
@@ -151,7 +151,7 @@ impl Context {
     }
 
     /// Returns the regions of a range with their problems and load, in the order of their keys; of one store, if it is named.
-    pub(crate) async fn regions(&self, range: KeyRange, store_id: Option<u64>) -> Result<Vec<Found>> {
+    pub(crate) async fn regions(&self, range: KeyRange, store_id: Option<u64>) -> Result<Vec<ListedRegion>> {
         self.known_regions(&ClusterStatusResponse::default(), range, store_id).await
     }
 
@@ -161,7 +161,7 @@ impl Context {
         status: &ClusterStatusResponse,
         range: KeyRange,
         store_id: Option<u64>,
-    ) -> Result<Vec<Found>> {
+    ) -> Result<Vec<ListedRegion>> {
         let filter = ListRegionsRequest {
             store_id: store_id.unwrap_or_default(),
             has_problems: true,
@@ -177,7 +177,7 @@ impl Context {
         &self,
         range: KeyRange,
         filter: ListRegionsRequest,
-    ) -> Result<Vec<Found>> {
+    ) -> Result<Vec<ListedRegion>> {
         let mut regions = Vec::new();
         let mut next_key = Some(range.start_key);
         while let Some(start_key) = next_key {
@@ -186,20 +186,20 @@ impl Context {
             let question = async |mut admin: Admin| admin.list_regions(request.clone()).await;
             let page = self.ask("ask for the regions", question).await?;
             next_key = page.next_key.clone();
-            regions.extend(found_in(page));
+            regions.extend(regions_in(page));
         }
         Ok(regions)
     }
 
     /// Returns the region that holds a key.
-    pub(crate) async fn region_at(&self, key: &[u8]) -> Result<Found> {
+    pub(crate) async fn region_at(&self, key: &[u8]) -> Result<ListedRegion> {
         // The first key behind this one has a zero byte more.
         let found = self.regions(KeyRange::new(key.to_vec(), [key, &[0]].concat()), None).await?.pop();
         found.ok_or_else(|| Failure::new(Code::NotFound, "no region holds the key"))
     }
 
     /// Returns one region, the placement group too.
-    pub(crate) async fn region(&self, region_id: u64) -> Result<Found> {
+    pub(crate) async fn region(&self, region_id: u64) -> Result<ListedRegion> {
         let request = ListRegionsRequest {
             region_id,
             has_problems: true,
@@ -208,7 +208,7 @@ impl Context {
         };
         let action = format!("ask for region {region_id}");
         let answer = self.ask(&action, async |mut admin| admin.list_regions(request.clone()).await).await?;
-        found_in(answer).next().ok_or_else(|| {
+        regions_in(answer).next().ok_or_else(|| {
             Failure::new(Code::NotFound, format!("there is no region {region_id}"))
                 .hint("`sheaf region list` shows them")
         })
@@ -228,13 +228,13 @@ pub(crate) fn no_store(store_id: u64) -> Failure {
         .hint("`sheaf store list` shows them")
 }
 
-fn found_in(answer: ListRegionsResponse) -> impl Iterator<Item = Found> {
+fn regions_in(answer: ListRegionsResponse) -> impl Iterator<Item = ListedRegion> {
     let ListRegionsResponse { regions, problems, .. } = answer;
     regions.into_iter().map(move |view| {
         let region_id = view.region.as_ref().map_or(0, |region| region.id);
         let of_region = problems.iter().find(|problems| problems.region_id == region_id);
         let problems = of_region.map(|found| found.problems().collect());
-        Found {
+        ListedRegion {
             view,
             problems: problems.unwrap_or_default(),
             copy_count: of_region.and_then(|found| found.copy_count),
@@ -434,7 +434,7 @@ impl StoreLine {
     }
 }
 
-impl Found {
+impl ListedRegion {
     /// Returns the store that leads the region. The directory may still name one that is down, or has lost its majority.
     pub(crate) fn leader(&self) -> Option<u64> {
         leader_store(&self.view).filter(|_| !self.problems.contains(&RegionProblem::NoLeader))

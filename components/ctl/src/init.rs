@@ -54,7 +54,7 @@ pub(crate) async fn run(args: Args) -> Result<Code> {
         && !ask(&context, args.keys, true).await?.was_initialized
     {
         let failure = Failure::new(Code::Refused, format!("these stores belong to no cluster, not to {id}"));
-        return Err(failure.hint("correct --addr, or leave out --expect-cluster to found a new one"));
+        return Err(failure.hint("correct --addr, or leave out --expect-cluster to initialise a new one"));
     }
     if args.dry_run {
         print_dry_run(&consequences(&ask(&context, args.keys, true).await?, args.keys));

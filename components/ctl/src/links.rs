@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use crate::{
     Context, Result,
-    cluster::{Found, stats_of},
+    cluster::{ListedRegion, stats_of},
     context::Admin,
     escape::escape_status,
 };
@@ -106,7 +106,7 @@ impl Context {
         status: &ClusterStatusResponse,
         range: KeyRange,
         store_id: Option<u64>,
-    ) -> Result<Vec<Found>> {
+    ) -> Result<Vec<ListedRegion>> {
         if broken_links(status).is_empty() {
             return self.known_regions(status, range, store_id).await;
         }
@@ -190,7 +190,7 @@ fn correct_stores(status: &mut ClusterStatusResponse) {
 }
 
 /// Counts the leaders of all regions, and the regions without one.
-fn recount(status: &mut ClusterStatusResponse, found: &[Found]) {
+fn recount(status: &mut ClusterStatusResponse, found: &[ListedRegion]) {
     let count = |problem| found.iter().filter(|it| it.problems.contains(&problem)).count() as u64;
     status.regions_without_majority_count = count(RegionProblem::NoMajority);
     status.regions_without_leader_count = count(RegionProblem::NoLeader);
@@ -207,7 +207,7 @@ fn leader_store(view: &RegionView) -> Option<u64> {
 }
 
 /// Takes back the problems that the stores themselves contradict. `leaders` has the peer ids by region.
-fn correct(found: &mut Found, leaders: &BTreeMap<u64, u64>, is_running: impl Fn(u64) -> bool) {
+fn correct(found: &mut ListedRegion, leaders: &BTreeMap<u64, u64>, is_running: impl Fn(u64) -> bool) {
     let Some(region) = &found.view.region else { return };
     let peers: Vec<_> = region.peers.iter().filter_map(|peer| (*peer).try_into().ok()).collect();
     let has_majority = types::has_majority(&peers, |peer| is_running(peer.store_id.0));
@@ -251,7 +251,7 @@ mod tests {
             let peer = |id| Peer { id, store_id: id, role: PeerRole::Voter.into() };
             let region = Some(Region { id: 7, peers: [1, 2, 3].map(peer).into(), ..Region::default() });
             let view = RegionView { region, ..RegionView::default() };
-            let mut found = Found { view, ..Found::default() };
+            let mut found = ListedRegion { view, ..ListedRegion::default() };
             found.problems.extend([NoMajority, NoLeader, FewCopies]);
             correct(&mut found, &leaders.iter().copied().collect(), |id| running.contains(&id));
             (found.view.leader_peer_id, found.problems)

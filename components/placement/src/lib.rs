@@ -24,7 +24,7 @@
 //! [`PlacementWorker`] with the store, run it as an actor behind that mailbox, and ask through [`Client::ask`].
 //!
 //! A process without a store id has neither store nor placement: it sends its record to any store of the cluster, which
-//! runs [`RegisterStore`] for it. [`Founding`] decides which process founds a cluster.
+//! runs [`RegisterStore`] for it. [`Bootstrapping`] decides which process bootstraps a cluster.
 //!
 //! Start reading with `core/ask.rs`, then `core/leader/mod.rs`.
 
@@ -47,9 +47,12 @@ pub use crate::core::{
         Rehearse, RelayedChange, ReportWait, RetireLostStore, ScanRegions, Scattered, SetStoreState,
         SplitRegions, Verdict, Verification, VerifyRegion,
     },
+    bootstrapping::Bootstrapping,
     division::Division,
-    founding::Founding,
     limits,
     need::{has_live_majority, live_copy_count},
     scattering::Scattering,
 };
+
+#[deprecated = "use `Bootstrapping`"]
+pub type Founding = Bootstrapping;

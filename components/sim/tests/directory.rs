@@ -105,7 +105,7 @@ fn end_key(number: u64) -> Bytes {
 #[test]
 fn a_thousand_splits_leave_no_hole_and_are_soon_visible() {
     let mut asker = Asker::new(7);
-    asker.found();
+    asker.bootstrap();
     asker.run();
     let took = |is_unheard: bool| {
         let of_kind = asker.splits.iter().filter(move |split| split.is_unheard == is_unheard);
@@ -164,7 +164,7 @@ impl Asker {
     }
 
     /// Starts four stores with three voters of each group, and gets all ids.
-    fn found(&mut self) {
+    fn bootstrap(&mut self) {
         self.operator.begin(&mut self.world);
         self.advance(Duration::from_secs(20), |asker| {
             let has_three = |region_id| {

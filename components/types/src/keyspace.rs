@@ -44,7 +44,7 @@ impl ClusterSettings {
     pub fn check_keyspace_name(&self, name: &str) -> Result<(), String> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         if self.key_mode != KeyMode::Keyspaces {
-            Err("keyspaces need a cluster that `sheaf init --keys keyspaces` has founded".to_owned())
+            Err("keyspaces need a cluster that `sheaf init --keys keyspaces` has initialised".to_owned())
         } else if !self.cluster_version.has(Feature::Keyspaces) {
             Err("a new keyspace needs cluster version 3: run `sheaf upgrade finalize`".to_owned())
         } else if !(1..=NAME_BYTES_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {

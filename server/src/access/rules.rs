@@ -53,7 +53,7 @@ const RULES: &[(&str, &[&str], Rule)] = &[
     (ADMIN, &["Drain", "Resign", "ForgetStore", "SetBalancing", "ChangeSettings", "Rehearse"], OPERATE),
     (ADMIN, &["Introduce", "FinalizeUpgrade", "Reclaim"], OPERATE),
     (ADMIN, &["AllocateIds", "VerifyRegion"], Rule::For(&[Operator])),
-    // A store passes an operator's call on to the founder.
+    // A store passes an operator's call on to the bootstrap store.
     (ADMIN, &["Init"], Rule::Change(&[Operator, Store])),
     (ADMIN, &["RegisterStore"], Rule::Change(&[Store])),
     (INSPECT, &["GetVitals", "GetHistory", "ListEvents", "ListLocalOperations"], LOOK),

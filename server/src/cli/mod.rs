@@ -68,10 +68,10 @@ struct StartArgs {
     /// The address at which others reach this store, if it is another one.
     #[arg(long, value_name = "HOST:PORT")]
     advertise_addr: Option<String>,
-    /// All stores that found the cluster together, or some stores of an existing cluster. It may be repeated.
+    /// All stores that bootstrap the cluster together, or some stores of an existing cluster. It may be repeated.
     #[arg(long, value_name = "HOST:PORT,…", conflicts_with = "single")]
     join: Vec<String>,
-    /// Wait for no other store: `sheaf init` then founds a cluster of this store alone.
+    /// Wait for no other store: `sheaf init` then initialises a cluster of this store alone.
     #[arg(long)]
     single: bool,
     /// The place of this store: zone, rack and host. Copies of a region are kept apart by them. It may be repeated.

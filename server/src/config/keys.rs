@@ -76,14 +76,14 @@ pub(crate) const KEYS: &[Key] = &[
         name: "join",
         default: "none",
         range: "host:port, separated by commas",
-        doc: "The stores that found the cluster, this one included, or some stores of an existing cluster. Use the same list on all stores.",
+        doc: "The stores that bootstrap the cluster, this one included, or some stores of an existing cluster. Use the same list on all stores.",
         set: |settings, text| settings.addresses(text).map(|join| settings.join = join),
     },
     Key {
         name: "single",
         default: "false",
         range: "true or false",
-        doc: "`sheaf init` founds a cluster of this store alone; others may join it later.",
+        doc: "`sheaf init` initialises a cluster of this store alone; others may join it later.",
         set: |settings, text| boolean(text).map(|single| settings.is_single = single),
     },
     Key {

@@ -35,7 +35,7 @@ impl DemoCluster {
         Ok(DemoCluster { stores, addresses, folder })
     }
 
-    /// Returns the addresses in ascending order. The store with the first address founds the cluster.
+    /// Returns the addresses in ascending order. The store with the first address bootstraps the cluster.
     pub(super) fn addresses(&self) -> &[String] {
         &self.addresses
     }

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 use transport::HelloError;
 use types::{ClusterId, Incarnation, StoreId};
 
-use super::found::greeting_of;
+use super::bootstrap::greeting_of;
 use crate::{
     book::AddressBook,
     failure::{Code, Failure},

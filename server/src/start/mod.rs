@@ -1,9 +1,9 @@
 //! `sheaf start`: the run of a store, from its data directory and a few addresses to its orderly end.
 
+mod bootstrap;
 mod duplicate;
 mod events;
 mod files;
-mod found;
 mod greet;
 mod open;
 mod open_files;
@@ -136,7 +136,7 @@ async fn run(
     let (engines, files) = open::engines(&state).await?;
     tokio::spawn(files.clone().watch(Arc::clone(&state)));
     tokio::select! {
-        result = found::identity(&state, &engines, requests) => result?,
+        result = bootstrap::identity(&state, &engines, requests) => result?,
         signal = stop.first() => {
             tracing::info!(signal, "stopped before the store belonged to a cluster");
             return Ok(());

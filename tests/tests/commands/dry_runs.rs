@@ -29,7 +29,7 @@ pub(super) async fn prints(line: &str, code: i32, text: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_dry_init_checks_the_stores_and_founds_nothing() -> Result<()> {
+async fn a_dry_init_checks_the_stores_and_initialises_nothing() -> Result<()> {
     let (folder, first, second) = (tempfile::tempdir()?, tests::free_address()?, tests::free_address()?);
     let join = [first.clone(), second.clone()];
     let _first = start(folder.path(), &first, &join)?;

@@ -29,7 +29,7 @@ async fn status_fails_while_regions_have_no_majority() -> Result<()> {
     assert_eq!(whole.code, Some(0), "{whole:?}");
     assert!(whole.output.contains("Every region can be read and written"), "{whole:?}");
 
-    // The first store has founded the cluster, and leads placement as long as it lives.
+    // The first store has bootstrapped the cluster, and leads placement as long as it lives.
     cluster.kill(0)?;
     eventually("the others to go on", TIMEOUT, async || {
         let status = ask(&cluster, 1, &[1, 2]).await?;

@@ -30,7 +30,7 @@ pub(crate) async fn start(options: Options) -> (Cluster, Vec<Api>) {
     (cluster, apis)
 }
 
-/// Returns the options of stores whose addresses ascend, so that the first one founds the cluster.
+/// Returns the options of stores whose addresses ascend, so that the first one bootstraps the cluster.
 pub(crate) fn ascending(stores: usize) -> Options {
     let mut addresses: Vec<_> = (0..stores).map(|_| free_address().expect("a free port")).collect();
     addresses.sort();

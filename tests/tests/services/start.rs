@@ -1,4 +1,4 @@
-//! The start of a store, its warnings, and the founding of a cluster.
+//! The start of a store, its warnings, and the bootstrap of a cluster.
 
 use std::{fs, path::Path, process::Stdio};
 
@@ -17,19 +17,19 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_stores_found_one_cluster_and_hand_leaders_about() -> Result<()> {
+async fn three_stores_bootstrap_one_cluster_and_hand_leaders_about() -> Result<()> {
     let mut cluster = Cluster::prepare(ascending(3))?;
-    let founder = cluster.addresses().remove(0);
+    let bootstrap_store = cluster.addresses().remove(0);
     let mut spawn = async |at| {
         cluster.spawn(at)?;
         logs(&cluster.data_dir(at).with_extension("log"), "waiting for `sheaf init`").await?;
         cluster.channel(at).await.map(AdminClient::new)
     };
 
-    // The store with the first address is not running, and no other store may found the cluster.
+    // The store with the first address is not running, and no other store may bootstrap the cluster.
     let mut last = spawn(2).await?;
-    let refused = last.init(InitRequest::default()).await.expect_err("the founder does not run");
-    assert!(refused.message().contains(&founder), "{}", refused.message());
+    let refused = last.init(InitRequest::default()).await.expect_err("the bootstrap store does not run");
+    assert!(refused.message().contains(&bootstrap_store), "{}", refused.message());
 
     let mut ids = Vec::new();
     for mut admin in [last, spawn(1).await?, spawn(0).await?] {

@@ -157,9 +157,9 @@ async fn an_old_binary_that_leads_placement_only_ends_the_attempt() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn founders_of_which_one_is_old_begin_at_its_version() -> Result<()> {
+async fn initial_stores_of_which_one_is_old_begin_at_its_version() -> Result<()> {
     let old_version = old_version()?;
-    // The store whose address sorts first founds the cluster.
+    // The store whose address sorts first bootstraps the cluster.
     let mut addresses = (0..3).map(|_| tests::free_address()).collect::<Result<Vec<_>>>()?;
     addresses.sort();
     let binaries = vec![binary()?, binary()?, old()?];

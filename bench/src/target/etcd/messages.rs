@@ -21,13 +21,13 @@ pub(super) struct Range {
 }
 
 #[derive(Clone, Message)]
-pub(super) struct Found {
+pub(super) struct RangeAnswer {
     #[prost(message, repeated, tag = "2")]
-    pub(super) pairs: Vec<FoundPair>,
+    pub(super) pairs: Vec<KeyValue>,
 }
 
 #[derive(Clone, Message)]
-pub(super) struct FoundPair {
+pub(super) struct KeyValue {
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) key: Bytes,
     #[prost(bytes = "bytes", tag = "5")]
@@ -93,7 +93,7 @@ pub(super) struct Decided {
 #[derive(Clone, Message)]
 pub(super) struct StepAnswer {
     #[prost(message, optional, tag = "1")]
-    pub(super) found: Option<Found>,
+    pub(super) found: Option<RangeAnswer>,
 }
 
 #[derive(Clone, Message)]

@@ -23,7 +23,7 @@ use tonic_prost::ProstCodec;
 use types::{Answer, CompareAndSwap, Outcome, Pair, Scan};
 
 use self::messages::{
-    Decided, Equals, Found, Grant, Granted, Members, Nothing, Put, Range, Status, Step, Transaction,
+    Decided, Equals, Grant, Granted, Members, Nothing, Put, Range, RangeAnswer, Status, Step, Transaction,
 };
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -274,6 +274,6 @@ fn range_of(scan: Scan) -> Range {
     Range { key, end_key, limit: scan.limit.into() }
 }
 
-fn pairs(found: Option<Found>) -> impl Iterator<Item = (Bytes, Bytes)> {
+fn pairs(found: Option<RangeAnswer>) -> impl Iterator<Item = (Bytes, Bytes)> {
     found.into_iter().flat_map(|found| found.pairs).map(|pair| (pair.key, pair.value))
 }

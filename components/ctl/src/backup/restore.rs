@@ -162,7 +162,7 @@ fn check_cluster(args: &Args, cluster: &Cluster, manifest: &Manifest) -> Result<
     if *wanted != keys {
         return refused(
             &format!("the backup has {wanted} keys, and the cluster {keys}"),
-            &format!("found a cluster with: sheaf init --keys {wanted}"),
+            &format!("initialise a cluster with: sheaf init --keys {wanted}"),
         );
     }
     if !cluster.settings.cluster_version.has(Feature::BackupRecords) {

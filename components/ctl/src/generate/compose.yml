@@ -24,7 +24,7 @@ x-store: &store
 x-store-environment: &store-environment
   SHEAF_DATA_DIR: /var/lib/sheaf
   SHEAF_LISTEN_ADDR: "[::]:20160"
-  SHEAF_JOIN: <founders>
+  SHEAF_JOIN: <join>
   SHEAF_STORE_CERTS: /etc/sheaf/certs
   SHEAF_CLUSTER: 127.0.0.1:20160
   SHEAF_CERTS: /etc/sheaf/certs
@@ -33,7 +33,7 @@ x-store-environment: &store-environment
 
 x-operator: &operator
   <<: *container
-  environment: { SHEAF_CLUSTER: "<founders>", SHEAF_CERTS: /etc/sheaf/certs }
+  environment: { SHEAF_CLUSTER: "<join>", SHEAF_CERTS: /etc/sheaf/certs }
   depends_on: { certs: { condition: service_completed_successfully } }
   volumes:
     - { type: volume, source: certs, target: /etc/sheaf/certs, read_only: true, volume: { subpath: operator, nocopy: true } }
@@ -67,7 +67,7 @@ services:
       - store-<number>:/var/lib/sheaf
 <each store>
 
-  # Founds the cluster. Repeated, it changes nothing.
+  # Initialises the cluster. Repeated, it changes nothing.
   init:
     <<: *operator
     command: [init, --keys, <keys>, --wait-for, "3"]

@@ -4,8 +4,8 @@ use crate::Keys;
 
 const PORT: u16 = 20_160;
 
-/// The stores that found the cluster. Further ones join it, so a change of their number restarts no store.
-const FOUNDER_COUNT: u16 = 3;
+/// The stores that bootstrap the cluster. Further ones join it, so a change of their number restarts no store.
+const INITIAL_STORE_COUNT: u16 = 3;
 
 /// The flags of `generate compose`.
 #[derive(clap::Args)]
@@ -42,9 +42,10 @@ pub struct Kubernetes {
 
 pub(super) fn kubernetes(flags: &Kubernetes) -> String {
     let Kubernetes { cluster: cluster @ Cluster { name, .. }, namespace, disk, memory } = flags;
-    let founders = (0..FOUNDER_COUNT).map(|at| format!("{name}-{at}.{name}-stores.{namespace}.svc:{PORT}"));
+    let initial_stores =
+        (0..INITIAL_STORE_COUNT).map(|at| format!("{name}-{at}.{name}-stores.{namespace}.svc:{PORT}"));
     let flags = "--name <name> --namespace <namespace> --image <image> --stores <stores> --keys <keys> --disk <disk>B --memory <memory>B";
-    fill(&include_str!("kubernetes.yml").replace("<flags>", flags), cluster, founders)
+    fill(&include_str!("kubernetes.yml").replace("<flags>", flags), cluster, initial_stores)
         .replace("<namespace>", namespace)
         .replace("<disk>", &format!("{disk}Mi"))
         .replace("<memory>", &format!("{memory}Mi"))
@@ -61,15 +62,15 @@ pub(super) fn compose(cluster: &Cluster) -> String {
     let parts = include_str!("compose.yml").split("<each store>\n").enumerate();
     let text: String =
         parts.map(|(at, part)| if at % 2 == 1 { for_each_store(part) } else { part.to_owned() }).collect();
-    fill(&text, cluster, (1..=FOUNDER_COUNT).map(|number| format!("store-{number}:{PORT}")))
+    fill(&text, cluster, (1..=INITIAL_STORE_COUNT).map(|number| format!("store-{number}:{PORT}")))
 }
 
-fn fill(text: &str, cluster: &Cluster, founders: impl Iterator<Item = String>) -> String {
+fn fill(text: &str, cluster: &Cluster, initial_stores: impl Iterator<Item = String>) -> String {
     text.replace("<name>", &cluster.name)
         .replace("<image>", &cluster.image)
         .replace("<stores>", &cluster.stores.to_string())
         .replace("<keys>", &cluster.keys.word())
-        .replace("<founders>", &founders.collect::<Vec<_>>().join(","))
+        .replace("<join>", &initial_stores.collect::<Vec<_>>().join(","))
 }
 
 /// Parses a label of DNS. Kubernetes appends to the name of a cluster, which must leave room for that.

@@ -94,7 +94,7 @@ spec:
             - { name: SHEAF_DATA_DIR, value: /var/lib/sheaf }
             - { name: SHEAF_LISTEN_ADDR, value: "[::]:20160" }
             - { name: SHEAF_ADVERTISE_ADDR, value: "$(POD).<name>-stores.<namespace>.svc:20160" }
-            - { name: SHEAF_JOIN, value: "<founders>" }
+            - { name: SHEAF_JOIN, value: "<join>" }
             - { name: SHEAF_STORE_CERTS, value: /tmp/certs }
             # For commands in the pod, which may look at the cluster and not change it.
             - { name: SHEAF_CLUSTER, value: "$(SHEAF_ADVERTISE_ADDR)" }
@@ -128,7 +128,7 @@ spec:
         accessModes: [ReadWriteOnce]
         resources: { requests: { storage: <disk> } }
 ---
-# Founds the cluster. Repeated, it changes nothing.
+# Initialises the cluster. Repeated, it changes nothing.
 apiVersion: batch/v1
 kind: Job
 metadata: { name: "<name>-init", namespace: "<namespace>" }
@@ -159,7 +159,7 @@ spec:
               # Arms the alert SheafBackupOverdue, also for a CronJob that never starts. 5 means that the cluster has an age.
               sheaf setting set backup_max_age 26h --expect never --yes || [ $? = 5 ]
           env:
-            - { name: SHEAF_CLUSTER, value: "<founders>" }
+            - { name: SHEAF_CLUSTER, value: "<join>" }
             - { name: SHEAF_CERTS, value: /etc/sheaf/certs }
           securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
           volumeMounts: [{ name: certs, mountPath: /etc/sheaf/certs, readOnly: true }]
@@ -203,7 +203,7 @@ spec:
                   sheaf backup prune "$REPOSITORY" --keep-last 7 --keep-within 30d --yes || true
               envFrom: [{ secretRef: { name: "<name>-backup" } }]
               env:
-                - { name: SHEAF_CLUSTER, value: "<founders>" }
+                - { name: SHEAF_CLUSTER, value: "<join>" }
                 - { name: SHEAF_CERTS, value: /etc/sheaf/certs }
               securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: [ALL] } }
               volumeMounts:

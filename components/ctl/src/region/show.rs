@@ -12,7 +12,7 @@ use serde_json::json;
 use super::{List, pins};
 use crate::{
     Code, Context, Failure, Result,
-    cluster::{Found, StoreLine, is_voter, region_of, stats_of, store_lines},
+    cluster::{ListedRegion, StoreLine, is_voter, region_of, stats_of, store_lines},
     key_format::KeyFormat,
     moment::Moment,
     output::Answer,
@@ -91,7 +91,7 @@ pub(crate) async fn find(context: &Context, key: &str, format: KeyFormat) -> Res
     show(context, &context.region_at(&key).await?, format).await
 }
 
-pub(crate) async fn show(context: &Context, found: &Found, format: KeyFormat) -> Result<Answer> {
+pub(crate) async fn show(context: &Context, found: &ListedRegion, format: KeyFormat) -> Result<Answer> {
     let region_id = region_of(&found.view).id;
     let status = context.status_with(Some(VitalsRequest { region_id, ..VitalsRequest::default() })).await?;
     let line = Line::new(found, &status, &store_lines(&status), format);
@@ -123,7 +123,7 @@ pub(crate) async fn show(context: &Context, found: &Found, format: KeyFormat) ->
         .foot(problem))
 }
 
-pub(crate) fn lines(found: &[Found], status: &ClusterStatusResponse, format: KeyFormat) -> Vec<Line> {
+pub(crate) fn lines(found: &[ListedRegion], status: &ClusterStatusResponse, format: KeyFormat) -> Vec<Line> {
     let stores = store_lines(status);
     found.iter().map(|found| Line::new(found, status, &stores, format)).collect()
 }
@@ -180,7 +180,12 @@ impl Line {
         self.pins.iter_mut().for_each(|pin| pin.start_key.clear());
     }
 
-    fn new(found: &Found, status: &ClusterStatusResponse, stores: &[StoreLine], format: KeyFormat) -> Line {
+    fn new(
+        found: &ListedRegion,
+        status: &ClusterStatusResponse,
+        stores: &[StoreLine],
+        format: KeyFormat,
+    ) -> Line {
         let (view, settings) = (&found.view, status.settings.as_ref());
         let Region { id, range, mut peers, .. } = region_of(view);
         peers.sort_unstable_by_key(|peer| peer.store_id);
@@ -226,7 +231,7 @@ impl Line {
 }
 
 impl Copy {
-    fn new(peer: &Peer, found: &Found, status: &ClusterStatusResponse, stores: &[StoreLine]) -> Copy {
+    fn new(peer: &Peer, found: &ListedRegion, status: &ClusterStatusResponse, stores: &[StoreLine]) -> Copy {
         let store = stores.iter().find(|store| store.id == peer.store_id);
         let newest = status.vitals.iter().filter_map(|vitals| vitals.applied_index).max();
         Copy {

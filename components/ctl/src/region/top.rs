@@ -10,7 +10,7 @@ use serde_json::json;
 use super::show::quoted;
 use crate::{
     Code, Context, Result,
-    cluster::{Found, region_of},
+    cluster::{ListedRegion, region_of},
     key_format::KeyFormat,
     output::Answer,
     table::{
@@ -71,11 +71,16 @@ pub(crate) async fn answer(
         .foot(next))
 }
 
-pub(crate) fn busiest(regions: &[Found], measure: Measure, limit: usize, format: KeyFormat) -> Vec<Line> {
+pub(crate) fn busiest(
+    regions: &[ListedRegion],
+    measure: Measure,
+    limit: usize,
+    format: KeyFormat,
+) -> Vec<Line> {
     let mut regions = Vec::from_iter(regions);
     regions.sort_by_key(|found| Reverse(measure.of(&found.view)));
     let total: u64 = regions.iter().map(|found| measure.of(&found.view)).sum();
-    let line = |found @ Found { view, .. }: &Found| Line {
+    let line = |found @ ListedRegion { view, .. }: &ListedRegion| Line {
         id: region_of(view).id,
         start_key: format.show(&region_of(view).range.unwrap_or_default().start_key),
         leader: found.leader(),

@@ -93,7 +93,7 @@ struct Session {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Kept {
     /// A compare-and-swap found this value, and changed nothing.
-    Found(Option<Bytes>),
+    Previous(Option<Bytes>),
     /// The key had a value that is too large to be kept.
     TooLarge,
     /// The parts of a divided write with these keys took effect.
@@ -221,7 +221,7 @@ impl Sessions {
         }
         let answer = if let Outcome::Swapped { is_swapped: false, previous } = outcome {
             let is_small = previous.as_ref().is_none_or(|value| value.len() <= ANSWER_KEPT_BYTES_MAX);
-            if is_small { Kept::Found(previous.clone()) } else { Kept::TooLarge }
+            if is_small { Kept::Previous(previous.clone()) } else { Kept::TooLarge }
         } else if is_part {
             Kept::Parts(command::bounds(command).span().into_iter().collect())
         } else {
@@ -344,7 +344,7 @@ impl Session {
         }
         match self.kept.get(&sequence) {
             None => Ok(None),
-            Some(Kept::Found(previous)) => {
+            Some(Kept::Previous(previous)) => {
                 Ok(Some(Outcome::Swapped { is_swapped: false, previous: previous.clone() }))
             }
             Some(Kept::TooLarge) => Err(SessionRefusal::ValueNotKept),

@@ -61,8 +61,8 @@ pub(super) fn decode_session(bytes: &[u8]) -> Result<Session, Malformed> {
 
 pub(super) fn encode_answer(answer: &Kept) -> Vec<u8> {
     match answer {
-        Kept::Found(None) => vec![ABSENT],
-        Kept::Found(Some(value)) => [&[VALUE], &value[..]].concat(),
+        Kept::Previous(None) => vec![ABSENT],
+        Kept::Previous(Some(value)) => [&[VALUE], &value[..]].concat(),
         Kept::TooLarge => vec![TOO_LARGE],
         Kept::Parts(parts) => {
             let mut bytes = vec![PARTS];
@@ -77,8 +77,8 @@ pub(super) fn encode_answer(answer: &Kept) -> Vec<u8> {
 
 pub(super) fn decode_answer(bytes: &[u8]) -> Result<Kept, Malformed> {
     match bytes {
-        [ABSENT] => Ok(Kept::Found(None)),
-        [VALUE, value @ ..] => Ok(Kept::Found(Some(Bytes::copy_from_slice(value)))),
+        [ABSENT] => Ok(Kept::Previous(None)),
+        [VALUE, value @ ..] => Ok(Kept::Previous(Some(Bytes::copy_from_slice(value)))),
         [TOO_LARGE] => Ok(Kept::TooLarge),
         [PARTS, keys @ ..] => {
             decode_parts(keys).map(Kept::Parts).ok_or(Malformed { reason: "a key is cut short" })
@@ -142,8 +142,8 @@ mod tests {
         let head = b"\x01\0\0\0\0\0\0\x01\x02\0\0\0\0\0\0\0\x05";
         let words = b"\0\x05\0\0\0\0\0\0\x01\x80\0\0\0\0\0\0\0\x01";
         assert_eq!(encoded(&session(&[7, 8, 128])), [&head[..], words].concat());
-        assert_eq!(encode_answer(&Kept::Found(None)), b"\0");
-        assert_eq!(encode_answer(&Kept::Found(Some("v".into()))), b"\x01v");
+        assert_eq!(encode_answer(&Kept::Previous(None)), b"\0");
+        assert_eq!(encode_answer(&Kept::Previous(Some("v".into()))), b"\x01v");
         assert_eq!(encode_answer(&Kept::TooLarge), b"\x02");
         assert_eq!(&encode_forgotten(0x0102), b"\x01\0\0\0\0\0\0\x01\x02");
     }
@@ -161,7 +161,7 @@ mod tests {
         let bytes = || vec(any::<u8>(), 0..6).prop_map(Bytes::from);
         let part = (bytes(), bytes()).prop_map(|(start_key, end_key)| KeyRange { start_key, end_key });
         prop_oneof![
-            option::of(bytes()).prop_map(Kept::Found),
+            option::of(bytes()).prop_map(Kept::Previous),
             Just(Kept::TooLarge),
             vec(part, 0..4).prop_map(Kept::Parts)
         ]

@@ -11,9 +11,9 @@ use types::{
     KeyRange, RegionId, WallTime,
     memcomparable::{decode_key, encode_key, encode_range},
     txn::{
-        Archive, Assertion, CheckSecondaries, CheckStatus, Commit, Found, Guard, Heartbeat, KeyError, Lock,
-        LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite, ReadAt, Resolve, Rollback, Status,
-        Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnScan, TxnStatus, Unlock,
+        Archive, Assertion, CheckSecondaries, CheckStatus, Commit, Guard, Heartbeat, KeyError, KeyState,
+        Lock, LockKeys, LockScan, Locking, Mutation, MutationKind, Prewrite, ReadAt, Resolve, Rollback,
+        Status, Targets, Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnScan, TxnStatus, Unlock,
     },
 };
 
@@ -147,10 +147,10 @@ pub(super) fn show_outcome(outcome: &TxnOutcome) -> String {
 }
 
 pub(super) fn show_answer(answer: &TxnAnswer) -> String {
-    let pair = |(key, found): &(Bytes, Found)| match found {
-        Found::Value { value, .. } if value.len() > 64 => format!("{}: {} bytes", plain(key), value.len()),
-        Found::Value { value, .. } => format!("{}={}", plain(key), value.escape_ascii()),
-        Found::Locked(lock) => format!("{} locked by {}", plain(key), lock.start_ts),
+    let pair = |(key, found): &(Bytes, KeyState)| match found {
+        KeyState::Value { value, .. } if value.len() > 64 => format!("{}: {} bytes", plain(key), value.len()),
+        KeyState::Value { value, .. } => format!("{}={}", plain(key), value.escape_ascii()),
+        KeyState::Locked(lock) => format!("{} locked by {}", plain(key), lock.start_ts),
     };
     match answer {
         TxnAnswer::Pairs(pairs) => listed(pairs.iter().map(pair)),

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use engine::KvSnapshot;
 use types::{
     KeyRange, Page, RegionId, StoredPair,
-    txn::{Found, Lock, LockKind, LockScan, ReadAt, Timestamp, TxnAnswer, TxnQuery, TxnScan},
+    txn::{KeyState, Lock, LockKind, LockScan, ReadAt, Timestamp, TxnAnswer, TxnQuery, TxnScan},
 };
 
 use super::{
@@ -33,7 +33,7 @@ pub(crate) struct TxnReading {
     is_short: bool,
     is_begun: bool,
     allowance: Allowance,
-    pairs: Vec<(Bytes, Found)>,
+    pairs: Vec<(Bytes, KeyState)>,
     locks: Vec<Lock>,
     passed: Passed,
 }
@@ -157,7 +157,7 @@ impl TxnReading {
             }
         };
         for (key, found) in pairs {
-            self.allowance.take_bytes(key.len() + size_of::<Found>() + found.size_bytes())?;
+            self.allowance.take_bytes(key.len() + size_of::<KeyState>() + found.size_bytes())?;
             self.pairs.push((key, found));
         }
         rest.into_iter().for_each(|rest| self.ranges.push_front(rest));
@@ -188,8 +188,8 @@ pub fn page(
     let (found, rest) =
         reader.scan(&scan, &range.intersection(scope.range), usize::MAX, &mut Passed::default())?;
     let pairs = found.into_iter().filter_map(|(key, found)| match found {
-        Found::Value { value, .. } => Some(StoredPair { key, value, expires: None }),
-        Found::Locked(_) => None,
+        KeyState::Value { value, .. } => Some(StoredPair { key, value, expires: None }),
+        KeyState::Locked(_) => None,
     });
     Ok(Page {
         pairs: pairs.collect(),
@@ -208,7 +208,7 @@ impl Reader<'_> {
         if ts < safe_point { Err(Error::BelowSafePoint { ts, safe_point }) } else { Ok(()) }
     }
 
-    fn get(&mut self, at: &ReadAt, key: &Bytes) -> Result<Option<Found>> {
+    fn get(&mut self, at: &ReadAt, key: &Bytes) -> Result<Option<KeyState>> {
         if !at.ignores_locks
             && let Some(row) = self.row(TxnRow::Lock, key)?
             && let Some(found) = self.decide_by_lock(at, false, key, row)?
@@ -230,7 +230,7 @@ impl Reader<'_> {
         range: &KeyRange,
         count_max: usize,
         passed: &mut Passed,
-    ) -> Result<Slice<Found>> {
+    ) -> Result<Slice<KeyState>> {
         let &TxnScan { ref at, is_key_only, is_reverse, .. } = scan;
 
         // The versions come first. They end the slice early, and the search for locks then passes fewer deleted ones.
@@ -293,11 +293,11 @@ impl Reader<'_> {
         is_key_only: bool,
         key: &[u8],
         row: Bytes,
-    ) -> Result<Option<Option<Found>>> {
+    ) -> Result<Option<Option<KeyState>>> {
         Ok(match effect_of(self.decoded(key, LockRow::decode(key, row))?, at) {
             Effect::Passed => None,
-            Effect::Shows(value) => Some(self.found(key, value, is_key_only, Timestamp::ZERO)?),
-            Effect::Blocks(lock) => Some(Some(Found::Locked(lock))),
+            Effect::Shows(value) => Some(self.state_of(key, value, is_key_only, Timestamp::ZERO)?),
+            Effect::Blocks(lock) => Some(Some(KeyState::Locked(lock))),
         })
     }
 
@@ -308,7 +308,7 @@ impl Reader<'_> {
         is_key_only: bool,
         key: &[u8],
         newest: Bytes,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<KeyState>> {
         let mut version = self.decoded(key, Version::decode(newest))?;
         if version.commit_ts > at.ts {
             let (start_key, end_key) =
@@ -331,16 +331,16 @@ impl Reader<'_> {
             version = older;
         }
         let commit_ts = if at.wants_commit_ts { version.written_ts } else { Timestamp::ZERO };
-        self.found(key, version.value, is_key_only, commit_ts)
+        self.state_of(key, version.value, is_key_only, commit_ts)
     }
 
-    fn found(
+    fn state_of(
         &mut self,
         key: &[u8],
         value: Option<Value>,
         is_key_only: bool,
         commit_ts: Timestamp,
-    ) -> Result<Option<Found>> {
+    ) -> Result<Option<KeyState>> {
         let value = match value {
             None => return Ok(None),
             Some(_) if is_key_only => Bytes::new(),
@@ -352,7 +352,7 @@ impl Reader<'_> {
                 value
             }
         };
-        Ok(Some(Found::Value { value, commit_ts }))
+        Ok(Some(KeyState::Value { value, commit_ts }))
     }
 
     fn row(&mut self, kind: TxnRow, key: &[u8]) -> Result<Option<Bytes>> {

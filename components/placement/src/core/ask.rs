@@ -122,7 +122,7 @@ calls! {
     Leader: LeaderCall, LeaderAnswer {
         AllocateTimestamps(AllocateTimestamps) => Timestamp,
         AllocateIds(AllocateIds) => u64,
-        LookUp(LookUp) => Box<Found>,
+        LookUp(LookUp) => Box<RouteAnswer>,
         ScanPage(ScanPage) => Vec<RegionRoute>,
         GetStore(GetStore) => Option<StoreStatus>,
         GetAllStores(GetAllStores) => Vec<StoreStatus>,
@@ -240,7 +240,7 @@ pub struct LookUp(pub FindRegion);
 
 /// The answer to a [`LookUp`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Found {
+pub struct RouteAnswer {
     pub route: Option<RegionRoute>,
     /// The region that holds the key, if the question was for the one before it.
     pub next: Option<RegionRoute>,
@@ -469,3 +469,6 @@ fn mixed_up() -> Error {
     let reason = "placement sent the answer to another request: do all stores run the same version?";
     Error::Unavailable { reason: reason.to_owned() }
 }
+
+#[deprecated = "use `RouteAnswer`"]
+pub type Found = RouteAnswer;

@@ -13,7 +13,7 @@ pub(crate) struct Identity {
     pub cluster_id: ClusterId,
     /// The key mode from `init`.
     pub key_mode: KeyMode,
-    /// The version that the store had saved at its start. That of the founder is the first one of the cluster.
+    /// The version that the store had saved at its start. That of the bootstrap store is the first one of the cluster.
     pub version: ClusterVersion,
     pub record: StoreRecord,
     /// Seeds request ids and the scheduler.

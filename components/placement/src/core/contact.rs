@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use types::{ClusterId, StoreId};
 
-use super::founding::{Greeting, Greetings, Member};
+use super::bootstrapping::{Greeting, Greetings, Member};
 
 /// Rounds after which a store no longer looks for those that have never answered. They say hello to it when they start.
 const ROUNDS_MAX: u32 = 600;

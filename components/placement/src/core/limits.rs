@@ -331,7 +331,7 @@ pub const MERGE_BYTES_MAX: u64 = 24 << 20;
 pub const MERGE_SPLIT_PART: u64 = 4;
 
 /// Regions that one step of a recovery begins over lost keys. Their ids fit into one call.
-pub const FOUNDED_REGIONS_MAX: usize = 1_024;
+pub const BOOTSTRAPPED_REGIONS_MAX: usize = 1_024;
 
 /// After the n-th recovery of the placement group, ids begin at n times this number. The lost stores may have given out ids
 /// of which the surviving rows know nothing.
@@ -455,3 +455,6 @@ pub const VERDICTS_MAX: usize = 1_024;
 
 /// The time after which a leadership returns to its pinned store. A store that has handed over reports its reason by then.
 pub const PINNED_LEADER_WAIT: Duration = Duration::from_secs(2);
+
+#[deprecated = "use `BOOTSTRAPPED_REGIONS_MAX`"]
+pub const FOUNDED_REGIONS_MAX: usize = BOOTSTRAPPED_REGIONS_MAX;

@@ -3,7 +3,7 @@
 //! - `ask`, `api`: the calls and their answers.
 //! - `leader`: what happens where the placement group is led; `rows` are its truth, `registry`, `directory`, `learners`, `tso`,
 //!   `ids` and `operation` the parts of it, `scheduler` what it decides, `need` which stores it must not retire.
-//! - `founding`: where a cluster begins, and how a process without an identity joins one.
+//! - `bootstrapping`: where a cluster begins, and how a process without an identity joins one.
 //! - `contact`: the stores to which a store says hello after its start, and the consequences of their answers.
 //! - `division`, `scattering`: the calls of clients that split at many keys, and spread many regions.
 //! - `recovery`: the plan and the steps by which regions go on without their majorities.
@@ -15,12 +15,12 @@ pub(crate) mod agent;
 pub mod api;
 pub mod ask;
 pub(crate) mod bootstrap;
+pub mod bootstrapping;
 pub(crate) mod codec;
 pub mod contact;
 mod deadlocks;
 mod directory;
 pub mod division;
-pub mod founding;
 mod ids;
 pub(crate) mod leader;
 mod learners;
@@ -41,3 +41,10 @@ mod tso;
 mod testing;
 #[cfg(test)]
 mod tests;
+
+#[deprecated = "use `bootstrapping`"]
+pub mod founding {
+    pub use super::bootstrapping::*;
+    pub type Founding = Bootstrapping;
+    pub type FoundingError = BootstrapError;
+}

@@ -164,7 +164,7 @@ impl World {
     }
 
     /// Lets the first store write the first rows, and adds those of the other stores. The next placement leader reads them.
-    fn found(&mut self) {
+    fn bootstrap(&mut self) {
         self.lead(STORES[0]);
         self.run(Duration::from_millis(50));
         for id in &STORES[1..] {
@@ -385,7 +385,7 @@ impl World {
 fn calls_are_answered_once_and_tell_the_truth() {
     for seed in 1..SEEDS {
         let mut world = World::new(seed);
-        world.found();
+        world.bootstrap();
         world.move_leader();
         let mut healed_at = Instant::MAX;
         for round in 0..60 {
@@ -426,7 +426,7 @@ fn a_new_placement_leader_is_complete_within_500_ms() {
     for seed in 1..3 {
         let mut world = World::new(seed);
         world.loss_percent = 0;
-        world.found();
+        world.bootstrap();
         let regions: Vec<Region> = (0..REGION_COUNT).map(region_at).collect();
         for (at, id) in STORES.into_iter().enumerate() {
             let leads = regions.iter().skip(at).step_by(STORES.len()).map(|region| LeaderReport {

@@ -19,7 +19,7 @@ use types::{
 
 pub use self::leader::LeaderMail;
 use crate::core::{
-    agent::{Agent, Effect, FoundKeys, LocalRegion, Locals, Requests},
+    agent::{Agent, Effect, LocalRegion, Locals, Requests, SplitKeysAnswer},
     api::{Error, Responder, SplitRequest, Timestamp},
     ask::{AllocateTimestamps, Answer, Ask, Call, LeaderAnswer, LeaderCall, RelayedChange, ReportWait},
     bootstrap::Identity,
@@ -161,7 +161,11 @@ impl PlacementWorker {
                 self.agent.on_split_ended(now, change_id, result.map_err(refusal_of_split));
             }
             PlacementMail::KeysFound(change_id, result) => {
-                self.agent.on_keys_found(now, change_id, result.map(found_keys).map_err(refusal_of_split));
+                self.agent.on_keys_found(
+                    now,
+                    change_id,
+                    result.map(split_keys_answer).map_err(refusal_of_split),
+                );
             }
             PlacementMail::SplitWanted(OversizedRegion { region_id, epoch, keys }) => {
                 let request = SplitRequest { epoch: Some(epoch), ..SplitRequest::new(region_id, keys) };
@@ -496,10 +500,10 @@ fn load_of(store: &Store, events: &dyn PlacementEvents) -> StoreLoad {
     }
 }
 
-fn found_keys(found: SplitKeys) -> FoundKeys {
+fn split_keys_answer(found: SplitKeys) -> SplitKeysAnswer {
     let SplitKeys { region, keys, size, last_split } = found;
     let last_split = last_split.map(|split| (split.change_id, split.keys));
-    FoundKeys { epoch: region.epoch, keys, key_count: size.key_count, last_split }
+    SplitKeysAnswer { epoch: region.epoch, keys, key_count: size.key_count, last_split }
 }
 
 /// Returns a store's refusal to split a region as an error of placement.

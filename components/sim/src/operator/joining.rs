@@ -1,10 +1,10 @@
-//! Machines without a store. Each runs the [`Founding`] of a real process, and an operator asks all of them for a cluster.
+//! Machines without a store. Each runs the [`Bootstrapping`] of a real process, and an operator asks all of them for a cluster.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use placement::{
-    Answer, Founding, LeaderAnswer, RegisterStore, Registered,
-    core::founding::{Action, Event, Greeting, Greetings, Member, Registration},
+    Answer, Bootstrapping, LeaderAnswer, RegisterStore, Registered,
+    core::bootstrapping::{Action, Event, Greeting, Greetings, Member, Registration},
 };
 use types::{ClusterId, KeyMode};
 
@@ -57,25 +57,27 @@ impl Joining {
         if world.has_origin(host) {
             return;
         }
-        match founding(world, host).on(event) {
+        match bootstrapping(world, host).on(event) {
             Action::Wait | Action::Postpone(_) | Action::AnswerExisting(_) => {}
             Action::Found(_, version) => {
                 assert!(!world.hosts().any(|other| world.has_origin(other)), "there is only one cluster");
-                world.found(host, Origin::Init(CLUSTER, version), Vec::new());
+                world.bootstrap(host, Origin::Init(CLUSTER, version), Vec::new());
             }
-            Action::Forward(founder) => {
-                let founder = host_at(world, &founder);
-                let greetings = greet(world, founder);
-                self.step(world, founder, Event::InitRequested(KeyMode::Raw, greetings));
+            Action::Forward(bootstrap_store) => {
+                let bootstrap_store = host_at(world, &bootstrap_store);
+                let greetings = greet(world, bootstrap_store);
+                self.step(world, bootstrap_store, Event::InitRequested(KeyMode::Raw, greetings));
             }
             Action::Register(member) => {
                 let body = CallBody::Placement(RegisterStore { record: world.applicant(host) }.into());
                 let call = world.call(Site::Operator, host_at(world, &member.address), body);
                 self.0.insert(call, (host, member));
             }
-            Action::Join(given) => {
-                world.found(host, Origin::Join(given.cluster_id, given.store_id, given.version), given.stores)
-            }
+            Action::Join(given) => world.bootstrap(
+                host,
+                Origin::Join(given.cluster_id, given.store_id, given.version),
+                given.stores,
+            ),
             action @ (Action::Refuse(_) | Action::Fail(_)) => {
                 panic!("all machines have one list: {action:?}")
             }
@@ -83,8 +85,8 @@ impl Joining {
     }
 }
 
-fn founding(world: &World, host: HostId) -> Founding {
-    Founding::new(&address(host), &world.hosts().map(address).collect::<Vec<_>>(), world.binary(host))
+fn bootstrapping(world: &World, host: HostId) -> Bootstrapping {
+    Bootstrapping::new(&address(host), &world.hosts().map(address).collect::<Vec<_>>(), world.binary(host))
 }
 
 fn host_at(world: &World, wanted: &str) -> HostId {
@@ -102,7 +104,7 @@ fn greet(world: &mut World, from: HostId) -> Greetings {
         } else {
             Greeting::Waiting {
                 address: address(other),
-                founder: founding(world, other).founder().to_owned(),
+                founder: bootstrapping(world, other).bootstrap_store().to_owned(),
                 version_max: world.binary(other),
             }
         };

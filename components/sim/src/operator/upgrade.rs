@@ -45,7 +45,7 @@ impl Upgrade {
         }
         let old = world.hosts().find(|host| world.binary(*host) < ClusterVersion::LATEST);
         match old.filter(|_| self.rng.happens(800)) {
-            // A machine without a store could found a cluster at the new version, and leave nothing to upgrade.
+            // A machine without a store could bootstrap a cluster at the new version, and leave nothing to upgrade.
             Some(_) if world.stores().is_empty() => {}
             Some(host) => self.restart(world, host, ClusterVersion::LATEST),
             None => {

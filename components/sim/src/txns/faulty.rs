@@ -14,7 +14,7 @@ use client::core::txn::Cluster;
 use types::{
     memcomparable::encode_key,
     txn::{
-        Archive, CheckSecondaries, CheckStatus, Commit, Found, Guard, Heartbeat, LockKeys, Mutation,
+        Archive, CheckSecondaries, CheckStatus, Commit, Guard, Heartbeat, KeyState, LockKeys, Mutation,
         MutationKind, Prewrite, ReadAt, Resolve, Rollback, Targets, Timestamp, TxnAnswer, TxnCommand,
         TxnQuery, TxnStatus, Unlock,
     },
@@ -83,8 +83,8 @@ async fn read(client: &SimClient, key: &Bytes, ts: Timestamp) -> Option<Option<B
     let query = TxnQuery::Get { at: ReadAt { ts, ..ReadAt::default() }, keys: vec![key.clone()] };
     let TxnAnswer::Pairs(mut pairs) = client.query(query).await? else { return None };
     match pairs.pop() {
-        Some((_, Found::Value { value, .. })) => Some(Some(value)),
-        Some((_, Found::Locked(_))) => None,
+        Some((_, KeyState::Value { value, .. })) => Some(Some(value)),
+        Some((_, KeyState::Locked(_))) => None,
         None => Some(None),
     }
 }

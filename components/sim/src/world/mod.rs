@@ -319,11 +319,16 @@ impl World {
     }
 
     /// Gives a machine a store, and starts it.
-    pub fn found(&mut self, host: HostId, origin: Origin, known_stores: Vec<StoreRecord>) {
+    pub fn bootstrap(&mut self, host: HostId, origin: Origin, known_stores: Vec<StoreRecord>) {
         self.hosts[host.0].marker.raise(origin.version());
         self.hosts[host.0].origin = Some(origin);
         self.hosts[host.0].known_stores = known_stores;
         self.agenda.add(self.now, Event::Start(host));
+    }
+
+    #[deprecated = "use `bootstrap`"]
+    pub fn found(&mut self, host: HostId, origin: Origin, known_stores: Vec<StoreRecord>) {
+        self.bootstrap(host, origin, known_stores);
     }
 
     /// Returns the record with which a machine asks for a store id.

@@ -37,7 +37,7 @@ pub(super) struct Birth {
 /// The way in which a machine gets a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// It founds the cluster, at this version.
+    /// It bootstraps the cluster, at this version.
     Init(ClusterId, ClusterVersion),
     /// The cluster has given it this id, and has this version.
     Join(ClusterId, StoreId, ClusterVersion),

@@ -81,7 +81,7 @@ struct Cluster {
 #[test]
 fn a_fourth_store_joins_three_hundred_regions() {
     let mut cluster = Cluster::new(11, 300);
-    cluster.found();
+    cluster.bootstrap();
     let (began, written_count) = (cluster.world.now(), cluster.written_count);
     cluster.join(HostId(3));
     cluster.advance(Duration::from_secs(120), "an even share", Cluster::is_balanced);
@@ -101,7 +101,7 @@ fn a_fourth_store_joins_three_hundred_regions() {
 #[test]
 fn regions_of_very_unequal_size_are_balanced_by_bytes() {
     let mut cluster = Cluster::new(12, 48);
-    cluster.found();
+    cluster.bootstrap();
     cluster.join(HostId(3));
     cluster.advance(Duration::from_secs(60), "an even share", Cluster::is_balanced);
     cluster.set_balancing(false);
@@ -155,8 +155,8 @@ impl Cluster {
     }
 
     /// Starts three stores with a voter of each region, and a client that writes.
-    fn found(&mut self) {
-        self.world.found(HostId(0), Origin::Init(CLUSTER, ClusterVersion::LATEST), Vec::new());
+    fn bootstrap(&mut self) {
+        self.world.bootstrap(HostId(0), Origin::Init(CLUSTER, ClusterVersion::LATEST), Vec::new());
         self.world.alarm(self.world.now() + Duration::from_millis(100), Alarm::Operator(0));
         self.advance(Duration::from_secs(5), "the first leader", |cluster| {
             cluster.world.leader_of(RegionId::FIRST).is_some()
@@ -382,7 +382,7 @@ impl Cluster {
                     settings,
                     stores,
                 })))),
-            ) => self.world.found(
+            ) => self.world.bootstrap(
                 host,
                 Origin::Join(settings.cluster_id, store_id, settings.cluster_version),
                 stores,

@@ -11,7 +11,7 @@ impl Cluster {
     /// Returns a cluster of four stores, of which the last has no regions, without automatic balancing.
     fn with_an_empty_store(seed: u64, region_count: usize) -> Cluster {
         let mut cluster = Cluster::new(seed, region_count);
-        cluster.found();
+        cluster.bootstrap();
         cluster.set_balancing(false);
         cluster.pass(Duration::from_secs(2));
         cluster.join(HostId(3));

@@ -29,7 +29,7 @@ const PAIRS: [(HostId, HostId); 6] = [
 fn a_store_that_lost_its_disk_is_filled_again_and_any_other_may_go() -> Result<(), Violation> {
     for (seed, (lost, gone)) in (21..).zip(PAIRS) {
         let mut scene = start(seed);
-        found(&mut scene)?;
+        bootstrap(&mut scene)?;
         let old_id = scene.world.store(lost).expect("it runs").ident().store_id;
         lose_disk(&mut scene, lost);
         let wiped_at = scene.world.now();
@@ -52,7 +52,7 @@ fn a_store_that_lost_its_disk_is_filled_again_and_any_other_may_go() -> Result<(
 fn before_it_is_filled_no_other_may_go() -> Result<(), Violation> {
     let (lost, gone) = PAIRS[0];
     let mut scene = start(31);
-    found(&mut scene)?;
+    bootstrap(&mut scene)?;
     lose_disk(&mut scene, lost);
     scene.world.crash(gone, FOR_GOOD);
     let before = scene.clients.succeeded_count();
@@ -70,7 +70,7 @@ fn start(seed: u64) -> Scene {
 }
 
 /// Waits until every region has its three voters, and every client has written.
-fn found(scene: &mut Scene) -> Result<(), Violation> {
+fn bootstrap(scene: &mut Scene) -> Result<(), Violation> {
     scene.operator.begin(&mut scene.world);
     scene.clients.begin(&mut scene.world);
     reach(scene, 60, |scene| {

@@ -117,7 +117,7 @@ fn an_old_binary_does_not_join_and_the_checks_find_one_that_does() -> Result<(),
     let unchecked = StoreRecord { cluster_version_max: NEW, ..record };
     let given = ask_placement(&mut scene, HostId(0), RegisterStore { record: unchecked })?
         .expect("it claims the new version");
-    scene.world.found(LAST, Origin::Join(given.settings.cluster_id, given.store_id, OLD), given.stores);
+    scene.world.bootstrap(LAST, Origin::Join(given.settings.cluster_id, given.store_id, OLD), given.stores);
     assert_early(pass(&mut scene, SECOND));
     Ok(())
 }

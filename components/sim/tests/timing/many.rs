@@ -10,7 +10,7 @@ use sim::world::{AnswerBody, CallBody, HostId};
 use store::{AdminAction, RegionStatus};
 use types::{Goal, PeerId, RegionId, Split, SplitChild};
 
-use super::{Cluster, LOOK_INTERVAL, is_founded};
+use super::{Cluster, LOOK_INTERVAL, is_bootstrapped};
 
 /// The most children of one split.
 const SPLIT_CHILDREN: usize = 1_000;
@@ -54,13 +54,13 @@ impl Many {
             store::Config { region_split_bytes: 0, ..store::Config::default() },
         );
         let mut many = Many { cluster, regions: BTreeSet::new(), key_bytes };
-        many.found();
+        many.bootstrap();
         many.divide(count);
         many.fall_asleep();
         many
     }
 
-    fn found(&mut self) {
+    fn bootstrap(&mut self) {
         let host_count = self.cluster.world.hosts().count();
         if host_count > 3 {
             self.cluster.advance(Duration::from_secs(20), |world| world.stores().len() == host_count);
@@ -69,7 +69,7 @@ impl Many {
                 ChangeSettings { voter_count: host_count.try_into().ok(), ..ChangeSettings::default() };
             self.cluster.ask(HostId(0), CallBody::Placement(call.into()));
         }
-        self.cluster.advance(Duration::from_secs(20), is_founded);
+        self.cluster.advance(Duration::from_secs(20), is_bootstrapped);
         let call = ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() };
         self.cluster.ask(HostId(0), CallBody::Placement(call.into()));
         self.lead_from_first_host(RegionId::PLACEMENT);

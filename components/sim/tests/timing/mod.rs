@@ -27,7 +27,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Returns machines that have begun to found a cluster.
+    /// Returns machines that have begun to bootstrap a cluster.
     fn new(seed: u64, host_count: usize, config: store::Config) -> Cluster {
         let mut world =
             World::new(seed, host_count, store::Config { reserve_bytes: 1, ..config }, Trace::new(false));
@@ -81,7 +81,7 @@ impl Cluster {
 }
 
 /// Returns whether the placement group and the first region have a voter on each machine.
-fn is_founded(world: &World) -> bool {
+fn is_bootstrapped(world: &World) -> bool {
     [RegionId::PLACEMENT, RegionId::FIRST].into_iter().all(|region_id| {
         let region = world.leader_of(region_id).and_then(|(_, status)| status.region);
         region.is_some_and(|region| {

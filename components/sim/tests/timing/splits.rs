@@ -8,7 +8,7 @@ use placement::{Ask, ChangeSettings, SplitRequest};
 use sim::world::{AnswerBody, CallBody, HostId, Moment, Rng};
 use types::{Region, RegionId};
 
-use super::{Cluster, is_founded};
+use super::{Cluster, is_bootstrapped};
 
 const SPLIT_COUNT: usize = 300;
 
@@ -25,8 +25,8 @@ impl Asker {
     fn new(seed: u64) -> Asker {
         let mut cluster = Cluster::new(seed, 3, store::Config::default());
         let end = cluster.world.now() + Duration::from_secs(20);
-        while cluster.world.stores().len() < 3 || !is_founded(&cluster.world) {
-            cluster.step(end).expect("the cluster is founded in time");
+        while cluster.world.stores().len() < 3 || !is_bootstrapped(&cluster.world) {
+            cluster.step(end).expect("the cluster is bootstrapped in time");
         }
         let mut asker = Asker { cluster, rng: Rng::new(seed, "asker") };
         asker.ask(ChangeSettings { is_balancing: Some(false), ..ChangeSettings::default() });

@@ -41,7 +41,7 @@ pub(crate) enum OperationMail {
         absent: Vec<PeerId>,
     },
     /// A region begins empty, with its only voter here.
-    Found(Box<Region>),
+    Bootstrap(Box<Region>),
     Isolate(Isolation),
 }
 
@@ -71,7 +71,7 @@ pub(crate) enum Effect {
     },
     Merge(LifecycleRecord),
     Destroy(LifecycleRecord),
-    Found {
+    Bootstrap {
         record: LifecycleRecord,
         birth: Birth,
     },

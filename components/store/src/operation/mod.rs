@@ -223,7 +223,7 @@ impl RaftWorker {
             OperationMail::Close(closing) => self.on_close(region_id, closing),
             OperationMail::Closed { closed } => self.on_closed(now.monotonic, region_id, closed),
             OperationMail::Force { absent } => self.on_force(now, region_id, &absent),
-            OperationMail::Found(region) => self.on_found(*region),
+            OperationMail::Bootstrap(region) => self.on_bootstrap(*region),
             OperationMail::Isolate(cause) => self.on_isolate(now.monotonic, region_id, cause),
         }
     }
@@ -300,7 +300,7 @@ impl ApplyWorker {
             Effect::Split { record, births } => self.split(record, births),
             Effect::Merge(record) => self.absorb(record),
             Effect::Destroy(record) => self.destroy(record),
-            Effect::Found { record, birth } => self.found(record, birth),
+            Effect::Bootstrap { record, birth } => self.bootstrap(record, birth),
         }
     }
 }

@@ -22,9 +22,9 @@ fn lose_power(cluster: &mut Cluster, hangs: &'static str, is_everywhere: bool) {
 }
 
 #[test]
-fn a_store_that_is_founded_is_there_after_a_power_loss_at_any_step() {
+fn a_store_that_is_bootstrapped_is_there_after_a_power_loss_at_any_step() {
     for hangs in STEPS {
-        let mut cluster = Cluster::founded();
+        let mut cluster = Cluster::bootstrapped();
         cluster.hang(FIRST, hangs);
         cluster.advance(Duration::from_secs(2));
         let is_served = cluster.leader(RegionId::FIRST).is_some()

@@ -152,7 +152,7 @@ fn a_peer_with_a_leader_is_not_discarded() {
 #[test]
 fn a_region_begins_anew_where_its_keys_are_free() {
     let mut cluster = Cluster::with_stores(2);
-    let founded = |store: StoreId, start_key: &'static str| Region {
+    let bootstrapped = |store: StoreId, start_key: &'static str| Region {
         id: CHILD,
         range: KeyRange { start_key: Bytes::from(start_key), end_key: KeyRange::ALL.end_key },
         epoch: Epoch::FIRST.after_recovery(),
@@ -160,14 +160,14 @@ fn a_region_begins_anew_where_its_keys_are_free() {
     };
     cluster
         .store(FIRST)
-        .recover(RecoveryOrder::Found(vec![founded(FIRST, "m")]))
+        .recover(RecoveryOrder::Found(vec![bootstrapped(FIRST, "m")]))
         .expect("the order is taken");
     cluster.advance(Duration::from_secs(1));
     assert!(cluster.status(FIRST, CHILD).is_none(), "region 2 has these keys here");
     for _ in 0..2 {
         cluster
             .store(SECOND)
-            .recover(RecoveryOrder::Found(vec![founded(SECOND, "m")]))
+            .recover(RecoveryOrder::Found(vec![bootstrapped(SECOND, "m")]))
             .expect("the order is taken");
     }
     cluster.advance(Duration::from_secs(1));

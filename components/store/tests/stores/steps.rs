@@ -312,10 +312,10 @@ fn the_end_of_a_peer_survives_a_death_at_each_step() {
 }
 
 #[test]
-fn a_cluster_that_is_founded_survives_a_death_at_each_step() {
+fn a_cluster_that_is_bootstrapped_survives_a_death_at_each_step() {
     die_at_each_step(&Scenario {
         name: "the first store",
-        prepare: Cluster::founded,
+        prepare: Cluster::bootstrapped,
         begin: |_| {},
         dies: FIRST,
         check: |cluster, text| {

@@ -19,7 +19,7 @@ pub use self::{
         Mutation, MutationKind, Prewrite, Resolve, Rollback, Targets, TxnCommand, TxnStatus, Unlock,
     },
     outcome::{Conflict, ConflictReason, KeyError, Locking, Status, TxnOutcome},
-    query::{Found, LockScan, ReadAt, TxnAnswer, TxnQuery, TxnScan},
+    query::{KeyState, LockScan, ReadAt, TxnAnswer, TxnQuery, TxnScan},
     safe_points::{SafePoints, ServicePoint},
 };
 use crate::WallTime;
@@ -142,3 +142,6 @@ impl Lock {
 
 #[deprecated = "use `TxnStatus`"]
 pub type Fate = TxnStatus;
+
+#[deprecated = "use `KeyState`"]
+pub type Found = KeyState;

@@ -53,13 +53,13 @@ pub struct LockScan {
 /// The answer to a [`TxnQuery`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TxnAnswer {
-    Pairs(Vec<(Bytes, Found)>),
+    Pairs(Vec<(Bytes, KeyState)>),
     Locks(Vec<Lock>),
 }
 
 /// The state of a key in a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Found {
+pub enum KeyState {
     Value {
         value: Bytes,
         /// Zero unless the read wants it.
@@ -114,7 +114,7 @@ impl TxnAnswer {
         match self {
             TxnAnswer::Pairs(pairs) => pairs
                 .iter()
-                .map(|(key, found)| size_of::<(Bytes, Found)>() + key.len() + found.size_bytes())
+                .map(|(key, found)| size_of::<(Bytes, KeyState)>() + key.len() + found.size_bytes())
                 .sum(),
             TxnAnswer::Locks(locks) => locks.iter().map(|lock| size_of::<Lock>() + lock.size_bytes()).sum(),
         }
@@ -125,7 +125,7 @@ impl TxnAnswer {
             TxnAnswer::Pairs(pairs) => {
                 for (key, found) in pairs {
                     on_key(key);
-                    if let Found::Locked(lock) = found {
+                    if let KeyState::Locked(lock) = found {
                         lock.change_keys(on_key);
                     }
                 }
@@ -135,12 +135,12 @@ impl TxnAnswer {
     }
 }
 
-impl Found {
+impl KeyState {
     #[must_use]
     pub fn size_bytes(&self) -> usize {
         match self {
-            Found::Value { value, .. } => value.len(),
-            Found::Locked(lock) => size_of::<Lock>() + lock.size_bytes(),
+            KeyState::Value { value, .. } => value.len(),
+            KeyState::Locked(lock) => size_of::<Lock>() + lock.size_bytes(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The outcomes and answers that a client makes of the responses to its transactions.
 
-use types::txn::{Found, KeyError, Locking, Status, Timestamp, TxnAnswer, TxnOutcome};
+use types::txn::{KeyError, KeyState, Locking, Status, Timestamp, TxnAnswer, TxnOutcome};
 
 use crate::{
     convert::{Error, Result, all},
@@ -69,8 +69,8 @@ pub fn decode_txn_response(response: Cmd) -> Result<Decoded> {
 fn pairs_of(pairs: Vec<wire::KvPair>) -> Result<TxnAnswer> {
     let pair = |pair: wire::KvPair| {
         let found = match pair.error.map(|error| error.locked) {
-            None => Found::Value { value: pair.value, commit_ts: Timestamp(pair.commit_ts) },
-            Some(Some(lock)) => Found::Locked(Box::new((*lock).try_into()?)),
+            None => KeyState::Value { value: pair.value, commit_ts: Timestamp(pair.commit_ts) },
+            Some(Some(lock)) => KeyState::Locked(Box::new((*lock).try_into()?)),
             Some(None) => return Err(Error::Missing { message: "KvPair", field: "the lock of its error" }),
         };
         Ok((pair.key, found))

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use types::{
     Answer, Outcome,
-    txn::{Found, KeyError, Lock, Locking, Status, Timestamp, TxnAnswer, TxnOutcome},
+    txn::{KeyError, KeyState, Lock, Locking, Status, Timestamp, TxnAnswer, TxnOutcome},
 };
 
 use crate::{
@@ -101,10 +101,12 @@ answers! {
     ScanLockResponse: TxnAnswer::Locks(locks) => wire::ScanLockResponse { locks: locks.into_wire(), ..Default::default() };
 }
 
-fn pairs_of(pairs: Vec<(Bytes, Found)>) -> Vec<wire::KvPair> {
+fn pairs_of(pairs: Vec<(Bytes, KeyState)>) -> Vec<wire::KvPair> {
     let pair = |(key, found)| match found {
-        Found::Value { value, commit_ts } => wire::KvPair { key, value, commit_ts: commit_ts.0, error: None },
-        Found::Locked(lock) => wire::KvPair { key, error: locked(lock), ..wire::KvPair::default() },
+        KeyState::Value { value, commit_ts } => {
+            wire::KvPair { key, value, commit_ts: commit_ts.0, error: None }
+        }
+        KeyState::Locked(lock) => wire::KvPair { key, error: locked(lock), ..wire::KvPair::default() },
     };
     pairs.into_iter().map(pair).collect()
 }

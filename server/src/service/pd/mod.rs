@@ -462,7 +462,7 @@ async fn query(
     }
     let by_id = |id: &u64| running.ask(FindRegion::ById(RegionId(*id)));
     let ids = join_all(request.ids.iter().map(by_id)).await;
-    let mut found = Found::default();
+    let mut found = RoutesById::default();
     for answer in ids {
         found.learn(answer)?;
     }
@@ -495,9 +495,9 @@ async fn query(
 
 /// The newest route to each region, by id. An answer has one per region.
 #[derive(Default)]
-struct Found(BTreeMap<u64, RegionRoute>);
+struct RoutesById(BTreeMap<u64, RegionRoute>);
 
-impl Found {
+impl RoutesById {
     /// Takes an answer. Returns its region, if there is one.
     fn learn(&mut self, answer: placement::Result<Option<RegionRoute>>) -> Result<Option<Region>, Status> {
         let Some(route) = answer.map_err(status_of)? else { return Ok(None) };
@@ -555,7 +555,7 @@ mod tests {
     #[test]
     fn a_key_is_looked_up_again_where_its_region_has_become_smaller_meanwhile() {
         for (first, second) in [(("z", 1), ("m", 2)), (("m", 2), ("z", 1))] {
-            let mut found = Found::default();
+            let mut found = RoutesById::default();
             let learnt = [first, second].map(|(end_key, version)| {
                 found.learn(answer(end_key, version)).expect("a region").expect("there is one")
             });

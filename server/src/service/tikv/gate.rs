@@ -137,7 +137,7 @@ impl Gate {
     pub(crate) fn check_kind(self, is_txn: bool) -> Result<(), String> {
         let text = match (self.key_mode, is_txn) {
             (KeyMode::Raw, true) => {
-                "this cluster has raw keys: transactions need a cluster that `sheaf init --keys txn` or `--keys keyspaces` has founded"
+                "this cluster has raw keys: transactions need a cluster that `sheaf init --keys txn` or `--keys keyspaces` has initialised"
             }
             (KeyMode::Txn, false) => {
                 "this cluster is for transactions, and takes no raw requests: use a transactional client"

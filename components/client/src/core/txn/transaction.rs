@@ -7,7 +7,7 @@ use types::{
     Instant, KeyMode, KeyRange, Scan,
     memcomparable::{decode_in_place, encode_key, encode_range, next_key},
     txn::{
-        Found, Guard, Heartbeat, KeyError, LockKeys, Locking, Mutation, MutationKind, ReadAt, Targets,
+        Guard, Heartbeat, KeyError, KeyState, LockKeys, Locking, Mutation, MutationKind, ReadAt, Targets,
         Timestamp, TxnAnswer, TxnCommand, TxnOutcome, TxnQuery, TxnScan, Unlock,
     },
 };
@@ -276,7 +276,7 @@ impl<C: Cluster> Transaction<C> {
         self.settle(found).await
     }
 
-    async fn find(&mut self, keys: Vec<Bytes>) -> TxnResult<Vec<(Bytes, Found)>> {
+    async fn find(&mut self, keys: Vec<Bytes>) -> TxnResult<Vec<(Bytes, KeyState)>> {
         let mut found = Vec::new();
         for (_, answer) in read(&self.cluster, TxnQuery::Get { at: self.read_at(), keys }).await? {
             let TxnAnswer::Pairs(pairs) = answer else { return Err(OTHER_KIND) };
@@ -286,14 +286,14 @@ impl<C: Cluster> Transaction<C> {
     }
 
     /// Returns the values of keys that a read has found, some of them behind locks.
-    async fn settle(&mut self, mut found: Vec<(Bytes, Found)>) -> TxnResult<BTreeMap<Bytes, Bytes>> {
+    async fn settle(&mut self, mut found: Vec<(Bytes, KeyState)>) -> TxnResult<BTreeMap<Bytes, Bytes>> {
         let (mut values, mut backoff) = (BTreeMap::new(), Backoff::new(&self.cluster, self.options.timeout));
         loop {
             let mut locks = Vec::new();
             for (key, found) in found.drain(..) {
                 match found {
-                    Found::Value { value, .. } => drop(values.insert(key, value)),
-                    Found::Locked(lock) => locks.push(*lock),
+                    KeyState::Value { value, .. } => drop(values.insert(key, value)),
+                    KeyState::Locked(lock) => locks.push(*lock),
                 }
             }
             let Some(first) = locks.first().cloned() else { return Ok(values) };

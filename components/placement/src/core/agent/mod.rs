@@ -37,7 +37,7 @@ use self::{
     finder::Finder, pending::PendingCall, reports::Reports, routes::Routes, split_state::Splits,
     traffic::Gauge,
 };
-pub(crate) use self::{split_state::FoundKeys, traffic::Requests};
+pub(crate) use self::{split_state::SplitKeysAnswer, traffic::Requests};
 use super::{
     api::{ClusterStatus, Error, may_lead},
     ask::RelayedChange,

@@ -9,7 +9,7 @@ use types::{EndKey, KeyRange, PeerIdentity, RangeMap, Region, RegionRoute, Store
 use super::{LocalRegion, Locals};
 use crate::core::{
     api::may_lead,
-    ask::{FindRegion, Found},
+    ask::{FindRegion, RouteAnswer},
     directory::is_newer,
     limits::CACHE_ROUTES_MAX,
 };
@@ -46,10 +46,10 @@ impl Routes {
     pub(super) fn correct(
         &mut self,
         find: &FindRegion,
-        found: Found,
+        found: RouteAnswer,
         locals: &dyn Locals,
     ) -> Option<RegionRoute> {
-        let Found { route, next } = found;
+        let RouteAnswer { route, next } = found;
         route.iter().chain(&next).for_each(|route| self.remember(route.clone()));
         match find {
             FindRegion::ByKey(key) => lay_over(Some(route?), locals.find(key)),

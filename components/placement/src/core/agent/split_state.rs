@@ -13,7 +13,7 @@ use crate::core::{
 
 /// The keys that a store has found to divide a region into equal parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct FoundKeys {
+pub(crate) struct SplitKeysAnswer {
     /// The region's epoch when the store read it.
     pub epoch: Epoch,
     /// Keys at which the region can be divided, in their stored form.

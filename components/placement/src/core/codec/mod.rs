@@ -16,9 +16,9 @@ use types::{RegionId, StoreId, StoreRecord};
 use super::{
     api::{self, ScatterRequest, Timestamp},
     ask::{
-        AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, Found,
-        GetAllStores, GetRestores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints,
-        PinRegions, RegisterStore, Registered, ReportWait, RetireLostStore, ScanPage, Scattered,
+        AllocateIds, AllocateTimestamps, CancelOperation, ChangeSettings, FinalizeUpgrade, GetAllStores,
+        GetRestores, GetStore, LeaderAnswer, LeaderCall, ListOperations, MoveSafePoints, PinRegions,
+        RegisterStore, Registered, ReportWait, RetireLostStore, RouteAnswer, ScanPage, Scattered,
         SetStoreState, SplitRegions, Verification, VerifyRegion,
     },
     protocol::{Message, OrphanPeer, ReportAnswer, Request, Response, StoreReport, Traffic},
@@ -28,7 +28,7 @@ proto::messages! {
     AllocateTimestamps => wire::AllocateTimestamps { count }
     Timestamp => wire::AllocateTimestampsResponse { physical_ms as physical_millis, logical }
     AllocateIds => wire::AllocateIds { count }
-    Found => wire::GetRegionResponse { route as region, next as current }
+    RouteAnswer => wire::GetRegionResponse { route as region, next as current }
     ScanPage => wire::ScanRegions { range, limit }
     GetAllStores => wire::GetAllStores { has_removed }
     GetRestores => wire::GetRestores {}

@@ -352,13 +352,13 @@ pub(super) fn responses() -> Vec<Response> {
     let answers = [
         LeaderAnswer::AllocateTimestamps(Timestamp { physical_ms: 1 << 40, logical: 77 }),
         LeaderAnswer::AllocateIds(1_003),
-        LeaderAnswer::LookUp(Box::new(Found { route: None, next: None })),
-        LeaderAnswer::LookUp(Box::new(Found { route: Some(route(2)), next: None })),
-        LeaderAnswer::LookUp(Box::new(Found {
+        LeaderAnswer::LookUp(Box::new(RouteAnswer { route: None, next: None })),
+        LeaderAnswer::LookUp(Box::new(RouteAnswer { route: Some(route(2)), next: None })),
+        LeaderAnswer::LookUp(Box::new(RouteAnswer {
             route: None,
             next: Some(RegionRoute { leader: None, ..route(2) }),
         })),
-        LeaderAnswer::LookUp(Box::new(Found { route: Some(unled), next: Some(route(3)) })),
+        LeaderAnswer::LookUp(Box::new(RouteAnswer { route: Some(unled), next: Some(route(3)) })),
         LeaderAnswer::ScanPage(vec![route(2), route(3)]),
         LeaderAnswer::GetStore(None),
         LeaderAnswer::GetStore(Some(status.clone())),

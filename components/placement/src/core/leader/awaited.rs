@@ -6,7 +6,7 @@ use types::{Epoch, Instant, RegionId};
 use super::{Effect, serving::Serving};
 use crate::core::{
     api::Error,
-    ask::{Found, LeaderAnswer},
+    ask::{LeaderAnswer, RouteAnswer},
     limits::REGION_AWAITED_MAX,
     protocol::{Caller, Response},
 };
@@ -47,7 +47,8 @@ impl Serving {
             let is_here = route.as_ref().is_some_and(|route| route.is_as_awaited(*epoch));
             let is_over = is_here || *until <= self.now.monotonic;
             if is_over {
-                let answer = Response::Answer(LeaderAnswer::LookUp(Box::new(Found { route, next: None })));
+                let answer =
+                    Response::Answer(LeaderAnswer::LookUp(Box::new(RouteAnswer { route, next: None })));
                 self.effects.push(Effect::Respond(*caller, answer));
             }
             !is_over

@@ -6,7 +6,7 @@ use types::{Region, RegionRoute, StoreId, StoreRecord, StoreStatus};
 use super::{Effect, serving::Serving, writes::check_room};
 use crate::core::{
     api::{Error, Result, check_count},
-    ask::{Call, FindRegion, Found, LeaderAnswer, LeaderCall, LookUp, RelayedChange, ScanPage},
+    ask::{Call, FindRegion, LeaderAnswer, LeaderCall, LookUp, RelayedChange, RouteAnswer, ScanPage},
     directory::{first_page, key_bytes},
     limits::{IDS_PER_CALL_MAX, SCAN_PAGE_REGIONS, TSO_BATCH_MAX},
     protocol::{Caller, Request, Response},
@@ -96,16 +96,18 @@ impl Serving {
     }
 
     /// Returns a region as the directory has it now.
-    fn look_up(&self, find: &FindRegion) -> Found {
+    fn look_up(&self, find: &FindRegion) -> RouteAnswer {
         let route = |region| self.route(region);
         match find {
-            FindRegion::ByKey(key) => Found { route: Some(route(self.directory.find(key))), next: None },
-            FindRegion::BeforeKey(key) => Found {
+            FindRegion::ByKey(key) => {
+                RouteAnswer { route: Some(route(self.directory.find(key))), next: None }
+            }
+            FindRegion::BeforeKey(key) => RouteAnswer {
                 route: self.directory.find_previous(key).map(route),
                 next: Some(route(self.directory.find(key))),
             },
             FindRegion::ById(region_id) | FindRegion::Awaited { region_id, .. } => {
-                Found { route: self.directory.find_by_id(*region_id).map(route), next: None }
+                RouteAnswer { route: self.directory.find_by_id(*region_id).map(route), next: None }
             }
         }
     }

@@ -190,7 +190,7 @@ impl PlacementLeader {
                 let error = Error::NotLeader { hint: self.leader };
                 self.effects.push(Effect::Respond(caller, Response::Failed(error)));
             }
-            Phase::Serving(serving) if serving.is_founded => {
+            Phase::Serving(serving) if serving.is_bootstrapped => {
                 serving.now = now;
                 serving.on_request(caller, request);
             }
@@ -258,10 +258,10 @@ impl PlacementLeader {
             self.txn_bytes = self.txn_bytes_max.min(2 * self.txn_bytes);
             serving.txn_bytes_max = self.txn_bytes;
         }
-        let was_founded = serving.is_founded;
+        let was_bootstrapped = serving.is_bootstrapped;
         serving.now = now;
         serving.on_committed();
-        if !was_founded {
+        if !was_bootstrapped {
             // The rows that answer early requests are there now.
             self.begin_serving(now);
         }
@@ -335,7 +335,7 @@ impl PlacementLeader {
     /// rows are being written.
     fn begin_serving(&mut self, now: Now) {
         if let Phase::Serving(serving) = &mut self.phase
-            && serving.is_founded
+            && serving.is_bootstrapped
         {
             serving.announce();
         }

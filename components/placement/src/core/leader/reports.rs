@@ -101,7 +101,7 @@ impl Serving {
     /// Returns the descriptor that proves the removal of a peer: it is newer than the peer's own and does not name the peer.
     /// There is no proof against a peer that a running operation adds, because the row follows later.
     fn find_removal(&self, orphan: &OrphanPeer) -> Option<Region> {
-        // A descriptor may wait for lost keys, which a recovery cannot found again while this peer claims them.
+        // A descriptor may wait for lost keys, which a recovery cannot bootstrap again while this peer claims them.
         let pending = self.directory.find_pending(orphan.region_id);
         let region = pending.or_else(|| self.find_region(orphan.region_id))?;
 

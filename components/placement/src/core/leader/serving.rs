@@ -52,7 +52,7 @@ pub(super) struct Serving {
     /// The rows as bytes.
     pub(super) mirror: Mirror,
     /// False until the first leader ever has committed the first rows. The placement leader takes no request before.
-    pub(super) is_founded: bool,
+    pub(super) is_bootstrapped: bool,
     pub(super) settings: ClusterSettings,
     pub(super) registry: Registry,
     pub(super) directory: Directory,
@@ -128,8 +128,8 @@ impl Serving {
             }
             if let Row::Region(_, Some(region)) = row { regions.push(region) } else { rows.push(row) }
         }
-        let is_founded = rows.iter().any(|row| matches!(row, Row::Settings(_)));
-        if !is_founded {
+        let is_bootstrapped = rows.iter().any(|row| matches!(row, Row::Settings(_)));
+        if !is_bootstrapped {
             let is_first = |region: &&Region| region.id == RegionId::FIRST && region.range == KeyRange::ALL;
             let first = local_regions.iter().find(is_first).ok_or(LoadError::NothingToBeginWith)?;
             regions = vec![first.clone()];
@@ -140,7 +140,7 @@ impl Serving {
             seed: identity.seed,
             term,
             mirror: Mirror::new(pairs),
-            is_founded,
+            is_bootstrapped,
             settings: identity.first_settings(now.wall),
             registry: Registry::default(),
             directory: Directory::new(regions)?,
@@ -166,8 +166,8 @@ impl Serving {
         let recovery_count = group.map_or(0, |group| group.epoch.version / Epoch::RECOVERY_STEP);
         serving.ids.next_row = serving.ids.next_row.max(recovery_count * IDS_PER_RECOVERY);
         serving.registry.set_recovery_count(recovery_count);
-        if !is_founded {
-            serving.found(&identity.record, local_regions);
+        if !is_bootstrapped {
+            serving.bootstrap(&identity.record, local_regions);
         }
         Ok(serving)
     }
@@ -196,7 +196,7 @@ impl Serving {
     /// Ends a round. `tag` names its requests to the store.
     pub(super) fn end_round(&mut self, tag: Tag) {
         self.give_timestamps(tag);
-        if self.is_founded {
+        if self.is_bootstrapped {
             self.repeat_goals();
         }
         self.propose(tag);
@@ -205,7 +205,7 @@ impl Serving {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         // Before the first rows are written, no work is due.
-        if !self.is_founded {
+        if !self.is_bootstrapped {
             return None;
         }
         // The scheduler waits for the transaction under way, whose end is an event.

@@ -140,7 +140,7 @@ impl Transaction {
 
 impl Serving {
     /// Drafts the first transaction ever: the settings, this store, its first region, and the first free id.
-    pub(super) fn found(&mut self, record: &StoreRecord, local_regions: &[Region]) {
+    pub(super) fn bootstrap(&mut self, record: &StoreRecord, local_regions: &[Region]) {
         let next_id = first_free_id(record.id, local_regions);
         let mut txn = Transaction { next_id, ..Transaction::default() };
         txn.add(Row::Settings(self.settings.clone()));
@@ -155,7 +155,7 @@ impl Serving {
 
     /// Proposes the next transaction, if none is under way and there is something to write.
     pub(super) fn propose(&mut self, tag: Tag) {
-        if self.in_flight.is_none() && self.is_founded {
+        if self.in_flight.is_none() && self.is_bootstrapped {
             let txn = self.draft_transaction();
             if txn.writes.is_empty() {
                 self.effects.extend(txn.into_effects());
@@ -182,7 +182,7 @@ impl Serving {
             self.apply(row);
         }
         assert_eq!(txn.next_id, self.ids.next_row, "a row covers each id before it is given out");
-        self.is_founded = true;
+        self.is_bootstrapped = true;
         if txn.own_ids.remaining() > 0 {
             self.ids.own.refill(txn.own_ids);
             self.ids.is_short = false;
@@ -215,7 +215,7 @@ impl Serving {
                 assert!(new.cluster_version >= old.cluster_version, "the cluster version never falls");
                 assert_eq!(new.key_mode, old.key_mode, "stored keys keep their form");
             }
-            Row::NextId(next_id) if self.is_founded => {
+            Row::NextId(next_id) if self.is_bootstrapped => {
                 assert!(*next_id > self.ids.next_row, "no id is given out twice")
             }
             Row::Store(new)
@@ -276,7 +276,7 @@ impl Serving {
                 }
                 self.soft.end_operation(self.now, status);
             }
-            Row::Settings(settings) if self.is_founded => {
+            Row::Settings(settings) if self.is_bootstrapped => {
                 if self.settings.merge_after.is_zero() {
                     self.soft.usage_since = self.now.monotonic;
                 }

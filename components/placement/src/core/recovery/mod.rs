@@ -20,7 +20,7 @@ use types::{
 };
 
 use self::remains::{Remains, Remnant};
-use super::limits::FOUNDED_REGIONS_MAX;
+use super::limits::BOOTSTRAPPED_REGIONS_MAX;
 
 /// The next step of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -311,7 +311,7 @@ fn fill_holes(
         // Every attempt names the same store, which refuses a second region over the same keys.
         store_id: surveys.iter().map(|survey| survey.store_id).min().unwrap_or_default(),
         epoch: Epoch { version, ..Epoch::FIRST }.after_recovery(),
-        ranges: remains.holes.iter().take(FOUNDED_REGIONS_MAX).cloned().collect(),
+        ranges: remains.holes.iter().take(BOOTSTRAPPED_REGIONS_MAX).cloned().collect(),
     })
 }
 

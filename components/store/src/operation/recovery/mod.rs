@@ -1,8 +1,8 @@
 //! One store's part in the recovery of lost majorities (decision 0033). The store reports its peers ([`survey`]) and carries
 //! out orders; `placement::core::recovery` decides which.
 
+mod bootstrap;
 mod force;
-mod found;
 mod survey;
 
 use types::{RecoveryOrder, Region, RegionId};
@@ -35,7 +35,7 @@ impl Store {
             }
             RecoveryOrder::Found(regions) => {
                 for region in regions {
-                    router.send_operation(region.id, OperationMail::Found(Box::new(region)));
+                    router.send_operation(region.id, OperationMail::Bootstrap(Box::new(region)));
                 }
             }
         }

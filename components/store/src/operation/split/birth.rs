@@ -1,4 +1,4 @@
-//! The first moments of a region that a split has created, or that was founded: its peer begins with the data and
+//! The first moments of a region that a split has created, or that was bootstrapped: its peer begins with the data and
 //! without a log.
 
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl Birth {
     }
 
     /// Returns the birth of the only voter of a region that begins empty.
-    pub(in crate::operation) fn of_founder(
+    pub(in crate::operation) fn of_bootstrap(
         cluster_id: ClusterId,
         region: &Region,
         me: PeerIdentity,

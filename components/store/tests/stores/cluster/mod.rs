@@ -98,7 +98,7 @@ impl Scheduler for Unscheduled {
 }
 
 impl Cluster {
-    /// Starts `count` stores. The first one founds the cluster and leads its regions.
+    /// Starts `count` stores. The first one bootstraps the cluster and leads its regions.
     pub(crate) fn with_stores(count: u64) -> Cluster {
         Cluster::with_stores_that_split(count, 0)
     }
@@ -230,7 +230,7 @@ impl Cluster {
     }
 
     /// Returns the first store right after `init`, before any of its actors has run.
-    pub(crate) fn founded() -> Cluster {
+    pub(crate) fn bootstrapped() -> Cluster {
         let mut cluster = Cluster::empty();
         cluster.start(FIRST_STORE, MemDisk::new());
         cluster

@@ -8,7 +8,7 @@ use super::no_leader;
 use crate::core::{
     agent::{
         Agent, Locals,
-        split_state::{FoundKeys, LedSplit, LedStage},
+        split_state::{LedSplit, LedStage, SplitKeysAnswer},
     },
     api::{Error, Result, SplitRequest},
     limits::CALL_DEADLINE,
@@ -16,7 +16,7 @@ use crate::core::{
 
 impl Agent {
     /// Takes the keys that the store has found for a split, or the reason why it found none.
-    pub(crate) fn on_keys_found(&mut self, now: Now, change_id: u64, found: Result<FoundKeys>) {
+    pub(crate) fn on_keys_found(&mut self, now: Now, change_id: u64, found: Result<SplitKeysAnswer>) {
         self.now = now.monotonic;
         let Some(led) = self.splits.running.get_mut(&change_id) else { return };
         if !matches!(led.stage, LedStage::Finding) {
@@ -33,9 +33,9 @@ impl Agent {
 }
 
 impl LedSplit {
-    fn take_keys(&mut self, found: FoundKeys, key_mode: KeyMode, locals: &dyn Locals) -> Result<()> {
+    fn take_keys(&mut self, found: SplitKeysAnswer, key_mode: KeyMode, locals: &dyn Locals) -> Result<()> {
         let SplitRequest { region_id, change_id, .. } = self.request;
-        let FoundKeys { epoch, keys, key_count, last_split } = found;
+        let SplitKeysAnswer { epoch, keys, key_count, last_split } = found;
         if let Some((_, keys)) = last_split.filter(|(id, _)| *id == change_id) {
             // This very change has divided the region already.
             self.stage = LedStage::Proposed(keys);

@@ -8,7 +8,7 @@ use types::{Epoch, KeyMode, KeyRange, LeaderReport, PeerId, PeerIdentity, Region
 use super::*;
 use crate::core::{
     agent::{
-        FoundKeys,
+        SplitKeysAnswer,
         tests::{Bench, calls_of, found as found_by_placement_leader, peer, region, route},
     },
     api::SplitAt,
@@ -349,13 +349,13 @@ fn evenly(at: SplitAt) -> SplitRequest {
     SplitRequest { at, change_id: 77, ..split_at(&[]) }
 }
 
-fn found(epoch_version: u64, keys: &[&'static str]) -> FoundKeys {
+fn found(epoch_version: u64, keys: &[&'static str]) -> SplitKeysAnswer {
     let keys: Vec<Bytes> = keys.iter().map(|key| Bytes::from(*key)).collect();
     let epoch = Epoch { conf_version: 1, version: epoch_version };
-    FoundKeys { epoch, key_count: keys.len() as u64 + 1, keys, last_split: None }
+    SplitKeysAnswer { epoch, key_count: keys.len() as u64 + 1, keys, last_split: None }
 }
 
-fn of_sizer(bench: &mut Bench, found: Result<FoundKeys>) {
+fn of_sizer(bench: &mut Bench, found: Result<SplitKeysAnswer>) {
     bench.agent.on_keys_found(bench.now, 77, found);
     bench.round();
 }
@@ -431,9 +431,9 @@ fn a_suspected_store_leads_no_new_region() {
 
 #[test]
 fn a_region_that_cannot_be_divided_is_reported_with_the_reason() {
-    let none = |key_count| FoundKeys { key_count, ..found(3, &[]) };
+    let none = |key_count| SplitKeysAnswer { key_count, ..found(3, &[]) };
     let unreadable = Error::Busy { reason: "it cannot be read".to_owned() };
-    let cases: [(Result<FoundKeys>, &str); 5] = [
+    let cases: [(Result<SplitKeysAnswer>, &str); 5] = [
         (Ok(none(0)), "holds no key"),
         (Ok(none(1)), "holds one key"),
         (Ok(none(2)), "no boundary lies"),
@@ -472,7 +472,7 @@ fn keys_that_are_found_are_rounded_down_to_boundaries() {
     bench.round();
     let key = memcomparable::encode_key(b"some key");
     let behind = |byte: u8| Bytes::from([&key[..], &[byte]].concat());
-    of_sizer(&mut bench, Ok(FoundKeys { keys: vec![behind(1), behind(2)], ..found(3, &[]) }));
+    of_sizer(&mut bench, Ok(SplitKeysAnswer { keys: vec![behind(1), behind(2)], ..found(3, &[]) }));
     let (_, split) = bench.splits.pop().expect("the agent proposes no split");
     let starts: Vec<_> = split.children.iter().map(|child| child.start_key.clone()).collect();
     assert_eq!(starts, [key]);
@@ -487,7 +487,7 @@ fn a_change_id_that_the_store_remembers_is_not_split_again() {
     let number = bench.ask(evenly(SplitAt::Parts(2)));
     bench.round();
     let last_split = Some((77, vec![Bytes::from("g")]));
-    of_sizer(&mut bench, Ok(FoundKeys { last_split, ..found(5, &["d"]) }));
+    of_sizer(&mut bench, Ok(SplitKeysAnswer { last_split, ..found(5, &["d"]) }));
     assert!(bench.splits.is_empty());
     let regions = vec![region(2, "b", "g", 5), region(7, "g", "t", 5)];
     assert_eq!(bench.answer_of(&number), Some(Ok(SplitRegions { change_id: 77, regions })));

@@ -21,8 +21,8 @@ use super::*;
 use crate::core::{
     api::{Responder, Result, Timestamp},
     ask::{
-        AllocateIds, AllocateTimestamps, Answer, Ask, FindRegion, Found, GetCluster, GetStore, LeaderAnswer,
-        LeaderCall, ScanPage, ScanRegions,
+        AllocateIds, AllocateTimestamps, Answer, Ask, FindRegion, GetCluster, GetStore, LeaderAnswer,
+        LeaderCall, RouteAnswer, ScanPage, ScanRegions,
     },
     limits::{
         CALL_DEADLINE, CALL_RESEND_AFTER, HEARTBEAT_INTERVAL, PLACEMENT_LEADER_TERM_KEPT, REPORT_REGIONS_MAX,
@@ -316,7 +316,7 @@ fn before(key: &'static str) -> FindRegion {
 
 /// Returns the placement leader's answer to a look-up.
 pub(super) fn found(route: Option<RegionRoute>, next: Option<RegionRoute>) -> Response {
-    Response::Answer(LeaderAnswer::LookUp(Box::new(Found { route, next })))
+    Response::Answer(LeaderAnswer::LookUp(Box::new(RouteAnswer { route, next })))
 }
 
 fn timestamp(physical_ms: u64) -> Timestamp {

@@ -40,7 +40,7 @@ pub(super) struct Store {
 
 impl Cluster {
     /// Returns a cluster as `init` makes it on store `a`.
-    pub(super) fn founded() -> Cluster {
+    pub(super) fn bootstrapped() -> Cluster {
         let (bench, group) = begun();
         let (a, ids) = (bench.store_id, [1, 2].map(RegionId));
         Cluster {

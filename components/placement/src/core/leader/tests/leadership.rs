@@ -44,7 +44,7 @@ fn requests_wait_until_the_rows_are_read() {
     let (mut bench, mut group) = begun();
     group.is_unconfirmed = true;
     bench.lead(&mut group);
-    let id = bench.send(FOUNDER, Request::Call(LookUp(FindRegion::ByKey(Bytes::new())).into()));
+    let id = bench.send(FIRST_STORE, Request::Call(LookUp(FindRegion::ByKey(Bytes::new())).into()));
     bench.settle(&mut group);
     assert!(!bench.answers.contains_key(&id));
     group.is_unconfirmed = false;
@@ -74,7 +74,7 @@ fn a_report_that_comes_before_the_first_rows_waits_for_them() {
 #[test]
 fn waiting_callers_are_answered_when_leadership_is_lost() {
     let (mut bench, mut group) = begun();
-    let id = bench.send(FOUNDER, Request::Call(AllocateIds { count: 1 }.into()));
+    let id = bench.send(FIRST_STORE, Request::Call(AllocateIds { count: 1 }.into()));
     bench.placement_leader.on_leader(bench.now, None, None);
     bench.settle(&mut group);
     assert!(matches!(bench.answers.remove(&id), Some(Response::Failed(Error::Unavailable { .. }))));
@@ -86,7 +86,7 @@ fn after_an_unknown_outcome_the_placement_leader_reads_its_rows() {
     let (mut bench, mut group) = begun();
     let before = bench.ids(&mut group, 10);
     group.is_silent = true;
-    let id = bench.send(FOUNDER, Request::Call(AllocateIds { count: 10 }.into()));
+    let id = bench.send(FIRST_STORE, Request::Call(AllocateIds { count: 10 }.into()));
     let effects = bench.placement_leader.end_round(bench.now);
     effects.into_iter().for_each(|effect| bench.carry_out(effect, &mut group));
     group.is_silent = false;
@@ -105,7 +105,7 @@ fn a_placement_leader_of_an_older_term_changes_nothing() {
     let taken = old.ids(&mut group, 5);
     new.lead(&mut group);
     // The old placement leader does not know the new one yet.
-    let id = old.send(FOUNDER, Request::Call(AllocateIds { count: 5 }.into()));
+    let id = old.send(FIRST_STORE, Request::Call(AllocateIds { count: 5 }.into()));
     old.settle(&mut group);
     assert!(matches!(old.answers.remove(&id), Some(Response::Failed(Error::Unavailable { .. }))));
     assert!(

@@ -34,7 +34,7 @@ use crate::core::{
 };
 
 /// The store that begins each cluster, and makes the calls.
-const FOUNDER: u64 = 1_000;
+const FIRST_STORE: u64 = 1_000;
 
 /// One placement leader with its clock, and the answers and messages that it has sent.
 pub(super) struct Bench {
@@ -136,7 +136,7 @@ impl Bench {
         group: &mut Group,
         call: C,
     ) -> Result<C::Answer, Error> {
-        let id = self.send(FOUNDER, Request::Call(call.into()));
+        let id = self.send(FIRST_STORE, Request::Call(call.into()));
         self.settle(group);
         match self.answers.remove(&id).expect("the call has no answer") {
             Response::Answer(answer) => C::unwrap(Answer::Leader(answer)),

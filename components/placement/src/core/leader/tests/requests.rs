@@ -13,7 +13,7 @@ use crate::core::{
 };
 
 fn after(commands: &str) -> Cluster {
-    let mut cluster = Cluster::founded();
+    let mut cluster = Cluster::bootstrapped();
     cluster.run(commands).unwrap();
     cluster
 }
@@ -83,9 +83,9 @@ fn invalid_requests_to_scatter_are_refused() {
 fn callers_are_answered_after_their_operations_are_committed() {
     let mut cluster = after("cluster; split 2 into 4; report");
     let bench = &mut cluster.bench;
-    let id = bench.send(FOUNDER, Request::Call(scatter(2..=5, "g").into()));
+    let id = bench.send(FIRST_STORE, Request::Call(scatter(2..=5, "g").into()));
     // A repeated request takes the place of the first one.
-    let caller = Caller { store_id: StoreId(FOUNDER), request_id: id };
+    let caller = Caller { store_id: StoreId(FIRST_STORE), request_id: id };
     bench.placement_leader.on_request(bench.now, caller, Request::Call(scatter(2..=5, "g").into()));
     let answered = |effects: &[Effect]| {
         let is_answer = |effect: &&Effect| matches!(effect, Effect::Respond(to, _) if *to == caller);

@@ -97,18 +97,20 @@ impl Fleet {
             .call(&mut fleet.group, ChangeSettings { replace_after, ..ChangeSettings::default() })
             .unwrap();
         let mut rows = vec![Row::Region(RegionId::FIRST, None), Row::NextId(1 << 32)];
-        rows.extend((0..store_count).map(|at| Row::Store(fleet.add_store(FOUNDER + at).clone())));
-        let peers = (0..ZONE_COUNT).map(|at| voter(2_000 + at, FOUNDER + at)).collect();
+        rows.extend((0..store_count).map(|at| Row::Store(fleet.add_store(FIRST_STORE + at).clone())));
+        let peers = (0..ZONE_COUNT).map(|at| voter(2_000 + at, FIRST_STORE + at)).collect();
         fleet.put(
             Region { peers, epoch: Epoch { conf_version: 9, version: 1 }, ..first(1) },
-            StoreId(FOUNDER),
+            StoreId(FIRST_STORE),
             0,
         );
         for at in 0..region_count {
             let (id, per_zone) = (10_000 + 4 * at, store_count / ZONE_COUNT);
             let row = |copy: u64| (at / ZONE_COUNT + draw(at / store_count * 3 + copy, per_zone)) % per_zone;
             let mut peers: Vec<_> = (0..3)
-                .map(|copy| voter(id + 1 + copy, FOUNDER + row(copy) * ZONE_COUNT + (at + copy) % ZONE_COUNT))
+                .map(|copy| {
+                    voter(id + 1 + copy, FIRST_STORE + row(copy) * ZONE_COUNT + (at + copy) % ZONE_COUNT)
+                })
                 .collect();
             let (leader, end) = (peers[0].store_id, (at + 1) % region_count * WIDTH);
             peers.sort_unstable();
@@ -123,11 +125,11 @@ impl Fleet {
                     .unwrap_or_else(|| fleet.group.rows.remove(&key)),
             );
         }
-        fleet.bench = Bench::new(FOUNDER);
+        fleet.bench = Bench::new(FIRST_STORE);
         fleet.group.term = fleet.group.term.next();
         fleet.bench.placement_leader.on_leader(
             fleet.bench.now,
-            Some(StoreId(FOUNDER)),
+            Some(StoreId(FIRST_STORE)),
             Some(fleet.group.term),
         );
         fleet.settle();

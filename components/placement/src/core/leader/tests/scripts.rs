@@ -53,7 +53,7 @@ pub(super) type Output = Result<Vec<String>, Error>;
 #[test]
 fn scripts_get_the_answers_that_are_written() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/leader");
-    script::check_folder(&folder, Cluster::founded, |cluster, block| {
+    script::check_folder(&folder, Cluster::bootstrapped, |cluster, block| {
         let run = |line| cluster.run(line).unwrap_or_else(|error| vec![cluster.show_error(&error)]);
         block.commands().flat_map(run).collect::<Vec<_>>().join("\n")
     });
@@ -73,7 +73,7 @@ impl Cluster {
     /// Runs a command. Those that have an output go on to [`Cluster::ask`].
     fn act(&mut self, words: &[&str]) -> Output {
         match words {
-            ["founded"] => *self = Cluster::founded(),
+            ["founded"] => *self = Cluster::bootstrapped(),
             ["cluster"] => {
                 self.run(CLUSTER)?;
                 assert_eq!(self.bench.goals, [], "the cluster is at rest");

@@ -11,7 +11,7 @@ const NEW: ClusterVersion = ClusterVersion::LATEST;
 impl Cluster {
     /// Returns a cluster of the old version whose stores `a` to `d` all run the new binary.
     fn restarted() -> Cluster {
-        let mut cluster = Cluster::founded();
+        let mut cluster = Cluster::bootstrapped();
         cluster.run("cluster").unwrap();
         cluster.install("a b c d", NEW);
         cluster
@@ -124,7 +124,7 @@ fn an_old_binary_that_joins_beside_the_request_is_refused_or_refuses_it() {
         let finalize = FinalizeUpgrade { version: NEW, author: String::new() };
         let mut calls: [LeaderCall; 2] = [finalize.into(), applicant(OLD).into()];
         calls.rotate_left(usize::from(is_join_first));
-        let ids = calls.map(|call| cluster.bench.send(FOUNDER, Request::Call(call)));
+        let ids = calls.map(|call| cluster.bench.send(FIRST_STORE, Request::Call(call)));
         cluster.bench.settle(&mut cluster.group);
         let answers = ids.map(|id| cluster.bench.take(id));
         assert!(matches!(answers, [Some(Response::Answer(_)), Some(Response::Failed(_))]), "{answers:?}");

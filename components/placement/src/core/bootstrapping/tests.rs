@@ -24,7 +24,7 @@ struct Store {
 }
 
 struct Process {
-    founding: Founding,
+    bootstrapping: Bootstrapping,
     /// Requests for a cluster that no store has read yet.
     requests: usize,
     step: Step,
@@ -86,8 +86,8 @@ impl World {
     }
 
     fn start(&mut self, store: usize) {
-        let founding = Founding::new(&address_of(store), &self.stores[store].join, LATEST);
-        self.stores[store].process = Some(Process { founding, requests: 0, step: Step::Starting });
+        let bootstrapping = Bootstrapping::new(&address_of(store), &self.stores[store].join, LATEST);
+        self.stores[store].process = Some(Process { bootstrapping, requests: 0, step: Step::Starting });
     }
 
     fn request(&mut self, store: usize) {
@@ -107,8 +107,12 @@ impl World {
                 Greeting::Member(self.stores[place_of(address)].cluster_id.expect("it serves a cluster"))
             }
             Step::Idle | Step::Greeting { .. } | Step::Registering(_) => {
-                let founder = process.founding.founder().to_owned();
-                Greeting::Waiting { address: address.to_owned(), founder, version_max: LATEST }
+                let bootstrap_store = process.bootstrapping.bootstrap_store().to_owned();
+                Greeting::Waiting {
+                    address: address.to_owned(),
+                    founder: bootstrap_store,
+                    version_max: LATEST,
+                }
             }
         }
     }
@@ -132,7 +136,7 @@ impl World {
                     self.forwarded.swap_remove(at);
                 }
             }
-            assert!(self.clusters.len() <= 1, "a second cluster was founded");
+            assert!(self.clusters.len() <= 1, "a second cluster was bootstrapped");
         }
     }
 
@@ -167,7 +171,7 @@ impl World {
 
     fn decide(&mut self, store: usize, event: Event) -> Step {
         let process = self.stores[store].process.as_ref().expect("it runs");
-        match process.founding.on(event) {
+        match process.bootstrapping.on(event) {
             Action::Wait | Action::Postpone(_) | Action::Refuse(_) | Action::AnswerExisting(_) => Step::Idle,
             Action::Register(member) => Step::Registering(member),
             Action::Join(registration) => self.write(store, registration.cluster_id),
@@ -240,11 +244,11 @@ impl World {
 
 #[test]
 fn one_cluster_comes_to_be_whatever_happens() {
-    let mut founded_before = BTreeSet::new();
+    let mut bootstrapped_before = BTreeSet::new();
     for seed in 0..200 {
         let mut world = World::new(seed);
         world.run_with_requests(300);
-        founded_before.insert(world.clusters.len());
+        bootstrapped_before.insert(world.clusters.len());
         // The operator corrects the lists, and starts one store after another again.
         let first = world.random.place(STORES);
         for store in (0..STORES).map(|at| (first + at) % STORES) {
@@ -253,7 +257,7 @@ fn one_cluster_comes_to_be_whatever_happens() {
             world.run_with_requests(50);
         }
         world.settle();
-        // A store that has lost its disk joins again, and founds nothing.
+        // A store that has lost its disk joins again, and bootstraps nothing.
         for _ in 0..3 {
             let lost = world.random.place(STORES);
             let join = std::mem::take(&mut world.stores[lost].join);
@@ -262,37 +266,41 @@ fn one_cluster_comes_to_be_whatever_happens() {
             world.settle();
         }
     }
-    assert_eq!(founded_before, BTreeSet::from([0, 1]), "some lists agree enough, others do not");
+    assert_eq!(bootstrapped_before, BTreeSet::from([0, 1]), "some lists agree enough, others do not");
 }
 
-fn waiting(address: &str, founder: &str) -> (String, Greeting) {
-    let greeting =
-        Greeting::Waiting { address: address.to_owned(), founder: founder.to_owned(), version_max: LATEST };
+fn waiting(address: &str, bootstrap_store: &str) -> (String, Greeting) {
+    let greeting = Greeting::Waiting {
+        address: address.to_owned(),
+        founder: bootstrap_store.to_owned(),
+        version_max: LATEST,
+    };
     (address.to_owned(), greeting)
 }
 
-fn founding(address: &str, join: &[&str]) -> Founding {
-    Founding::new(address, &join.iter().map(|&address| address.to_owned()).collect::<Vec<_>>(), LATEST)
+fn bootstrapping(address: &str, join: &[&str]) -> Bootstrapping {
+    Bootstrapping::new(address, &join.iter().map(|&address| address.to_owned()).collect::<Vec<_>>(), LATEST)
 }
 
 #[test]
-fn the_store_whose_address_sorts_first_founds_the_cluster() {
+fn the_store_whose_address_sorts_first_bootstraps_the_cluster() {
     let join = ["b:1", "a:2", "a:10"];
-    let first = founding("a:10", &join);
+    let first = bootstrapping("a:10", &join);
     let greetings = vec![waiting("b:1", "a:10"), waiting("a:2", "a:10")];
     assert_eq!(first.on(Event::InitRequested(KeyMode::Txn, greetings)), Action::Found(KeyMode::Txn, LATEST));
     let greetings = vec![waiting("b:1", "a:10"), waiting("a:10", "a:10")];
-    let forwarded = founding("a:2", &join).on(Event::InitRequested(KeyMode::Txn, greetings));
+    let forwarded = bootstrapping("a:2", &join).on(Event::InitRequested(KeyMode::Txn, greetings));
     assert_eq!(forwarded, Action::Forward("a:10".to_owned()));
-    let alone = founding("a:1", &[]);
+    let alone = bootstrapping("a:1", &[]);
     assert_eq!(alone.on(Event::InitRequested(KeyMode::Raw, vec![])), Action::Found(KeyMode::Raw, LATEST));
     assert_eq!(alone.on(Event::Looked(vec![])), Action::Wait);
 }
 
 #[test]
 fn a_refusal_names_the_store_that_does_not_agree() {
-    let request = |store: &Founding, greeting| store.on(Event::InitRequested(KeyMode::Raw, vec![greeting]));
-    let (first, second) = (founding("a:1", &["a:1", "b:1"]), founding("b:1", &["a:1", "b:1"]));
+    let request =
+        |store: &Bootstrapping, greeting| store.on(Event::InitRequested(KeyMode::Raw, vec![greeting]));
+    let (first, second) = (bootstrapping("a:1", &["a:1", "b:1"]), bootstrapping("b:1", &["a:1", "b:1"]));
     let text = |action| {
         let (Action::Refuse(text) | Action::Postpone(text)) = action else { panic!("{action:?}") };
         text
@@ -313,7 +321,7 @@ fn a_refusal_names_the_store_that_does_not_agree() {
 #[test]
 fn stores_of_two_clusters_are_a_mistake() {
     let member = |address: &str, id| (address.to_owned(), Greeting::Member(ClusterId(id)));
-    let store = founding("c:1", &["a:1", "b:1", "c:1"]);
+    let store = bootstrapping("c:1", &["a:1", "b:1", "c:1"]);
     let Action::Fail(error) = store.on(Event::Looked(vec![member("a:1", 7), member("b:1", 8)])) else {
         panic!("it must not choose");
     };
@@ -328,18 +336,22 @@ fn stores_of_two_clusters_are_a_mistake() {
         stores: vec![],
     };
     let action = store.on(Event::Registered(member, wrong));
-    assert!(matches!(action, Action::Fail(FoundingError::WrongRegistration { .. })), "{action:?}");
+    assert!(matches!(action, Action::Fail(BootstrapError::WrongRegistration { .. })), "{action:?}");
 }
 
 #[test]
-fn a_cluster_begins_at_the_highest_version_that_all_founders_know() {
+fn a_cluster_begins_at_the_highest_version_that_all_initial_stores_know() {
     let knowing = |address: &str, version| {
-        let (founder, version_max) = ("a:1".to_owned(), ClusterVersion(version));
-        (address.to_owned(), Greeting::Waiting { address: address.to_owned(), founder, version_max })
+        let (bootstrap_store, version_max) = ("a:1".to_owned(), ClusterVersion(version));
+        (
+            address.to_owned(),
+            Greeting::Waiting { address: address.to_owned(), founder: bootstrap_store, version_max },
+        )
     };
     for ([own, second, third], first_version) in [([3, 3, 3], 3), ([3, 2, 4], 2), ([1, 2, 2], 1)] {
-        let founder = Founding::new("a:1", &["a:1", "b:1", "c:1"].map(str::to_owned), ClusterVersion(own));
+        let bootstrap_store =
+            Bootstrapping::new("a:1", &["a:1", "b:1", "c:1"].map(str::to_owned), ClusterVersion(own));
         let request = Event::InitRequested(KeyMode::Raw, vec![knowing("b:1", second), knowing("c:1", third)]);
-        assert_eq!(founder.on(request), Action::Found(KeyMode::Raw, ClusterVersion(first_version)));
+        assert_eq!(bootstrap_store.on(request), Action::Found(KeyMode::Raw, ClusterVersion(first_version)));
     }
 }

@@ -1,14 +1,14 @@
-//! The identity of a new store. The process founds a cluster (`init`) or joins one.
+//! The identity of a new store. The process bootstraps a cluster (`init`) or joins one.
 //!
-//! [`placement::core::founding`] decides which. Here its actions are carried out: hellos, calls and writes.
+//! [`placement::core::bootstrapping`] decides which. Here its actions are carried out: hellos, calls and writes.
 
 use std::{sync::Arc, time::Duration};
 
 use engine::LogEngine;
 use futures::future::join_all;
 use placement::{
-    Founding,
-    core::founding::{Action, Event, FoundingError, Greeting, Greetings, Member, Registration},
+    Bootstrapping,
+    core::bootstrapping::{Action, BootstrapError, Event, Greeting, Greetings, Member, Registration},
 };
 use proto::{
     admin::{self, admin_client::AdminClient},
@@ -47,7 +47,7 @@ const SILENCE_INTERVAL: Duration = Duration::from_secs(10);
 /// The time that a registration or a forwarded `init` may take: an election, or [`INIT_TIMEOUT`], may lie in between.
 const CALL_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// The store that founds a cluster. Those that join are counted on from it.
+/// The store that bootstraps a cluster. Those that join are counted on from it.
 const FIRST_STORE: StoreId = StoreId(1);
 
 /// Returns once the store has an identity on disk.
@@ -66,12 +66,15 @@ pub(super) async fn identity(
             Code::Usage,
             "this store belongs to no cluster, and does not know any other store",
         )
-        .hint("name the stores that found the cluster with --join a:1,b:2,c:3, or say --single"));
+        .hint("name the stores that bootstrap the cluster with --join a:1,b:2,c:3, or say --single"));
     }
     state.enter(Phase::WaitingForInit);
     tracing::info!("waiting for `sheaf init`, or for a cluster to join");
-    let newcomer =
-        Newcomer { state: Arc::clone(state), log: Arc::clone(&engines.log), founding: state.founding() };
+    let newcomer = Newcomer {
+        state: Arc::clone(state),
+        log: Arc::clone(&engines.log),
+        bootstrapping: state.bootstrapping(),
+    };
     let mut pending = None;
     let mut ticks = interval(DISCOVERY_INTERVAL);
     let mut silence_ticks = interval_at(Instant::now() + SILENCE_FIRST, SILENCE_INTERVAL);
@@ -104,7 +107,7 @@ async fn next_look(ticks: &mut Interval, cluster_seen: &Notify) {
 struct Newcomer {
     state: Arc<State>,
     log: Arc<dyn LogEngine>,
-    founding: Founding,
+    bootstrapping: Bootstrapping,
 }
 
 /// An `init` that has not been answered.
@@ -132,7 +135,7 @@ impl Newcomer {
             None => Event::Looked(greetings),
         };
         loop {
-            match self.founding.on(event) {
+            match self.bootstrapping.on(event) {
                 Action::Wait => return Ok(false),
                 Action::Register(member) => match self.register(&member).await? {
                     Some(registration) => event = Event::Registered(member, registration),
@@ -147,12 +150,13 @@ impl Newcomer {
                     return Ok(false);
                 }
                 Action::Found(key_mode, version) => {
-                    let cluster_id = self.found(key_mode, version).await?;
+                    let cluster_id = self.bootstrap(key_mode, version).await?;
                     answer(pending, Ok((cluster_id, false)));
                     return Ok(true);
                 }
-                Action::Forward(founder) => {
-                    let answered = self.forward(&founder, key_mode.unwrap_or_default(), is_dry_run).await;
+                Action::Forward(bootstrap_store) => {
+                    let answered =
+                        self.forward(&bootstrap_store, key_mode.unwrap_or_default(), is_dry_run).await;
                     answer(pending, answered);
                     return Ok(false);
                 }
@@ -198,17 +202,17 @@ impl Newcomer {
     }
 
     /// Makes a cluster with this store as its only member.
-    async fn found(&self, key_mode: KeyMode, version: ClusterVersion) -> Result<ClusterId> {
+    async fn bootstrap(&self, key_mode: KeyMode, version: ClusterVersion) -> Result<ClusterId> {
         self.begin_at(version).await?;
         let log = Arc::clone(&self.log);
-        let founded = blocking(move || {
+        let bootstrapped = blocking(move || {
             // The key mode first: it must be known wherever there is a cluster.
             LocalRows::write_key_mode(&*log, key_mode)?;
             bootstrap::init(&*log, ClusterId(random_number()), FIRST_STORE)
         });
-        let cluster_id = founded.await?.map_err(|error| disk_failure(&error))?.cluster_id;
+        let cluster_id = bootstrapped.await?.map_err(|error| disk_failure(&error))?.cluster_id;
         self.state.book.load(vec![self.state.record(FIRST_STORE, Incarnation(0), 0)]);
-        tracing::info!(cluster = cluster_id.0, "founded a cluster");
+        tracing::info!(cluster = cluster_id.0, "bootstrapped a cluster");
         Ok(cluster_id)
     }
 
@@ -222,20 +226,20 @@ impl Newcomer {
         .await?
     }
 
-    /// Passes an `init` on to the founder. Returns its answer.
+    /// Passes an `init` on to the bootstrap store. Returns its answer.
     async fn forward(
         &self,
-        founder: &str,
+        bootstrap_store: &str,
         key_mode: KeyMode,
         is_dry_run: bool,
     ) -> std::result::Result<(ClusterId, bool), String> {
         let failed = |cause: &str| {
             format!(
-                "the store at {founder}, which founds the cluster, has not done so: {cause}; run `sheaf init` again"
+                "the store at {bootstrap_store}, which bootstraps the cluster, has not done so: {cause}; run `sheaf init` again"
             )
         };
         let (channel, _) =
-            self.state.dial(StoreId(0), founder).await.map_err(|status| failed(status.message()))?;
+            self.state.dial(StoreId(0), bootstrap_store).await.map_err(|status| failed(status.message()))?;
         let request = Request::new(admin::InitRequest { keys: KeysMode::from(key_mode).into(), is_dry_run });
         let answer = timeout(CALL_TIMEOUT, AdminClient::new(channel).init(request))
             .await
@@ -321,12 +325,12 @@ fn registration_of(answer: RegisterStoreResponse, access: &Access) -> convert::R
     })
 }
 
-fn failure_of(error: &FoundingError) -> Failure {
+fn failure_of(error: &BootstrapError) -> Failure {
     match error {
-        FoundingError::TwoClusters(..) => Failure::new(Code::Refused, "--join names stores of two clusters")
+        BootstrapError::TwoClusters(..) => Failure::new(Code::Refused, "--join names stores of two clusters")
             .because(error)
             .hint("name the stores of one cluster with --join"),
-        FoundingError::WrongRegistration { member, .. } => {
+        BootstrapError::WrongRegistration { member, .. } => {
             Failure::new(Code::Failed, format!("the answer of {} makes no sense", member.address))
                 .because(error)
         }
